@@ -149,6 +149,12 @@ pub(crate) fn nearest<'a>(written: &str, candidates: impl IntoIterator<Item = &'
     distances.min().filter(|(distance, _)| *distance <= 2).map(|(_, name)| name)
 }
 
+/// The error for an unknown `label = ...`. `usage` shows the known ones.
+pub(crate) fn unknown_label(span: Span, label: &str, known: &[&str], usage: &str) -> Error {
+    let meant = nearest(label, known.iter().copied()).map(|meant| format!("did you mean `{meant}`? Otherwise "));
+    Error::new(span, format!("unknown argument `{label}`: {}{usage}", meant.unwrap_or_default()))
+}
+
 /// Parses the value after `=`. On failure it shows the correct form, which `syn`'s own error does not.
 fn value<T: Parse>(meta: &ParseNestedMeta<'_>, form: &str) -> Result<T> {
     let message = format!("write it as `{form}`");

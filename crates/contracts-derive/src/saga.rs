@@ -139,6 +139,7 @@ mod tests {
             ("", &*plain, "a saga needs a name"),
             (r#""My Trip""#, &plain, "lower-case letters"),
             (r#""a", ends = true"#, &plain, "`ends_when = CONDITION`"),
+            (r#""a", personnal = ["b"]"#, &plain, "did you mean `personal`?"),
             (r#""a", version = 2, version = 3"#, &plain, "is given twice"),
             (r#""a", upcast(from = 1, with = f)"#, &plain, "raise `version`"),
             (r#""a""#, "struct T;", "`impl` block"),

@@ -10,6 +10,9 @@ use syn::{
     Error, Expr, FnArg, GenericArgument, Ident, ItemFn, LitBool, LitStr, PathArguments, Result, Token, Type, Visibility,
 };
 
+use crate::attributes::unknown_label;
+
+const OPTIONS: [&str; 4] = ["shares_transactions", "rate_limit", "fairness", "reset"];
 const ARGUMENTS: &str = r#"write `#[subscriber("book-flight", publishes![FlightBooked])]`, and optionally `shares_transactions = false`, `rate_limit = RATE`, `fairness = FAIRNESS` or `reset = FUNCTION`"#;
 const SIGNATURE: &str = "write `async fn book_flight(tx: &mut Tx, event: TripRequested) -> Result<Handled, Failure>`";
 
@@ -38,7 +41,7 @@ impl Parse for Arguments {
                     "rate_limit" => arguments.rate_limit.replace(input.parse()?).is_some(),
                     "fairness" => arguments.fairness.replace(input.parse()?).is_some(),
                     "reset" => arguments.reset.replace(input.parse()?).is_some(),
-                    _ => return Err(unexpected),
+                    other => return Err(unknown_label(unexpected.span(), other, &OPTIONS, ARGUMENTS)),
                 }
             } else {
                 arguments.publishes.replace(input.parse()?).is_some()

@@ -29,6 +29,9 @@ pub struct ServiceDescription {
     /// The fields of its sagas' states that hold personal data.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub personal: Vec<String>,
+    /// Declarations that compile and refer to nothing, for which `meshctl sync` refuses the service.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mistakes: Vec<String>,
 }
 
 /// One subscriber.

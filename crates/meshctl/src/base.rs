@@ -3,6 +3,7 @@
 pub(crate) mod clock;
 pub mod confirm;
 pub(crate) mod json;
+pub(crate) mod names;
 pub mod outcome;
 pub mod output;
 pub(crate) mod signals;

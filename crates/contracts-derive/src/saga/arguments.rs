@@ -3,6 +3,8 @@
 use syn::parse::{Parse, ParseStream};
 use syn::{Error, Expr, Ident, LitInt, LitStr, Result, Token, Type, bracketed, parenthesized};
 
+use crate::attributes::unknown_label;
+
 const SAGA: &str = r#"a saga takes `ends_when = CONDITION`, `personal = ["FIELD"]`, `version = 2` and `upcast(from = 1, with = FUNCTION)`"#;
 const STEP: &str = r#"a step takes `publishes![A, B]`, `on = [A, B]`, `key = FIELD` and `name = "NAME"`"#;
 
@@ -44,7 +46,10 @@ impl Parse for SagaArguments {
                 Some("ends_when") => saga.ends_when = Some(input.parse()?),
                 Some("version") => saga.version = input.parse::<LitInt>()?.base10_parse()?,
                 Some("personal") => saga.personal = list(input)?,
-                _ => return Err(unexpected),
+                Some(other) => {
+                    return Err(unknown_label(unexpected.span(), other, &["ends_when", "version", "personal"], SAGA));
+                }
+                None => return Err(unexpected),
             }
         }
         if let Some((older, function)) = saga.upcasts.iter().find(|(older, _)| *older >= saga.version) {
@@ -67,7 +72,8 @@ impl Parse for StepArguments {
                 Some("on") => step.on = list(input)?,
                 Some("key") => step.key = Some(input.parse()?),
                 Some("name") => step.name = Some(name(input)?),
-                _ => return Err(unexpected),
+                Some(other) => return Err(unknown_label(unexpected.span(), other, &["on", "key", "name"], STEP)),
+                None => return Err(unexpected),
             }
             if !input.is_empty() {
                 input.parse::<Token![,]>()?;

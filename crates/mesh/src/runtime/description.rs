@@ -14,6 +14,8 @@ pub(crate) struct Declarations {
     /// Events that were declared on their own.
     pub(crate) events: Vec<Publishes>,
     pub(crate) flows: Vec<Flow>,
+    /// See [`ServiceDescription::mistakes`].
+    pub(crate) mistakes: Vec<String>,
 }
 
 /// Describes a service with or without a database. The caller adds where it stores its state.
@@ -26,6 +28,7 @@ pub(crate) fn describe<Context>(
     let mut service = ServiceDescription::default();
     (service.service, service.build) = (name.to_owned(), build.to_owned());
     service.flows.clone_from(&declared.flows);
+    service.mistakes.clone_from(&declared.mistakes);
     for (name, publishes) in &declared.actions {
         let emits = publishes.names().unwrap_or_default();
         // One operation may be served on several routes.

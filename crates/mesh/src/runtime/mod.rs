@@ -3,6 +3,7 @@
 pub(crate) mod cli;
 pub(crate) mod description;
 pub(crate) mod embedded;
+mod fields;
 mod kv_backend;
 pub(crate) mod kv_service;
 mod postgres_backend;

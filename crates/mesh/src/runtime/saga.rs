@@ -2,6 +2,7 @@
 
 use std::marker::PhantomData;
 
+use super::fields;
 use super::service::Service;
 use crate::delivery::Registry;
 use crate::handler::saga::definition::{PureStep, Saga, StepVisitor, TxStep};
@@ -15,6 +16,7 @@ impl Service {
     pub fn saga<S: Saga>(mut self) -> Self {
         S::visit_steps(&mut self.registry);
         self.sagas.push(SagaOutline::of::<S>());
+        self.declared.mistakes.extend(fields::mistake(&format!("the saga {}", S::NAME), S::PERSONAL, fields::of::<S>));
         self
     }
 

@@ -11,7 +11,7 @@ use sqlx::migrate::Migrator;
 
 use super::description::{Declarations, describe};
 use super::kv_service::KvService;
-use super::startup;
+use super::{fields, startup};
 use crate::admin::replay::Replayer;
 use crate::admin::replay::state::State;
 use crate::admin::replay::tables::Table;
@@ -62,7 +62,7 @@ pub struct Service {
     #[cfg(feature = "cron")]
     pub(crate) crons: Vec<Arc<Cron>>,
     pub(crate) clock: SharedClock,
-    declared: Declarations,
+    pub(super) declared: Declarations,
     pub(super) replay: Option<Arc<dyn ErasedReplay>>,
     pub(super) sagas: Vec<SagaOutline>,
     tables: Vec<Table>,
@@ -201,6 +201,10 @@ impl Service {
     pub fn operation<O: Operation>(mut self) -> Self {
         self.declared.actions.push((O::NAME, O::PUBLISHES));
         self.personal.extend(O::PERSONAL);
+        // Only the route names a path parameter that is not a struct's field.
+        let of_path = || fields::of::<O::Path>().filter(|names| !names.is_empty() || size_of::<O::Path>() == 0);
+        let known = || Some(&fields::of::<O::Body>()? | &of_path()?);
+        self.declared.mistakes.extend(fields::mistake(&format!("the operation {}", O::NAME), O::PERSONAL, known));
         self.only_publishing.extend(O::ONLY_PUBLISHES.then_some(O::NAME));
         self
     }

@@ -1,13 +1,15 @@
 //! Reads all of `meshctl`'s JSON files, including those saved with a byte order mark or in UTF-16.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 
 use crate::base::outcome::Failure;
-use crate::base::text;
 pub(crate) use crate::base::text::plain;
+use crate::base::{names, text};
 
 /// Reads and deserializes a JSON file.
 pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
@@ -17,7 +19,8 @@ pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
 /// Deserializes `bytes`. `path` names the file in errors.
 pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8], path: &Path) -> anyhow::Result<T> {
     serde_json::from_slice(&plain(bytes)).map_err(|error| {
-        let problem = hidden_cause(bytes, &error).unwrap_or_else(|| error.to_string());
+        let unknown_key = || Some(format!("line {}: {}", error.line(), names::unknown_key(&error.to_string())?));
+        let problem = hidden_cause(bytes, &error).or_else(unknown_key).unwrap_or_else(|| error.to_string());
         Failure::usage(format!("{}: {problem}", path.display()))
     })
 }
@@ -33,6 +36,36 @@ fn hidden_cause(bytes: &[u8], error: &serde_json::Error) -> Option<String> {
             text::lookalike(&text, line).map(|problem| format!("line {line}: {problem}"))
         }
     }
+}
+
+/// The line on which the value at a JSON Pointer begins, or else the nearest value around it that exists.
+pub(crate) fn line_of(bytes: &[u8], pointer: &str) -> usize {
+    let text = text::decode(bytes).unwrap_or_default();
+    let mut value = text.as_str();
+    for step in pointer.split('/').skip(1) {
+        let field =
+            serde_json::from_str::<BTreeMap<String, &RawValue>>(value).ok().and_then(|mut all| all.remove(step));
+        let item = || serde_json::from_str::<Vec<&RawValue>>(value).ok()?.get(step.parse::<usize>().ok()?).copied();
+        let Some(inner) = field.or_else(item) else { break };
+        value = inner.get();
+    }
+    // A raw value borrows from the text, so the distance of their addresses is its offset.
+    let offset = value.as_ptr().addr() - text.as_ptr().addr();
+    1 + text[..offset].matches('\n').count()
+}
+
+/// Refuses a file or folder whose name nearly is one of `known`, while that one is missing: it would be ignored.
+pub(crate) fn refuse_misnamed(folder: &Path, known: &[&str]) -> anyhow::Result<()> {
+    let missing = || known.iter().copied().filter(|name| !folder.join(name).exists());
+    for path in if folder.is_dir() { entries(folder)? } else { Vec::new() } {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        // Editors leave backups and lock files with such names.
+        let is_ignored = known.contains(&&*name) || name.starts_with(['.', '#']) || name.ends_with('~');
+        if let Some(meant) = names::nearest(&name, missing()).filter(|_| !is_ignored) {
+            return Err(Failure::usage(format!("{}: rename it to {}", path.display(), folder.join(meant).display())));
+        }
+    }
+    Ok(())
 }
 
 pub(crate) fn read_bytes(path: &Path) -> anyhow::Result<Vec<u8>> {

@@ -7,8 +7,9 @@ pub mod check;
 pub mod compatible;
 mod docs;
 mod list;
-mod waiver;
+pub(crate) mod waiver;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
 
@@ -82,19 +83,24 @@ struct Report {
 /// # Errors
 /// When a folder or a file cannot be read.
 pub fn run(subcommand: Verb, format: Format) -> anyhow::Result<Outcome> {
-    let contracts = subcommand.named()?.map_or_else(|| Sources::local(Project::find(None)?).contracts(), Ok)?;
-    subcommand.run_on(contracts, format)
+    match subcommand.named()? {
+        Some(named) => subcommand.run_on(named, None, format),
+        None => {
+            let sources = Sources::local(Project::find(None)?);
+            subcommand.run_on(sources.contracts()?, sources.project(), format)
+        }
+    }
 }
 
 impl Verb {
     /// Like [`run`], for the project or mesh that the command line selects.
     pub(crate) async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
-        let contracts = match (self.named()?, &self) {
-            (Some(named), _) => named,
-            (None, Self::Check(_)) => Sources::find_with_others(selection).await?.contracts()?,
-            (None, _) => Sources::find(selection).await?.contracts()?,
+        let sources = match (self.named()?, &self) {
+            (Some(named), _) => return self.run_on(named, None, format),
+            (None, Self::Check(_)) => Sources::find_with_others(selection).await?,
+            (None, _) => Sources::find(selection).await?,
         };
-        self.run_on(contracts, format)
+        self.run_on(sources.contracts()?, sources.project(), format)
     }
 
     /// Reads the contracts in the `--dir` folders, if any are given.
@@ -105,7 +111,7 @@ impl Verb {
         Ok((!own.is_empty()).then_some(Contracts { own, others: Vec::new() }))
     }
 
-    fn run_on(self, contracts: Contracts, format: Format) -> anyhow::Result<Outcome> {
+    fn run_on(self, contracts: Contracts, project: Option<&Project>, format: Format) -> anyhow::Result<Outcome> {
         let Contracts { own: files, others } = contracts;
         if let [ContractFiles { path, files, .. }] = files.as_slice()
             && files.is_empty()
@@ -119,7 +125,8 @@ impl Verb {
         let (own, others) = (read(&files)?, read(&others)?);
         match self {
             Self::Check(folders) => {
-                let mut findings = check::among(&own, others);
+                let written = as_written(&files, &[&own[..], &others[..]].concat(), project)?;
+                let mut findings = [check::among(&own, others), written].concat();
                 if folders.dir.is_empty() {
                     findings.extend(against_code(&own)?);
                 }
@@ -139,11 +146,34 @@ impl Verb {
     }
 }
 
+/// Checks the keys and names in `files`, whose contents are the first of `folders`.
+fn as_written(
+    files: &[ContractFiles],
+    folders: &[ContractFolder],
+    project: Option<&Project>,
+) -> anyhow::Result<Vec<Finding>> {
+    let mut findings = Vec::new();
+    for (files, folder) in files.iter().zip(folders) {
+        // Installed files may come from a newer build, which knows more keys.
+        if files.path.is_dir() {
+            findings.extend(check::references::schemas(files, folder));
+            findings.extend(check::references::needs(files, folder));
+        }
+        findings.extend(check::references::personal(files, folders, &files.personal_fields()?, &[])?);
+        findings.extend(check::references::unlisted(files, folder)?);
+        if let Some(project) = project.filter(|project| project.contracts == files.path) {
+            findings.extend(check::unsynced::check(project, &folder.catalogue)?);
+        }
+    }
+    Ok(findings)
+}
+
 impl Report {
     fn new(folders: &[ContractFolder], findings: Vec<Finding>) -> Self {
+        let events: BTreeSet<&str> = folders.iter().flat_map(ContractFolder::facts).map(|(event, _)| event).collect();
         Self {
             ok: !findings.iter().any(Finding::is_error),
-            facts: folders.iter().map(|folder| folder.facts().len()).sum(),
+            facts: events.len(),
             services: folders.iter().map(|folder| folder.catalogue.services.len()).sum(),
             findings,
         }

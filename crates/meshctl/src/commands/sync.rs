@@ -5,10 +5,13 @@
 
 mod catalogue;
 mod describe;
+mod flows;
 mod helm;
+mod names;
 mod nats;
 mod needs;
 mod plan;
+mod release;
 mod removal;
 pub(crate) mod sample;
 mod schemas;
@@ -37,8 +40,8 @@ pub struct SyncFiles {
     /// Use the services' existing binaries instead of building them
     #[arg(long)]
     no_build: bool,
-    /// Discard the schemas and samples of <domain>.<event> and regenerate them; only for an event that was never
-    /// deployed
+    /// Release the schemas and samples of <domain>.<event> anew, from its code or its edited files; only for an event that
+    /// was never deployed
     #[arg(long, value_name = "EVENT", conflicts_with = "check")]
     redraft: Vec<String>,
     /// Remove the files of a service that mesh.toml no longer lists, including its released schemas; may be repeated
@@ -77,19 +80,26 @@ impl SyncFiles {
 
     /// Like [`Self::of`], with the services' descriptions already collected.
     pub(crate) fn with(&self, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<Report> {
+        if let Some(mistake) = services.iter().flat_map(|service| &service.mistakes).next() {
+            anyhow::bail!("{mistake}");
+        }
         let mut plan = Plan::new(&project.root);
         for event in &self.redraft {
-            schemas::discard(&mut plan, project, event)?;
+            schemas::redraft(&mut plan, project, services, event)?;
         }
-        let notes = removal::plan(&mut plan, project, &self.remove)?;
+        let mut notes = removal::plan(&mut plan, project, &self.remove)?;
         let mut entries = catalogue::entries(&plan, project, services)?;
+        release::check_hand_written(&plan, project, services)?;
         schemas::plan(&mut plan, project, services, &entries)?;
+        release::check_unchanged(&plan, project)?;
         let schemas = schemas::published(&plan, project, &entries)?;
         needs::plan(&mut plan, project, services, &schemas, &mut entries)?;
         catalogue::plan(&mut plan, project, services, &entries, &schemas)?;
+        flows::plan(&mut plan, project, services, self.check)?;
+        notes.extend(names::check(&plan, project, services, &entries)?);
         nats::plan(&mut plan, project, services, &entries)?;
         sidecar::plan(&mut plan, project, &entries, &schemas)?;
-        helm::plan(&mut plan, project, services)?;
+        helm::plan(&mut plan, project, services, &schemas, self.check)?;
         let leftovers = removal::leftovers(&plan, project)?;
         let report = Report { written: !self.check, changes: plan.changes(), leftovers };
         if report.written {

@@ -12,7 +12,7 @@ use toml::Spanned;
 
 use super::environment::SET_FOR_EACH_SERVICE;
 use super::{Program, Project, Service};
-use crate::base::text;
+use crate::base::{names, text};
 use crate::project::permissions::OPERATOR;
 
 type Variables = BTreeMap<Spanned<String>, String>;
@@ -142,16 +142,10 @@ pub(super) fn parse_toml<F: DeserializeOwned, T>(
     })
 }
 
-/// Adds the nearest known key to serde's "unknown field `a`, expected one of `b`, `c`".
+/// Rewrites a message of serde in the words of TOML.
 fn explained(message: &str) -> String {
-    let parts = message.strip_prefix("unknown field `").and_then(|rest| rest.rsplit_once("`, expected "));
-    let Some((unknown, expected)) = parts else {
-        return message.trim_end().replace("missing field", "missing key").replace('\n', ": ");
-    };
-    let known: Vec<&str> = expected.split('`').skip(1).step_by(2).collect();
-    let nearest = known.iter().min_by_key(|key| strsim::damerau_levenshtein(key, unknown)).unwrap_or(&"");
-    let unknown = unknown.escape_debug();
-    format!("unknown key `{unknown}`; did you mean `{nearest}`? The keys here are {}", known.join(", "))
+    names::unknown_key(message)
+        .unwrap_or_else(|| message.trim_end().replace("missing field", "missing key").replace('\n', ": "))
 }
 
 fn with_exact_bodies(mut file: File, text: &str) -> Result<File, Located> {

@@ -20,6 +20,10 @@ sidecar:
     url = "/events/issue-voucher"
     publishes = ["credits.voucher_issued.v1"]
     mode = "reply"
+
+    [schemas]
+    "credits.credit_granted.v1" = '{"properties":{"cents":{"maximum":100000,"minimum":1,"type":"integer"},"member_id":{"format":"uuid","type":"string"}},"required":["cents","member_id"],"type":"object"}'
+    "credits.voucher_issued.v1" = '{"properties":{"member_id":{"format":"uuid","type":"string"}},"required":["member_id"],"type":"object"}'
 provisioning:
   service: "credits"
   consumer:

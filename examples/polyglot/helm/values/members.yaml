@@ -27,6 +27,11 @@ sidecar:
         { after = "credits.credit_granted", expect = ["members.member_activated"], within_seconds = 30, owner = "members" },
         { after = "members.member_activated", expect = ["credits.voucher_issued"], within_seconds = 30, owner = "credits" },
     ]
+
+    [schemas]
+    "members.activation_overdue.v1" = '{"properties":{"member_id":{"format":"uuid","type":"string"}},"required":["member_id"],"type":"object"}'
+    "members.member_activated.v1" = '{"properties":{"member_id":{"format":"uuid","type":"string"}},"required":["member_id"],"type":"object"}'
+    "members.member_joined.v1" = '{"properties":{"member_id":{"format":"uuid","type":"string"}},"required":["member_id"],"type":"object"}'
 provisioning:
   service: "members"
   consumer:

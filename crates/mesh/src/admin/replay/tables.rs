@@ -91,6 +91,15 @@ impl Table {
     async fn select(&self, pool: &PgPool, documents: &[Json]) -> anyhow::Result<Vec<Json>> {
         let columns = self.columns(pool).await?;
         ensure!(columns.iter().any(|column| column.is_primary_key), "it has no primary key");
+        // A name may also be that of a field inside a JSON column.
+        if !columns.iter().any(|column| column.type_name.starts_with("json")) {
+            for name in self.personal {
+                ensure!(
+                    columns.iter().any(|it| it.name == *name),
+                    "it has no column {name}: correct `Table::personal`"
+                );
+            }
+        }
         let mut sql = format!("select to_json(t.*)::text from {} t where true", self.name);
         for ((name, _), number) in self.keys.iter().zip(1..) {
             let column =

@@ -1,7 +1,10 @@
 //! Checks whether contracts may be released. Does no I/O.
 
 mod house;
+mod keywords;
+pub(crate) mod references;
 mod samples;
+pub(crate) mod unsynced;
 
 use std::collections::BTreeSet;
 
@@ -11,6 +14,7 @@ use serde_json::Value;
 pub use crate::commands::shop::contracts::check as code;
 
 use super::compatible::{problems, unmet};
+use crate::base::names::advice;
 use crate::commands::graph::{Finding, check as graph};
 use crate::project::catalogue::Catalogue;
 use crate::project::contracts::folder::{ContractFolder, SchemaFile};
@@ -22,11 +26,7 @@ const HEADERS: &str = "x-headers";
 pub fn all(folders: &[ContractFolder]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for folder in folders {
-        findings.extend(released(folder));
-        findings.extend(versions(folder));
-        findings.extend(keys(folder));
-        findings.extend(folder.schemas.iter().flat_map(house::check));
-        findings.extend(samples::check(folder));
+        findings.extend(schemas(folder));
         findings.extend(declared(folder));
     }
     findings.extend(needed(folders));
@@ -38,6 +38,18 @@ pub fn all(folders: &[ContractFolder]) -> Vec<Finding> {
         findings.extend(graph::all(&together));
     }
     findings
+}
+
+/// Checks the files below `schemas/`.
+pub(crate) fn schemas(folder: &ContractFolder) -> Vec<Finding> {
+    let house = folder.schemas.iter().flat_map(house::check).map(|(_, finding)| finding).collect();
+    [released(folder), versions(folder), keys(folder), house, samples::check(folder)].concat()
+}
+
+/// The JSON Pointer of the place that a finding of [`schemas`] concerns, if it is one place in a schema.
+pub(crate) fn pointer(folder: &ContractFolder, finding: &Finding) -> Option<String> {
+    let file = folder.schemas.iter().find(|file| file.name == finding.subject)?;
+    identity(file).into_iter().chain(house::check(file)).find(|(_, found)| found == finding).map(|(pointer, _)| pointer)
 }
 
 /// Checks `own` together with the mesh's other contracts. Findings that concern only the others are left to their owners.
@@ -52,7 +64,7 @@ pub(super) fn among(own: &[ContractFolder], mut others: Vec<ContractFolder>) -> 
 }
 
 /// Checks that released files are unchanged.
-fn released(folder: &ContractFolder) -> Vec<Finding> {
+pub(crate) fn released(folder: &ContractFolder) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (name, hash) in &folder.locked {
         match folder.hashes.get(name) {
@@ -86,7 +98,7 @@ fn versions(folder: &ContractFolder) -> Vec<Finding> {
                 break;
             }
         }
-        findings.extend(revisions.iter().flat_map(|file| identity(file)));
+        findings.extend(revisions.iter().flat_map(|file| identity(file)).map(|(_, finding)| finding));
         let Some((newest, earlier)) = revisions.split_last() else { continue };
         for file in earlier {
             for problem in problems(&file.schema, &newest.schema) {
@@ -117,27 +129,38 @@ fn keys(folder: &ContractFolder) -> Vec<Finding> {
     findings
 }
 
-fn identity(file: &SchemaFile) -> Vec<Finding> {
+/// Checks that a schema agrees with its path. Each finding comes with its JSON Pointer.
+fn identity(file: &SchemaFile) -> Vec<(String, Finding)> {
     let id = format!("urn:mesh:schema:{}:{}:{}", file.fact, file.major, file.revision);
     let event_type = format!("{}.v{}", file.fact, file.major);
     let publisher = file.fact.split('.').next().unwrap_or_default();
-    let expected = [
+    let mut findings = Vec::new();
+    let mut add = |name: &str, detail| {
+        findings.push((format!("/{}", name.replace('.', "/")), Finding::error("identity", &file.name, detail)));
+    };
+    for (name, found, expected) in [
         ("$id", &file.schema["$id"], id.as_str()),
         ("x-event.type", &file.schema["x-event"]["type"], event_type.as_str()),
         ("x-event.publisher", &file.schema["x-event"]["publisher"], publisher),
-    ];
-    let mut findings: Vec<Finding> = expected
-        .into_iter()
-        .filter(|(_, found, expected)| *found != expected)
-        .map(|(name, found, expected)| {
-            Finding::error("identity", &file.name, format!("{name} is {found}, not {expected:?}"))
-        })
-        .collect();
-    let key = file.schema["x-event"]["key"].as_str().unwrap_or_default();
-    let required = file.schema["required"].as_array().is_some_and(|names| names.iter().any(|name| name == key));
-    if !required {
-        let detail = format!("the key {key:?} is not a required field, so events cannot be ordered by it");
-        findings.push(Finding::error("identity", &file.name, detail));
+    ] {
+        if found != expected {
+            let found = if found.is_null() { "missing".to_owned() } else { found.to_string() };
+            add(name, format!("{name} is {found}: set it to {expected:?}"));
+        }
+    }
+    let required = || file.schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    match file.schema["x-event"]["key"].as_str() {
+        None => {
+            add("x-event.key", "x-event.key is missing: name the required field by which events are ordered".to_owned())
+        }
+        Some(key) if required().all(|name| name != key) => {
+            let advice = advice(key, required());
+            add(
+                "x-event.key",
+                format!("the key {key:?} is not a required field, so events cannot be ordered by it: {advice}"),
+            );
+        }
+        Some(_) => {}
     }
     findings
 }

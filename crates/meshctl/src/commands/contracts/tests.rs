@@ -204,6 +204,16 @@ fn a_new_major_version_must_keep_the_key() {
 }
 
 #[test]
+fn two_major_versions_count_as_one_event() {
+    let contracts = Contracts::new();
+    contracts.write(&format!("schemas/{EVENT}/v2/r1.schema.json"), &schema(1));
+    assert_eq!(
+        super::Report::new(&[contracts.read()], Vec::new()).to_string(),
+        "1 events of 2 services: may be released"
+    );
+}
+
+#[test]
 fn revision_gaps_and_wrong_identities_are_reported() {
     let contracts = Contracts::new();
     let name = format!("{EVENT}/v1/r3.schema.json");

@@ -21,7 +21,7 @@ struct Waiver {
 }
 
 /// Turns findings that are waived today into warnings.
-pub(super) fn apply(
+pub(crate) fn apply(
     mut findings: Vec<Finding>,
     folders: &[ContractFiles],
     now: Timestamp,

@@ -3,6 +3,7 @@
 mod names;
 mod undo;
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use contracts::OutcomeKind;
@@ -11,7 +12,7 @@ use flows::display_name;
 use serde::Serialize;
 
 use super::model::Graph;
-use super::paths::reachable;
+use super::paths::{Edges, reachable};
 use crate::project::catalogue::Catalogue;
 
 /// An error or warning from a check.
@@ -126,6 +127,18 @@ fn unpublished(graph: &Graph) -> Vec<Finding> {
     findings
 }
 
+/// An event and all that can follow it. That includes what its publisher schedules for itself beside it, such as a deadline.
+fn following<'a>(graph: &'a Graph, edges: &Edges<'a>, event: &'a str) -> BTreeSet<&'a str> {
+    let mut found = BTreeSet::from([event]);
+    for publisher in graph.saying(event) {
+        let is_for_itself = |other: &&str| graph.hearing(other).any(|it| it.service == publisher.service);
+        found.extend(publisher.emits.iter().map(String::as_str).filter(is_for_itself));
+    }
+    let later: Vec<&str> = found.iter().flat_map(|event| reachable(event, edges)).collect();
+    found.extend(later);
+    found
+}
+
 /// Checks that the services can carry out the declared flows.
 fn flows(graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -135,8 +148,8 @@ fn flows(graph: &Graph) -> Vec<Finding> {
         if !is_entry {
             findings.push(Finding::error("flow-entry", &flow.name, format!("{} is not an entry event", flow.entry)));
         }
-        let mut reached = reachable(&flow.entry, &edges);
-        reached.insert(&flow.entry);
+        findings.extend(names::of_flow(graph, flow));
+        let reached = following(graph, &edges, &flow.entry);
         // A recurring flow may end only by a later request, such as a cancellation.
         let mut subscribers = reached.iter().flat_map(|event| graph.hearing(event));
         let recurs = subscribers.any(|subscriber| subscriber.at_most_per_key == Some(Reaction::RECURRING));
@@ -145,7 +158,9 @@ fn flows(graph: &Graph) -> Vec<Finding> {
             findings.push(Finding::error("flow-end", &flow.name, format!("{end} cannot be reached from its entry")));
         }
         for step in &flow.steps {
-            let is_trigger = |event: &String| *event == step.after || step.given.as_ref() == Some(event);
+            let openers = std::iter::once(&step.after).chain(&step.given);
+            let triggers: BTreeSet<&str> = openers.flat_map(|event| following(graph, &edges, event)).collect();
+            let is_trigger = |event: &String| triggers.contains(event.as_str());
             let settles = |emits: &[String]| emits.iter().any(|emitted| step.expect.contains(emitted));
             let able = graph.speakers.iter().filter(|publisher| publisher.service == step.owner);
             let mut able = able.filter(|publisher| publisher.on.as_ref().is_none_or(is_trigger));

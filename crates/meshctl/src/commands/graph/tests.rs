@@ -278,6 +278,27 @@ fn a_flow_that_its_services_cannot_complete_is_found() {
 }
 
 #[test]
+fn a_step_may_be_completed_through_a_scheduled_event_and_names_only_declared_ones() {
+    let (held, expired, released) = ("rooms.held", "rooms.expired", "rooms.released");
+    let by_subscriber = (json!([held]), vec![on("wait", held, &[expired]), on("release", expired, &[released])]);
+    let by_request = (json!([held, expired]), vec![on("release", expired, &[released])]);
+    for (requested, reactions) in [by_subscriber, by_request] {
+        let mut rooms = catalogue(vec![json!({
+            "service": "rooms",
+            "facts": [fact(held, &["entry"]), fact(expired, &["note"]), fact(released, &["end"])],
+            "actions": [{ "name": "hold", "emits": requested }],
+            "reactions": reactions,
+        })]);
+        let step = json!({ "after": held, "expect": [released], "within_seconds": 900, "owner": "rooms" });
+        let flows = json!([{ "name": "hold", "entry": held, "terminal": [released], "steps": [step] }]);
+        rooms.flows = serde_json::from_value(flows).unwrap();
+        assert_eq!(wrong(&rooms), []);
+        rooms.flows[0].steps[0].given = Some("rooms.expird".to_owned());
+        assert_eq!(wrong(&rooms), [pair("unknown-fact", "hold")]);
+    }
+}
+
+#[test]
 fn drawings_have_every_node_and_edge_once() {
     let graph = Graph::new(&catalogue(vec![parcels(), carrier()]));
     let mermaid = draw::mermaid(&graph);

@@ -1,19 +1,19 @@
-//! Generates `catalogue/`, `flows.json`, `personal.json` and `asyncapi.json`.
+//! Generates `catalogue/`, `personal.json` and `asyncapi.json`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use contracts::Flow;
 use contracts::catalogue::{FactEntry, Reaction, ServiceEntry};
 use contracts::description::{ServiceDescription, SubscriberDescription};
 use envelope::EventType;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::plan::Plan;
 use super::schemas::{Schemas, is_published};
 use crate::base::outcome::Failure;
 use crate::project::Project;
 use crate::project::catalogue::FLOWS;
+use crate::project::contracts::files::{PERSONAL, Personal};
 
 /// Computes the new catalogue: the entries of described services are updated from their code, and the others are kept.
 pub(super) fn entries(
@@ -144,8 +144,7 @@ pub(super) fn plan(
             plan.set_json(path, entry)?;
         }
     }
-    flows(plan, project, services)?;
-    personal(plan, project, services)?;
+    personal(plan, project, services, schemas)?;
     if entries.is_empty() {
         return Ok(());
     }
@@ -156,38 +155,19 @@ pub(super) fn plan(
     plan.set_json(path, &contracts::asyncapi::document(title, schemas, entries))
 }
 
-fn flows(plan: &mut Plan, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<()> {
-    let mut flows: Vec<Flow> = Vec::new();
-    for flow in services.iter().flat_map(|service| &service.flows) {
-        match flows.iter().find(|other| other.name == flow.name) {
-            Some(other) => anyhow::ensure!(other == flow, "two different flows are named `{}`: rename one", flow.name),
-            None => flows.push(flow.clone()),
-        }
-    }
-    let path = project.contracts.join("flows.json");
-    let before: Vec<Flow> = plan.json(&path)?.unwrap_or_default();
-    // A flow that was renamed in the code still has its entry event.
-    let is_replaced = |old: &&Flow| flows.iter().any(|new| new.name == old.name || new.entry == old.entry);
-    let hand_written: Vec<Flow> = before.iter().filter(|old| !is_replaced(old)).cloned().collect();
-    flows.extend(hand_written);
-    keep_order(&mut flows, &before, |flow| flow.name.clone());
-    // Compare the serialised forms, which have a step's timeout in whole seconds.
-    if json!(flows) == json!(before) { Ok(()) } else { plan.set_json(path, &flows) }
-}
-
 /// Updates `personal.json`. Names are only added, because events with a personal field stay in the stream after the code changes.
-fn personal(plan: &mut Plan, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<()> {
-    let path = project.contracts.join("personal.json");
-    let mut file: Map<String, Value> = plan.json(&path)?.unwrap_or_default();
-    let listed = file.get("fields").cloned().map(serde_json::from_value::<BTreeSet<String>>).transpose();
-    let listed = listed.map_err(|error| Failure::usage(format!("{}: fields: {error}", path.display())))?;
-    let listed = listed.unwrap_or_default();
+fn personal(
+    plan: &mut Plan,
+    project: &Project,
+    services: &[ServiceDescription],
+    schemas: &Schemas,
+) -> anyhow::Result<()> {
+    let path = project.contracts.join(PERSONAL);
+    let listed = BTreeSet::from_iter(plan.json::<Personal>(&path)?.unwrap_or_default().fields);
     let mut fields = listed.clone();
     fields.extend(services.iter().flat_map(|service| &service.events).flat_map(|event| event.personal.clone()));
     fields.extend(services.iter().flat_map(|service| service.personal.clone()));
-    if fields == listed {
-        return Ok(());
-    }
-    file.insert("fields".to_owned(), json!(fields));
-    plan.set_json(path, &file)
+    let of_schemas = schemas.values().filter_map(|schema| schema["x-event"]["personal"].as_array()).flatten();
+    fields.extend(of_schemas.filter_map(Value::as_str).map(str::to_owned));
+    if fields == listed { Ok(()) } else { plan.set_json(path, &json!({ "fields": fields })) }
 }

@@ -1,11 +1,14 @@
 //! Generates `helm/values/`: each service's values for the chart `service`.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use contracts::description::ServiceDescription;
+use envelope::EventType;
 use serde_json::{Value, json};
 
 use super::plan::Plan;
+use super::schemas::Schemas;
 use crate::base::json;
 use crate::project::catalogue::FLOWS;
 use crate::project::nats::Config;
@@ -18,12 +21,24 @@ pub(super) const FOLDER: &str = "helm/values";
 const MARK: &str =
     "# Written by `meshctl sync`. Put your own values into a second file, or remove this line to edit this one.";
 
-pub(super) fn plan(plan: &mut Plan, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<()> {
+pub(super) fn plan(
+    plan: &mut Plan,
+    project: &Project,
+    services: &[ServiceDescription],
+    schemas: &Schemas,
+    is_check: bool,
+) -> anyhow::Result<()> {
     for service in services {
-        let values = values(&project.name, service)
-            + &sidecar(project, &service.service)?
-            + &provisioning(plan, project, service, services)?;
-        let written = read(plan, project, &service.service)?;
+        let render = |schemas: &Schemas| -> anyhow::Result<String> {
+            Ok(values(&project.name, service)
+                + &sidecar(project, &service.service, schemas)?
+                + &provisioning(plan, project, service, services)?)
+        };
+        let (values, written) = (render(schemas)?, read(plan, project, &service.service)?);
+        // Values that an earlier release has written lack the schemas, and are not out of date for that.
+        if is_check && written == Some(render(&Schemas::new())?) {
+            continue;
+        }
         if written.is_none_or(|written| written.starts_with(MARK) && written != values) {
             plan.set(path(project, &service.service), values.into_bytes());
         }
@@ -60,15 +75,57 @@ fn values(project: &str, service: &ServiceDescription) -> String {
 }
 
 /// Renders the values that put the sidecar beside a program in another language; nothing for other services.
-fn sidecar(project: &Project, name: &str) -> anyhow::Result<String> {
-    let Ok(Service { subscribers: Some(file), program: Program::Command { migrate, .. }, .. }) = project.service(name)
+fn sidecar(project: &Project, name: &str, schemas: &Schemas) -> anyhow::Result<String> {
+    let Ok(Service { subscribers: Some(file), program: Program::Command { migrate, .. }, env, .. }) =
+        project.service(name)
     else {
         return Ok(String::new());
     };
-    let text = Subscribers::read(file, name)?.text;
+    let declared = Subscribers::read(file, name)?;
+    let mut text = declared.text.trim().to_owned();
+    // The pod gets only this text, and checks the bodies that the program publishes against these schemas.
+    let published: Vec<_> = declared.emitters().into_keys().filter_map(|event| schemas.get_key_value(event)).collect();
+    if declared.schemas.is_empty() && !published.is_empty() {
+        let line = |(event, schema): (&EventType, &Value)| {
+            format!("\n\"{event}\" = {}", toml::Value::from(constraints(schema).to_string()))
+        };
+        text.push_str("\n\n[schemas]");
+        text.extend(published.into_iter().map(line));
+    }
     let lines: String = text.trim().lines().map(|line| format!("    {line}").trim_end().to_owned() + "\n").collect();
     let migrate = json!(migrate.as_deref().unwrap_or_default());
-    Ok(format!("sidecar:\n  of: {}\n  migrate: {migrate}\n  subscribers: |\n{lines}", json!(name)))
+    Ok(format!("sidecar:\n  of: {}\n  migrate: {migrate}\n{}  subscribers: |\n{lines}", json!(name), variables(env)))
+}
+
+/// Renders the `env` of `mesh.toml`. A comment names each variable that a pod cannot take from there.
+fn variables(env: &BTreeMap<String, String>) -> String {
+    let (mut comments, mut lines) = (String::new(), String::new());
+    for (name, value) in env {
+        let quoted = json!(name);
+        if name.starts_with("MESH_") {
+            comments +=
+                &format!("  # {quoted} is left out: the chart's own values set the variables with this prefix.\n");
+        } else if value.contains("{data}") {
+            comments +=
+                &format!("  # {quoted} is left out: a pod has no {{data}} folder, so set it in `sidecar.env`.\n");
+        } else {
+            lines += &format!("    {quoted}: {}\n", json!(value));
+        }
+    }
+    if lines.is_empty() { comments } else { format!("{comments}  env:\n{lines}") }
+}
+
+/// A schema without its prose, because the size of a variable is limited.
+fn constraints(schema: &Value) -> Value {
+    let is_prose = |keyword: &str, value: &Value| {
+        keyword == "x-event" || (value.is_string() && ["$id", "$schema", "title", "description"].contains(&keyword))
+    };
+    let Some(keywords) = schema.as_object() else { return schema.clone() };
+    let inner = |(keyword, value): (&String, &Value)| match keyword.as_str() {
+        "const" => (keyword.clone(), value.clone()),
+        _ => (keyword.clone(), constraints(value)),
+    };
+    Value::Object(keywords.iter().filter(|(keyword, value)| !is_prose(keyword, value)).map(inner).collect())
 }
 
 /// Renders the release's NATS declarations from the project's files. JSON is valid YAML, so values need no further quoting.

@@ -11,6 +11,8 @@ use serde_json::Value;
 
 use crate::base::json;
 use crate::base::outcome::Failure;
+use crate::project::Project;
+use crate::project::contracts::files::ContractFiles;
 use crate::project::nats::{Config, config};
 
 /// New file contents by absolute path; `None` for a file to remove.
@@ -89,6 +91,22 @@ impl Plan {
         let is_json = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "json");
         found.retain(|path| is_json(path) && self.files.get(path).is_none_or(Option::is_some));
         Ok(found)
+    }
+
+    /// The project's contracts as they will be.
+    pub(super) fn contracts(&self, project: &Project) -> anyhow::Result<ContractFiles> {
+        let mut contracts = ContractFiles::read(&project.name, &project.contracts)?;
+        for (path, planned) in &self.files {
+            let Ok(name) = path.strip_prefix(&project.contracts) else { continue };
+            let name = name.to_string_lossy().into_owned();
+            contracts.files.remove(&name);
+            contracts.files.extend(planned.clone().map(|bytes| (name, bytes)));
+        }
+        // A hand-written need is new to the catalogue when its subscriber is.
+        for name in contracts.catalogue()?.services.into_iter().flat_map(|entry| entry.needs.into_values()) {
+            contracts.files.extend(self.bytes(&project.contracts.join(&name))?.map(|bytes| (name, bytes)));
+        }
+        Ok(contracts)
     }
 
     /// Sets a JSON file. One that already has this value keeps its layout.

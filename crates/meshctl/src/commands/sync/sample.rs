@@ -21,7 +21,15 @@ const TEXTS: [&str; 9] = [
 
 /// Whether `body` satisfies `schema`, formats included.
 pub(crate) fn fits(schema: &Value, body: &Value) -> bool {
-    jsonschema::options().should_validate_formats(true).build(schema).is_ok_and(|validator| validator.is_valid(body))
+    problem(schema, body).is_none()
+}
+
+/// Why `body` does not satisfy `schema`.
+pub(super) fn problem(schema: &Value, body: &Value) -> Option<String> {
+    match jsonschema::options().should_validate_formats(true).build(schema) {
+        Ok(validator) => validator.validate(body).err().map(|error| format!("body{}: {error}", error.instance_path())),
+        Err(error) => Some(format!("it is not a valid JSON Schema: {error}")),
+    }
 }
 
 /// Generates a value for `schema`. The caller must validate it, because some constraints cannot be satisfied by guessing.

@@ -16,8 +16,8 @@ use super::plan::{Plan, pretty};
 use super::sample;
 use crate::base::outcome::Failure;
 use crate::commands::contracts::compatible;
-use crate::project::Project;
-use crate::project::contracts::folder::hash;
+use crate::project::contracts::folder::{clean, hash};
+use crate::project::{Program, Project};
 
 /// The newest schema of each published major version.
 pub(super) type Schemas = BTreeMap<EventType, Value>;
@@ -37,30 +37,60 @@ pub(super) fn plan(
     let mut lock = before.clone();
     for event in services.iter().flat_map(|service| &service.events) {
         let event_type = &event.entry.event_type;
-        check_revision(plan, &root, &before, event)?;
-        schema(plan, &root, &before, event)?;
+        if !is_hand_written(project, &event_type.domain) {
+            check_revision(plan, &root, &before, event)?;
+            schema(plan, &root, &before, event)?;
+        }
         first_sample(plan, &root, &before, event)?;
         if entries.iter().any(|entry| is_published(entry, &event_type.fact())) {
             for path in plan.files_below(&root.join(folder(event_type)))? {
                 let bytes = plan.bytes(&path)?.unwrap_or_default();
-                lock.entry(name_below(&root, &path)).or_insert_with(|| hash(&bytes));
+                lock.entry(name_below(&root, &path)).or_insert_with(|| hash(clean(&bytes).as_bytes()));
             }
         }
     }
     if lock == before { Ok(()) } else { plan.set_json(root.join(LOCK), &lock) }
 }
 
+/// Whether the schemas of a service, or of its `<domain>.<event>`, are written by hand and not generated from Rust.
+pub(super) fn is_hand_written(project: &Project, name: &str) -> bool {
+    let service = project.service(name.split('.').next().unwrap_or_default());
+    service.is_ok_and(|service| matches!(service.program, Program::Command { .. }))
+}
+
+/// Makes `<domain>.<event>` a draft again. Hand-written files stay, unless `subscribers.toml` no longer lists the event.
+pub(super) fn redraft(
+    plan: &mut Plan,
+    project: &Project,
+    services: &[ServiceDescription],
+    event: &str,
+) -> anyhow::Result<()> {
+    let publisher = services.iter().find(|service| event.split('.').next() == Some(service.service.as_str()));
+    let is_declared = publisher.is_none_or(|it| it.events.iter().any(|other| other.entry.event_type.fact() == event));
+    if is_hand_written(project, event) && is_declared {
+        unlock(plan, project, event)
+    } else {
+        discard(plan, project, event)
+    }
+}
+
 /// Removes the schemas and samples of `<domain>.<event>`, and their hashes.
 pub(super) fn discard(plan: &mut Plan, project: &Project, event: &str) -> anyhow::Result<()> {
+    unlock(plan, project, event)?;
+    plan.files_below(&project.contracts.join("schemas").join(event))?.into_iter().for_each(|path| plan.remove(path));
+    Ok(())
+}
+
+fn unlock(plan: &mut Plan, project: &Project, event: &str) -> anyhow::Result<()> {
     let root = project.contracts.join("schemas");
+    let mut lock: Lock = plan.json(&root.join(LOCK))?.unwrap_or_default();
+    let locked = lock.len();
+    lock.retain(|name, _| !Path::new(name).starts_with(event));
     let is_name = format!("{event}.v1").parse::<EventType>().is_ok();
-    if !is_name || !root.join(event).is_dir() {
+    if !is_name || (lock.len() == locked && !root.join(event).is_dir()) {
         let place = root.display();
         return Err(Failure::usage(format!("--redraft takes <domain>.<event>, and {place} has no folder `{event}`")));
     }
-    plan.files_below(&root.join(event))?.into_iter().for_each(|path| plan.remove(path));
-    let mut lock: Lock = plan.json(&root.join(LOCK))?.unwrap_or_default();
-    lock.retain(|name, _| !Path::new(name).starts_with(event));
     plan.set_json(root.join(LOCK), &lock)
 }
 
@@ -80,7 +110,7 @@ pub(super) fn is_published(entry: &ServiceEntry, event: &str) -> bool {
     of_actions.chain(entry.reactions.iter().flat_map(|reaction| &reaction.emits)).any(|emitted| emitted == event)
 }
 
-fn folder(event_type: &EventType) -> String {
+pub(super) fn folder(event_type: &EventType) -> String {
     format!("{}/v{}", event_type.fact(), event_type.major)
 }
 
@@ -138,7 +168,7 @@ fn schema(plan: &mut Plan, root: &Path, lock: &Lock, event: &EventDescription) -
         anyhow::bail!(
             "the code of {event_type} differs from its released schema {name}: set `revision = {}` in its `#[event(...)]`. {}",
             revision.saturating_add(1),
-            redraft(event_type)
+            redraft_hint(event_type)
         );
     }
     plan.set(root.join(name), bytes);
@@ -151,11 +181,11 @@ fn incompatible(event_type: &EventType, problems: &[String]) -> String {
          `upcast(...)` in its `#[event(...)]`. {}",
         problems.join("; "),
         event_type.major + 1,
-        redraft(event_type)
+        redraft_hint(event_type)
     )
 }
 
-fn redraft(event_type: &EventType) -> String {
+fn redraft_hint(event_type: &EventType) -> String {
     format!("If the event was never deployed, `meshctl sync --redraft {}` starts it anew.", event_type.fact())
 }
 
@@ -172,11 +202,11 @@ fn first_sample(plan: &mut Plan, root: &Path, lock: &Lock, event: &EventDescript
         return Ok(());
     }
     let body = sample::of(&event.schema);
-    anyhow::ensure!(
-        sample::fits(&event.schema, &body),
-        "no sample of {} can be made from its schema: write a valid body into {}",
-        event.entry.event_type,
-        first.display()
-    );
+    if let Some(problem) = sample::problem(&event.schema, &body) {
+        let (event_type, first) = (&event.entry.event_type, first.display());
+        anyhow::bail!(
+            "no sample of {event_type} can be made from its schema ({problem}): write a valid body into {first}"
+        );
+    }
     plan.set_json(first, &body)
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::Context;
+use contracts::OutcomeKind;
 use contracts::catalogue::{Action, ServiceEntry};
 use contracts::description::{EventDescription, ServiceDescription, SubscriberDescription};
 use envelope::EventType;
@@ -13,11 +14,9 @@ use super::plan::Plan;
 use super::schemas::{self, Schemas};
 use crate::base::json::read_json;
 use crate::base::outcome::Failure;
-use crate::project::subscribers::Subscribers;
+use crate::project::subscribers::{SCHEMAS, Subscribers, schema_path};
 use crate::project::{Project, Service};
 
-/// The folder beside `subscribers.toml` with one schema for each event that the service consumes or publishes.
-const FOLDER: &str = "event-schemas";
 /// Marks a generated file, so that no other is removed.
 const MARK: &str = "Written by `meshctl sync`.";
 
@@ -57,18 +56,16 @@ fn event(project: &Project, event_type: &EventType) -> anyhow::Result<EventDescr
     };
     let mut schema: Value = read_json(&path(revision))?;
     contracts::contract::never_null(&mut schema);
+    // Mistakes in `x-event` are reported before anything is written, with their lines.
     let about = &schema["x-event"];
+    let outcome: Vec<OutcomeKind> = serde_json::from_value(about["outcome"].clone()).unwrap_or_default();
     let entry = json!({
-        "type": event_type.to_string(), "revision": revision, "outcome": about["outcome"], "undone_by": about["undone_by"],
+        "type": event_type.to_string(), "revision": revision, "outcome": outcome, "undone_by": about["undone_by"].as_str(),
     });
-    let personal = about.get("personal").cloned().unwrap_or_else(|| json!([]));
-    serde_json::from_value(json!({ "entry": entry, "personal": personal, "schema": schema })).map_err(|error| {
-        let example = r#"`x-event` needs an `outcome` such as ["note"], and may list `personal` fields"#;
-        Failure::usage(format!("{}: {example}: {error}", path(revision).display()))
-    })
+    Ok(serde_json::from_value(json!({ "entry": entry, "personal": [], "schema": schema }))?)
 }
 
-/// The name of an event's file in [`FOLDER`] without its extension, which is a valid module name in any language.
+/// The name of an event's file in [`SCHEMAS`] without its extension, which is a valid module name in any language.
 pub(crate) fn module(event_type: &EventType) -> String {
     event_type.to_string().replace('.', "_")
 }
@@ -81,7 +78,7 @@ pub(super) fn plan(
 ) -> anyhow::Result<()> {
     for entry in entries {
         let Ok(Service { subscribers: Some(file), .. }) = project.service(&entry.service) else { continue };
-        let folder = file.with_file_name(FOLDER);
+        let folder = file.with_file_name(SCHEMAS);
         let mut unused = plan.files_below(&folder)?;
         let consumed = entry.reactions.iter().flat_map(contracts::catalogue::Reaction::types);
         for name in consumed.chain(entry.facts.iter().map(|event| event.event_type.to_string())) {
@@ -94,7 +91,7 @@ pub(super) fn plan(
             // Validators of web frameworks refuse keywords and dialects that they do not know.
             keywords.retain(|keyword, _| !["$id", "$schema"].contains(&keyword.as_str()) && !keyword.starts_with("x-"));
             (schema["title"], schema["$comment"]) = (json!(event_type.name.to_upper_camel_case()), json!(MARK));
-            let path = folder.join(module(&event_type) + ".json");
+            let path = schema_path(file, &event_type);
             unused.remove(&path);
             plan.set_json(path, &schema)?;
         }

@@ -1,5 +1,7 @@
 //! Tests `sync` on the descriptions of two services, edited to simulate changes to their code.
 
+mod hand_written;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
@@ -189,13 +191,32 @@ fn hand_written_entries_stay_and_get_their_consumer_and_user() {
     let reaction = json!({ "subscriber": "log", "on": "trips.trip_cancelled", "majors": [1], "emits": [] });
     let audit = json!({ "service": "audit", "facts": [], "reactions": [reaction] });
     travel.write("contracts/catalogue/audit.json", &audit.to_string());
-    // Code that predates `publishes![]` declares neither events nor operations.
+    // Code that predates `publishes![]` declares neither events nor operations, and has never declared a flow.
+    fs::remove_file(travel.folder.path().join("contracts/flows.lock.json")).unwrap();
     let trips = &mut travel.code[1];
     (trips["events"], trips["actions"], trips["flows"]) = (json!([]), json!([]), json!([]));
     trips["subscribers"][0]["publishes"] = Value::Null;
     assert_eq!(travel.sync().unwrap(), ["contracts/asyncapi.json", "nats/consumers/audit.json", "nats/users.json"]);
     assert_eq!(travel.json("nats/consumers/audit.json")["filter_subjects"], json!(["evt.trips.trip_cancelled.v1.*"]));
     assert_eq!(travel.json("nats/users.json")["users"][2]["name"], "audit");
+}
+
+#[test]
+fn a_flow_that_the_code_deletes_is_removed_and_a_hand_written_one_stays() {
+    let mut travel = Travel::synced();
+    let own = json!({ "name": "own", "entry": "flights.flight_booked", "terminal": [], "steps": [] });
+    travel.edit("contracts/flows.json", |flows| flows.as_array_mut().unwrap().push(own.clone()));
+    travel.sync().unwrap();
+    travel.code[1]["flows"] = json!([]);
+    travel.sync().unwrap();
+    assert_eq!(travel.json("contracts/flows.json"), json!([own]));
+}
+
+#[test]
+fn a_personal_name_that_the_code_cannot_have_is_refused() {
+    let mut travel = Travel::synced();
+    travel.code[1]["mistakes"] = json!(["the saga trip lists `pasport` as personal"]);
+    assert!(travel.refusal().contains("`pasport`"));
 }
 
 #[test]

@@ -12,7 +12,8 @@ use crate::base::json;
 use crate::base::outcome::Failure;
 use crate::project::catalogue::{Catalogue, FLOWS};
 
-const PERSONAL: &str = "personal.json";
+/// The file that lists the fields with personal data.
+pub(crate) const PERSONAL: &str = "personal.json";
 
 /// One project's contracts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,10 +29,10 @@ pub(crate) struct ContractFiles {
 }
 
 /// `personal.json`.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Personal {
-    fields: Vec<String>,
+pub(crate) struct Personal {
+    pub(crate) fields: Vec<String>,
 }
 
 impl ContractFiles {
@@ -45,6 +46,7 @@ impl ContractFiles {
 
     /// Reads a project's contracts, which may not exist yet.
     pub(crate) fn read(name: &str, folder: &Path) -> anyhow::Result<Self> {
+        json::refuse_misnamed(folder, &["catalogue", "schemas", "waivers", FLOWS, PERSONAL])?;
         // Only the title is needed, so a broken file is left for `sync --check` to report.
         let asyncapi: Value = json::read_json(&folder.join("asyncapi.json")).unwrap_or_default();
         let title = asyncapi["info"]["title"].as_str().unwrap_or(name).to_owned();
@@ -88,6 +90,11 @@ impl ContractFiles {
     pub(crate) fn below<'a>(&'a self, folder: &'a str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
         let files = self.files.iter();
         files.filter_map(move |(name, bytes)| Some((name.strip_prefix(folder)?.strip_prefix('/')?, bytes.as_slice())))
+    }
+
+    /// Prefixes `problem` with the line of a file at which a JSON Pointer is.
+    pub(crate) fn at(&self, name: &str, pointer: &str, problem: &str) -> String {
+        format!("line {}: {problem}", self.files.get(name).map_or(1, |bytes| json::line_of(bytes, pointer)))
     }
 
     /// A file as JSON, if it is there.

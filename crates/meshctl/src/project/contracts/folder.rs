@@ -104,9 +104,9 @@ impl ContractFolder {
     fn take(&mut self, files: &ContractFiles, name: &str, bytes: &[u8]) -> anyhow::Result<()> {
         let body = json::plain(bytes).into_owned();
         // Adding a byte order mark or changing line endings does not count as editing a released file.
-        let clean = hash(String::from_utf8_lossy(&body).replace("\r\n", "\n").as_bytes());
-        let is_as_released = self.locked.get(name) == Some(&clean);
-        self.hashes.insert(name.to_owned(), if is_as_released { clean } else { hash(bytes) });
+        let windows = hash(clean(bytes).replace('\n', "\r\n").as_bytes());
+        let as_released = self.locked.get(name).filter(|locked| **locked == hash(bytes) || **locked == windows);
+        self.hashes.insert(name.to_owned(), as_released.cloned().unwrap_or_else(|| hash(clean(bytes).as_bytes())));
         match place(name) {
             Some(Place::Schema(event, major, revision)) => {
                 let (event, schema) = (event.to_owned(), read_schema(files, &format!("schemas/{name}"))?);
@@ -169,6 +169,11 @@ pub(crate) fn place(name: &str) -> Option<Place<'_>> {
 fn number(text: &str, before: &str, after: &str) -> Option<u16> {
     let digits = text.strip_prefix(before)?.strip_suffix(after)?;
     digits.parse().ok().filter(|number: &u16| *number > 0 && *digits == number.to_string())
+}
+
+/// A file's text without a byte order mark and with Unix line endings, which is the form that gets locked.
+pub(crate) fn clean(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(&json::plain(bytes)).replace("\r\n", "\n")
 }
 
 /// A file's hash, as recorded in the lock file.

@@ -8,8 +8,11 @@ use envelope::Timestamp;
 use serde_json::Value;
 
 use super::{Config, config};
-use crate::base::json::json_files;
+use crate::base::json::{json_files, refuse_misnamed};
 use crate::base::outcome::Failure;
+
+/// The files and folders of `nats/`. Each is optional, so a misspelt one would be replaced by its default.
+const LAYOUT: [&str; 5] = ["stream.json", "users.json", "streams", "buckets", "consumers"];
 
 /// Reads the configurations in a folder, by file name. A missing folder declares nothing. `mistake` validates each one, given
 /// its path, file name, declared name and fields.
@@ -42,6 +45,8 @@ pub(crate) fn buckets(directory: &Path) -> anyhow::Result<BTreeMap<String, Confi
 }
 
 pub(crate) fn consumers(directory: &Path) -> anyhow::Result<BTreeMap<String, Config>> {
+    // Every reader of `nats/` reads its consumers, so the names beside them are checked here.
+    directory.parent().map_or(Ok(()), |nats| refuse_misnamed(nats, &LAYOUT))?;
     read(directory, |path, file, name, config| {
         if name != file {
             Some(Failure::usage(format!("{path} declares the consumer {name}: rename one")))

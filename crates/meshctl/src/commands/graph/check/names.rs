@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use contracts::OutcomeKind;
 use contracts::catalogue::Reaction;
+use contracts::{Flow, OutcomeKind};
 
-use super::Finding;
+use super::{Finding, Severity};
+use crate::base::names::advice;
 use crate::commands::graph::model::{FactNode, Graph};
 use crate::project::catalogue::Catalogue;
 
@@ -44,6 +45,21 @@ pub(super) fn check(catalogue: &Catalogue, graph: &Graph) -> Vec<Finding> {
         findings.push(Finding::error("no-entry", "catalogue", "no event begins a flow"));
     }
     findings
+}
+
+/// Checks the events that a flow's steps name. A step that a misspelt event opens would never be late.
+pub(super) fn of_flow(graph: &Graph, flow: &Flow) -> Vec<Finding> {
+    let named = flow.steps.iter().flat_map(|step| std::iter::once(&step.after).chain(&step.given).chain(&step.expect));
+    let unknown: BTreeSet<&String> = named.filter(|event| graph.fact(event).is_none()).collect();
+    let finding = |event: &String| {
+        let advice = advice(event, graph.facts.iter().map(|known| known.fact.as_str()));
+        let detail = format!("a step names {event}, which no service declares: {advice}");
+        // The catalogue of another team may not have been named.
+        let is_ours = graph.facts.iter().any(|known| event.split('.').next() == Some(known.service.as_str()));
+        let severity = if is_ours || advice.ends_with('?') { Severity::Error } else { Severity::Warning };
+        Finding { severity, ..Finding::error("unknown-fact", &flow.name, detail) }
+    };
+    unknown.into_iter().map(finding).collect()
 }
 
 /// Checks that a subscriber reads exactly one major version, and that this version is published.
