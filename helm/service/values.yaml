@@ -136,7 +136,7 @@ relay:
       memory: 256Mi
 
 # For a program in another language, which `image` then names. `meshctl relay` runs in its pod, from `provisioning.image`, and posts
-# events to it. `meshctl sync` writes the first three values.
+# events to it. `meshctl sync` writes the first four values.
 sidecar:
   # -- The service's name in the mesh. If empty, there is no sidecar.
   of: ""
@@ -144,6 +144,8 @@ sidecar:
   subscribers: ""
   # -- The command, in the program's image, that migrates its own tables.
   migrate: []
+  # -- The program's variables, by name. They override `extraEnvFrom`; `extraEnv` overrides them, and null removes one.
+  env: {}
   # -- The port on which the program listens.
   port: 3000
   # -- Whether the Service offers that port too, for the program's own API. Otherwise it listens on loopback. Needs `existingSecret`.

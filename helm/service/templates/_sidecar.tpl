@@ -24,6 +24,19 @@ After `helm upgrade --reuse-values` from an older chart there are no values for 
 {{- end }}
 {{- end }}
 
+{{/* The program's own variables. One in `extraEnv` replaces one of the same name in `sidecar.env`, and a null removes it. */}}
+{{- define "service.programEnv" -}}
+{{- $extra := list }}
+{{- range .Values.extraEnv }}{{ $extra = append $extra .name }}{{ end }}
+{{- range $name, $value := .Values.sidecar.env }}
+{{- if and (kindIs "string" $value) (not (has $name $extra)) }}
+- name: {{ toJson $name }}
+  value: {{ $value | replace "$" "$$" | toJson }}
+{{- end }}
+{{- end }}
+{{- include "service.extraEnv" . }}
+{{- end }}
+
 {{/* The common part of the program's containers: `dict "root" $ "migrates" true`. They get no NATS credentials. */}}
 {{- define "service.programContainer" -}}
 image: {{ include "mesh-common.image" .root | quote }}
@@ -52,7 +65,7 @@ resources:
   env:
     {{- include "mesh-common.databaseEnv" $of | nindent 4 }}
     {{- include "mesh-common.migrationEnv" . | nindent 4 }}
-    {{- include "service.extraEnv" . | nindent 4 }}
+    {{- include "service.programEnv" . | nindent 4 }}
 {{- end }}
 {{- end }}
 
@@ -66,7 +79,7 @@ resources:
       value: {{ printf "%s:%d" (ternary (first $hosts) (last $hosts) $sidecar.expose) (int $sidecar.port) | quote }}
     {{- include "mesh-common.databaseEnv" (dict "root" .) | nindent 4 }}
     {{- include "service.webhookSecret" . | nindent 4 }}
-    {{- include "service.extraEnv" . | nindent 4 }}
+    {{- include "service.programEnv" . | nindent 4 }}
   {{- if $sidecar.expose }}
   ports:
     - name: program
@@ -92,6 +105,11 @@ resources:
 {{- end }}
 {{- if and $sidecar.of (eq (int $sidecar.port) (int .Values.config.port)) }}
 {{- fail (printf "%s: sidecar.port equals config.port: the program and the sidecar share the pod's ports" .Chart.Name) }}
+{{- end }}
+{{- range $name, $_ := $sidecar.env }}
+{{- if hasPrefix "MESH_" $name }}
+{{- fail (printf "%s: sidecar.env sets %s: variables with the prefix MESH_ are set by config, nats and database" $.Chart.Name $name) }}
+{{- end }}
 {{- end }}
 {{- if and $sidecar.expose (not (and $sidecar.of $sidecar.existingSecret)) }}
 {{- fail (printf "%s: sidecar.expose needs sidecar.of and sidecar.existingSecret: without signatures, any pod could post events to the program" .Chart.Name) }}

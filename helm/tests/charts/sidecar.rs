@@ -34,7 +34,8 @@ fn program_and_sidecar_share_a_pod_and_only_the_sidecar_has_nats_credentials() {
     }
     let (sidecar, program) = (&pod["containers"][0], &pod["containers"][1]);
     let declared = include_str!("../../../examples/polyglot/apps/members/subscribers.toml");
-    assert_eq!(variable(sidecar, "MESH_SUBSCRIBERS_TOML")["value"], declared);
+    let text = variable(sidecar, "MESH_SUBSCRIBERS_TOML")["value"].as_str().unwrap();
+    assert!(text.starts_with(&format!("{declared}\n[schemas]\n")), "{text}");
     assert_eq!(variable(sidecar, "MESH_PROGRAM_URL")["value"], "http://127.0.0.1:3000");
     assert_eq!(variable(program, "MESH_LISTEN")["value"], "127.0.0.1:3000");
 }
@@ -66,4 +67,17 @@ fn a_teams_image_keeps_its_released_default_tag_while_ours_follows_the_chart() {
     let containers = &rendering.manifest.of("Deployment")[0].pod()["containers"];
     assert_eq!(containers[0]["image"], concat!("event-mesh/meshctl:", env!("CARGO_PKG_VERSION")));
     assert_eq!(containers[1]["image"], "polyglot/members:0.1.0");
+}
+
+#[test]
+fn the_program_and_its_migration_get_its_variables_unless_extra_env_replaces_them() {
+    let set = ["sidecar.env.PRICE=$5", "sidecar.env.REGION=dev", "extraEnv[0].name=REGION", "extraEnv[0].value=eu"];
+    let rendering = members(&set);
+    let pod = rendering.manifest.of("Deployment")[0].pod();
+    for list in [&pod["initContainers"], &pod["containers"]] {
+        // Kubernetes reads `$$` as one `$`.
+        assert_eq!([&variable(&list[1], "PRICE")["value"], &variable(&list[1], "REGION")["value"]], ["$$5", "eu"]);
+        assert_eq!(variable(&list[0], "PRICE"), &Value::Null);
+    }
+    assert!(refusal(&["sidecar.env.MESH_LISTEN=x"]).contains("sidecar.env sets MESH_LISTEN"));
 }

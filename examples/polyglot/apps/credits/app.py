@@ -1,6 +1,7 @@
 """The web server and the database pool."""
 
 import os
+from contextlib import suppress
 from datetime import datetime
 from typing import Generic, TypeVar
 
@@ -25,11 +26,14 @@ class Delivery(BaseModel, Generic[Data]):
 
 
 async def verify_signature(request: Request) -> None:
-    if secret := os.environ.get("MESH_WEBHOOK_SECRET"):
-        try:
-            Webhook(secret.strip()).verify(await request.body(), dict(request.headers))
-        except (WebhookVerificationError, ValueError) as error:
-            raise HTTPException(401, str(error)) from error
+    if not (secrets := os.environ.get("MESH_WEBHOOK_SECRET")):
+        return
+    # While one secret replaces another, the variable holds both.
+    for secret in secrets.split():
+        with suppress(WebhookVerificationError, ValueError):
+            Webhook(secret).verify(await request.body(), dict(request.headers))
+            return
+    raise HTTPException(401, "no secret has signed the request, or its timestamp is too far off")
 
 
 app = FastAPI()

@@ -1,6 +1,6 @@
 FROM node:24-slim
 WORKDIR /app
 COPY . .
-RUN npm install --omit=dev --no-audit --no-fund
+RUN npm run build
 USER 65532:65532
 CMD ["node", "--import", "tsx", "main.ts"]

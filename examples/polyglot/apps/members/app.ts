@@ -11,17 +11,31 @@ export interface Delivery<Data> {
 }
 
 const { MESH_DATABASE_URL = "", MESH_LISTEN = "127.0.0.1:3000", MESH_WEBHOOK_SECRET } = process.env;
-const webhook = MESH_WEBHOOK_SECRET ? new Webhook(MESH_WEBHOOK_SECRET.trim()) : undefined;
+// While one secret replaces another, the variable holds both.
+const webhooks = MESH_WEBHOOK_SECRET?.match(/\S+/g)?.map((secret) => new Webhook(secret)) ?? [];
 const verified = new WeakSet<object>();
 
 export const sql = postgres(MESH_DATABASE_URL);
 export const app = Fastify({ logger: { level: "warn" } });
 
+/** Returns the event if one of the secrets has signed it. */
+function verify(body: string, headers: Record<string, string>): unknown {
+  const errors: unknown[] = [];
+  for (const webhook of webhooks) {
+    try {
+      return webhook.verify(body, headers);
+    } catch (error) {
+      errors.push(error);
+    }
+  }
+  throw new AggregateError(errors, "no secret has signed the request");
+}
+
 // A signature covers the body as it was sent, so it is verified before parsing.
 app.addContentTypeParser<string>("application/cloudevents+json", { parseAs: "string" }, (request, body, done) => {
   let event: unknown;
   try {
-    event = webhook ? webhook.verify(body, request.headers as Record<string, string>) : JSON.parse(body);
+    event = MESH_WEBHOOK_SECRET ? verify(body, request.headers as Record<string, string>) : JSON.parse(body);
     verified.add(request);
   } catch (error) {
     request.log.warn(error);

@@ -45,8 +45,8 @@ const TYPESCRIPT: Templates = Templates {
 };
 
 const PYTHON: Templates = Templates {
-    common: of_example!("credits": ".dockerignore", ".gitignore", "Dockerfile", "app.py", "build.sh", "migrate.py", "pyproject.toml", "requirements.txt",
-        "requirements-dev.txt"),
+    common: of_example!("credits": ".dockerignore", ".gitignore", "Dockerfile", "app.py", "body.py", "build.sh", "migrate.py", "pyproject.toml",
+        "requirements.txt", "requirements-dev.txt"),
     main: "main.py",
     subscriber: template!("app/main.py.in"),
     route: template!("app/route.py.in"),

@@ -8,7 +8,7 @@ use sqlx::PgPool;
 use testkit::{ChildProcess, wait};
 use uuid::Uuid;
 
-use super::{PATIENCE, Project, execute, until};
+use super::{PATIENCE, Project, SECRET, execute, until};
 use crate::each;
 use crate::travel::{checkout, run};
 
@@ -56,6 +56,8 @@ impl Dev {
             project.expect(0, line).await;
         }
         project.use_cached_packages();
+        // Programs and sidecars are in the middle of changing the secret.
+        project.variables.push(("MESH_WEBHOOK_SECRET", format!("whsec_{} {SECRET}", "A".repeat(32)).into()));
         for (service, ..) in SERVICES {
             project.replace(&format!("nats/consumers/{service}.json"), "30000000000", "10000000000");
         }
@@ -207,6 +209,7 @@ async fn generated_services_run_and_replay_in_a_project_without_rust() {
         project.expect(0, line).await;
     }
     assert!(!project.root.join("Cargo.toml").exists());
+    add_optional_fields(&project).await;
     project.use_cached_packages();
     let shown = project.expect(0, "demo").await.out;
     assert!(shown.contains("2 of 2 flows finished") && shown.contains("flow.jsonl: the same"), "{shown}");
@@ -214,6 +217,34 @@ async fn generated_services_run_and_replay_in_a_project_without_rust() {
     tsc.args(["--project", "apps/notes"]);
     let checked = run(tsc).await;
     assert_eq!(checked.code, 0, "{checked:?}");
+
+    let fields = || AWKWARD_NAMES.iter().map(|name| (*name, json!("2026-01-05")));
+    let full: Value = fields().chain([("key", json!("k")), ("inner", fields().collect())]).collect();
+    for body in [full, json!({ "key": "k", "inner": {} })] {
+        let mut python = project.command("python3");
+        python.args(["-W", "error", "-c", ROUND_TRIP, &body.to_string()]).current_dir(project.root.join("apps/memos"));
+        let ran = run(python).await;
+        assert_eq!(serde_json::from_str::<Value>(&ran.out).ok(), Some(body), "{ran:?}");
+    }
+}
+
+/// Names that Python, pydantic or the generated module itself uses.
+const AWKWARD_NAMES: [&str; 10] =
+    ["from", "class", "date", "str", "json", "copy", "schema", "model_config", "model_dump_json", "self"];
+const ROUND_TRIP: &str = "import sys; from events.memos_note_requested_v1 import NoteRequested as Body
+print(Body.model_validate_json(sys.argv[1]).model_dump_json())";
+
+/// The demo's request has none of these fields.
+async fn add_optional_fields(project: &Project) {
+    let path = project.root.join("contracts/schemas/memos.note_requested/v1/r1.schema.json");
+    let mut schema: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    let day = json!({ "description": "A day.", "type": "string", "format": "date", "pattern": "^[0-9-]{10}$" });
+    let mut fields: Value = AWKWARD_NAMES.iter().map(|name| (*name, day.clone())).collect();
+    fields["inner"] = json!({ "description": "More days.", "type": "object", "properties": fields.clone() });
+    fields["key"] = schema["properties"]["key"].take();
+    schema["properties"] = fields;
+    fs::write(path, schema.to_string()).unwrap();
+    project.expect(0, "sync --redraft memos.note_requested").await;
 }
 
 #[tokio::test]
@@ -229,6 +260,17 @@ async fn sync_follows_the_subscribers_file() {
         assert!(read(file).contains("audit.note_taken"), "{file}");
     }
     assert!(read("nats/users.json").contains("evt.notes."));
+    assert!(read("apps/notes/Dockerfile").contains("RUN npm run build\n"));
+
+    let env = r#"env = { REGION = "eu: 1", FILE = "{data}/notes", MESH_LOG = "debug" }"#;
+    project.replace("mesh.toml", "[services.notes]\n", &format!("[services.notes]\n{env}\n"));
+    project.expect(0, "sync").await;
+    let values = read("helm/values/notes.yaml");
+    for part in
+        ["\n  env:\n    \"REGION\": \"eu: 1\"\n  subscribers:", "# \"FILE\" is left out", "# \"MESH_LOG\" is left out"]
+    {
+        assert!(values.contains(part), "{values}");
+    }
 
     project.replace("apps/notes/subscribers.toml", "audit.note_taken", "orders.order_created");
     project.expect(1, "sync --check").await;
