@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anyhow::{Context, anyhow};
 use futures_util::future::BoxFuture;
 use jsonschema::Validator;
-use mesh::remote::{Post, RemoteSubscriber, RepliedEvent, ReplyEvent, Transport};
+use mesh::remote::{Mode, Post, RemoteSubscriber, RepliedEvent, ReplyEvent, Transport};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -48,9 +48,13 @@ pub(super) fn enforce(
         rows.push(json!({ "event_type": event_type.to_string(), "emitters": emitters, "schema": schema }));
     }
     let validators = Arc::new(validators);
-    let checked = |subscriber: RemoteSubscriber| RemoteSubscriber {
-        transport: Box::new(Checked { transport: subscriber.transport, validators: Arc::clone(&validators) }),
-        ..subscriber
+    let checked = |mut subscriber: RemoteSubscriber| {
+        // The events in any other subscriber's reply are not published, so they must not fail its delivery.
+        if subscriber.mode == Mode::Reply && !subscriber.publishes.is_empty() {
+            let validators = Arc::clone(&validators);
+            subscriber.transport = Box::new(Checked { transport: subscriber.transport, validators });
+        }
+        subscriber
     };
     Ok((subscribers.map(|all| all.into_iter().map(checked).collect()), Some(rows.into())))
 }

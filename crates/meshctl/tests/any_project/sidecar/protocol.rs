@@ -3,7 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use serde_json::Value;
-use testkit::{install, wait};
+use sqlx::AssertSqlSafe;
+use testkit::{ChildProcess, install, wait};
 
 use super::scripted::Scripted;
 use super::{PATIENCE, until};
@@ -37,6 +38,22 @@ async fn assert_details(world: &Scripted, details: &[(&str, &str)]) {
     }
 }
 
+/// Waits until the sidecar's own HTTP interface answers with this text.
+async fn until_served(sidecar: &ChildProcess, path: &str, expected: &str) {
+    let served = wait::until(expected, PATIENCE, || async {
+        let log = sidecar.log_tail(10_000);
+        let started = log.lines().find(|line| line.contains("starting")).ok_or("not started")?;
+        let port: String =
+            started.split("127.0.0.1:").nth(1).unwrap().chars().take_while(char::is_ascii_digit).collect();
+        let request =
+            reqwest::Client::builder().no_proxy().build().unwrap().get(format!("http://127.0.0.1:{port}{path}"));
+        let response = request.send().await.unwrap();
+        let answer = format!("{} {}", response.status(), response.text().await.unwrap());
+        if answer.contains(expected) { Ok(()) } else { Err(answer) }
+    });
+    served.await.unwrap();
+}
+
 async fn fix_and_redrive(world: &Scripted) {
     world.program.is_fixed.store(true, Ordering::SeqCst);
     world.project.expect(0, "dead redrive --service notes --yes --because fixed").await;
@@ -48,10 +65,13 @@ async fn the_status_and_the_claim_decide_and_a_program_that_is_down_uses_no_atte
     let mut world = Scripted::new("attempts = 2").await;
     let sidecar = world.sidecar();
     world.publish(&["fine"]).await;
-    let paused =
-        || async { sidecar.log_tail(50).contains("the program does not listen").then_some(()).ok_or("not paused") };
+    let paused = || async { sidecar.log_tail(50).contains("deliveries paused").then_some(()).ok_or("not paused") };
     wait::until("a failed probe", PATIENCE, paused).await.unwrap();
+    for expected in ["503 Service Unavailable", "the program does not listen"] {
+        until_served(&sidecar, "/readyz", expected).await;
+    }
     world.listen();
+    until_served(&sidecar, "/readyz", "200 OK").await;
     until(&world.pool, NOTES, "fine1").await;
     the_official_libraries_read_the_first_request(&world).await;
 
@@ -78,11 +98,69 @@ async fn the_status_and_the_claim_decide_and_a_program_that_is_down_uses_no_atte
         let claim = sqlx::query_scalar::<_, bool>("select mesh.claim($1::jsonb ->> 'delivery')").bind(&body);
         assert!(!claim.fetch_one(&world.pool).await.unwrap(), "a late copy of a request got its claim: {body}");
     }
+    world.program.is_fixed.store(false, Ordering::SeqCst);
+    a_closed_connection_costs_only_a_poison_event_its_attempts(&world).await;
+    a_failure_after_a_committed_claim_is_reported(&world, &sidecar).await;
+    sql_functions_take_the_types_that_publish_casts(&world).await;
+}
+
+async fn sql_functions_take_the_types_that_publish_casts(world: &Scripted) {
+    let mut tx = world.pool.begin().await.unwrap();
+    let uuid = "00000000-0000-0000-0000-0000000000ab";
+    for (value, cast) in [("1", ""), ("2", "::varchar"), ("3", "::smallint"), ("4", "::bigint"), (uuid, "::uuid")] {
+        let calls = format!(
+            "select mesh.set_context('tenant', '{value}'{cast}),
+                    mesh.schedule('notes.note_requested.v1', '{value}'{cast}, jsonb_build_object('key', '{value}'), '1 day',
+                                  emitter => 'request-note')"
+        );
+        sqlx::query(AssertSqlSafe(calls)).execute(&mut *tx).await.unwrap();
+        let cancel = format!(
+            r#"select mesh.cancel_scheduled('notes.note_requested', '{value}'{cast}) from mesh.scheduled
+               where headers[1]::jsonb @> '[["ce-ctxtenant", "{value}"]]'"#
+        );
+        assert_eq!(sqlx::query_scalar::<_, i32>(AssertSqlSafe(cancel)).fetch_one(&mut *tx).await.unwrap(), 1);
+    }
+    for argument in ["ticket", "ticket::varchar", "to_json(ticket)", "to_jsonb(ticket)"] {
+        let twice = format!(
+            "with made as materialized (
+                 select json_build_object('occurrence', gen_random_uuid(), 'subscriber', 's', 'timeout_ms', 60000)::text as ticket
+             )
+             select array[mesh.claim({argument}), mesh.claim({argument})] from made"
+        );
+        let claims: Vec<bool> = sqlx::query_scalar(AssertSqlSafe(twice)).fetch_one(&mut *tx).await.unwrap();
+        assert_eq!(claims, [true, false], "{argument}");
+    }
+    tx.rollback().await.unwrap();
+}
+
+async fn a_closed_connection_costs_only_a_poison_event_its_attempts(world: &Scripted) {
+    world.publish(&["closed", "closed", "crashed", "crashed", "poison", "unavailable"]).await;
+    let attempts = "select string_agg(key || attempt, ' ' order by key) from note where key in ('closed', 'crashed')";
+    until(&world.pool, attempts, "closed1 closed1 crashed1 crashed1").await;
+    until(&world.pool, DEAD_LETTERS, "poison attempts_exhausted 2, unavailable attempts_exhausted 2").await;
+    assert_eq!(["closed", "crashed", "unavailable"].map(|key| world.program.requests_for(key)), [3, 2, 2]);
+}
+
+async fn a_failure_after_a_committed_claim_is_reported(world: &Scripted, sidecar: &ChildProcess) {
+    until(&world.pool, "select count(*) from mesh.inbox where failed_after_claim", 2).await;
+    until_served(sidecar, "/metrics", "inbox_failed_after_claim_total{subscriber=\"take-note\"} 2").await;
+    let log = sidecar.log_tail(10_000);
+    assert!(
+        log.lines().any(|line| line.contains("WARN") && line.contains("400 Bad Request: the shelf is full")),
+        "{log}"
+    );
+    assert!(log.contains("its events, which need"), "the reply for `fine` has an event: {log}");
+    for (key, is_marked) in [("committed", true), ("crashed", true), ("fine", false)] {
+        let shown = world.project.expect(0, &format!("flows show {key}")).await.out;
+        assert_eq!(shown.contains("notes/take-note failed on NoteRequested after its claim"), is_marked, "{shown}");
+    }
 }
 
 async fn the_official_libraries_read_the_first_request(world: &Scripted) {
     let (_, headers, body) = world.program.requests.lock().unwrap()[0].clone();
     let headers: Value = headers.iter().map(|(name, value)| (name.as_str(), value.to_str().unwrap())).collect();
+    let event: Value = serde_json::from_str(&body).unwrap();
+    assert_eq!(headers["traceparent"].as_str().unwrap(), event["traceparent"]);
     let sdk = install::python_packages(PYTHON_SDK).await.unwrap();
     for (program, flag, script) in [("node", "-e", READ_IN_NODE), ("python3", "-c", READ_IN_PYTHON)] {
         let mut command = world.project.command(program);
@@ -96,10 +174,12 @@ async fn the_official_libraries_read_the_first_request(world: &Scripted) {
 async fn a_slow_huge_or_malformed_reply_costs_only_its_delivery() {
     let mut world = Scripted::new("mode = 'reply'\nattempts = 1\ntimeout = '5s'").await;
     world.listen();
-    let _sidecar = world.sidecar();
-    world.publish(&["slow", "huge", "malformed", "moved", "null", "undeclared", "fine"]).await;
-    until(&world.pool, "select count(*) from mesh.dead_letter", 6).await;
+    let sidecar = world.sidecar();
+    world.publish(&["slow", "huge", "malformed", "moved", "null", "undeclared", "gzip", "context", "fine"]).await;
+    until(&world.pool, "select count(*) from mesh.dead_letter", 8).await;
     let details = [
+        ("gzip", "`Content-Encoding: gzip`"),
+        ("context", "`ctxTenant` needs a value, and 1 to 17 lower-case letters"),
         ("slow", "took longer than 5s"),
         ("huge", "more than 1048576 bytes"),
         ("malformed", "at line 1 column 1"),
@@ -111,12 +191,20 @@ async fn a_slow_huge_or_malformed_reply_costs_only_its_delivery() {
     until(&world.pool, TAKEN, 2).await;
 
     fix_and_redrive(&world).await;
-    until(&world.pool, TAKEN, 2 * 7).await;
-    until(&world.pool, "select version from mesh.key_version where partition_key = 'all'", 7).await;
-    let requests = world.program.requests.lock().unwrap();
+    until(&world.pool, TAKEN, 2 * 9).await;
+    until(&world.pool, "select version from mesh.key_version where partition_key = 'all'", 9).await;
+    let requests = world.program.requests.lock().unwrap().clone();
     assert!(requests.iter().all(|(uri, ..)| uri == "/events/take-note"));
     let ids: std::collections::HashSet<_> = requests.iter().map(|(_, headers, _)| &headers["webhook-id"]).collect();
-    assert_eq!((requests.len(), ids.len()), (7 + 6, 7), "a redrive keeps the idempotency key");
+    assert_eq!((requests.len(), ids.len()), (9 + 8, 9), "a redrive keeps the idempotency key");
+
+    world.program.is_fixed.store(false, Ordering::SeqCst);
+    world.publish(&["attributes", "closed", "closed"]).await;
+    until(&world.pool, TAKEN, 2 * 9 + 1 + 2 * 2).await;
+    let attributed = r#"select string_agg(partition_key || ' ' || convert_from(payload, 'UTF8'), ', ') from mesh.outbox_sent
+                        where headers::jsonb @> '[["ce-ctxregion", "eu"]]'"#;
+    until(&world.pool, attributed, r#"shelf {"key":"shelf"}"#).await;
+    assert!(sidecar.log_tail(10_000).contains("the attribute `priority`"));
 }
 
 #[tokio::test]

@@ -118,6 +118,11 @@ impl Script {
     }
 }
 
+/// Ends the connection's task without an answer, and without the message of a panic.
+fn close_connection() -> Response {
+    std::panic::resume_unwind(Box::new(()))
+}
+
 async fn answer(State(script): State<Arc<Script>>, uri: Uri, headers: HeaderMap, body: String) -> Response {
     let event: Value = serde_json::from_str(&body).unwrap();
     script.requests.lock().unwrap().push((uri, headers, body));
@@ -126,6 +131,25 @@ async fn answer(State(script): State<Arc<Script>>, uri: Uri, headers: HeaderMap,
     match key {
         "busy" if script.requests_for(key) < 3 => {
             (StatusCode::TOO_MANY_REQUESTS, [("retry-after", "0")]).into_response()
+        }
+        // The first event of these keys leaves a used connection, which closes on the second.
+        "closed" if script.requests_for(key) == 2 => close_connection(),
+        "crashed" if script.requests_for(key) == 2 => {
+            script.commit(&event, event_type).await.unwrap();
+            close_connection()
+        }
+        "poison" => close_connection(),
+        "unavailable" => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+        "gzip" => ([("content-encoding", "gzip")], [0x1f_u8, 0x8b]).into_response(),
+        "context" => {
+            json!({ "type": event_type, "ctxTenant": "other", "data": { "key": key } }).to_string().into_response()
+        }
+        "attributes" => {
+            let headers = [("content-type", "application/cloudevents+json"), ("ce-type", event_type)];
+            let attributed = json!({
+                "type": event_type, "partitionkey": "shelf", "ctxregion": "eu", "priority": 1, "data": { "key": "shelf" }
+            });
+            (headers, attributed.to_string()).into_response()
         }
         "failing" => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
         "rejected" => (StatusCode::UNPROCESSABLE_ENTITY, "no\u{1b}such note").into_response(),
@@ -146,7 +170,8 @@ async fn answer(State(script): State<Arc<Script>>, uri: Uri, headers: HeaderMap,
             StatusCode::CONFLICT.into_response()
         }
         _ => match script.commit(&event, event_type).await {
-            Ok(()) if key == "committed" => StatusCode::BAD_REQUEST.into_response(),
+            Ok(()) if key == "committed" => (StatusCode::BAD_REQUEST, "the shelf is full").into_response(),
+            Ok(()) if key == "fine" => ([("ce-type", event_type)], "{}").into_response(),
             Ok(()) => "OK".into_response(),
             Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
         },
