@@ -111,6 +111,11 @@ pub(crate) async fn tick<T: Timer>(
 ) -> Result<Progress, Failure> {
     // A tick that does not call `continue_flow` starts a new flow. A fresh root id keeps its events unique.
     let mut tx = Tx::begin_root(&pool.into(), &context, T::NAME, context.clock.draw_id()).await?;
+    // A tick that began before a failover gets its transaction only after the recovery.
+    if !context.history.is_complete() {
+        tx.rollback().await?;
+        return Ok(Progress::Idle);
+    }
     match timer.tick(&mut tx).await {
         Ok(progress) => {
             tx.commit().await?;
