@@ -6,6 +6,8 @@
 //!
 //! `SIMULATION_SEEDS=17..18` selects other seeds. A single seed prints each step.
 
+#![expect(clippy::expect_used, clippy::panic, reason = "the model fails a test by panicking, as tests do")]
+
 mod broker;
 mod plan;
 mod replica;

@@ -66,6 +66,8 @@ pub(crate) enum Answer {
     Read(Read<Event>),
 }
 
+type PendingAnswer = Pin<Box<dyn Future<Output = Answer>>>;
+
 /// A worker's job. Its messages have one key.
 #[derive(Debug)]
 pub(crate) enum Work {
@@ -89,7 +91,7 @@ pub(crate) struct Replica {
     /// Running work, by key.
     pub(crate) running: [Option<Work>; KEYS.len()],
     /// The running request, and how many there have been.
-    pub(crate) request: (Option<Pin<Box<dyn Future<Output = Answer>>>>, u32),
+    pub(crate) request: (Option<PendingAnswer>, u32),
     /// The number of the pull; `None` while it is disconnected.
     pub(crate) pull: Option<u32>,
     pub(crate) paused_until: Millis,

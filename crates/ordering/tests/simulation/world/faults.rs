@@ -44,7 +44,9 @@ impl World {
         let Some(replica) = &mut self.replicas[index] else { return };
         match step {
             Step::Stop => replica.is_stopping = true,
-            Step::Pause(length) => replica.paused_until = replica.paused_until.max(self.now + length),
+            // A pause is never extended: what had waited for its first end would be overtaken by what came later.
+            Step::Pause(_) if replica.paused_until >= self.now => {}
+            Step::Pause(length) => replica.paused_until = self.now + length,
             Step::LoseDatabase(length) => replica.database_back_at = Some(self.now + length),
             Step::Disconnect(length) => {
                 replica.pull = None;
