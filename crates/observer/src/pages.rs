@@ -21,6 +21,7 @@ use minijinja::context;
 use minijinja::value::Serde;
 use serde::Deserialize;
 
+use crate::query::Version;
 use crate::{FlowFilter, Observer, Paging};
 use page::{Failure, Page};
 
@@ -75,7 +76,8 @@ async fn flow(
         Err(error) => return page.fail(error.into()),
     };
     let limit = paging.limit;
-    match observer.timeline(&page.caller, &id, &Paging { limit: limit.or(Some(TIMELINE_LIMIT)), ..paging }).await {
+    let paging = Paging { limit: limit.or(Some(TIMELINE_LIMIT)), ..paging };
+    match observer.timeline_in(Version::Newest, &page.caller, &id, &paging).await {
         Ok(found) => {
             let timeline = timeline::draw(&found.detail);
             let content = context! { detail => Serde(&found), timeline => Serde(timeline), limit => Serde(limit) };

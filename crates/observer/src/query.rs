@@ -12,4 +12,5 @@ mod subscriber;
 
 pub use filter::{DeadFilter, FlowFilter};
 pub(crate) use filter::{parameter, parse};
+pub(crate) use flow::Version;
 pub use paging::Paging;

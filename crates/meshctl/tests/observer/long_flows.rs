@@ -99,8 +99,8 @@ async fn a_dual_published_event_shows_its_newest_body_also_from_the_next_page(me
     api.has_read(mesh.publish([older, newer]).await).await;
     for limit in [1, 2] {
         let event = &api.get(&format!("flows/dual?limit={limit}")).await["events"][0];
-        assert_eq!([&event["event_type"], &event["summary"]], ["orders.order_created.v2", "channel kiosk"]);
-        assert!(event["body"].as_str().unwrap().contains("kiosk"), "{event}");
+        assert_eq!(event["event_type"], "orders.order_created.v1", "programs get the oldest version");
+        assert!(api.text(&format!("/flows/dual?limit={limit}")).await.contains("channel kiosk"));
     }
 }
 

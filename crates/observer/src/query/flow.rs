@@ -37,6 +37,16 @@ struct Context<'a> {
     model: &'a Model,
     mask: &'a Mask,
     deliveries: &'a [(String, Delivered)],
+    version: Version,
+}
+
+/// The version of a dual-published event whose type, headers and body are shown.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Version {
+    /// For programs, whose answer must not change when a publisher adds a version.
+    Oldest,
+    /// For people.
+    Newest,
 }
 
 impl Observer {
@@ -53,6 +63,16 @@ impl Observer {
     /// # Errors
     /// When there is no such flow, the limit is out of range, or the database is unavailable.
     pub async fn timeline(&self, caller: &Caller, name: &str, paging: &Paging) -> Result<TimelinePage, Error> {
+        self.timeline_in(Version::Oldest, caller, name, paging).await
+    }
+
+    pub(crate) async fn timeline_in(
+        &self,
+        version: Version,
+        caller: &Caller,
+        name: &str,
+        paging: &Paging,
+    ) -> Result<TimelinePage, Error> {
         let (status, model, flow_id) = (self.status(), self.model(), ids::flow(name.trim()));
         let (limit, now) = (paging.checked_limit()?, clock::now());
         let cursor = match (paging.cursor, paging.event) {
@@ -86,6 +106,7 @@ impl Observer {
             model: &model,
             mask: &mask,
             deliveries: &deliveries,
+            version,
         };
         let events: Vec<Event> = shown.into_iter().map(|event| context.event(event)).collect();
         let expected: Vec<ExpectedStep> = timeline.expected.iter().map(expected_step).collect();
@@ -176,8 +197,10 @@ impl Observer {
 
 impl Context<'_> {
     fn event(&self, event: &TimelineEvent) -> Event {
-        let Self { timeline, related, page, model, mask, deliveries } = self;
-        let row = page.rows.iter().chain(&page.related).find(|row| row.stream_sequence == event.newest_sequence());
+        let Self { timeline, related, page, model, mask, deliveries, version } = self;
+        let newer = event.twins.last().filter(|_| *version == Version::Newest);
+        let stream_sequence = newer.map_or(event.stream_sequence, |newer| newer.stream_sequence);
+        let row = page.rows.iter().chain(&page.related).find(|row| row.stream_sequence == stream_sequence);
         let is_cause = |cause: &&TimelineEvent| {
             event.caused_by.is_some_and(|id| cause.id == id || cause.twins.iter().any(|version| version.id == id))
         };
@@ -194,7 +217,7 @@ impl Context<'_> {
             id: event.id,
             event: event.fact().to_owned(),
             name: display_name(event.fact()),
-            event_type: event.twins.last().map_or(&event.event_type, |newest| &newest.event_type).clone(),
+            event_type: newer.map_or(&event.event_type, |newer| &newer.event_type).clone(),
             service: event.service.clone(),
             handler: event.speaker.clone(),
             key: mask.text(&event.key),

@@ -158,7 +158,7 @@ pub struct Event {
     pub event: String,
     /// The name for display, such as `OrderCreated`.
     pub name: String,
-    /// `<domain>.<event>.v<major>`. Of a dual-published event it is the newest version, as are the summary, headers and body.
+    /// `<domain>.<event>.v<major>`. Of a dual-published event it is the oldest version, as are the summary, headers and body.
     pub event_type: String,
     /// The service that published it.
     pub service: String,
