@@ -3,6 +3,7 @@
 //! Each folder of `tests/released-data` was written by the programs of one release, through [`record`]:
 //! `cargo xtask released data COMMIT`.
 
+mod projects;
 mod tools;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,8 @@ use acceptance::checker::{self, Expected, Mail, Record};
 use acceptance::shop::{Bed, End, Flow, Forged, Request, Service, Shop, ShopBuilder, Workload, order_request};
 use anyhow::{Context, Result, ensure};
 use async_nats::jetstream;
+use async_nats::jetstream::consumer::PullConsumer;
+use futures_util::StreamExt;
 use futures_util::future::try_join_all;
 use meshctl::outcome::Outcome;
 use serde::{Deserialize, Serialize};
@@ -30,6 +33,8 @@ const STORES: &str = "stores.tar.gz";
 const CLIENTS: &str = "clients.json";
 /// The first release, from before installed declarations, the observer, captures and `mesh.toml`.
 const WITHOUT_TOOLS: &str = "b4f7d95";
+/// The releases from before sagas, the sidecar and recorded requests.
+const WITHOUT_PROJECTS: [&str; 2] = [WITHOUT_TOOLS, "251450b"];
 
 /// The state of the clients and the mail server when the release stopped.
 #[derive(Serialize, Deserialize)]
@@ -61,10 +66,28 @@ fn what_a_release_stored_opens_whole_and_its_unfinished_work_is_done_once() -> R
         ensure!(!releases.is_empty(), "no release is recorded");
         let checks = releases.iter().map(|release| async move {
             let tools = async { if release.ends_with(WITHOUT_TOOLS) { Ok(()) } else { tools::check(release).await } };
-            tokio::try_join!(upgrade(release), tools).with_context(|| format!("the upgrade from {}", release.display()))
+            let sidecars =
+                async { if has_projects(release) { projects::check_sidecars(release).await } else { Ok(()) } };
+            tokio::try_join!(upgrade(release), tools, sidecars)
+                .with_context(|| format!("the upgrade from {}", release.display()))
         });
         try_join_all(checks).await.map(drop)
     })
+}
+
+fn has_projects(release: &Path) -> bool {
+    !WITHOUT_PROJECTS.iter().any(|commit| release.ends_with(commit))
+}
+
+/// Today's capture of an order holds the request that the release has recorded for it.
+async fn ensure_request_is_captured(shop: &Shop, reply: &str) -> Result<()> {
+    let (reply, folder) = (serde_json::from_str::<Value>(reply)?, testkit::scratch::dir("capture")?);
+    let (order_id, file) = (reply["order_id"].as_str().context("an order")?, folder.path().join("order.jsonl"));
+    meshctl(shop, &["capture", order_id, "--output", &file.to_string_lossy()]).await?;
+    let capture = fs::read_to_string(file)?;
+    let is_request = |line: &str| line.contains("mesh.requests") && line.contains("/orders") && line.contains("1250");
+    ensure!(capture.lines().any(is_request), "{capture}");
+    Ok(())
 }
 
 /// The shop before and after the upgrade. The recorded data keeps its timestamps, so it must not expire.
@@ -93,6 +116,9 @@ async fn upgrade(release: &Path) -> Result<()> {
     let repeated = shop.settle(&keyed_order(*customer, sku)).await?;
     ensure!(repeated.header("idempotency-replayed") == Some("true"), "the key is not known: {}", repeated.text);
     ensure!((repeated.status, &repeated.text) == (201, reply), "{reply} has become {}", repeated.text);
+    if has_projects(release) {
+        ensure_request_is_captured(&shop, reply).await?;
+    }
 
     ensure!(shop.dead_letters(Service::Payments, &json!({})).await?.len() == 1);
     ensure!(shop.mail_letters().await?.len() == before.refused_mails);
@@ -176,6 +202,9 @@ async fn record(checkout: &Path, folder: &Path) -> Result<()> {
         .await?;
     shop.mailed().await?;
     let stream = jetstream::new(shop.nats().admin().await?).get_stream("EVT").await?;
+    // The stopped process may have no request open any more, so the test takes a message in its place.
+    let durable: PullConsumer = stream.get_consumer("payments").await.map_err(|error| anyhow::anyhow!(error))?;
+    durable.fetch().max_messages(1).messages().await?.next().await;
     let unacknowledged = || async {
         let pending = stream.consumer_info("payments").await.map_err(|error| error.to_string())?.num_ack_pending;
         if pending > 1 { Ok(()) } else { Err(format!("there are {pending}")) }
@@ -201,5 +230,6 @@ async fn record(checkout: &Path, folder: &Path) -> Result<()> {
     };
     shop.forget_logs();
     fs::write(folder.join(CLIENTS), serde_json::to_string_pretty(&clients)? + "\n")?;
-    recorder.save(folder).await
+    recorder.save(folder).await?;
+    projects::record(checkout, folder).await
 }

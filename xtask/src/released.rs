@@ -40,6 +40,8 @@ impl Released {
                     "shop-under-test",
                     "--bin",
                     "meshctl",
+                    "--bin",
+                    "subscriptions",
                 ]))?;
                 // The upgrade test provides the load and the servers, and tests the new recording at once.
                 let mut test = tree::cargo(&["test", "--workspace", "--test", "e2e", "upgrade::"]);

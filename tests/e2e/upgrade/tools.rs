@@ -19,9 +19,9 @@ use uuid::Uuid;
 
 use super::STORES;
 
-const MESHCTL: &str = env!("CARGO_BIN_EXE_meshctl-under-test");
+pub(super) const MESHCTL: &str = env!("CARGO_BIN_EXE_meshctl-under-test");
 const SHOP: &str = env!("CARGO_BIN_EXE_shop-under-test");
-const LIMIT: Duration = Duration::from_secs(120);
+pub(super) const LIMIT: Duration = Duration::from_secs(120);
 
 /// The archive with the files below. The installed declarations are in the NATS store of [`STORES`].
 const TOOLS: &str = "tools.tar.gz";
@@ -89,19 +89,22 @@ pub(super) async fn check(release: &Path) -> Result<()> {
     let folder = scratch::dir("tools")?;
     let files = folder.path();
     output(Command::new("tar").arg("-xzf").arg(release.join(TOOLS)).arg("-C").arg(files)).await?;
-    template_loads(files).context("the template's mesh.toml")?;
+    template_loads(files, release.ends_with("251450b")).context("the template's mesh.toml")?;
     let (nats, postgres) = servers(release).await?;
     declarations_are_read(files, &nats).await.context("the installed declarations")?;
     observer_keeps_its_flows(files, &nats, &postgres).await.context("the observer's database")?;
     capture_replays(files).await.context("the capture, with the shop's mesh.toml")
 }
 
-fn template_loads(files: &Path) -> Result<()> {
+/// The first template had no hotels.
+fn template_loads(files: &Path, is_first: bool) -> Result<()> {
     let folder = scratch::dir("template")?;
     fs::copy(files.join(TEMPLATE_PROJECT), folder.path().join("mesh.toml"))?;
     let project = Project::load(folder.path())?;
     let services: Vec<_> = project.services.iter().map(|service| (service.name.as_str(), service.port)).collect();
-    ensure!(project.name == "travel" && services == [("flights", None), ("trips", Some(8081))], "{project:?}");
+    let mut expected = vec![("flights", None), ("hotels", None), ("trips", Some(8081))];
+    expected.retain(|(name, _)| !(is_first && *name == "hotels"));
+    ensure!(project.name == "travel" && services == expected, "{project:?}");
     let requests = project.demo.requests.iter().map(|request| json!([request.service(), request.path, request.body]));
     let trip = |flight| json!(["trips", "/trips", { "traveller": "Ada", "flight": flight, "seats": 2 }]);
     ensure!(requests.eq([trip("XY100"), trip("XY200")]), "{project:?}");
@@ -209,7 +212,7 @@ async fn observed_flows(meshctl: &Path, folder: &Path, nats: &Nats, postgres: &P
 }
 
 /// Fails unless `now` has all that the release showed. Objects may have gained fields.
-fn ensure_includes(now: &Value, recorded: &Path) -> Result<()> {
+pub(super) fn ensure_includes(now: &Value, recorded: &Path) -> Result<()> {
     fn includes(now: &Value, before: &Value) -> bool {
         match (now, before) {
             (Value::Object(now), Value::Object(before)) => {
@@ -227,14 +230,14 @@ fn ensure_includes(now: &Value, recorded: &Path) -> Result<()> {
 }
 
 /// A `meshctl` that knows only the address of NATS.
-fn client(meshctl: &Path, folder: &Path, nats: &Nats) -> Command {
+pub(super) fn client(meshctl: &Path, folder: &Path, nats: &Nats) -> Command {
     let mut command = Command::new(meshctl);
     command.current_dir(folder).env_clear().env("MESH_NATS_URL", nats.url());
     command
 }
 
 /// The standard output of a command that has to succeed.
-async fn output(command: &mut Command) -> Result<String> {
+pub(super) async fn output(command: &mut Command) -> Result<String> {
     let ended = command.kill_on_drop(true).output().await.with_context(|| format!("run {:?}", command.as_std()))?;
     let (out, errors) = (String::from_utf8(ended.stdout)?, String::from_utf8_lossy(&ended.stderr));
     ensure!(ended.status.success(), "{:?} ended with {}:\n{out}{errors}", command.as_std(), ended.status);

@@ -10,3 +10,5 @@
 mod release_251450b;
 #[rustfmt::skip]
 mod release_b4f7d95;
+#[rustfmt::skip]
+mod release_dde6a15;

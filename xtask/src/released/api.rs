@@ -43,6 +43,9 @@ const FORMAT_VERSION: u64 = 57;
 const RUSTDOC: &str = r#"#!/bin/sh
 RUSTC_BOOTSTRAP=1 exec rustdoc -Z unstable-options --output-format json --cap-lints allow "$@"
 "#;
+/// Traits with required members that rustdoc hides. Only a derive or a blanket implementation provides them.
+const NOT_IMPLEMENTED_BY_HAND: [&str; 2] = ["::AnyEvent", "::Saga"];
+
 /// Traits that rustdoc lists and that users cannot write as a bound, because they are unstable or hidden.
 const NO_BOUNDS: [&str; 6] = ["ComposeSchema", "Drop", "Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"];
 /// The attribute for checks of feature-gated items.
@@ -283,7 +286,8 @@ fn implementations(syntax: Syntax<'_>, name: &str, definition: &Value, generics:
         outer.where_clause()
     );
     let mut lines = Vec::new();
-    for required_only in [true, false] {
+    let is_implemented_by_hand = !NOT_IMPLEMENTED_BY_HAND.iter().any(|suffix| name.ends_with(suffix));
+    for required_only in [true, false].into_iter().filter(|_| is_implemented_by_hand) {
         let chosen = members.iter().filter(|member| !(required_only && is_provided(member)));
         let written: Option<Vec<String>> = chosen.map(|member| trait_member(syntax, member)).collect();
         lines.push(format!("const _: () = {{ {head} {{ {} }} }};", written?.join(" ")));

@@ -7,3 +7,4 @@ mod project;
 mod sagas;
 #[path = "../../services/subscriptions/src/subscription.rs"]
 mod subscription;
+mod upgrade;
