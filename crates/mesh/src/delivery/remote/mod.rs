@@ -128,18 +128,18 @@ impl Remote {
     /// The part of a reply that is published. The log names the rest.
     fn published(&self, replied: Vec<ReplyEvent>) -> Vec<StoredEvent> {
         if !replied.is_empty() && (self.subscriber.mode == Mode::Claim || self.subscriber.publishes.is_empty()) {
-            self.warn_once("its events, which need `mode = \"reply\"` and `publishes`".to_owned());
+            self.warn_once("its events, which need `mode = \"reply\"` and `publishes`");
             return Vec::new();
         }
         for name in replied.iter().flat_map(reply::unpublished) {
-            self.warn_once(format!("the attribute `{:.40}`", name.escape_debug().to_string()));
+            self.warn_once(&format!("the attribute `{:.40}`", name.escape_debug().to_string()));
         }
         replied.into_iter().map(StoredEvent::from).collect()
     }
 
-    fn warn_once(&self, part: String) {
+    fn warn_once(&self, part: &str) {
         let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
-        if warned.len() < WARNINGS_MAX && warned.insert(part.clone()) {
+        if warned.len() < WARNINGS_MAX && warned.insert(part.to_owned()) {
             tracing::warn!(subscriber = self.subscriber.name, part, "a part of the program's reply is not published");
         }
     }

@@ -151,7 +151,10 @@ fn identity(file: &SchemaFile) -> Vec<(String, Finding)> {
     let required = || file.schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str);
     match file.schema["x-event"]["key"].as_str() {
         None => {
-            add("x-event.key", "x-event.key is missing: name the required field by which events are ordered".to_owned())
+            add(
+                "x-event.key",
+                "x-event.key is missing: name the required field by which events are ordered".to_owned(),
+            );
         }
         Some(key) if required().all(|name| name != key) => {
             let advice = advice(key, required());
