@@ -84,7 +84,10 @@ impl<M> Sequencer<M> {
         let State::Intact { start, settled_at } = self.state else {
             return if number == 1 { self.rewound(now) } else { Arrival::Accepted };
         };
-        if number == self.end.number + 1 {
+        if number == 1 && !self.early.is_empty() {
+            // The held deliveries may be from before a rewind, and would then continue the chain across a gap.
+            self.rewound(now)
+        } else if number == self.end.number + 1 {
             self.extend(delivery);
             Arrival::Accepted
         } else if number > self.end.number && !self.early.contains_key(&number) {
@@ -170,6 +173,15 @@ mod tests {
         assert_eq!(sequencer.lost_at(), Some(now + OVERTAKEN_FOR));
         assert_eq!(sequencer.arrive(delivery(11, 90), now), Accepted, "a redelivery");
         assert_eq!((sequencer.release(), sequencer.reached(), sequencer.lost_at()), (Some("twelfth"), 120, None));
+    }
+
+    #[test]
+    fn the_first_number_behind_held_deliveries_is_a_rewind() {
+        let now = Instant::now();
+        let mut sequencer = Sequencer::new(ConsumerPosition::default(), now);
+        assert_eq!(sequencer.arrive(delivery(2, 90), now), Early);
+        sequencer.hold(delivery(2, 90), "from before the rewind", now);
+        assert_eq!(sequencer.arrive(delivery(1, 5), now), Rewound);
     }
 
     #[test]
