@@ -29,7 +29,8 @@ const SHOWN: [(&str, &str); 12] = [
 ];
 
 /// Errors that are not on the page, each with where or why it is reported instead.
-const ELSEWHERE: [(&str, &str, &str); 29] = [
+const ELSEWHERE: [(&str, &str, &str); 30] = [
+    ("crates/mesh/src/handler/remote.rs", "ClosedConnection", "the cause of a failed attempt behind the sidecar"),
     ("crates/mesh/src/handler/failure.rs", "Postponed", "the detail of a parked delivery"),
     ("crates/mesh/src/handler/saga/codec.rs", "StateError", "the detail of a dead letter; see the guide to sagas"),
     ("crates/mesh/src/outbox/held.rs", "Diverged", "the detail of a dead letter `diverged`"),
@@ -75,7 +76,7 @@ const LINES: [(&str, &str); 10] = [
     ("crates/mesh/src/postgres/pools.rs", "reach the database …"),
     (
         "crates/mesh/src/postgres/pools.rs",
-        "the database does not get the settings of the relay (… is …): a pooler drops them; set MESH_RELAY_DATABASE_URL to \
+        "the database does not get the settings of the relay (…): a pooler drops them; set MESH_RELAY_DATABASE_URL to \
          the address of the server itself",
     ),
     (
