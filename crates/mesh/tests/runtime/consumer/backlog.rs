@@ -115,6 +115,8 @@ async fn a_failing_key_with_a_backlog_holds_up_no_other() {
     let failing = AnswerOpened::script(script).waiting(Duration::from_secs(200));
     let running = world.run(service().subscribe(failing.clone())).await;
     world.until_count(CALM_HANDLED, 1).await;
+    // The next process must assume that a delivery which was not parked yet has had an attempt.
+    world.until_count(LEFT, 600).await;
     assert_eq!(world.count(EFFECTS).await, 1, "nothing passes the failing event");
     running.stop().await.unwrap();
 
