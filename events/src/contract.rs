@@ -1,6 +1,8 @@
 //! The list of the shop's events.
 
-pub use contracts::contract::{Contract, FactDeclaration, TwinDeclaration, declare, fact, never_null, twin};
+#[doc(hidden)]
+pub use contracts::contract::fact;
+pub use contracts::contract::{Contract, FactDeclaration, TwinDeclaration, declare, never_null, qualified_name, twin};
 
 use crate::{
     InventoryFailed, InventoryReleased, InventoryReserved, OrderCancelled, OrderConfirmed, OrderCreated,

@@ -13,7 +13,9 @@ pub mod orders;
 pub mod payments;
 mod sku;
 
-pub use contract::{Contract, FactDeclaration, TwinDeclaration, all, declare, fact, published, twin};
+#[doc(hidden)]
+pub use contract::fact;
+pub use contract::{Contract, FactDeclaration, TwinDeclaration, all, declare, published, qualified_name, twin};
 pub use contracts::{Currency, Money, MoneyError, Outcome, OutcomeKind, money};
 pub use inventory::{FailureReason, InventoryFailed, InventoryReleased, InventoryReserved, Shortage, StockLine};
 pub use orders::{CancelReason, OrderCancelled, OrderConfirmed, OrderCreated, OrderLine};

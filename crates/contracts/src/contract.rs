@@ -114,9 +114,12 @@ fn undone_by(outcomes: &[Outcome]) -> Option<&'static str> {
 }
 
 /// The name of an event without its version, `<domain>.<event>`.
-pub fn fact<E: Event>() -> String {
-    EventType::of::<E>().fact()
+pub fn qualified_name<E: Event>() -> String {
+    EventType::of::<E>().qualified_name()
 }
+
+#[doc(hidden)]
+pub use qualified_name as fact;
 
 /// The contract of the event `C`, as data.
 pub fn declare<C: Contract>() -> FactDeclaration {
@@ -142,7 +145,7 @@ fn read<C: Contract>(raw: &RawMessage) -> Result<Value, DecodeError> {
 fn schema<C: Contract, Body: JsonSchema>(major: u16, revision: u16) -> Value {
     let settings = SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
     let mut schema = settings.into_generator().into_root_schema_for::<Body>().to_value();
-    let id = format!("urn:mesh:schema:{}:{}:{}", fact::<C>(), major, revision);
+    let id = format!("urn:mesh:schema:{}:{}:{}", qualified_name::<C>(), major, revision);
     if let Value::Object(keywords) = &mut schema {
         keywords.insert("$id".to_owned(), json!(id));
         keywords.insert("x-event".to_owned(), about::<C>(major));

@@ -142,7 +142,7 @@ impl Publishes {
 
     /// Their names, `<domain>.<event>`; none for [`Publishes::UNSTATED`].
     pub fn names(&self) -> Option<Vec<String>> {
-        let name = |describe: &Describe| describe().pop().map(|event| event.entry.event_type.fact());
+        let name = |describe: &Describe| describe().pop().map(|event| event.entry.event_type.qualified_name());
         self.events.map(|events| events.iter().filter_map(name).collect())
     }
 }

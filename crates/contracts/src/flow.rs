@@ -8,7 +8,7 @@ use std::time::Duration;
 use envelope::Event;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::fact;
+use crate::qualified_name;
 
 /// How long a service may take for one step by default, from the time of the event that it reacts to.
 const STEP_WITHIN: Duration = Duration::from_secs(30);
@@ -83,13 +83,13 @@ fn seconds_in<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D:
 impl Flow {
     /// A flow that starts with `Entry`, and has no terminal event and no step yet.
     pub fn new<Entry: Event>(name: &str) -> Self {
-        Self { name: name.to_owned(), entry: fact::<Entry>(), terminal: Vec::new(), steps: Vec::new() }
+        Self { name: name.to_owned(), entry: qualified_name::<Entry>(), terminal: Vec::new(), steps: Vec::new() }
     }
 
     /// Adds an event that ends the flow.
     #[must_use]
     pub fn ends_with<E: Event>(mut self) -> Self {
-        self.terminal.push(fact::<E>());
+        self.terminal.push(qualified_name::<E>());
         self
     }
 
@@ -115,13 +115,13 @@ impl Flow {
 impl Step {
     /// Begins a step that `E` opens.
     pub fn after<E: Event>() -> After {
-        After { after: fact::<E>(), given: None }
+        After { after: qualified_name::<E>(), given: None }
     }
 
     /// Adds another event that completes the step.
     #[must_use]
     pub fn or<E: Event>(mut self) -> Self {
-        self.expect.push(fact::<E>());
+        self.expect.push(qualified_name::<E>());
         self
     }
 
@@ -143,12 +143,12 @@ pub struct After {
 impl After {
     /// Opens the step only when the flow holds `E` as well.
     pub fn given<E: Event>(self) -> Self {
-        Self { given: Some(fact::<E>()), ..self }
+        Self { given: Some(qualified_name::<E>()), ..self }
     }
 
     /// Builds the step that `E` completes. The service that publishes `E` is responsible for it.
     pub fn expect<E: Event>(self) -> Step {
         let Self { after, given } = self;
-        Step { after, given, expect: vec![fact::<E>()], within: STEP_WITHIN, owner: E::DOMAIN.to_owned() }
+        Step { after, given, expect: vec![qualified_name::<E>()], within: STEP_WITHIN, owner: E::DOMAIN.to_owned() }
     }
 }

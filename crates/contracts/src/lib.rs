@@ -14,7 +14,9 @@ pub mod money;
 mod open_enum;
 mod outcome;
 
-pub use contract::{Contract, FactDeclaration, TwinDeclaration, declare, fact, twin};
+#[doc(hidden)]
+pub use contract::fact;
+pub use contract::{Contract, FactDeclaration, TwinDeclaration, declare, qualified_name, twin};
 /// Implements [`Event`](trait@Event) and [`Contract`]. `docs/events-in-rust.md` lists the attributes.
 ///
 /// ```
@@ -31,7 +33,7 @@ pub use contract::{Contract, FactDeclaration, TwinDeclaration, declare, fact, tw
 ///     traveller: String,
 /// }
 ///
-/// assert_eq!(contracts::fact::<FlightBooked>(), "flights.flight_booked");
+/// assert_eq!(contracts::qualified_name::<FlightBooked>(), "flights.flight_booked");
 /// ```
 pub use contracts_derive::Event;
 pub use description::Publishes;

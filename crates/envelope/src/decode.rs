@@ -200,7 +200,7 @@ pub fn decode<E: Event>(raw: &RawMessage) -> Result<(Metadata, E), DecodeError> 
 /// As [`decode`].
 pub fn decode_peeked<E: Event>(metadata: &Metadata, raw: &RawMessage) -> Result<E, DecodeError> {
     let expected = EventType::of::<E>();
-    if !metadata.event_type.same_fact(&expected) {
+    if !metadata.event_type.same_event(&expected) {
         return Err(DecodeError::UnexpectedType { got: metadata.event_type.clone(), expected });
     }
     let major = metadata.event_type.major;

@@ -96,7 +96,7 @@ pub const fn is_token(text: &str) -> bool {
 /// # Examples
 /// ```
 /// let event_type: envelope::EventType = "trips.trip_requested.v2".parse().unwrap();
-/// assert_eq!((event_type.fact().as_str(), event_type.major), ("trips.trip_requested", 2));
+/// assert_eq!((event_type.qualified_name().as_str(), event_type.major), ("trips.trip_requested", 2));
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct EventType {
@@ -153,13 +153,23 @@ impl EventType {
     }
 
     /// The name of the event without its version, `<domain>.<event>`.
-    pub fn fact(&self) -> String {
+    pub fn qualified_name(&self) -> String {
         format!("{}.{}", self.domain, self.name)
     }
 
     /// Whether both name the same event, whatever their major versions.
-    pub fn same_fact(&self, other: &Self) -> bool {
+    pub fn same_event(&self, other: &Self) -> bool {
         self.domain == other.domain && self.name == other.name
+    }
+
+    #[doc(hidden)]
+    pub fn fact(&self) -> String {
+        self.qualified_name()
+    }
+
+    #[doc(hidden)]
+    pub fn same_fact(&self, other: &Self) -> bool {
+        self.same_event(other)
     }
 }
 

@@ -212,7 +212,10 @@ impl Metadata {
             (headers::CE_SUBJECT, self.key.clone()),
             (headers::CE_DATACONTENTTYPE, JSON.to_owned()),
             (headers::CONTENT_TYPE, JSON.to_owned()),
-            (headers::CE_DATASCHEMA, format!("{SCHEMA_ROOT}{}:{major}:{}", self.event_type.fact(), self.revision)),
+            (
+                headers::CE_DATASCHEMA,
+                format!("{SCHEMA_ROOT}{}:{major}:{}", self.event_type.qualified_name(), self.revision),
+            ),
             (headers::CE_CORRELATIONID, self.correlation_id.to_string()),
             (headers::CE_PARTITIONKEY, self.key.clone()),
             (headers::CE_EMITTER, self.emitter.clone()),

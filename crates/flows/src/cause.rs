@@ -150,10 +150,10 @@ pub(crate) fn candidates<'a>(
     let is_likely = |reaction: &Reaction| reaction.emits.is_empty() && step.because_of.contains(&reaction.on);
     let able = reactions().filter(|reaction| if is_declared { settles(reaction) } else { is_likely(reaction) });
     // In a recurring flow, the deliveries before the step's last answer belong to earlier rounds.
-    let is_answer = |event: &TimelineEvent| step.expect.iter().any(|name| name == event.fact());
+    let is_answer = |event: &TimelineEvent| step.expect.iter().any(|name| name == event.qualified_name());
     let round = &timeline.facts[timeline.facts.iter().rposition(is_answer).unwrap_or_default()..];
     able.flat_map(|reaction| {
-        let consumed = round.iter().filter(|event| event.fact() == reaction.on);
+        let consumed = round.iter().filter(|event| event.qualified_name() == reaction.on);
         consumed.map(|event| (reaction.subscriber.as_str(), event))
     })
     .collect()

@@ -67,8 +67,13 @@ impl RecordedEvent {
     }
 
     /// The name of the event without its version, `<domain>.<event>`.
+    pub fn qualified_name(&self) -> String {
+        self.metadata.event_type.qualified_name()
+    }
+
+    #[doc(hidden)]
     pub fn fact(&self) -> String {
-        format!("{}.{}", self.metadata.event_type.domain, self.metadata.event_type.name)
+        self.qualified_name()
     }
 
     /// The service that published it.

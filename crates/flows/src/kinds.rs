@@ -56,13 +56,14 @@ fn openers(step: &Step) -> impl Iterator<Item = &String> {
 /// The events that mean that a flow will not succeed: the catalogue's failures and compensations, and those that the steps imply.
 fn setbacks(flow: &Flow, services: &[ServiceEntry]) -> BTreeSet<String> {
     let declared = || services.iter().flat_map(|entry| &entry.facts);
-    let marked =
-        |part| declared().filter(move |event| event.outcome.contains(&part)).map(|event| event.event_type.fact());
+    let marked = |part| {
+        declared().filter(move |event| event.outcome.contains(&part)).map(|event| event.event_type.qualified_name())
+    };
     let undos: BTreeSet<String> =
         marked(OutcomeKind::Undo).chain(declared().filter_map(|event| event.undone_by.clone())).collect();
     let effects: BTreeSet<String> = marked(OutcomeKind::Effect).collect();
     let mut setbacks: BTreeSet<String> = marked(OutcomeKind::Failure).chain(undos.iter().cloned()).collect();
-    let is_undeclared = |name: &str| declared().all(|event| event.event_type.fact() != name);
+    let is_undeclared = |name: &str| declared().all(|event| event.event_type.qualified_name() != name);
     setbacks.extend(events_of(flow).filter(|event| is_undeclared(event) && looks_like_setback(flow, event)).cloned());
     // Add the events that trigger a compensation, other than the effect that is compensated.
     let compensations = flow.steps.iter().filter(|step| step.expect.iter().all(|event| undos.contains(event)));

@@ -41,7 +41,7 @@ pub(super) fn fold(messages: Vec<RecordedEvent>) -> Vec<Occurrence> {
     let mut by_occurrence: HashMap<(Uuid, String), usize> = HashMap::new();
     for message in messages {
         let id = (message.metadata.id, message.metadata.source.clone());
-        let occurrence = (message.metadata.occurrence(), message.fact());
+        let occurrence = (message.metadata.occurrence(), message.qualified_name());
         let known = by_id.get(&id).or_else(|| by_occurrence.get(&occurrence)).copied();
         let at = known.unwrap_or(folded.len());
         match folded.get_mut(at) {

@@ -52,12 +52,16 @@ impl Outline {
         let mut originals: HashMap<(Uuid, &str), &RecordedEvent> =
             earlier.iter().rev().map(|message| (identity(message), message)).collect();
         let mut seen: HashSet<Uuid> = earlier.iter().map(|message| message.metadata.id).collect();
-        let occurrence = |message: &RecordedEvent| (message.metadata.occurrence(), message.fact());
+        let occurrence = |message: &RecordedEvent| (message.metadata.occurrence(), message.qualified_name());
         let mut occurrences: HashSet<(Uuid, String)> = earlier.iter().map(occurrence).collect();
         for message in new {
             if let Some(first) = originals.get(&identity(message)) {
                 if first.fingerprint != message.fingerprint {
-                    self.note(anomaly::conflict(&first.fact(), first.stream_sequence, message.stream_sequence));
+                    self.note(anomaly::conflict(
+                        &first.qualified_name(),
+                        first.stream_sequence,
+                        message.stream_sequence,
+                    ));
                 }
                 continue;
             }
@@ -72,7 +76,7 @@ impl Outline {
                     .causation_id
                     .filter(|cause| !seen.contains(cause) && !message.metadata.is_scheduled());
                 if let Some(cause) = missing.filter(|_| self.missing_causes.len() < ANOMALIES_MAX) {
-                    self.missing_causes.insert(cause, message.fact());
+                    self.missing_causes.insert(cause, message.qualified_name());
                 }
             }
         }
@@ -111,7 +115,7 @@ impl Outline {
     ) -> Option<Timeline> {
         let timeline = Timeline::of(flow_id, sample, kinds, now)?;
         let mut anomalies = Vec::from_iter(anomaly::several_ends(&timeline.ended_with));
-        if let Some(kind) = timeline.facts.iter().find_map(|event| kinds.begun_by(event.fact())) {
+        if let Some(kind) = timeline.facts.iter().find_map(|event| kinds.begun_by(event.qualified_name())) {
             let count = |event: &String| self.counts.get(event).copied().unwrap_or_default();
             let repeated = |end: &String| anomaly::repeated_end(end, count(end), count(&kind.flow.entry));
             anomalies.extend(timeline.ended_with.iter().filter_map(repeated));
@@ -129,15 +133,15 @@ impl Outline {
         let sequence = event.stream_sequence;
         self.events += 1;
         self.last_sequence = sequence;
-        self.firsts.entry(event.fact()).or_insert(sequence);
-        self.lasts.insert(event.fact(), sequence);
+        self.firsts.entry(event.qualified_name()).or_insert(sequence);
+        self.lasts.insert(event.qualified_name(), sequence);
         if event.metadata.is_scheduled() {
             self.last_scheduled = Some(sequence);
         }
         self.latest = self.latest.max(Some((event.metadata.time.unix_millis(), sequence)));
         if is_about_own_key(event) {
             self.first_of_own_key.get_or_insert(sequence);
-            *self.counts.entry(event.fact()).or_default() += 1;
+            *self.counts.entry(event.qualified_name()).or_default() += 1;
         }
     }
 

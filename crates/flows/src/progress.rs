@@ -28,7 +28,9 @@ pub(super) fn of(
     now: Timestamp,
 ) -> (Vec<Expected>, Vec<String>) {
     let mut ended_with: Vec<String> = Vec::new();
-    for event in events.iter().map(TimelineEvent::fact).filter(|event| flow.terminal.iter().any(|end| end == event)) {
+    for event in
+        events.iter().map(TimelineEvent::qualified_name).filter(|event| flow.terminal.iter().any(|end| end == event))
+    {
         if !ended_with.iter().any(|known| known == event) {
             ended_with.push(event.to_owned());
         }
@@ -43,10 +45,10 @@ pub(super) fn of(
 
 fn open(step: &Step, events: &[TimelineEvent], last_scheduled: Option<u64>, now: Timestamp) -> Option<Expected> {
     let round = current_round(step, events, last_scheduled)?;
-    if round.iter().any(|event| step.expect.iter().any(|name| name == event.fact())) {
+    if round.iter().any(|event| step.expect.iter().any(|name| name == event.qualified_name())) {
         return None;
     }
-    let find = |name: &String| round.iter().find(|event| event.fact() == name);
+    let find = |name: &String| round.iter().find(|event| event.qualified_name() == name);
     let opened_by: Vec<&String> = std::iter::once(&step.after).chain(&step.given).collect();
     let openers: Option<Vec<&TimelineEvent>> = opened_by.iter().map(|name| find(name)).collect();
     let since = openers?.iter().map(|event| event.time.unix_millis()).max()?;
@@ -66,7 +68,7 @@ fn current_round<'a>(
     events: &'a [TimelineEvent],
     last_scheduled: Option<u64>,
 ) -> Option<&'a [TimelineEvent]> {
-    let opens = |event: &TimelineEvent| event.fact() == step.after;
+    let opens = |event: &TimelineEvent| event.qualified_name() == step.after;
     let (first, last) = (events.iter().position(opens)?, events.iter().rposition(opens)?);
     let recurs = step.given.is_none() && first < last && last_scheduled > Some(events[first].first_sequence());
     Some(if recurs { &events[last..] } else { events })

@@ -40,7 +40,8 @@ impl Timeline {
     /// Whether the service may have scheduled an event in this flow: it publishes events, and has taken part.
     pub fn may_have_scheduled(&self, entry: &ServiceEntry) -> bool {
         let took_part = |event: &TimelineEvent| {
-            event.service == entry.service || entry.reactions.iter().any(|reaction| reaction.on == event.fact())
+            event.service == entry.service
+                || entry.reactions.iter().any(|reaction| reaction.on == event.qualified_name())
         };
         !entry.facts.is_empty() && self.facts.iter().any(took_part)
     }
@@ -53,7 +54,7 @@ impl Timeline {
             self.expected.push(Expected {
                 owner: event.split('.').next().unwrap_or_default().to_owned(),
                 expect: vec![event],
-                because_of: cause.map(|cause| cause.fact().to_owned()).into_iter().collect(),
+                because_of: cause.map(|cause| cause.qualified_name().to_owned()).into_iter().collect(),
                 due_in_ms: due_at.unix_millis() - now.unix_millis(),
             });
         }

@@ -63,7 +63,7 @@ impl Timeline {
         let occurrences = fold(all_events);
         let started_at = occurrences.first()?.event.metadata.time;
         let events = entries(&occurrences, started_at, kinds);
-        let kind = events.iter().find_map(|event| kinds.begun_by(event.fact()));
+        let kind = events.iter().find_map(|event| kinds.begun_by(event.qualified_name()));
         let flow = kind.map(|kind| &kind.flow);
         let scheduled = occurrences.iter().zip(&events).filter(|(it, _)| it.event.metadata.is_scheduled());
         let scheduled: BTreeSet<u64> = scheduled.map(|(_, event)| event.first_sequence()).collect();
@@ -97,7 +97,7 @@ impl Timeline {
 
     /// How long after `now` its state changes if no further event comes. `now` is the time that it was derived for.
     pub fn next_change_in_ms(&self, kinds: &Kinds, now: Timestamp) -> Option<i64> {
-        let kind = self.facts.iter().find_map(|event| kinds.begun_by(event.fact()))?;
+        let kind = self.facts.iter().find_map(|event| kinds.begun_by(event.qualified_name()))?;
         let deadline = state::deadline_in_ms(&kind.flow, self.started_at, now);
         let left = match self.state {
             FlowState::Running | FlowState::Compensating => {
@@ -117,7 +117,7 @@ impl Timeline {
 
     /// Whether an event of this name, `<domain>.<event>`, is in it.
     pub fn has(&self, event: &str) -> bool {
-        self.facts.iter().any(|known| known.fact() == event)
+        self.facts.iter().any(|known| known.qualified_name() == event)
     }
 }
 
@@ -140,7 +140,7 @@ fn entries(occurrences: &[Occurrence], started_at: Timestamp, kinds: &Kinds) -> 
             stored_at: event.stored_at,
             key_sequence: metadata.sequence,
             caused_by: metadata.causation_id,
-            because_of: metadata.causation_id.and_then(|cause| by_id.get(&cause)).map(|cause| cause.fact()),
+            because_of: metadata.causation_id.and_then(|cause| by_id.get(&cause)).map(|cause| cause.qualified_name()),
             depth: depth(event, &by_id),
             phrase: summary(&occurrence.newest().data, &metadata.key, &kinds.personal_fields),
             data: event.data.clone(),
@@ -172,8 +172,12 @@ fn depth(event: &RecordedEvent, by_id: &HashMap<Uuid, &RecordedEvent>) -> usize 
 fn anomalies(flow_id: Uuid, events: &[TimelineEvent], scheduled: &BTreeSet<u64>) -> Vec<String> {
     let mut found = Vec::new();
     for event in events {
-        found
-            .extend(event.conflicts.iter().map(|other| anomaly::conflict(event.fact(), event.stream_sequence, *other)));
+        found.extend(
+            event
+                .conflicts
+                .iter()
+                .map(|other| anomaly::conflict(event.qualified_name(), event.stream_sequence, *other)),
+        );
         found.extend(missing_cause(event).filter(|_| !scheduled.contains(&event.first_sequence())));
     }
     found.extend(misnumbered(flow_id, events));
@@ -181,15 +185,18 @@ fn anomalies(flow_id: Uuid, events: &[TimelineEvent], scheduled: &BTreeSet<u64>)
 }
 
 fn missing_cause(event: &TimelineEvent) -> Option<String> {
-    event.caused_by.filter(|_| event.because_of.is_none()).map(|cause| anomaly::missing_cause(event.fact(), cause))
+    event
+        .caused_by
+        .filter(|_| event.because_of.is_none())
+        .map(|cause| anomaly::missing_cause(event.qualified_name(), cause))
 }
 
 /// The ends that recur about one key. A flow that fans out may end once for each of its keys.
 fn repeated_ends(flow: &Flow, events: &[TimelineEvent]) -> Vec<String> {
-    let entries = events.iter().filter(|event| event.fact() == flow.entry).count() as u64;
+    let entries = events.iter().filter(|event| event.qualified_name() == flow.entry).count() as u64;
     let mut counts: BTreeMap<(&str, &str), u64> = BTreeMap::new();
-    for end in events.iter().filter(|event| flow.terminal.iter().any(|end| end == event.fact())) {
-        *counts.entry((end.fact(), &end.key)).or_default() += 1;
+    for end in events.iter().filter(|event| flow.terminal.iter().any(|end| end == event.qualified_name())) {
+        *counts.entry((end.qualified_name(), &end.key)).or_default() += 1;
     }
     let repeated = counts.into_iter().filter_map(|((end, _), count)| anomaly::repeated_end(end, count, entries));
     Vec::from_iter(repeated.collect::<BTreeSet<_>>())

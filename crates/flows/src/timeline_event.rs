@@ -54,8 +54,13 @@ pub struct TimelineEvent {
 
 impl TimelineEvent {
     /// The name without its version, `<domain>.<event>`.
-    pub fn fact(&self) -> &str {
+    pub fn qualified_name(&self) -> &str {
         self.event_type.rsplit_once(".v").map_or(self.event_type.as_str(), |(event, _major)| event)
+    }
+
+    #[doc(hidden)]
+    pub fn fact(&self) -> &str {
+        self.qualified_name()
     }
 
     /// The stream sequence of its last version. A subscriber whose watermark has passed it has received the event.

@@ -73,7 +73,7 @@ fn published() -> BTreeMap<String, (String, BTreeSet<u16>)> {
     let mut events: BTreeMap<String, (String, BTreeSet<u16>)> = BTreeMap::new();
     for entry in services() {
         for event in entry.facts {
-            let name = event.event_type.fact();
+            let name = event.event_type.qualified_name();
             events
                 .entry(name)
                 .or_insert_with(|| (entry.service.clone(), BTreeSet::new()))
@@ -93,8 +93,10 @@ fn every_named_event_exists_and_only_its_owner_publishes_it() {
             let (_, majors) = published.get(&reaction.on).unwrap_or_else(|| panic!("{} does not exist", reaction.on));
             assert_eq!(reaction.majors.len(), 1, "{}: one major version of an event at a time", reaction.subscriber);
             assert!(reaction.majors.iter().all(|major| majors.contains(major)), "{}", reaction.subscriber);
-            let event =
-                all().into_iter().find(|event| event.event_type.fact() == reaction.on).expect("a declared event");
+            let event = all()
+                .into_iter()
+                .find(|event| event.event_type.qualified_name() == reaction.on)
+                .expect("a declared event");
             assert_eq!(
                 (&reaction.majors[..], &reaction.lifts),
                 (&[event.event_type.major][..], &event.lifts_from),
@@ -148,7 +150,7 @@ fn every_cycle_declares_a_bound() {
 fn failures_lead_to_every_undo() {
     let edges = edges(true);
     let events = all();
-    let name = |event: &events::FactDeclaration| event.event_type.fact();
+    let name = |event: &events::FactDeclaration| event.event_type.qualified_name();
     for failure in events.iter().filter(|event| event.outcomes.contains(&events::Outcome::Failure)) {
         for effect in &events {
             let Some(undo) = effect.undone_by() else { continue };

@@ -113,7 +113,7 @@ fn the_key_is_the_declared_field() {
 fn effects_name_their_undo() {
     for effect in all() {
         let Some(undo) = effect.undone_by() else { continue };
-        let undo = all().into_iter().find(|event| event.event_type.fact() == undo);
+        let undo = all().into_iter().find(|event| event.event_type.qualified_name() == undo);
         let undo = undo.unwrap_or_else(|| panic!("{}: no such undo", effect.event_type));
         assert!(undo.outcomes.contains(&Outcome::Undo), "{}", undo.event_type);
         assert_eq!(undo.publisher, effect.publisher, "the publisher of an effect also undoes it");

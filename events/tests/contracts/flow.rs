@@ -6,7 +6,7 @@ use events::{Outcome, all, catalogue, flow};
 
 fn named(outcome: fn(&Outcome) -> bool) -> Vec<String> {
     let events = all().into_iter().filter(|event| event.outcomes.iter().any(outcome));
-    events.map(|event| event.event_type.fact()).collect()
+    events.map(|event| event.event_type.qualified_name()).collect()
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn nothing_is_left_undone() {
     let steps = flow::order().steps;
     let cancelled = "orders.order_cancelled";
     for event in all() {
-        let name = event.event_type.fact();
+        let name = event.event_type.qualified_name();
         if let Some(undo) = event.undone_by().filter(|undo| *undo != cancelled) {
             let owed = steps.iter().any(|step| {
                 step.after == name && step.given.as_deref() == Some(cancelled) && step.expect == [undo.to_owned()]

@@ -21,13 +21,13 @@ pub(crate) fn root() -> PathBuf {
 /// `schemas/<domain>.<event>`.
 pub(crate) fn folder(declared: &FactDeclaration) -> PathBuf {
     let event_type = &declared.event_type;
-    root().join(event_type.fact())
+    root().join(event_type.qualified_name())
 }
 
 /// The path of its newest schema below `schemas`.
 fn schema_name(declared: &FactDeclaration) -> String {
     let event_type = &declared.event_type;
-    format!("{}/v{}/r{}.schema.json", event_type.fact(), event_type.major, declared.revision)
+    format!("{}/v{}/r{}.schema.json", event_type.qualified_name(), event_type.major, declared.revision)
 }
 
 fn schema_text(declared: &FactDeclaration) -> String {
@@ -131,7 +131,7 @@ fn the_code_knows_every_released_schema() {
         let id = schema["$id"].as_str().expect("an $id");
         let known = events::all().iter().any(|declared| {
             let event_type = &declared.event_type;
-            let event = format!("urn:mesh:schema:{}:", event_type.fact());
+            let event = format!("urn:mesh:schema:{}:", event_type.qualified_name());
             let version = id.strip_prefix(&event).and_then(|rest| rest.split_once(':'));
             version.is_some_and(|(major, revision)| {
                 let (major, revision) = (major.parse().unwrap_or(u16::MAX), revision.parse().unwrap_or(u16::MAX));

@@ -23,7 +23,7 @@ impl Event for ParcelSent {
 fn the_type_comes_from_the_constants() {
     assert_eq!(event_type::<ParcelSent>(), "shipping.parcel_sent.v2");
     assert_eq!("shipping.parcel_sent.v2".parse(), Ok(EventType::of::<ParcelSent>()));
-    assert_eq!(EventType::of::<ParcelSent>().fact(), "shipping.parcel_sent");
+    assert_eq!(EventType::of::<ParcelSent>().qualified_name(), "shipping.parcel_sent");
 }
 
 #[test]
@@ -76,6 +76,6 @@ fn hand_made_types_are_checked_again() {
 #[test]
 fn all_major_versions_name_the_same_event() {
     let v1 = EventType::new("shipping", "parcel_sent", 1).expect("in the grammar");
-    assert!(v1.same_fact(&EventType::of::<ParcelSent>()));
-    assert!(!v1.same_fact(&EventType::new("shipping", "parcel_lost", 1).expect("in the grammar")));
+    assert!(v1.same_event(&EventType::of::<ParcelSent>()));
+    assert!(!v1.same_event(&EventType::new("shipping", "parcel_lost", 1).expect("in the grammar")));
 }

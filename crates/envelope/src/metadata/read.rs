@@ -133,7 +133,7 @@ impl<'a> Fields<'a> {
         let Some(name) = self.get(headers::CE_DATASCHEMA).and_then(|uri| uri.strip_prefix(SCHEMA_ROOT)) else {
             return Ok(0);
         };
-        let prefix = format!("{}:{}:", event_type.fact(), event_type.major);
+        let prefix = format!("{}:{}:", event_type.qualified_name(), event_type.major);
         match name.strip_prefix(&prefix).map(str::parse) {
             Some(Ok(revision)) => Ok(revision),
             _ => Err(HeaderError::Contradiction(headers::CE_DATASCHEMA.to_owned())),

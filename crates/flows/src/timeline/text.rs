@@ -57,7 +57,7 @@ fn state(timeline: &Timeline) -> String {
 }
 
 fn row(event: &TimelineEvent) -> [String; 5] {
-    let name = format!("{}{}", "  ".repeat(event.depth), display_name(event.fact()));
+    let name = format!("{}{}", "  ".repeat(event.depth), display_name(event.qualified_name()));
     let sign = if event.delay_ms < 0 { "" } else { "+" };
     [format!("{sign}{}", duration(event.delay_ms)), event.service.clone(), name, event.phrase.clone(), why(event)]
 }

@@ -401,7 +401,7 @@ impl<Context> Registry<Context> {
 
     /// The subscribers of an event type, in any major version.
     pub(crate) fn subscribed(&self, event_type: &EventType) -> Vec<Arc<dyn ErasedSubscriber<Context>>> {
-        self.iter().filter(|subscriber| subscriber.event_type().same_fact(event_type)).cloned().collect()
+        self.iter().filter(|subscriber| subscriber.event_type().same_event(event_type)).cloned().collect()
     }
 
     /// Finds a name that two subscribers share, which would mix up their inbox entries and derived ids.

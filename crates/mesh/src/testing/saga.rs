@@ -192,7 +192,7 @@ impl<S: Saga> SagaTest<S> {
         let (_, state) = codec::encode(&state).context(T::NAME)?;
         for effect in &effects.list {
             if let Effect::Publish(event) | Effect::Schedule(event, _) = effect {
-                let event = event.type_and_key().0.fact();
+                let event = event.type_and_key().0.qualified_name();
                 let is_declared = step.declared.as_ref().is_none_or(|names| names.contains(&event));
                 ensure!(is_declared, "{} published {event}: add it to the step's `publishes![]`", T::NAME);
             }
@@ -213,7 +213,7 @@ impl<S: Saga> SagaTest<S> {
                 self.scheduled.insert(position, (due, Encoded::new(&*event)?));
             }
             Effect::Cancel(of, key) => {
-                self.scheduled.retain(|(_, it)| !(it.event_type.same_fact(&of) && it.key == key));
+                self.scheduled.retain(|(_, it)| !(it.event_type.same_event(&of) && it.key == key));
             }
         }
         Ok(())

@@ -46,6 +46,6 @@ impl Catalogue {
 
     /// The declaration of an event, `<domain>.<event>`, in any of its major versions.
     pub(crate) fn event(&self, name: &str) -> Option<&FactEntry> {
-        self.services.iter().flat_map(|entry| &entry.facts).find(|event| event.event_type.fact() == name)
+        self.services.iter().flat_map(|entry| &entry.facts).find(|event| event.event_type.qualified_name() == name)
     }
 }

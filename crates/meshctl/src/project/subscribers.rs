@@ -125,7 +125,7 @@ impl Subscribers {
             let new = subscriber(name(key)?, table, service)?;
             // They share one consumer, so each receives every version that either asks for.
             let differs = |old: &&Subscriber| (&old.event, &old.older_majors) != (&new.event, &new.older_majors);
-            if let Some(old) = subscribers.iter().filter(|old| old.event.same_fact(&new.event)).find(differs) {
+            if let Some(old) = subscribers.iter().filter(|old| old.event.same_event(&new.event)).find(differs) {
                 let problem = format!("{} reads other major versions of this event: give both the same", old.name);
                 return Err((table.event.span(), problem));
             }

@@ -183,7 +183,8 @@ impl Observer {
     /// The delivery states that the running services report for the events that they subscribe to.
     async fn deliveries(&self, shown: &[&TimelineEvent], model: &Model) -> Vec<(String, Delivered)> {
         let answers = self.answering(model).map(async |entry| {
-            let consumed = |event: &&TimelineEvent| entry.reactions.iter().any(|reaction| reaction.on == event.fact());
+            let consumed =
+                |event: &&TimelineEvent| entry.reactions.iter().any(|reaction| reaction.on == event.qualified_name());
             let events = shown.iter().copied().rev().filter(consumed).take(ASKED_MAX);
             let events: Vec<Uuid> = events.map(|event| event.occurrence_id).collect();
             let request = (!events.is_empty()).then(|| json!({ "events": events }))?;
@@ -215,8 +216,8 @@ impl Context<'_> {
         };
         Event {
             id: event.id,
-            event: event.fact().to_owned(),
-            name: display_name(event.fact()),
+            event: event.qualified_name().to_owned(),
+            name: display_name(event.qualified_name()),
             event_type: newer.map_or(&event.event_type, |newer| &newer.event_type).clone(),
             service: event.service.clone(),
             handler: event.speaker.clone(),
@@ -227,7 +228,7 @@ impl Context<'_> {
             stored_at: Time(event.stored_at),
             caused_by: related.iter().find(is_cause).map(|cause| cause.id),
             depth: event.depth,
-            setback: timeline.kind.as_ref().is_some_and(|kind| model.kinds.is_setback(kind, event.fact())),
+            setback: timeline.kind.as_ref().is_some_and(|kind| model.kinds.is_setback(kind, event.qualified_name())),
             summary: mask.summary(body, &event.key, &model.declarations.personal_fields),
             headers: row.into_iter().flat_map(Row::headers).map(|(name, value)| mask.header(name, value)).collect(),
             body: row.map(|row| mask.body(&row.body)).unwrap_or_default(),

@@ -57,7 +57,7 @@ impl Observer {
         let (mut events, mut edges) = (Vec::<GraphEvent>::new(), Vec::new());
         for entry in &model.declarations.services {
             for declared in &entry.facts {
-                let event = declared.event_type.fact();
+                let event = declared.event_type.qualified_name();
                 if events.iter().all(|known| known.event != event) {
                     let roles = serde_json::from_value(serde_json::json!(declared.outcome)).unwrap_or_default();
                     let (name, service) = (display_name(&event), entry.service.clone());

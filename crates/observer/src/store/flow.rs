@@ -112,7 +112,7 @@ impl FlowRecord {
         let explain_at = explanation.as_ref().map_or_else(first_ask, |known| known.next_at);
         let (cause, service) = explanation.map(|known| (known.cause, known.service)).unzip();
         let step = timeline.expected.first();
-        let events: BTreeSet<&str> = timeline.facts.iter().map(flows::TimelineEvent::fact).collect();
+        let events: BTreeSet<&str> = timeline.facts.iter().map(flows::TimelineEvent::qualified_name).collect();
         Self {
             flow_id: timeline.flow_id,
             category: Category {
@@ -133,7 +133,7 @@ impl FlowRecord {
                 .map(|millis| clock::at(now.unix_millis().saturating_add(millis)).as_offset()),
             explain_at,
             key: storable(&timeline.name()),
-            last_event: timeline.facts.last().map(|event| event.fact().to_owned()).unwrap_or_default(),
+            last_event: timeline.facts.last().map(|event| event.qualified_name().to_owned()).unwrap_or_default(),
             waiting_for: step.map(|step| step.expect.clone()).unwrap_or_default(),
         }
     }

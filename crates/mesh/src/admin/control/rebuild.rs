@@ -31,7 +31,7 @@ pub(super) async fn preview(rebuilder: &Rebuilder, request: ShowRequest) -> Resu
         unknown: gaps::unrecorded(pool, look.created, &deleted).await?.len() as u64,
     };
     let preview = Preview {
-        event: subscriber.event_type().fact(),
+        event: subscriber.event_type().qualified_name(),
         messages,
         other_versions: all.saturating_sub(messages),
         lost: unexpired_from.saturating_sub(1),

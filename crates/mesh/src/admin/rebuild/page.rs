@@ -26,7 +26,7 @@ pub(super) struct Page {
 
 /// The subject filter for all major versions of an event.
 pub(crate) fn filter(event_type: &EventType) -> String {
-    format!("evt.{}.>", event_type.fact())
+    format!("evt.{}.>", event_type.qualified_name())
 }
 
 /// Reads the first page of `sequences`.

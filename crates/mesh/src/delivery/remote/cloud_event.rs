@@ -36,7 +36,7 @@ pub(super) fn encode(
         ("subject", metadata.key.clone()),
         ("time", metadata.time.to_string()),
         ("datacontenttype", "application/json".to_owned()),
-        ("dataschema", format!("urn:mesh:schema:{}:{}:{revision}", event_type.fact(), event_type.major)),
+        ("dataschema", format!("urn:mesh:schema:{}:{}:{revision}", event_type.qualified_name(), event_type.major)),
         ("correlationid", metadata.correlation_id.to_string()),
     ];
     let optional = [

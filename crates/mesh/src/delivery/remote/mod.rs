@@ -81,7 +81,7 @@ impl ErasedSubscriber for Remote {
         let metadata = incoming.metadata().map_err(Clone::clone)?.clone();
         let RemoteSubscriber { event, older_majors, mode, .. } = self.subscriber;
         let major = metadata.event_type.major;
-        if !metadata.event_type.same_fact(event) {
+        if !metadata.event_type.same_event(event) {
             return Err(DecodeError::UnexpectedType { got: metadata.event_type, expected: event.clone() });
         } else if major > event.major {
             return Err(DecodeError::NewerMajor { got: major, known: event.major });

@@ -80,7 +80,7 @@ impl StoredEvent {
             is_plain && (1..=128).contains(&key.len()),
             "the key, `partitionkey` or else `subject`, must be 1 to 128 visible ASCII characters without % and \""
         );
-        let prefix = format!("urn:mesh:schema:{}:{}:", event_type.fact(), event_type.major);
+        let prefix = format!("urn:mesh:schema:{}:{}:", event_type.qualified_name(), event_type.major);
         let revision = dataschema.as_ref().map_or(Some(1), |id| id.strip_prefix(&prefix)?.parse().ok());
         let revision = revision.with_context(|| format!("`dataschema` must be {prefix}<revision>"))?;
         Ok(UntypedEvent { event_type: event_type.clone(), revision, key, body: envelope::encode_body(data)? })

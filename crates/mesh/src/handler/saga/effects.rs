@@ -71,7 +71,7 @@ impl Effects {
             match effect {
                 Effect::Publish(event) => event.publish_in(tx)?,
                 Effect::Schedule(event, due) => event.schedule_in(tx, *due).await?,
-                Effect::Cancel(event_type, key) => _ = schedule::cancel(tx, &event_type.fact(), key).await?,
+                Effect::Cancel(event_type, key) => _ = schedule::cancel(tx, &event_type.qualified_name(), key).await?,
             }
         }
         Ok(())

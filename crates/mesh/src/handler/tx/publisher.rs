@@ -97,7 +97,7 @@ impl Publisher {
     /// # Errors
     /// When the database fails.
     pub async fn cancel_scheduled<E: Event>(&self, tx: &mut Transaction<'_, Postgres>, key: &str) -> sqlx::Result<u64> {
-        schedule::cancel(tx, &EventType::of::<E>().fact(), key).await
+        schedule::cancel(tx, &EventType::of::<E>().qualified_name(), key).await
     }
 
     /// Tells the relay that a transaction with events has committed. This is optional: without it the relay finds them at its

@@ -90,7 +90,7 @@ impl Tx {
     /// # Errors
     /// When the database fails.
     pub async fn cancel_scheduled<E: Event>(&mut self, key: &str) -> sqlx::Result<u64> {
-        schedule::cancel(self, &EventType::of::<E>().fact(), key).await
+        schedule::cancel(self, &EventType::of::<E>().qualified_name(), key).await
     }
 }
 

@@ -77,7 +77,7 @@ pub(crate) async fn insert(connection: &mut PgConnection, waiting: &Waiting, due
         "#,
         at,
         after.as_secs_f64(),
-        metadata.event_type.fact(),
+        metadata.event_type.qualified_name(),
         metadata.key,
         metadata.correlation_id,
         metadata.causation_id,

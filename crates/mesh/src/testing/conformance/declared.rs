@@ -110,7 +110,8 @@ fn read<T: for<'de> Deserialize<'de>>(path: &str) -> anyhow::Result<T> {
 fn declares(entry: &Entry, name: &str, reads: &[EventType]) -> Result<(), String> {
     let Some((hears, older)) = reads.split_last() else { return Ok(()) };
     let reaction = entry.reactions.iter().find(|reaction| reaction.subscriber == name);
-    let declared = reaction.filter(|reaction| reaction.on == hears.fact() && reaction.majors == [hears.major]);
+    let declared =
+        reaction.filter(|reaction| reaction.on == hears.qualified_name() && reaction.majors == [hears.major]);
     let Some(reaction) = declared else { return Err(format!("has no reaction `{name}` on {hears}, and on it alone")) };
     let older: Vec<u16> = older.iter().map(|event_type| event_type.major).collect();
     if reaction.lifts == older {
@@ -119,7 +120,7 @@ fn declares(entry: &Entry, name: &str, reads: &[EventType]) -> Result<(), String
     Err(format!(
         "declares that `{name}` upcasts the major versions {:?} of {}, but it upcasts {older:?}",
         reaction.lifts,
-        hears.fact()
+        hears.qualified_name()
     ))
 }
 

@@ -173,7 +173,7 @@ fn declared(folder: &ContractFolder) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut named = BTreeSet::new();
     for event in folder.catalogue.services.iter().flat_map(|entry| &entry.facts) {
-        let (name, major) = (event.event_type.fact(), event.event_type.major);
+        let (name, major) = (event.event_type.qualified_name(), event.event_type.major);
         match folder.newest(&name, major) {
             None => findings.push(Finding::error(
                 "no-schema",

@@ -134,7 +134,7 @@ impl Query {
     async fn run(&self, connection: &mut PgConnection, flow: &Flow) -> anyhow::Result<Option<String>> {
         let column = |value: fn(&StoredEvent) -> String| Vec::from_iter(occurrences(flow).map(value));
         let insert = sqlx::query(INSERT_EVENTS)
-            .bind(column(|event| event.metadata().event_type.fact()))
+            .bind(column(|event| event.metadata().event_type.qualified_name()))
             .bind(column(|event| event.metadata().key.clone()))
             .bind(column(|event| String::from_utf8_lossy(&event.raw().body).into_owned()));
         // A read-only transaction may write to a temporary table.
@@ -199,7 +199,7 @@ fn occurrences(flow: &Flow) -> impl Iterator<Item = &StoredEvent> {
 /// How often each event occurs, by `<domain>.<event>`.
 fn counts(flow: &Flow) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
-    occurrences(flow).for_each(|event| *counts.entry(event.metadata().event_type.fact()).or_default() += 1);
+    occurrences(flow).for_each(|event| *counts.entry(event.metadata().event_type.qualified_name()).or_default() += 1);
     counts
 }
 

@@ -173,5 +173,5 @@ pub(super) fn substitute_call(flow: &Flow, (service, subscriber): (&str, &str), 
 
 /// An event's name for people, such as `OrderCreated`.
 pub(super) fn name_of(event: &StoredEvent) -> String {
-    display_name(&event.metadata().event_type.fact())
+    display_name(&event.metadata().event_type.qualified_name())
 }

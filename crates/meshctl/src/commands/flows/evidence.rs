@@ -41,8 +41,8 @@ pub(super) async fn scheduled(broker: &Broker, timeline: &Timeline, services: &[
 /// are skipped.
 pub(super) async fn warnings(broker: &Broker, timeline: &Timeline, services: &[ServiceEntry]) -> Vec<String> {
     let answers = services.iter().map(async |ServiceEntry { service, reactions, .. }| {
-        let consumed = timeline.facts.iter().filter(|event| reactions.iter().any(|it| it.on == event.fact()));
-        let names: BTreeMap<Uuid, &str> = consumed.map(|event| (event.occurrence_id, event.fact())).collect();
+        let consumed = timeline.facts.iter().filter(|event| reactions.iter().any(|it| it.on == event.qualified_name()));
+        let names: BTreeMap<Uuid, &str> = consumed.map(|event| (event.occurrence_id, event.qualified_name())).collect();
         let (events, mut evidence) = (Vec::from_iter(names.keys().copied()), Evidence::default());
         let _ = ask(broker, service, (&events, &[]), WARNINGS_WITHIN, &mut evidence).await;
         let failed = evidence.deliveries.iter().filter(|it| it.reason.as_deref() == Some(FAILED_AFTER_CLAIM));

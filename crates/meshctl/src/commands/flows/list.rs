@@ -162,8 +162,11 @@ impl Selector {
             flow.facts.iter().any(|event| event.service == *service)
                 || flow.expected.iter().any(|step| step.owner == *service)
         };
-        let has =
-            |name: &String| flow.facts.iter().any(|event| event.fact() == name || display_name(event.fact()) == *name);
+        let has = |name: &String| {
+            flow.facts
+                .iter()
+                .any(|event| event.qualified_name() == name || display_name(event.qualified_name()) == *name)
+        };
         (self.state.is_empty() || self.state.contains(&flow.state))
             && (!self.anomalous || !flow.anomalies.is_empty())
             && self.fact.as_ref().is_none_or(has)
@@ -194,7 +197,7 @@ impl Summary {
             age_ms: now.unix_millis() - flow.started_at.unix_millis(),
             facts: flow.facts.len(),
             first_sequence: flow.facts.first().map_or(0, |event| event.stream_sequence),
-            last_fact: flow.facts.last().map(|event| event.fact().to_owned()),
+            last_fact: flow.facts.last().map(|event| event.qualified_name().to_owned()),
             expected: flow.expected.clone(),
             anomalies: flow.anomalies.clone(),
             dead_letters: 0,

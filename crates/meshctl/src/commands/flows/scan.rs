@@ -100,7 +100,7 @@ fn began_before(flow: &Timeline, kinds: &Kinds, window: Window) -> bool {
     // request, such as a cancellation, is recognised by being part of a declared flow.
     let is_sequel = |first: &TimelineEvent| match first.caused_by {
         Some(_) => is_earlier(first.occurrence_id).unwrap_or(true),
-        None => kinds.mentions(first.fact()),
+        None => kinds.mentions(first.qualified_name()),
     };
     is_earlier(flow.flow_id).unwrap_or_else(|| !window.is_whole_stream && flow.facts.first().is_some_and(is_sequel))
 }

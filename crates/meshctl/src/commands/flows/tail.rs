@@ -109,7 +109,7 @@ impl Line {
             event_type: event.metadata.event_type.to_string(),
             service: event.service().to_owned(),
             speaker: event.speaker().to_owned(),
-            fact: event.fact(),
+            fact: event.qualified_name(),
             summary: summary::of_json(&data, &event.metadata.key, personal),
             key: event.metadata.key,
             data,

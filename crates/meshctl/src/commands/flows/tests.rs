@@ -192,7 +192,7 @@ fn an_order_that_was_charged_and_cancelled_owes_the_refund_before_it_is_finished
 fn events_are_ordered_by_stream_sequence_not_by_time() {
     let ahead = SampleEvent { at_ms: -7, ..processed() };
     let timeline = timeline_at(vec![ahead.stored(2, 1), created().stored(1, 0)], 10);
-    let order: Vec<_> = timeline.facts.iter().map(|event| (event.fact(), event.delay_ms)).collect();
+    let order: Vec<_> = timeline.facts.iter().map(|event| (event.qualified_name(), event.delay_ms)).collect();
     assert_eq!(order, [("orders.order_created", 0), ("payments.payment_processed", -7)]);
     assert!(timeline.to_string().contains("  -7 ms  payments"));
 }

@@ -36,7 +36,7 @@ pub(super) fn groups<'a>(flows: impl Iterator<Item = &'a Timeline>) -> Vec<Uncov
     let mut groups = BTreeMap::new();
     for flow in flows {
         let event = if flow.kind.is_some() { flow.facts.last() } else { flow.facts.first() };
-        let event = event.map(TimelineEvent::fact).unwrap_or_default();
+        let event = event.map(TimelineEvent::qualified_name).unwrap_or_default();
         let group = groups.entry((&flow.kind, event)).or_insert_with(|| Uncovered {
             kind: flow.kind.clone(),
             event: event.to_owned(),

@@ -118,7 +118,7 @@ fn facts(catalogue: &Catalogue) -> Vec<FactNode> {
     let mut nodes: Vec<FactNode> = Vec::new();
     for entry in &catalogue.services {
         for declared in &entry.facts {
-            let name = declared.event_type.fact();
+            let name = declared.event_type.qualified_name();
             if let Some(known) = nodes.iter_mut().find(|node| node.fact == name && node.service == entry.service) {
                 known.majors.push(declared.event_type.major);
                 continue;

@@ -139,7 +139,7 @@ pub(super) fn published(project: &Project) -> anyhow::Result<Vec<FactEntry>> {
 
 /// The folder with an event's schemas and samples.
 pub(super) fn folder(project: &Project, event: &FactEntry) -> PathBuf {
-    project.contracts.join(format!("schemas/{}/v{}", event.event_type.fact(), event.event_type.major))
+    project.contracts.join(format!("schemas/{}/v{}", event.event_type.qualified_name(), event.event_type.major))
 }
 
 pub(super) fn schema(project: &Project, event: &FactEntry) -> anyhow::Result<Value> {

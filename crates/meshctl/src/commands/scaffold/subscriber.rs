@@ -161,7 +161,7 @@ impl Source {
             let (event_type, schema) = self.by_key(&own)?;
             (event_type, schema, None)
         };
-        let is_own = own.iter().any(|event| event.event_type.same_fact(&event_type));
+        let is_own = own.iter().any(|event| event.event_type.same_event(&event_type));
         let title = schema["title"].as_str().filter(|title| is_own && event::exports(project, title).unwrap_or(false));
         let camel = match title {
             Some(title) => title.to_owned(),
@@ -190,15 +190,20 @@ impl Source {
         let words = |name: &str| name.split('.').map(str::to_snake_case).collect::<Vec<_>>();
         let is_named = |event: &EventType| match self.on.matches('.').count() {
             0 => words(&event.name) == words(&self.on),
-            1 => words(&event.fact()) == words(&self.on),
+            1 => words(&event.qualified_name()) == words(&self.on),
             _ => words(&event.to_string()) == words(&self.on),
         };
         let mut named: Vec<_> = events.filter(|(event, _)| is_named(event)).collect();
         named.sort_by_key(|(event, _)| *event);
         if let [(one, _), .., (other, _)] = &named[..]
-            && !one.same_fact(other)
+            && !one.same_event(other)
         {
-            return Err(Failure::usage(format!("--on {} is {} or {}: name one", self.on, one.fact(), other.fact())));
+            return Err(Failure::usage(format!(
+                "--on {} is {} or {}: name one",
+                self.on,
+                one.qualified_name(),
+                other.qualified_name()
+            )));
         }
         Ok(named.pop().map(|(_, found)| found))
     }
@@ -252,7 +257,7 @@ fn foreign_type(changes: &mut Changes, project: &Project, of: &EventType, schema
 }
 
 fn listed<'a>(events: impl Iterator<Item = &'a EventType>) -> String {
-    let mut names: Vec<String> = events.map(EventType::fact).collect();
+    let mut names: Vec<String> = events.map(EventType::qualified_name).collect();
     names.dedup();
     if names.is_empty() { "none".to_owned() } else { names.join(", ") }
 }

@@ -52,7 +52,7 @@ pub fn check(folder: &ContractFolder) -> anyhow::Result<Vec<Finding>> {
 
 fn fresh(folder: &ContractFolder, declared: &FactDeclaration) -> Option<Finding> {
     let event_type = &declared.event_type;
-    let newest = folder.newest(&event_type.fact(), event_type.major);
+    let newest = folder.newest(&event_type.qualified_name(), event_type.major);
     let same = newest.is_some_and(|file| file.revision == declared.revision && file.schema == declared.schema);
     let detail = "the newest schema is not the one of the code; `cargo xtask schemas` writes a new revision";
     (!same).then(|| Finding::error("stale", event_type.to_string(), detail))
@@ -60,7 +60,7 @@ fn fresh(folder: &ContractFolder, declared: &FactDeclaration) -> Option<Finding>
 
 /// Checks that the samples of every released major version can be read, and that those of the current version round-trip.
 fn samples(folder: &ContractFolder, declared: &FactDeclaration) -> Vec<Finding> {
-    let event = declared.event_type.fact();
+    let event = declared.event_type.qualified_name();
     let mut findings = Vec::new();
     for sample in folder.samples.iter().filter(|sample| sample.fact == event) {
         match (declared.read)(&message(declared, sample)) {
@@ -89,7 +89,7 @@ fn message(declared: &FactDeclaration, sample: &SampleFile) -> RawMessage {
         ("ce-subject", id.clone()),
         ("ce-datacontenttype", "application/json".to_owned()),
         ("content-type", "application/json".to_owned()),
-        ("ce-dataschema", format!("urn:mesh:schema:{}:{}:1", event_type.fact(), event_type.major)),
+        ("ce-dataschema", format!("urn:mesh:schema:{}:{}:1", event_type.qualified_name(), event_type.major)),
         ("ce-correlationid", id.clone()),
         ("ce-partitionkey", id.clone()),
         ("ce-sequence", format!("{:020}", 1)),

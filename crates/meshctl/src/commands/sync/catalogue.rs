@@ -98,10 +98,10 @@ fn is_hand_written(
     entry: &ServiceEntry,
     event: &FactEntry,
 ) -> anyhow::Result<bool> {
-    if service.events.iter().any(|described| described.entry.event_type.same_fact(&event.event_type)) {
+    if service.events.iter().any(|described| described.entry.event_type.same_event(&event.event_type)) {
         return Ok(false);
     }
-    let name = event.event_type.fact();
+    let name = event.event_type.qualified_name();
     let folder = project.contracts.join("schemas").join(&name);
     let has_schema = !plan.files_below(&folder)?.is_empty();
     let was_discarded = folder.is_dir() && !has_schema;
@@ -118,7 +118,7 @@ fn reaction(subscriber: &SubscriberDescription, before: &ServiceEntry) -> anyhow
     };
     Ok(Reaction {
         subscriber: subscriber.name.clone(),
-        on: event_type.fact(),
+        on: event_type.qualified_name(),
         majors: vec![event_type.major],
         lifts: subscriber.lifts.clone(),
         emits,

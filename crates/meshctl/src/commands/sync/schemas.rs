@@ -42,7 +42,7 @@ pub(super) fn plan(
             schema(plan, &root, &before, event)?;
         }
         first_sample(plan, &root, &before, event)?;
-        if entries.iter().any(|entry| is_published(entry, &event_type.fact())) {
+        if entries.iter().any(|entry| is_published(entry, &event_type.qualified_name())) {
             for path in plan.files_below(&root.join(folder(event_type)))? {
                 let bytes = plan.bytes(&path)?.unwrap_or_default();
                 lock.entry(name_below(&root, &path)).or_insert_with(|| hash(clean(&bytes).as_bytes()));
@@ -66,7 +66,8 @@ pub(super) fn redraft(
     event: &str,
 ) -> anyhow::Result<()> {
     let publisher = services.iter().find(|service| event.split('.').next() == Some(service.service.as_str()));
-    let is_declared = publisher.is_none_or(|it| it.events.iter().any(|other| other.entry.event_type.fact() == event));
+    let is_declared =
+        publisher.is_none_or(|it| it.events.iter().any(|other| other.entry.event_type.qualified_name() == event));
     if is_hand_written(project, event) && is_declared {
         unlock(plan, project, event)
     } else {
@@ -111,7 +112,7 @@ pub(super) fn is_published(entry: &ServiceEntry, event: &str) -> bool {
 }
 
 pub(super) fn folder(event_type: &EventType) -> String {
-    format!("{}/v{}", event_type.fact(), event_type.major)
+    format!("{}/v{}", event_type.qualified_name(), event_type.major)
 }
 
 pub(super) fn file(event_type: &EventType, revision: u16) -> String {
@@ -186,7 +187,7 @@ fn incompatible(event_type: &EventType, problems: &[String]) -> String {
 }
 
 fn redraft_hint(event_type: &EventType) -> String {
-    format!("If the event was never deployed, `meshctl sync --redraft {}` starts it anew.", event_type.fact())
+    format!("If the event was never deployed, `meshctl sync --redraft {}` starts it anew.", event_type.qualified_name())
 }
 
 /// Writes `samples/first.json` for a major version without samples, and rewrites it if it is a draft that no longer fits the

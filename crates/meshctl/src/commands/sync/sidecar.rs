@@ -29,7 +29,8 @@ pub(super) fn describe_all(project: &Project) -> anyhow::Result<Vec<ServiceDescr
 }
 
 fn describe(project: &Project, name: &str, declared: Subscribers) -> anyhow::Result<ServiceDescription> {
-    let names = |events: &[EventType]| Vec::from_iter(events.iter().map(EventType::fact).collect::<BTreeSet<_>>());
+    let names =
+        |events: &[EventType]| Vec::from_iter(events.iter().map(EventType::qualified_name).collect::<BTreeSet<_>>());
     let (mut service, mut published) = (ServiceDescription::default(), BTreeSet::new());
     (service.service, service.database, service.flows) = (name.to_owned(), true, declared.flows);
     for subscriber in declared.subscribers {

@@ -38,11 +38,11 @@ pub(crate) fn check(project: &Project, catalogue: &Catalogue) -> anyhow::Result<
 
 fn agree(declared: &Subscribers, entry: &ServiceEntry, catalogue: &Catalogue) -> bool {
     let same = |types: &[EventType], emits: &[String]| {
-        types.iter().map(EventType::fact).collect::<BTreeSet<_>>() == emits.iter().cloned().collect()
+        types.iter().map(EventType::qualified_name).collect::<BTreeSet<_>>() == emits.iter().cloned().collect()
     };
     let has_subscribers = declared.subscribers.iter().all(|subscriber| {
         entry.reactions.iter().any(|reaction| {
-            (&reaction.subscriber, &reaction.on) == (&subscriber.name, &subscriber.event.fact())
+            (&reaction.subscriber, &reaction.on) == (&subscriber.name, &subscriber.event.qualified_name())
                 && reaction.majors == [subscriber.event.major]
                 && (&reaction.lifts, reaction.at_most_per_key) == (&subscriber.older_majors, subscriber.at_most_per_key)
                 && same(&subscriber.publishes, &reaction.emits)

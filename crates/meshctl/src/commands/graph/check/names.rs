@@ -21,7 +21,7 @@ pub(super) fn check(catalogue: &Catalogue, graph: &Graph) -> Vec<Finding> {
         }
         for event in entry.facts.iter().filter(|event| event.event_type.domain != *service) {
             let detail = format!("{service} declares it, and only {} may publish it", event.event_type.domain);
-            findings.push(Finding::error("foreign-fact", event.event_type.fact(), detail));
+            findings.push(Finding::error("foreign-fact", event.event_type.qualified_name(), detail));
         }
         for reaction in &entry.reactions {
             let name = format!("{service}/{}", reaction.subscriber);

@@ -98,7 +98,7 @@ impl Ended {
 
 /// The names of a flow's events, sorted.
 pub(super) fn facts(timeline: &Timeline) -> Vec<&str> {
-    sorted(timeline.facts.iter().map(crate::commands::flows::timeline::TimelineFact::fact).collect())
+    sorted(timeline.facts.iter().map(crate::commands::flows::timeline::TimelineFact::qualified_name).collect())
 }
 
 fn sorted(mut names: Vec<&str>) -> Vec<&str> {

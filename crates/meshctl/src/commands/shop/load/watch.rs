@@ -76,7 +76,7 @@ impl Drop for Watched {
 impl Seen {
     fn of(event: &StoredFact) -> Self {
         Self {
-            fact: event.fact(),
+            fact: event.qualified_name(),
             time: event.metadata.time,
             stored_at: event.stored_at,
             reason: event.data["reason"].as_str().map(str::to_owned),
