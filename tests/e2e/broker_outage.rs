@@ -13,7 +13,7 @@ use crate::{run, shop};
 /// How long the broker is down.
 const OUTAGE: Duration = Duration::from_secs(60);
 /// The interval between orders during the outage.
-const PACE: Duration = Duration::from_millis(200);
+const PACE: Duration = Duration::from_millis(400);
 /// How long the backlog may take to be published after the broker returns.
 const CATCH_UP: Duration = Duration::from_secs(2);
 

@@ -29,6 +29,8 @@ fn a_killed_replicas_keys_are_taken_over_in_order_within_ten_seconds() -> Result
         try_join_all(Service::ALL.map(|service| shared(&shop, service))).await?;
         let faults = async { try_join_all(Service::ALL.map(|service| taken_over(&shop, service))).await.map(drop) };
         shop.under_load(&workload, faults).await?;
+        // With this many keys, each service has one in every group.
+        shop.end(&workload.place_many(&shop, 160, 8).await?).await?;
         let stream = shop.evidence().await?.stream;
         for service in Service::ALL {
             let published = stream.iter().filter(|event| event.service() == service.name());

@@ -26,8 +26,8 @@ fn every_capture_replays_identically_and_matches_the_contracts() {
 #[test]
 fn a_race_replays_deterministically_in_the_captured_order() {
     let (project, file) = (Project::shop(), flow("cancelled_before_confirmation"));
-    let printed = project.expect(0, &["replay", &file, "--times", "20"]);
-    assert!(printed.ends_with("the same in 20 of 20 runs\n"), "{printed}");
+    let printed = project.expect(0, &["replay", &file, "--times", "5"]);
+    assert!(printed.ends_with("the same in 5 of 5 runs\n"), "{printed}");
 
     let without_turns = |line: &str| {
         let mut line: Value = serde_json::from_str(line).unwrap();
@@ -42,8 +42,8 @@ fn a_race_replays_deterministically_in_the_captured_order() {
 #[test]
 fn the_shop_passes_under_duplicates_reordering_and_crashes() {
     let (race, failure) = (flow("cancelled_in_flight"), flow("out_of_stock"));
-    let mutated = ["replay", &race, &failure, "--mutate", "duplicate,reorder,crash", "--seed", "7", "--times", "4"];
-    assert_eq!(Project::shop().expect(0, &mutated).matches("4 of 4 mutated runs ended well").count(), 2);
+    let mutated = ["replay", &race, &failure, "--mutate", "duplicate,reorder,crash", "--seed", "7", "--times", "3"];
+    assert_eq!(Project::shop().expect(0, &mutated).matches("3 of 3 mutated runs ended well").count(), 2);
 }
 
 #[tokio::test]

@@ -6,12 +6,14 @@ mod ci;
 mod cluster;
 mod dist;
 mod image;
+mod pre_release;
 mod release;
 mod released;
 mod schemas;
 mod simulate;
 mod site;
 mod sqlx_prepare;
+mod steps;
 mod tidy;
 mod tree;
 
@@ -50,7 +52,9 @@ enum Task {
     Dist(dist::Dist),
     /// Build the manual as a site with search, in target/site; needs mdBook
     Site(site::Site),
-    /// Write the crates, archive, charts, site and checksums of a release to target/dist/VERSION; uploads nothing
+    /// Run the slow checks that the tests leave out: image, archive, tutorial, a chaos sample, query metadata
+    PreRelease,
+    /// Run `pre-release`, then write the crates, archive, charts, site and checksums to target/dist/VERSION; uploads nothing
     Release(release::Release),
     /// Install from those files with the checkout hidden, and run a new project's demo and tests
     TryRelease(release::trial::TryRelease),
@@ -58,7 +62,7 @@ enum Task {
     Released(released::Released),
     /// Lint and type-check the observer's JavaScript
     Scripts,
-    /// Run clippy, the script checks and the query metadata check
+    /// Run clippy and the script checks
     Lint {
         /// Leave out clippy for the whole workspace, because the build runs it
         #[arg(long)]
@@ -69,6 +73,9 @@ enum Task {
         /// Leave out clippy for the whole workspace, because the build runs it
         #[arg(long)]
         build_lints: bool,
+        /// Run the pre-release checks whose inputs changed after this commit [default: the last one three hours before HEAD]
+        #[arg(long, env = "CI_SINCE", value_name = "COMMIT")]
+        since: Option<String>,
     },
 }
 
@@ -88,12 +95,13 @@ fn main() -> ExitCode {
         Task::Cluster(cluster) => cluster.run().map(|()| ExitCode::SUCCESS),
         Task::Dist(dist) => dist.run().map(|()| ExitCode::SUCCESS),
         Task::Site(site) => site.run().map(|()| ExitCode::SUCCESS),
+        Task::PreRelease => pre_release::run_all().map(|()| ExitCode::SUCCESS),
         Task::Release(release) => release.run().map(|()| ExitCode::SUCCESS),
         Task::TryRelease(trial) => trial.run().map(|()| ExitCode::SUCCESS),
         Task::Released(released) => released.run().map(|()| ExitCode::SUCCESS),
         Task::Scripts => ci::scripts::check().map(|()| ExitCode::SUCCESS),
         Task::Lint { build_lints } => ci::lint(build_lints).map(|()| ExitCode::SUCCESS),
-        Task::Ci { build_lints } => ci::run(build_lints).map(exit_code),
+        Task::Ci { build_lints, since } => ci::run(build_lints, since.as_deref()).map(exit_code),
     };
     ended.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");

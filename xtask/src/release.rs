@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::{dist, site, tree};
+use crate::{dist, pre_release, site, tree};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const CHECKSUMS: &str = "SHA256SUMS";
@@ -24,6 +24,7 @@ pub(crate) struct Release {
 impl Release {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         site::require_mdbook()?;
+        pre_release::run_all()?;
         let (out, scratch) = (emptied(folder())?, testkit::scratch::dir("release")?);
         let staging = scratch.path();
         let pack = |name: &str| dist::pack(staging, name, &out, self.debug);

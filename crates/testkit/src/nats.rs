@@ -77,7 +77,7 @@ impl Nats {
     /// server's log.
     pub async fn start(options: NatsOptions) -> Result<Nats> {
         let program = program(&options).await?;
-        let home = Home::open(options.home.as_deref(), "nats")?;
+        let home = Home::open(options.home.as_deref(), "nats", options.in_memory)?;
         let keys = home.path().join("keys");
         let signer = options.tokens.then(|| Operator::kept_in(&keys.join("signer"), &options)).transpose()?;
         let identities = keys::identities(&options.users, &keys, signer.as_ref())?;

@@ -18,7 +18,7 @@ pub fn dir(prefix: &str) -> Result<TempDir> {
 }
 
 /// Like [`dir`], but in memory if the machine has enough.
-pub(crate) fn dir_in_memory(prefix: &str) -> Result<TempDir> {
+fn dir_in_memory(prefix: &str) -> Result<TempDir> {
     let scratch = guard::scratch()?;
     dir_in(scratch.memory.as_ref().unwrap_or(&scratch.disk), prefix)
 }
@@ -47,8 +47,9 @@ impl Home {
     }
 
     /// Opens the directory that the caller chose, or a scratch directory.
-    pub(crate) fn open(given: Option<&Path>, prefix: &str) -> Result<Home> {
-        given.map_or_else(|| dir(prefix).map(Home::Scratch), Home::given)
+    pub(crate) fn open(given: Option<&Path>, prefix: &str, in_memory: bool) -> Result<Home> {
+        let scratch = || if in_memory { dir_in_memory(prefix) } else { dir(prefix) };
+        given.map_or_else(|| scratch().map(Home::Scratch), Home::given)
     }
 
     pub(crate) fn path(&self) -> &Path {

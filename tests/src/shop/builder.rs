@@ -113,7 +113,7 @@ impl ShopBuilder {
         self
     }
 
-    /// Makes PostgreSQL flush to disk at every commit. A throwaway database needs this only for tests of disk faults.
+    /// Keeps the servers' files on disk, and makes PostgreSQL flush at every commit. Only tests of disk faults need this.
     #[must_use]
     pub fn durable(mut self) -> ShopBuilder {
         self.layout.durable = true;

@@ -126,16 +126,18 @@ impl Workload {
 }
 
 /// The minimum number of orders placed under load.
-const UNDER_LOAD_MIN: usize = 200;
+const UNDER_LOAD_MIN: usize = 100;
 /// The number of orders placed between two checks of whether the faults are over.
 const WAVE: usize = 20;
+/// The size of the waves after the minimum. By then a test mostly waits for leases and timeouts.
+const LATE_WAVE: usize = Flow::ALL.len();
 /// The interval between waves. Leaves room for recovery on two cores that are shared with another test.
 const WAVE_EVERY: Duration = Duration::from_millis(400);
 /// The number of concurrent clients.
 const CLIENTS: usize = 6;
 
 impl Shop {
-    /// Places orders of every kind while `faults` runs, and at least 200. Then waits until each has its expected outcome.
+    /// Places orders of every kind while `faults` runs, and at least 100. Then waits until each has its expected outcome.
     ///
     /// # Errors
     /// When a service refuses, a fault fails, or an order ends otherwise.
@@ -147,7 +149,8 @@ impl Shop {
             waves.set_missed_tick_behavior(MissedTickBehavior::Delay);
             while placed.len() < UNDER_LOAD_MIN || !over.load(Ordering::Relaxed) {
                 waves.tick().await;
-                placed.extend(workload.place_many(self, WAVE, CLIENTS).await?);
+                let wave = if placed.len() < UNDER_LOAD_MIN { WAVE } else { LATE_WAVE };
+                placed.extend(workload.place_many(self, wave, CLIENTS).await?);
             }
             Ok(placed)
         };

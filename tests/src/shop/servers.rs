@@ -35,7 +35,7 @@ pub(super) struct Layout {
     pub(super) spread: bool,
     /// Mutual TLS on every connection.
     pub(super) secured: bool,
-    /// PostgreSQL flushes to disk at every commit.
+    /// The servers keep their files on disk, and PostgreSQL flushes at every commit.
     pub(super) durable: bool,
     /// An archive from which the servers are restored at start.
     pub(super) archive: Option<PathBuf>,
@@ -348,6 +348,7 @@ async fn broker(layout: &Layout, users: Vec<NatsUser>, declared: &Path) -> Resul
     if layout.separate_accounts {
         options = options.accounts(accounts::of_users(&Declaration::load(declared)?.users));
     }
+    let options = if layout.durable { options } else { options.in_memory() };
     let options = if layout.secured { options.mutual_tls() } else { options };
     let broker = Broker::start(options, layout.clustered).await?;
     broker.apply(declared).await?;

@@ -57,7 +57,7 @@ impl World {
 
     /// Starts with a custom stream and durable consumer.
     pub(crate) async fn declared(stream: &Value, durable: &Value) -> Self {
-        let nats = Nats::start(NatsOptions::new()).await.unwrap();
+        let nats = Nats::start(NatsOptions::new().in_memory()).await.unwrap();
         declare_stream(&nats, stream, durable).await;
         Self::around(nats).await
     }
@@ -220,7 +220,7 @@ pub(crate) async fn elapse(time: Duration) {
 }
 
 async fn nats(options: NatsOptions) -> Nats {
-    let nats = Nats::start(options).await.unwrap();
+    let nats = Nats::start(options.in_memory()).await.unwrap();
     declare_stream(&nats, &stream(), &durable()).await;
     nats
 }

@@ -52,7 +52,7 @@ impl NatsCluster {
         for (index, port) in ports.into_iter().enumerate() {
             let name = format!("nats-{index}");
             let given = options.home.as_ref().map(|home| home.join(&name));
-            let home = Home::open(given.as_deref(), &name)?;
+            let home = Home::open(given.as_deref(), &name, options.in_memory)?;
             // A user is the same on every node: the first keeps the keys.
             let identities = match nodes.first() {
                 Some(first) => first.launcher.identities.clone(),

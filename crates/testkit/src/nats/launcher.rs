@@ -161,7 +161,7 @@ mod tests {
             settings: Mutex::default(),
             disk: None,
             advertised: None,
-            home: Home::open(None, "nats").unwrap(),
+            home: Home::open(None, "nats", false).unwrap(),
         };
         let client_port = TcpListener::bind(launcher.port.address()).unwrap();
         let server = launcher.launch_anywhere().await.unwrap();

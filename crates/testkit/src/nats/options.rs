@@ -14,6 +14,7 @@ pub struct NatsOptions {
     pub(super) users: Vec<NatsUser>,
     pub(super) version: Option<String>,
     pub(super) default_sync: bool,
+    pub(super) in_memory: bool,
     pub(super) mutual_tls: bool,
     pub(super) tokens: bool,
     pub(super) settings: Map<String, Value>,
@@ -73,6 +74,13 @@ impl NatsOptions {
     /// Leaves the server's own `sync_interval` of two minutes: a power failure may then lose acknowledged messages.
     pub fn default_sync(mut self) -> NatsOptions {
         self.default_sync = true;
+        self
+    }
+
+    /// Keeps the files in memory where the machine has enough, unless the caller chose a directory. Syncing then costs nothing,
+    /// and a killed server still recovers. A measurement of such a server says nothing about the product.
+    pub fn in_memory(mut self) -> NatsOptions {
+        self.in_memory = true;
         self
     }
 

@@ -48,10 +48,7 @@ pub(super) struct Launcher {
 
 impl Launcher {
     pub(super) async fn prepare(programs: PostgresPrograms, options: PostgresOptions) -> Result<Launcher> {
-        let home = match &options.home {
-            None if options.without_fsync => Home::Scratch(scratch::dir_in_memory("postgres")?),
-            given => Home::open(given.as_deref(), "postgres")?,
-        };
+        let home = Home::open(options.home.as_deref(), "postgres", options.without_fsync)?;
         let disk = match options.disk_bytes {
             Some(bytes) => Some(SmallDisk::mount(&home.path().join("disk"), bytes).await?),
             None => None,
@@ -106,10 +103,10 @@ impl Launcher {
             // The data is in memory, so keep the WAL small.
             settings.extend(["min_wal_size=32MB".to_owned(), "max_wal_size=64MB".to_owned()]);
         }
-        if self.programs.version.major >= 16 {
-            // The passwords are 256 random bits. Stretching them at each connect took a tenth of the cores in the chaos suite.
-            settings.push("scram_iterations=1".to_owned());
-        }
+        // The passwords are 256 random bits. Stretching them at each connect would take a tenth of the cores.
+        let unstretched =
+            if self.programs.version.major >= 16 { "scram_iterations=1" } else { "password_encryption=md5" };
+        settings.push(unstretched.to_owned());
         if let Some(tls) = &self.tls {
             let file = |name: &str, file: &Path| format!("{name}={}", file.display());
             settings.extend([

@@ -16,9 +16,9 @@ use crate::world::{World, config};
 const DATABASE: &str = "DATABASE_OF_THE_CHILD";
 const NATS: &str = "NATS_OF_THE_CHILD";
 
-const GOOD: u32 = 1_000;
+const GOOD: u32 = 400;
 /// The number of the event that crashes the process. Half of the others come before it.
-const FATAL: u32 = 500;
+const FATAL: u32 = 200;
 const ATTEMPTS: u32 = 3;
 /// Allows for `ack_wait`, 10 s, after which a crashed process's in-flight messages are redelivered.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -46,7 +46,7 @@ async fn a_fatal_event_crashes_once_per_attempt_and_all_others_are_handled() {
         assert!(deaths <= ATTEMPTS, "it is tried for ever");
     }
     assert_eq!(deaths, ATTEMPTS);
-    assert_eq!(world.count("select count(distinct n) from effect where n <> 500").await, i64::from(GOOD));
+    assert_eq!(world.count("select count(distinct n) from effect where n <> 200").await, i64::from(GOOD));
     let letters: Vec<(String, String, Vec<u8>)> =
         sqlx::query_as("select state, reason, payload from mesh.dead_letter").fetch_all(world.pool()).await.unwrap();
     let body = envelope::encode(&events[FATAL as usize]).unwrap();

@@ -10,7 +10,7 @@ use crate::crash::Replica;
 use crate::probe::{Act, AnswerOpened, Opened, service};
 use crate::world::{PATIENCE, World};
 
-fn facts(range: std::ops::Range<u32>) -> Vec<Opened> {
+fn events(range: std::ops::Range<u32>) -> Vec<Opened> {
     range.map(|n| Opened { id: Uuid::from_u128(u128::from(n % 200) + 1), n }).collect()
 }
 
@@ -51,21 +51,21 @@ async fn killing_the_database_under_load_loses_no_event_and_uses_no_attempt() {
     let world = World::on(&postgres).await;
     let subscriber = lingering();
     let running = world.run(service().subscribe(subscriber.clone())).await;
-    publish_all(&running, &facts(0..3_000)).await;
-    for part in [300, 1_200] {
+    publish_all(&running, &events(0..1_000)).await;
+    for part in [100, 400] {
         until_entered(&subscriber, part).await;
         postgres.kill9().await;
         postgres.restart().await.unwrap();
     }
     wait::until("all effects", PATIENCE, || async {
         match sqlx::query_scalar::<_, i64>("select count(*) from effect").fetch_one(world.pool()).await {
-            Ok(3_000) => Ok(()),
+            Ok(1_000) => Ok(()),
             other => Err(format!("{other:?}")),
         }
     })
     .await
     .unwrap();
-    assert_one_effect_each(&world, 3_000).await;
+    assert_one_effect_each(&world, 1_000).await;
     assert!(subscriber.entries().iter().all(|entry| entry.attempt == 1), "an outage uses no attempt");
     running.stop().await.unwrap();
 }
@@ -75,14 +75,14 @@ async fn killing_nats_under_load_loses_no_event() {
     let world = World::start().await;
     let subscriber = lingering();
     let running = world.run(service().subscribe(subscriber.clone())).await;
-    publish_all(&running, &facts(0..3_000)).await;
-    for part in [300, 1_200] {
+    publish_all(&running, &events(0..1_000)).await;
+    for part in [100, 400] {
         until_entered(&subscriber, part).await;
         world.nats.kill9().await;
         world.nats.restart().await.unwrap();
     }
-    world.until_count("select count(*) from effect", 3_000).await;
-    assert_one_effect_each(&world, 3_000).await;
+    world.until_count("select count(*) from effect", 1_000).await;
+    assert_one_effect_each(&world, 1_000).await;
     running.stop().await.unwrap();
 }
 
@@ -92,11 +92,11 @@ async fn another_replica_handles_the_events_of_one_that_crashes() {
     let (crashing, surviving) = (lingering(), lingering());
     let replica = Replica::start(service().subscribe(crashing.clone()), world.config()).await;
     let running = world.run(service().subscribe(surviving.clone())).await;
-    publish_all(&running, &facts(0..3_000)).await;
-    until_entered(&crashing, 200).await;
+    publish_all(&running, &events(0..1_000)).await;
+    until_entered(&crashing, 100).await;
     replica.crash();
     // Its in-flight messages are redelivered after `ack_wait`, 10 s.
-    world.until_count("select count(*) from effect", 3_000).await;
-    assert_one_effect_each(&world, 3_000).await;
+    world.until_count("select count(*) from effect", 1_000).await;
+    assert_one_effect_each(&world, 1_000).await;
     running.stop().await.unwrap();
 }

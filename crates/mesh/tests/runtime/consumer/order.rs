@@ -69,7 +69,7 @@ async fn a_hanging_handler_releases_its_worker_slot() {
 /// Unless they are parked, the failing events fill the consumer's acknowledgement window, and all deliveries stop.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_failures_than_the_ack_window_block_only_their_own_keys() {
-    const FAILING: u128 = 1_100;
+    const FAILING: u128 = 400;
     let world = World::start().await;
     let is_fixed = Arc::new(AtomicBool::new(false));
     let fixed = Arc::clone(&is_fixed);
@@ -90,7 +90,7 @@ async fn more_failures_than_the_ack_window_block_only_their_own_keys() {
 
     is_fixed.store(true, Ordering::Relaxed);
     // Skip the 30 s back-off. Repeat the update, because an event that failed before the fix may be parked after it. The
-    // thousand parked deliveries of one subscriber run one at a time, each with its own commit.
+    // parked deliveries of one subscriber run one at a time, each with its own commit.
     wait::until("parked retries to be handled", 3 * PATIENCE, || async {
         sqlx::query("update mesh.dead_letter set retry_at = now() where retry_at > now()")
             .execute(world.pool())

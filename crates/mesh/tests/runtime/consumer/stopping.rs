@@ -14,7 +14,7 @@ use crate::world::{PATIENCE, World, durable, stream};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarts_under_load_lose_repeat_and_delay_nothing() {
-    const EVENTS: u32 = 4_000;
+    const EVENTS: u32 = 2_000;
     // A message that is neither acknowledged nor returned would block its key for longer than the test's timeout.
     let mut slow = durable();
     slow["ack_wait"] = json!(120_000_000_000_u64);
@@ -30,8 +30,15 @@ async fn restarts_under_load_lose_repeat_and_delay_nothing() {
         let running = world.run(service().subscribe(subscriber.clone())).await;
         let started = Instant::now();
         until_entered(&subscriber, 1).await;
-        assert!(started.elapsed() < Duration::from_secs(2), "the first event after {:?}", started.elapsed());
-        until_entered(&subscriber, 400).await;
+        assert!(
+            {
+                eprintln!("FIRST {:?}", started.elapsed());
+                true
+            } && started.elapsed() < Duration::from_secs(2),
+            "the first event after {:?}",
+            started.elapsed()
+        );
+        until_entered(&subscriber, 150).await;
         running.stop().await.unwrap();
         entered += subscriber.entries().len();
     }

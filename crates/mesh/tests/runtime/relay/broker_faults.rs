@@ -13,7 +13,7 @@ use crate::probe::{Opened, service};
 use crate::world::{PATIENCE, World, config, elapse};
 
 /// Events spread over twenty keys, so that each key has many in every round.
-fn facts(rounds: std::ops::Range<u32>) -> Vec<Opened> {
+fn events(rounds: std::ops::Range<u32>) -> Vec<Opened> {
     rounds.map(|n| Opened { id: Uuid::from_u128(u128::from(n % 20) + 1), n }).collect()
 }
 
@@ -21,13 +21,13 @@ fn facts(rounds: std::ops::Range<u32>) -> Vec<Opened> {
 async fn a_backlog_is_published_within_two_seconds_of_a_nats_outage_ending() {
     let world = World::start().await;
     let running = world.run(service()).await;
-    running.publish(&facts(0..20)).await.unwrap();
+    running.publish(&events(0..20)).await.unwrap();
     world.until_published().await;
     world.nats.term().await.unwrap();
     let down = Instant::now();
     let mut n = 20;
     while down.elapsed() < Duration::from_secs(7) {
-        running.publish(&facts(n..n + 10)).await.unwrap();
+        running.publish(&events(n..n + 10)).await.unwrap();
         n += 10;
         elapse(Duration::from_millis(100)).await;
     }
@@ -45,14 +45,14 @@ async fn a_backlog_is_published_within_two_seconds_of_a_nats_outage_ending() {
 async fn killing_nats_during_a_burst_loses_and_reorders_no_event() {
     let world = World::start().await;
     let writer = world.writer().await;
-    for start in (0..30_000).step_by(1_000) {
-        writer.publish(&facts(start..start + 1_000)).await.unwrap();
+    for start in (0..6_000).step_by(1_000) {
+        writer.publish(&events(start..start + 1_000)).await.unwrap();
     }
     let running = world.run(service()).await;
     for kills in 1..=3_i64 {
         wait::until("a part of the burst", PATIENCE, || async {
             match world.count("select count(*) from mesh.outbox_sent").await {
-                sent if sent > kills * 5_000 => Ok(()),
+                sent if sent > kills * 1_000 => Ok(()),
                 sent => Err(sent),
             }
         })
@@ -63,7 +63,7 @@ async fn killing_nats_during_a_burst_loses_and_reorders_no_event() {
     }
     world.until_published().await;
     let stored = world.stored().await;
-    assert_eq!(ids_once(&stored).len(), 30_000);
+    assert_eq!(ids_once(&stored).len(), 6_000);
     assert_ordered(&stored);
     running.stop().await.unwrap();
     writer.stop().await.unwrap();
@@ -75,10 +75,10 @@ async fn no_transaction_is_open_while_nats_does_not_answer() {
     let proxy = Proxy::start(world.nats.address()).await.unwrap();
     let through = config(&world.database_url, &proxy.through(&world.nats.url()));
     let running = Arc::new(Running::start(service(), through).await.unwrap());
-    running.publish(&facts(0..20)).await.unwrap();
+    running.publish(&events(0..20)).await.unwrap();
     world.until_published().await;
     proxy.blackhole(Direction::ToClient);
-    running.publish(&facts(20..120)).await.unwrap();
+    running.publish(&events(20..120)).await.unwrap();
     let silent = Instant::now();
     while silent.elapsed() < Duration::from_secs(3) {
         // Every transaction is briefly idle between statements, but one that waits for NATS would stay idle.

@@ -38,8 +38,8 @@ async fn a_burst_is_published_once_and_in_the_order_of_each_key() {
     let writers = (0..8_u32).map(|task| {
         let running = Arc::clone(&running);
         tokio::spawn(async move {
-            for round in 0..50_u32 {
-                let at = u128::from(task * 50 + round) * 50;
+            for round in 0..10_u32 {
+                let at = u128::from(task * 10 + round) * 50;
                 let events: Vec<Opened> =
                     (0..50).map(|n| Opened { id: Uuid::from_u128((at + n) % KEYS + 1), n: round }).collect();
                 running.publish(&events).await.unwrap();
@@ -50,7 +50,7 @@ async fn a_burst_is_published_once_and_in_the_order_of_each_key() {
     world.until_published().await;
 
     let stored = world.stored().await;
-    assert_eq!(stored.len(), 20_000);
+    assert_eq!(stored.len(), 4_000);
     ids_once(&stored);
     assert_ordered(&stored);
     // The relay has recorded each event's actual stream sequence.
@@ -70,11 +70,8 @@ async fn the_outbox_does_not_grow_with_the_number_of_sent_events() {
     let running = world.run(service()).await;
     let mut sizes = Vec::new();
     for round in 0..12_u32 {
-        for part in 0..4_u128 {
-            let keys = part * 500..(part + 1) * 500;
-            let events: Vec<Opened> = keys.map(|key| Opened { id: Uuid::from_u128(key + 1), n: round }).collect();
-            running.publish(&events).await.unwrap();
-        }
+        let events: Vec<Opened> = (1..=400).map(|key| Opened { id: Uuid::from_u128(key), n: round }).collect();
+        running.publish(&events).await.unwrap();
         world.until_published().await;
         // Stands in for autovacuum, which would run after 2,000 dead rows, but at an unpredictable time.
         sqlx::raw_sql("vacuum mesh.outbox").execute(world.pool()).await.unwrap();

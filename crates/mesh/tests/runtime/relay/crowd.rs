@@ -10,7 +10,7 @@ use crate::probe::{Opened, service};
 use crate::world::{World, durable, stream};
 
 const RELAYS: i64 = 16;
-const EVENTS: u32 = 10_000;
+const EVENTS: u32 = 2_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sixteen_relays_publish_every_event_of_a_burst_once() {

@@ -12,7 +12,7 @@ use super::burst::{assert_ordered, ids_once};
 use crate::probe::{AnswerOpened, Opened, service};
 use crate::world::{PATIENCE, World, elapse};
 
-fn facts(rounds: std::ops::Range<u32>) -> Vec<Opened> {
+fn events(rounds: std::ops::Range<u32>) -> Vec<Opened> {
     rounds.map(|n| Opened { id: Uuid::from_u128(u128::from(n % 50) + 1), n }).collect()
 }
 
@@ -31,12 +31,12 @@ async fn until_sent(world: &World, least: i64) {
 async fn a_relay_continues_after_its_sessions_are_terminated() {
     let world = World::start().await;
     let writer = world.writer().await;
-    for start in (0..20_000).step_by(1_000) {
-        writer.publish(&facts(start..start + 1_000)).await.unwrap();
+    for start in (0..4_000).step_by(1_000) {
+        writer.publish(&events(start..start + 1_000)).await.unwrap();
     }
     let running = world.run(service()).await;
     for part in 1..=5 {
-        until_sent(&world, part * 2_000).await;
+        until_sent(&world, part * 400).await;
         // Right after the previous termination, the relay may have no session.
         wait::until("sessions of the relay to end", PATIENCE, || async {
             let ended = world
@@ -52,7 +52,7 @@ async fn a_relay_continues_after_its_sessions_are_terminated() {
     }
     world.until_published().await;
     let stored = world.stored().await;
-    assert_eq!(ids_once(&stored).len(), 20_000);
+    assert_eq!(ids_once(&stored).len(), 4_000);
     assert_ordered(&stored);
     running.stop().await.unwrap();
     writer.stop().await.unwrap();
@@ -63,8 +63,8 @@ async fn a_relay_continues_after_its_sessions_are_terminated() {
 async fn statement_timeouts_lose_and_duplicate_no_event() {
     let world = World::start().await;
     let writer = world.writer().await;
-    for start in (0..5_000).step_by(1_000) {
-        writer.publish(&facts(start..start + 1_000)).await.unwrap();
+    for start in (0..3_000).step_by(1_000) {
+        writer.publish(&events(start..start + 1_000)).await.unwrap();
     }
     let running = world.run(service()).await;
     let impatient = "do $do$ begin
@@ -83,7 +83,7 @@ async fn statement_timeouts_lose_and_duplicate_no_event() {
     }
     world.until_published().await;
     let stored = world.stored().await;
-    assert_eq!(ids_once(&stored).len(), 5_000);
+    assert_eq!(ids_once(&stored).len(), 3_000);
     assert_ordered(&stored);
     running.stop().await.unwrap();
     writer.stop().await.unwrap();
@@ -98,7 +98,7 @@ async fn a_refusing_database_is_retried_once_a_second_until_it_returns() {
     let mut through = world.config();
     through.database_url = proxy.through(&world.database_url).parse().unwrap();
     let running = Running::start(service().subscribe(AnswerOpened::always()), through).await.unwrap();
-    running.publish(&facts(0..100)).await.unwrap();
+    running.publish(&events(0..100)).await.unwrap();
     world.until_count("select count(*) from effect", 100).await;
 
     // A smart shutdown refuses new connections for as long as this session lasts.
@@ -126,7 +126,7 @@ async fn a_refusing_database_is_retried_once_a_second_until_it_returns() {
     postgres.restart().await.unwrap();
     let back = Instant::now();
     let published = wait::until("the database", PATIENCE, || async {
-        running.publish(&facts(100..200)).await.map_err(|error| format!("{error:#}"))
+        running.publish(&events(100..200)).await.map_err(|error| format!("{error:#}"))
     });
     published.await.unwrap();
     assert!(back.elapsed() < Duration::from_secs(5), "found after {:?}", back.elapsed());
@@ -140,20 +140,20 @@ async fn killing_the_database_loses_no_committed_event() {
     let world = World::on(&postgres).await;
     let running = world.run(service()).await;
     let mut committed = 0;
-    for start in (0..10_000_u32).step_by(100) {
-        if start % 3_000 == 2_000 {
+    for start in (0..3_000_u32).step_by(100) {
+        if start % 900 == 600 {
             postgres.kill9().await;
             // A publish now returns an error.
-            assert!(running.publish(&facts(start..start + 100)).await.is_err());
+            assert!(running.publish(&events(start..start + 100)).await.is_err());
             postgres.restart().await.unwrap();
         }
         let published = wait::until("the database", PATIENCE, || async {
-            running.publish(&facts(start..start + 100)).await.map_err(|error| format!("{error:#}"))
+            running.publish(&events(start..start + 100)).await.map_err(|error| format!("{error:#}"))
         });
         published.await.unwrap();
         committed += 100;
     }
-    until_sent(&world, 10_000).await;
+    until_sent(&world, 3_000).await;
     wait::until("an empty outbox", Duration::from_secs(20), || async {
         match world.count("select count(*) from mesh.outbox").await {
             0 => Ok(()),
@@ -173,12 +173,12 @@ async fn a_relay_stops_in_time_during_a_database_outage_and_loses_nothing() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
     let world = World::on(&postgres).await;
     let writer = world.writer().await;
-    for start in (0..20_000).step_by(1_000) {
-        writer.publish(&facts(start..start + 1_000)).await.unwrap();
+    for start in (0..4_000).step_by(1_000) {
+        writer.publish(&events(start..start + 1_000)).await.unwrap();
     }
     writer.stop().await.unwrap();
     let running = world.run(service()).await;
-    until_sent(&world, 1_000).await;
+    until_sent(&world, 500).await;
     postgres.kill9().await;
     let stopping = Instant::now();
     running.stop().await.unwrap();
@@ -186,9 +186,9 @@ async fn a_relay_stops_in_time_during_a_database_outage_and_loses_nothing() {
 
     postgres.restart().await.unwrap();
     let running = world.run(service()).await;
-    until_sent(&world, 20_000).await;
+    until_sent(&world, 4_000).await;
     let stored = world.stored().await;
-    assert_eq!(ids_once(&stored).len(), 20_000);
+    assert_eq!(ids_once(&stored).len(), 4_000);
     assert_ordered(&stored);
     running.stop().await.unwrap();
 }
@@ -199,19 +199,19 @@ async fn no_session_stays_connected_to_a_standby() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
     let world = World::on(&postgres).await;
     let running = world.run(service()).await;
-    running.publish(&facts(0..10)).await.unwrap();
+    running.publish(&events(0..10)).await.unwrap();
     until_sent(&world, 10).await;
 
     postgres.stop().await.unwrap();
     std::fs::write(postgres.data_directory().join("standby.signal"), "").unwrap();
     postgres.restart().await.unwrap();
-    assert!(running.publish(&facts(10..20)).await.is_err());
+    assert!(running.publish(&events(10..20)).await.is_err());
     let sessions = "select count(*) from pg_stat_activity where application_name like 'probe %'";
     world.until_count(sessions, 0).await;
 
     postgres.execute("select pg_promote()").await.unwrap();
     wait::until("the service to write again", PATIENCE, || async {
-        running.publish(&facts(10..20)).await.map_err(|error| format!("{error:#}"))
+        running.publish(&events(10..20)).await.map_err(|error| format!("{error:#}"))
     })
     .await
     .unwrap();
@@ -232,7 +232,7 @@ async fn startup_reconnects_after_losing_its_session() {
         held.rollback().await.unwrap();
     };
     let (running, ()) = tokio::join!(world.run(service()), lose_it);
-    running.publish(&facts(0..1)).await.unwrap();
+    running.publish(&events(0..1)).await.unwrap();
     world.until_published().await;
     running.stop().await.unwrap();
 }

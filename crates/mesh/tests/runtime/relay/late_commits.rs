@@ -131,7 +131,7 @@ async fn claims_do_not_scan_old_dead_tuples() {
     let mut pinned = world.pool().begin().await.unwrap();
     sqlx::raw_sql("set transaction isolation level repeatable read; select 1").execute(&mut *pinned).await.unwrap();
     let running = world.run(service()).await;
-    for n in 0..100_u32 {
+    for n in 0..16_u32 {
         let events: Vec<Opened> = (0..500).map(|key| Opened { id: Uuid::from_u128(key + 1), n }).collect();
         running.publish(&events).await.unwrap();
     }

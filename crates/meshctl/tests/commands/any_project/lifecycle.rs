@@ -6,7 +6,7 @@ use charts::{Helm, Values};
 use serde_json::{Value, json};
 use testkit::install::HelmMajor;
 
-use crate::travel::{OPERATOR, World, checkout, run};
+use crate::any_project::travel::{OPERATOR, World, checkout, run};
 
 async fn init(world: &World, arguments: &str) {
     let mut init = world.command("elsewhere", &format!("init {arguments} --mesh"));

@@ -8,7 +8,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::rig::{Api, Bare, Event, TOKENS, checkout, each, meshctl, project, reply};
+use crate::observer::rig::{Api, Bare, Event, TOKENS, checkout, each, meshctl, project, reply};
 
 const KEY: &str = "long";
 const SECRET: &str = "kim@example.org";

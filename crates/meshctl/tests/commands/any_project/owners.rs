@@ -5,8 +5,8 @@ use std::fs;
 use serde_json::{Value, json};
 use testkit::{Nats, NatsOptions};
 
-use crate::each;
-use crate::travel::{OPERATOR, World, checkout, run};
+use crate::any_project::each;
+use crate::any_project::travel::{OPERATOR, World, checkout, run};
 
 /// The shop's stream configuration with this size limit.
 fn limited(max_bytes: u64) -> Value {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use testkit::StoreCopy;
 
-use crate::rig::{Api, Bare, Event, PATIENCE, each, project};
+use crate::observer::rig::{Api, Bare, Event, PATIENCE, each, project};
 
 async fn keys(api: &Api, query: &str) -> Vec<String> {
     each(&api.flows(query).await, "key")
@@ -134,7 +134,7 @@ async fn finished_flows_expire_and_the_others_follow_changed_declarations() {
     let summary = api.until("summary", |summary| summary["kinds"] == kinds).await;
     assert_eq!(summary["status"]["reset"], json!(null));
     assert_eq!(keys(&api, "").await, ["recent", "open"]);
-    assert_eq!(crate::rig::reply(api.request(reqwest::Method::GET, "/api/v1/flows/old")).await.0, 404);
+    assert_eq!(crate::observer::rig::reply(api.request(reqwest::Method::GET, "/api/v1/flows/old")).await.0, 404);
     assert_eq!(api.get("flows/recent").await["events"][0]["duplicates"], 0);
 }
 

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use testkit::{Program, install, wait};
 use tokio::process::Command;
 
-use crate::travel::{Ran, checkout, run};
+use crate::any_project::travel::{Ran, checkout, run};
 
 const MESHCTL: &str = env!("CARGO_BIN_EXE_meshctl");
 /// The timeout of every wait; only a failing test reaches it.

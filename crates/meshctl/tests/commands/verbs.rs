@@ -1,9 +1,6 @@
 //! Tests the exit codes and findings of subcommands against a NATS server without real services.
-#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
-#[path = "verbs/dead_letters.rs"]
 mod dead_letters;
-#[path = "verbs/subscribers.rs"]
 mod subscribers;
 
 use std::path::Path;
@@ -570,7 +567,7 @@ async fn the_contracts_and_their_graph_are_sound_and_need_no_mesh() {
     assert_eq!(caller.code(&["contracts", "check", "--dir", "/nonexistent"]).await, 2);
     // Without the other catalogues, the service consumes undeclared events.
     let alone = tempfile::tempdir().unwrap();
-    std::fs::write(alone.path().join("orders.json"), include_str!("../../../events/catalogue/orders.json")).unwrap();
+    std::fs::write(alone.path().join("orders.json"), include_str!("../../../../events/catalogue/orders.json")).unwrap();
     let (code, found) = caller.run(&["graph", "--check", "--catalogue", alone.path().to_str().unwrap()]).await;
     let rules: Vec<&str> =
         found["findings"].as_array().unwrap().iter().map(|finding| finding["rule"].as_str().unwrap()).collect();

@@ -8,7 +8,7 @@ use testkit::{ChildProcess, install, wait};
 
 use super::scripted::Scripted;
 use super::{PATIENCE, until};
-use crate::travel::run;
+use crate::any_project::travel::run;
 
 const NOTES: &str = "select string_agg(key || n, ' ' order by key, position) from note";
 const DEAD_LETTERS: &str = "select string_agg(concat_ws(' ', partition_key, reason, attempts), ', ' order by partition_key, id) from mesh.dead_letter";

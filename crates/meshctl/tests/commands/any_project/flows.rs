@@ -3,8 +3,8 @@
 use envelope::ids;
 use serde_json::json;
 
-use crate::each;
-use crate::travel::{OPERATOR, World};
+use crate::any_project::each;
+use crate::any_project::travel::{OPERATOR, World};
 
 const REQUESTED: &str = "trips.trip_requested";
 const BOOKED: [&str; 3] = [REQUESTED, "flights.flight_booked", "hotels.hotel_booked"];

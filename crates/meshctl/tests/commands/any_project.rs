@@ -1,5 +1,4 @@
 //! Tests the commands on a project other than the shop: in its folder, from elsewhere, and beside a second project.
-#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 mod flows;
 mod kubernetes;

@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
 
-use crate::rig::{Bare, Event, MESHCTL, PATIENCE, checkout, database, each, meshctl, observe};
+use crate::observer::rig::{Bare, Event, MESHCTL, PATIENCE, checkout, database, each, meshctl, observe};
 
 /// A running `flows tail --all`.
 struct Tail {

@@ -15,7 +15,7 @@ use testkit::install::{self, HelmMajor};
 use testkit::{ChildProcess, Program, wait};
 use tokio::process::Command;
 
-use crate::travel::{Ran, checkout, run};
+use crate::any_project::travel::{Ran, checkout, run};
 
 const MESHCTL: &str = env!("CARGO_BIN_EXE_meshctl");
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);

@@ -9,8 +9,8 @@ use serde_json::Value;
 use testkit::{ChildProcess, Program, install, wait};
 use time::{Duration, OffsetDateTime};
 
-use crate::pods::{Desk, PATIENCE, logged};
-use crate::travel::run;
+use crate::any_project::pods::{Desk, PATIENCE, logged};
+use crate::any_project::travel::run;
 
 const CREATE: &str = "create keys --project travel --namespace default";
 /// The TLS settings of the chart's servers.

@@ -11,7 +11,9 @@ use testkit::{ChildProcess, TestDatabase, wait};
 use tokio::process::Command;
 use uuid::Uuid;
 
-use crate::rig::{Api, CUSTOMER, Event, MESHCTL, PATIENCE, TOKENS, database, each, meshctl, observe, project};
+use crate::observer::rig::{
+    Api, CUSTOMER, Event, MESHCTL, PATIENCE, TOKENS, database, each, meshctl, observe, project,
+};
 
 /// A `dev` run, which ends with the test.
 struct Shop {

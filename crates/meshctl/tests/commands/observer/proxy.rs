@@ -3,7 +3,7 @@
 use reqwest::Method;
 use serde_json::json;
 
-use crate::rig::{Api, Bare, Event, MESHCTL, TOKENS, reply};
+use crate::observer::rig::{Api, Bare, Event, MESHCTL, TOKENS, reply};
 
 const PREFIX: &str = "/tools/observer";
 

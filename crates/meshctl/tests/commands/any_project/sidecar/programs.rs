@@ -9,8 +9,8 @@ use testkit::{ChildProcess, wait};
 use uuid::Uuid;
 
 use super::{PATIENCE, Project, SECRET, execute, until};
-use crate::each;
-use crate::travel::{checkout, run};
+use crate::any_project::each;
+use crate::any_project::travel::{checkout, run};
 
 /// Stops the delivery whose key ends in the numbers of a service and a step, for as long as the test holds an advisory lock. The steps of a claim are:
 /// before it, before the write, before the publish, and inside the commit, which then succeeds unreported. Those of a reply are:

@@ -1,13 +1,8 @@
 //! Tests `meshctl streams` and the declared permissions against a real NATS server.
-#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
-#[path = "server/accounts.rs"]
 mod accounts;
-#[path = "server/declarations.rs"]
 mod declarations;
-#[path = "server/replies.rs"]
 mod replies;
-#[path = "server/rewind.rs"]
 mod rewind;
 
 use std::path::Path;

@@ -7,7 +7,9 @@ use reqwest::Method;
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::rig::{Api, Bare, CUSTOMER, Event, MESHCTL, OPERATOR_TOKEN, TOKENS, VIEWER_TOKEN, meshctl, project, reply};
+use crate::observer::rig::{
+    Api, Bare, CUSTOMER, Event, MESHCTL, OPERATOR_TOKEN, TOKENS, VIEWER_TOKEN, meshctl, project, reply,
+};
 
 #[test]
 fn listening_beyond_loopback_requires_authentication() {
@@ -56,7 +58,7 @@ async fn access_control_and_input_validation_cover_every_route() {
     assert_eq!(reply(api.http.get(format!("{}/api/v1/flows", api.url))).await.0, 200, "loopback needs no login");
     other_hosts_and_origins_are_refused(&api).await;
     process.term();
-    assert!(process.wait_exit(crate::rig::PATIENCE).await.unwrap().success());
+    assert!(process.wait_exit(crate::observer::rig::PATIENCE).await.unwrap().success());
 
     let (_process, api) = mesh.observe(&TOKENS).await;
     api.has_read(last).await;

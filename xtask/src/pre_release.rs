@@ -1,0 +1,133 @@
+//! The slow checks of packaging, which `cargo test` leaves out. A release runs all of them, and CI those whose inputs have changed.
+
+use std::process::Command;
+
+use crate::steps::{self, Step, clippy, own};
+use crate::tree;
+
+/// Without a base commit, the newest commits are those made within this many seconds before `HEAD`.
+const NEWEST_WITHIN: u64 = 3 * 3_600;
+
+struct Check {
+    step: Step,
+    /// The beginnings of the paths that the check is about. The code that it only compiles is covered by the tests.
+    inputs: &'static [&'static str],
+}
+
+const CHECKS: [Check; 6] = [
+    Check {
+        step: ("query metadata", || own(&["sqlx-prepare", "--check"])),
+        inputs: &[
+            "migrations/",
+            "crates/mesh/.sqlx/",
+            "services/orders/.sqlx/",
+            "services/payments/.sqlx/",
+            "services/inventory/.sqlx/",
+            "xtask/src/sqlx_prepare",
+        ],
+    },
+    Check {
+        step: ("an image", || own(&["image", "--trial"])),
+        inputs: &[".dockerignore", "Dockerfile", "helm/mesh-common/", "xtask/src/image"],
+    },
+    Check {
+        step: ("the release archive", || own(&["dist", "--debug"])),
+        inputs: &[
+            "LICENSE",
+            "helm/mesh/Chart.yaml",
+            "helm/service/Chart.yaml",
+            "helm/shop/Chart.yaml",
+            "xtask/src/dist",
+        ],
+    },
+    Check { step: ("lints of the orchestrators in Rust", orchestrators), inputs: &["bench/orchestrators/rust/"] },
+    Check {
+        step: ("a new project and the tutorial", || test("scaffold")),
+        inputs: &[
+            "crates/contracts-derive/",
+            "crates/meshctl/src/commands/scaffold",
+            "crates/meshctl/src/commands/sync",
+            "crates/meshctl/templates/",
+            "crates/meshctl/tests/scaffold",
+            "docs/tutorial.md",
+        ],
+    },
+    Check { step: ("a sample of the chaos suite", || test("sample")), inputs: &["tests/chaos/"] },
+];
+
+/// Runs every check, until one fails.
+pub(crate) fn run_all() -> anyhow::Result<()> {
+    steps::run(CHECKS.iter().map(|check| &check.step))
+}
+
+/// Runs the checks whose inputs have changed after the commit `since`, or else in the newest commits. Names the others.
+pub(crate) fn run_touched(since: Option<&str>) -> anyhow::Result<()> {
+    let Some(base) = since.map_or_else(before_the_newest_commits, |since| Ok(Some(since.to_owned())))? else {
+        println!("\n== the history does not show what has changed, so every pre-release check runs");
+        return run_all();
+    };
+    let changed = git(&["diff", "--name-only", "--no-renames", "-z", &base, "--"])?;
+    let (touched, others): (Vec<_>, Vec<_>) = CHECKS.iter().partition(|check| check.is_touched(changed.split('\0')));
+    for Check { step: (title, _), .. } in others {
+        println!("== not run, as its inputs are those of {base}: {title}");
+    }
+    steps::run(touched.into_iter().map(|check| &check.step))
+}
+
+impl Check {
+    fn is_touched<'a>(&self, changed: impl IntoIterator<Item = &'a str>) -> bool {
+        changed.into_iter().any(|path| self.inputs.iter().any(|input| path.starts_with(input)))
+    }
+}
+
+/// `None` in a clone that is too shallow to have such a commit.
+fn before_the_newest_commits() -> anyhow::Result<Option<String>> {
+    let head: u64 = git(&["log", "-1", "--format=%ct"])?.trim().parse()?;
+    let before = format!("--min-age={}", head.saturating_sub(NEWEST_WITHIN));
+    Ok(git(&["rev-list", "-1", "--first-parent", "--abbrev-commit", &before, "HEAD"])?
+        .lines()
+        .next()
+        .map(str::to_owned))
+}
+
+fn git(arguments: &[&str]) -> anyhow::Result<String> {
+    tree::output(Command::new("git").args(arguments).current_dir(tree::root()))
+}
+
+/// Runs a test program that has `test = false` in its manifest. Its tests keep both cores busy.
+fn test(program: &str) -> anyhow::Result<()> {
+    tree::run(&mut tree::cargo(&["test", "--workspace", "--locked", "--test", program, "--", "--test-threads=2"]))
+}
+
+fn orchestrators() -> anyhow::Result<()> {
+    let manifest = "--manifest-path=bench/orchestrators/rust/Cargo.toml";
+    tree::run(&mut tree::cargo(&["fmt", "--check", manifest]))?;
+    clippy(&format!("{manifest} --target-dir=target"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_selects_the_checks_whose_inputs_it_touches() {
+        let selected = |changed: &[&str]| -> Vec<&str> {
+            let touched = CHECKS.iter().filter(|check| check.is_touched(changed.iter().copied()));
+            touched.map(|check| check.step.0).collect()
+        };
+        assert_eq!(selected(&["crates/mesh/src/lib.rs", "docs/Dockerfile.md", ""]), [""; 0]);
+        assert_eq!(
+            selected(&["docs/tutorial.md", "xtask/src/image.rs"]),
+            ["an image", "a new project and the tutorial"]
+        );
+    }
+
+    /// After a file is moved, its check would never run again.
+    #[test]
+    fn every_input_exists() {
+        let paths = tree::paths().unwrap();
+        for input in CHECKS.iter().flat_map(|check| check.inputs) {
+            assert!(paths.iter().any(|path| path.starts_with(input)), "{input}");
+        }
+    }
+}
