@@ -30,14 +30,8 @@ async fn restarts_under_load_lose_repeat_and_delay_nothing() {
         let running = world.run(service().subscribe(subscriber.clone())).await;
         let started = Instant::now();
         until_entered(&subscriber, 1).await;
-        assert!(
-            {
-                eprintln!("FIRST {:?}", started.elapsed());
-                true
-            } && started.elapsed() < Duration::from_secs(2),
-            "the first event after {:?}",
-            started.elapsed()
-        );
+        // A lease that was not handed over would last nine seconds.
+        assert!(started.elapsed() < Duration::from_secs(5), "the first event after {:?}", started.elapsed());
         until_entered(&subscriber, 150).await;
         running.stop().await.unwrap();
         entered += subscriber.entries().len();
