@@ -13,7 +13,7 @@ use crate::tree;
 #[derive(Debug, Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct Chaos {
-    /// everything, sweep, random, rerun, sample, teeth; `--help` says more
+    /// everything, sweep, random, rerun, sample, mutations; `--help` says more
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
 }
@@ -30,7 +30,7 @@ impl Chaos {
             "--bin",
             "shop-under-chaos",
         ]))?;
-        if self.arguments.iter().any(|argument| argument == "teeth") {
+        if self.arguments.iter().any(|argument| argument == "mutations" || argument == "teeth") {
             mutations::build()?;
         }
         // Cargo puts `chaos` next to this executable.

@@ -13,13 +13,13 @@ use tokio::time::Instant;
 use crate::coverage::Required;
 use crate::driver::{Bench, Versions};
 use crate::generate;
+use crate::mutations;
 use crate::outcome::Outcome;
 use crate::report::{self, Report};
 use crate::schedule::{Profile, Schedule};
 use crate::sets;
 use crate::suite::{self, Plan};
 use crate::sweep;
-use crate::teeth;
 
 mod everything;
 
@@ -95,7 +95,8 @@ enum ChaosCommand {
         times: usize,
     },
     /// Mutation test: break each guarantee on purpose, and check that the suite catches it within thirty runs
-    Teeth {
+    #[command(alias = "teeth")]
+    Mutations {
         /// Only the mutation with this name
         #[arg(long)]
         only: Option<String>,
@@ -133,15 +134,15 @@ pub fn main() -> ExitCode {
 
 impl Cli {
     async fn run(self) -> Result<u8> {
-        let (has_teeth, only, nothing_else) = match &self.subcommand {
-            ChaosCommand::Teeth { only } => (true, only.as_deref(), true),
-            ChaosCommand::Everything(chosen) => (chosen.has_teeth(), None, chosen.has_only_teeth()),
+        let (has_mutations, only, nothing_else) = match &self.subcommand {
+            ChaosCommand::Mutations { only } => (true, only.as_deref(), true),
+            ChaosCommand::Everything(chosen) => (chosen.has_mutations(), None, chosen.has_only_mutations()),
             _ => (false, None, false),
         };
         let mut caught = 0;
-        if has_teeth {
+        if has_mutations {
             let options = &self.options;
-            let tested = teeth::test(&options.bench(BROKEN)?, only, options.profile, options.jobs.get()).await;
+            let tested = mutations::test(&options.bench(BROKEN)?, only, options.profile, options.jobs.get()).await;
             // The other sets are still worth running.
             caught = tested.unwrap_or_else(|error| {
                 eprintln!("error: {error:#}");
@@ -180,7 +181,7 @@ impl Cli {
                 (outcomes, Required::Nothing)
             }
             // Unreachable: this subcommand has returned above.
-            ChaosCommand::Teeth { .. } => return Ok(HARNESS),
+            ChaosCommand::Mutations { .. } => return Ok(HARNESS),
             ChaosCommand::Sample { minutes, seed } => {
                 let until = Instant::now() + Duration::from_secs(minutes * 60);
                 let plan = Plan { until: Some(until), ..plan };
@@ -274,14 +275,15 @@ mod tests {
 
     #[test]
     fn everything_runs_mutation_tests_only_on_request() {
-        let teeth = |arguments: &str| {
+        let mutations = |arguments: &str| {
             let cli = Cli::try_parse_from(format!("chaos everything {arguments}").split_whitespace()).unwrap();
             let ChaosCommand::Everything(chosen) = cli.subcommand else { panic!("{arguments}") };
-            (chosen.has_teeth(), chosen.has_only_teeth())
+            (chosen.has_mutations(), chosen.has_only_mutations())
         };
-        assert_eq!(teeth(""), (false, false));
-        assert_eq!(teeth("--only teeth"), (true, true));
-        assert_eq!(teeth("--only pairs --only teeth"), (true, false));
+        assert_eq!(mutations(""), (false, false));
+        assert_eq!(mutations("--only mutations"), (true, true));
+        assert_eq!(mutations("--only teeth"), (true, true), "the released name");
+        assert_eq!(mutations("--only pairs --only mutations"), (true, false));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Maps the numbered invariants to their checks, and defines the checks that only the chaos suite runs.
+//! The checks that only the chaos suite runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,21 +13,10 @@ use testkit::{NatsCluster, wait};
 use crate::driver::{self, Commits, History};
 use crate::outcome::CheckStats;
 
-/// The invariants that each check of the acceptance checker verifies.
-const OF_CHECK: [(&str, &[&str]); 8] = [
-    ("money", &["I1", "I4"]),
-    ("stock", &["I2", "I12"]),
-    ("orders", &["I3", "I11", "I17"]),
-    ("outbox", &["I5", "I6", "I7"]),
-    ("sequence", &["I9"]),
-    ("causality", &["I10"]),
-    ("settlement", &["I8", "I13"]),
-    ("mails", &["I8"]),
-];
-/// Invariants that not every run can check, and why.
+/// The checks that not every run can make, and why.
 pub(crate) const UNCHECKED: [(&str, &str); 2] = [
-    ("I15", "the shop of this suite runs no observer"),
-    ("I16", "one nats-server has no replicas that could disagree"),
+    ("observer", "the shop of this suite runs no observer"),
+    ("replicas", "one nats-server has no replicas that could disagree"),
 ];
 /// The most connections that a replica may have: sixteen for requests and handlers, four for the relay, and one sentinel.
 const CONNECTIONS_MAX: i64 = 16 + 4 + 1;
@@ -73,7 +62,6 @@ const REPLICATED_LIMIT: Duration = Duration::from_secs(30);
 #[derive(Debug, Default)]
 pub(crate) struct Own {
     name: &'static str,
-    invariants: &'static [&'static str],
     items: usize,
     violations: Vec<String>,
 }
@@ -106,12 +94,12 @@ impl fmt::Display for Own {
 
 /// Starts the check of accounts and stock, which must be consistent at every moment.
 pub(crate) fn books() -> Own {
-    Own { name: "books", invariants: &["I1", "I2", "I4"], ..Own::default() }
+    Own { name: "books", ..Own::default() }
 }
 
 /// Checks that every order has its expected outcome, whichever faults were injected.
 pub(crate) fn ends(placed: &[Placed], evidence: &Evidence) -> Own {
-    let mut check = Own { name: "ends", invariants: &["I3", "I17"], ..Own::default() };
+    let mut check = Own { name: "ends", ..Own::default() };
     for Placed { order_id, end } in placed {
         check.items += 1;
         let (status, reason) = match end {
@@ -129,7 +117,7 @@ pub(crate) fn ends(placed: &[Placed], evidence: &Evidence) -> Own {
 /// Checks that no request was answered with 500, which would reveal a failure that the service does not anticipate. `panics` is
 /// whether the schedule made handlers panic, which excuses it.
 pub(crate) fn answers(answers: &BTreeMap<u16, usize>, panics: bool) -> Own {
-    let mut check = Own { name: "answers", invariants: &["I17"], items: answers.values().sum(), ..Own::default() };
+    let mut check = Own { name: "answers", items: answers.values().sum(), ..Own::default() };
     let unexplained = answers.get(&INTERNAL_ERROR).filter(|_| !panics);
     check.violations.extend(unexplained.map(|count| format!("{count} requests were answered {INTERNAL_ERROR}")));
     check
@@ -139,13 +127,13 @@ pub(crate) fn answers(answers: &BTreeMap<u16, usize>, panics: bool) -> Own {
 /// check would notice.
 pub(crate) fn processes(replicas: usize, crashes: &[String], panics: bool) -> Own {
     let violations = if panics { Vec::new() } else { crashes.to_vec() };
-    Own { name: "processes", invariants: &[], items: replicas, violations }
+    Own { name: "processes", items: replicas, violations }
 }
 
 /// Checks that no subscriber logged the same event as handled twice, across all processes. The tables can only show that an
 /// event was handled at least once.
 pub(crate) fn handled_once(logs: impl Iterator<Item = String>) -> Own {
-    let mut check = Own { name: "once", invariants: &["I8"], ..Own::default() };
+    let mut check = Own { name: "once", ..Own::default() };
     let mut handled = BTreeSet::new();
     for log in logs {
         let lines = log.lines().filter(|line| line.contains("delivered"));
@@ -174,7 +162,7 @@ pub(crate) fn deliveries(durables: &[Deliveries]) -> Own {
 
 /// Checks that each service committed the events of a key in stream order, across its subscribers and replicas.
 pub(crate) fn order(stream: &[Stored], commits: &[(Service, Commits)]) -> Own {
-    let mut check = Own { name: "order", invariants: &["I9"], ..Own::default() };
+    let mut check = Own { name: "order", ..Own::default() };
     for (service, commits) in commits {
         // Of several copies of an event, the first has the effect.
         let (mut unseen, mut previous) = (commits.clone(), BTreeMap::new());
@@ -225,7 +213,7 @@ pub(crate) async fn bounded(shop: &Shop) -> Result<Own> {
             BLOAT_MAX,
         ),
     ];
-    let mut check = Own { name: "bounded", invariants: &["I14"], ..Own::default() };
+    let mut check = Own { name: "bounded", ..Own::default() };
     for service in Service::ALL {
         for (what, sql, most) in questions {
             check.items += 1;
@@ -240,7 +228,7 @@ pub(crate) async fn bounded(shop: &Shop) -> Result<Own> {
 
 /// Checks that every node of a cluster reports the same stream state.
 pub(crate) async fn replicas(cluster: &NatsCluster) -> Own {
-    let mut check = Own { name: "replicas", invariants: &["I16"], items: cluster.nodes().len(), ..Own::default() };
+    let mut check = Own { name: "replicas", items: cluster.nodes().len(), ..Own::default() };
     if let Err(apart) = wait::until("the nodes to agree", REPLICATED_LIMIT, || driver::agree(cluster)).await {
         check.violations.push(apart.to_string());
     }
@@ -250,7 +238,7 @@ pub(crate) async fn replicas(cluster: &NatsCluster) -> Own {
 /// Checks that every node of a cluster holds the same message at each stream sequence. A node that cannot be read fails the
 /// check.
 pub(crate) fn histories(of_each_node: Result<Vec<History>>) -> Own {
-    let mut check = Own { name: "histories", invariants: &["I16"], ..Own::default() };
+    let mut check = Own { name: "histories", ..Own::default() };
     let histories = match of_each_node {
         Ok(histories) => histories,
         Err(error) => return Own { violations: vec![format!("{error:#}")], ..check },
@@ -269,20 +257,15 @@ pub(crate) fn histories(of_each_node: Result<Vec<History>>) -> Own {
     check
 }
 
-/// Lists how many items each check examined, and for which invariants.
+/// Lists how many items each check examined.
 pub(crate) fn looked(report: &Report, own: &[Own]) -> Vec<CheckStats> {
-    let shared = report.checks().iter().map(|check| {
-        let invariants = OF_CHECK.iter().find(|(name, _)| *name == check.name()).map(|(_, invariants)| *invariants);
-        CheckStats {
-            check: check.name().to_owned(),
-            invariants: invariants.unwrap_or_default().to_vec(),
-            items: check.items(),
-            violations: check.violations().len(),
-        }
+    let shared = report.checks().iter().map(|check| CheckStats {
+        check: check.name().to_owned(),
+        items: check.items(),
+        violations: check.violations().len(),
     });
     let own = own.iter().map(|check| CheckStats {
         check: check.name.to_owned(),
-        invariants: check.invariants.to_vec(),
         items: check.items,
         violations: check.violations.len(),
     });
@@ -297,18 +280,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_invariant_has_a_check_or_a_reason() {
-        let own = [&["I3", "I17"][..], &["I14"]];
-        let checked = OF_CHECK.iter().map(|(_, invariants)| *invariants).chain(own).flatten().copied();
-        let all: BTreeSet<String> = checked.chain(UNCHECKED.map(|(id, _)| id)).map(str::to_owned).collect();
-        assert_eq!(all, (1..=17).map(|number| format!("I{number}")).collect());
-    }
-
-    #[test]
-    fn every_acceptance_check_maps_to_an_invariant() {
+    fn the_manual_defines_every_acceptance_check() {
         let report = checker::check(&Evidence::default(), &Record::default(), &checker::Expected::default());
-        let looked = looked(&report, &[]);
-        assert!(looked.len() >= 7 && looked.iter().all(|check| !check.invariants.is_empty()), "{looked:?}");
+        let (looked, manual) = (looked(&report, &[]), include_str!("../../../docs/reliability.md"));
+        assert!(looked.len() >= 7 && looked.iter().all(|it| manual.contains(&format!("`{}`", it.check))), "{looked:?}");
     }
 
     #[test]

@@ -8,7 +8,7 @@
 //! | [`invariants`], [`coverage`] | which guarantees were checked, which fail-points were reached |
 //! | [`minimise`] | the smallest list of faults that still fails |
 //! | [`suite`], [`report`] | runs many schedules, reports their results |
-//! | [`teeth`] | mutation tests: whether the suite notices a guarantee that is broken on purpose |
+//! | [`mutations`] | mutation tests: whether the suite notices a guarantee that is broken on purpose |
 
 mod cli;
 mod coverage;
@@ -17,12 +17,12 @@ mod driver;
 mod generate;
 mod invariants;
 mod minimise;
+mod mutations;
 mod outcome;
 mod report;
 mod schedule;
 mod sets;
 mod suite;
 mod sweep;
-mod teeth;
 
 pub use cli::main;

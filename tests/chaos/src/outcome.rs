@@ -27,7 +27,6 @@ pub(crate) enum Verdict {
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct CheckStats {
     pub(crate) check: String,
-    pub(crate) invariants: Vec<&'static str>,
     pub(crate) items: usize,
     pub(crate) violations: usize,
 }

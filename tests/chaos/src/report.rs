@@ -21,8 +21,8 @@ pub(crate) struct Report<'a> {
     pub(crate) failed: usize,
     pub(crate) recovery_millis_p50: Option<u64>,
     pub(crate) recovery_millis_p99: Option<u64>,
-    /// The number of items checked for each invariant, over all runs.
-    pub(crate) invariants: BTreeMap<&'static str, usize>,
+    /// The number of items that each check examined, over all runs.
+    pub(crate) invariants: BTreeMap<&'a str, usize>,
     pub(crate) unchecked: BTreeMap<&'static str, &'static str>,
     pub(crate) points_missed: Vec<&'static str>,
     pub(crate) outcomes: &'a [Outcome],
@@ -34,9 +34,7 @@ impl<'a> Report<'a> {
         recovery.sort_unstable();
         let mut looked = BTreeMap::new();
         for check in outcomes.iter().flat_map(|outcome| &outcome.looked) {
-            for invariant in &check.invariants {
-                *looked.entry(*invariant).or_default() += check.items;
-            }
+            *looked.entry(check.check.as_str()).or_default() += check.items;
         }
         let points_missed = coverage::missed(outcomes);
         Report {
@@ -46,7 +44,7 @@ impl<'a> Report<'a> {
             failed: outcomes.iter().filter(|outcome| !outcome.passed()).count(),
             recovery_millis_p50: percentile(&recovery, 50),
             recovery_millis_p99: percentile(&recovery, 99),
-            unchecked: invariants::UNCHECKED.into_iter().filter(|(id, _)| !looked.contains_key(id)).collect(),
+            unchecked: invariants::UNCHECKED.into_iter().filter(|(check, _)| !looked.contains_key(check)).collect(),
             invariants: looked,
             points_missed,
             outcomes,
@@ -65,11 +63,11 @@ impl<'a> Report<'a> {
     /// Formats the totals for the terminal.
     pub(crate) fn summary(&self) -> String {
         let mut text = format!("\n{} runs, {} failed\n", self.runs, self.failed);
-        for (invariant, items) in &self.invariants {
-            text += &format!("  {invariant:<4} {items} looked at\n");
+        for (check, items) in &self.invariants {
+            text += &format!("  {check:<10} {items} looked at\n");
         }
-        for (invariant, why) in &self.unchecked {
-            text += &format!("  {invariant:<4} not looked at: {why}\n");
+        for (check, why) in &self.unchecked {
+            text += &format!("  {check:<10} not looked at: {why}\n");
         }
         if let (Some(p50), Some(p99)) = (self.recovery_millis_p50, self.recovery_millis_p99) {
             text += &format!("  recovery after the last fault: p50 {p50} ms, p99 {p99} ms\n");

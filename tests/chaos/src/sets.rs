@@ -45,7 +45,8 @@ pub(crate) enum Set {
     /// A process pauses or loses its connections at a fail-point
     Stalls,
     /// Mutation tests: builds that each break one guarantee must be caught; runs only on request
-    Teeth,
+    #[value(alias = "teeth")]
+    Mutations,
 }
 
 impl Set {
@@ -67,7 +68,7 @@ impl Set {
         let lists = match self {
             Set::Sweep => return sweep::all(profile),
             // Each mutation has its own schedules.
-            Set::Teeth => return Vec::new(),
+            Set::Mutations => return Vec::new(),
             Set::Versions => return SEEDS_PER_VERSION.map(|seed| generate::random(seed, profile)).collect(),
             Set::Random => return seeds.map(|seed| generate::random(seed, profile.max(Profile::Full))).collect(),
             Set::Pairs => pairs::all(),

@@ -23,9 +23,11 @@ fn a_few_seeded_runs_keep_every_guarantee() {
     let out = testkit::scratch::dir("chaos-sample").unwrap();
     let report = suite(out.path(), &["random", "--seeds", SEEDS]);
     assert_eq!((&report["runs"], &report["failed"]), (&2.into(), &0.into()));
-    // I15 and I16 have a reason instead of a check.
+    // These have a reason instead of a count.
+    assert_eq!(Vec::from_iter(report["unchecked"].as_object().unwrap().keys()), ["observer", "replicas"]);
     let looked = report["invariants"].as_object().unwrap();
-    assert_eq!(looked.len(), 15, "{looked:?}");
+    let of_every_run = "money stock books orders ends answers outbox settlement sequence causality bounded processes";
+    assert!(of_every_run.split(' ').all(|check| looked.contains_key(check)), "{looked:?}");
     assert!(looked.values().all(|items| items.as_u64() > Some(0)), "{looked:?}");
     let page = std::fs::read_to_string(out.path().join("chaos-report.html")).unwrap();
     assert!(page.contains("2 runs, 0 failed"), "{page}");
@@ -42,7 +44,8 @@ fn a_cluster_survives_one_killed_or_damaged_node() {
     assert_eq!((&report["runs"], &report["failed"]), (&2.into(), &0.into()));
     // Each of the three nodes was checked once for its counts, and once for every message.
     let messages = report["outcomes"].as_array().unwrap().iter().map(|run| run["messages"].as_u64().unwrap());
-    assert_eq!(report["invariants"]["I16"], messages.map(|messages| 3 * (1 + messages)).sum::<u64>());
+    assert_eq!(report["invariants"]["replicas"], 2 * 3);
+    assert_eq!(report["invariants"]["histories"], 3 * messages.sum::<u64>());
 }
 
 /// This seed selects the schedule in which PostgreSQL crashes because it has no room for its WAL.

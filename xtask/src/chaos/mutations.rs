@@ -1,4 +1,4 @@
-//! Builds the shop with the mutations that `chaos teeth` has to catch. They are a patch, so that the runtime's source holds none.
+//! Builds the shop with the mutations that `chaos mutations` has to catch. They are a patch, so that the runtime's source holds none.
 
 use std::fs::{self, File};
 use std::path::Path;

@@ -33,13 +33,13 @@ impl Everything {
     }
 
     /// Whether to run the mutation tests. They run only on request.
-    pub(super) fn has_teeth(&self) -> bool {
-        self.only.contains(&Set::Teeth)
+    pub(super) fn has_mutations(&self) -> bool {
+        self.only.contains(&Set::Mutations)
     }
 
     /// Whether to run only the mutation tests.
-    pub(super) fn has_only_teeth(&self) -> bool {
-        self.has_teeth() && self.only.iter().all(|set| *set == Set::Teeth)
+    pub(super) fn has_only_mutations(&self) -> bool {
+        self.has_mutations() && self.only.iter().all(|set| *set == Set::Mutations)
     }
 
     fn has(&self, set: Set) -> bool {

@@ -33,8 +33,7 @@ const REPEATS: u64 = 0x4e9e_0000_0000_0000;
 
 impl Run<'_> {
     pub(super) async fn kill_broker(&self, millis: u64) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         let broker = self.shop.servers().broker();
         broker.kill9().await;
         hold(millis).await;
@@ -42,8 +41,7 @@ impl Run<'_> {
     }
 
     pub(super) async fn restart_broker(&self) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         self.restart_nodes().await
     }
 
@@ -58,8 +56,7 @@ impl Run<'_> {
 
     /// Stores duplicates of random events, alternately with a new message id and with none.
     pub(super) async fn store_again(&self, copies: u32) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         let stored = self.published_events().await?;
         let events: Vec<&Stored> = stored.iter().collect();
         let mut dice = SeededRng::new(self.schedule.seed ^ REPEATS);
@@ -79,8 +76,7 @@ impl Run<'_> {
 
     /// Stores many duplicates of one event, as fast as the server accepts them.
     pub(super) async fn store_burst(&self, copies: usize) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         let stored = self.published_events().await?;
         let events: Vec<&Stored> = stored.iter().collect();
         ensure!(!events.is_empty(), "there is no event to duplicate yet");
@@ -97,8 +93,7 @@ impl Run<'_> {
     }
 
     pub(super) async fn recreate_durable(&self, service: Service) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         let stream = jetstream::new(self.shop.nats().admin().await?).get_stream(STREAM).await?;
         let name = service.of_shop().name();
         let config = stream.consumer_info(name).await.context("read the durable consumer")?.config;
@@ -108,8 +103,7 @@ impl Run<'_> {
 
     /// Rolls the store back to a copy from `millis` earlier.
     pub(super) async fn roll_back(&self, millis: u64) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         let broker = self.shop.servers().broker();
         // Stop all nodes at once: the copies form one history only if no node was ahead of the others.
         broker.term().await?;
@@ -141,8 +135,7 @@ impl Run<'_> {
     }
 
     pub(super) async fn recreate_stream(&self) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         self.without_broker(async {
             self.remember().await?;
             let jetstream = jetstream::new(self.shop.nats().admin().await?);
@@ -171,8 +164,7 @@ impl Run<'_> {
     /// such a gap.
     pub(super) async fn delete_events(&self, events: u32) -> Result<()> {
         const ASK: &str = "update mesh.reconcile_state set requested_at = clock_timestamp()";
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         let stored = self.published_events().await?;
         let mut there: Vec<_> = stored.iter().map(|event| event.sequence).collect();
         self.shop.expected().before_loss.extend(stored);

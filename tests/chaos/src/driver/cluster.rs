@@ -32,8 +32,7 @@ const CUT_BYTES: u64 = 1_500;
 
 impl Run<'_> {
     pub(super) async fn kill_node(&self, leads: bool, millis: u64) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         let cluster = self.shop.servers().broker().cluster()?;
         let node = cluster.node(which(cluster, leads).await?);
         node.kill9().await;
@@ -43,8 +42,7 @@ impl Run<'_> {
     }
 
     pub(super) async fn isolate_node(&self, leads: bool, how: Cut, millis: u64) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         let cluster = self.shop.servers().broker().cluster()?;
         let node = which(cluster, leads).await?;
         let (times, apart, connected) = match how {
@@ -73,8 +71,7 @@ impl Run<'_> {
 
     /// Kills a follower, and truncates its store.
     pub(super) async fn damage_node(&self, millis: u64) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         let cluster = self.shop.servers().broker().cluster()?;
         let node = cluster.node(which(cluster, false).await?);
         node.kill9().await;
@@ -86,8 +83,7 @@ impl Run<'_> {
 
     /// Rolls the first `count` nodes back to an earlier copy of their stores, and starts them before the others.
     pub(super) async fn roll_back_nodes(&self, count: usize, millis: u64) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         let cluster = self.shop.servers().broker().cluster()?;
         ensure!(count < cluster.nodes().len(), "only some of the nodes can come back before the others");
         let (old, new) = cluster.nodes().split_at(count);

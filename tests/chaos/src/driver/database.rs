@@ -42,8 +42,7 @@ impl Run<'_> {
     /// Skews the server's clock. Takes only the clock's lock, so that another fault may kill the server meanwhile.
     pub(super) async fn wrong_database_clock(&self, service: Service, seconds: i64, millis: u64) -> Result<()> {
         let postgres = self.shop.servers().postgres(service.of_shop())?;
-        let lock = self.lock(&format!("clock of {}", postgres.address()));
-        let _held = lock.lock().await;
+        let _held = self.lock(&format!("clock of {}", postgres.address())).await;
         postgres.put_clock(seconds)?;
         hold(millis).await;
         Ok(postgres.put_clock(0)?)
@@ -147,8 +146,7 @@ impl Run<'_> {
     /// Applies a fault to a service's server, while holding the lock that excludes other faults.
     async fn exclusively(&self, service: Service, fault: impl AsyncFnOnce(&Postgres) -> Result<()>) -> Result<()> {
         let postgres = self.shop.servers().postgres(service.of_shop())?;
-        let lock = self.lock(&postgres.address().to_string());
-        let _held = lock.lock().await;
+        let _held = self.lock(&postgres.address().to_string()).await;
         fault(postgres).await
     }
 }

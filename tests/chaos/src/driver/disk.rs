@@ -25,8 +25,7 @@ pub(super) async fn fail_flushes_of(server: &ChildProcess, millis: u64) -> Resul
 impl Run<'_> {
     /// Delays every flush of a nats-server.
     pub(super) async fn slow_disk(&self, delay_millis: u64, millis: u64) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         let nats = self.writer().await?;
         let slow = BadFlushes::slow(&nats.process(), Duration::from_millis(delay_millis)).await?;
         hold(millis).await;
@@ -35,8 +34,7 @@ impl Run<'_> {
 
     /// Fills a nats-server's disk. The server stores nothing more until it is restarted, even after space is freed.
     pub(super) async fn fill_disk(&self, millis: u64) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         let nats = self.writer().await?;
         nats.disk()?.fill()?;
         hold(millis).await;
@@ -47,8 +45,7 @@ impl Run<'_> {
 
     /// Makes every write of a nats-server fail. The server recovers from this only with a restart, too.
     pub(super) async fn fail_writes(&self, millis: u64) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         let nats = self.writer().await?;
         nats.process().fail_writes(true)?;
         hold(millis).await;
@@ -59,8 +56,7 @@ impl Run<'_> {
 
     /// Makes a nats-server's flushes fail, while its writes succeed.
     pub(super) async fn fail_flushes(&self, millis: u64) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         let nats = self.writer().await?;
         fail_flushes_of(&nats.process(), millis).await?;
         nats.restart().await?;

@@ -9,8 +9,7 @@ use crate::schedule::{Break, End, Service};
 impl Run<'_> {
     /// Breaks a link for a while.
     pub(super) async fn break_link(&self, service: Service, end: End, how: Break, millis: u64) -> Result<()> {
-        let lock = self.lock(&format!("{service:?} {end:?}"));
-        let _held = lock.lock().await;
+        let _held = self.lock(&format!("{service:?} {end:?}")).await;
         let broken = self.links(service, end)?;
         for link in broken {
             begin(link, how).await;
@@ -35,7 +34,7 @@ impl Run<'_> {
     pub(super) async fn without(&self, ends: &[(Service, End)], done: impl Future<Output = Result<()>>) -> Result<()> {
         let (mut locks, mut broken) = (Vec::new(), Vec::new());
         for &(service, end) in ends {
-            locks.push(self.lock(&format!("{service:?} {end:?}")).lock_owned().await);
+            locks.push(self.lock(&format!("{service:?} {end:?}")).await);
             broken.extend(self.links(service, end)?);
         }
         for link in &broken {

@@ -33,8 +33,7 @@ fn conduct(how: SmtpFailure) -> Conduct {
 impl Run<'_> {
     /// Makes the mail server misbehave for `millis`. In a targeted run, that time starts with the first affected mail.
     pub(super) async fn spoil_mail_server(&self, how: SmtpFailure, millis: u64) -> Result<()> {
-        let lock = self.lock("mail server");
-        let _held = lock.lock().await;
+        let _held = self.lock("mail server").await;
         let server = self.shop.mails()?.server();
         let before = server.mishandled();
         server.behave(Some(conduct(how)))?;
@@ -56,8 +55,7 @@ impl Run<'_> {
     }
 
     pub(super) async fn kill_mailer(&self, replica: usize) -> Result<()> {
-        let lock = self.lock(&format!("notifications#{replica}"));
-        let _held = lock.lock().await;
+        let _held = self.lock(&format!("notifications#{replica}")).await;
         self.mails_may_repeat();
         self.shop.mails()?.replicas()[replica].kill9().await
     }

@@ -62,8 +62,7 @@ impl Run<'_> {
 
     /// Makes the stream reject `OrderCreated` for a while, but still accept every later event type.
     pub(super) async fn refuse_first_events(&self, millis: u64) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         let jetstream = jetstream::new(self.shop.nats().admin().await?);
         let declared = jetstream.get_stream(STREAM).await?.cached_info().config.clone();
         let narrow = Config { subjects: LATER_SUBJECTS.map(str::to_owned).into(), ..declared.clone() };
@@ -75,8 +74,7 @@ impl Run<'_> {
     /// Pulls a service's messages as an additional replica would, and returns them so that each key's events are settled in
     /// reverse order.
     pub(super) async fn reverse(&self, service: Service) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         let stream = jetstream::new(self.shop.nats().admin().await?).get_stream(STREAM).await?;
         let durable: PullConsumer =
             stream.get_consumer(service.of_shop().name()).await.map_err(|error| anyhow!(error))?;

@@ -60,8 +60,7 @@ fn corrupt(event: Forged, how: Corruption) -> (Forged, &'static str) {
 impl Run<'_> {
     /// Stores an unreadable message, and expects its subscribers to park it with the matching reason.
     pub(super) async fn poison(&self, heard_by: PoisonTarget, how: Corruption) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         let id = Uuid::from_u128(IDS + u128::from(self.shop.next_number()));
         let (domain, event, subscribers) = match heard_by {
             PoisonTarget::PaymentsAndInventory => ("orders", "order_cancelled", &CANCELLED[..]),

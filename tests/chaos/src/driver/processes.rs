@@ -18,8 +18,7 @@ impl Run<'_> {
         match fault {
             Fault::FailPoint { process, action, .. } => self.attend(*process, *action).await,
             Fault::Kill { process } => {
-                let lock = self.lock(&process.to_string());
-                let _held = lock.lock().await;
+                let _held = self.lock(&process.to_string()).await;
                 self.replica(*process).kill9().await
             }
             Fault::KillBoth { service } => self.kill_both(*service).await,
@@ -28,8 +27,7 @@ impl Run<'_> {
             Fault::MailersDie { .. } => Ok(()),
             Fault::MailServer { how, millis } => self.spoil_mail_server(*how, *millis).await,
             Fault::Terminate { process } => {
-                let lock = self.lock(&process.to_string());
-                let _held = lock.lock().await;
+                let _held = self.lock(&process.to_string()).await;
                 self.replica(*process).term().await.map(drop)
             }
             Fault::Rescaled { service } => self.rescale(*service).await,
@@ -87,8 +85,7 @@ impl Run<'_> {
 
     pub(super) async fn kill_both(&self, service: Service) -> Result<()> {
         let [first, second] = [0, 1].map(|replica| Process::new(service, replica));
-        let (first_lock, second_lock) = (self.lock(&first.to_string()), self.lock(&second.to_string()));
-        let _held = (first_lock.lock().await, second_lock.lock().await);
+        let _held = (self.lock(&first.to_string()).await, self.lock(&second.to_string()).await);
         try_join(self.replica(first).kill9(), self.replica(second).kill9()).await.map(drop)
     }
 
@@ -99,8 +96,7 @@ impl Run<'_> {
         replicas[2..].iter().for_each(Replica::up);
         for (index, replica) in replicas.iter().enumerate() {
             hold(STEP_MILLIS).await;
-            let lock = self.lock(&Process::new(service, index).to_string());
-            let _held = lock.lock().await;
+            let _held = self.lock(&Process::new(service, index).to_string()).await;
             replica.ready().await?;
             replica.term().await?;
         }
@@ -161,8 +157,7 @@ impl Run<'_> {
     }
 
     async fn pause(&self, process: Process, millis: u64) -> Result<()> {
-        let lock = self.lock(&process.to_string());
-        let _held = lock.lock().await;
+        let _held = self.lock(&process.to_string()).await;
         let replica = self.replica(process);
         let paused = replica.process().await?;
         replica.freeze().await?;
@@ -174,8 +169,7 @@ impl Run<'_> {
 
     async fn wrong_clock(&self, process: Process, seconds: i64, millis: u64) -> Result<()> {
         // The skew belongs to the machine, so a restarted process inherits it.
-        let lock = self.lock(&format!("clock of {process}"));
-        let _held = lock.lock().await;
+        let _held = self.lock(&format!("clock of {process}")).await;
         if self.schedule.machine_clocks {
             // If libfaketime cannot be loaded, the process only prints a warning and keeps the correct time.
             let loaded =

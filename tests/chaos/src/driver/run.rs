@@ -260,10 +260,11 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// The lock of one component.
-    pub(super) fn lock(&self, of: &str) -> Arc<tokio::sync::Mutex<()>> {
-        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(locks.entry(of.to_owned()).or_default())
+    /// Takes the lock of one component.
+    pub(super) async fn lock(&self, of: &str) -> tokio::sync::OwnedMutexGuard<()> {
+        let lock =
+            Arc::clone(self.locks.lock().unwrap_or_else(PoisonError::into_inner).entry(of.to_owned()).or_default());
+        lock.lock_owned().await
     }
 }
 

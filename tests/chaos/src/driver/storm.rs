@@ -25,11 +25,9 @@ impl Run<'_> {
     /// Slows the handlers of both replicas, and sets the consumer's `ack_wait` far below their duration. A service would not
     /// start consuming with that setting, but these processes are already running.
     pub(super) async fn redelivery_storm(&self, service: Service, millis: u64) -> Result<()> {
-        let lock = self.lock(BROKER);
-        let _held = lock.lock().await;
+        let _held = self.lock(BROKER).await;
         let processes = [0, 1].map(|replica| Process::new(service, replica));
-        let locks = processes.map(|process| self.lock(&process.to_string()));
-        let _held = (locks[0].lock().await, locks[1].lock().await);
+        let _held = (self.lock(&processes[0].to_string()).await, self.lock(&processes[1].to_string()).await);
         let replicas = processes.map(|process| self.replica(process));
         try_join_all(replicas.map(|replica| replica.replace_with("MESH_FAILPOINT", SLOW_HANDLERS))).await?;
 

@@ -17,12 +17,12 @@ pub(super) fn render(report: &Report<'_>) -> String {
         report.failed,
         report.exit_code
     );
-    html += "<h2>Guarantees</h2><table><tr><th>invariant<th>looked at";
-    for (invariant, items) in &report.invariants {
-        html += &format!("<tr><td>{invariant}<td class=n>{items}");
+    html += "<h2>Guarantees</h2><table><tr><th>check<th>looked at";
+    for (check, items) in &report.invariants {
+        html += &format!("<tr><td>{check}<td class=n>{items}");
     }
-    for (invariant, why) in &report.unchecked {
-        html += &format!("<tr><td>{invariant}<td>not looked at: {}", escaped(why));
+    for (check, why) in &report.unchecked {
+        html += &format!("<tr><td>{check}<td>not looked at: {}", escaped(why));
     }
     html += "</table><h2>Fail-points</h2>";
     let missed = if report.points_missed.is_empty() { "none".to_owned() } else { report.points_missed.join(", ") };

@@ -11,7 +11,7 @@ fn outcome(seed: u64, verdict: Verdict) -> Outcome {
         verdict,
         servers: String::new(),
         fired: Vec::new(),
-        looked: vec![CheckStats { check: "money".to_owned(), invariants: vec!["I1", "I4"], items: 7, violations: 0 }],
+        looked: vec![CheckStats { check: "money".to_owned(), items: 7, violations: 0 }],
         tally: Tally { points: coverage::all().map(str::to_owned).collect(), ..Tally::default() },
         recovery_millis: Some(seed * 100),
         took_millis: 1,
@@ -60,10 +60,10 @@ fn random_schedules_need_not_reach_the_redrive_fail_point() {
 }
 
 #[test]
-fn checked_items_are_summed_by_invariant() {
+fn checked_items_are_summed_by_check() {
     let outcomes = [1, 2].map(|seed| outcome(seed, Verdict::Passed));
     let report = Report::of("random".to_owned(), &outcomes, Required::All);
-    assert_eq!((report.invariants["I1"], report.invariants["I4"]), (14, 14));
+    assert_eq!(report.invariants, BTreeMap::from([("money", 14)]));
     assert_eq!((report.recovery_millis_p50, report.recovery_millis_p99), (Some(100), Some(200)));
 }
 

@@ -41,8 +41,8 @@ const RUNTIME_MUTATIONS: [&str; 16] = [
 ];
 /// The mutations of services. They are applied as SQL, so that the services' source contains none.
 const SERVICE_MUTATIONS: [(&str, Service, &str); 2] = [
-    ("refund-forgotten", Service::Payments, include_str!("teeth/refund_forgotten.sql")),
-    ("stock-check-apart", Service::Inventory, include_str!("teeth/stock_check_apart.sql")),
+    ("refund-forgotten", Service::Payments, include_str!("mutations/refund_forgotten.sql")),
+    ("stock-check-apart", Service::Inventory, include_str!("mutations/stock_check_apart.sql")),
 ];
 
 /// Tests each mutation, `jobs` at a time. `bench` describes the shop with no mutation enabled.
