@@ -19,6 +19,8 @@ mod number;
 mod percent;
 pub mod profile;
 mod subject;
+#[doc(hidden)]
+pub mod text;
 mod timestamp;
 
 pub use context::{ContextError, ContextKey, FlowContext};

@@ -105,4 +105,16 @@ mod tests {
         }
         assert!(covers("evt.>", "evt.*") && !covers("evt.*", "evt.>"));
     }
+
+    #[test]
+    fn a_filter_covers_a_pattern_only_if_it_matches_all_of_it() {
+        let wanted = "evt.orders.order_created.v1.*";
+        for filter in [wanted, "evt.orders.>", "evt.*.order_created.v1.*", ">"] {
+            assert!(covers(filter, wanted), "{filter}");
+        }
+        for filter in ["", "evt.orders.order_created.v1.7", "evt.orders.order_created.v2.*", "evt.orders.*.v1", "evt.*"]
+        {
+            assert!(!covers(filter, wanted), "{filter:?}");
+        }
+    }
 }

@@ -6,6 +6,7 @@
 mod api;
 mod bucket;
 mod consumer;
+mod credentials;
 
 use std::fmt;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use serde_json::{Map, Value};
 pub use api::Api;
 pub use bucket::{bucket, forgets_at_restart};
 pub use consumer::{ACROSS_REPLICAS, ORDER, consumer, covers, is_ordered_across_replicas};
+pub use credentials::jwt_and_seed;
 
 /// The reply subject with which `meshctl doctor` verifies that services may not reply to arbitrary subjects. A service expects
 /// that permission error.

@@ -3,11 +3,9 @@
 use std::io;
 use std::path::Path;
 
-const UTF_8: &[u8] = b"\xef\xbb\xbf";
-const UTF_16_LITTLE: &[u8] = b"\xff\xfe";
-const UTF_16_BIG: &[u8] = b"\xfe\xff";
+use envelope::text::without_mark;
 
-/// The text of a file, without its byte order mark. Windows PowerShell redirects output as UTF-16.
+/// The text of a file, without its byte order mark.
 pub(crate) fn read(path: impl AsRef<Path>) -> io::Result<String> {
     decode(&std::fs::read(path)?)
 }
@@ -15,20 +13,11 @@ pub(crate) fn read(path: impl AsRef<Path>) -> io::Result<String> {
 /// Returns the text of a file that begins with a byte order mark; `None` for other files, which libraries can read directly.
 pub(crate) fn read_if_marked(path: &Path) -> Option<String> {
     let bytes = std::fs::read(path).ok()?;
-    let is_marked = [UTF_8, UTF_16_LITTLE, UTF_16_BIG].iter().any(|mark| bytes.starts_with(mark));
-    is_marked.then(|| decode(&bytes).ok())?
+    decode(&bytes).ok().filter(|text| text.as_bytes() != bytes)
 }
 
 fn decode(bytes: &[u8]) -> io::Result<String> {
-    let utf_16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, odd) = rest.as_chunks();
-        String::from_utf16(&pairs.iter().copied().map(unit).collect::<Vec<_>>()).ok().filter(|_| odd.is_empty())
-    };
-    let text = match (bytes.strip_prefix(UTF_16_LITTLE), bytes.strip_prefix(UTF_16_BIG)) {
-        (Some(rest), _) => utf_16(rest, u16::from_le_bytes),
-        (_, Some(rest)) => utf_16(rest, u16::from_be_bytes),
-        _ => String::from_utf8(bytes.strip_prefix(UTF_8).unwrap_or(bytes).to_vec()).ok(),
-    };
+    let text = without_mark(bytes).and_then(|text| String::from_utf8(text.into_owned()).ok());
     text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it is not UTF-8 or UTF-16 text"))
 }
 

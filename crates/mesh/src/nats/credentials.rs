@@ -46,35 +46,15 @@ fn answer(path: &Path, nonce: &[u8]) -> Result<Auth, AuthError> {
 fn read(path: &Path) -> Result<Credentials, CredentialsError> {
     let text = crate::base::text_file::read(path)
         .map_err(|source| CredentialsError::Read { path: path.to_owned(), source })?;
-    let shape = || CredentialsError::Shape { path: path.to_owned() };
-    let jwt = section(&text, "NATS USER JWT").map(str::to_owned);
-    let seed = match &jwt {
-        Some(_) => section(&text, "USER NKEY SEED").ok_or_else(shape)?,
-        None => text.lines().map(str::trim).find(|line| line.starts_with("SU")).ok_or_else(shape)?,
-    };
+    let (jwt, seed) =
+        nats_rules::jwt_and_seed(&text).ok_or_else(|| CredentialsError::Shape { path: path.to_owned() })?;
     let key = KeyPair::from_seed(seed).map_err(|source| CredentialsError::Seed { path: path.to_owned(), source })?;
-    Ok(Credentials { jwt, key })
-}
-
-/// The one line between `-----BEGIN name-----` and the end marker of a `.creds` document.
-fn section<'a>(text: &'a str, name: &str) -> Option<&'a str> {
-    let mut lines = text.lines().map(str::trim).skip_while(|line| !(line.starts_with("---") && line.contains(name)));
-    lines.next()?;
-    lines.find(|line| !line.is_empty()).filter(|line| !line.starts_with("---"))
+    Ok(Credentials { jwt: jwt.map(str::to_owned), key })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_creds_document_and_a_bare_seed_are_told_apart() {
-        let creds = "-----BEGIN NATS USER JWT-----\neyJ0.a.b\n------END NATS USER JWT------\n\n\
-                     -----BEGIN USER NKEY SEED-----\nSUAX\n------END USER NKEY SEED------\n";
-        assert_eq!(section(creds, "NATS USER JWT"), Some("eyJ0.a.b"));
-        assert_eq!(section(creds, "USER NKEY SEED"), Some("SUAX"));
-        assert_eq!(section("SUAX\n", "NATS USER JWT"), None);
-    }
 
     #[test]
     fn errors_name_a_missing_or_malformed_file() {

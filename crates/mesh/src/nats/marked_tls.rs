@@ -19,7 +19,8 @@ use crate::base::text_file;
 
 impl NatsTls {
     /// A configuration for the NATS client when one of the files has a byte order mark; `None` when it can read them itself.
-    pub(super) fn for_marked_files(&self) -> Option<ClientConfig> {
+    #[doc(hidden)]
+    pub fn for_marked_files(&self) -> Option<ClientConfig> {
         let mut paths = self.ca.iter().chain(self.client.iter().flat_map(|(certificate, key)| [certificate, key]));
         paths.find_map(|path| text_file::read_if_marked(path))?;
         self.client_config()

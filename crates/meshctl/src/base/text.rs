@@ -7,17 +7,7 @@ pub(crate) const NOT_UTF_8: &str = "the text is not UTF-8: save the file as UTF-
 
 /// Converts text to UTF-8 without a byte order mark. Invalid input is returned unchanged, for the parser to reject.
 pub(crate) fn plain(bytes: &[u8]) -> Cow<'_, [u8]> {
-    let utf16 = |units: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = units.as_chunks();
-        let text = String::from_utf16(&pairs.iter().map(|pair| unit(*pair)).collect::<Vec<_>>());
-        text.ok().filter(|_| rest.is_empty()).map_or(Cow::Borrowed(bytes), |text| Cow::Owned(text.into_bytes()))
-    };
-    match bytes {
-        [0xef, 0xbb, 0xbf, text @ ..] => Cow::Borrowed(text),
-        [0xff, 0xfe, units @ ..] => utf16(units, u16::from_le_bytes),
-        [0xfe, 0xff, units @ ..] => utf16(units, u16::from_be_bytes),
-        _ => Cow::Borrowed(bytes),
-    }
+    envelope::text::without_mark(bytes).unwrap_or(Cow::Borrowed(bytes))
 }
 
 /// The text of a file in UTF-8, or in UTF-16 with a byte order mark. The error is the first line that is neither.

@@ -87,19 +87,17 @@ impl<'a> Records<'a> {
 }
 
 fn in_utf8<'a>(mut input: impl BufRead + 'a) -> Result<Box<dyn BufRead + 'a>, FileError> {
-    let unit: fn([u8; 2]) -> u16 = match input.fill_buf().map_err(FileError::Io)? {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        head => {
-            let mark = if head.starts_with(b"\xef\xbb\xbf") { 3 } else { 0 };
-            input.consume(mark);
-            return Ok(Box::new(input));
-        }
-    };
-    let units: Vec<u16> = whole(input)?.as_chunks().0.iter().skip(1).copied().map(unit).collect();
-    let text =
-        String::from_utf16(&units).map_err(|_| at(1, "it has a UTF-16 byte order mark, but is not valid UTF-16"))?;
-    Ok(Box::new(Cursor::new(text.into_bytes())))
+    let head = input.fill_buf().map_err(FileError::Io)?;
+    if !matches!(head, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
+        let mark = if head.starts_with(b"\xef\xbb\xbf") { 3 } else { 0 };
+        input.consume(mark);
+        return Ok(Box::new(input));
+    }
+    let bytes = whole(input)?;
+    // A file that ends within a character is read up to there.
+    let text = envelope::text::without_mark(bytes.as_chunks::<2>().0.as_flattened())
+        .ok_or_else(|| at(1, "it has a UTF-16 byte order mark, but is not valid UTF-16"))?;
+    Ok(Box::new(Cursor::new(text.into_owned())))
 }
 
 /// How many more brackets a line opens than it closes. No JSON string spans lines.

@@ -1,7 +1,9 @@
 //! Checks a subscriber's name, and its declarations in the catalogue and the durable consumer.
 
 use anyhow::Context;
+use contracts::catalogue::ServiceEntry;
 use envelope::EventType;
+use nats_rules::covers;
 use serde::Deserialize;
 
 use super::trial::Trial;
@@ -14,24 +16,6 @@ pub struct Declared {
     pub catalogue: &'static str,
     /// Its durable consumer, in the form of the JetStream API.
     pub durable: &'static str,
-}
-
-#[derive(Deserialize)]
-struct Entry {
-    service: String,
-    #[serde(default)]
-    reactions: Vec<Reaction>,
-}
-
-#[derive(Deserialize)]
-struct Reaction {
-    subscriber: String,
-    on: String,
-    majors: Vec<u16>,
-    #[serde(default)]
-    lifts: Vec<u16>,
-    #[serde(default)]
-    emits: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -52,7 +36,7 @@ pub(super) fn check<G>(trial: &Trial<G>, declared: &Declared) -> Outcome {
         return trial.broken(Rule::Name, "another subscriber of the service has the name too");
     }
     let service = trial.bed.mesh.context().name;
-    let entry: Entry = read(declared.catalogue)?;
+    let entry: ServiceEntry = read(declared.catalogue)?;
     if entry.service != service {
         let seen = format!("{} is about {}, not about {service}", declared.catalogue, entry.service);
         return trial.broken(Rule::Declared, seen);
@@ -82,7 +66,7 @@ pub(super) fn check<G>(trial: &Trial<G>, declared: &Declared) -> Outcome {
 
 /// Checks that the catalogue lists every event that the handler published.
 pub(super) fn check_published<G>(trial: &Trial<G>, declared: &Declared, published: &[String]) -> Outcome {
-    let entry: Entry = read(declared.catalogue)?;
+    let entry: ServiceEntry = read(declared.catalogue)?;
     let reactions = || entry.reactions.iter().filter(|reaction| reaction.subscriber == trial.name());
     let undeclared = published.iter().find(|published| {
         let event = published.rsplit_once(".v").map_or(published.as_str(), |(event, _)| event);
@@ -107,12 +91,14 @@ fn read<T: for<'de> Deserialize<'de>>(path: &str) -> anyhow::Result<T> {
 
 /// Checks that the reaction is declared with the major version that the code handles, and with the older ones that it upcasts.
 /// The error says what the entry lacks.
-fn declares(entry: &Entry, name: &str, reads: &[EventType]) -> Result<(), String> {
-    let Some((hears, older)) = reads.split_last() else { return Ok(()) };
+fn declares(entry: &ServiceEntry, name: &str, reads: &[EventType]) -> Result<(), String> {
+    let Some((consumed, older)) = reads.split_last() else { return Ok(()) };
     let reaction = entry.reactions.iter().find(|reaction| reaction.subscriber == name);
     let declared =
-        reaction.filter(|reaction| reaction.on == hears.qualified_name() && reaction.majors == [hears.major]);
-    let Some(reaction) = declared else { return Err(format!("has no reaction `{name}` on {hears}, and on it alone")) };
+        reaction.filter(|reaction| reaction.on == consumed.qualified_name() && reaction.majors == [consumed.major]);
+    let Some(reaction) = declared else {
+        return Err(format!("has no reaction `{name}` on {consumed}, and on it alone"));
+    };
     let older: Vec<u16> = older.iter().map(|event_type| event_type.major).collect();
     if reaction.lifts == older {
         return Ok(());
@@ -120,7 +106,7 @@ fn declares(entry: &Entry, name: &str, reads: &[EventType]) -> Result<(), String
     Err(format!(
         "declares that `{name}` upcasts the major versions {:?} of {}, but it upcasts {older:?}",
         reaction.lifts,
-        hears.qualified_name()
+        consumed.qualified_name()
     ))
 }
 
@@ -130,23 +116,9 @@ fn is_kebab_case(name: &str) -> bool {
     name.starts_with(|first: char| first.is_ascii_lowercase()) && name.split('-').all(word)
 }
 
-/// Whether a filter lets through whatever `subjects` stands for; in both, `*` is any one token and `>` the rest.
-fn covers(filter: &str, subjects: &str) -> bool {
-    let mut wanted = subjects.split('.');
-    for token in filter.split('.') {
-        match (token, wanted.next()) {
-            (">", Some(_)) => return true,
-            ("*", Some(subject)) if subject != ">" => {}
-            (token, Some(subject)) if token == subject => {}
-            _ => return false,
-        }
-    }
-    wanted.next().is_none()
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{covers, is_kebab_case};
+    use super::is_kebab_case;
 
     #[test]
     fn names_are_words_with_single_hyphens() {
@@ -155,18 +127,6 @@ mod tests {
         }
         for name in ["", "Charge-Customer", "charge_customer", "charge--customer", "-charge", "charge-", "2-charge"] {
             assert!(!is_kebab_case(name), "{name}");
-        }
-    }
-
-    #[test]
-    fn a_filter_covers_a_pattern_only_if_it_matches_all_of_it() {
-        let wanted = "evt.orders.order_created.v1.*";
-        for filter in [wanted, "evt.orders.>", "evt.*.order_created.v1.*", ">"] {
-            assert!(covers(filter, wanted), "{filter}");
-        }
-        for filter in ["", "evt.orders.order_created.v1.7", "evt.orders.order_created.v2.*", "evt.orders.*.v1", "evt.*"]
-        {
-            assert!(!covers(filter, wanted), "{filter:?}");
         }
     }
 }
