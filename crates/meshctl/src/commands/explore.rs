@@ -1,12 +1,12 @@
-//! `explore`: runs every distinct order of a flow's steps in a replay's sandbox, and checks how each ends.
+//! `explore`: runs every distinct interleaving of a flow's steps in a replay's sandbox, and checks how each ends.
 //!
-//! [`search`] walks the orders that [`steps`] allows. The [`explorer`] remembers what each step did in each state of its service, and
+//! [`search`] walks the interleavings that [`steps`] allows. The [`explorer`] remembers what each step did in each state of its service, and
 //! has the [`runner`] run a new one, on a [`database`] that is rewound to that state.
 
 mod checks;
 mod database;
 mod explorer;
-mod order;
+mod interleaving;
 mod report;
 mod runner;
 mod search;
@@ -135,7 +135,7 @@ impl Explore {
         self.files.iter().map(read).collect()
     }
 
-    /// Searches the orders of one flow. Also returns the shortest one that fails.
+    /// Searches the interleavings of one flow. Also returns the shortest one that fails.
     async fn explore_flow(
         &self,
         runner: &mut Runner,
@@ -148,19 +148,19 @@ impl Explore {
         let searched =
             search::search(&mut explorer, start, &mut |done| bar.at((done * f64::from(PERMILLE)) as u64)).await?;
         let (path, problems) = searched.failure.unwrap_or_default();
-        let order = explorer.order(&path)?;
-        let failure = (!problems.is_empty()).then(|| order.to_capture(flow));
+        let interleaving = explorer.interleaving(&path)?;
+        let failure = (!problems.is_empty()).then(|| interleaving.to_capture(flow));
         let report = FlowReport {
             flow_id: flow.id,
             captured_state: judge::state(flow, &checks.catalogue),
-            orders: searched.orders.all,
-            failed_orders: searched.orders.failed,
+            orders: searched.interleavings.all,
+            failed_orders: searched.interleavings.failed,
             ended_by: searched.ended_by,
             cut_short: explorer.cut_short,
             steps_run: runner.steps_run,
             not_redone: runner.not_redone.clone(),
             problems,
-            timeline: order.timeline,
+            timeline: interleaving.timeline,
         };
         Ok((report, failure))
     }
@@ -183,7 +183,7 @@ impl Explore {
     }
 }
 
-/// Gives an error of the sandbox its exit code, so that it is not taken for an order that failed.
+/// Gives an error of the sandbox its exit code, so that it is not taken for an interleaving that failed.
 fn broke_down(file: &Path, error: anyhow::Error) -> anyhow::Error {
     if error.is::<Failure>() { error } else { failed(file, error.downcast().unwrap_or_else(replay::RunError::Sandbox)) }
 }

@@ -1,4 +1,4 @@
-//! The checks at the end of every order: the flow's declaration, and the project's queries in `checks/<service>/`.
+//! The checks at the end of every interleaving: the flow's declaration, and the project's queries in `checks/<service>/`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

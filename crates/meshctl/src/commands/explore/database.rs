@@ -8,7 +8,7 @@ use replay::StoredEvent;
 use sqlx::{AssertSqlSafe, Connection, PgConnection, SqlSafeStr, SqlStr};
 use time::OffsetDateTime;
 
-/// Diverts committed events from the outbox: the stream cannot be rewound, and would take the events of a second order for
+/// Diverts committed events from the outbox: the stream cannot be rewound, and would take the events of a second interleaving for
 /// duplicates. This connection bypasses triggers and foreign keys, so that it can put any rows back.
 const PREPARE: &str = "
     create table mesh.diverted (like mesh.outbox);
@@ -162,7 +162,7 @@ impl Database {
     }
 
     /// Takes the snapshot from which a flow starts, once its state is imported. The saga states that other flows left between its
-    /// steps are dropped, since they fit the captured order only.
+    /// steps are dropped, since they fit the captured interleaving only.
     pub(super) async fn save_start(&mut self) -> sqlx::Result<Snapshot> {
         if self.tables.iter().any(|table| table.name == "mesh.saga_step") {
             sqlx::raw_sql("delete from mesh.saga_step").execute(&mut self.connection).await?;

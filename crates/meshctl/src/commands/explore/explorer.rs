@@ -1,6 +1,6 @@
 //! One flow as a [`System`] for the search. Its state is one state of each service.
 //!
-//! The result of a step depends only on the state of its own service. So it runs once for each such state, however many orders pass
+//! The result of a step depends only on the state of its own service. So it runs once for each such state, however many interleavings pass
 //! through that.
 
 use std::collections::{BTreeSet, HashMap};
@@ -9,7 +9,7 @@ use replay::{Delivery, Flow};
 
 use super::checks::Checks;
 use super::database::Snapshot;
-use super::order::Order;
+use super::interleaving::Interleaving;
 use super::runner::{Ran, Refusal, Runner, name_of, substitute_call};
 use super::search::{System, Taken};
 use super::steps::{Action, History, Step, Steps};
@@ -46,7 +46,7 @@ pub(super) struct Explorer<'a> {
     /// The states without a problem, by their history and the digest of their database.
     known: HashMap<(History, String), usize>,
     transitions: HashMap<(usize, Action), Result<Transition, Refusal>>,
-    /// Why some orders were not followed to their end.
+    /// Why some interleavings were not followed to their end.
     pub(super) cut_short: BTreeSet<String>,
 }
 
@@ -72,17 +72,17 @@ impl<'a> Explorer<'a> {
     }
 
     /// Writes down a path that the search has taken.
-    pub(super) fn order(&self, path: &[Step]) -> anyhow::Result<Order> {
-        let (mut order, mut state) = (Order::new(self.captured), self.start());
+    pub(super) fn interleaving(&self, path: &[Step]) -> anyhow::Result<Interleaving> {
+        let (mut interleaving, mut state) = (Interleaving::new(self.captured), self.start());
         for &step in path {
             if let Ok(Transition { to, published, delivery }) = &self.transitions[&(state[step.service], step.action)] {
-                order.add(&self.steps, step, published, delivery.as_ref())?;
+                interleaving.add(&self.steps, step, published, delivery.as_ref())?;
                 state[step.service] = *to;
             }
         }
         let deliveries = state.iter().flat_map(|state| &self.states[*state].queues).flatten();
-        deliveries.filter(|step| !path.contains(step)).for_each(|step| order.add_pending(&self.steps, *step));
-        Ok(order)
+        deliveries.filter(|step| !path.contains(step)).for_each(|step| interleaving.add_pending(&self.steps, *step));
+        Ok(interleaving)
     }
 
     fn add_state(&mut self, history: History, snapshot: Snapshot, problem: Option<String>) -> usize {
@@ -122,7 +122,7 @@ impl<'a> Explorer<'a> {
         Ok(Ok(Transition { to, published, delivery }))
     }
 
-    /// Repeats a delivery. A duplicate without an effect leaves the state as it is, so the orders after it need no search.
+    /// Repeats a delivery. A duplicate without an effect leaves the state as it is, so the interleavings after it need no search.
     async fn duplicate(&mut self, snapshot: &Snapshot, step: Step) -> anyhow::Result<Option<String>> {
         let Action::Deliver { event, .. } = step.action else { return Ok(None) };
         let effect = self.runner.duplicate(snapshot, self.steps.taker(step), &self.steps.events[event]).await?;
@@ -209,7 +209,7 @@ impl System for Explorer<'_> {
         if !problems.is_empty() {
             return Ok(problems);
         }
-        let (flow, unfinished) = (self.order(path)?.flow, self.unfinished(state));
+        let (flow, unfinished) = (self.interleaving(path)?.flow, self.unfinished(state));
         problems.extend(self.checks.repeated_end(&flow));
         problems.extend(Box::pin(self.late_duplicates(state)).await?);
         if unfinished.is_empty() {

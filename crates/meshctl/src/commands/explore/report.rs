@@ -8,12 +8,12 @@ use indicatif::HumanCount;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::order::Line;
+use super::interleaving::Line;
 use crate::base::output::{Escaped, table};
 
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
-    /// Whether no order failed; determines the exit code.
+    /// Whether no interleaving failed; determines the exit code.
     pub(super) passed: bool,
     pub(super) flows: Vec<FlowReport>,
     /// The services whose handlers did not run, because they cannot be rewound.
@@ -29,21 +29,21 @@ pub(super) struct Report {
 #[derive(Debug, Serialize)]
 pub(super) struct FlowReport {
     pub(super) flow_id: Uuid,
-    /// How the captured order ended. None if no declaration covers the flow.
+    /// How the captured interleaving ended. None if no declaration covers the flow.
     pub(super) captured_state: Option<String>,
     pub(super) orders: u64,
     pub(super) failed_orders: u64,
-    /// The steps that ran on the services. Orders share those that start from the same state.
+    /// The steps that ran on the services. Interleavings share those that start from the same state.
     pub(super) steps_run: u64,
     /// The limit that ended the search. None if `orders` are all.
     pub(super) ended_by: Option<String>,
-    /// Why some orders were not followed to their end.
+    /// Why some interleavings were not followed to their end.
     pub(super) cut_short: BTreeSet<String>,
-    /// The publishers that did not run. Their captured events came in every order, which they might have refused.
+    /// The publishers that did not run. Their captured events came in every interleaving, which they might have refused.
     pub(super) not_redone: BTreeSet<String>,
-    /// The problems of the shortest order that fails.
+    /// The problems of the shortest interleaving that fails.
     pub(super) problems: Vec<String>,
-    /// The steps of that order.
+    /// The steps of that interleaving.
     pub(super) timeline: Vec<Line>,
 }
 

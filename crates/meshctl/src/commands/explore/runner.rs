@@ -158,7 +158,7 @@ fn delivery(subscriber: &str, event: &StoredEvent, again: bool) -> Request {
     Request::Deliver { event: Box::new(event.clone()), subscriber: subscriber.to_owned(), again, once: true }
 }
 
-/// The result for an outside call that the captured order did not make: the subscriber's first captured one.
+/// The result for an outside call that the captured interleaving did not make: the subscriber's first captured one.
 pub(super) fn substitute_call(flow: &Flow, (service, subscriber): (&str, &str), event: &StoredEvent) -> Option<Value> {
     let calls = flow.sections(service).calls;
     let call_for = |event: &StoredEvent| {

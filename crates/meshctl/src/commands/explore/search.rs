@@ -1,7 +1,7 @@
-//! Walks every distinct order of a system's steps, depth first. No I/O of its own.
+//! Walks every distinct interleaving of a system's steps, depth first. No I/O of its own.
 //!
-//! Steps of different services are independent, because no two services share a database. Two orders are therefore distinct only if
-//! some service takes its own steps in another sequence. Sleep sets leave out all others, and orders that reach the same state share
+//! Steps of different services are independent, because no two services share a database. Two interleavings are therefore distinct only if
+//! some service takes its own steps in another sequence. Sleep sets leave out all others, and interleavings that reach the same state share
 //! the walk from there.
 
 use std::collections::HashMap;
@@ -9,7 +9,7 @@ use std::hash::Hash;
 
 /// The most states that are remembered, at some 200 bytes each.
 const STATES_MAX: usize = 1_000_000;
-/// The most steps of one order. The walk recurses once for each.
+/// The most steps of one interleaving. The walk recurses once for each.
 const DEPTH_MAX: usize = 500;
 
 /// Services that take steps. All paths to one state must have the same length.
@@ -38,50 +38,50 @@ pub(super) enum Taken<State> {
     OverBudget,
 }
 
-/// Numbers of distinct orders.
+/// Numbers of distinct interleavings.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Orders {
+pub(super) struct Interleavings {
     pub(super) all: u64,
     pub(super) failed: u64,
 }
 
 /// The result of a search.
 pub(super) struct Searched<Step> {
-    pub(super) orders: Orders,
+    pub(super) interleavings: Interleavings,
     /// The limit that ended the search early.
     pub(super) ended_by: Option<String>,
     /// The shortest path that shows a problem, and its problems.
     pub(super) failure: Option<(Vec<Step>, Vec<String>)>,
 }
 
-/// A state, with the steps that are asleep in it: all orders that continue with one of them have been walked.
+/// A state, with the steps that are asleep in it: all interleavings that continue with one of them have been walked.
 type Visit<S> = (<S as System>::State, Vec<<S as System>::Step>);
 
 struct Search<'a, S: System> {
     system: &'a mut S,
-    visited: HashMap<Visit<S>, Orders>,
+    visited: HashMap<Visit<S>, Interleavings>,
     path: Vec<S::Step>,
     found: Searched<S::Step>,
     progress: &'a mut dyn FnMut(f64),
 }
 
-/// Walks all orders from `start`. `progress` gets an estimate from 0 to 1.
+/// Walks all interleavings from `start`. `progress` gets an estimate from 0 to 1.
 pub(super) async fn search<S: System>(
     system: &mut S,
     start: S::State,
     progress: &mut dyn FnMut(f64),
 ) -> anyhow::Result<Searched<S::Step>> {
-    let found = Searched { orders: Orders::default(), ended_by: None, failure: None };
+    let found = Searched { interleavings: Interleavings::default(), ended_by: None, failure: None };
     let mut search = Search { system, visited: HashMap::new(), path: Vec::new(), found, progress };
-    let orders = search.visit((start, Vec::new()), 0.0, 1.0).await?;
-    Ok(Searched { orders, ..search.found })
+    let interleavings = search.visit((start, Vec::new()), 0.0, 1.0).await?;
+    Ok(Searched { interleavings, ..search.found })
 }
 
 impl<S: System> Search<'_, S> {
-    /// Counts the orders that continue from a state. They take the progress from `done` to `done + share`.
-    async fn visit(&mut self, visit: Visit<S>, done: f64, share: f64) -> anyhow::Result<Orders> {
-        if let Some(orders) = self.visited.get(&visit) {
-            return Ok(*orders);
+    /// Counts the interleavings that continue from a state. They take the progress from `done` to `done + share`.
+    async fn visit(&mut self, visit: Visit<S>, done: f64, share: f64) -> anyhow::Result<Interleavings> {
+        if let Some(interleavings) = self.visited.get(&visit) {
+            return Ok(*interleavings);
         }
         if self.visited.len() >= STATES_MAX {
             self.found.ended_by = Some(format!("the limit of {STATES_MAX} states"));
@@ -89,7 +89,7 @@ impl<S: System> Search<'_, S> {
             self.found.ended_by = Some(format!("the limit of {DEPTH_MAX} steps in one order"));
         }
         (self.progress)(done);
-        let (state, mut walked, mut orders) = (&visit.0, visit.1.clone(), Orders::default());
+        let (state, mut walked, mut interleavings) = (&visit.0, visit.1.clone(), Interleavings::default());
         let steps: Vec<S::Step> = self.system.steps(state).into_iter().filter(|step| !walked.contains(step)).collect();
         let share = share / steps.len().max(1) as f64;
         for (step, number) in steps.into_iter().zip(0..) {
@@ -106,8 +106,8 @@ impl<S: System> Search<'_, S> {
                     asleep.sort_unstable();
                     let further = Box::pin(self.visit((next, asleep), done + share * f64::from(number), share)).await?;
                     self.path.pop();
-                    orders.all = orders.all.saturating_add(further.all);
-                    orders.failed = orders.failed.saturating_add(further.failed);
+                    interleavings.all = interleavings.all.saturating_add(further.all);
+                    interleavings.failed = interleavings.failed.saturating_add(further.failed);
                     walked.push(step);
                 }
                 Taken::Refused => {}
@@ -116,11 +116,11 @@ impl<S: System> Search<'_, S> {
         }
         if walked.is_empty() && self.found.ended_by.is_none() {
             let problems = self.system.check(state, &self.path).await?;
-            orders = Orders { all: 1, failed: u64::from(!problems.is_empty()) };
+            interleavings = Interleavings { all: 1, failed: u64::from(!problems.is_empty()) };
             self.note(problems);
         }
-        self.visited.insert(visit, orders);
-        Ok(orders)
+        self.visited.insert(visit, interleavings);
+        Ok(interleavings)
     }
 
     /// Keeps the current path if it has problems and is the shortest such.

@@ -20,7 +20,7 @@ pub(super) struct Step {
     pub(super) service: usize,
 }
 
-/// In the order in which they are tried, so that the first order is the usual one.
+/// In the order in which they are tried, so that the first interleaving is the usual one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Action {
     Deliver {
@@ -66,10 +66,10 @@ pub(super) struct Steps {
     pub(super) services: Vec<String>,
     subscribers: Vec<Subscriber>,
     inputs: Vec<Input>,
-    /// Every event that any order has published or scheduled. One id can have another content in another order.
+    /// Every event that any interleaving has published or scheduled. One id can have another content in another interleaving.
     pub(super) events: Vec<StoredEvent>,
     by_content: HashMap<Vec<u8>, usize>,
-    /// How often the scheduled events of one type and key fire in an order.
+    /// How often the scheduled events of one type and key fire in an interleaving.
     rounds: usize,
 }
 

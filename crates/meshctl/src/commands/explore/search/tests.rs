@@ -85,8 +85,8 @@ async fn the_counts_and_the_shortest_failure_are_those_of_a_brute_force_enumerat
 
         let searched = search(&mut toy, (0, 0), &mut drop).await.unwrap();
         assert_eq!(
-            searched.orders,
-            Orders { all: distinct.len() as u64, failed: distinct.values().sum() },
+            searched.interleavings,
+            Interleavings { all: distinct.len() as u64, failed: distinct.values().sum() },
             "seed {seed}"
         );
         assert_eq!(searched.failure.map(|(path, _)| path.len()), shortest, "seed {seed}");

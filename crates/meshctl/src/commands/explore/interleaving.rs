@@ -1,4 +1,4 @@
-//! One order of a flow's steps, as a timeline and as a flow that a replay follows. No I/O.
+//! One interleaving of a flow's steps, as a timeline and as a flow that a replay follows. No I/O.
 
 use replay::{Delivery, Ending, Flow, StoredEvent, Turn};
 use serde::Serialize;
@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::runner::{name_of, substitute_call};
 use super::steps::{Action, Step, Steps};
 
-pub(super) struct Order {
+pub(super) struct Interleaving {
     pub(super) flow: Flow,
     pub(super) timeline: Vec<Line>,
 }
@@ -26,7 +26,7 @@ pub(super) struct Line {
     ending: Option<String>,
 }
 
-impl Order {
+impl Interleaving {
     pub(super) fn new(captured: &Flow) -> Self {
         Self {
             flow: Flow { id: captured.id, states: captured.states.clone(), ..Flow::default() },
@@ -73,7 +73,7 @@ impl Order {
         Ok(())
     }
 
-    /// Notes a delivery that the order did not get to, so that a replay does not make it either.
+    /// Notes a delivery that the interleaving did not get to, so that a replay does not make it either.
     pub(super) fn add_pending(&mut self, steps: &Steps, step: Step) {
         let ((service, subscriber), event) = (steps.taker(step), steps.events_of(step)[0].occurrence());
         let (service, subscriber) = (service.to_owned(), subscriber.to_owned());
