@@ -59,7 +59,8 @@ pub struct Reach {
 }
 
 /// The outbox of the service.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Outbox {
     /// Events that are committed and not acknowledged; an estimate from about 100,000 on.
     pub unsent: u64,
@@ -83,7 +84,8 @@ pub struct LastError {
 }
 
 /// One subscriber.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Handler {
     /// Its name.
     pub subscriber: String,
@@ -105,6 +107,7 @@ pub struct Retrying {
     /// The event.
     pub event_id: Uuid,
     /// Its stream sequence.
+    #[serde(default)]
     pub sequence: u64,
     /// How many attempts have failed.
     pub attempt: u32,

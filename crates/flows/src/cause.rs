@@ -5,13 +5,14 @@ mod text;
 use std::borrow::Borrow;
 
 use contracts::catalogue::{Reaction, ServiceEntry};
+use control::explain::Delivered;
 use control::explain::FAILED_AFTER_CLAIM;
 use control::subscriber::PAUSED;
 use envelope::Timestamp;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::evidence::{Delivered, Evidence};
+use super::evidence::Evidence;
 use super::heartbeat::Retry;
 use super::progress::Expected;
 use super::timeline::{Timeline, TimelineEvent};

@@ -83,9 +83,14 @@ impl RecordedEvent {
     }
 
     /// The subscriber, endpoint or timer that published it, without service and build.
-    pub fn speaker(&self) -> &str {
+    pub fn publisher(&self) -> &str {
         let name = self.metadata.emitter.split('@').next().unwrap_or_default();
-        name.split_once('/').map_or(name, |(_service, speaker)| speaker)
+        name.split_once('/').map_or(name, |(_service, publisher)| publisher)
+    }
+
+    #[doc(hidden)]
+    pub fn speaker(&self) -> &str {
+        self.publisher()
     }
 }
 

@@ -1,7 +1,7 @@
 //! The evidence that services report about the deliveries of some flows.
 
+use control::explain::{self, Delivered};
 use serde::Deserialize;
-use uuid::Uuid;
 
 use crate::heartbeat::{Handler, Heartbeat};
 
@@ -24,26 +24,7 @@ pub struct Evidence {
     pub unpublished: Vec<Unpublished>,
 }
 
-/// The outcome of one event at one subscriber, as the service reports it.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-pub struct Delivered {
-    /// The event.
-    pub event_id: Uuid,
-    /// The subscriber.
-    pub subscriber: String,
-    /// `handled`, `no_effect`, `retrying`, `parked`, `dead`, `discarded`.
-    pub state: String,
-    /// Why, as a code.
-    pub reason: Option<String>,
-    /// The last failure.
-    pub error: Option<String>,
-    /// Executions that did not settle it.
-    pub attempts: Option<i32>,
-    /// The event of the dead letter that it is parked behind.
-    pub behind: Option<Uuid>,
-}
-
-/// An event in an outbox, as the service reports it.
+/// The part of [`explain::Unpublished`] that causes are derived from.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct Unpublished {
     /// `<domain>.<event>.v<major>`.
@@ -56,6 +37,12 @@ pub struct Unpublished {
     pub error: Option<String>,
     /// Since it was committed.
     pub waiting_seconds: f64,
+}
+
+impl From<explain::Unpublished> for Unpublished {
+    fn from(explain::Unpublished { event_type, key, dead, error, waiting_seconds, .. }: explain::Unpublished) -> Self {
+        Self { event_type, key, dead, error, waiting_seconds }
+    }
 }
 
 impl Evidence {
@@ -78,6 +65,8 @@ impl Evidence {
 
 #[cfg(test)]
 mod tests {
+    use uuid::Uuid;
+
     use super::*;
     use crate::heartbeat::Retry;
 

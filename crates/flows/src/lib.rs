@@ -23,8 +23,9 @@ pub mod timeline;
 mod timeline_event;
 
 pub use cause::{Cause, Why};
+pub use control::explain::{Delivered, Scheduled};
 pub use event::{ROUTE_PROBED, RecordedEvent, display_name, raw_message};
-pub use evidence::{Delivered, Evidence, Unpublished};
+pub use evidence::{Evidence, Unpublished};
 pub use heartbeat::{Handler, Heartbeat, Retry};
 pub use kinds::Kinds;
 pub use occurrence::NewerVersion;
@@ -32,7 +33,6 @@ pub use outline::Outline;
 pub use progress::Expected;
 pub use questions::questions;
 pub use sagas::saga_question;
-pub use scheduled::Scheduled;
 pub use since::Since;
 pub use state::FlowState;
 pub use summary::{signature, summary};

@@ -132,7 +132,7 @@ fn entries(occurrences: &[Occurrence], started_at: Timestamp, kinds: &Kinds) -> 
             occurrence_id: metadata.occurrence(),
             event_type: metadata.event_type.to_string(),
             service: event.service().to_owned(),
-            speaker: event.speaker().to_owned(),
+            speaker: event.publisher().to_owned(),
             key: metadata.key.clone(),
             time: metadata.time,
             delay_ms: metadata.time.unix_millis() - started_at.unix_millis(),

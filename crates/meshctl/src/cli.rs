@@ -1,5 +1,6 @@
 //! The command line, and the dispatch to its subcommands.
 
+mod help;
 mod names;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -20,12 +21,8 @@ use crate::commands::reconcile::Reconcile;
 use crate::commands::relay::Relay;
 use crate::commands::replay::Replay;
 use crate::commands::scaffold::{Init, New};
-#[cfg(feature = "shop")]
-use crate::commands::shop::load::Load;
-#[cfg(feature = "shop")]
-use crate::commands::shop::order::PlaceOrder;
 use crate::commands::sync::SyncFiles;
-use crate::commands::{contracts, dead, flows, nats, outbox, pod, secrets, streams, subscribers};
+use crate::commands::{contracts, dead, flows, nats, outbox, pod, secrets, shop, streams, subscribers};
 
 /// Create, run and operate event-driven services on PostgreSQL and NATS JetStream
 #[derive(Debug, Parser)]
@@ -53,12 +50,8 @@ enum Verb {
     Dev(Dev),
     /// Start the project, send its demo requests and print each flow; exits 1 unless all flows finish
     Demo(Demo),
-    /// Place an order in the example shop
-    #[cfg(feature = "shop")]
-    Order(PlaceOrder),
-    /// Send orders to the example shop at a steady rate; exits 1 unless each ends as expected
-    #[cfg(feature = "shop")]
-    Load(Load),
+    #[command(flatten)]
+    Shop(shop::Verb),
     /// List flows, show their timelines, and explain why they are stuck
     #[command(subcommand)]
     Flows(flows::Verb),
@@ -78,6 +71,7 @@ enum Verb {
     #[command(subcommand)]
     Contracts(contracts::Verb),
     /// Migrate and relay the outbox of a service in another language, which publishes with the SQL function mesh.publish
+    #[command(visible_alias = "sidecar")]
     Relay(Relay),
     /// Inspect and retry events that are committed but not yet published
     #[command(subcommand)]
@@ -117,7 +111,8 @@ impl Cli {
     /// Parses this process's command line, with the project's services and subscribers in any spelling that `new` takes.
     /// Exits on a usage error.
     pub fn parse_in_project() -> Self {
-        let typed = Self::parse();
+        let matches = help::grouped(Self::command(), help::is_in_shop()).get_matches();
+        let typed = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         let Ok(Some(project)) = typed.selection.project() else { return typed };
         let command = names::Names::of(&project).respell(Self::command());
         Self::from_arg_matches(&command.get_matches()).unwrap_or(typed)
@@ -146,10 +141,7 @@ impl Cli {
             Verb::Sync(sync) => sync.run(&selection, format).await,
             Verb::Dev(dev) => dev.of_project(selection.project_dir()).run(selection.into_state_dir(), format).await,
             Verb::Demo(demo) => demo.of_project(selection.project_dir()).run(format).await,
-            #[cfg(feature = "shop")]
-            Verb::Order(order) => order.run(&selection, format).await,
-            #[cfg(feature = "shop")]
-            Verb::Load(load) => load.run(&selection, format).await,
+            Verb::Shop(command) => command.run(&selection, format).await,
             Verb::Relay(relay) => relay.run(),
             Verb::Outbox(command) => outbox::run(command, &selection.resolve()?, format).await,
             Verb::Dead(command) => dead::run(command, &selection.resolve()?, format).await,
@@ -183,5 +175,18 @@ mod tests {
     #[test]
     fn the_clap_definition_is_valid() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn the_help_lists_each_command_once_and_those_of_the_shop_only_there() {
+        for is_in_shop in [true, false] {
+            let help = help::grouped(Cli::command(), is_in_shop).render_help().to_string();
+            for command in Cli::command().get_subcommands() {
+                let name = command.get_name();
+                let is_listed = !command.is_hide_set() && (is_in_shop || !shop::Verb::has_subcommand(name));
+                let rows = help.lines().filter(|row| row.starts_with(&format!("  {name} ")));
+                assert_eq!(rows.count(), usize::from(is_listed), "{name}:\n{help}");
+            }
+        }
     }
 }

@@ -6,12 +6,13 @@ pub mod control;
 pub(crate) mod credentials;
 pub(crate) mod dead_letters;
 pub mod heartbeat;
+pub(crate) mod jetstream;
 pub mod operation;
 pub(crate) mod reader;
 pub(crate) mod seeds;
 pub mod selection;
 pub mod services;
-#[cfg(feature = "shop")]
+#[cfg_attr(not(feature = "shop"), path = "client/no_shop.rs")]
 pub mod shop;
 pub mod state_dir;
 pub mod target;

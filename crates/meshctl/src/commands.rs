@@ -4,6 +4,7 @@ pub mod capture;
 pub(crate) mod contracts;
 pub mod dead;
 pub mod demo;
+mod demo_run;
 pub(crate) mod dev;
 pub mod doctor;
 pub(crate) mod erase;
@@ -19,7 +20,7 @@ pub mod relay;
 pub mod replay;
 pub mod scaffold;
 pub(crate) mod secrets;
-#[cfg(feature = "shop")]
+#[cfg_attr(not(feature = "shop"), path = "commands/no_shop.rs")]
 pub(crate) mod shop;
 pub mod streams;
 pub(crate) mod subscribers;

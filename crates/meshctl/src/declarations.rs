@@ -12,7 +12,6 @@ use std::collections::BTreeSet;
 use std::sync::Once;
 
 use contracts::catalogue::ServiceEntry;
-use serde_json::json;
 
 pub(crate) use installed::{Installed, Record, asset};
 pub(crate) use sources::{Contracts, Sources};
@@ -120,12 +119,8 @@ async fn adds_a_consumer(broker: &Broker, candidate: &ContractFiles, known: &[Co
 
 /// Whether the service's consumer exists with matching filters. The name is not enough: many projects have a `payments`.
 async fn has_consumer(broker: &Broker, entry: &ServiceEntry) -> bool {
-    let Ok(info) = broker.api(&format!("CONSUMER.INFO.{STREAM}.{}", entry.service), &json!({})).await else {
-        return false;
-    };
-    let config = &info["config"];
-    let several = config["filter_subjects"].as_array().into_iter().flatten();
-    let mut live: Vec<&str> = several.chain([&config["filter_subject"]]).filter_map(|filter| filter.as_str()).collect();
+    let Ok(info) = broker.consumer_info(STREAM, &entry.service).await else { return false };
+    let mut live = info.filters();
     live.sort_unstable();
     live == permissions::filters(entry)
 }

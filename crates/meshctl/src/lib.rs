@@ -28,11 +28,8 @@ mod base;
 pub use base::outcome;
 #[doc(hidden)]
 pub use base::{confirm, output};
-#[cfg(feature = "shop")]
 #[doc(hidden)]
-pub use client::shop;
-#[doc(hidden)]
-pub use client::{broker, control, heartbeat as ops, operation, selection, services, target};
+pub use client::{broker, control, heartbeat as ops, operation, selection, services, shop, target};
 #[cfg(feature = "shop")]
 #[doc(hidden)]
 pub use commands::shop::{load, order};
@@ -48,6 +45,13 @@ pub use project::{catalogue, nats as declaration, permissions, source};
 pub mod contracts {
     pub use crate::commands::contracts::*;
     pub use crate::project::contracts::folder;
+
+    /// Checks whether contracts may be released.
+    pub mod check {
+        pub use crate::commands::contracts::check::*;
+        #[cfg(feature = "shop")]
+        pub use crate::commands::shop::contracts::check as code;
+    }
 }
 
 /// `meshctl dev`: runs a whole mesh on this machine.
@@ -57,4 +61,10 @@ pub mod dev {
     pub use crate::client::shop::demo_data;
     pub use crate::client::state_dir as state;
     pub use crate::commands::dev::*;
+
+    /// The services of the shop.
+    pub const SERVICES: [&str; 4] = ["orders", "payments", "inventory", "notifications"];
+
+    /// The shop's services that have a database, and so an outbox.
+    pub const WITH_DATABASE: [&str; 3] = ["orders", "payments", "inventory"];
 }

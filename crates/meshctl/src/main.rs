@@ -15,7 +15,6 @@ fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return exit_code(Err(error).context("cannot start the runtime")),
     };
-    #[cfg(feature = "shop")]
     if let Some(code) = runtime.block_on(meshctl::project::shop::services::run_if_asked()) {
         return code;
     }

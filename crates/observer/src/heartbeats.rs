@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use control::heartbeat::{Handler, Outbox, Reach};
 use envelope::Timestamp;
 use flows::Heartbeat;
 use serde::Deserialize;
@@ -18,7 +19,7 @@ const GONE_AFTER: Duration = Duration::from_secs(3);
 pub(crate) struct Heartbeats {
     beats: Mutex<BTreeMap<Uuid, Beat>>,
     /// Dead-letter counts by service. A service without a database omits them from its heartbeat, so the observer polls it.
-    counted: Mutex<BTreeMap<String, Vec<Failures>>>,
+    counted: Mutex<BTreeMap<String, Vec<Handler>>>,
     listening_since: Instant,
 }
 
@@ -42,30 +43,7 @@ pub(crate) struct Details {
     pub(crate) nats: Option<Reach>,
     pub(crate) clock_offset_ms: Option<i64>,
     pub(crate) in_flight: u64,
-    pub(crate) handlers: Vec<Failures>,
-}
-
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Outbox {
-    pub(crate) unsent: u64,
-    pub(crate) oldest_seconds: f64,
-    pub(crate) failed: u64,
-}
-
-#[derive(Debug, Clone, Deserialize)]
-pub(crate) struct Reach {
-    pub(crate) ok: bool,
-    pub(crate) detail: Option<String>,
-}
-
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Failures {
-    pub(crate) subscriber: String,
-    pub(crate) retrying_count: u64,
-    pub(crate) parked: u64,
-    pub(crate) dead: u64,
+    pub(crate) handlers: Vec<Handler>,
 }
 
 impl Heartbeats {
@@ -91,7 +69,7 @@ impl Heartbeats {
         }
     }
 
-    pub(crate) fn set_counted(&self, counted: BTreeMap<String, Vec<Failures>>) {
+    pub(crate) fn set_counted(&self, counted: BTreeMap<String, Vec<Handler>>) {
         *self.counted.lock().unwrap_or_else(PoisonError::into_inner) = counted;
     }
 

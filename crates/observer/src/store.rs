@@ -23,7 +23,7 @@ pub(crate) use derive::Derived;
 pub(crate) use events::{Message, Row};
 pub(crate) use flow::{Category, Counted, Explanation, FlowRecord};
 pub(crate) use page::MessagePage;
-pub(crate) use read::Position;
+pub(crate) use read::ListPosition;
 pub(crate) use write::{Changes, Finished};
 
 const CONNECTIONS_MAX: u32 = 8;

@@ -7,6 +7,9 @@ mod reader;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use control::Endpoint;
+use control::dead::LIMIT_MAX;
+use control::heartbeat::Handler;
 use flows::Timeline;
 use futures_util::StreamExt;
 use serde::Deserialize;
@@ -14,7 +17,6 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::clock;
-use crate::heartbeats::Failures;
 use crate::state::Observer;
 use crate::store::Explanation;
 use crate::view::{DeadLetter, Freshness};
@@ -78,16 +80,16 @@ async fn listen(observer: Observer) -> More {
 
 /// Counts one page of each service without a database, as many as the list of dead letters shows.
 async fn count_dead_letters(observer: Observer) -> More {
-    let mut counted = BTreeMap::new();
+    let (request, mut counted) = (json!({ "limit": LIMIT_MAX }), BTreeMap::new());
     for (service, beats) in observer.heartbeats.by_service() {
         if beats.iter().any(|beat| beat.details.database.is_some()) {
             continue;
         }
         // A service in another language may send heartbeats and have no control endpoints.
-        let Ok(page) = observer.mesh.control(&service, "dead.list", &json!({ "limit": 200 })).await else { continue };
-        let mut subscribers: BTreeMap<String, Failures> = BTreeMap::new();
+        let Ok(page) = observer.mesh.control(&service, Endpoint::DeadList.name(), &request).await else { continue };
+        let mut subscribers: BTreeMap<String, Handler> = BTreeMap::new();
         for dead_letter in Vec::<DeadLetter>::deserialize(&page["letters"]).unwrap_or_default() {
-            let none = Failures { subscriber: dead_letter.subscriber.clone(), ..Failures::default() };
+            let none = Handler { subscriber: dead_letter.subscriber.clone(), ..Handler::default() };
             let failures = subscribers.entry(dead_letter.subscriber).or_insert(none);
             failures.dead += u64::from(dead_letter.state == "dead");
             failures.parked += u64::from(dead_letter.state == "parked");

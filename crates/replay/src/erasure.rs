@@ -77,7 +77,7 @@ pub enum Reply {
     /// One page.
     Page {
         /// The records that it found, or erased.
-        found: Found,
+        found: SearchResult,
         /// The cursor of the next page, if there is one.
         next: Option<String>,
     },
@@ -87,7 +87,7 @@ pub enum Reply {
 
 /// A summary of selected records.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Found {
+pub struct SearchResult {
     /// Their number in each store.
     pub counts: BTreeMap<String, u64>,
     /// The stores in which some are unfinished work.
@@ -100,7 +100,10 @@ pub struct Found {
     pub buckets: BTreeSet<String>,
 }
 
-impl Found {
+#[doc(hidden)]
+pub use SearchResult as Found;
+
+impl SearchResult {
     /// Adds another page.
     pub fn add(&mut self, page: Self) {
         page.counts.into_iter().for_each(|(store, count)| *self.counts.entry(store).or_default() += count);

@@ -59,13 +59,16 @@ pub struct PersonalValues {
 
 /// One place where a text has a value.
 #[derive(Debug)]
-pub struct Found<'a> {
+pub struct ValueMatch<'a> {
     /// The value as its personal field has it.
     pub value: &'a str,
     range: Range<usize>,
     /// The punctuation and spaces in it, each with its spelling in the text.
     punctuation: Vec<(char, &'a str)>,
 }
+
+#[doc(hidden)]
+pub use ValueMatch as Found;
 
 impl PersonalValues {
     /// No values yet. Those of fewer than `shortest` bytes will not be looked for inside a text.
@@ -105,11 +108,12 @@ impl PersonalValues {
     }
 
     /// The text with each value replaced. It is one pass, so a replacement is never searched itself.
-    pub fn replace(&self, text: &str, scope: Scope, replacement: impl Fn(&Found<'_>) -> String) -> String {
+    pub fn replace(&self, text: &str, scope: Scope, replacement: impl Fn(&ValueMatch<'_>) -> String) -> String {
         if self.by_folded.is_empty() {
             return text.to_owned();
         }
-        let mut all: Vec<Found<'_>> = Reading::all(text).iter().flat_map(|it| self.find(text, it, scope)).collect();
+        let mut all: Vec<ValueMatch<'_>> =
+            Reading::all(text).iter().flat_map(|it| self.find(text, it, scope)).collect();
         // A value that is part of a longer one must not break that one up.
         all.sort_by_key(|found| (found.range.start, Reverse(found.range.end)));
         let (mut replaced, mut done) = (String::new(), 0);
@@ -123,7 +127,7 @@ impl PersonalValues {
         replaced + &text[done..]
     }
 
-    fn find<'a>(&'a self, text: &'a str, reading: &Reading, scope: Scope) -> Vec<Found<'a>> {
+    fn find<'a>(&'a self, text: &'a str, reading: &Reading, scope: Scope) -> Vec<ValueMatch<'a>> {
         let (searched, mut found) = (reading.folded(), Vec::new());
         let is_uuid = text.len() == 36 && Uuid::try_parse(text).is_ok();
         for (needle, values) in self.by_folded.iter().filter(|(needle, _)| searched.text.contains(needle.as_str())) {
@@ -148,7 +152,7 @@ impl PersonalValues {
                         (mark, &text[searched.source(start + at..start + at + mark.len_utf8())])
                     };
                     let marks = needle.char_indices().filter(|(_, c)| !c.is_alphanumeric());
-                    found.push(Found { value, range, punctuation: marks.map(spelling).collect() });
+                    found.push(ValueMatch { value, range, punctuation: marks.map(spelling).collect() });
                 }
             }
         }
@@ -156,7 +160,7 @@ impl PersonalValues {
     }
 }
 
-impl Found<'_> {
+impl ValueMatch<'_> {
     /// A pseudonym with its punctuation spelled as the value's was, so that the escapes around it stay valid.
     pub(crate) fn respell(&self, pseudonym: &str) -> String {
         let (mut spelled, mut punctuation) = (String::new(), self.punctuation.iter());

@@ -22,6 +22,8 @@ pub(super) fn reference(meshctl: &Path, path: &[&str]) -> anyhow::Result<String>
 }
 
 fn subcommands(help: &str) -> impl Iterator<Item = &str> {
-    let rows = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
+    let sections = help.split("\n\n").filter_map(|section| section.split_once('\n'));
+    let lists = sections.filter(|(heading, _)| heading.to_lowercase().ends_with("commands:"));
+    let rows = lists.flat_map(|(_, rows)| rows.lines());
     rows.filter_map(|row| row.split_whitespace().next()).filter(|name| *name != "help")
 }

@@ -8,12 +8,13 @@ use super::{Finding, rust};
 use crate::tree::Tree;
 
 /// Words that a reader would not search for, each with the word to use.
-const WORDS: [(&str, &str); 12] = [
+const WORDS: [(&str, &str); 13] = [
     ("fact", "event"),
     ("facts", "events"),
     ("hear", "consume"),
     ("hears", "consumes"),
     ("heard", "consumed"),
+    ("speaker", "publisher"),
     ("mend", "fix"),
     ("mends", "fixes"),
     ("mended", "fixed"),

@@ -8,12 +8,13 @@ use async_nats::jetstream::{self, context::ContextBuilder};
 use async_nats::{Auth, AuthError, Client, ConnectOptions, Event, HeaderMap, Message, Request};
 use nats_rules::Api;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::broadcast::{self, error::RecvError};
 
 use crate::base::outcome::Failure;
 use crate::base::output::{Escaped, say};
-use crate::client::credentials::{self, Credentials, PemFiles};
+use crate::client::credentials::Credentials;
 use crate::client::target::{NatsTls, Target, servers};
 use crate::project::permissions::inbox_prefix;
 
@@ -88,6 +89,12 @@ impl RequestError {
         matches!(self, Self::Api { code: STREAM_NOT_FOUND | CONSUMER_NOT_FOUND, .. })
     }
 
+    /// Whether the stream has no such message.
+    pub(crate) fn is_no_message(&self) -> bool {
+        const NO_MESSAGE_FOUND: u64 = 10_037;
+        matches!(self, Self::Api { code: NO_MESSAGE_FOUND, .. })
+    }
+
     /// Whether the server denied permission, so that a retry cannot succeed.
     pub fn is_refused(&self) -> bool {
         matches!(self, Self::Refused(_))
@@ -135,8 +142,7 @@ impl Broker {
         let report = refusals.clone();
         let api =
             Api::of_servers(&target.nats_url).map_err(|why| Failure::usage(format!("the address of NATS: {why}")))?;
-        let mut files = PemFiles::default();
-        let options = secured(options(target.credentials.as_deref())?, &target.tls, &mut files)?
+        let options = secured(options(target.credentials.as_deref())?, &target.tls)?
             .name("meshctl")
             // A server advertised without an address would block reconnects. To fail over, list the other servers in the URL.
             .ignore_discovered_servers()
@@ -144,8 +150,6 @@ impl Broker {
             .connection_timeout(ANSWER_WITHIN)
             .request_timeout(Some(ANSWER_WITHIN))
             .event_callback(move |event| {
-                // The PEM files are read on every connect, so they must live as long as the client.
-                let _files = &files;
                 match event {
                     Event::ServerError(error) => {
                         // Sending fails when no request is in flight, which is harmless.
@@ -213,13 +217,22 @@ impl Broker {
     /// # Errors
     /// See [`RequestError`].
     pub async fn api<B: Serialize + Sync>(&self, subject: &str, body: &B) -> Result<Value, RequestError> {
+        self.api_as(subject, body).await
+    }
+
+    /// Like [`Broker::api`], with a typed reply.
+    pub(crate) async fn api_as<A: DeserializeOwned>(
+        &self,
+        subject: &str,
+        body: &(impl Serialize + Sync),
+    ) -> Result<A, RequestError> {
         let subject = format!("{}.{subject}", self.api.prefix());
         let unreadable =
             |error: serde_json::Error| RequestError::Unreadable { subject: subject.clone(), why: error.to_string() };
         let body = serde_json::to_vec(body).map_err(unreadable)?;
         let answer: Value = serde_json::from_slice(&self.request(&subject, body).await?).map_err(unreadable)?;
         match answer.get("error") {
-            None => Ok(answer),
+            None => serde_json::from_value(answer).map_err(unreadable),
             Some(error) => Err(RequestError::of_api(error)),
         }
     }
@@ -252,22 +265,28 @@ fn options(path: Option<&Path>) -> anyhow::Result<ConnectOptions> {
     Ok(ConnectOptions::with_auth_callback(move |nonce| std::future::ready(sign(&credentials, &nonce))))
 }
 
-fn secured(mut options: ConnectOptions, tls: &NatsTls, files: &mut PemFiles) -> anyhow::Result<ConnectOptions> {
-    if let Some(authorities) = &tls.nats_ca {
-        options = options.add_root_certificates(files.readable(authorities)?);
+fn secured(mut options: ConnectOptions, flags: &NatsTls) -> anyhow::Result<ConnectOptions> {
+    if flags.nats_cert.is_some() != flags.nats_key.is_some() {
+        return Err(Failure::usage("--nats-cert and --nats-key go together"));
     }
-    options = match (&tls.nats_cert, &tls.nats_key) {
-        (Some(certificate), Some(key)) => {
-            options.add_client_certificate(files.readable(certificate)?, files.readable(key)?)
-        }
-        (None, None) => options,
-        _ => return Err(Failure::usage("--nats-cert and --nats-key go together")),
-    };
+    for path in [&flags.nats_ca, &flags.nats_cert, &flags.nats_key].into_iter().flatten() {
+        std::fs::read(path).map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
+    }
+    let tls = flags.files();
+    if let Some(authorities) = tls.ca.clone() {
+        options = options.add_root_certificates(authorities);
+    }
+    if let Some((certificate, key)) = tls.client.clone() {
+        options = options.add_client_certificate(certificate, key);
+    }
+    if let Some(marked) = tls.for_marked_files() {
+        options = options.tls_client_config(marked);
+    }
     // If TLS files are given, a typo in the address must not lead to a plaintext connection.
-    Ok(options.require_tls(*tls != NatsTls::default()))
+    Ok(options.require_tls(tls.is_wanted()))
 }
 
-fn sign(credentials: &credentials::Credentials, nonce: &[u8]) -> Result<Auth, AuthError> {
+fn sign(credentials: &Credentials, nonce: &[u8]) -> Result<Auth, AuthError> {
     let mut auth = Auth::new();
     auth.signature = Some(credentials.key.sign(nonce).map_err(AuthError::new)?);
     auth.nkey = Some(credentials.key.public_key());

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::base::outcome::Failure;
 use crate::client::broker::Broker;
+use crate::client::jetstream::ConsumerInfo;
 use crate::project::nats::Declaration;
 
 /// The result of listing all consumers of a stream.
@@ -73,6 +74,11 @@ impl Listed {
 /// When the request fails.
 pub async fn list(broker: &Broker, stream: &str) -> anyhow::Result<Vec<Value>> {
     Ok(Listed::read(broker, stream).await?.found)
+}
+
+/// Like [`list`], with typed entries.
+pub(crate) async fn infos(broker: &Broker, stream: &str) -> anyhow::Result<Vec<ConsumerInfo>> {
+    Ok(serde_json::from_value(list(broker, stream).await?.into())?)
 }
 
 #[cfg(test)]

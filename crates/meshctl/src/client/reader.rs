@@ -11,7 +11,7 @@ use async_nats::jetstream::consumer::{AckPolicy, Consumer, DeliverPolicy, Info, 
 use envelope::Timestamp;
 use futures_util::StreamExt;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::base::outcome::Failure;
@@ -26,7 +26,6 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
 /// The server deletes an abandoned consumer, so a reader needs no permission to delete any.
 const INACTIVE_THRESHOLD: Duration = Duration::from_secs(30);
-const NO_MESSAGE_FOUND: u64 = 10_037;
 
 /// Reads the stored messages of some subjects, to the end of the stream.
 pub(crate) struct Scan {
@@ -40,11 +39,9 @@ pub(crate) struct Scan {
 pub(crate) struct Following(Reader);
 
 /// A message's stream sequence, and its timestamp, which distinguishes messages with the same sequence after a restore.
-#[derive(Debug, Clone, Copy, Deserialize)]
-struct Position {
-    #[serde(rename = "last_seq")]
+#[derive(Debug, Clone, Copy)]
+struct StreamPosition {
     sequence: u64,
-    #[serde(rename = "last_ts")]
     stored_at: Timestamp,
 }
 
@@ -54,7 +51,7 @@ struct Reader {
     filter: String,
     /// Where to start while there is no `last`.
     start: DeliverPolicy,
-    last: Option<Position>,
+    last: Option<StreamPosition>,
     pull: Option<Pull>,
 }
 
@@ -131,11 +128,12 @@ impl Following {
     /// # Errors
     /// When there is no stream or it cannot be read.
     pub(crate) async fn from_now_on(broker: &Broker, filter: &str) -> anyhow::Result<Self> {
-        let last = Position::deserialize(state(broker, STREAM).await.map_err(unreadable)?);
-        Self::after(broker, filter, Some(last.with_context(|| format!("cannot read the stream {STREAM}"))?)).await
+        let state = broker.stream_info(STREAM).await.map_err(unreadable)?.state;
+        let stored_at = state.last_ts.with_context(|| format!("cannot read the stream {STREAM}"))?;
+        Self::after(broker, filter, Some(StreamPosition { sequence: state.last_seq, stored_at })).await
     }
 
-    async fn after(broker: &Broker, filter: &str, last: Option<Position>) -> anyhow::Result<Self> {
+    async fn after(broker: &Broker, filter: &str, last: Option<StreamPosition>) -> anyhow::Result<Self> {
         let mut reader = Reader::new(broker, filter, DeliverPolicy::All, last);
         reader.connect().await.map_err(unreadable)?;
         Ok(Self(reader))
@@ -166,7 +164,7 @@ impl Following {
 }
 
 impl Reader {
-    fn new(broker: &Broker, filter: &str, start: DeliverPolicy, last: Option<Position>) -> Self {
+    fn new(broker: &Broker, filter: &str, start: DeliverPolicy, last: Option<StreamPosition>) -> Self {
         Self { broker: broker.clone(), stream: STREAM.to_owned(), filter: filter.to_owned(), start, last, pull: None }
     }
 
@@ -203,8 +201,7 @@ impl Reader {
         };
         let subject = format!("CONSUMER.CREATE.{}", self.stream);
         let request = json!({ "stream_name": self.stream, "config": config.clone().into_consumer_config() });
-        let info = Info::deserialize(self.broker.api(&subject, &request).await?)
-            .map_err(|error| RequestError::Unreadable { subject, why: error.to_string() })?;
+        let info: Info = self.broker.api_as(&subject, &request).await?;
         let (name, pending) = (info.name.clone(), info.num_pending);
         let consumer = Consumer::new(config, info, self.broker.jetstream.clone());
         let messages = consumer
@@ -218,18 +215,18 @@ impl Reader {
 }
 
 impl Pull {
-    async fn next(&mut self, broker: &Broker, stream: &str) -> Result<Option<(Message, Position)>, RequestError> {
+    async fn next(&mut self, broker: &Broker, stream: &str) -> Result<Option<(Message, StreamPosition)>, RequestError> {
         let Self { consumer, messages, delivered } = self;
         let check = async {
             sleep(CHECK_AFTER).await;
-            broker.api(&format!("CONSUMER.INFO.{stream}.{consumer}"), &json!({})).await
+            broker.consumer_info(stream, consumer).await
         };
         let message = tokio::select! {
             biased;
             message = messages.next() => message.context("its pull ended").and_then(|message| Ok(message?)),
             info = check => {
                 let info = info?;
-                if info["delivered"]["consumer_seq"] == *delivered && info["num_pending"] == 0 {
+                if info.delivered.consumer_seq == *delivered && info.num_pending == 0 {
                     return Ok(None);
                 }
                 Err(anyhow!("its deliveries do not arrive"))
@@ -239,14 +236,14 @@ impl Pull {
             let info = message.info().map_err(|error| anyhow!("a delivery has no sequence: {error}"))?;
             anyhow::ensure!(info.consumer_sequence == *delivered + 1, "a delivery was lost");
             *delivered += 1;
-            let position = Position { sequence: info.stream_sequence, stored_at: info.published.into() };
+            let position = StreamPosition { sequence: info.stream_sequence, stored_at: info.published.into() };
             Ok((message, position))
         });
         located.map(Some).map_err(|error| lost(stream, consumer, &error))
     }
 }
 
-impl Position {
+impl StreamPosition {
     /// Resumes by sequence, unless a restored or recreated stream uses that sequence again. Time is the second choice
     /// because the clocks of a cluster's leaders differ.
     async fn resume(self, broker: &Broker, stream: &str) -> Result<DeliverPolicy, RequestError> {
@@ -255,9 +252,7 @@ impl Position {
             || match broker.api(&format!("STREAM.MSG.GET.{stream}"), &json!({ "seq": sequence })).await {
                 Ok(found) => Timestamp::deserialize(&found["message"]["time"]).is_ok_and(|time| time == stored_at),
                 // The message has expired, unless the stream ends before its sequence.
-                Err(RequestError::Api { code: NO_MESSAGE_FOUND, .. }) => {
-                    state(broker, stream).await?["last_seq"].as_u64() >= Some(sequence)
-                }
+                Err(error) if error.is_no_message() => broker.stream_info(stream).await?.state.last_seq >= sequence,
                 Err(error) => return Err(error),
             };
         Ok(if is_same_stream {
@@ -275,16 +270,12 @@ impl Position {
 pub(crate) async fn holds_older(broker: &Broker, time: Timestamp) -> anyhow::Result<bool> {
     let began = Instant::now();
     let state = loop {
-        match state(broker, STREAM).await {
-            Ok(state) => break state,
+        match broker.stream_info(STREAM).await {
+            Ok(info) => break info.state,
             Err(error) => wait_if_transient(error, began).await?,
         }
     };
-    Ok(state["messages"] != 0 && Timestamp::deserialize(&state["first_ts"]).is_ok_and(|first| first < time))
-}
-
-async fn state(broker: &Broker, stream: &str) -> Result<Value, RequestError> {
-    Ok(broker.api(&format!("STREAM.INFO.{stream}"), &json!({})).await?["state"].take())
+    Ok(state.messages != 0 && state.first_ts.is_some_and(|first| first < time))
 }
 
 async fn wait_if_transient(error: RequestError, began: Instant) -> anyhow::Result<()> {

@@ -11,12 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::say;
 use crate::client::broker::{Broker, RequestError};
 use crate::client::control;
+use crate::client::jetstream::ConsumerInfo;
 use crate::client::{STREAM, consumers};
 use crate::project::nats::Declaration;
 pub use asked::{Asked, Missing};
@@ -82,14 +83,14 @@ pub(crate) async fn require_of_all_replicas(broker: &Broker, service: &str, endp
 
 /// Lists the stream's consumers. Stream info is requested first because it fails sooner without a leader; the list waits for
 /// each consumer's leader.
-async fn consumers(broker: &Broker) -> anyhow::Result<Vec<Value>> {
-    let stream = broker.api(&format!("STREAM.INFO.{STREAM}"), &json!({})).await;
+async fn consumers(broker: &Broker) -> anyhow::Result<Vec<ConsumerInfo>> {
+    let stream = broker.stream_info(STREAM).await;
     stream.map_err(|error| error.during(format!("cannot look at the stream {STREAM}")))?;
-    consumers::list(broker, STREAM).await
+    consumers::infos(broker, STREAM).await
 }
 
 /// The listed consumers: empty when there is no stream, `None` when JetStream is unavailable.
-fn unless_unavailable(listed: anyhow::Result<Vec<Value>>) -> anyhow::Result<Option<Vec<Value>>> {
+fn unless_unavailable<T>(listed: anyhow::Result<Vec<T>>) -> anyhow::Result<Option<Vec<T>>> {
     match listed {
         Ok(consumers) => Ok(Some(consumers)),
         Err(error) if error.downcast_ref().is_some_and(RequestError::is_not_found) => Ok(Some(Vec::new())),
@@ -106,10 +107,9 @@ pub fn declared(declaration: &Declaration) -> BTreeSet<String> {
 }
 
 /// The services of these consumers that should have control endpoints.
-fn with_durables(consumers: &[Value]) -> BTreeSet<String> {
-    let configs = consumers.iter().map(|consumer| &consumer["config"]);
-    let durables = configs.filter(|config| should_answer(&config["metadata"]));
-    durables.filter_map(|config| config["durable_name"].as_str()).map(str::to_owned).collect()
+fn with_durables(consumers: &[ConsumerInfo]) -> BTreeSet<String> {
+    let answering = consumers.iter().filter(|consumer| should_answer(&consumer.config["metadata"]));
+    answering.filter_map(ConsumerInfo::durable_name).map(str::to_owned).collect()
 }
 
 pub(crate) fn should_answer(metadata: &Value) -> bool {
@@ -200,8 +200,8 @@ mod tests {
         Info { name: name.to_owned(), endpoints }
     }
 
-    fn durable(name: &str, metadata: &Value) -> Value {
-        json!({ "config": { "durable_name": name, "metadata": metadata } })
+    fn durable(name: &str, metadata: &Value) -> ConsumerInfo {
+        ConsumerInfo { config: json!({ "durable_name": name, "metadata": metadata }), ..ConsumerInfo::default() }
     }
 
     fn names(names: &[&str]) -> BTreeSet<String> {
@@ -222,7 +222,7 @@ mod tests {
             durable("payments", &json!(null)),
             durable("audit", &json!({ "mesh.control": "none" })),
             // An ephemeral one.
-            json!({ "config": { "name": "x" } }),
+            ConsumerInfo { config: json!({ "name": "x" }), ..ConsumerInfo::default() },
         ];
         let discovered = discovered(&infos, with_durables(&consumers));
         let answered = [("loyalty", names(&["dead.list", "status"])), ("notifications", names(&["status"]))];
@@ -235,7 +235,8 @@ mod tests {
 
     #[test]
     fn errors_other_than_not_found_or_refused_mean_jetstream_is_unavailable() {
-        let listed = |error: RequestError| unless_unavailable(Err(error.during("cannot look at the stream EVT")));
+        let listed =
+            |error: RequestError| unless_unavailable::<Value>(Err(error.during("cannot look at the stream EVT")));
         let api = |code| RequestError::Api { code, description: "in its words".to_owned() };
         assert_eq!(unless_unavailable(Ok(vec![json!(1)])).unwrap(), Some(vec![json!(1)]));
         assert_eq!(listed(api(10_059)).unwrap(), Some(Vec::new()), "there is no stream yet");

@@ -22,6 +22,13 @@ pub struct NatsTls {
     pub nats_key: Option<PathBuf>,
 }
 
+impl NatsTls {
+    /// The same files, as a service's configuration has them.
+    pub(crate) fn files(&self) -> mesh::config::NatsTls {
+        mesh::config::NatsTls { ca: self.nats_ca.clone(), client: self.nats_cert.clone().zip(self.nats_key.clone()) }
+    }
+}
+
 /// The file `dev.json`: the processes and addresses of a `dev` run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DevRecord {

@@ -3,7 +3,7 @@
 //! It works from the files alone, in the layout of `events/README.md`, so contracts in another repository or language
 //! get the same checks.
 
-pub mod check;
+pub(crate) mod check;
 pub mod compatible;
 mod docs;
 mod list;
@@ -128,7 +128,7 @@ impl Verb {
                 let written = as_written(&files, &[&own[..], &others[..]].concat(), project)?;
                 let mut findings = [check::among(&own, others), written].concat();
                 if folders.dir.is_empty() {
-                    findings.extend(against_code(&own)?);
+                    findings.extend(super::shop::check_contracts(&own)?);
                 }
                 let report = Report::new(&own, waiver::apply(findings, &files, clock::now())?);
                 format.print(&report)?;
@@ -187,18 +187,6 @@ impl fmt::Display for Report {
         let verdict = if self.ok { "may be released".to_owned() } else { format!("{wrong} error(s)") };
         write!(f, "{} events of {} services: {verdict}", self.facts, self.services)
     }
-}
-
-/// Compares the shop's contract files with its event types, which are built into this program.
-#[cfg(feature = "shop")]
-fn against_code(folders: &[ContractFolder]) -> anyhow::Result<Vec<Finding>> {
-    let of_shop = folders.iter().filter(|folder| super::shop::contracts::is_source_of_code(folder));
-    Ok(of_shop.map(check::code).collect::<anyhow::Result<Vec<_>>>()?.concat())
-}
-
-#[cfg(not(feature = "shop"))]
-fn against_code(_: &[ContractFolder]) -> anyhow::Result<Vec<Finding>> {
-    Ok(Vec::new())
 }
 
 #[cfg(test)]

@@ -14,10 +14,10 @@ use crate::base::outcome::Outcome;
 use crate::base::output::{Format, say};
 use crate::client::broker::Broker;
 use crate::commands::capture::{self, Wanted};
+use crate::commands::demo_run::DemoRun;
 use crate::commands::dev::Signals;
 use crate::commands::dev::mesh::{DevMesh, Options};
 use crate::commands::replay::{self, Replay};
-#[cfg(feature = "shop")]
 use crate::commands::shop;
 use crate::commands::streams::Folders;
 use crate::project::Project;
@@ -72,10 +72,10 @@ pub(super) async fn capture_all(project: &Project, build: bool) -> anyhow::Resul
     requests::check(project)?;
     let folder = testkit::scratch::dir("demo")?;
     let mesh = DevMesh::start_project(project, &options(folder.path(), Folders::default(), build)).await?;
-    let flows = match project.demo.is_shop() {
-        #[cfg(feature = "shop")]
-        true => shop::demo::all(&mesh).await?.order_ids(),
-        _ => requests::send_all(project, &mesh).await?.flow_ids(),
+    let flows = if project.demo.is_shop() {
+        shop::run_demo(&mesh).await?.flows
+    } else {
+        requests::send_all(project, &mesh).await?.flows
     };
     anyhow::ensure!(!flows.is_empty(), "no demo request published an event");
     let file = folder.path().join(CAPTURE_FILE);
@@ -91,30 +91,11 @@ async fn capture_flows(mesh: &DevMesh, project: &Project, flows: &[Uuid], file: 
     capture::capture(&broker, &wanted, Some(personal), file).await.map(drop)
 }
 
-/// The result of running a demo's requests.
-trait DemoResult: Serialize + fmt::Display {
-    fn all_right(&self) -> bool;
-
-    /// The flow to capture and replay.
-    fn worth_replaying(&self) -> Option<Uuid>;
-}
-
-#[cfg(feature = "shop")]
-impl DemoResult for shop::demo::Report {
-    fn all_right(&self) -> bool {
-        self.has_no_problems()
-    }
-
-    fn worth_replaying(&self) -> Option<Uuid> {
-        self.out_of_stock_order()
-    }
-}
-
 /// The complete output of the demo.
 #[derive(Debug, Serialize)]
-struct DemoOutput<P> {
+struct DemoOutput<R> {
     #[serde(flatten)]
-    played: P,
+    report: R,
     #[serde(skip)]
     flow: Option<Uuid>,
     replay: Option<replay::Report>,
@@ -122,23 +103,21 @@ struct DemoOutput<P> {
 
 async fn show(project: &Project, options: &Options, format: Format) -> anyhow::Result<Outcome> {
     let mesh = DevMesh::start_project(project, options).await?;
-    #[cfg(feature = "shop")]
     if project.demo.is_shop() {
-        let played = shop::demo::all(&mesh).await?;
-        return replay_and_print(played, mesh, project, format).await;
+        replay_and_print(shop::run_demo(&mesh).await?, mesh, project, format).await
+    } else {
+        replay_and_print(requests::send_all(project, &mesh).await?, mesh, project, format).await
     }
-    let played = requests::send_all(project, &mesh).await?;
-    replay_and_print(played, mesh, project, format).await
 }
 
 /// Captures one flow, stops the mesh, and replays the flow without it.
 async fn replay_and_print(
-    played: impl DemoResult,
+    run: DemoRun<impl Serialize + fmt::Display>,
     mesh: DevMesh,
     project: &Project,
     format: Format,
 ) -> anyhow::Result<Outcome> {
-    let (folder, flow) = (testkit::scratch::dir("capture")?, played.worth_replaying());
+    let (folder, flow) = (testkit::scratch::dir("capture")?, run.to_replay);
     let file = folder.path().join(CAPTURE_FILE);
     if let Some(flow) = flow {
         say(format_args!("capturing flow {flow}"));
@@ -146,18 +125,18 @@ async fn replay_and_print(
     }
     say("stopping");
     mesh.stop().await?;
-    let mut shown = DemoOutput { played, flow, replay: None };
+    let mut shown = DemoOutput { report: run.report, flow, replay: None };
     if flow.is_some() {
         say("replaying it in a sandbox");
         shown.replay = Some(Replay::of_file(&file, project).await?.with_display_name(CAPTURE_FILE));
     }
     format.print(&shown)?;
-    Ok(Outcome::from_answer(shown.played.all_right() && shown.replay.is_none_or(|replay| replay.passed)))
+    Ok(Outcome::from_answer(run.passed && shown.replay.is_none_or(|replay| replay.passed)))
 }
 
-impl<P: DemoResult> fmt::Display for DemoOutput<P> {
+impl<R: fmt::Display> fmt::Display for DemoOutput<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{}", self.played.to_string().trim_end())?;
+        writeln!(f, "{}", self.report.to_string().trim_end())?;
         let Some((flow, replay)) = self.flow.zip(self.replay.as_ref()) else { return Ok(()) };
         writeln!(f, "\nCAPTURED, AND REPLAYED AFTER THE MESH HAD STOPPED\n")?;
         write!(f, "$ meshctl capture {flow} -o {CAPTURE_FILE}\n$ meshctl replay {CAPTURE_FILE}\n{replay}")

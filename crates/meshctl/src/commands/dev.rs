@@ -28,12 +28,6 @@ use mesh::{DevMesh, Options};
 use observer::DevObserver;
 use table::Table;
 
-/// The services of the shop.
-pub const SERVICES: [&str; 4] = ["orders", "payments", "inventory", "notifications"];
-
-/// The shop's services that have a database, and so an outbox.
-pub const WITH_DATABASE: [&str; 3] = ["orders", "payments", "inventory"];
-
 /// An effectively infinite timeout, for waiting until a process exits.
 const FOR_EVER: Duration = Duration::from_secs(u32::MAX as u64);
 

@@ -163,7 +163,7 @@ pub(crate) async fn exact_timeline(broker: &Broker, flow_id: Uuid) -> anyhow::Re
 
 fn timeline_of(
     flow_id: Uuid,
-    found: read::Found,
+    found: read::FlowEvents,
     bodies: Bodies,
     declarations: &Declarations,
 ) -> Option<ExactTimeline> {

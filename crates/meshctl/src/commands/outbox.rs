@@ -52,10 +52,10 @@ pub struct Outbox {
     pub groups: Vec<Group>,
     /// Keys whose next event failed and will be retried.
     #[serde(default)]
-    pub backing_off: Vec<Held>,
+    pub backing_off: Vec<BlockingEvent>,
     /// Events that exhausted their retries; later events of their keys wait behind them.
     #[serde(default)]
-    pub dead: Vec<Held>,
+    pub dead: Vec<BlockingEvent>,
     /// The reply's other fields.
     #[serde(flatten)]
     pub rest: Map<String, Value>,
@@ -75,7 +75,7 @@ pub struct Group {
 
 /// An event that blocks its key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Held {
+pub struct BlockingEvent {
     /// The key.
     pub key: String,
     /// Publish attempts so far.
@@ -88,6 +88,9 @@ pub struct Held {
     #[serde(flatten)]
     pub rest: Map<String, Value>,
 }
+
+#[doc(hidden)]
+pub use BlockingEvent as Held;
 
 /// The outbox statuses of the queried services.
 #[derive(Debug, Serialize)]

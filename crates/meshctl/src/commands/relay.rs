@@ -15,7 +15,7 @@ use clap::Args;
 use crate::base::outcome::{Failure, Outcome, exit_code};
 
 /// The arguments of `relay`, declared only for the help. [`run_if_asked`] parses them, because they are a service's flags, not
-/// meshctl's.
+/// meshctl's: a service takes an empty `MESH_NATS_CA` as unset, for example, which meshctl refuses.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Relay {
     /// The service: the domain of its events, and its NATS user
@@ -33,10 +33,10 @@ impl Relay {
     }
 }
 
-/// Runs `meshctl relay SERVICE` to completion, if that is the command line. It uses a service's exit codes.
+/// Runs `meshctl relay SERVICE` or `meshctl sidecar SERVICE` to completion, if that is the command line. It uses a service's exit codes.
 pub async fn run_if_asked() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
-    arguments.next().filter(|subcommand| subcommand == "relay")?;
+    arguments.next().filter(|subcommand| subcommand == "relay" || subcommand == "sidecar")?;
     let name = arguments.next()?.to_string_lossy().into_owned();
     if name.starts_with('-') {
         return None;

@@ -1,6 +1,31 @@
 //! The commands for the example shop, and its parts of `demo` and `contracts check`. Built with the feature `shop` only.
 
-pub(super) mod contracts;
-pub(super) mod demo;
+pub(crate) mod contracts;
+mod demo;
 pub mod load;
 pub mod order;
+
+use clap::Subcommand;
+
+use crate::base::outcome::Outcome;
+use crate::base::output::Format;
+use crate::client::selection::Selection;
+pub(super) use contracts::check_sources as check_contracts;
+pub(super) use demo::run as run_demo;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Verb {
+    /// Place an order in the example shop
+    Order(order::PlaceOrder),
+    /// Send orders to the example shop at a steady rate; exits 1 unless each ends as expected
+    Load(load::Load),
+}
+
+impl Verb {
+    pub(crate) async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+        match self {
+            Self::Order(order) => order.run(selection, format).await,
+            Self::Load(load) => load.run(selection, format).await,
+        }
+    }
+}

@@ -204,8 +204,8 @@ pub async fn live(broker: &Broker, declaration: &Declaration) -> anyhow::Result<
 
 /// The configuration of a stream, if there is one.
 async fn live_stream(broker: &Broker, name: &str) -> anyhow::Result<Option<Config>> {
-    match broker.api(&format!("STREAM.INFO.{name}"), &json!({})).await {
-        Ok(info) => Ok(info["config"].as_object().cloned()),
+    match broker.stream_info(name).await {
+        Ok(info) => Ok(info.config.as_object().cloned()),
         Err(error) if error.is_not_found() => Ok(None),
         Err(error) => Err(error.during(format!("cannot read the configuration of stream {name}"))),
     }

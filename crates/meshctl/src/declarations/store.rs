@@ -19,6 +19,7 @@ use super::installed::{Installed, Parts, Record};
 use crate::base::json;
 use crate::base::output::say;
 use crate::client::broker::{Broker, RequestError};
+use crate::client::jetstream::StreamInfo;
 use crate::project::contracts::files::ContractFiles;
 use crate::project::contracts::folder::hash;
 
@@ -30,8 +31,6 @@ const BYTES_MAX: u64 = 16 << 20;
 const PART_BYTES: usize = 256 << 10;
 /// The characters that are percent-encoded in an owner's name, so that the name is a single subject token.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'/');
-/// JetStream's error for a subject without a message.
-const NO_MESSAGE: u64 = 10_037;
 /// JetStream's error for a stream without `max_bytes`, in an account that requires it.
 const LIMIT_REQUIRED: u64 = 10_113;
 
@@ -75,7 +74,7 @@ pub(crate) fn subject(owner: &str, rest: &str) -> String {
 pub(crate) async fn read(broker: &Broker) -> anyhow::Result<Installed> {
     let unreadable = |error: RequestError| error.during("cannot read the installed declarations");
     let records = json!({ "subjects_filter": format!("{SUBJECTS}.*.record") });
-    let info = match broker.api(&format!("STREAM.INFO.{STREAM}"), &records).await {
+    let info: StreamInfo = match broker.api_as(&format!("STREAM.INFO.{STREAM}"), &records).await {
         Err(error) if error.is_not_found() => return Ok(Installed::default()),
         Err(error) if error.is_refused() => {
             say(format_args!("continuing without the installed declarations: {error}"));
@@ -84,7 +83,7 @@ pub(crate) async fn read(broker: &Broker) -> anyhow::Result<Installed> {
         info => info.map_err(unreadable)?,
     };
     let mut records = Vec::new();
-    for (subject, _) in info["state"]["subjects"].as_object().into_iter().flatten() {
+    for subject in info.state.subjects.keys() {
         if let Some((sequence, bytes)) = last(broker, subject).await? {
             let record = serde_json::from_slice::<Record>(&bytes).with_context(|| {
                 format!("cannot read {subject} in the stream {STREAM}: was it written by a newer meshctl?")
@@ -134,7 +133,7 @@ async fn last(broker: &Broker, subject: &str) -> anyhow::Result<Option<(u64, Vec
             let body = STANDARD.decode(message["data"].as_str().unwrap_or_default())?;
             Ok(Some((message["seq"].as_u64().unwrap_or_default(), body)))
         }
-        Err(RequestError::Api { code: NO_MESSAGE, .. }) => Ok(None),
+        Err(error) if error.is_no_message() => Ok(None),
         Err(error) => Err(error.during("cannot read the installed declarations")),
     }
 }
@@ -167,9 +166,9 @@ pub(crate) async fn write(
 }
 
 async fn prepare(broker: &Broker, replicas: u64) -> Result<(), RequestError> {
-    let (action, mut config) = match broker.api(&format!("STREAM.INFO.{STREAM}"), &json!({})).await {
-        Ok(info) if info["config"]["num_replicas"].as_u64() >= Some(replicas) => return Ok(()),
-        Ok(mut info) => ("UPDATE", info["config"].take()),
+    let (action, mut config) = match broker.stream_info(STREAM).await {
+        Ok(info) if info.config["num_replicas"].as_u64() >= Some(replicas) => return Ok(()),
+        Ok(info) => ("UPDATE", info.config),
         Err(error) if error.is_not_found() => {
             let config = json!({
                 "name": STREAM,

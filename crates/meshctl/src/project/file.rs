@@ -95,7 +95,7 @@ pub struct DemoRequest {
 impl Demo {
     /// Whether this is the shop's demo: four orders, and seed data for `dev`.
     pub fn is_shop(&self) -> bool {
-        cfg!(feature = "shop") && self.built_in == Some(BuiltIn::Shop)
+        super::shop::IS_BUILT_IN && self.built_in == Some(BuiltIn::Shop)
     }
 }
 

@@ -5,6 +5,16 @@ use crate::project::contracts::files::ContractFiles;
 use crate::project::nats::Declaration;
 use crate::project::{FILE, Project};
 
+pub(crate) const IS_BUILT_IN: bool = false;
+
+/// The shop's services, of which this build has none.
+pub mod services {
+    /// Always `None`.
+    pub async fn run_if_asked() -> Option<std::process::ExitCode> {
+        None
+    }
+}
+
 pub(crate) fn project() -> anyhow::Result<Project> {
     Err(no_project())
 }

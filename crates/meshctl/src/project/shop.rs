@@ -13,6 +13,8 @@ use crate::project::contracts::files::ContractFiles;
 use crate::project::nats::{Config, Declaration, STREAM_FILE, Users};
 pub(crate) use load::load as project;
 
+pub(crate) const IS_BUILT_IN: bool = true;
+
 static NATS: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../nats");
 static CONTRACTS: [(&str, Dir<'_>); 3] = [
     ("catalogue", include_dir!("$CARGO_MANIFEST_DIR/../../events/catalogue")),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use control::dead::LIMIT_MAX;
 use futures_util::future::join_all;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -23,8 +24,6 @@ use crate::view::{
     PreviewRequest, Unavailable,
 };
 
-/// The most that a service lists at once.
-const PAGE: u16 = 200;
 /// One frozen service must not hold up the list of the others for long.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -58,7 +57,7 @@ impl Observer {
         let subscribing = self.services().services.into_iter().filter(|service| !service.subscribers.is_empty());
         let services = filter.service.clone().map_or_else(|| subscribing.map(|it| it.name).collect(), |one| vec![one]);
         let wanted = json!({ "subscriber": filter.subscriber, "flow": filter.flow });
-        let request = json!({ "filter": wanted, "limit": PAGE, "cursor": filter.cursor });
+        let request = json!({ "filter": wanted, "limit": LIMIT_MAX, "cursor": filter.cursor });
         let ask = |service| tokio::time::timeout(LIST_TIMEOUT, self.ask::<Page>(service, "dead.list", &request));
         let pages = join_all(services.iter().map(String::as_str).map(ask).collect::<Vec<_>>()).await;
         let (mut letters, mut more, mut unavailable) = (Vec::new(), Vec::new(), Vec::new());

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use crate::clock;
 use crate::error::Error;
-use crate::store::{Category, Position};
+use crate::store::{Category, ListPosition};
 
 const LIMIT_MAX: u16 = 200;
 
@@ -45,7 +45,7 @@ pub struct FlowFilter {
     pub(super) limit: Option<u16>,
     /// The `next_cursor` of the page before.
     #[param(value_type = Option<String>)]
-    pub(super) cursor: Option<Position>,
+    pub(super) cursor: Option<ListPosition>,
 }
 
 /// Selects dead letters.
@@ -164,13 +164,13 @@ fn context_pair(text: &str) -> Result<String, Error> {
     }
 }
 
-pub(super) fn cursor(position: Position) -> String {
+pub(super) fn cursor(position: ListPosition) -> String {
     format!("{}_{}", position.started_at.unix_millis(), position.flow_id.simple())
 }
 
-fn position(cursor: &str) -> Option<Position> {
+fn position(cursor: &str) -> Option<ListPosition> {
     let (millis, flow_id) = cursor.split_once('_')?;
-    Some(Position { started_at: clock::at(millis.parse().ok()?), flow_id: flow_id.parse().ok()? })
+    Some(ListPosition { started_at: clock::at(millis.parse().ok()?), flow_id: flow_id.parse().ok()? })
 }
 
 pub(super) fn pairs(query: &str) -> impl Iterator<Item = (String, String)> {
@@ -202,7 +202,7 @@ mod tests {
         let mut random = fastrand::Rng::with_seed(1);
         for _ in 0..1_000 {
             let started_at = clock::at(random.i64(..) >> random.u32(0..40));
-            let at = Position { started_at, flow_id: Uuid::from_u128(random.u128(..)) };
+            let at = ListPosition { started_at, flow_id: Uuid::from_u128(random.u128(..)) };
             assert_eq!(FlowFilter::parse(&format!("cursor={}", cursor(at))).unwrap().cursor, Some(at));
         }
     }

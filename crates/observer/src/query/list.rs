@@ -12,7 +12,7 @@ use crate::access::Caller;
 use crate::clock;
 use crate::error::Error;
 use crate::state::Observer;
-use crate::store::{Counted, FlowRecord, Position};
+use crate::store::{Counted, FlowRecord, ListPosition};
 use crate::view::{Choices, FlowPage, FlowRow, Lookup, Match, Time};
 
 const PAGE: u16 = 50;
@@ -30,8 +30,8 @@ impl Observer {
         let matching = || categories.iter().filter(|counted| filter.matches(&counted.category));
         let since = filter.since.map_or(clock::at(i64::MIN), |since| since.before(now));
         let until = match filter.until {
-            Some(until) => Position { started_at: until.before(now), flow_id: Uuid::nil() },
-            None => Position { started_at: clock::at(i64::MAX), flow_id: Uuid::max() },
+            Some(until) => ListPosition { started_at: until.before(now), flow_id: Uuid::nil() },
+            None => ListPosition { started_at: clock::at(i64::MAX), flow_id: Uuid::max() },
         };
         let before = filter.cursor.map_or(until, |cursor| cursor.min(until));
         let limit = filter.limit.unwrap_or(PAGE);
@@ -45,7 +45,7 @@ impl Observer {
         flows.truncate(usize::from(limit));
         let last = flows.last().filter(|_| has_more);
         let next_cursor =
-            last.map(|last| cursor(Position { started_at: last.started_at.into(), flow_id: last.flow_id }));
+            last.map(|last| cursor(ListPosition { started_at: last.started_at.into(), flow_id: last.flow_id }));
         let is_counted = filter.since.is_none() && filter.until.is_none() && filter.context.is_none();
         Ok(FlowPage {
             status,

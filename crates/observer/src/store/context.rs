@@ -7,7 +7,7 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::read::Snapshot;
-use super::{FlowRecord, Message, Position};
+use super::{FlowRecord, ListPosition, Message};
 
 /// Records the context of these messages. Their flows must have been derived.
 pub(super) async fn insert(connection: &mut PgConnection, messages: &[Message]) -> sqlx::Result<()> {
@@ -39,7 +39,7 @@ impl Snapshot {
         pair: &str,
         categories: &[i64],
         since: Timestamp,
-        before: Position,
+        before: ListPosition,
         limit: i64,
     ) -> sqlx::Result<Vec<FlowRecord>> {
         sqlx::query_as(

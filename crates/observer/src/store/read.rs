@@ -10,7 +10,7 @@ use super::{Activity, Counted, Derived, FlowRecord, Row, Store, derive, events, 
 
 /// A position in the sort order of flow lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Position {
+pub(crate) struct ListPosition {
     pub(crate) started_at: Timestamp,
     pub(crate) flow_id: Uuid,
 }
@@ -30,7 +30,7 @@ impl Snapshot {
         &mut self,
         categories: &[i64],
         since: Timestamp,
-        before: Position,
+        before: ListPosition,
         limit: i64,
     ) -> sqlx::Result<Vec<FlowRecord>> {
         sqlx::query_as(

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
-use super::{Found, IDS_MAX, Order, Query, Request, Sightings};
+use super::{IDS_MAX, Order, Query, Request, SearchResult, Sightings};
 
 const STEP: &str = "step";
 
@@ -66,7 +66,7 @@ pub enum Answer {
     /// One page.
     Page {
         /// The records that it found, or erased.
-        found: Found,
+        found: SearchResult,
         /// The texts that it saw.
         sightings: Box<Sightings>,
         /// The cursor of the next page, if there is one.

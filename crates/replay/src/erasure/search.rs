@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Found, Record, Request, Scope, Sightings};
+use super::{Record, Request, Scope, SearchResult, Sightings};
 use crate::personal::{BadValue, Needle, Resemblance, pieces};
 
 /// Selects the records for one request.
@@ -11,7 +11,7 @@ pub struct Search<'a> {
     /// The request.
     pub request: &'a Request,
     /// The records that were selected so far.
-    pub found: Found,
+    pub found: SearchResult,
     /// The texts that were seen so far.
     pub sightings: Sightings,
     scope: Scope,
@@ -35,7 +35,7 @@ impl<'a> Search<'a> {
         let needle = request.query.value.as_deref().map(Needle::new).transpose()?;
         let resemblance = needle.as_ref().map(|needle| Resemblance::new(needle.spelling()));
         let value = needle.zip(resemblance);
-        Ok(Self { request, found: Found::default(), sightings: Sightings::default(), scope, value })
+        Ok(Self { request, found: SearchResult::default(), sightings: Sightings::default(), scope, value })
     }
 
     /// Whether a record's text holds the value, or a chosen similar text.

@@ -205,7 +205,7 @@ fn the_calls_for_a_long_flow_fit_into_messages_and_select_each_record_once() {
     let mut plan = Plan { query: asking("ann@x.org").query, ..Plan::default() };
     plan.query.events.extend((1..=45_000).map(Uuid::from_u128));
     plan.query.flows.insert(Uuid::from_u128(30_000));
-    let mut found = Found::default();
+    let mut found = SearchResult::default();
     for call in plan.visits(None) {
         let sent = call.to_json().to_string();
         assert!(sent.len() < 1 << 20);
@@ -234,6 +234,6 @@ fn a_release_that_erases_similar_values_neither_takes_a_call_nor_gets_an_answer(
     let read = |query| Call::read(json!(Request { query, order: None, cursor: None }).to_string().as_bytes());
     assert!(read(plan.query).unwrap_err().to_string().contains("upgrade it"));
     assert!(read(Query { flows: [Uuid::max()].into(), ..Query::default() }).is_ok());
-    let page = Answer::Page { found: Found::default(), sightings: Box::default(), next: None };
+    let page = Answer::Page { found: SearchResult::default(), sightings: Box::default(), next: None };
     assert!(matches!(serde_json::from_value(json!(page)), Ok(Reply::Page { .. })));
 }

@@ -8,7 +8,7 @@ use replay::protocol::{CAPTURE, CaptureReply, CaptureRequest, Part};
 use replay::{Ending, Flow, GapCause, StoredEvent};
 
 use super::segments;
-use super::spool::{Found, Searched, event_at};
+use super::spool::{Searched, SpooledFlow, event_at};
 use crate::client::broker::{Broker, RequestError};
 use crate::client::{control, services};
 
@@ -40,7 +40,7 @@ impl Services {
     pub(super) async fn complete(
         &self,
         broker: &Broker,
-        batch: &mut [Found],
+        batch: &mut [SpooledFlow],
         builds: &mut BTreeMap<String, String>,
     ) -> anyhow::Result<()> {
         let mut answers = self.ask_until_complete(broker, batch).await?;
@@ -80,7 +80,7 @@ impl Services {
 
     /// Queries the services until the flows are complete: an event found through an outbox has its own deliveries, which may
     /// lead to more events.
-    async fn ask_until_complete(&self, broker: &Broker, batch: &mut [Found]) -> anyhow::Result<Vec<Vec<Answer>>> {
+    async fn ask_until_complete(&self, broker: &Broker, batch: &mut [SpooledFlow]) -> anyhow::Result<Vec<Vec<Answer>>> {
         let mut answers = self.ask_all(broker, batch).await;
         for _ in 0..HOPS_MAX {
             if !fetch_published(broker, batch, &answers).await? {
@@ -92,7 +92,7 @@ impl Services {
     }
 
     /// Returns one answer per flow for each service.
-    async fn ask_all(&self, broker: &Broker, batch: &[Found]) -> Vec<Vec<Answer>> {
+    async fn ask_all(&self, broker: &Broker, batch: &[SpooledFlow]) -> Vec<Vec<Answer>> {
         let flows: Vec<Vec<StoredEvent>> = batch.iter().map(|found| found.flow.events.clone()).collect();
         join_all(self.answering.iter().map(|service| ask_each(broker, service, &flows))).await
     }
@@ -151,9 +151,9 @@ fn has_all_of(flow: &Flow, service: &str, answer: &Answer) -> bool {
 }
 
 /// Fetches the events that an outbox lists and a flow lacks. Returns whether there were any.
-async fn fetch_published(broker: &Broker, batch: &mut [Found], answers: &[Vec<Answer>]) -> anyhow::Result<bool> {
+async fn fetch_published(broker: &Broker, batch: &mut [SpooledFlow], answers: &[Vec<Answer>]) -> anyhow::Result<bool> {
     let mut any = false;
-    for (index, Found { flow, .. }) in batch.iter_mut().enumerate() {
+    for (index, SpooledFlow { flow, .. }) in batch.iter_mut().enumerate() {
         for published in parts(answers.iter().map(|each| &each[index])).flat_map(|part| &part.published) {
             if flow.event(published.id).is_none()
                 && let Some(Ok(event)) = event_at(broker, published.sequence).await?
@@ -168,7 +168,7 @@ async fn fetch_published(broker: &Broker, batch: &mut [Found], answers: &[Vec<An
     Ok(any)
 }
 
-fn merge_part(found: &mut Found, service: &str, subscribers: &[String], part: &Part) {
+fn merge_part(found: &mut SpooledFlow, service: &str, subscribers: &[String], part: &Part) {
     let flow = &mut found.flow;
     flow.turns.extend(replay::turns(flow, service, subscribers, part));
     flow.states.extend(part.state.clone().map(|state| (service.to_owned(), state)));
@@ -181,12 +181,12 @@ fn merge_part(found: &mut Found, service: &str, subscribers: &[String], part: &P
     }
 }
 
-fn note_no_answer(found: &mut Found, service: &str, why: &str) {
+fn note_no_answer(found: &mut SpooledFlow, service: &str, why: &str) {
     let detail = format!("the state and the deliveries of {service} are missing: {why}");
     found.gaps.push((GapCause::NoAnswer, Some(service.to_owned()), detail));
 }
 
-fn note_missing_events(found: &mut Found, answers: &[(&String, &Answer)], all_answer: bool) {
+fn note_missing_events(found: &mut SpooledFlow, answers: &[(&String, &Answer)], all_answer: bool) {
     let flow = &found.flow;
     let listed: Vec<_> = parts(answers.iter().map(|(_, answer)| *answer)).flat_map(|part| &part.published).collect();
     let orphan = flow.orphans().next().map(|event| format!("the cause of {}", event.metadata().event_type));

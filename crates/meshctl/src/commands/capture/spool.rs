@@ -23,7 +23,7 @@ const BATCH_BYTES: usize = 256 << 10;
 
 /// A flow that was read from the stream and is not yet written to the capture.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct SpooledFlow {
     pub(super) flow: Flow,
     pub(super) searched: Searched,
     /// Cause, service and detail.
@@ -41,7 +41,7 @@ pub(super) enum Searched {
     Beginning,
 }
 
-impl Found {
+impl SpooledFlow {
     /// Reads the subjects of the flow's own key, from its first event to the end of the stream.
     pub(super) async fn search_own_key(&mut self, broker: &Broker) -> anyhow::Result<()> {
         let Some(first) = self.flow.events.first() else { return Ok(()) };
@@ -188,7 +188,7 @@ impl Spool {
     }
 
     /// Returns as many flows as fit into one request to a service.
-    pub(super) fn next_batch(&mut self) -> anyhow::Result<Option<Vec<Found>>> {
+    pub(super) fn next_batch(&mut self) -> anyhow::Result<Option<Vec<SpooledFlow>>> {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while bytes < BATCH_BYTES && batch.len() < FLOWS_MAX {
             let Some(id) = self.order.pop_front() else { break };
@@ -205,7 +205,7 @@ impl Spool {
                     bytes += length;
                 }
             }
-            batch.push(Found { flow, searched, gaps: Vec::new() });
+            batch.push(SpooledFlow { flow, searched, gaps: Vec::new() });
         }
         Ok((!batch.is_empty()).then_some(batch))
     }

@@ -10,9 +10,6 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-#[cfg(feature = "shop")]
-pub use crate::commands::shop::contracts::check as code;
-
 use super::compatible::{problems, unmet};
 use crate::base::names::advice;
 use crate::commands::graph::{Finding, check as graph};

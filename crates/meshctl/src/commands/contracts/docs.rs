@@ -76,7 +76,8 @@ pub(super) fn asyncapi(title: &str, folders: &[ContractFolder]) -> Value {
 
 fn describe(file: &SchemaFile, graph: &Graph, folders: &[ContractFolder]) -> EventDoc {
     let node: Option<&FactNode> = graph.fact(&file.fact);
-    let name = |publisher: &crate::commands::graph::model::Speaker| format!("{}/{}", publisher.service, publisher.name);
+    let name =
+        |publisher: &crate::commands::graph::model::Publisher| format!("{}/{}", publisher.service, publisher.name);
     let event_type = format!("{}.v{}", file.fact, file.major);
     let mut members = Vec::new();
     let needs = folders.iter().flat_map(|folder| &folder.needs).filter(|(_, of, _)| *of == event_type);
@@ -89,8 +90,8 @@ fn describe(file: &SchemaFile, graph: &Graph, folders: &[ContractFolder]) -> Eve
         outcome: node.map(|node| node.outcome.clone()).unwrap_or_default(),
         undone_by: node.and_then(|node| node.undone_by.clone()),
         key: text(&file.schema["x-event"], "key"),
-        said_by: graph.saying(&file.fact).map(name).collect(),
-        heard_by: graph.hearing(&file.fact).map(name).collect(),
+        said_by: graph.publishers_of(&file.fact).map(name).collect(),
+        heard_by: graph.subscribers_of(&file.fact).map(name).collect(),
         revision: file.revision,
         event_type,
         members,

@@ -3,22 +3,22 @@
 use std::fmt;
 use std::time::Duration;
 
+use ::flows::RecordedEvent;
 use anyhow::Context;
 use serde::Serialize;
 use testkit::wait;
 use uuid::Uuid;
 
 use crate::base::clock;
+use crate::base::outcome::Failure;
+use crate::base::output::say;
 use crate::client::broker::Broker;
 use crate::client::reader::Following;
+use crate::client::target::Target;
+use crate::commands::demo_run::DemoRun;
 use crate::commands::dev::mesh::DevMesh;
 use crate::commands::flows;
 use crate::commands::flows::exact::ExactTimeline;
-use crate::commands::flows::fact::StoredFact;
-
-use crate::base::outcome::Failure;
-use crate::base::output::say;
-use crate::client::target::Target;
 use crate::project::permissions::OPERATOR;
 use crate::project::{DemoRequest, FILE, Project};
 
@@ -48,7 +48,7 @@ pub(super) fn check(project: &Project) -> anyhow::Result<()> {
     Err(Failure::usage(format!("{FILE} lists no request: add [[demo.requests]] with title, service, path and body")))
 }
 
-pub(super) async fn send_all(project: &Project, mesh: &DevMesh) -> anyhow::Result<Report> {
+pub(super) async fn send_all(project: &Project, mesh: &DevMesh) -> anyhow::Result<DemoRun<Report>> {
     let target = mesh.target();
     let broker = Broker::connect(&target, OPERATOR).await?;
     let mut requests = Vec::new();
@@ -57,12 +57,15 @@ pub(super) async fn send_all(project: &Project, mesh: &DevMesh) -> anyhow::Resul
         let mut events = Following::from_now_on(&broker, "evt.>").await?;
         send(request, &target).await.with_context(|| format!("the request `{}`", request.title))?;
         let timeline = match tokio::time::timeout(FIRST_EVENT_WITHIN, events.next()).await {
-            Ok(first) => finished(&broker, StoredFact::read(&first?)?.metadata.correlation_id).await?,
+            Ok(first) => finished(&broker, RecordedEvent::read(&first?)?.metadata.correlation_id).await?,
             Err(_) => None,
         };
         requests.push(Sent { title: request.title.clone(), timeline });
     }
-    Ok(Report { requests })
+    let report = Report { requests };
+    let flows: Vec<Uuid> = report.timelines().map(|timeline| timeline.flow_id).collect();
+    let passed = !flows.is_empty() && report.timelines().all(|timeline| timeline.finished);
+    Ok(DemoRun { report, passed, to_replay: flows.last().copied(), flows })
 }
 
 async fn send(request: &DemoRequest, target: &Target) -> anyhow::Result<()> {
@@ -95,22 +98,8 @@ async fn finished(broker: &Broker, flow_id: Uuid) -> anyhow::Result<Option<Exact
 }
 
 impl Report {
-    pub(super) fn flow_ids(&self) -> Vec<Uuid> {
-        self.timelines().map(|timeline| timeline.flow_id).collect()
-    }
-
     fn timelines(&self) -> impl Iterator<Item = &ExactTimeline> {
         self.requests.iter().filter_map(|sent| sent.timeline.as_ref())
-    }
-}
-
-impl super::DemoResult for Report {
-    fn all_right(&self) -> bool {
-        self.timelines().next().is_some() && self.timelines().all(|timeline| timeline.finished)
-    }
-
-    fn worth_replaying(&self) -> Option<Uuid> {
-        self.timelines().last().map(|timeline| timeline.flow_id)
     }
 }
 

@@ -14,6 +14,7 @@ use super::replica::{Plan, Replica, probes};
 use super::servers::{nats_users, postgres_name};
 use crate::base::output::say;
 use crate::client::broker::Broker;
+use crate::client::shop::demo_data;
 use crate::client::target::{DevRecord, NatsRecord, Target};
 use crate::commands::streams::{self, Folders};
 use crate::declarations::{Submission, store};
@@ -51,9 +52,12 @@ pub struct DevMesh {
 
 /// Suspended processes, which resume when this is dropped.
 #[derive(Debug)]
-pub struct Held(Vec<Arc<ChildProcess>>);
+pub struct Suspended(Vec<Arc<ChildProcess>>);
 
-impl Drop for Held {
+#[doc(hidden)]
+pub use Suspended as Held;
+
+impl Drop for Suspended {
     fn drop(&mut self) {
         self.0.iter().for_each(|process| process.cont());
     }
@@ -90,11 +94,8 @@ impl DevMesh {
         let mut mesh = Self { replicas: Vec::new(), nats, postgres, home, operator_creds };
         mesh.declare(&submission).await?;
         mesh.start_services(launches, options.replicas).await?;
-        #[cfg(feature = "shop")]
         if options.demo_data && project.demo.is_shop() {
-            crate::client::shop::demo_data::fill_running(mesh.target())
-                .await
-                .context("cannot fill in the demo data")?;
+            demo_data::fill_running(mesh.target()).await.context("cannot fill in the demo data")?;
         }
         Ok(mesh)
     }
@@ -187,11 +188,11 @@ impl DevMesh {
     }
 
     /// Suspends all processes of a service until the value is dropped. They keep their connections.
-    pub fn hold(&self, service: &str) -> Held {
+    pub fn hold(&self, service: &str) -> Suspended {
         let replicas = self.replicas.iter().filter(|replica| replica.service() == service);
         let processes: Vec<_> = replicas.map(Replica::process).collect();
         processes.iter().for_each(|process| process.stop());
-        Held(processes)
+        Suspended(processes)
     }
 
     /// Counts the mails that were sent to customers; there is one file for each event.

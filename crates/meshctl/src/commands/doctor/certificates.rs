@@ -1,6 +1,5 @@
 //! Warns before a NATS certificate expires. Open connections survive the expiry, so the outage would come with the next restart.
 
-use mesh::config::NatsTls;
 use serde_json::Value;
 use time::format_description::well_known::Rfc3339;
 use time::{Duration, OffsetDateTime};
@@ -21,8 +20,7 @@ pub(super) async fn check(
     tls_required: bool,
     varz: impl Future<Output = Option<Value>>,
 ) -> Option<Check> {
-    let files = target.tls.clone();
-    let tls = NatsTls { ca: files.nats_ca, client: files.nats_cert.zip(files.nats_key) };
+    let tls = target.tls.files();
     let mut expiries = Vec::new();
     if tls_required || tls.is_wanted() {
         match tls.expiries(&target.nats_url, ANSWER_WITHIN).await {

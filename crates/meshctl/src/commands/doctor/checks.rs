@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::{Check, Finding, State};
 use crate::base::output::seconds;
 use crate::client::broker::RequestError;
+use crate::client::jetstream::{ConsumerInfo, Peer, StreamInfo};
 use crate::commands::outbox::Outbox;
 use crate::commands::streams::{Action, Plan, Verdict};
 
@@ -22,28 +23,6 @@ const STALE_SECONDS: f64 = 30.0;
 const ENDED: &str = "if it exits at once, look up the message on its standard error in docs/errors.md";
 /// The remedy for a replica's failed health check, whose detail is an error message.
 const NAMED: &str = "fix the reported problem; see docs/errors.md";
-
-/// A snapshot of a consumer's counters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Load {
-    pub(super) pending: u64,
-    pub(super) ack_pending: u64,
-    pub(super) redelivered: u64,
-    /// The number of waiting pull requests; zero means that no client is pulling.
-    pub(super) waiting: u64,
-}
-
-impl Load {
-    pub(super) fn of(info: &Value) -> Self {
-        let count = |field: &str| info[field].as_u64().unwrap_or_default();
-        Self {
-            pending: count("num_pending"),
-            ack_pending: count("num_ack_pending"),
-            redelivered: count("num_redelivered"),
-            waiting: count("num_waiting"),
-        }
-    }
-}
 
 pub(super) fn version(version: &str) -> Check {
     let mut numbers = version.split(['.', '-']).map_while(|number| number.parse::<u64>().ok());
@@ -103,8 +82,8 @@ pub(super) fn jetstream_unavailable(detail: String) -> Check {
 }
 
 /// Checks a stream's replicas as reported by its leader. Returns `None` if the stream is not replicated.
-pub(super) fn copies(stream: &str, info: &Value) -> Option<Check> {
-    let others = info["cluster"]["replicas"].as_array().filter(|others| !others.is_empty())?;
+pub(super) fn copies(stream: &str, info: &StreamInfo) -> Option<Check> {
+    let others = Some(&info.cluster.replicas).filter(|others| !others.is_empty())?;
     let name = format!("copies of {stream}");
     let behind: Vec<String> = others.iter().filter_map(behind).collect();
     if behind.is_empty() {
@@ -115,13 +94,12 @@ pub(super) fn copies(stream: &str, info: &Value) -> Option<Check> {
 }
 
 /// Describes a stream replica's problem, if it has one.
-fn behind(copy: &Value) -> Option<String> {
-    let (server, lag) = (copy["name"].as_str().unwrap_or("?"), copy["lag"].as_u64().unwrap_or_default());
-    match (copy["offline"] == true, copy["current"] == true) {
+fn behind(Peer { name: server, current, offline, lag }: &Peer) -> Option<String> {
+    match (offline, current) {
         (true, _) => Some(format!("{server} is offline, {lag} operations behind")),
         (false, true) => None,
         // The replica was up to date when it stopped responding.
-        (false, false) if lag == 0 => Some(format!("{server} is not responding")),
+        (false, false) if *lag == 0 => Some(format!("{server} is not responding")),
         (false, false) => Some(format!("{server} is {lag} operations behind")),
     }
 }
@@ -170,22 +148,23 @@ pub(super) fn declared(plan: &Plan) -> Vec<Check> {
 }
 
 /// Checks that a consumer is being pulled, from samples taken over a few seconds.
-pub(super) fn pulling(service: &str, seen: &[Load], max_ack_pending: Option<u64>) -> Check {
+pub(super) fn pulling(service: &str, seen: &[ConsumerInfo], max_ack_pending: Option<u64>) -> Check {
     let name = format!("delivery to {service}");
     let Some(last) = seen.last() else {
         let detail = "its consumer's state cannot be read";
         return Check::bad(Finding::DeliveryUnseen, State::Skipped, name, detail, "run `meshctl streams apply`");
     };
-    let Load { pending, ack_pending, redelivered, .. } = last;
-    let detail = format!("{pending} events wait, {ack_pending} are in flight, {redelivered} were redelivered");
+    let ConsumerInfo { num_pending, num_ack_pending, num_redelivered, .. } = last;
+    let detail =
+        format!("{num_pending} events wait, {num_ack_pending} are in flight, {num_redelivered} were redelivered");
     // A pull request ends when it is filled, so a busy service sometimes has none waiting.
-    let asked = seen.iter().any(|load| load.waiting > 0);
-    let moving = seen.iter().any(|load| load.pending != last.pending);
+    let asked = seen.iter().any(|info| info.num_waiting > 0);
+    let moving = seen.iter().any(|info| info.num_pending != last.num_pending);
     if !asked && !moving {
         let remedy = format!("start {service}, or look in its log why it does not pull");
         return Check::failed(Finding::NobodyPulls, name, format!("no replica pulls events; {detail}"), remedy);
     }
-    if max_ack_pending.is_some_and(|max| seen.iter().all(|load| load.ack_pending >= max)) {
+    if max_ack_pending.is_some_and(|max| seen.iter().all(|info| info.num_ack_pending >= max)) {
         let remedy = format!(
             "{service} has its maximum of messages in flight and acknowledges none: look in its log, and at its database"
         );

@@ -6,14 +6,15 @@ use std::time::Duration;
 use ::control::Endpoint;
 use async_nats::HeaderMap;
 use futures_util::future::join_all;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::checks::{self, Load, Status};
+use super::checks::{self, Status};
 use super::expected::{Expected, Local};
 use super::{Check, Finding, State, accounts, certificates, dead_letters, order, replies, route};
 use crate::base::outcome::Failure;
 use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError};
 use crate::client::control;
+use crate::client::jetstream::StreamInfo;
 use crate::client::services::{self, Verbs};
 use crate::client::target::Target;
 use crate::commands::{outbox, streams};
@@ -53,7 +54,7 @@ pub(super) async fn all(
     found.extend(expected.check.clone());
     let declaration = &expected.submission.declaration;
     let stream = declaration.stream_name();
-    let info = broker.api(&format!("STREAM.INFO.{stream}"), &json!({})).await;
+    let info = broker.stream_info(stream).await;
     let outage = info.as_ref().err().and_then(checks::jetstream);
     // Without JetStream, further requests to it would only time out. Services can still answer.
     let is_there = outage.is_none();
@@ -81,14 +82,14 @@ pub(super) async fn all(
 }
 
 /// Checks the stream's replicas. Those of a busy stream lag briefly, so only persistent lag is reported.
-async fn copies(broker: &Broker, stream: &str, info: Option<Value>) -> Option<Check> {
+async fn copies(broker: &Broker, stream: &str, info: Option<StreamInfo>) -> Option<Check> {
     let mut found = checks::copies(stream, &info?)?;
     for _ in 1..SAMPLES {
         if found.state == State::Ok {
             break;
         }
         tokio::time::sleep(SAMPLE_INTERVAL).await;
-        let Ok(info) = broker.api(&format!("STREAM.INFO.{stream}"), &json!({})).await else { break };
+        let Ok(info) = broker.stream_info(stream).await else { break };
         found = checks::copies(stream, &info)?;
     }
     Some(found)
@@ -173,9 +174,9 @@ async fn permissions(broker: &Broker, declaration: &Declaration) -> Check {
 async fn pulling(broker: &Broker, stream: &str, service: &str, config: &Config) -> Check {
     let mut seen = Vec::new();
     for _ in 0..SAMPLES {
-        let Ok(info) = broker.api(&format!("CONSUMER.INFO.{stream}.{service}"), &json!({})).await else { break };
-        seen.push(Load::of(&info));
-        if seen.last().is_some_and(|load| load.waiting > 0) {
+        let Ok(info) = broker.consumer_info(stream, service).await else { break };
+        seen.push(info);
+        if seen.last().is_some_and(|info| info.num_waiting > 0) {
             break;
         }
         tokio::time::sleep(SAMPLE_INTERVAL).await;

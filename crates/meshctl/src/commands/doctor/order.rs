@@ -1,7 +1,7 @@
 //! Reports whether order per key holds across the replicas of a service.
 
 use nats_rules::{ACROSS_REPLICAS, ORDER};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{Check, State};
 use crate::client::broker::Broker;
@@ -11,8 +11,8 @@ pub(super) async fn check(broker: &Broker, service: &str, replicas: usize) -> Op
     if replicas < 2 {
         return None;
     }
-    let info = broker.api(&format!("CONSUMER.INFO.{}.{service}", mesh::STREAM), &json!({})).await.ok()?;
-    Some(of_consumer(service, replicas, &info["config"]))
+    let info = broker.consumer_info(mesh::STREAM, service).await.ok()?;
+    Some(of_consumer(service, replicas, &info.config))
 }
 
 fn of_consumer(service: &str, replicas: usize, config: &Value) -> Check {
@@ -34,6 +34,8 @@ fn of_consumer(service: &str, replicas: usize, config: &Value) -> Check {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

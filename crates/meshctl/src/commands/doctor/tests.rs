@@ -2,9 +2,10 @@
 
 use serde_json::json;
 
-use super::checks::{self, Load, Status};
+use super::checks::{self, Status};
 use super::*;
 use crate::client::broker::RequestError;
+use crate::client::jetstream::{ConsumerInfo, StreamInfo};
 use crate::commands::outbox::Outbox;
 use crate::commands::streams::{Action, AssetKind, AssetPlan, Plan};
 
@@ -63,11 +64,12 @@ fn disabled_jetstream_is_distinguished_from_unavailable() {
 #[test]
 fn a_lagging_stream_replica_is_named_with_its_lag() {
     let judge = |copies: &[serde_json::Value]| {
-        let check = checks::copies("EVT", &json!({ "cluster": { "leader": "a", "replicas": copies } }))?;
+        let info = serde_json::from_value(json!({ "cluster": { "leader": "a", "replicas": copies } })).unwrap();
+        let check = checks::copies("EVT", &info)?;
         Some((check.state, check.detail))
     };
     assert_eq!(judge(&[]), None, "one server has one copy");
-    assert_eq!(checks::copies("EVT", &json!({ "state": {} })), None);
+    assert_eq!(checks::copies("EVT", &StreamInfo::default()), None);
     // Operations in flight are not lag, and only an offline replica is reported as offline.
     let healthy = json!({ "name": "b", "current": true, "lag": 3 });
     assert_eq!(judge(&[healthy.clone(), healthy.clone()]), Some((State::Ok, "all 3 agree".to_owned())));
@@ -100,22 +102,31 @@ fn each_asset_is_reported_with_its_kind_and_state() {
     assert_eq!(found, expected);
 }
 
+/// The verdict on samples of a consumer's pending messages, pending acks and waiting pull requests.
+fn pulling(samples: &[[u64; 3]]) -> State {
+    let info = |&[num_pending, num_ack_pending, num_waiting]: &[u64; 3]| ConsumerInfo {
+        num_pending,
+        num_ack_pending,
+        num_waiting,
+        ..ConsumerInfo::default()
+    };
+    checks::pulling("orders", &Vec::from_iter(samples.iter().map(info)), Some(256)).state
+}
+
 #[test]
 fn a_consumer_without_pull_requests_fails_the_check() {
-    let idle = Load { waiting: 1, ..Load::default() };
-    let deserted = Load { pending: 7, ..Load::default() };
-    let busy = [Load { pending: 9, ..deserted }, deserted];
-    assert_eq!(checks::pulling("orders", &[idle], Some(256)).state, State::Ok);
-    assert_eq!(checks::pulling("orders", &[deserted, deserted], Some(256)).state, State::Failed);
-    assert_eq!(checks::pulling("orders", &busy, Some(256)).state, State::Ok);
-    assert_eq!(checks::pulling("orders", &[], Some(256)).state, State::Skipped);
+    let (idle, deserted, busy) = ([0, 0, 1], [7, 0, 0], [9, 0, 0]);
+    assert_eq!(pulling(&[idle]), State::Ok);
+    assert_eq!(pulling(&[deserted, deserted]), State::Failed);
+    assert_eq!(pulling(&[busy, deserted]), State::Ok);
+    assert_eq!(pulling(&[]), State::Skipped);
 }
 
 #[test]
 fn a_consumer_that_stays_at_max_ack_pending_fails_the_check() {
-    let full = Load { pending: 7, ack_pending: 256, waiting: 1, ..Load::default() };
-    assert_eq!(checks::pulling("orders", &[full, full], Some(256)).state, State::Failed);
-    assert_eq!(checks::pulling("orders", &[full, Load { ack_pending: 200, ..full }], Some(256)).state, State::Ok);
+    let full = [7, 256, 1];
+    assert_eq!(pulling(&[full, full]), State::Failed);
+    assert_eq!(pulling(&[full, [7, 200, 1]]), State::Ok);
 }
 
 #[test]

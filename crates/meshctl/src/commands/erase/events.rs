@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use anyhow::bail;
-use envelope::{Subject, Timestamp};
+use anyhow::{Context, bail};
+use envelope::Subject;
 use flows::{Kinds, RecordedEvent, Timeline};
 use replay::erasure::{self, Messages, Record, Search};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use uuid::Uuid;
 
 use crate::base::clock;
 use crate::base::output::Progress;
-use crate::client::broker::{Broker, RequestError};
+use crate::client::broker::Broker;
+use crate::client::jetstream::{ConsumerInfo, StreamInfo};
 use crate::client::reader::Scan;
 use crate::client::{STREAM, consumers};
 
@@ -28,8 +28,7 @@ pub(super) struct Events {
     keys: BTreeMap<Uuid, bool>,
     messages: Vec<Selected>,
     flows: BTreeMap<Uuid, Vec<RecordedEvent>>,
-    /// The server's description of the stream.
-    info: Value,
+    info: StreamInfo,
 }
 
 struct Selected {
@@ -40,14 +39,13 @@ struct Selected {
 
 impl Events {
     pub(super) async fn find(broker: &Broker, search: &mut Search<'_>) -> anyhow::Result<Self> {
-        let info = broker.api(&format!("STREAM.INFO.{STREAM}"), &json!({})).await;
+        let info = broker.stream_info(STREAM).await;
         let info = info.map_err(|error| error.during(format!("cannot read the stream {STREAM}")))?;
-        if info["config"]["deny_delete"] == true {
+        if info.config["deny_delete"] == true {
             bail!("the stream {STREAM} has deny_delete, so no event can be erased from it");
         }
-        let [first, last] = ["first_seq", "last_seq"].map(|end| info["state"][end].as_u64().unwrap_or_default());
-        let mut events =
-            Self { head: first..last + 1, keys: BTreeMap::new(), messages: Vec::new(), flows: BTreeMap::new(), info };
+        let head = info.state.first_seq..info.state.last_seq + 1;
+        let mut events = Self { head, keys: BTreeMap::new(), messages: Vec::new(), flows: BTreeMap::new(), info };
         let (mut scan, mut read) = (Scan::whole(broker, STREAM).await?, 0);
         let mut progress = Progress::new("searching the stream", scan.total());
         while let Some(message) = scan.next().await?.filter(|_| !search.found.is_too_large()) {
@@ -87,18 +85,18 @@ impl Events {
     pub(super) fn for_the_record(&self) -> anyhow::Result<Messages> {
         let type_of = |subject| Subject::parse(subject).map(|it| it.event_type().to_string()).unwrap_or_default();
         let types = self.messages.iter().map(|message| (message.sequence, type_of(&message.subject))).collect();
-        Ok(Messages { stream_created: Timestamp::deserialize(&self.info["created"])?, types })
+        Ok(Messages { stream_created: self.info.created.context("the stream has no creation time")?, types })
     }
 
     /// The most that each server of the stream writes to its disk for the deletions.
     pub(super) fn bytes_rewritten(&self) -> u64 {
-        let block = self.info["state"]["bytes"].as_u64().map_or(BLOCK_BYTES, |stored| stored.min(BLOCK_BYTES));
-        if self.info["config"]["storage"] == "file" { self.messages.len() as u64 * block } else { 0 }
+        let block = self.info.state.bytes.min(BLOCK_BYTES);
+        if self.info.config["storage"] == "file" { self.messages.len() as u64 * block } else { 0 }
     }
 
     /// Whether a Raft log has had copies of the messages.
     pub(super) fn are_replicated(&self) -> bool {
-        !self.messages.is_empty() && self.info["config"]["num_replicas"].as_u64() > Some(1)
+        !self.messages.is_empty() && self.info.config["num_replicas"].as_u64() > Some(1)
     }
 
     /// Describes the flows that expect more events, and the consumers that may still need some of the messages.
@@ -106,8 +104,8 @@ impl Events {
         let flows = self.flows.iter().filter_map(|(id, events)| Timeline::of(*id, events.clone(), kinds, clock::now()));
         let flows = flows.filter(|flow| flow.state.is_open());
         let mut open: Vec<String> = flows.map(|flow| format!("flow {} is {}", flow.flow_id, flow.state)).collect();
-        for consumer in consumers::list(broker, STREAM).await? {
-            if let Some(name) = consumer["config"]["durable_name"].as_str()
+        for consumer in consumers::infos(broker, STREAM).await? {
+            if let Some(name) = consumer.durable_name()
                 && self.messages.iter().any(|message| message.may_wait_for(&consumer))
             {
                 open.push(format!("{name} has not acknowledged everything up to these events"));
@@ -127,24 +125,20 @@ impl Events {
 }
 
 impl Selected {
-    fn may_wait_for(&self, consumer: &Value) -> bool {
-        let config = &consumer["config"];
-        let filters = config["filter_subjects"].as_array().into_iter().flatten().chain([&config["filter_subject"]]);
-        let filters: Vec<&str> = filters.filter_map(Value::as_str).collect();
-        let done = if consumer["num_ack_pending"] == 0 { "delivered" } else { "ack_floor" };
-        consumer[done]["stream_seq"].as_u64() < Some(self.sequence)
+    fn may_wait_for(&self, consumer: &ConsumerInfo) -> bool {
+        let filters = consumer.filters();
+        consumer.settled_sequence() < self.sequence
             && (filters.is_empty() || filters.iter().any(|filter| nats_rules::covers(filter, &self.subject)))
     }
 }
 
 /// Deletes a message, which the server also overwrites on its disk. One that is gone already is no error.
 pub(super) async fn delete_message(broker: &Broker, stream: &str, sequence: u64) -> anyhow::Result<()> {
-    const NO_MESSAGE_FOUND: u64 = 10_037;
     let request = json!({ "seq": sequence });
     let Err(error) = broker.api(&format!("STREAM.MSG.DELETE.{stream}"), &request).await else { return Ok(()) };
     // A deletion has one error code for a missing message and for other failures.
     match broker.api(&format!("STREAM.MSG.GET.{stream}"), &request).await {
-        Err(RequestError::Api { code: NO_MESSAGE_FOUND, .. }) => Ok(()),
+        Err(error) if error.is_no_message() => Ok(()),
         _ => Err(error.during(format!("cannot erase message {sequence} of {stream}"))),
     }
 }

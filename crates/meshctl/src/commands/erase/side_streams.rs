@@ -2,7 +2,7 @@
 
 use anyhow::Context;
 use envelope::ids;
-use replay::erasure::{Found, Record, Search, strings_of};
+use replay::erasure::{Record, Search, SearchResult, strings_of};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -15,8 +15,12 @@ use crate::client::services::Asked;
 const OPS: &str = "OPS";
 
 /// Searches them all, and erases what it selects if the request has an order.
-pub(super) async fn visit(broker: &Broker, services: &Asked<Found>, search: &mut Search<'_>) -> anyhow::Result<()> {
-    if !broker.api(&format!("STREAM.INFO.{OPS}"), &json!({})).await.is_err_and(|error| error.is_not_found()) {
+pub(super) async fn visit(
+    broker: &Broker,
+    services: &Asked<SearchResult>,
+    search: &mut Search<'_>,
+) -> anyhow::Result<()> {
+    if !broker.stream_info(OPS).await.is_err_and(|error| error.is_not_found()) {
         operational_events(broker, search).await.context(OPS)?;
     }
     for (service, found) in &services.answered {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use flows::Kinds;
 use futures_util::future::join_all;
-use replay::erasure::{Answer, Call, Found, IDS_MAX, OBSERVER, Order, Plan, Request, Search, Sightings};
+use replay::erasure::{Answer, Call, IDS_MAX, OBSERVER, Order, Plan, Request, Search, SearchResult, Sightings};
 
 use super::events::Events;
 use super::side_streams;
@@ -28,9 +28,9 @@ pub(super) struct Stores<'a> {
 
 /// The result of one search of every store.
 pub(super) struct Survey {
-    pub(super) services: Asked<Found>,
+    pub(super) services: Asked<SearchResult>,
     /// The messages in streams and buckets.
-    pub(super) nats: Found,
+    pub(super) nats: SearchResult,
     /// The unfinished work, a line each.
     pub(super) open: Vec<String>,
     pub(super) events: Events,
@@ -39,7 +39,7 @@ pub(super) struct Survey {
 
 impl Survey {
     /// The sum over all stores.
-    pub(super) fn total(&self) -> Found {
+    pub(super) fn total(&self) -> SearchResult {
         let mut total = self.nats.clone();
         self.services.answered.values().for_each(|found| total.add(found.clone()));
         total
@@ -122,7 +122,7 @@ impl<'a> Stores<'a> {
         all_answered(&self.ask(&visits, |name| name == OBSERVER).await.0.missing, UNFINISHED)
     }
 
-    async fn ask(&self, calls: &[Call], is_asked: impl Fn(&str) -> bool) -> (Asked<Found>, Sightings) {
+    async fn ask(&self, calls: &[Call], is_asked: impl Fn(&str) -> bool) -> (Asked<SearchResult>, Sightings) {
         let services = self.services.iter().filter(|service| is_asked(service));
         let answers = services.map(async |service| (service, self.all_pages(service, calls).await));
         let (mut asked, mut sightings) = (Asked::without(Missing::default()), Sightings::default());
@@ -136,8 +136,8 @@ impl<'a> Stores<'a> {
         (asked, sightings)
     }
 
-    async fn all_pages(&self, service: &str, calls: &[Call]) -> Result<(Found, Sightings), RequestError> {
-        let (mut all, mut seen) = (Found::default(), Sightings::default());
+    async fn all_pages(&self, service: &str, calls: &[Call]) -> Result<(SearchResult, Sightings), RequestError> {
+        let (mut all, mut seen) = (SearchResult::default(), Sightings::default());
         for mut call in calls.iter().cloned() {
             loop {
                 match control::ask_for(self.broker, service, "erase", &call.to_json()).await? {

@@ -3,31 +3,22 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ::control::explain::FAILED_AFTER_CLAIM;
+use ::control::explain::{Explained, FAILED_AFTER_CLAIM};
 use contracts::catalogue::ServiceEntry;
 pub use flows::{Delivered, Evidence as Sight, Unpublished};
 use flows::{Evidence, Heartbeat, Scheduled, Timeline, display_name, questions};
 use futures_util::future::join_all;
-use serde::Deserialize;
 use serde_json::json;
 use uuid::Uuid;
 
 use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError};
-use crate::client::{STREAM, control, heartbeat};
+use crate::client::{STREAM, control, heartbeat, services};
 
 /// The maximum number of events, and of keys, in one request: half of a service's limit.
 const REQUEST_ITEMS_MAX: usize = 200;
 
 /// How long a finished flow waits for a service that owes it nothing.
 const WARNINGS_WITHIN: Duration = Duration::from_secs(2);
-
-#[derive(Debug, Deserialize)]
-struct Explained {
-    deliveries: Vec<Delivered>,
-    unpublished: Vec<Unpublished>,
-    #[serde(default)]
-    scheduled: Vec<Scheduled>,
-}
 
 /// Asks a flow's services for the events that they have scheduled in it. Services that do not answer are skipped.
 pub(super) async fn scheduled(broker: &Broker, timeline: &Timeline, services: &[ServiceEntry]) -> Vec<Scheduled> {
@@ -96,8 +87,7 @@ pub(crate) async fn gather_with(
 
 /// Whether a service answers no control requests by design, as may be the case for one in another language.
 async fn has_no_control_endpoints(broker: &Broker, service: &str) -> bool {
-    let info = broker.api(&format!("CONSUMER.INFO.{STREAM}.{service}"), &json!({})).await;
-    info.is_ok_and(|info| !crate::client::services::should_answer(&info["config"]["metadata"]))
+    broker.consumer_info(STREAM, service).await.is_ok_and(|info| !services::should_answer(&info.config["metadata"]))
 }
 
 async fn ask(
@@ -120,7 +110,7 @@ async fn ask(
         let Explained { deliveries, unpublished, scheduled } = answer.await.map_err(late)??;
         evidence.deliveries.extend(deliveries);
         scheduled.iter().for_each(|event| event.explain(&mut evidence.deliveries));
-        evidence.unpublished.extend(unpublished);
+        evidence.unpublished.extend(unpublished.into_iter().map(Unpublished::from));
         (evidence.alive, evidence.explained) = (true, true);
     }
 }

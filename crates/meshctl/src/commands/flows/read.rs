@@ -22,12 +22,15 @@ const CLOCK_OFFSET: Duration = Duration::from_secs(3_600);
 
 /// The events of a flow, including duplicates.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Found {
+pub struct FlowEvents {
     /// The events, in stream order.
     pub facts: Vec<RecordedEvent>,
     /// The number of events stored since the flow began, if there were too many to search for its events on other keys.
     pub unread: Option<u64>,
 }
+
+#[doc(hidden)]
+pub use FlowEvents as Found;
 
 /// Finds a flow's stored events, searching at most `most` events of other flows.
 ///
@@ -37,7 +40,7 @@ pub struct Found {
 ///
 /// # Errors
 /// When the stream cannot be read.
-pub async fn flow(broker: &Broker, flow_id: Uuid, most: u64) -> anyhow::Result<Found> {
+pub async fn flow(broker: &Broker, flow_id: Uuid, most: u64) -> anyhow::Result<FlowEvents> {
     named(broker, &flow_id.into(), most).await
 }
 
@@ -45,12 +48,12 @@ pub async fn flow(broker: &Broker, flow_id: Uuid, most: u64) -> anyhow::Result<F
 ///
 /// # Errors
 /// When the stream cannot be read.
-pub async fn named(broker: &Broker, name: &FlowName, most: u64) -> anyhow::Result<Found> {
+pub async fn named(broker: &Broker, name: &FlowName, most: u64) -> anyhow::Result<FlowEvents> {
     Ok(with_bodies(broker, name, most).await?.0)
 }
 
 /// Like [`named`], with the exact bodies of the events.
-pub(super) async fn with_bodies(broker: &Broker, name: &FlowName, most: u64) -> anyhow::Result<(Found, Bodies)> {
+pub(super) async fn with_bodies(broker: &Broker, name: &FlowName, most: u64) -> anyhow::Result<(FlowEvents, Bodies)> {
     let (flow_id, mut bodies) = (name.id(), Bodies::new());
     let mut own = stored(Scan::open(broker, &name.subjects(), since(flow_id)).await?, flow_id, &mut bodies).await?;
     if name.may_be_derived() && own.iter().all(|event| ids::flow(&event.metadata.key) != flow_id) {
@@ -63,10 +66,10 @@ pub(super) async fn with_bodies(broker: &Broker, name: &FlowName, most: u64) -> 
     let total = everything.total();
     // The limit counts only the messages of other flows, so that a long flow does not exhaust it.
     if (first.is_some() || name.is_key()) && total.saturating_sub(own.len() as u64) > most {
-        return Ok((Found { facts: own, unread: Some(total) }, bodies));
+        return Ok((FlowEvents { facts: own, unread: Some(total) }, bodies));
     }
     let events = stored(everything, flow_id, &mut bodies).await?;
-    Ok((Found { facts: events, unread: None }, bodies))
+    Ok((FlowEvents { facts: events, unread: None }, bodies))
 }
 
 async fn stored(mut scan: Scan, flow_id: Uuid, bodies: &mut Bodies) -> anyhow::Result<Vec<RecordedEvent>> {

@@ -108,7 +108,7 @@ impl Line {
             caused_by: event.metadata.causation_id,
             event_type: event.metadata.event_type.to_string(),
             service: event.service().to_owned(),
-            speaker: event.speaker().to_owned(),
+            speaker: event.publisher().to_owned(),
             fact: event.qualified_name(),
             summary: summary::of_json(&data, &event.metadata.key, personal),
             key: event.metadata.key,

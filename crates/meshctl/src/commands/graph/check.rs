@@ -90,7 +90,7 @@ fn endless_cycles(graph: &Graph) -> Vec<Finding> {
 /// Events without a subscriber. Only a failure needs one: any other event may be published for other teams.
 fn unconsumed(graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for event in graph.facts.iter().filter(|event| graph.hearing(&event.fact).next().is_none()) {
+    for event in graph.facts.iter().filter(|event| graph.subscribers_of(&event.fact).next().is_none()) {
         if event.is(OutcomeKind::Failure) {
             findings.push(Finding::error("unheard-failure", &event.fact, "this failure event has no subscriber"));
         } else if !event.is(OutcomeKind::End) && !event.is(OutcomeKind::Undo) {
@@ -109,7 +109,7 @@ fn unpublished(graph: &Graph) -> Vec<Finding> {
     let is_published =
         |event: &str| roots.contains(&event) || roots.iter().any(|root| reachable(root, &edges).contains(event));
     for event in &graph.facts {
-        if graph.saying(&event.fact).next().is_none() {
+        if graph.publishers_of(&event.fact).next().is_none() {
             findings.push(Finding::error("unsaid-fact", &event.fact, "it is declared, and nothing publishes it"));
         }
     }
@@ -130,8 +130,8 @@ fn unpublished(graph: &Graph) -> Vec<Finding> {
 /// An event and all that can follow it. That includes what its publisher schedules for itself beside it, such as a deadline.
 fn following<'a>(graph: &'a Graph, edges: &Edges<'a>, event: &'a str) -> BTreeSet<&'a str> {
     let mut found = BTreeSet::from([event]);
-    for publisher in graph.saying(event) {
-        let is_for_itself = |other: &&str| graph.hearing(other).any(|it| it.service == publisher.service);
+    for publisher in graph.publishers_of(event) {
+        let is_for_itself = |other: &&str| graph.subscribers_of(other).any(|it| it.service == publisher.service);
         found.extend(publisher.emits.iter().map(String::as_str).filter(is_for_itself));
     }
     let later: Vec<&str> = found.iter().flat_map(|event| reachable(event, edges)).collect();
@@ -151,9 +151,9 @@ fn flows(graph: &Graph) -> Vec<Finding> {
         findings.extend(names::of_flow(graph, flow));
         let reached = following(graph, &edges, &flow.entry);
         // A recurring flow may end only by a later request, such as a cancellation.
-        let mut subscribers = reached.iter().flat_map(|event| graph.hearing(event));
+        let mut subscribers = reached.iter().flat_map(|event| graph.subscribers_of(event));
         let recurs = subscribers.any(|subscriber| subscriber.at_most_per_key == Some(Reaction::RECURRING));
-        let is_reached = |end: &str| reached.contains(end) || recurs && graph.saying(end).next().is_some();
+        let is_reached = |end: &str| reached.contains(end) || recurs && graph.publishers_of(end).next().is_some();
         for end in flow.terminal.iter().filter(|end| !is_reached(end)) {
             findings.push(Finding::error("flow-end", &flow.name, format!("{end} cannot be reached from its entry")));
         }

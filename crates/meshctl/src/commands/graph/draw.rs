@@ -6,15 +6,15 @@ use contracts::OutcomeKind;
 use contracts::catalogue::Reaction;
 use flows::display_name;
 
-use super::model::{FactNode, Graph, Speaker};
+use super::model::{FactNode, Graph, Publisher};
 
 /// Renders a Mermaid flowchart: services as boxes, events as ovals, and subscribers, requests and timers as rectangles.
 pub(super) fn mermaid(graph: &Graph) -> String {
     let mut out = String::from("flowchart LR\n");
     for service in services(graph) {
         let _ = writeln!(out, "  subgraph {}[{service}]", id("service", service));
-        for speaker in graph.speakers.iter().filter(|speaker| speaker.service == service) {
-            let _ = writeln!(out, "    {}[\"{}\"]", speaker_id(speaker), speaker.name);
+        for publisher in graph.speakers.iter().filter(|publisher| publisher.service == service) {
+            let _ = writeln!(out, "    {}[\"{}\"]", publisher_id(publisher), publisher.name);
         }
         for event in graph.facts.iter().filter(|event| event.service == service) {
             let _ = writeln!(out, "    {}([\"{}\"])", id("fact", &event.fact), display_name(&event.fact));
@@ -48,8 +48,8 @@ pub(super) fn dot(graph: &Graph) -> String {
     let mut out = String::from("digraph mesh {\n  rankdir=LR;\n  node [fontname=\"sans-serif\"];\n");
     for service in services(graph) {
         let _ = writeln!(out, "  subgraph \"cluster_{service}\" {{\n    label=\"{service}\";");
-        for speaker in graph.speakers.iter().filter(|speaker| speaker.service == service) {
-            let _ = writeln!(out, "    {} [shape=box, label=\"{}\"];", speaker_id(speaker), speaker.name);
+        for publisher in graph.speakers.iter().filter(|publisher| publisher.service == service) {
+            let _ = writeln!(out, "    {} [shape=box, label=\"{}\"];", publisher_id(publisher), publisher.name);
         }
         for event in graph.facts.iter().filter(|event| event.service == service) {
             let _ = writeln!(
@@ -84,10 +84,10 @@ fn dot_style(event: &FactNode) -> &'static str {
 
 /// The arrows from each event to its subscribers, and from each publisher to its events, with the publisher's `at_most_per_key`.
 fn arrows(graph: &Graph) -> Vec<(String, String, Option<u32>)> {
-    let of = |speaker: &Speaker| -> Vec<(String, String, Option<u32>)> {
-        let me = speaker_id(speaker);
-        let consumed = speaker.on.iter().map(|event| (id("fact", event), me.clone(), None));
-        let published = speaker.emits.iter().map(|event| (me.clone(), id("fact", event), speaker.at_most_per_key));
+    let of = |publisher: &Publisher| -> Vec<(String, String, Option<u32>)> {
+        let me = publisher_id(publisher);
+        let consumed = publisher.on.iter().map(|event| (id("fact", event), me.clone(), None));
+        let published = publisher.emits.iter().map(|event| (me.clone(), id("fact", event), publisher.at_most_per_key));
         consumed.chain(published).collect()
     };
     graph.speakers.iter().flat_map(of).collect()
@@ -102,7 +102,7 @@ pub(super) fn bound_label(times: u32) -> String {
 pub(super) fn services(graph: &Graph) -> Vec<&str> {
     let mut names: Vec<&str> = Vec::new();
     let all =
-        graph.facts.iter().map(|event| &event.service).chain(graph.speakers.iter().map(|speaker| &speaker.service));
+        graph.facts.iter().map(|event| &event.service).chain(graph.speakers.iter().map(|publisher| &publisher.service));
     for service in all {
         if !names.contains(&service.as_str()) {
             names.push(service);
@@ -111,8 +111,8 @@ pub(super) fn services(graph: &Graph) -> Vec<&str> {
     names
 }
 
-fn speaker_id(speaker: &Speaker) -> String {
-    id("by", &format!("{}_{}", speaker.service, speaker.name))
+fn publisher_id(publisher: &Publisher) -> String {
+    id("by", &format!("{}_{}", publisher.service, publisher.name))
 }
 
 /// A node id that is valid unquoted in both Mermaid and Graphviz.

@@ -15,7 +15,7 @@ pub struct Graph {
     /// Every declared event, service by service.
     pub facts: Vec<FactNode>,
     /// Everything that publishes or subscribes: subscribers, requests and timers.
-    pub speakers: Vec<Speaker>,
+    pub speakers: Vec<Publisher>,
     /// The groups of events that cause each other.
     pub cycles: Vec<Cycle>,
     /// The declared flows.
@@ -40,7 +40,7 @@ pub struct FactNode {
 
 /// A subscriber, or a request or timer that publishes without consuming an event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Speaker {
+pub struct Publisher {
     /// The service that runs it.
     pub service: String,
     /// Its durable name.
@@ -54,6 +54,9 @@ pub struct Speaker {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at_most_per_key: Option<u32>,
 }
+
+#[doc(hidden)]
+pub use Publisher as Speaker;
 
 /// A set of events that all lead to each other.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -82,8 +85,13 @@ pub struct Bound {
 impl Graph {
     /// The graph of a catalogue.
     pub fn new(catalogue: &Catalogue) -> Self {
-        let speakers = speakers(catalogue);
-        Self { facts: facts(catalogue), cycles: cycles(&speakers), speakers, flows: catalogue.flows.clone() }
+        let publishers = publishers(catalogue);
+        Self {
+            facts: facts(catalogue),
+            cycles: cycles(&publishers),
+            speakers: publishers,
+            flows: catalogue.flows.clone(),
+        }
     }
 
     /// The event of this name, `<domain>.<event>`.
@@ -92,13 +100,23 @@ impl Graph {
     }
 
     /// The publishers of this event.
-    pub fn saying<'a>(&'a self, event: &'a str) -> impl Iterator<Item = &'a Speaker> {
-        self.speakers.iter().filter(move |speaker| speaker.emits.iter().any(|emitted| emitted == event))
+    pub fn publishers_of<'a>(&'a self, event: &'a str) -> impl Iterator<Item = &'a Publisher> {
+        self.speakers.iter().filter(move |publisher| publisher.emits.iter().any(|emitted| emitted == event))
     }
 
     /// The subscribers of this event.
-    pub fn hearing<'a>(&'a self, event: &'a str) -> impl Iterator<Item = &'a Speaker> {
-        self.speakers.iter().filter(move |speaker| speaker.on.as_deref() == Some(event))
+    pub fn subscribers_of<'a>(&'a self, event: &'a str) -> impl Iterator<Item = &'a Publisher> {
+        self.speakers.iter().filter(move |publisher| publisher.on.as_deref() == Some(event))
+    }
+
+    #[doc(hidden)]
+    pub fn saying<'a>(&'a self, event: &'a str) -> impl Iterator<Item = &'a Publisher> {
+        self.publishers_of(event)
+    }
+
+    #[doc(hidden)]
+    pub fn hearing<'a>(&'a self, event: &'a str) -> impl Iterator<Item = &'a Publisher> {
+        self.subscribers_of(event)
     }
 
     /// The edges from each event to the events that it may cause.
@@ -135,16 +153,16 @@ fn facts(catalogue: &Catalogue) -> Vec<FactNode> {
     nodes
 }
 
-fn speakers(catalogue: &Catalogue) -> Vec<Speaker> {
-    let of = |entry: &contracts::catalogue::ServiceEntry| -> Vec<Speaker> {
-        let actions = entry.actions.iter().map(|action| Speaker {
+fn publishers(catalogue: &Catalogue) -> Vec<Publisher> {
+    let of = |entry: &contracts::catalogue::ServiceEntry| -> Vec<Publisher> {
+        let actions = entry.actions.iter().map(|action| Publisher {
             service: entry.service.clone(),
             name: action.name.clone(),
             on: None,
             emits: action.emits.clone(),
             at_most_per_key: None,
         });
-        let reactions = entry.reactions.iter().map(|reaction| Speaker {
+        let reactions = entry.reactions.iter().map(|reaction| Publisher {
             service: entry.service.clone(),
             name: reaction.subscriber.clone(),
             on: Some(reaction.on.clone()),
@@ -156,33 +174,33 @@ fn speakers(catalogue: &Catalogue) -> Vec<Speaker> {
     catalogue.services.iter().flat_map(of).collect()
 }
 
-fn edges(speakers: &[Speaker], keep: impl Fn(&Speaker) -> bool) -> Edges<'_> {
+fn edges(publishers: &[Publisher], keep: impl Fn(&Publisher) -> bool) -> Edges<'_> {
     let mut edges: Edges<'_> = BTreeMap::new();
-    for speaker in speakers.iter().filter(|speaker| keep(speaker)) {
-        if let Some(on) = &speaker.on {
-            edges.entry(on).or_default().extend(speaker.emits.iter().map(String::as_str));
+    for publisher in publishers.iter().filter(|publisher| keep(publisher)) {
+        if let Some(on) = &publisher.on {
+            edges.entry(on).or_default().extend(publisher.emits.iter().map(String::as_str));
         }
     }
     edges
 }
 
-fn cycles(speakers: &[Speaker]) -> Vec<Cycle> {
-    let unbounded = components(&edges(speakers, |speaker| speaker.at_most_per_key.is_none()));
+fn cycles(publishers: &[Publisher]) -> Vec<Cycle> {
+    let unbounded = components(&edges(publishers, |publisher| publisher.at_most_per_key.is_none()));
     let cycle = |events: Vec<&str>| Cycle {
-        ended_by: speakers.iter().filter_map(|speaker| bound(speaker, &events)).collect(),
+        ended_by: publishers.iter().filter_map(|publisher| bound(publisher, &events)).collect(),
         ends: !unbounded.iter().any(|rest| rest.iter().any(|event| events.contains(event))),
         facts: events.into_iter().map(str::to_owned).collect(),
     };
-    components(&edges(speakers, |_| true)).into_iter().map(cycle).collect()
+    components(&edges(publishers, |_| true)).into_iter().map(cycle).collect()
 }
 
-fn bound(speaker: &Speaker, cycle: &[&str]) -> Option<Bound> {
+fn bound(publisher: &Publisher, cycle: &[&str]) -> Option<Bound> {
     let within = |event: &str| cycle.contains(&event);
-    let events: Vec<String> = speaker.emits.iter().filter(|event| within(event)).cloned().collect();
-    let at_most_per_key = speaker.at_most_per_key?;
-    (within(speaker.on.as_deref()?) && !events.is_empty()).then(|| Bound {
-        service: speaker.service.clone(),
-        subscriber: speaker.name.clone(),
+    let events: Vec<String> = publisher.emits.iter().filter(|event| within(event)).cloned().collect();
+    let at_most_per_key = publisher.at_most_per_key?;
+    (within(publisher.on.as_deref()?) && !events.is_empty()).then(|| Bound {
+        service: publisher.service.clone(),
+        subscriber: publisher.name.clone(),
         facts: events,
         at_most_per_key,
     })

@@ -8,7 +8,7 @@ use flows::display_name;
 
 use super::check::Finding;
 use super::draw::{bound_label, services};
-use super::model::{Bound, Cycle, FactNode, Graph, Speaker};
+use super::model::{Bound, Cycle, FactNode, Graph, Publisher};
 use crate::base::output::table;
 
 impl fmt::Display for Graph {
@@ -16,7 +16,7 @@ impl fmt::Display for Graph {
         for service in services(self) {
             writeln!(f, "{service}")?;
             let rows: Vec<[String; 3]> =
-                self.speakers.iter().filter(|speaker| speaker.service == service).map(row).collect();
+                self.speakers.iter().filter(|publisher| publisher.service == service).map(row).collect();
             f.write_str(&table("  ", rows))?;
             for event in self.facts.iter().filter(|event| event.service == service) {
                 writeln!(f, "  {}", about(self, event))?;
@@ -27,16 +27,17 @@ impl fmt::Display for Graph {
     }
 }
 
-fn row(speaker: &Speaker) -> [String; 3] {
-    let on = speaker.on.as_deref().map_or("request or timer".to_owned(), |event| format!("on {}", display_name(event)));
-    let published: Vec<String> = speaker.emits.iter().map(|event| display_name(event)).collect();
+fn row(publisher: &Publisher) -> [String; 3] {
+    let on =
+        publisher.on.as_deref().map_or("request or timer".to_owned(), |event| format!("on {}", display_name(event)));
+    let published: Vec<String> = publisher.emits.iter().map(|event| display_name(event)).collect();
     let publishes = if published.is_empty() {
         "publishes nothing".to_owned()
     } else {
         format!("publishes {}", published.join(" or "))
     };
-    let bound = speaker.at_most_per_key.map(|times| format!(", {}", bound_label(times))).unwrap_or_default();
-    [speaker.name.clone(), on, publishes + &bound]
+    let bound = publisher.at_most_per_key.map(|times| format!(", {}", bound_label(times))).unwrap_or_default();
+    [publisher.name.clone(), on, publishes + &bound]
 }
 
 /// Describes an event: its roles, its undo event and its subscribers.
@@ -47,8 +48,10 @@ fn about(graph: &Graph, event: &FactNode) -> String {
         let majors: Vec<String> = event.majors.iter().map(|major| format!("v{major}")).collect();
         parts.push(format!("published as {}", majors.join("+")));
     }
-    let subscribers: Vec<String> =
-        graph.hearing(&event.fact).map(|subscriber| format!("{}/{}", subscriber.service, subscriber.name)).collect();
+    let subscribers: Vec<String> = graph
+        .subscribers_of(&event.fact)
+        .map(|subscriber| format!("{}/{}", subscriber.service, subscriber.name))
+        .collect();
     let consumers = if subscribers.is_empty() { "nobody".to_owned() } else { subscribers.join(", ") };
     format!("{} ({}), consumed by {consumers}", display_name(&event.fact), parts.join(", "))
 }

@@ -25,12 +25,12 @@ pub(crate) struct Report {
     pub(super) summary: Summary,
     /// The sandbox, with `--keep`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) sandbox: Option<Kept>,
+    pub(super) sandbox: Option<RunningSandbox>,
 }
 
 /// A sandbox that stays up.
 #[derive(Debug, Serialize)]
-pub(super) struct Kept {
+pub(super) struct RunningSandbox {
     pub(super) state_dir: PathBuf,
     #[serde(flatten)]
     pub(super) record: DevRecord,
@@ -168,7 +168,7 @@ impl fmt::Display for Report {
         if self.summary.flows > 1 && self.summary.differing > 0 {
             write!(f, "\n{}", self.summary)?;
         }
-        let Some(Kept { state_dir, record }) = &self.sandbox else { return Ok(()) };
+        let Some(RunningSandbox { state_dir, record }) = &self.sandbox else { return Ok(()) };
         writeln!(f, "\nThe sandbox stays up until Ctrl-C. Its services answer requests, and consume nothing more.")?;
         for (name, replica) in record.services.iter().filter_map(|(name, replicas)| Some((name, replicas.first()?))) {
             writeln!(f, "{name:<13} {}  {}", replica.http_url, replica.database_url.as_deref().unwrap_or_default())?;

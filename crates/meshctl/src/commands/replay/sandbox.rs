@@ -9,7 +9,7 @@ use futures_util::future::try_join_all;
 use tempfile::TempDir;
 use testkit::{Nats, NatsOptions, NatsUser, Postgres, PostgresOptions};
 
-use super::report::{Kept, Report};
+use super::report::{Report, RunningSandbox};
 use super::stepped::SteppedMesh;
 use crate::base::outcome::Failure;
 use crate::base::output::say;
@@ -180,7 +180,7 @@ impl Servers {
         let (state_dir, record) = (self.directory.path().to_owned(), record(&mesh.nats, &mesh.replicas)?);
         let lock = StateDir::new(&state_dir).lock().await?;
         lock.publish(&record)?;
-        report.sandbox = Some(Kept { state_dir, record });
+        report.sandbox = Some(RunningSandbox { state_dir, record });
         Ok(lock)
     }
 }

@@ -11,11 +11,11 @@ use control::Endpoint;
 use futures_util::future::try_join_all;
 use replay::protocol::{Description, Reply, Request};
 use replay::{Sandbox, Services, StoredEvent};
-use serde_json::{Value, json};
 use testkit::{Nats, wait};
 use tokio::time::Instant;
 
 use crate::client::broker::{Broker, service_error};
+use crate::client::jetstream::ConsumerInfo;
 use crate::commands::capture::spool::event_at;
 use crate::commands::dev::replica::Replica;
 use crate::commands::flows::read::STREAM;
@@ -78,7 +78,7 @@ impl SteppedMesh {
                 Err(_) => {}
             }
             match self.consumer(name).await {
-                Ok(Some(consumer)) if consumer["num_waiting"] != 0 => Ok(Ok(None)),
+                Ok(Some(consumer)) if consumer.num_waiting != 0 => Ok(Ok(None)),
                 Ok(None) if begun.elapsed() > PUBLISHES_WITHIN => Ok(Ok(None)),
                 _ => Err("it neither takes steps nor pulls from its consumer".to_owned()),
             }
@@ -93,8 +93,8 @@ impl SteppedMesh {
         Ok(serde_json::from_slice(&reply.payload)?)
     }
 
-    async fn consumer(&self, service: &str) -> anyhow::Result<Option<Value>> {
-        match self.operator.api(&format!("CONSUMER.INFO.{STREAM}.{service}"), &json!({})).await {
+    async fn consumer(&self, service: &str) -> anyhow::Result<Option<ConsumerInfo>> {
+        match self.operator.consumer_info(STREAM, service).await {
             Err(error) if error.is_not_found() => Ok(None),
             info => Ok(Some(info?)),
         }
@@ -109,8 +109,8 @@ impl SteppedMesh {
         for (name, _) in self.services.iter().filter(|(_, description)| description.is_none()) {
             let acknowledged = wait::until("its acknowledgements", AT_REST_WITHIN, || async {
                 match self.consumer(name).await.map_err(|error| format!("{error:#}"))? {
-                    Some(info) if info["num_pending"] != 0 || info["num_ack_pending"] != 0 => {
-                        Err(format!("{} waiting, {} not acknowledged", info["num_pending"], info["num_ack_pending"]))
+                    Some(info) if info.backlog() > 0 => {
+                        Err(format!("{} waiting, {} not acknowledged", info.num_pending, info.num_ack_pending))
                     }
                     _ => Ok(()),
                 }

@@ -125,8 +125,14 @@ fn bytes(hex: &str) -> Vec<u8> {
     digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect()
 }
 
-/// Whether the folder is `events/` of a checkout, which `contracts check` can compare with the types in this program.
-pub(crate) fn is_source_of_code(folder: &ContractFolder) -> bool {
+/// Checks those of the folders that the types in this program come from.
+pub(crate) fn check_sources(folders: &[ContractFolder]) -> anyhow::Result<Vec<Finding>> {
+    let sources = folders.iter().filter(|folder| is_source_of_code(folder));
+    Ok(sources.map(check).collect::<anyhow::Result<Vec<_>>>()?.concat())
+}
+
+/// Whether the folder is `events/` of a checkout.
+fn is_source_of_code(folder: &ContractFolder) -> bool {
     let has = |name| folder.catalogue.services.iter().any(|entry| entry.service == name);
     folder.path.join("hostile").is_dir() && events::catalogue::names().all(has)
 }

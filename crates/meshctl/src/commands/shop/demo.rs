@@ -12,15 +12,15 @@ use uuid::Uuid;
 use crate::base::clock;
 use crate::base::output::say;
 use crate::client::broker::Broker;
+use crate::client::consumers;
 use crate::client::shop::demo_data::CURRENCY;
 use crate::client::shop::{NewLine, NewOrder, Order, Shop};
+use crate::commands::demo_run::DemoRun;
 use crate::commands::dev::mesh::DevMesh;
 use crate::commands::flows;
 use crate::commands::flows::read::STREAM;
-use crate::commands::streams;
 use crate::project::permissions::OPERATOR;
-pub(crate) use report::Report;
-use report::{Ended, Moved, facts};
+use report::{Ended, Moved, Report, facts};
 use scenario::{Scenario, UNIT_PRICE};
 
 /// How long one step of an order may take on a busy machine.
@@ -42,7 +42,7 @@ struct Holdings {
 }
 
 /// Runs all scenarios.
-pub(crate) async fn all(mesh: &DevMesh) -> anyhow::Result<Report> {
+pub(crate) async fn run(mesh: &DevMesh) -> anyhow::Result<DemoRun<Report>> {
     let target = mesh.target();
     let broker = Broker::connect(&target, OPERATOR).await?;
     let stage = Stage { mesh, shop: Shop::of(target)?, broker };
@@ -51,7 +51,7 @@ pub(crate) async fn all(mesh: &DevMesh) -> anyhow::Result<Report> {
         say(format_args!("placing an order: {}", scenario.title));
         orders.push(stage.play(scenario).await.with_context(|| format!("the order to be {}", scenario.title))?);
     }
-    Ok(Report { orders })
+    Ok(Report { orders }.into())
 }
 
 impl Stage<'_> {
@@ -115,15 +115,9 @@ impl Stage<'_> {
     /// Waits until every service has handled all events, so that nothing changes after the comparison.
     async fn quiet(&self) -> anyhow::Result<()> {
         let quiet = wait::until("all events to be handled", STEP_WITHIN, || async {
-            let consumers = streams::consumers(&self.broker, STREAM).await.map_err(|error| format!("{error:#}"))?;
-            let busy = consumers.iter().find(|consumer| {
-                consumer["config"]["durable_name"].is_string()
-                    && [&consumer["num_pending"], &consumer["num_ack_pending"]].iter().any(|count| **count != 0)
-            });
-            match busy {
-                None => Ok(()),
-                Some(consumer) => Err(format!("{} is at work", consumer["name"])),
-            }
+            let consumers = consumers::infos(&self.broker, STREAM).await.map_err(|error| format!("{error:#}"))?;
+            let busy = consumers.iter().find(|consumer| consumer.durable_name().is_some() && consumer.backlog() > 0);
+            busy.map_or(Ok(()), |consumer| Err(format!("{} is at work", consumer.name)))
         });
         Ok(quiet.await?)
     }

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use serde_json::json;
 
 use super::patience::WaitOptions;
 use super::{Folders, Verb, install};
@@ -116,13 +115,13 @@ impl Owner {
 /// and the platform's release could not set its size or replicas.
 async fn join(broker: &Broker, declaration: &mut Declaration) -> anyhow::Result<()> {
     let stream = declaration.stream_name();
-    let info = match broker.api(&format!("STREAM.INFO.{stream}"), &json!({})).await {
+    let info = match broker.stream_info(stream).await {
         Err(error) if error.is_not_found() => {
             return Err(Failure::unreachable(format!("there is no stream {stream} yet: install the chart mesh")));
         }
         info => info.map_err(|error| error.during(format!("cannot read the configuration of stream {stream}")))?,
     };
-    let replicas = &info["config"]["num_replicas"];
+    let replicas = &info.config["num_replicas"];
     for bucket in declaration.buckets.values_mut() {
         if bucket.get("num_replicas").and_then(serde_json::Value::as_u64) < replicas.as_u64() {
             bucket.insert("num_replicas".to_owned(), replicas.clone());

@@ -56,11 +56,11 @@ pub(crate) async fn compare(
     installed: &Installed,
     take_over: bool,
 ) -> anyhow::Result<Report> {
-    let (report, ..) = look(broker, &Ownership { submission, installed, take_over }).await?;
+    let (report, ..) = plan_for_owner(broker, &Ownership { submission, installed, take_over }).await?;
     Ok(report)
 }
 
-async fn look(broker: &Broker, ownership: &Ownership<'_>) -> anyhow::Result<(Report, Declaration, Live)> {
+async fn plan_for_owner(broker: &Broker, ownership: &Ownership<'_>) -> anyhow::Result<(Report, Declaration, Live)> {
     let Ownership { submission, installed, .. } = ownership;
     let live = super::live(broker, &submission.declaration).await?;
     let declaration = ownership.declaration(&live);
@@ -78,7 +78,7 @@ pub(crate) async fn install(
     take_over: bool,
 ) -> anyhow::Result<Report> {
     let ownership = Ownership { submission, installed, take_over };
-    let (mut report, declaration, live) = look(broker, &ownership).await?;
+    let (mut report, declaration, live) = plan_for_owner(broker, &ownership).await?;
     if report.plan.refused().next().is_some() {
         return Ok(Report { applied: Some(false), ..report });
     }

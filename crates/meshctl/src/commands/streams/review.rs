@@ -2,13 +2,14 @@
 
 use envelope::Timestamp;
 use nats_rules::{limit, text};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::account;
 use super::plan::{Action, AssetKind, AssetPlan, Live, Plan};
 use super::rules::{self, Verdict};
 use crate::base::clock;
 use crate::client::broker::{Broker, RequestError};
+use crate::client::jetstream::StreamInfo;
 use crate::project::nats::{Config, Declaration};
 
 /// Consumer fields that a server may limit without reporting the limit, each with the error code for too high a value. An
@@ -92,10 +93,10 @@ async fn refusal(broker: &Broker, stream: &str, field: &str, value: u64, too_hig
 /// Allows a tighter limit if the stream is already within it.
 async fn tighter_limits(broker: &Broker, asset: &mut AssetPlan) -> anyhow::Result<()> {
     let stream = if asset.kind == AssetKind::Bucket { format!("KV_{}", asset.name) } else { asset.name.clone() };
-    let info = broker.api(&format!("STREAM.INFO.{stream}"), &json!({})).await;
+    let info = broker.stream_info(&stream).await;
     let info = info.map_err(|error| error.during(format!("cannot read the state of stream {stream}")))?;
     for change in asset.changes.iter_mut().filter(|change| rules::tightens(&change.verdict)) {
-        if let (Some(held), Some(limit)) = (held(&info, &change.field), change.declared.as_u64()) {
+        if let (Some(held), Some(limit)) = (usage(&info, &change.field), change.declared.as_u64()) {
             change.verdict = within(&change.field, held, limit);
         }
     }
@@ -103,15 +104,14 @@ async fn tighter_limits(broker: &Broker, asset: &mut AssetPlan) -> anyhow::Resul
 }
 
 /// The stream's current usage of the limit `field`, in that field's unit.
-fn held(info: &Value, field: &str) -> Option<u64> {
-    let state = &info["state"];
-    let time = |value: &Value| Timestamp::from_rfc3339(value.as_str()?).ok().map(|time| time.as_offset());
+fn usage(info: &StreamInfo, field: &str) -> Option<u64> {
+    let state = &info.state;
     match field {
-        "max_bytes" => state["bytes"].as_u64(),
-        "max_age" if state["messages"] != 0 => {
-            (time(&info["ts"])? - time(&state["first_ts"])?).whole_nanoseconds().max(0).try_into().ok()
+        "max_bytes" => Some(state.bytes),
+        "max_age" if state.messages != 0 => {
+            (info.ts?.as_offset() - state.first_ts?.as_offset()).whole_nanoseconds().max(0).try_into().ok()
         }
-        _ => state["messages"].as_u64(),
+        _ => Some(state.messages),
     }
 }
 

@@ -19,6 +19,7 @@ use crate::base::confirm::confirm;
 use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::{Format, say};
 use crate::client::broker::Broker;
+use crate::client::jetstream::ConsumerInfo;
 use crate::client::reader::Scan;
 use crate::commands::flows::read::STREAM;
 use crate::commands::flows::scan::Since;
@@ -84,7 +85,7 @@ impl Rewind {
     /// reached it, since a rewind never skips events.
     async fn place(&self, broker: &Broker) -> anyhow::Result<Option<(u64, u64)>> {
         let info = consumer_info(broker, &self.service).await?;
-        let Some(beginning) = beginning(broker, &info["config"]).await? else { return Ok(None) };
+        let Some(beginning) = beginning(broker, &info.config).await? else { return Ok(None) };
         let asked = match self.to {
             Place::Start => Some(beginning),
             Place::Since(since) => first_since(broker, since).await?,
@@ -93,9 +94,8 @@ impl Rewind {
     }
 }
 
-async fn consumer_info(broker: &Broker, service: &str) -> anyhow::Result<Value> {
-    let info = broker.api(&format!("CONSUMER.INFO.{STREAM}.{service}"), &json!({})).await;
-    info.map_err(|error| match error.is_not_found() {
+async fn consumer_info(broker: &Broker, service: &str) -> anyhow::Result<ConsumerInfo> {
+    broker.consumer_info(STREAM, service).await.map_err(|error| match error.is_not_found() {
         true => Failure::usage(format!("{service} has no durable consumer on {STREAM}")),
         false => error.during(format!("cannot read the durable consumer of {service}")),
     })
@@ -103,8 +103,8 @@ async fn consumer_info(broker: &Broker, service: &str) -> anyhow::Result<Value> 
 
 /// Computes where a durable consumer resumes in order to redeliver from `asked` on, and by how many sequences it moves back.
 /// `None` if it has not reached `asked`.
-fn resume_position(asked: u64, beginning: u64, info: &Value) -> Option<(u64, u64)> {
-    let reached = info["delivered"]["stream_seq"].as_u64().unwrap_or_default();
+fn resume_position(asked: u64, beginning: u64, info: &ConsumerInfo) -> Option<(u64, u64)> {
+    let reached = info.delivered.stream_seq;
     if asked.max(beginning) > reached {
         return None;
     }
@@ -116,10 +116,8 @@ fn resume_position(asked: u64, beginning: u64, info: &Value) -> Option<(u64, u64
 ///
 /// A reset makes the server forget unacknowledged deliveries, including pending redeliveries. So the consumer never resumes
 /// after the first of them, which the service's other subscribers must still handle.
-fn first_unacknowledged(info: &Value) -> u64 {
-    // With no ack pending, the floor may lag behind sequences that the filter merely skipped, so ignore it.
-    let settled = if info["num_ack_pending"].as_u64() == Some(0) { "delivered" } else { "ack_floor" };
-    info[settled]["stream_seq"].as_u64().unwrap_or_default() + 1
+fn first_unacknowledged(info: &ConsumerInfo) -> u64 {
+    info.settled_sequence() + 1
 }
 
 /// The earliest stream sequence to which a durable consumer can be rewound: the start that its deliver policy sets.
@@ -160,7 +158,7 @@ async fn first_since(broker: &Broker, since: Since) -> anyhow::Result<Option<u64
 /// # Errors
 /// When the server refuses, or the consumer does not stay paused until the reset.
 pub async fn rewind(broker: &Broker, service: &str, sequence: u64) -> anyhow::Result<Rewound> {
-    let beginning = beginning(broker, &consumer_info(broker, service).await?["config"]).await?;
+    let beginning = beginning(broker, &consumer_info(broker, service).await?.config).await?;
     // Finding the beginning may take a while, and the pause is counted from the time in this reply.
     let pause = Pause::begin(broker, service, &consumer_info(broker, service).await?).await?;
     let rewound = async {
@@ -169,11 +167,10 @@ pub async fn rewind(broker: &Broker, service: &str, sequence: u64) -> anyhow::Re
         // A replicated consumer reports a floor of 0 until its first acknowledgement, wherever it began.
         let latest = first_unacknowledged(&info).max(beginning.unwrap_or(sequence));
         let sequence = sequence.min(latest);
-        let reset = broker.api(&format!("CONSUMER.RESET.{STREAM}.{service}"), &json!({ "seq": sequence })).await;
-        let info = reset.map_err(|error| error.during(not_rewound()))?;
+        let reset = broker.api_as(&format!("CONSUMER.RESET.{STREAM}.{service}"), &json!({ "seq": sequence })).await;
+        let info: ConsumerInfo = reset.map_err(|error| error.during(not_rewound()))?;
         pause.linger(&info).await;
-        let pending = info["num_pending"].as_u64().unwrap_or_default();
-        Ok(Rewound { service: service.to_owned(), sequence, pending })
+        Ok(Rewound { service: service.to_owned(), sequence, pending: info.num_pending })
     };
     let rewound = rewound.await;
     pause.end().await;
@@ -197,7 +194,7 @@ mod tests {
             "ack_floor": { "consumer_seq": 40, "stream_seq": settled },
             "num_ack_pending": open, "num_redelivered": open,
         });
-        resume_position(asked, beginning, &info)
+        resume_position(asked, beginning, &serde_json::from_value(info).unwrap())
     }
 
     #[test]

@@ -61,7 +61,7 @@ fn dead_ends(graph: &Graph, edges: &Edges<'_>) -> Vec<Finding> {
         return Vec::new();
     }
     let failures = graph.facts.iter().filter(|event| event.is(OutcomeKind::Failure) && !event.is(OutcomeKind::End));
-    let consumed = failures.filter(|event| graph.hearing(&event.fact).next().is_some());
+    let consumed = failures.filter(|event| graph.subscribers_of(&event.fact).next().is_some());
     consumed
         .filter(|failure| {
             let after = reachable(&failure.fact, edges);

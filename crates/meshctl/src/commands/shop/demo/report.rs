@@ -8,6 +8,7 @@ use serde_json::json;
 use super::scenario::Scenario;
 use crate::client::shop::Order;
 use crate::client::shop::demo_data::{CURRENCY, SCALE};
+use crate::commands::demo_run::DemoRun;
 use crate::commands::flows::phrase::money;
 use crate::commands::flows::timeline::Timeline;
 
@@ -47,18 +48,16 @@ pub(super) struct Moved {
 /// The events that trigger a mail to the customer.
 const MAILED_EVENTS: [&str; 3] = ["orders.order_confirmed", "orders.order_cancelled", "payments.refund_issued"];
 
-impl Report {
-    pub(crate) fn has_no_problems(&self) -> bool {
-        self.orders.iter().all(|order| order.problems.is_empty())
-    }
-
-    pub(crate) fn order_ids(&self) -> Vec<uuid::Uuid> {
-        self.orders.iter().map(|ended| ended.order.order_id).collect()
-    }
-
-    pub(crate) fn out_of_stock_order(&self) -> Option<uuid::Uuid> {
-        let mut orders = self.orders.iter().map(|ended| &ended.order);
-        orders.find(|order| order.cancel_reason.as_deref() == Some("out_of_stock")).map(|order| order.order_id)
+impl From<Report> for DemoRun<Report> {
+    fn from(report: Report) -> Self {
+        let orders = || report.orders.iter().map(|ended| &ended.order);
+        let out_of_stock = orders().find(|order| order.cancel_reason.as_deref() == Some("out_of_stock"));
+        Self {
+            passed: report.orders.iter().all(|ended| ended.problems.is_empty()),
+            flows: orders().map(|order| order.order_id).collect(),
+            to_replay: out_of_stock.map(|order| order.order_id),
+            report,
+        }
     }
 }
 
@@ -98,7 +97,7 @@ impl Ended {
 
 /// The names of a flow's events, sorted.
 pub(super) fn facts(timeline: &Timeline) -> Vec<&str> {
-    sorted(timeline.facts.iter().map(crate::commands::flows::timeline::TimelineFact::qualified_name).collect())
+    sorted(timeline.facts.iter().map(::flows::TimelineEvent::qualified_name).collect())
 }
 
 fn sorted(mut names: Vec<&str>) -> Vec<&str> {
@@ -172,9 +171,9 @@ mod tests {
     fn one_wrong_order_makes_the_demonstration_wrong() {
         let [confirmed, ..] = ALL;
         let wrong = Ended::new(&confirmed, order("pending", None), None, Moved { charged: 0, reserved: 0, mails: 0 });
-        let report = Report { orders: vec![wrong] };
-        assert!(!report.has_no_problems());
-        let text = report.to_string();
+        let run = DemoRun::from(Report { orders: vec![wrong] });
+        assert!(!run.passed);
+        let text = run.report.to_string();
         assert!(text.contains("WRONG: it is pending, not confirmed") && text.ends_with("0 of 1 orders ended right."));
     }
 }

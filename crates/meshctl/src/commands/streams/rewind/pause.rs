@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use envelope::Timestamp;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::consumer_info;
 use crate::base::output::say;
 use crate::client::broker::{ANSWER_WITHIN, Broker};
+use crate::client::jetstream::ConsumerInfo;
 use crate::commands::flows::read::STREAM;
 
 /// The consumer resumes by itself after this time, in case `meshctl` dies.
@@ -38,8 +40,8 @@ pub(super) struct Pause<'a> {
 
 impl<'a> Pause<'a> {
     /// Asks the server to pause the consumer, whose current state is `info`.
-    pub(super) async fn begin(broker: &'a Broker, service: &'a str, info: &Value) -> anyhow::Result<Self> {
-        let earlier = if info["paused"] == true { info["config"]["pause_until"].clone() } else { Value::Null };
+    pub(super) async fn begin(broker: &'a Broker, service: &'a str, info: &ConsumerInfo) -> anyhow::Result<Self> {
+        let earlier = if info.paused { info.config["pause_until"].clone() } else { Value::Null };
         let pause = Self { broker, service, own: own_deadline(info)?, earlier };
         if let Some(own) = pause.own {
             pause.request(json!(own), "paused").await?;
@@ -48,8 +50,8 @@ impl<'a> Pause<'a> {
     }
 
     /// Waits until the deliveries in flight have arrived, and returns the consumer's state.
-    pub(super) async fn drain(&self) -> anyhow::Result<Value> {
-        let is_paused = |info: &Value| remaining(info) >= LEFT_MIN;
+    pub(super) async fn drain(&self) -> anyhow::Result<ConsumerInfo> {
+        let is_paused = |info: &ConsumerInfo| remaining(info) >= LEFT_MIN;
         self.until_applied(is_paused).await?;
         sleep(QUIET).await;
         let info = consumer_info(self.broker, self.service).await?;
@@ -58,7 +60,7 @@ impl<'a> Pause<'a> {
     }
 
     /// Waits until the replicas have received whatever the server sent up to the reset, whose reply is `reset`.
-    pub(super) async fn linger(&self, reset: &Value) {
+    pub(super) async fn linger(&self, reset: &ConsumerInfo) {
         if remaining(reset) < QUIET {
             say(format!("the pause of {} ended too early: its events may be handled out of order", self.service));
         }
@@ -81,8 +83,8 @@ impl<'a> Pause<'a> {
         Ok(())
     }
 
-    fn is_own(&self, info: &Value) -> bool {
-        instant(&info["config"]["pause_until"]) == self.own
+    fn is_own(&self, info: &ConsumerInfo) -> bool {
+        Timestamp::deserialize(&info.config["pause_until"]).ok() == self.own
     }
 
     async fn request(&self, deadline: Value, outcome: &str) -> anyhow::Result<()> {
@@ -92,7 +94,7 @@ impl<'a> Pause<'a> {
     }
 
     /// A cluster answers a request to pause or resume before the consumer's leader has applied it.
-    async fn until_applied(&self, is_applied: impl Fn(&Value) -> bool) -> anyhow::Result<()> {
+    async fn until_applied(&self, is_applied: impl Fn(&ConsumerInfo) -> bool) -> anyhow::Result<()> {
         let begun = Instant::now();
         while !is_applied(&consumer_info(self.broker, self.service).await?) {
             let service = self.service;
@@ -105,17 +107,13 @@ impl<'a> Pause<'a> {
 
 /// The deadline to pause until, unless the consumer is paused for that long anyway. The server compares it with its own clock,
 /// so it is counted from the time in the server's reply.
-fn own_deadline(info: &Value) -> anyhow::Result<Option<Timestamp>> {
-    let now = instant(&info["ts"]).context("the server describes the durable consumer without its time")?;
+fn own_deadline(info: &ConsumerInfo) -> anyhow::Result<Option<Timestamp>> {
+    let now = info.ts.context("the server describes the durable consumer without its time")?;
     Ok((remaining(info) < PAUSE_FOR).then(|| Timestamp::from_offset(now.as_offset() + PAUSE_FOR)))
 }
 
-fn remaining(info: &Value) -> Duration {
-    Duration::from_nanos(info["pause_remaining"].as_u64().unwrap_or_default())
-}
-
-fn instant(value: &Value) -> Option<Timestamp> {
-    Timestamp::from_rfc3339(value.as_str()?).ok()
+fn remaining(info: &ConsumerInfo) -> Duration {
+    Duration::from_nanos(info.pause_remaining.try_into().unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -126,7 +124,7 @@ mod tests {
     fn the_deadline_follows_the_servers_clock_and_never_shortens_a_pause() {
         let deadline = |seconds_left: u64| {
             let info = json!({ "ts": "2001-02-03T04:05:06.789123Z", "pause_remaining": seconds_left * 1_000_000_000 });
-            own_deadline(&info).unwrap().map(|deadline| deadline.to_string())
+            own_deadline(&serde_json::from_value(info).unwrap()).unwrap().map(|deadline| deadline.to_string())
         };
         let later = Some("2001-02-03T04:05:16.789Z".to_owned());
         assert_eq!([0, 9, 11].map(deadline), [later.clone(), later, None]);
