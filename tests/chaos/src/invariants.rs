@@ -1,10 +1,9 @@
 //! The checks that only the chaos suite runs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::time::Duration;
 
-use acceptance::checker::{Evidence, Report, Stored};
+use acceptance::checker::{Check, Evidence, Report, Stored};
 use acceptance::shop::{Deliveries, End, Placed, Service, Shop};
 use anyhow::Result;
 use serde_json::Value;
@@ -58,90 +57,58 @@ const INTERNAL_ERROR: u16 = 500;
 /// How long the nodes may take to converge once the shop is idle.
 const REPLICATED_LIMIT: Duration = Duration::from_secs(30);
 
-/// The result of a check that this package defines.
-#[derive(Debug, Default)]
-pub(crate) struct Own {
-    name: &'static str,
-    items: usize,
-    violations: Vec<String>,
-}
-
-impl Own {
-    pub(crate) fn is_clean(&self) -> bool {
-        self.items > 0 && self.violations.is_empty()
+/// Checks the current accounts and stock, which must be consistent at every moment. A database that is down is skipped.
+pub(crate) async fn books(check: &mut Check, shop: &Shop) {
+    for (service, wrong, sql) in BOOKS {
+        let Ok(count) = shop.servers().count(service, sql).await else { continue };
+        check.item();
+        let violation = format!("for a moment, {service} had {wrong}");
+        check.ensure(count == 0 || check.violations().contains(&violation), || violation);
     }
-
-    /// Checks the current accounts and stock. A database that is down is skipped.
-    pub(crate) async fn look(&mut self, shop: &Shop) {
-        for (service, wrong, sql) in BOOKS {
-            let Ok(count) = shop.servers().count(service, sql).await else { continue };
-            self.items += 1;
-            let violation = format!("for a moment, {service} had {wrong}");
-            if count > 0 && !self.violations.contains(&violation) {
-                self.violations.push(violation);
-            }
-        }
-    }
-}
-
-impl fmt::Display for Own {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let verdict = if self.is_clean() { "ok" } else { "BROKEN" };
-        writeln!(out, "{:<12} {verdict:<7} {} looked at", self.name, self.items)?;
-        self.violations.iter().try_for_each(|violation| writeln!(out, "    {violation}"))
-    }
-}
-
-/// Starts the check of accounts and stock, which must be consistent at every moment.
-pub(crate) fn books() -> Own {
-    Own { name: "books", ..Own::default() }
 }
 
 /// Checks that every order has its expected outcome, whichever faults were injected.
-pub(crate) fn ends(placed: &[Placed], evidence: &Evidence) -> Own {
-    let mut check = Own { name: "ends", ..Own::default() };
+pub(crate) fn ends(placed: &[Placed], evidence: &Evidence) -> Check {
+    let mut check = Check::new("ends");
     for Placed { order_id, end } in placed {
-        check.items += 1;
+        check.item();
         let (status, reason) = match end {
             End::Confirmed => ("confirmed", None),
             End::Cancelled(reason) => ("cancelled", Some(*reason)),
         };
         let row = evidence.orders.get(order_id);
-        if row.is_none_or(|row| row.status != status || row.cancel_reason.as_deref() != reason) {
-            check.violations.push(format!("order {order_id} should be {end}, it is {row:?}"));
-        }
+        let is_expected = row.is_some_and(|row| row.status == status && row.cancel_reason.as_deref() == reason);
+        check.ensure(is_expected, || format!("order {order_id} should be {end}, it is {row:?}"));
     }
     check
 }
 
 /// Checks that no request was answered with 500, which would reveal a failure that the service does not anticipate. `panics` is
 /// whether the schedule made handlers panic, which excuses it.
-pub(crate) fn answers(answers: &BTreeMap<u16, usize>, panics: bool) -> Own {
-    let mut check = Own { name: "answers", items: answers.values().sum(), ..Own::default() };
+pub(crate) fn answers(answers: &BTreeMap<u16, usize>, panics: bool) -> Check {
     let unexplained = answers.get(&INTERNAL_ERROR).filter(|_| !panics);
-    check.violations.extend(unexplained.map(|count| format!("{count} requests were answered {INTERNAL_ERROR}")));
-    check
+    let violation = unexplained.map(|count| format!("{count} requests were answered {INTERNAL_ERROR}"));
+    Check::of("answers", answers.values().sum(), violation)
 }
 
 /// Checks that no process exited unexpectedly, unless it was made to panic. The supervisor restarts such a process, so no other
 /// check would notice.
-pub(crate) fn processes(replicas: usize, crashes: &[String], panics: bool) -> Own {
-    let violations = if panics { Vec::new() } else { crashes.to_vec() };
-    Own { name: "processes", items: replicas, violations }
+pub(crate) fn processes(replicas: usize, crashes: &[String], panics: bool) -> Check {
+    Check::of("processes", replicas, if panics { Vec::new() } else { crashes.to_vec() })
 }
 
 /// Checks that no subscriber logged the same event as handled twice, across all processes. The tables can only show that an
 /// event was handled at least once.
-pub(crate) fn handled_once(logs: impl Iterator<Item = String>) -> Own {
-    let mut check = Own { name: "once", ..Own::default() };
+pub(crate) fn handled_once(logs: impl Iterator<Item = String>) -> Check {
+    let mut check = Check::new("once");
     let mut handled = BTreeSet::new();
     for log in logs {
         let lines = log.lines().filter(|line| line.contains("delivered"));
         let lines = lines.filter_map(|line| serde_json::from_str::<Value>(line).ok());
         for line in lines.filter(|line| line["verdict"] == "handled") {
-            check.items += 1;
+            check.item();
             let entry = format!("{} has handled {}", line["subscriber"], line["event"]);
-            check.violations.extend(handled.replace(entry).map(|entry| format!("{entry} again")));
+            check.ensure(handled.insert(entry.clone()), || format!("{entry} again"));
         }
     }
     check
@@ -149,41 +116,34 @@ pub(crate) fn handled_once(logs: impl Iterator<Item = String>) -> Own {
 
 /// Checks that each durable consumer delivered each of its events exactly once, as it must in a run without a fault. The inbox
 /// absorbs a redelivery, so no other check would notice.
-pub(crate) fn deliveries(durables: &[Deliveries]) -> Own {
-    let mut check = Own { name: "deliveries", ..Own::default() };
-    for Deliveries { service, events, delivered } in durables {
-        check.items += events;
-        if delivered != events || *events == 0 {
-            check.violations.push(format!("the {events} events of {service} took {delivered} deliveries"));
-        }
-    }
-    check
+pub(crate) fn deliveries(durables: &[Deliveries]) -> Check {
+    let wrong = durables.iter().filter(|durable| durable.delivered != durable.events || durable.events == 0);
+    let violation = |Deliveries { service, events, delivered }: &Deliveries| {
+        format!("the {events} events of {service} took {delivered} deliveries")
+    };
+    Check::of("deliveries", durables.iter().map(|durable| durable.events).sum(), wrong.map(violation))
 }
 
 /// Checks that each service committed the events of a key in stream order, across its subscribers and replicas.
-pub(crate) fn order(stream: &[Stored], commits: &[(Service, Commits)]) -> Own {
-    let mut check = Own { name: "order", ..Own::default() };
+pub(crate) fn order(stream: &[Stored], commits: &[(Service, Commits)]) -> Check {
+    let mut check = Check::new("order");
     for (service, commits) in commits {
         // Of several copies of an event, the first has the effect.
         let (mut unseen, mut previous) = (commits.clone(), BTreeMap::new());
         for event in stream {
             let Some((first, last)) = event.occurrence().and_then(|id| unseen.remove(&id)) else { continue };
             let Some((earlier, committed)) = previous.insert(event.key(), (event.kind(), last)) else { continue };
-            check.items += 1;
-            if first < committed {
-                check.violations.push(format!(
-                    "{service} handled {} of {} before {earlier}",
-                    event.kind(),
-                    event.key()
-                ));
-            }
+            check.item();
+            check.ensure(first >= committed, || {
+                format!("{service} handled {} of {} before {earlier}", event.kind(), event.key())
+            });
         }
     }
     check
 }
 
 /// Checks that no resources leak: no unsent rows, lock waits, sessions beyond the pools, long-open transactions or table bloat.
-pub(crate) async fn bounded(shop: &Shop) -> Result<Own> {
+pub(crate) async fn bounded(shop: &Shop) -> Result<Check> {
     let replicas = i64::try_from(shop.replicas(Service::Orders).len())?;
     let questions = [
         ("unsent events", "select count(*) from mesh.outbox", 0),
@@ -213,63 +173,47 @@ pub(crate) async fn bounded(shop: &Shop) -> Result<Own> {
             BLOAT_MAX,
         ),
     ];
-    let mut check = Own { name: "bounded", ..Own::default() };
+    let mut check = Check::new("bounded");
     for service in Service::ALL {
         for (what, sql, most) in questions {
-            check.items += 1;
+            check.item();
             let count = shop.servers().count(service, sql).await?;
-            if count > most {
-                check.violations.push(format!("{service} has {count} {what}, at most {most} may be there"));
-            }
+            check.ensure(count <= most, || format!("{service} has {count} {what}, at most {most} may be there"));
         }
     }
     Ok(check)
 }
 
 /// Checks that every node of a cluster reports the same stream state.
-pub(crate) async fn replicas(cluster: &NatsCluster) -> Own {
-    let mut check = Own { name: "replicas", items: cluster.nodes().len(), ..Own::default() };
-    if let Err(apart) = wait::until("the nodes to agree", REPLICATED_LIMIT, || driver::agree(cluster)).await {
-        check.violations.push(apart.to_string());
-    }
-    check
+pub(crate) async fn replicas(cluster: &NatsCluster) -> Check {
+    let agreed = wait::until("the nodes to agree", REPLICATED_LIMIT, || driver::agree(cluster)).await;
+    Check::of("replicas", cluster.nodes().len(), agreed.err().map(|apart| apart.to_string()))
 }
 
 /// Checks that every node of a cluster holds the same message at each stream sequence. A node that cannot be read fails the
 /// check.
-pub(crate) fn histories(of_each_node: Result<Vec<History>>) -> Own {
-    let mut check = Own { name: "histories", ..Own::default() };
+pub(crate) fn histories(of_each_node: Result<Vec<History>>) -> Check {
     let histories = match of_each_node {
         Ok(histories) => histories,
-        Err(error) => return Own { violations: vec![format!("{error:#}")], ..check },
+        Err(error) => return Check::of("histories", 1, [format!("{error:#}")]),
     };
-    check.items = histories.iter().map(Vec::len).sum();
-    for (node, pair) in histories.windows(2).enumerate() {
+    let violations = histories.windows(2).enumerate().filter_map(|(node, pair)| {
         let sequences = 0..pair[0].len().max(pair[1].len());
         let mut apart = sequences.filter(|index| pair[0].get(*index) != pair[1].get(*index));
-        if let Some(first) = apart.next() {
-            let (next, count, first) = (node + 1, 1 + apart.count(), first + 1);
-            check
-                .violations
-                .push(format!("nodes {node} and {next} differ at {count} sequences, from sequence {first} on"));
-        }
-    }
-    check
+        let (next, first, count) = (node + 1, apart.next()? + 1, 1 + apart.count());
+        Some(format!("nodes {node} and {next} differ at {count} sequences, from sequence {first} on"))
+    });
+    Check::of("histories", histories.iter().map(Vec::len).sum(), violations)
 }
 
 /// Lists how many items each check examined.
-pub(crate) fn looked(report: &Report, own: &[Own]) -> Vec<CheckStats> {
-    let shared = report.checks().iter().map(|check| CheckStats {
+pub(crate) fn looked(report: &Report) -> Vec<CheckStats> {
+    let stats = |check: &Check| CheckStats {
         check: check.name().to_owned(),
         items: check.items(),
         violations: check.violations().len(),
-    });
-    let own = own.iter().map(|check| CheckStats {
-        check: check.name.to_owned(),
-        items: check.items,
-        violations: check.violations.len(),
-    });
-    shared.chain(own).collect()
+    };
+    report.checks().iter().map(stats).collect()
 }
 
 #[cfg(test)]
@@ -282,7 +226,7 @@ mod tests {
     #[test]
     fn the_manual_defines_every_acceptance_check() {
         let report = checker::check(&Evidence::default(), &Record::default(), &checker::Expected::default());
-        let (looked, manual) = (looked(&report, &[]), include_str!("../../../docs/reliability.md"));
+        let (looked, manual) = (looked(&report), include_str!("../../../docs/reliability.md"));
         assert!(looked.len() >= 7 && looked.iter().all(|it| manual.contains(&format!("`{}`", it.check))), "{looked:?}");
     }
 
@@ -315,7 +259,7 @@ mod tests {
     fn a_redelivery_or_a_consumer_without_events_is_a_violation() {
         let of = |events, delivered| Deliveries { service: "orders".to_owned(), events, delivered };
         assert!(deliveries(&[of(5, 5), of(7, 7)]).is_clean());
-        assert_eq!(deliveries(&[of(5, 5), of(7, 8)]).violations, ["the 7 events of orders took 8 deliveries"]);
+        assert_eq!(deliveries(&[of(5, 5), of(7, 8)]).violations(), ["the 7 events of orders took 8 deliveries"]);
         assert!(!deliveries(&[of(5, 5), of(0, 0)]).is_clean() && !deliveries(&[]).is_clean());
     }
 
@@ -323,7 +267,7 @@ mod tests {
     fn nodes_with_equal_counts_but_different_messages_are_a_violation() {
         let of = |nodes: [&str; 3]| histories(Ok(nodes.map(|node| node.bytes().map(Into::into).collect()).into()));
         assert!(of(["abc", "abc", "abc"]).is_clean());
-        assert_eq!(of(["abc", "abc", "axy"]).violations, ["nodes 1 and 2 differ at 2 sequences, from sequence 2 on"]);
+        assert_eq!(of(["abc", "abc", "axy"]).violations(), ["nodes 1 and 2 differ at 2 sequences, from sequence 2 on"]);
         assert!(!of(["ab", "abc", "abc"]).is_clean() && !of(["", "", ""]).is_clean());
         assert!(!histories(Err(anyhow::anyhow!("it does not lead"))).is_clean());
     }

@@ -14,17 +14,24 @@ pub struct Check {
 }
 
 impl Check {
-    pub(super) fn new(name: &'static str) -> Check {
-        Check { name, items: 0, violations: Vec::new() }
+    /// A check that has examined nothing yet.
+    #[must_use]
+    pub fn new(name: &'static str) -> Check {
+        Check::of(name, 0, [])
+    }
+
+    /// A check that is complete.
+    pub fn of(name: &'static str, items: usize, violations: impl IntoIterator<Item = String>) -> Check {
+        Check { name, items, violations: violations.into_iter().collect() }
     }
 
     /// Counts one examined item.
-    pub(super) fn item(&mut self) {
+    pub fn item(&mut self) {
         self.items += 1;
     }
 
     /// Notes a violation unless `holds`.
-    pub(super) fn ensure(&mut self, holds: bool, violation: impl FnOnce() -> String) {
+    pub fn ensure(&mut self, holds: bool, violation: impl FnOnce() -> String) {
         if !holds {
             self.violations.push(violation());
         }
@@ -52,6 +59,12 @@ impl Check {
     pub fn violations(&self) -> Vec<String> {
         if self.items == 0 { vec!["the check looked at nothing".to_owned()] } else { self.violations.clone() }
     }
+
+    /// Whether it examined something and found no violation.
+    #[must_use]
+    pub fn is_clean(&self) -> bool {
+        self.violations().is_empty()
+    }
 }
 
 /// All checks of one run.
@@ -65,6 +78,11 @@ impl Report {
         Report { checks }
     }
 
+    /// Adds the checks that only one suite makes.
+    pub fn extend(&mut self, checks: Vec<Check>) {
+        self.checks.extend(checks);
+    }
+
     /// The result of each check.
     #[must_use]
     pub fn checks(&self) -> &[Check] {
@@ -74,13 +92,13 @@ impl Report {
     /// Whether every check examined something and found no violation.
     #[must_use]
     pub fn is_clean(&self) -> bool {
-        self.checks.iter().all(|check| check.violations().is_empty())
+        self.checks.iter().all(Check::is_clean)
     }
 
     /// The names of the checks that failed.
     #[must_use]
     pub fn broken(&self) -> Vec<&'static str> {
-        self.checks.iter().filter(|check| !check.violations().is_empty()).map(Check::name).collect()
+        self.checks.iter().filter(|check| !check.is_clean()).map(Check::name).collect()
     }
 }
 

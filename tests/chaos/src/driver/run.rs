@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use acceptance::checker;
+use acceptance::checker::{self, Check};
 use acceptance::shop::{Bed, Broker, Placed, Replica, Service, Shop, Workload};
 use anyhow::{Context, Result, anyhow};
 use futures_util::future::try_join_all;
@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{books, commits, histories, keep, load, tally, topology};
 use crate::coverage;
-use crate::invariants::{self, Own};
+use crate::invariants;
 use crate::outcome::{Fired, Outcome, Tally, Verdict};
 use crate::schedule::{Event, Fault, Schedule};
 
@@ -178,14 +178,14 @@ impl Run<'_> {
     }
 
     /// Runs all checks, and sets the verdict.
-    async fn judge(&self, placed: &[Placed], mut books: Own, seen: &mut Seen) -> Result<()> {
+    async fn judge(&self, placed: &[Placed], mut books: Check, seen: &mut Seen) -> Result<()> {
         let evidence = self.shop.evidence().await.context("collect the evidence")?;
         let (record, expected) = (self.shop.record().clone(), self.shop.expected().clone());
-        let report = checker::check(&evidence, &record, &expected);
+        let mut report = checker::check(&evidence, &record, &expected);
         let ends = invariants::ends(placed, &evidence);
         let bounded = invariants::bounded(self.shop).await.context("check for leaked resources")?;
         let panics = self.schedule.events.iter().any(|event| event.what.panics());
-        books.look(self.shop).await;
+        invariants::books(&mut books, self.shop).await;
         let mut own = vec![ends, bounded, books, invariants::answers(&self.shop.answers(), panics)];
         own.push(invariants::processes(self.shop.all_replicas().count(), &seen.tally.crashes, panics));
         // A delivery whose commit a failover has lost is rightly handled, and logged, a second time.
@@ -207,11 +207,11 @@ impl Run<'_> {
             own.push(invariants::replicas(cluster).await);
             own.push(invariants::histories(histories::of_each_node(cluster).await));
         }
-        seen.looked = invariants::looked(&report, &own);
-        let broken: Vec<String> = own.iter().filter(|check| !check.is_clean()).map(ToString::to_string).collect();
+        report.extend(own);
+        seen.looked = invariants::looked(&report);
         let not_struck = coverage::not_struck(self.schedule, &seen.tally);
-        if !report.is_clean() || !broken.is_empty() {
-            seen.verdict = Verdict::Broken(format!("{report}{}", broken.concat()));
+        if !report.is_clean() {
+            seen.verdict = Verdict::Broken(report.to_string());
         } else if !not_struck.is_empty() {
             seen.verdict = Verdict::NotStruck(format!("armed, but never fired: {}", not_struck.join(", ")));
         }
