@@ -1,7 +1,7 @@
 //! `explore`: runs every distinct interleaving of a flow's steps in a replay's sandbox, and checks how each ends.
 //!
-//! [`search`] walks the interleavings that [`steps`] allows. The [`explorer`] remembers what each step did in each state of its service, and
-//! has the [`runner`] run a new one, on a [`database`] that is rewound to that state.
+//! [`search`] walks the interleavings that [`steps`] allows. The [`explorer`] remembers what each step did in each state of its
+//! service, and has the [`runner`] run a new one, on a [`database`] that is rewound to that state.
 
 mod checks;
 mod database;
