@@ -15,6 +15,7 @@ mod vocabulary;
 mod words;
 
 use std::fmt;
+use std::panic::resume_unwind;
 
 use crate::tree::Tree;
 use budget::Ratchet;
@@ -67,19 +68,26 @@ impl Tidy {
 }
 
 fn check(tree: &Tree, graph: &Graph) -> anyhow::Result<Vec<Finding>> {
-    let mut findings = arrows::check(graph);
-    findings.extend(manifest::check(tree, graph));
-    findings.extend(rust::check(tree));
-    findings.extend(layers::check(tree));
-    findings.extend(guarded::check(tree));
-    findings.extend(budget::check(tree, &Ratchet::read(tree)?));
-    findings.extend(words::check(tree));
-    findings.extend(vocabulary::check(tree));
-    findings.extend(sql::check(tree));
-    findings.extend(transactions::check(tree));
-    findings.extend(documents::check(tree));
-    findings.extend(variables::check(tree));
-    Ok(findings)
+    let ratchet = Ratchet::read(tree)?;
+    let rules: [&(dyn Fn() -> Vec<Finding> + Sync); _] = [
+        &|| arrows::check(graph),
+        &|| manifest::check(tree, graph),
+        &|| rust::check(tree),
+        &|| layers::check(tree),
+        &|| guarded::check(tree),
+        &|| budget::check(tree, &ratchet),
+        &|| words::check(tree),
+        &|| vocabulary::check(tree),
+        &|| sql::check(tree),
+        &|| transactions::check(tree),
+        &|| documents::check(tree),
+        &|| variables::check(tree),
+    ];
+    // Several rules parse every source, which takes seconds.
+    Ok(std::thread::scope(|scope| {
+        let running = rules.map(|rule| scope.spawn(rule));
+        running.into_iter().flat_map(|rule| rule.join().unwrap_or_else(|panic| resume_unwind(panic))).collect()
+    }))
 }
 
 #[cfg(test)]
