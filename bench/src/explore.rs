@@ -28,7 +28,7 @@ impl Size {
         report.section(&format!("Behaviour diff: {} confirmed orders", self.flows));
         let (shop, folder) = (Shop::start().await?, tempfile::tempdir()?);
         let files = ["one", "all"].map(|name| folder.path().join(name).display().to_string());
-        let flow = shop.send(self.flows, RATE).await?.orders.first().context("no order")?.to_string();
+        let flow = shop.send(self.flows, RATE).await?.first().context("no order")?.to_string();
         shop.rest().await?;
         meshctl(Some(&shop.nats()), &["capture", &flow, "-o", &files[0]])?;
         let captured = meshctl(Some(&shop.nats()), &["capture", "--state", "completed", "-o", &files[1]])?.report;

@@ -8,7 +8,6 @@ mod ceiling;
 mod consume;
 mod cores;
 mod drain;
-mod drained;
 mod event;
 mod explore;
 mod growth;
@@ -20,13 +19,9 @@ mod memory;
 mod observer;
 mod occupancy;
 mod orders;
-mod pacing;
 mod page;
-mod peers;
 mod plot;
-mod pure;
 mod raw;
-mod rebuild;
 mod replay;
 mod replicas;
 mod report;
@@ -36,8 +31,6 @@ mod sagas;
 mod scheduled;
 mod shop;
 mod sidecar;
-mod snapshot;
-mod soak;
 mod textbook;
 mod verify;
 
@@ -90,75 +83,61 @@ struct Size {
 
 #[derive(Debug, Clone, PartialEq, Subcommand)]
 enum Benchmark {
-    /// Whole sagas on the mesh, Restate and DBOS, goal: ahead of Restate; and the memory of the services
+    /// Whole sagas on the mesh, Restate and DBOS, and the memory of the services
     #[command(aliases = ["p6", "p10"])]
     Sagas(Sagas),
-    /// The shop at three times its capacity, goals: 80 % of its best throughput, 64 MiB, quick refusals
+    /// The shop at three times its capacity
     Overload(Overload),
     /// One system of `sagas` or `overload`, inside its network namespace
     #[command(hide = true)]
     Trial(sagas::trial::Child),
-    /// Relay against bare publishing, goals: 85 % of atomic batches and 7 times pipelined singles
+    /// Relay against bare publishing
     #[command(alias = "p1")]
     Relay,
-    /// `relay` with three servers and a replicated stream, goal: 85 % of the faster bare method
+    /// `relay` with three servers and a replicated stream
     #[command(alias = "p1-r3")]
     RelayReplicated,
-    /// `relay` with the default sync of nats-server, goal: 85 % of the faster bare method
+    /// `relay` with the default sync of nats-server
     #[command(alias = "p2")]
     RelayDefaultSync,
-    /// Relay against the textbook poller, goal: at least 100 times
+    /// Relay against the textbook poller
     #[command(alias = "p3")]
     Polling,
     /// Latency from commit to stored in the stream, at 200 events per second
     #[command(alias = "p4")]
     Latency,
-    /// Consumer against the textbook consumer, goals: at least 8 and 25 times
+    /// Consumer against the textbook consumer
     #[command(alias = "p5")]
     Consumer,
-    /// Relay while a snapshot is held, goal: at least 80 % of its speed without
-    #[command(alias = "p7")]
-    Snapshot,
-    /// Relay over backlogs and consumer over inboxes of growing size, goal: within 15 %
+    /// Relay over backlogs and consumer over inboxes of growing size
     #[command(alias = "p8")]
     Growth,
     /// One of the sizes of `growth`
     #[command(hide = true)]
     Filled(growth::Filled),
-    /// Relay against outboxes of other projects, goal: ahead of every one; needs Python 3.11 and Node.js 20
-    #[command(alias = "p9")]
-    Outboxes,
-    /// Four replicas against one, goals: 3.4 times the events; a takeover in 1 s after SIGTERM and in 10 s after SIGKILL
+    /// Four replicas against one, and the time of a takeover after SIGTERM and SIGKILL
     Replicas,
     /// One process of `replicas`
     #[command(hide = true)]
     Replica(replicas::Replica),
     /// The most that one stream stores and delivers, on one server and on three
     Stream,
-    /// Everything from `sagas` to `outboxes`
+    /// Everything from `sagas` to `growth`
     All,
-    /// Whole flows at 70 % of capacity for 20 minutes, goal: no leaks
-    Soak(soak::Soak),
-    /// Capture and replay, goals: one flow of a long stream in 2 s and 10 s, 10,000 flows in 128 MiB
+    /// Capture and replay of one flow of a long stream, and the capture of 10,000 flows
     Replay(replay::Size),
     /// An exploration, and a replay of 1,000 flows, each against one replay
     Explore(explore::Size),
-    /// The observer with a million flows, goals: pages in 50 ms, 5,000 events a second, live in 1 s, 128 MiB
+    /// The observer with a million flows
     Observer(observer::Size),
-    /// A million pending scheduled events, goal: everything else keeps 90 % of its speed
+    /// Relay, consumer and scheduling with a million pending scheduled events against none
     Scheduled(scheduled::Size),
-    /// A saga's step against a subscriber with one statement, goal: 80 % of its speed, also with a million states
+    /// A saga's step against a subscriber with one statement, also with a million states
     SagaState(saga_state::Size),
-    /// Rebuilding a subscriber from a million events, goal: 80 % of the speed of consuming them
-    Rebuild(rebuild::Size),
-    /// A paused subscriber with a backlog of --rows, and its rate limit on two replicas, goal: within 10 %
-    Pacing,
-    /// One event behind 10,000 of another key or tenant, goals: handled within 5 s; the busy key keeps half of its speed
+    /// One event behind 10,000 of another key or tenant
     Isolation,
-    /// A TypeScript subscriber behind the sidecar, goals: half the speed of one in Rust, 64 MiB
+    /// A TypeScript subscriber behind the sidecar against one in Rust
     Sidecar(sidecar::Size),
-    /// Import the latest results of `pure` into the results file
-    Criterion,
     /// Write the tables of docs/performance.md, and docs/performance/details.md with its plots, from docs/performance/results.json
     Page,
 }
@@ -197,13 +176,7 @@ async fn run() -> anyhow::Result<()> {
                 Benchmark::Polling,
                 Benchmark::Latency,
                 Benchmark::Consumer,
-            ] {
-                one.measure(&mut report, size).await?;
-            }
-            for one in [
-                Benchmark::Snapshot,
                 Benchmark::Growth,
-                Benchmark::Outboxes,
                 Benchmark::Sagas(Sagas::default()),
                 Benchmark::Overload(Overload::default()),
             ] {
@@ -229,22 +202,16 @@ impl Benchmark {
             Self::Polling => drain::against_textbook(report, runs, rows).await,
             Self::Latency => latency::commit_to_stored(report, runs).await,
             Self::Consumer => consume::against_textbook(report, runs, rows).await,
-            Self::Snapshot => snapshot::held(report, runs, rows).await,
             Self::Growth => growth::against_size(report, runs).await,
-            Self::Outboxes => peers::against_peers(report, runs, rows).await,
             Self::Replicas => replicas::measure(report, runs).await,
             Self::Stream => ceiling::of_one_stream(report, runs, rows).await,
-            Self::Soak(soak) => soak.run(report).await,
             Self::Explore(size) => size.measure(report, runs).await,
             Self::Replay(size) => size.measure(report, runs).await,
             Self::Observer(size) => size.measure(report, runs).await,
             Self::SagaState(size) => saga_state::measure(report, runs, size).await,
             Self::Scheduled(size) => size.measure(report, runs, rows).await,
-            Self::Rebuild(size) => size.measure(report, runs).await,
-            Self::Pacing => pacing::measure(report, runs, rows).await,
             Self::Isolation => isolation::measure(report, runs).await,
             Self::Sidecar(size) => sidecar::measure(report, runs, size).await,
-            Self::Criterion => pure::measured(report),
             // These are not benchmarks themselves.
             Self::All | Self::Filled(_) | Self::Trial(_) | Self::Replica(_) | Self::Page => Ok(()),
         }

@@ -2,25 +2,16 @@
 
 use anyhow::Context;
 
-/// The resident memory of a process in MiB.
-pub(crate) fn resident(pid: u32) -> anyhow::Result<f64> {
-    status(&pid.to_string(), "VmRSS:")
-}
-
 /// The peak resident memory of this process, in MiB.
 pub(crate) fn peak() -> anyhow::Result<f64> {
-    status("self", "VmHWM:")
+    peak_of(std::process::id())
 }
 
-/// The peak resident memory of another process, in MiB.
+/// The peak resident memory of a process, in MiB.
 pub(crate) fn peak_of(pid: u32) -> anyhow::Result<f64> {
-    status(&pid.to_string(), "VmHWM:")
-}
-
-fn status(process: &str, what: &str) -> anyhow::Result<f64> {
-    let path = format!("/proc/{process}/status");
+    let path = format!("/proc/{pid}/status");
     let status = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}: has it ended?"))?;
-    let found = status.lines().find_map(|line| line.strip_prefix(what));
-    let kib: f64 = found.with_context(|| format!("{path} has no {what}"))?.trim().trim_end_matches(" kB").parse()?;
+    let found = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let kib: f64 = found.with_context(|| format!("{path} has no VmHWM"))?.trim().trim_end_matches(" kB").parse()?;
     Ok(kib / 1_024.0)
 }

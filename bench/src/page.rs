@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 
 use crate::plot;
-use crate::report::{Figure, Results, Section, Timeline};
+use crate::report::{Figure, Results, Section};
 
 /// Ends a generated part of the page.
 const END: &str = "<!-- end -->";
@@ -42,7 +42,7 @@ impl Paths {
     fn generated(&self) -> anyhow::Result<Generated> {
         let Results { mut benchmarks } = Results::read(&self.folder.join("results.json"))?;
         let mut plots: BTreeMap<_, _> =
-            benchmarks.iter().map(|(name, section)| (name.clone(), plots_of(name, section))).collect();
+            benchmarks.iter().map(|(name, section)| (name.clone(), plot_of(section))).collect();
         let captions: Vec<_> = benchmarks.values().map(Section::caption).collect();
 
         let (mut sagas, mut headlines) = (String::new(), String::new());
@@ -53,7 +53,8 @@ impl Paths {
         let (mut details, mut files) = (DETAILS_HEAD.to_owned(), Vec::new());
         for ((name, section), caption) in benchmarks.iter().zip(captions) {
             write!(details, "\n## {name}\n\n{caption}\n\n")?;
-            for (file, plot) in plots.remove(name).unwrap_or_default() {
+            if let Some(plot) = plots.remove(name).flatten() {
+                let file = format!("{}.svg", name.to_lowercase().replace(' ', "-"));
                 write!(details, "![{name}]({file})\n\n")?;
                 files.push((file, plot));
             }
@@ -87,27 +88,13 @@ fn fill(page: &str, part: &str, content: &str) -> anyhow::Result<String> {
     Ok(format!("{before}{begin}\n{content}\n{END}{after}"))
 }
 
-/// Plots rates as bars, and timelines as lines with one plot per kind of measurement.
-fn plots_of(name: &str, section: &Section) -> Vec<(String, String)> {
-    let file = name.to_lowercase().replace(' ', "-");
+/// Plots the rates of a benchmark as bars, if it has several.
+fn plot_of(section: &Section) -> Option<String> {
     let is_rate =
         |figure: &&Figure| ["events/s", "messages/s", "rows/s"].iter().any(|unit| figure.name.ends_with(unit));
     let mut rates: Vec<&Figure> = section.figures.iter().filter(is_rate).collect();
     rates.sort_by(|one, two| two.median.total_cmp(&one.median));
-    let mut plots = Vec::new();
-    if rates.len() > 1 {
-        plots.push((format!("{file}.svg"), plot::bars(&rates)));
-    }
-    let kind =
-        |timeline: &Timeline| timeline.name.split_once(", ").map(|(_, kind)| kind.to_owned()).unwrap_or_default();
-    let mut kinds: Vec<String> = section.timelines.iter().map(kind).collect();
-    kinds.sort_unstable();
-    kinds.dedup();
-    for wanted in kinds {
-        let lines: Vec<&Timeline> = section.timelines.iter().filter(|timeline| kind(timeline) == wanted).collect();
-        plots.push((format!("{file}-{}.svg", wanted.replace(' ', "-")), plot::lines(&lines)));
-    }
-    plots
+    (rates.len() > 1).then(|| plot::bars(&rates))
 }
 
 #[cfg(test)]

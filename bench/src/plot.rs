@@ -1,8 +1,8 @@
-//! Draws SVG plots: bars with their spread, and lines over time. They are legible on light and dark pages.
+//! Draws SVG bar charts. They are legible on light and dark pages.
 
 use std::fmt::Write;
 
-use crate::report::{Figure, Timeline};
+use crate::report::Figure;
 
 const WIDTH: f64 = 760.0;
 /// The x coordinate where bars begin; their labels are to the left.
@@ -10,10 +10,7 @@ const LEFT: f64 = 330.0;
 /// Room for the numbers to the right of the bars.
 const RIGHT: f64 = 90.0;
 const ROW: f64 = 26.0;
-const LINES_HEIGHT: f64 = 260.0;
-const MARGIN: f64 = 50.0;
-/// The Okabe-Ito palette, which colour-blind readers can distinguish.
-const COLOURS: [&str; 6] = ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9"];
+const COLOUR: &str = "#0072b2";
 
 /// One bar for each figure, with a line from its lowest to its highest run.
 pub(crate) fn bars(figures: &[&Figure]) -> String {
@@ -24,11 +21,10 @@ pub(crate) fn bars(figures: &[&Figure]) -> String {
         let (top, middle) = (row * ROW + 6.0, row * ROW + 13.0);
         text(&mut body, (LEFT - 8.0, middle + 4.0), "end", &figure.name);
         let (median, low, high) = (x(figure.median), x(figure.min), x(figure.max));
-        let colour = COLOURS[0];
         element(
             &mut body,
             format_args!(
-                "<rect x=\"{LEFT}\" y=\"{top}\" width=\"{:.1}\" height=\"14\" fill=\"{colour}\"/>",
+                "<rect x=\"{LEFT}\" y=\"{top}\" width=\"{:.1}\" height=\"14\" fill=\"{COLOUR}\"/>",
                 median - LEFT
             ),
         );
@@ -41,44 +37,6 @@ pub(crate) fn bars(figures: &[&Figure]) -> String {
         text(&mut body, (high + 8.0, middle + 4.0), "start", &number(figure.median));
     }
     picture(figures.len() as f64 * ROW, &body)
-}
-
-/// One line per timeline. All share one unit, and the axis starts at zero.
-pub(crate) fn lines(timelines: &[&Timeline]) -> String {
-    let points = || timelines.iter().flat_map(|timeline| &timeline.points);
-    let last = points().map(|(seconds, _)| *seconds).fold(f64::MIN_POSITIVE, f64::max);
-    let most = points().map(|(_, value)| *value).fold(1.0, f64::max) * 1.05;
-    let bottom = LINES_HEIGHT - 30.0;
-    let x = |seconds: f64| MARGIN + seconds / last * (WIDTH - 2.0 * MARGIN);
-    let y = |value: f64| bottom - value / most * (bottom - 30.0);
-    let mut body = String::new();
-    let unit = timelines.first().map(|timeline| timeline.unit.as_str()).unwrap_or_default();
-    element(&mut body, format_args!("<path class=\"axis\" d=\"M{MARGIN} 30V{bottom}H{:.1}\"/>", WIDTH - MARGIN));
-    text(&mut body, (MARGIN - 6.0, 34.0), "end", &number(most));
-    text(&mut body, (MARGIN - 6.0, bottom), "end", "0");
-    text(&mut body, (WIDTH - MARGIN, bottom + 18.0), "end", &format!("{:.1} minutes", last / 60.0));
-    text(&mut body, (MARGIN, bottom + 18.0), "start", unit);
-    let step = (WIDTH - 2.0 * MARGIN) / timelines.len().max(1) as f64;
-    for (index, timeline) in timelines.iter().enumerate() {
-        let colour = COLOURS[index % COLOURS.len()];
-        let path: Vec<String> =
-            timeline.points.iter().map(|(at, value)| format!("{:.1} {:.1}", x(*at), y(*value))).collect();
-        element(
-            &mut body,
-            format_args!(
-                "<polyline fill=\"none\" stroke=\"{colour}\" stroke-width=\"1.5\" points=\"{}\"/>",
-                path.join(" ")
-            ),
-        );
-        let from = MARGIN + index as f64 * step;
-        element(
-            &mut body,
-            format_args!("<rect x=\"{from:.1}\" y=\"6\" width=\"10\" height=\"10\" fill=\"{colour}\"/>"),
-        );
-        let name = timeline.name.split(',').next().unwrap_or_default();
-        text(&mut body, (from + 15.0, 15.0), "start", name);
-    }
-    picture(LINES_HEIGHT, &body)
 }
 
 /// Formats a number with about three significant digits and thousands separators.

@@ -48,7 +48,7 @@ impl Size {
         report.section(&format!("Replay: one flow before {events} other events, and {flows} flows at once"));
         let (shop, folder) = (Shop::start().await?, tempfile::tempdir()?);
         let (nats, file) = (shop.nats(), folder.path().join("flows.jsonl").display().to_string());
-        let flow = shop.send(1, RATE).await?.orders.first().context("no order")?.to_string();
+        let flow = shop.send(1, RATE).await?.first().context("no order")?.to_string();
         shop.rest().await?;
         fill(&nats, events).await?;
 

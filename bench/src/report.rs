@@ -47,15 +47,6 @@ pub(crate) struct Figure {
     pub(crate) aim: Option<Aim>,
 }
 
-/// The values of one measurement over the course of a run.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Timeline {
-    pub(crate) name: String,
-    pub(crate) unit: String,
-    /// Seconds since the beginning, and the value then.
-    pub(crate) points: Vec<(f64, f64)>,
-}
-
 /// The results of one benchmark.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Section {
@@ -64,14 +55,12 @@ pub(crate) struct Section {
     pub(crate) build: String,
     pub(crate) machine: String,
     pub(crate) figures: Vec<Figure>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) timelines: Vec<Timeline>,
 }
 
 /// The results file: the latest results of each benchmark.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Results {
-    /// By the benchmark's name: `Relay`, `Soak`.
+    /// By the benchmark's name: `Relay`, `Sagas`.
     pub(crate) benchmarks: BTreeMap<String, Section>,
 }
 
@@ -174,12 +163,6 @@ impl Report {
 
     pub(crate) fn series(&mut self, series: &Series) {
         self.add(series.figure(None));
-    }
-
-    pub(crate) fn timeline(&mut self, timeline: Timeline) {
-        if let Some((_, section)) = self.sections.last_mut() {
-            section.timelines.push(timeline);
-        }
     }
 
     fn add(&mut self, figure: Figure) {

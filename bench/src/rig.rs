@@ -42,13 +42,6 @@ pub(crate) struct Rig {
 
 const DATABASE: &str = "bench";
 
-/// The resources of a peer: its own database, stream and subject.
-pub(crate) struct Place {
-    pub(crate) database: String,
-    pub(crate) stream: String,
-    pub(crate) subject: String,
-}
-
 impl Rig {
     /// Makes PostgreSQL flush all dirty pages.
     pub(crate) async fn checkpoint(&self) -> anyhow::Result<()> {
@@ -77,21 +70,9 @@ impl Rig {
         Ok(Self { postgres, nats, pool })
     }
 
-    /// The database URL for the superuser.
-    pub(crate) fn superuser_url(&self) -> String {
-        self.postgres.url(DATABASE)
-    }
-
-    /// Creates an empty database and an empty stream configured like the event stream, both called `name`.
-    pub(crate) async fn peer_resources(&self, name: &str) -> anyhow::Result<Place> {
-        self.postgres.create_role_database(name, name).await?;
-        let subject = self.another_stream(name).await?;
-        Ok(Place { database: self.postgres.url_for(name, name), stream: name.to_owned(), subject })
-    }
-
     /// Creates an empty stream configured like the event stream, and returns its only subject.
     pub(crate) async fn another_stream(&self, name: &str) -> anyhow::Result<String> {
-        let subject = format!("peer.{name}");
+        let subject = format!("baseline.{name}");
         let mut config = stream();
         config["name"] = json!(name);
         config["subjects"] = json!([subject]);

@@ -23,8 +23,8 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
+use crate::cargo;
 use crate::orders::{self, Client, Workload};
-use crate::{cargo, verify};
 
 const WORKLOAD: Workload = Workload::SPREAD;
 /// The most requests in flight. At this limit the order rate falls behind.
@@ -39,26 +39,12 @@ pub(crate) struct Shop {
     client: Client,
     broker: Broker,
     ends: Confirmations,
-    /// The pool of each service that has a database, by service name.
-    pub(crate) databases: Vec<(String, PgPool)>,
-    placed: Arc<AtomicU64>,
+    /// The pool of each service that has a database.
+    databases: Vec<PgPool>,
+    placed: AtomicU64,
     // Dropped before `_logs`, so that the processes stop before their log folder is removed.
     mesh: DevMesh,
     _logs: TempDir,
-}
-
-/// The orders placed by one [`Shop::send`].
-pub(crate) struct Sent {
-    pub(crate) orders: Vec<Uuid>,
-    /// From the first request to the last answer.
-    pub(crate) took: Duration,
-}
-
-/// Counts unconfirmed orders while the load is running.
-#[derive(Clone)]
-pub(crate) struct Progress {
-    placed: Arc<AtomicU64>,
-    seen: Seen,
 }
 
 /// The orders whose confirmation was read from the stream.
@@ -86,15 +72,15 @@ impl Shop {
         let mesh = DevMesh::start(&options).await?;
         let broker = Broker::connect(&mesh.target(), OPERATOR).await?;
         let mut databases = Vec::new();
-        for (service, replicas) in mesh.record().services {
+        for replicas in mesh.record().services.into_values() {
             if let Some(url) = replicas.into_iter().find_map(|replica| replica.database_url) {
-                databases.push((service, PgPool::connect(&url).await?));
+                databases.push(PgPool::connect(&url).await?);
             }
         }
         let (client, target) = (Client::new()?, mesh.target());
         let ends = Confirmations::read(&broker.jetstream).await?;
         WORKLOAD.seed(&client, target.http_url("payments")?, target.http_url("inventory")?).await?;
-        Ok(Self { client, broker, ends, databases, placed: Arc::default(), mesh, _logs: logs })
+        Ok(Self { client, broker, ends, databases, placed: AtomicU64::new(0), mesh, _logs: logs })
     }
 
     /// The connection details of the shop's broker.
@@ -102,19 +88,9 @@ impl Shop {
         self.mesh.record().nats
     }
 
-    /// The services' processes by their names.
-    pub(crate) fn processes(&self) -> Vec<(String, u32)> {
-        let services = self.mesh.record().services.into_iter();
-        services.flat_map(|(name, replicas)| replicas.into_iter().map(move |one| (name.clone(), one.pid))).collect()
-    }
-
-    /// A live view of the orders' progress.
-    pub(crate) fn progress(&self) -> Progress {
-        Progress { placed: Arc::clone(&self.placed), seen: Arc::clone(&self.ends.seen) }
-    }
-
     /// Places `count` orders at `rate` per second, without waiting for earlier ones to finish. A refused order is retried.
-    pub(crate) async fn send(&self, count: u64, rate: f64) -> anyhow::Result<Sent> {
+    /// Returns their ids.
+    pub(crate) async fn send(&self, count: u64, rate: f64) -> anyhow::Result<Vec<Uuid>> {
         let url = format!("{}/orders", self.mesh.target().http_url("orders")?);
         let room = Arc::new(Semaphore::new(AT_ONCE));
         let begun = Instant::now();
@@ -136,24 +112,23 @@ impl Shop {
         while let Some(placed) = requests.join_next().await {
             orders.push(placed??);
         }
-        Ok(Sent { orders, took: begun.elapsed() })
+        Ok(orders)
     }
 
-    /// Waits until all orders, deliveries and outbox rows are done, and returns how long that took.
-    pub(crate) async fn rest(&self) -> anyhow::Result<Duration> {
-        let begun = Instant::now();
+    /// Waits until all orders, deliveries and outbox rows are done.
+    pub(crate) async fn rest(&self) -> anyhow::Result<()> {
         testkit::wait::until("the shop to come to rest", REST_WITHIN, || async {
             let open = self.open().await.map_err(|error| format!("{error:#}"))?;
             if open == 0 { Ok(()) } else { Err(format!("{open} orders and deliveries are open")) }
         })
         .await?;
-        Ok(begun.elapsed())
+        Ok(())
     }
 
     /// Counts unconfirmed orders or, once there are none, pending deliveries and non-empty outboxes.
-    pub(crate) async fn open(&self) -> anyhow::Result<u64> {
+    async fn open(&self) -> anyhow::Result<u64> {
         ensure!(!self.ends.reading.is_finished(), "the stream cannot be read any more");
-        let mut open = self.progress().open();
+        let mut open = self.placed.load(Ordering::Relaxed).saturating_sub(lock(&self.ends.seen).len() as u64);
         if open > 0 {
             return Ok(open);
         }
@@ -162,36 +137,11 @@ impl Shop {
             let durable = stream.consumer_info(service).await?;
             open += durable.num_pending + durable.num_ack_pending as u64;
         }
-        for (_, database) in &self.databases {
+        for database in &self.databases {
             let waits: bool = sqlx::query_scalar("select exists (select from mesh.outbox)").fetch_one(database).await?;
             open += u64::from(waits);
         }
         Ok(open)
-    }
-
-    /// Checks that the stream holds every order's events once and in order, and that there are no dead letters.
-    pub(crate) async fn verify(&self) -> anyhow::Result<()> {
-        let placed = usize::try_from(self.placed.load(Ordering::Relaxed))?;
-        verify::stream_holds(&self.broker.jetstream, placed * EVENTS_OF_AN_ORDER).await?;
-        for (service, database) in &self.databases {
-            let dead_letters: i64 =
-                sqlx::query_scalar("select count(*) from mesh.dead_letter").fetch_one(database).await?;
-            ensure!(dead_letters == 0, "{service} has {dead_letters} dead letters");
-        }
-        Ok(())
-    }
-
-    pub(crate) async fn stop(self) -> anyhow::Result<()> {
-        // Disconnect first, or the client would report the loss of its server.
-        drop((self.ends, self.broker));
-        self.mesh.stop().await
-    }
-}
-
-impl Progress {
-    /// Orders that are placed but not yet confirmed.
-    pub(crate) fn open(&self) -> u64 {
-        self.placed.load(Ordering::Relaxed).saturating_sub(lock(&self.seen).len() as u64)
     }
 }
 

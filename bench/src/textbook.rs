@@ -1,6 +1,8 @@
 //! Implements the textbook outbox of blog posts and many libraries: a status column, a poll every 500 ms, 100 rows `for update
 //! skip locked` by age, published and marked one by one.
 
+mod order;
+
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
@@ -9,7 +11,6 @@ use async_nats::jetstream::message::PublishMessage;
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use crate::drained::{self, Drained};
 use crate::rig::Rig;
 
 /// The poll interval.
@@ -18,7 +19,7 @@ const POLL: Duration = Duration::from_millis(500);
 /// Rows per poll.
 const BATCH: i64 = 100;
 
-/// The poller's own stream, as every peer has one.
+/// The poller's own stream.
 const STREAM: &str = "textbook";
 
 const SCHEMA: &str = "
@@ -37,13 +38,6 @@ const SCHEMA: &str = "
 
 /// Events per second over `time`, with a backlog that does not run out. Fails unless every event is stored once and in key order.
 pub(crate) async fn rate(rig: &Rig, rows: usize, time: Duration) -> anyhow::Result<f64> {
-    let Drained { rate, reordered } = drain(rig, rows, time).await?;
-    ensure!(reordered == 0, "one poller stored {reordered} events after later ones of their keys");
-    Ok(rate)
-}
-
-/// Drains a separate backlog into a separate stream for at most `time`.
-pub(crate) async fn drain(rig: &Rig, rows: usize, time: Duration) -> anyhow::Result<Drained> {
     sqlx::raw_sql(SCHEMA).execute(&rig.pool).await?;
     // Give the rows increasing timestamps, as sequential commits would.
     sqlx::query(
@@ -67,7 +61,9 @@ pub(crate) async fn drain(rig: &Rig, rows: usize, time: Duration) -> anyhow::Res
     }
     let rate = published as f64 / begun.elapsed().as_secs_f64();
     // The stream must hold exactly the oldest `published` events.
-    Ok(Drained { rate, reordered: drained::reordered(rig, STREAM, published).await? })
+    let reordered = order::reordered(rig, STREAM, published).await?;
+    ensure!(reordered == 0, "one poller stored {reordered} events after later ones of their keys");
+    Ok(rate)
 }
 
 async fn poll(pool: &PgPool, jetstream: &jetstream::Context, subject: &str) -> anyhow::Result<usize> {

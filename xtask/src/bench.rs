@@ -8,25 +8,15 @@ use crate::tree;
 #[derive(Debug, Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct Bench {
-    /// A measure, such as sagas, relay or all; `pure` for what needs no server; `--help` lists the others
+    /// A measure, such as sagas, relay or all; `--help` lists the others
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
 }
 
 impl Bench {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
-        let mut cargo = match self.arguments.split_first() {
-            Some((first, rest)) if first == "pure" => {
-                let mut cargo = tree::cargo(&["bench", "--quiet", "--package", "bench", "--bench", "pure", "--"]);
-                cargo.args(rest);
-                cargo
-            }
-            _ => {
-                let mut cargo = tree::cargo(&["run", "--quiet", "--package", "bench"]);
-                cargo.args(tree::RELEASE).arg("--").args(&self.arguments);
-                cargo
-            }
-        };
+        let mut cargo = tree::cargo(&["run", "--quiet", "--package", "bench"]);
+        cargo.args(tree::RELEASE).arg("--").args(&self.arguments);
         tree::run(&mut cargo)
     }
 }

@@ -79,8 +79,7 @@ mod tests {
         }
         let figures = report.figures().cloned().collect();
         let [title, build, machine] = ["a load", "0a1b", "2 cores"].map(str::to_owned);
-        let (mut text, mut section) =
-            (String::new(), Section { title, build, machine, figures, timelines: Vec::new() });
+        let (mut text, mut section) = (String::new(), Section { title, build, machine, figures });
         sagas(&mut text, &mut section).unwrap();
         let expected = "\n3 runs: a load.\nCommit 0a1b on 2 cores.\n\n\
                         | | rate | p50 |\n|---|--:|--:|\n\

@@ -1,4 +1,4 @@
-//! Verifies that a peer's stream holds every event once, and counts the events that are out of order.
+//! Verifies that the poller's stream holds every event once, and counts the events that are out of order.
 
 use std::collections::{HashMap, HashSet};
 
@@ -11,15 +11,7 @@ use uuid::Uuid;
 
 use crate::rig::Rig;
 
-/// The result of a run whose stream was verified to hold every event once.
-pub(crate) struct Drained {
-    /// Events per second.
-    pub(crate) rate: f64,
-    /// Events that were stored after a later one of their key.
-    pub(crate) reordered: usize,
-}
-
-/// The body of an event, as the peers' scripts create it.
+/// The body of an event, in the poller's outbox.
 #[derive(Deserialize)]
 struct Body {
     /// The key.
@@ -37,7 +29,7 @@ struct Seen {
 }
 
 /// Reads the whole stream, and returns how many events came after a later one of their key.
-pub(crate) async fn reordered(rig: &Rig, stream: &str, committed: usize) -> anyhow::Result<usize> {
+pub(super) async fn reordered(rig: &Rig, stream: &str, committed: usize) -> anyhow::Result<usize> {
     let stream = jetstream::new(rig.nats.admin().await?).get_stream(stream).await?;
     let stored = usize::try_from(stream.cached_info().state.messages)?;
     let config =
