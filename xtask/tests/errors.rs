@@ -19,7 +19,7 @@ const SHOWN: [(&str, &str); 12] = [
     ("crates/mesh/src/nats/mod.rs", "BrokerError"),
     ("crates/mesh/src/consumer/durable.rs", "DurableError"),
     ("crates/mesh/src/store/kv/declared.rs", "DeclaredError"),
-    ("crates/mesh/src/outbox/reconcile/stored.rs", "StreamReadError"),
+    ("crates/mesh/src/nats/stream.rs", "StreamError"),
     ("crates/mesh/src/outbox/relay/row.rs", "RowError"),
     ("crates/mesh/src/postgres/schema/mod.rs", "SchemaError"),
     ("crates/mesh/src/runtime/startup.rs", "DefinitionError"),
@@ -29,7 +29,7 @@ const SHOWN: [(&str, &str); 12] = [
 ];
 
 /// Errors that are not on the page, each with where or why it is reported instead.
-const ELSEWHERE: [(&str, &str, &str); 30] = [
+const ELSEWHERE: [(&str, &str, &str); 29] = [
     ("crates/mesh/src/handler/remote.rs", "ClosedConnection", "the cause of a failed attempt behind the sidecar"),
     ("crates/mesh/src/handler/failure.rs", "Postponed", "the detail of a parked delivery"),
     ("crates/mesh/src/handler/saga/codec.rs", "StateError", "the detail of a dead letter; see the guide to sagas"),
@@ -37,7 +37,6 @@ const ELSEWHERE: [(&str, &str, &str); 30] = [
     ("crates/mesh/src/recovery/redo.rs", "Unrepeatable", "part of the detail of a dead letter `diverged`"),
     ("crates/mesh/src/delivery/remote/mod.rs", "ProgramCommits", "part of the detail of a dead letter `diverged`"),
     ("crates/mesh/src/recovery/mod.rs", "RecoveryError", "transient"),
-    ("crates/mesh/src/nats/stream.rs", "StreamError", "transient, or names its remedy"),
     ("crates/mesh/src/nats/acks.rs", "AckConnectionError", "a cause, documented with the pull that it prevents"),
     ("crates/mesh/src/base/errors.rs", "Refused", "carries the text of another error"),
     ("crates/mesh/src/base/config/check.rs", "ConfigErrors", "its problems are rows of the page"),

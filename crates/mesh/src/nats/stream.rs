@@ -1,16 +1,20 @@
-//! Reads the stream as far as a service is permitted to: its state, the service's consumer, and single messages from the leader.
+//! Reads the stream as far as a service is permitted to: its state, the service's consumer, and single messages.
+//! Requests go to the stream's leader, so that a lagging replica is never mistaken for a loss.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
+use async_nats::jetstream::stream::{DiscardPolicy, RetentionPolicy};
 use envelope::{RawMessage, Timestamp};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::serde::rfc3339;
+use uuid::Uuid;
 
 use super::replies::{Cluster, ConsumerInfo, MessageReply, StoredMessage};
 use super::{Broker, STREAM};
@@ -39,19 +43,24 @@ pub(crate) enum Consumption {
 
 /// A snapshot of the stream and the service's consumer.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Look {
+pub(crate) struct StreamState {
+    /// A recreated stream restarts its sequences.
     pub(crate) created: OffsetDateTime,
     pub(crate) first_sequence: u64,
     /// None for an empty stream.
     pub(crate) first_stored_at: Option<OffsetDateTime>,
     pub(crate) last_sequence: u64,
     pub(crate) last_stored_at: OffsetDateTime,
-    pub(crate) consumer: Option<Position>,
+    /// How long the stream keeps a message; `None` is for ever.
+    pub(crate) max_age: Option<Duration>,
+    /// Whether messages are removed only by age, as declared, and not to make room or because they were consumed.
+    pub(crate) only_ages: bool,
+    pub(crate) consumer: Option<ConsumerPosition>,
 }
 
 /// A consumer's position, in stream sequences.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Position {
+pub(crate) struct ConsumerPosition {
     pub(crate) created: OffsetDateTime,
     /// Everything up to here is acknowledged, or precedes the consumer's start.
     pub(crate) acknowledged: u64,
@@ -96,9 +105,9 @@ impl Stream {
         self.consumption == Consumption::External
     }
 
-    pub(crate) async fn look(&self) -> Result<Look, StreamError> {
+    pub(crate) async fn state(&self) -> Result<StreamState, StreamError> {
         let consumer = self.consumer().await?;
-        Look::of(&self.info(json!({})).await?, consumer.as_ref())
+        StreamState::of(&self.info(json!({})).await?, consumer.as_ref())
     }
 
     /// The subject filters of the consumer; none if it does not exist.
@@ -151,10 +160,11 @@ impl Stream {
         most: usize,
     ) -> Result<Vec<Message>, StreamError> {
         let mut page = Vec::new();
+        unread.start = unread.start.max(1);
         // Loading a sequence costs the server less than a search by subject, so search only after the first miss.
         while !unread.is_empty()
             && page.len() < most
-            && let Some(message) = self.message(json!({ "seq": unread.start.max(1) })).await?
+            && let Some(message) = self.message(json!({ "seq": unread.start })).await?
             && nats_rules::covers(filter, &message.raw.subject)
         {
             unread.start = message.sequence + 1;
@@ -205,9 +215,14 @@ impl Stream {
         found.ok_or_else(|| StreamError::Away(format!("message {sequence} is gone")))
     }
 
+    /// The id of the message at a sequence. `None` if there is no message, or if it is not an event.
+    pub(crate) async fn id_at(&self, sequence: u64) -> Result<Option<Uuid>, StreamError> {
+        Ok(self.stored(json!({ "seq": sequence })).await?.and_then(|message| message.event_id()))
+    }
+
     /// The first sequence that was not stored before `time`.
-    pub(crate) async fn find(&self, look: &Look, time: OffsetDateTime) -> Result<u64, StreamError> {
-        let (mut low, mut high, time) = (look.first_sequence, look.last_sequence + 1, Timestamp::from_offset(time));
+    pub(crate) async fn find(&self, state: &StreamState, time: OffsetDateTime) -> Result<u64, StreamError> {
+        let (mut low, mut high, time) = (state.first_sequence, state.last_sequence + 1, Timestamp::from_offset(time));
         while low < high {
             let middle = low.midpoint(high);
             match self.next("evt.>", middle).await? {
@@ -223,7 +238,8 @@ impl Stream {
         info.ok_or_else(|| StreamError::Away("it does not exist".to_owned()))
     }
 
-    async fn consumer(&self) -> Result<Option<ConsumerInfo>, StreamError> {
+    /// The server's report on the service's consumer; `None` if there is none.
+    pub(crate) async fn consumer(&self) -> Result<Option<ConsumerInfo>, StreamError> {
         if self.consumption == Consumption::Nobody || self.is_consumer_refused.load(Ordering::Relaxed) {
             return Ok(None);
         }
@@ -246,38 +262,55 @@ impl Stream {
     }
 
     async fn ask<T: DeserializeOwned>(&self, verb: String, request: Value) -> Result<Option<T>, StreamError> {
-        let unavailable = |why: &dyn std::fmt::Display| StreamError::Away(why.to_string());
         let (events, connection) = (self.broker.events(), self.broker.connection());
         if !events.is_connected() {
-            return Err(unavailable(&"not connected"));
+            return Err(unavailable("not connected"));
         }
         let (subject, refusals) = (connection.api.route(format!("$JS.API.{verb}")), events.refusals());
         let answer = tokio::select! {
             answer = connection.client.request(subject.clone(), request.to_string().into()) => answer,
-            words = events.refused(refusals, &subject) => return Err(StreamError::Refused(words)),
+            refusal = events.refused(refusals, &subject) => return Err(StreamError::Refused(refusal)),
         };
-        let mut answer: Value = serde_json::from_slice(&answer.map_err(|error| unavailable(&error))?.payload)
-            .map_err(|error| unavailable(&error))?;
-        match answer.get_mut("error").map(Value::take) {
-            None => serde_json::from_value(answer).map(Some).map_err(|error| unavailable(&error)),
-            Some(error) if error["err_code"].as_u64().is_some_and(|code| NOT_FOUND.contains(&code)) => Ok(None),
-            Some(error) if error["code"] == 400 => Err(StreamError::Invalid(error["description"].to_string())),
-            Some(error) => Err(unavailable(&error["description"])),
-        }
+        decode(&answer.map_err(unavailable)?.payload)
     }
+}
+
+/// Decodes a reply of JetStream; `None` if the consumer or the message does not exist.
+fn decode<T: DeserializeOwned>(reply: &[u8]) -> Result<Option<T>, StreamError> {
+    let mut reply: Value = serde_json::from_slice(reply).map_err(unavailable)?;
+    match reply.get_mut("error").map(Value::take) {
+        None => serde_json::from_value(reply).map(Some).map_err(unavailable),
+        Some(error) if error["err_code"].as_u64().is_some_and(|code| NOT_FOUND.contains(&code)) => Ok(None),
+        Some(error) if error["code"] == 400 => Err(StreamError::Invalid(error["description"].to_string())),
+        Some(error) => Err(unavailable(&error["description"])),
+    }
+}
+
+fn unavailable(why: impl std::fmt::Display) -> StreamError {
+    StreamError::Away(why.to_string())
 }
 
 #[derive(Deserialize)]
 struct StreamInfo {
     #[serde(with = "rfc3339")]
     created: OffsetDateTime,
-    state: StreamState,
+    config: Limits,
+    state: Contents,
     #[serde(default)]
     cluster: Cluster,
 }
 
 #[derive(Deserialize)]
-struct StreamState {
+struct Limits {
+    retention: RetentionPolicy,
+    discard: DiscardPolicy,
+    /// In nanoseconds; 0 is for ever.
+    max_age: u64,
+    max_msgs_per_subject: i64,
+}
+
+#[derive(Deserialize)]
+struct Contents {
     messages: u64,
     /// Only in the answer to a request with `subjects_filter`.
     #[serde(default)]
@@ -293,9 +326,9 @@ struct StreamState {
     last_ts: OffsetDateTime,
 }
 
-impl Look {
+impl StreamState {
     fn of(stream: &StreamInfo, consumer: Option<&ConsumerInfo>) -> Result<Self, StreamError> {
-        let StreamInfo { created, state, cluster } = stream;
+        let StreamInfo { created, config, state, cluster } = stream;
         // A server of a cluster that has just restarted can answer before the consumer's leader, with a position of zero.
         // Recovery would conclude that nothing was delivered, and so that no delivery was lost.
         if !cluster.replicas.is_empty() && consumer.is_some_and(|consumer| consumer.cluster.leader.is_none()) {
@@ -307,12 +340,21 @@ impl Look {
             first_stored_at: (state.messages > 0).then_some(state.first_ts),
             last_sequence: state.last_seq,
             last_stored_at: state.last_ts,
-            consumer: consumer.map(Position::of),
+            max_age: (config.max_age > 0).then(|| Duration::from_nanos(config.max_age)),
+            only_ages: config.retention == RetentionPolicy::Limits
+                && config.discard == DiscardPolicy::New
+                && config.max_msgs_per_subject <= 0,
+            consumer: consumer.map(ConsumerPosition::of),
         })
+    }
+
+    /// Truncates the creation time to the precision of a `timestamptz`, which it would otherwise never equal.
+    pub(crate) fn in_microseconds(self) -> Self {
+        Self { created: self.created.truncate_to_microsecond(), ..self }
     }
 }
 
-impl Position {
+impl ConsumerPosition {
     /// The server's floor is 0 until the first acknowledgement, also for a consumer that began in the middle of the stream.
     fn of(info: &ConsumerInfo) -> Self {
         let (floor, delivered) = (info.ack_floor.stream_seq, info.delivered.stream_seq);
@@ -326,6 +368,22 @@ impl Position {
             in_flight: info.num_ack_pending,
             waiting: info.num_pending,
         }
+    }
+}
+
+/// A stream that was created at the epoch, and stored message `n` at second `n`.
+#[cfg(test)]
+pub(crate) fn stream_of(first: u64, last: u64) -> StreamState {
+    let at = |second| OffsetDateTime::UNIX_EPOCH + Duration::from_secs(second);
+    StreamState {
+        created: at(0),
+        first_sequence: first,
+        first_stored_at: (first <= last).then(|| at(first)),
+        last_sequence: last,
+        last_stored_at: at(last),
+        max_age: None,
+        only_ages: true,
+        consumer: None,
     }
 }
 
@@ -343,9 +401,16 @@ mod tests {
     }
 
     #[test]
+    fn a_missing_consumer_is_no_error() {
+        let reply = br#"{"type":"x","error":{"code":404,"err_code":10014,"description":"consumer not found"}}"#;
+        assert!(decode::<ConsumerInfo>(reply).unwrap().is_none());
+    }
+
+    #[test]
     fn a_consumer_of_a_replicated_stream_is_believed_only_if_it_names_a_leader() {
         let state = json!({ "messages": 5, "first_seq": 1, "first_ts": TIME, "last_seq": 5, "last_ts": TIME });
-        let stream = |cluster| with_cluster(json!({ "created": TIME, "state": state }), cluster);
+        let config = json!({ "retention": "limits", "discard": "new", "max_age": 0, "max_msgs_per_subject": -1 });
+        let stream = |cluster| with_cluster(json!({ "created": TIME, "config": config, "state": state }), cluster);
         let empty = json!({
             "created": TIME, "config": {}, "ack_floor": { "stream_seq": 0 }, "delivered": { "stream_seq": 0 },
             "num_ack_pending": 0, "num_pending": 0,
@@ -360,9 +425,9 @@ mod tests {
             (Some(&replicated), Some(&leaderless), false),
             (Some(&replicated), None, false),
         ] {
-            let look = Look::of(&stream(of_stream), Some(&with_cluster(empty.clone(), of_consumer)));
-            assert_eq!(look.is_ok(), is_believed, "{of_stream:?}, {of_consumer:?}");
+            let read = StreamState::of(&stream(of_stream), Some(&with_cluster(empty.clone(), of_consumer)));
+            assert_eq!(read.is_ok(), is_believed, "{of_stream:?}, {of_consumer:?}");
         }
-        assert!(Look::of(&stream(Some(&replicated)), None).is_ok(), "the service has no consumer");
+        assert!(StreamState::of(&stream(Some(&replicated)), None).is_ok(), "the service has no consumer");
     }
 }

@@ -5,7 +5,7 @@ use time::OffsetDateTime;
 use time::serde::rfc3339;
 
 use crate::delivery::Registry;
-use crate::nats::stream::{Look, Position};
+use crate::nats::stream::{ConsumerPosition, StreamState};
 
 /// Stored as JSON in `mesh.history`, so later builds must be able to read it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,54 +33,60 @@ pub(super) struct Checkpoint {
 }
 
 impl Checkpoint {
-    pub(super) fn of(look: &Look, registry: &Registry) -> Self {
-        let unfinished = look.consumer.filter(|consumer| consumer.in_flight + consumer.waiting > 0);
+    pub(super) fn of(state: &StreamState, registry: &Registry) -> Self {
+        let unfinished = state.consumer.filter(|consumer| consumer.in_flight + consumer.waiting > 0);
         Self {
-            stream_created: look.created,
-            last_sequence: look.last_sequence,
-            last_stored_at: look.last_stored_at,
-            consumer_created: look.consumer.map(|consumer| consumer.created),
-            acknowledged: look.consumer.map_or(look.last_sequence, |consumer| consumer.acknowledged),
+            stream_created: state.created,
+            last_sequence: state.last_sequence,
+            last_stored_at: state.last_stored_at,
+            consumer_created: state.consumer.map(|consumer| consumer.created),
+            acknowledged: state.consumer.map_or(state.last_sequence, |consumer| consumer.acknowledged),
             subscribers: registry.iter().map(|subscriber| subscriber.name().to_owned()).collect(),
             // The floor of a consumer of rare events may precede the stream's first message, and is then meaningless.
-            backlog_from: unfinished.map(|it| it.acknowledged + 1).filter(|from| *from >= look.first_sequence),
+            backlog_from: unfinished.map(|it| it.acknowledged + 1).filter(|from| *from >= state.first_sequence),
             unconfirmed: None,
         }
     }
 
     /// Whether the checkpoint's sequences are valid in this stream.
-    pub(super) fn is_in(&self, look: &Look) -> bool {
-        look.created == self.stream_created && look.last_sequence >= self.last_sequence
+    pub(super) fn is_in(&self, state: &StreamState) -> bool {
+        state.created == self.stream_created && state.last_sequence >= self.last_sequence
     }
 
     /// The position of the consumer, unless that was recreated since.
-    pub(super) fn same_consumer(&self, look: &Look) -> Option<Position> {
-        look.consumer.filter(|consumer| self.consumer_created == Some(consumer.created))
+    pub(super) fn same_consumer(&self, state: &StreamState) -> Option<ConsumerPosition> {
+        state.consumer.filter(|consumer| self.consumer_created == Some(consumer.created))
     }
 
     /// Fills in the consumer's floor from the checkpoint while the server reports none, in which case it has not moved.
-    pub(super) fn fill_floor(&self, mut look: Look) -> Look {
-        if let Some(consumer) = self.same_consumer(&look).filter(|consumer| !consumer.is_floor_known) {
-            look.consumer = Some(Position { acknowledged: self.acknowledged.min(consumer.delivered), ..consumer });
+    pub(super) fn fill_floor(&self, mut state: StreamState) -> StreamState {
+        if let Some(consumer) = self.same_consumer(&state).filter(|consumer| !consumer.is_floor_known) {
+            state.consumer =
+                Some(ConsumerPosition { acknowledged: self.acknowledged.min(consumer.delivered), ..consumer });
         }
-        look
+        state
     }
 
     /// The time up to which the stream no longer has the events that followed the checkpoint. None when it has them all.
     ///
     /// A stream that was recreated during a plain restart of the database is refilled from that database, and is no gap.
-    pub(super) fn gap_until(&self, look: &Look, is_restart: bool, now: OffsetDateTime) -> Option<OffsetDateTime> {
-        let has_gap = if self.is_in(look) {
+    pub(super) fn gap_until(
+        &self,
+        state: &StreamState,
+        is_restart: bool,
+        now: OffsetDateTime,
+    ) -> Option<OffsetDateTime> {
+        let has_gap = if self.is_in(state) {
             // A lagging consumer may have handled its expired backlog at any time since.
-            if self.backlog_from.is_some_and(|from| from < look.first_sequence) {
+            if self.backlog_from.is_some_and(|from| from < state.first_sequence) {
                 return Some(now);
             }
-            self.last_sequence + 1 < look.first_sequence
+            self.last_sequence + 1 < state.first_sequence
         } else {
-            let reaches_back = look.first_stored_at.is_some_and(|first| first <= self.last_stored_at);
-            !reaches_back && (!is_restart || look.first_sequence > 1)
+            let reaches_back = state.first_stored_at.is_some_and(|first| first <= self.last_stored_at);
+            !reaches_back && (!is_restart || state.first_sequence > 1)
         };
-        has_gap.then(|| look.first_stored_at.unwrap_or(now))
+        has_gap.then(|| state.first_stored_at.unwrap_or(now))
     }
 
     /// Whether the service may have published or handled one of these sequences after the checkpoint. `start` is the first that
@@ -95,26 +101,15 @@ impl Checkpoint {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::nats::stream::stream_of;
 
     fn at(second: u64) -> OffsetDateTime {
         OffsetDateTime::UNIX_EPOCH + std::time::Duration::from_secs(second)
     }
 
-    /// Message `n` was stored at second `n`.
-    fn look(first: u64, last: u64) -> Look {
-        Look {
-            created: at(0),
-            first_sequence: first,
-            first_stored_at: (first <= last).then(|| at(first)),
-            last_sequence: last,
-            last_stored_at: at(last),
-            consumer: None,
-        }
-    }
-
     #[test]
     fn first_deliveries_of_a_late_consumer_do_not_count_as_acknowledged() {
-        let idle = Position {
+        let idle = ConsumerPosition {
             created: at(0),
             acknowledged: 10,
             is_floor_known: true,
@@ -122,26 +117,28 @@ mod tests {
             in_flight: 0,
             waiting: 0,
         };
-        let checkpoint = Checkpoint::of(&Look { consumer: Some(idle), ..look(1, 10) }, &Registry::default());
-        let busy = Position { acknowledged: 13, is_floor_known: false, delivered: 13, in_flight: 3, ..idle };
-        let floor =
-            |it| checkpoint.fill_floor(Look { consumer: Some(it), ..look(1, 13) }).consumer.unwrap().acknowledged;
-        assert_eq!([busy, Position { created: at(1), ..busy }].map(floor), [10, 13]);
+        let checkpoint =
+            Checkpoint::of(&StreamState { consumer: Some(idle), ..stream_of(1, 10) }, &Registry::default());
+        let busy = ConsumerPosition { acknowledged: 13, is_floor_known: false, delivered: 13, in_flight: 3, ..idle };
+        let floor = |it| {
+            checkpoint.fill_floor(StreamState { consumer: Some(it), ..stream_of(1, 13) }).consumer.unwrap().acknowledged
+        };
+        assert_eq!([busy, ConsumerPosition { created: at(1), ..busy }].map(floor), [10, 13]);
     }
 
     #[test]
     fn events_after_the_checkpoint_that_left_the_stream_are_a_gap() {
-        let (checkpoint, now) = (Checkpoint::of(&look(1, 10), &Registry::default()), at(99));
-        let gap = |look| checkpoint.gap_until(&look, true, now);
-        assert_eq!([look(1, 20), look(11, 20), look(11, 10)].map(gap), [None; 3]);
-        assert_eq!([look(12, 20), look(21, 20)].map(gap), [Some(at(12)), Some(now)]);
+        let (checkpoint, now) = (Checkpoint::of(&stream_of(1, 10), &Registry::default()), at(99));
+        let gap = |state| checkpoint.gap_until(&state, true, now);
+        assert_eq!([stream_of(1, 20), stream_of(11, 20), stream_of(11, 10)].map(gap), [None; 3]);
+        assert_eq!([stream_of(12, 20), stream_of(21, 20)].map(gap), [Some(at(12)), Some(now)]);
 
-        let mirror = |first| Look { created: at(50), ..look(first, 20) };
+        let mirror = |first| StreamState { created: at(50), ..stream_of(first, 20) };
         assert_eq!([mirror(10), mirror(15)].map(gap), [None, Some(at(15))]);
-        let recreated = Look { first_stored_at: Some(at(51)), ..mirror(1) };
+        let recreated = StreamState { first_stored_at: Some(at(51)), ..mirror(1) };
         assert_eq!((gap(recreated), checkpoint.gap_until(&recreated, false, now)), (None, Some(at(51))));
 
-        let consumer = Some(Position {
+        let consumer = Some(ConsumerPosition {
             created: at(0),
             acknowledged: 4,
             is_floor_known: true,
@@ -149,8 +146,8 @@ mod tests {
             in_flight: 2,
             waiting: 4,
         });
-        let lagging = Checkpoint::of(&Look { consumer, ..look(1, 10) }, &Registry::default());
-        assert_eq!([5, 6].map(|first| lagging.gap_until(&look(first, 20), true, now)), [None, Some(now)]);
+        let lagging = Checkpoint::of(&StreamState { consumer, ..stream_of(1, 10) }, &Registry::default());
+        assert_eq!([5, 6].map(|first| lagging.gap_until(&stream_of(first, 20), true, now)), [None, Some(now)]);
 
         let follows = |checkpoint: &Checkpoint, deleted| checkpoint.is_followed_by(&[2, deleted], 11);
         assert_eq!([10, 11].map(|deleted| follows(&checkpoint, deleted)), [false, true]);

@@ -12,7 +12,7 @@ use super::survey::{Missed, Survey};
 use super::{Recovery, RecoveryError, order, record};
 use crate::base::history::Standing;
 use crate::handler::tx::Worker;
-use crate::nats::stream::{Look, StreamError};
+use crate::nats::stream::{StreamError, StreamState};
 use crate::postgres::task_lease::TaskLease;
 
 impl Recovery {
@@ -48,7 +48,7 @@ impl Recovery {
         }
         // A failover may have lost deliveries that are indistinguishable from those in flight. A plain restart has lost none.
         if is_rollback || !record.is_restart {
-            let fence = Fence { lease, incarnation: incarnation.to_owned(), stream_created: survey.look.created };
+            let fence = Fence { lease, incarnation: incarnation.to_owned(), stream_created: survey.state.created };
             let next = self.redo(survey, is_rollback, fence).await?;
             // A replica that had not yet noticed the rollback may have published more of the lost events.
             if surveyor.has_lost_after(next.last_sequence).await? {
@@ -84,19 +84,19 @@ impl Recovery {
 
     /// Redoes the lost work, and returns the new checkpoint.
     async fn redo(&self, survey: Survey, is_rollback: bool, fence: Fence) -> Result<Checkpoint, RecoveryError> {
-        let Survey { lost, missed, is_rest_in_flight, unchecked_until, deleted, look, .. } = survey;
+        let Survey { lost, missed, is_rest_in_flight, unchecked_until, deleted, state, .. } = survey;
         let redoer = self.redoer(Worker::Recovery, fence);
         if unchecked_until.is_some() {
             self.hold_stale_keys(&redoer, &deleted).await?;
         }
-        let floor = look.consumer.map_or(0, |consumer| consumer.acknowledged);
-        let mut next = Checkpoint::of(&look, &self.registry);
-        let unconfirmed = look.consumer.map(|consumer| consumer.delivered).filter(|_| !missed.is_empty());
+        let floor = state.consumer.map_or(0, |consumer| consumer.acknowledged);
+        let mut next = Checkpoint::of(&state, &self.registry);
+        let unconfirmed = state.consumer.map(|consumer| consumer.delivered).filter(|_| !missed.is_empty());
         if self.stream.is_consumed_externally() {
             // Only the external program can redo its transactions, so their events are held until it does.
             order::redo(lost, Vec::new(), true, &redoer).await?;
             return match missed.first().filter(|_| is_rollback) {
-                Some(first) => self.rewind(&redoer.fence.incarnation, &look, first).await,
+                Some(first) => self.rewind(&redoer.fence.incarnation, &state, first).await,
                 None => Ok(Checkpoint { unconfirmed, ..next }),
             };
         }
@@ -121,10 +121,10 @@ impl Recovery {
     pub(super) async fn rewind(
         &self,
         incarnation: &str,
-        look: &Look,
+        state: &StreamState,
         first: &Missed,
     ) -> Result<Checkpoint, RecoveryError> {
-        let next = Checkpoint::of(look, &self.registry);
+        let next = Checkpoint::of(state, &self.registry);
         // A rewind discards the messages in flight, so it must not start beyond the acknowledgement floor.
         let sequence = first.sequence.min(next.acknowledged + 1);
         match self.stream.rewind(sequence).await {

@@ -10,20 +10,24 @@ use super::record::{self, Record};
 use super::sent::Fence;
 use super::{Recovery, RecoveryError};
 use crate::handler::tx::Worker;
-use crate::nats::stream::Look;
+use crate::nats::stream::StreamState;
 use crate::postgres::task_lease::{self, Task};
 
 impl Recovery {
     /// Redoes the deliveries that the floor has shown to be lost, and returns the next checkpoint. `None` while another replica
     /// does so.
-    pub(super) async fn confirm(&self, record: &Record, look: &Look) -> Result<Option<Checkpoint>, RecoveryError> {
-        let mut next = Checkpoint::of(look, &self.registry);
-        let last = record.checkpoint.as_ref().filter(|last| last.same_consumer(look).is_some());
+    pub(super) async fn confirm(
+        &self,
+        record: &Record,
+        state: &StreamState,
+    ) -> Result<Option<Checkpoint>, RecoveryError> {
+        let mut next = Checkpoint::of(state, &self.registry);
+        let last = record.checkpoint.as_ref().filter(|last| last.same_consumer(state).is_some());
         let Some((confirmed, until)) = last.and_then(|last| Some((last.acknowledged, last.unconfirmed?))) else {
             return Ok(Some(next));
         };
         next.unconfirmed = (next.acknowledged < until).then_some(until);
-        let missed = self.surveyor().missed(look, confirmed + 1, until.min(next.acknowledged)).await?;
+        let missed = self.surveyor().missed(state, confirmed + 1, until.min(next.acknowledged)).await?;
         let Some(first) = missed.first() else { return Ok(Some(next)) };
         let Some(lease) = task_lease::hold(&self.pool, Task::Recovery, self.context.instance).await? else {
             return Ok(None);
@@ -41,9 +45,9 @@ impl Recovery {
             record::verify(&self.pool, incarnation).await?;
         }
         if self.stream.is_consumed_externally() {
-            next = self.rewind(incarnation, look, first).await?;
+            next = self.rewind(incarnation, state, first).await?;
         } else {
-            let fence = Fence { lease, incarnation: incarnation.clone(), stream_created: look.created };
+            let fence = Fence { lease, incarnation: incarnation.clone(), stream_created: state.created };
             deliver_in_order(&self.redoer(Worker::Runtime, fence), missed).await?;
         }
         task_lease::resign(&self.pool, Task::Recovery, self.context.instance).await?;

@@ -158,11 +158,11 @@ impl Recovery {
         if record.is_recovering() {
             self.context.history.set(&record.incarnation, Standing::Recovering);
         }
-        let looked = self.stream.look().await;
-        if looked.is_err() && record.is_restart && !record.is_recovering() {
+        let state = self.stream.state().await;
+        if state.is_err() && record.is_restart && !record.is_recovering() {
             self.context.history.set(&record.incarnation, Standing::Presumed);
         }
-        looked?;
+        state?;
         let Some(lease) = task_lease::hold(&self.pool, Task::Recovery, self.context.instance).await? else {
             sleep(FOLLOW_EVERY).await;
             return Ok(());
@@ -209,11 +209,11 @@ impl Recovery {
 
     /// Writes a checkpoint and waits until the next is due. If the stream is unavailable, the last one remains valid.
     async fn checkpoint(&self, record: &Record) -> Result<(), RecoveryError> {
-        let look = self.stream.look().await;
-        let look = look.map(|look| record.checkpoint.as_ref().map_or(look, |last| last.fill_floor(look)));
-        let is_first_missing = look.is_err() && record.checkpoint.is_none();
-        if let Ok(look) = look
-            && let Some(checkpoint) = self.confirm(record, &look).await?
+        let state = self.stream.state().await;
+        let state = state.map(|state| record.checkpoint.as_ref().map_or(state, |last| last.fill_floor(state)));
+        let is_first_missing = state.is_err() && record.checkpoint.is_none();
+        if let Ok(state) = state
+            && let Some(checkpoint) = self.confirm(record, &state).await?
             && record.checkpoint.as_ref() != Some(&checkpoint)
         {
             record::write_checkpoint(&self.pool, &record.incarnation, &checkpoint).await?;

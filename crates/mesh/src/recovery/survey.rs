@@ -1,6 +1,7 @@
 //! Finds the events and deliveries after a checkpoint that the stream holds and the database lacks.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ops::Range;
 
 use futures_util::future::try_join_all;
 use replay::StoredEvent;
@@ -11,7 +12,7 @@ use uuid::Uuid;
 use super::RecoveryError;
 use super::checkpoint::Checkpoint;
 use crate::delivery::{Incoming, Registry};
-use crate::nats::stream::{Look, Message, Position, Stream};
+use crate::nats::stream::{ConsumerPosition, Stream, StreamState};
 use crate::store::postgres::claims;
 use crate::store::postgres::erasure::gaps;
 
@@ -62,7 +63,7 @@ pub(super) struct Survey {
     pub(super) unchecked_until: Option<OffsetDateTime>,
     /// The deleted sequences that belong to no erasure that the database knows.
     pub(super) deleted: Vec<u64>,
-    pub(super) look: Look,
+    pub(super) state: StreamState,
 }
 
 pub(super) struct Surveyor<'a> {
@@ -86,16 +87,16 @@ struct Unknown {
 impl Surveyor<'_> {
     /// `is_restart` is for a database that looks as if it had only been restarted.
     pub(super) async fn survey(&self, checkpoint: &Checkpoint, is_restart: bool) -> Result<Survey, RecoveryError> {
-        let look = checkpoint.fill_floor(self.stream.look().await?);
-        let start = self.start(checkpoint, &look).await?;
-        let Unknown { lost, unchecked_until } = self.unknown(start, look.last_sequence).await?;
+        let state = checkpoint.fill_floor(self.stream.state().await?);
+        let start = self.start(checkpoint, &state).await?;
+        let Unknown { lost, unchecked_until } = self.unknown(start, state.last_sequence).await?;
         let from = start.min(checkpoint.acknowledged + 1);
-        let delivered = look.consumer.map_or(0, |consumer| consumer.delivered);
-        let mut missed = self.missed(&look, from, delivered).await?;
+        let delivered = state.consumer.map_or(0, |consumer| consumer.delivered);
+        let mut missed = self.missed(&state, from, delivered).await?;
         if self.stream.is_consumed_externally() && is_restart && lost.is_empty() && !is_inbox_used(self.pool).await? {
             missed.clear();
         }
-        let same_consumer = checkpoint.same_consumer(&look);
+        let same_consumer = checkpoint.same_consumer(&state);
         let causes: HashSet<(Uuid, &str)> =
             lost.iter().filter_map(|event| Some((event.causation_id?, event.emitter.as_str()))).collect();
         let is_cause = |missed: &Missed| missed.id.is_some_and(|id| causes.contains(&(id, missed.subscriber)));
@@ -105,46 +106,52 @@ impl Surveyor<'_> {
         // A recreated or rewound consumer has not reached the causes of the lost events yet, so search ahead of it. For any
         // other consumer, that range is only its backlog.
         if let Some(last) = lost.last().filter(|_| same_consumer.is_none() || lacks_causes) {
-            let mut ahead = self.missed(&look, from.max(delivered + 1), last.sequence).await?;
+            let mut ahead = self.missed(&state, from.max(delivered + 1), last.sequence).await?;
             if same_consumer.is_some() {
                 ahead.truncate(ahead.iter().rposition(is_cause).map_or(0, |last| last + 1));
             }
             missed.extend(ahead);
         }
         let shows_loss =
-            !lost.is_empty() || look.consumer.is_some_and(|now| were_acknowledged(&missed, checkpoint, now));
+            !lost.is_empty() || state.consumer.is_some_and(|now| were_acknowledged(&missed, checkpoint, now));
         let is_rest_in_flight =
-            look.consumer.filter(|_| same_consumer.is_some() || lost.is_empty()).is_some_and(|now| {
+            state.consumer.filter(|_| same_consumer.is_some() || lost.is_empty()).is_some_and(|now| {
                 let rest = missed.iter().filter(|it| !is_cause(it)).map(|missed| missed.sequence);
                 let rest: HashSet<u64> =
                     rest.filter(|at| (now.acknowledged + 1..=now.delivered).contains(at)).collect();
                 rest.len() as u64 <= now.in_flight
             });
-        let unerased = Look { first_sequence: gaps::unexpired_from(self.pool, look.first_sequence).await?, ..look };
+        let unerased =
+            StreamState { first_sequence: gaps::unexpired_from(self.pool, state.first_sequence).await?, ..state };
         // The deletions are read last, so that they include any that happened during the survey.
-        let deleted = gaps::unrecorded(self.pool, look.created, &self.stream.deleted().await?).await?;
+        let deleted = gaps::unrecorded(self.pool, state.created, &self.stream.deleted().await?).await?;
         let unchecked_until = (unchecked_until.max(checkpoint.gap_until(&unerased, is_restart, self.now)))
             .max(checkpoint.is_followed_by(&deleted, start).then_some(self.now));
-        Ok(Survey { lost, missed, shows_loss, is_rest_in_flight, unchecked_until, deleted, look })
+        Ok(Survey { lost, missed, shows_loss, is_rest_in_flight, unchecked_until, deleted, state })
     }
 
     /// Whether the stream has an event of the service after `sequence` that the database does not know.
     pub(super) async fn has_lost_after(&self, sequence: u64) -> Result<bool, RecoveryError> {
-        let last = self.stream.look().await?.last_sequence;
+        let last = self.stream.state().await?.last_sequence;
         Ok(!self.unknown(sequence + 1, last).await?.lost.is_empty())
     }
 
     /// The deliveries of the sequences `from..=until` that the inbox has no record of, in order.
-    pub(super) async fn missed(&self, look: &Look, from: u64, until: u64) -> Result<Vec<Missed>, RecoveryError> {
+    pub(super) async fn missed(
+        &self,
+        state: &StreamState,
+        from: u64,
+        until: u64,
+    ) -> Result<Vec<Missed>, RecoveryError> {
         let filters: BTreeSet<String> = if self.stream.is_consumed_externally() {
             self.stream.filters().await?.into_iter().collect()
         } else {
             self.registry.iter().flat_map(|it| it.reads()).map(|read| format!("evt.{read}.*")).collect()
         };
-        let floor = look.consumer.map_or(0, |consumer| consumer.acknowledged);
+        let floor = state.consumer.map_or(0, |consumer| consumer.acknowledged);
         let mut scans = Vec::new();
         for filter in &filters {
-            scans.extend(parts(from, until).map(|(from, until)| self.missed_on(filter, from, until, floor)));
+            scans.extend(parts(from, until).map(|part| self.missed_on(filter, part, floor)));
         }
         let mut missed = try_join_all(scans).await?.concat();
         missed.sort_by_key(|missed| (missed.sequence, missed.turn));
@@ -152,26 +159,15 @@ impl Surveyor<'_> {
     }
 
     /// The first sequence after the checkpoint. Another stream, such as a mirror that has taken over, is searched by time.
-    async fn start(&self, checkpoint: &Checkpoint, look: &Look) -> Result<u64, RecoveryError> {
-        if checkpoint.is_in(look) {
+    async fn start(&self, checkpoint: &Checkpoint, state: &StreamState) -> Result<u64, RecoveryError> {
+        if checkpoint.is_in(state) {
             return Ok(checkpoint.last_sequence + 1);
         }
-        Ok(self.stream.find(look, checkpoint.last_stored_at).await?)
-    }
-
-    /// The next messages that match, up to the sequence `until`.
-    async fn page(&self, filter: &str, from: &mut u64, until: u64) -> Result<Vec<Message>, RecoveryError> {
-        let mut page = Vec::new();
-        while *from <= until && page.len() < PAGE {
-            let message = self.stream.next(filter, *from).await?.filter(|next| next.sequence <= until);
-            *from = message.as_ref().map_or(until, |message| message.sequence) + 1;
-            page.extend(message);
-        }
-        Ok(page)
+        Ok(self.stream.find(state, checkpoint.last_stored_at).await?)
     }
 
     async fn unknown(&self, from: u64, until: u64) -> Result<Unknown, RecoveryError> {
-        let scans: Vec<_> = parts(from, until).map(|(from, until)| self.unknown_in_part(from, until)).collect();
+        let scans: Vec<_> = parts(from, until).map(|part| self.unknown_in_part(part)).collect();
         let (mut all, mut seen) = (Unknown::default(), HashSet::new());
         for part in try_join_all(scans).await? {
             all.lost.extend(part.lost.into_iter().filter(|event| seen.insert(event.id)));
@@ -180,10 +176,10 @@ impl Surveyor<'_> {
         Ok(all)
     }
 
-    async fn unknown_in_part(&self, mut from: u64, until: u64) -> Result<Unknown, RecoveryError> {
+    async fn unknown_in_part(&self, mut unread: Range<u64>) -> Result<Unknown, RecoveryError> {
         let (filter, mut unknown) = (format!("evt.{}.>", self.service), Unknown::default());
         loop {
-            let page = self.page(&filter, &mut from, until).await?;
+            let page = self.stream.page(&filter, &mut unread, PAGE).await?;
             if page.is_empty() {
                 return Ok(unknown);
             }
@@ -206,16 +202,10 @@ impl Surveyor<'_> {
         }
     }
 
-    async fn missed_on(
-        &self,
-        filter: &str,
-        mut from: u64,
-        until: u64,
-        floor: u64,
-    ) -> Result<Vec<Missed>, RecoveryError> {
+    async fn missed_on(&self, filter: &str, mut unread: Range<u64>, floor: u64) -> Result<Vec<Missed>, RecoveryError> {
         let mut missed = Vec::new();
         loop {
-            let page = self.page(filter, &mut from, until).await?;
+            let page = self.stream.page(filter, &mut unread, PAGE).await?;
             if page.is_empty() {
                 return Ok(missed);
             }
@@ -253,10 +243,10 @@ impl Surveyor<'_> {
 }
 
 /// Splits `from..=until` into at most [`PARTS`] ranges, none shorter than a page but the last.
-fn parts(from: u64, until: u64) -> impl Iterator<Item = (u64, u64)> {
+fn parts(from: u64, until: u64) -> impl Iterator<Item = Range<u64>> {
     let length = (until + 1).saturating_sub(from).div_ceil(PARTS).max(PAGE as u64);
     let starts = (0..PARTS).map(move |part| from + part * length).filter(move |start| *start <= until);
-    starts.map(move |start| (start, until.min(start + length - 1)))
+    starts.map(move |start| start..(until + 1).min(start + length))
 }
 
 impl Missed {
@@ -282,7 +272,7 @@ impl Lost {
 }
 
 /// Whether the consumer has acknowledged any of the missed deliveries, which it does only after their commit.
-fn were_acknowledged(missed: &[Missed], checkpoint: &Checkpoint, now: Position) -> bool {
+fn were_acknowledged(missed: &[Missed], checkpoint: &Checkpoint, now: ConsumerPosition) -> bool {
     if checkpoint.consumer_created != Some(now.created) {
         return false;
     }
@@ -336,7 +326,7 @@ mod tests {
     #[test]
     fn the_parts_of_a_range_cover_each_sequence_once() {
         for length in [0, 1, 511, 512, 513, 4_096, 4_097, 10_001] {
-            let covered = parts(7, 6 + length).flat_map(|(from, until)| from..=until);
+            let covered = parts(7, 6 + length).flatten();
             assert!(covered.eq(7..7 + length), "{length}");
         }
         assert_eq!(parts(7, 0).count(), 0);
@@ -355,7 +345,14 @@ mod tests {
             backlog_from: None,
             unconfirmed: None,
         };
-        let now = Position { created, acknowledged: 20, is_floor_known: true, delivered: 30, in_flight: 2, waiting: 0 };
+        let now = ConsumerPosition {
+            created,
+            acknowledged: 20,
+            is_floor_known: true,
+            delivered: 30,
+            in_flight: 2,
+            waiting: 0,
+        };
         let shows = |subscriber, sequences: &[u64], now| {
             let missed = |&sequence| Missed {
                 sequence,
@@ -371,6 +368,6 @@ mod tests {
         assert!(shows("old", &[21, 22, 23], now));
         assert!(!shows("old", &[10, 21, 30, 31], now));
         assert!(!shows("new", &[20], now));
-        assert!(!shows("old", &[20], Position { created: created + time::Duration::SECOND, ..now }));
+        assert!(!shows("old", &[20], ConsumerPosition { created: created + time::Duration::SECOND, ..now }));
     }
 }

@@ -16,26 +16,26 @@ pub(super) async fn preview(rebuilder: &Rebuilder, request: ShowRequest) -> Resu
         return Err(Refused::Bad(format!("{} cannot be rebuilt: {why}", subscriber.name())));
     }
     let (stream, failed) = (&rebuilder.stream, |error| Refused::failed(&error));
-    let look = stream.look().await.map_err(failed)?;
+    let state = stream.state().await.map_err(failed)?;
     let all = stream.count(&page::filter(&subscriber.event_type())).await.map_err(failed)?;
     let mut messages = 0;
     for version in subscriber.reads() {
         messages += stream.count(&format!("evt.{version}.*")).await.map_err(failed)?;
     }
     let (pool, mut deleted) = (rebuilder.pool(), stream.deleted().await.map_err(failed)?);
-    let unexpired_from = gaps::unexpired_from(pool, look.first_sequence).await?;
-    deleted.extend(unexpired_from..look.first_sequence);
+    let unexpired_from = gaps::unexpired_from(pool, state.first_sequence).await?;
+    deleted.extend(unexpired_from..state.first_sequence);
     let types = Vec::from_iter(subscriber.reads().iter().map(ToString::to_string));
     let gaps = Gaps {
-        erased: gaps::erased(pool, &types, look.created, unexpired_from).await?,
-        unknown: gaps::unrecorded(pool, look.created, &deleted).await?.len() as u64,
+        erased: gaps::erased(pool, &types, state.created, unexpired_from).await?,
+        unknown: gaps::unrecorded(pool, state.created, &deleted).await?.len() as u64,
     };
     let preview = Preview {
         event: subscriber.event_type().qualified_name(),
         messages,
         other_versions: all.saturating_sub(messages),
         lost: unexpired_from.saturating_sub(1),
-        reaches_back_to: look.first_stored_at.map(Timestamp::from_offset),
+        reaches_back_to: state.first_stored_at.map(Timestamp::from_offset),
         latest: run::show(pool, subscriber.name()).await?,
     };
     Ok(PreviewWithGaps { preview, gaps: Some(gaps) })

@@ -4,7 +4,7 @@ use control::heartbeat::{Heartbeat, Reach};
 use envelope::Timestamp;
 use sha2::{Digest, Sha256};
 
-use super::position::Position;
+use super::position::ReportedPosition;
 use crate::base::context::ServiceContext;
 use crate::delivery::Registry;
 
@@ -35,7 +35,7 @@ pub(super) fn heartbeat(
     context: &ServiceContext,
     identity: &Identity,
     number: u64,
-    position: Option<Position>,
+    position: Option<ReportedPosition>,
     (database, nats): (Option<Reach>, Reach),
 ) -> Heartbeat {
     let ops = &context.ops;

@@ -19,6 +19,7 @@ use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Lifecycle;
 use crate::base::ops::OpsEvent;
 use crate::delivery::Registry;
+use crate::nats::stream::{Consumption, Stream};
 use crate::nats::{Broker, fit};
 use crate::store::postgres::dead_letter::counts;
 use message::Identity;
@@ -43,6 +44,7 @@ fn subject(service: &str) -> String {
 /// The state of the heartbeat task.
 pub(crate) struct Beat {
     broker: Arc<Broker>,
+    stream: Stream,
     context: Arc<ServiceContext>,
     lifecycle: Lifecycle,
     /// The service's database, to count dead letters in.
@@ -98,19 +100,15 @@ impl Beat {
     ) -> Self {
         let (context, broker) = (Arc::clone(context), Arc::clone(broker));
         let identity = Identity::new(registry, context.clock.now());
-        Self { broker, context, lifecycle: lifecycle.clone(), pool, identity }
+        let consumption = if identity.subscribers.is_empty() { Consumption::Nobody } else { Consumption::Subscribers };
+        let stream = Stream::new(Arc::clone(&broker), context.name, consumption);
+        Self { broker, stream, context, lifecycle: lifecycle.clone(), pool, identity }
     }
 
     async fn publish_heartbeat(&self, number: u64, stalled: &mut bool) {
         let ops = &self.context.ops;
         let client = self.broker.connection().client;
-        let connected = self.broker.events().is_connected();
-        let has_subscribers = !self.identity.subscribers.is_empty();
-        let position = if connected && has_subscribers {
-            position::look(&self.broker.connection(), self.context.name, &*self.context.clock).await
-        } else {
-            None
-        };
+        let position = position::fetch(&self.stream, &*self.context.clock).await;
         let heartbeat = message::heartbeat(&self.context, &self.identity, number, position, self.reach());
         if let Some(event) = heartbeat.outbox.as_ref().and_then(|outbox| stall(outbox, stalled)) {
             ops.emit(heartbeat.at, event);

@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use crate::base::clock::Clock;
 use crate::nats::replies::ConsumerInfo;
-use crate::nats::{Connection, STREAM};
+use crate::nats::stream::Stream;
 
 /// How long a heartbeat waits for the consumer info.
 const ANSWER_WITHIN: Duration = Duration::from_millis(600);
 
-/// The state of the durable consumer on the server.
+/// What a heartbeat reports of the durable consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Position {
+pub(super) struct ReportedPosition {
     /// Every message that matches the consumer's filters is acknowledged up to this stream sequence.
     pub(super) watermark: u64,
     /// Messages that were not delivered yet.
@@ -27,24 +27,23 @@ pub(super) struct Position {
     pub(super) clock_offset_ms: Option<i64>,
 }
 
-/// Fetches the position of the durable consumer `name`; `None` if the request fails.
-pub(super) async fn look(connection: &Connection, name: &str, clock: &dyn Clock) -> Option<Position> {
+/// Fetches the position of the durable consumer; `None` if there is none, or the request fails.
+pub(super) async fn fetch(stream: &Stream, clock: &dyn Clock) -> Option<ReportedPosition> {
     let asked_at = clock.now().unix_millis();
-    let subject = connection.api.route(format!("$JS.API.CONSUMER.INFO.{STREAM}.{name}"));
-    let asked = connection.client.request(subject, "".into());
-    let answer = tokio::time::timeout(ANSWER_WITHIN, asked).await.ok()?.ok()?;
-    read(&answer.payload, asked_at, clock.now().unix_millis())
+    let Ok(Ok(Some(info))) = tokio::time::timeout(ANSWER_WITHIN, stream.consumer()).await else { return None };
+    Some(ReportedPosition::of(&info, asked_at, clock.now().unix_millis()))
 }
 
-fn read(answer: &[u8], asked_at: i64, answered_at: i64) -> Option<Position> {
-    let info: ConsumerInfo = serde_json::from_slice(answer).ok()?;
-    let server_ms = info.ts.and_then(|server| i64::try_from(server.unix_timestamp_nanos() / 1_000_000).ok());
-    Some(Position {
-        watermark: info.ack_floor.stream_seq,
-        pending: info.num_pending,
-        unacknowledged: info.num_ack_pending,
-        clock_offset_ms: server_ms.map(|server| asked_at.midpoint(answered_at) - server),
-    })
+impl ReportedPosition {
+    fn of(info: &ConsumerInfo, asked_at: i64, answered_at: i64) -> Self {
+        let server_ms = info.ts.and_then(|server| i64::try_from(server.unix_timestamp_nanos() / 1_000_000).ok());
+        Self {
+            watermark: info.ack_floor.stream_seq,
+            pending: info.num_pending,
+            unacknowledged: info.num_ack_pending,
+            clock_offset_ms: server_ms.map(|server| asked_at.midpoint(answered_at) - server),
+        }
+    }
 }
 
 #[cfg(test)]
@@ -59,9 +58,10 @@ mod tests {
             "num_ack_pending":3,"num_redelivered":1,"num_waiting":1,"num_pending":2,"ts":"2026-01-31T09:30:00.5Z"}"#;
         // 2026-01-31T09:30:00Z
         let start = 1_769_851_800_000;
-        let position = read(answer, start + 490, start + 530).unwrap();
-        assert_eq!(position, Position { watermark: 31, pending: 2, unacknowledged: 3, clock_offset_ms: Some(10) });
-        let error = br#"{"type":"x","error":{"code":404,"err_code":10014,"description":"consumer not found"}}"#;
-        assert_eq!(read(error, 0, 0), None);
+        let position = ReportedPosition::of(&serde_json::from_slice(answer).unwrap(), start + 490, start + 530);
+        assert_eq!(
+            position,
+            ReportedPosition { watermark: 31, pending: 2, unacknowledged: 3, clock_offset_ms: Some(10) }
+        );
     }
 }

@@ -7,7 +7,7 @@ use control::heartbeat::{Outbox, Reach, Retrying};
 use uuid::Uuid;
 
 use super::message::{Identity, heartbeat};
-use super::position::Position;
+use super::position::ReportedPosition;
 use super::stall;
 use crate::ServiceContext;
 use crate::base::clock::{Clock, System};
@@ -81,7 +81,7 @@ fn a_heartbeat_lists_the_first_retries_and_counts_all() {
     ops.in_flight(3);
     let subscribers = vec!["charge", "note", "quiet"];
     let identity = Identity { contract: "0011223344556677".to_owned(), subscribers, started_at: System.now() };
-    let position = Position { watermark: 31, pending: 2, unacknowledged: 9, clock_offset_ms: Some(-4) };
+    let position = ReportedPosition { watermark: 31, pending: 2, unacknowledged: 9, clock_offset_ms: Some(-4) };
     let beat = serde_json::to_value(heartbeat(&context, &identity, 8, Some(position), reach())).unwrap();
     assert_eq!((&beat["kind"], &beat["service"], &beat["number"]), (&"heartbeat".into(), &"orders".into(), &8.into()));
     assert_eq!(beat["instance"], context.instance.to_string());

@@ -124,8 +124,8 @@ impl Rebuilder {
             }
             open = run::claiming(self.pool(), Some(open)).await?;
         }
-        let look = self.stream.look().await?;
-        match applier.reset(look.created, look.first_sequence.max(1)..=look.last_sequence).await? {
+        let state = self.stream.state().await?;
+        match applier.reset(state.created, state.first_sequence.max(1)..=state.last_sequence).await? {
             Ok(()) => self.started.notify_waiters(),
             Err(failure) => {
                 applier.run.record_error(self.pool(), &format!("the reset hook failed: {failure}"), true).await?;
@@ -162,11 +162,11 @@ impl Rebuilder {
 
     /// Whether the run's sequences have lost their meaning.
     async fn is_stream_replaced(&self, run: &Run) -> anyhow::Result<bool> {
-        let look = self.stream.look().await?;
+        let state = self.stream.state().await?;
         // The database stores less than the server's nanoseconds.
         let is_same =
-            run.stream_created.is_some_and(|created| (created - look.created).abs() < Duration::from_millis(1));
-        Ok(!is_same || look.last_sequence < run.last_sequence)
+            run.stream_created.is_some_and(|created| (created - state.created).abs() < Duration::from_millis(1));
+        Ok(!is_same || state.last_sequence < run.last_sequence)
     }
 
     /// Splits the events that the consumer would deliver into lanes, so that each key stays in one.

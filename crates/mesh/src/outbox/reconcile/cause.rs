@@ -5,7 +5,7 @@ use std::time::Duration;
 use control::outbox::Reconciliation;
 use time::OffsetDateTime;
 
-use super::stored::Look;
+use crate::nats::stream::StreamState;
 
 /// Why the outbox is compared with the stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,9 +70,9 @@ pub(super) struct Moment {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Rollback {
     /// The last sequence that is remembered.
-    pub(super) last_sequence_before: i64,
+    pub(super) last_sequence_before: u64,
     /// The last sequence now.
-    pub(super) last_sequence: i64,
+    pub(super) last_sequence: u64,
     /// When the current stream was created.
     pub(super) created: OffsetDateTime,
     /// Whether the creation time has changed.
@@ -80,20 +80,20 @@ pub(super) struct Rollback {
 }
 
 /// Detects a stream that was recreated, or that ends earlier than before.
-pub(super) fn rollback(state: &Reconciliation, look: Look) -> Option<Rollback> {
-    let created_anew = state.stream_created.is_some_and(|created| created != look.created);
-    let last_sequence_before = state.last_sequence?;
-    (created_anew || look.last_sequence < last_sequence_before).then_some(Rollback {
+pub(super) fn rollback(state: &Reconciliation, stream: StreamState) -> Option<Rollback> {
+    let created_anew = state.stream_created.is_some_and(|created| created != stream.created);
+    let last_sequence_before = state.last_sequence?.unsigned_abs();
+    (created_anew || stream.last_sequence < last_sequence_before).then_some(Rollback {
         last_sequence_before,
-        last_sequence: look.last_sequence,
-        created: look.created,
+        last_sequence: stream.last_sequence,
+        created: stream.created,
         created_anew,
     })
 }
 
 /// Why a comparison is due, if one is.
-pub(super) fn due(state: &Reconciliation, look: Look, moment: Moment) -> Option<Cause> {
-    let rollback = rollback(state, look);
+pub(super) fn due(state: &Reconciliation, stream: StreamState, moment: Moment) -> Option<Cause> {
+    let rollback = rollback(state, stream);
     let replaced = rollback.is_some_and(|rollback| rollback.created_anew);
     let idle = state.finished_at.map(|finished| state.now - finished);
     // An end time in the future means that the clock was set back.

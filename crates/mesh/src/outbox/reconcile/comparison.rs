@@ -15,12 +15,11 @@ use tokio_util::sync::CancellationToken;
 use super::missing::lost_of;
 use super::sent::{self, PutBack, Sent, TimeRange};
 use super::state::{self, Progress};
-use super::stored::{self, Look, StreamReadError};
 use super::stretch::{self, next_length};
 use crate::base::context::ServiceContext;
 use crate::base::failpoints;
 use crate::base::ops::OpsEvent;
-use crate::nats::Broker;
+use crate::nats::stream::{Stream, StreamError};
 use crate::postgres::task_lease::{self, Task, TaskLease};
 
 /// The rate of a throttled comparison while no event is missing. It competes with the service for the broker and the database:
@@ -57,7 +56,7 @@ pub(super) enum ComparisonError {
     #[error("the database did not answer ({0})")]
     Database(#[from] sqlx::Error),
     #[error(transparent)]
-    Look(#[from] StreamReadError),
+    Stream(#[from] StreamError),
     #[error("another replica has taken over")]
     LeaseLost,
     #[error("the process is stopping")]
@@ -68,10 +67,10 @@ pub(super) enum ComparisonError {
 pub(super) struct Comparison<'a> {
     pub(super) pool: &'a PgPool,
     pub(super) context: &'a ServiceContext,
-    pub(super) broker: &'a Broker,
+    pub(super) stream: &'a Stream,
     pub(super) soft: &'a CancellationToken,
     pub(super) lease: TaskLease,
-    pub(super) look: Look,
+    pub(super) stream_created: OffsetDateTime,
     /// Events sent before this time have expired, in the stream or in `outbox_sent`.
     pub(super) expired: OffsetDateTime,
     /// The last comparison accounted for everything sent before this time.
@@ -164,7 +163,7 @@ impl Comparison<'_> {
         for page in lost.chunks(PUT_BACK_ROWS) {
             self.renew_lease().await?;
             failpoints::hit("reconcile.before_republish");
-            let moved = sent::put_back(self.pool, self.lease, self.look.created, page).await?;
+            let moved = sent::put_back(self.pool, self.lease, self.stream_created, page).await?;
             self.progress.republished += moved.len() as u64;
             self.emit_republished(page, moved);
             self.report().await?;
@@ -190,13 +189,13 @@ impl Comparison<'_> {
             return Ok(Findings::default());
         }
         // Read the stream's state after the rows, so that it covers all of them.
-        let look = stored::look(self.broker).await?;
+        let stream_state = self.stream.state().await?.in_microseconds();
         let expired = self.expired + CLOCK_SKEW_MAX + self.began.elapsed();
         let checked = events.len();
         let reaches_verified = events.iter().any(|event| event.sent_at < self.verified);
         let mut lost = Vec::new();
         for page in events.chunks(PAGE_ROWS) {
-            lost.extend(lost_of(self.broker.connection(), look, expired, page.to_vec()).await?);
+            lost.extend(lost_of(self.stream, stream_state, expired, page.to_vec()).await?);
             self.is_throttled &= lost.is_empty();
             if self.is_throttled {
                 self.rest_after(page.len()).await?;

@@ -10,7 +10,6 @@ mod comparison;
 mod missing;
 mod sent;
 pub(crate) mod state;
-mod stored;
 mod stretch;
 
 use std::sync::Arc;
@@ -28,12 +27,12 @@ use crate::base::context::ServiceContext;
 use crate::base::metrics;
 use crate::base::ops::OpsEvent;
 use crate::nats::Broker;
+use crate::nats::stream::{Consumption, Stream, StreamError, StreamState};
 use crate::postgres::errors::is_outage;
 use crate::postgres::task_lease::{self, Task, TaskLease};
 use cause::{Cause, Moment, Rollback};
 use comparison::{Comparison, ComparisonError};
 use state::Progress;
-use stored::{Look, StreamReadError};
 
 /// How often the lease is renewed, and the stream's state and pending requests are checked.
 const TICK: Duration = Duration::from_secs(2);
@@ -51,6 +50,7 @@ pub(crate) struct Reconciler {
     pool: PgPool,
     context: Arc<ServiceContext>,
     broker: Arc<Broker>,
+    stream: Stream,
     soft: CancellationToken,
     settings: Settings,
     begun: Instant,
@@ -81,7 +81,7 @@ enum TickError {
     #[error("the database did not answer ({0})")]
     Database(#[from] sqlx::Error),
     #[error(transparent)]
-    Look(#[from] StreamReadError),
+    Stream(#[from] StreamError),
 }
 
 impl Reconciler {
@@ -93,11 +93,13 @@ impl Reconciler {
         settings: Settings,
     ) -> Self {
         let disconnects = broker.events().disconnects();
+        let stream = Stream::new(Arc::clone(&broker), context.name, Consumption::Nobody);
         let (begun, compared_under, reported) = (Instant::now(), None, None);
         Self {
             pool,
             context,
             broker,
+            stream,
             soft,
             settings,
             begun,
@@ -150,21 +152,21 @@ impl Reconciler {
             self.failures = 0;
             return self.nothing_sent(&state).await;
         }
-        let look = stored::look(&self.broker).await?;
-        if let Some(rollback) = cause::rollback(&state, look) {
+        let stream_state = self.stream.state().await?.in_microseconds();
+        if let Some(rollback) = cause::rollback(&state, stream_state) {
             self.report_rollback(rollback);
         }
-        match cause::due(&state, look, self.moment(lease, disconnects)) {
+        match cause::due(&state, stream_state, self.moment(lease, disconnects)) {
             Some(cause) => {
                 self.disconnects = disconnects;
-                let compared = self.compare(cause, &state, look, lease).await;
+                let compared = self.compare(cause, &state, stream_state, lease).await;
                 if compared.is_err() {
-                    // The cause may not have been stored, and the stream may soon look normal again. Force another comparison.
+                    // The cause may not have been stored, and the stream may soon stream_state normal again. Force another comparison.
                     self.compared_under = None;
                 }
                 compared?;
             }
-            None if self.failures == 0 => state::saw(&self.pool, look).await?,
+            None if self.failures == 0 => state::saw(&self.pool, stream_state).await?,
             None => {}
         }
         Ok(())
@@ -179,8 +181,8 @@ impl Reconciler {
         self.reported = Some(rollback);
         if !is_reported {
             let event = OpsEvent::StreamRollbackSeen {
-                last_sequence_before: rollback.last_sequence_before.unsigned_abs(),
-                last_sequence: rollback.last_sequence.unsigned_abs(),
+                last_sequence_before: rollback.last_sequence_before,
+                last_sequence: rollback.last_sequence,
                 created_anew: rollback.created_anew,
             };
             self.context.ops.emit(self.context.clock.now(), event);
@@ -214,20 +216,20 @@ impl Reconciler {
         &mut self,
         cause: Cause,
         state: &Reconciliation,
-        look: Look,
+        stream_state: StreamState,
         lease: TaskLease,
     ) -> Result<(), TickError> {
         let now = state::begin(&self.pool, cause).await?;
-        let kept = look.max_age.map_or(self.settings.kept, |age| age.min(self.settings.kept));
+        let kept = stream_state.max_age.map_or(self.settings.kept, |age| age.min(self.settings.kept));
         let expired = now.checked_sub(kept.try_into().unwrap_or(time::Duration::MAX));
         let expired = expired.unwrap_or(OffsetDateTime::UNIX_EPOCH);
         let mut comparison = Comparison {
             pool: &self.pool,
             context: &self.context,
-            broker: &self.broker,
+            stream: &self.stream,
             soft: &self.soft,
             lease,
-            look,
+            stream_created: stream_state.created,
             expired,
             // A time in the future was written before the clock was set back.
             verified: state.verified_at.filter(|verified| *verified <= now).unwrap_or(expired),
@@ -248,7 +250,7 @@ impl Reconciler {
                 self.failures = 0;
                 self.repeats = if progress.republished > 0 { self.repeats.saturating_add(1) } else { 0 };
                 log(cause, progress);
-                state::finish(&self.pool, progress, Some(look), now).await?;
+                state::finish(&self.pool, progress, Some(stream_state), now).await?;
             }
             // Nothing can be recorded during an outage; the next tick starts over.
             Err(ComparisonError::Database(error)) if is_outage(&error) => {

@@ -5,7 +5,7 @@ use sqlx::PgPool;
 use time::OffsetDateTime;
 
 use super::cause::Cause;
-use super::stored::Look;
+use crate::nats::stream::StreamState;
 
 /// The progress of a comparison.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -76,7 +76,7 @@ pub(super) async fn progress(pool: &PgPool, progress: Progress) -> sqlx::Result<
 pub(super) async fn finish(
     pool: &PgPool,
     progress: Progress,
-    look: Option<Look>,
+    stream: Option<StreamState>,
     verified_at: OffsetDateTime,
 ) -> sqlx::Result<()> {
     let [checked, lost, republished] = counts(progress);
@@ -91,8 +91,8 @@ pub(super) async fn finish(
         lost,
         republished,
         verified_at,
-        look.map(|look| look.created),
-        look.map(|look| look.last_sequence),
+        stream.map(|stream| stream.created),
+        stream.map(|stream| stream.last_sequence.cast_signed()),
     )
     .execute(pool)
     .await?;
@@ -119,11 +119,11 @@ pub(super) async fn fail(pool: &PgPool, progress: Progress, error: &str) -> sqlx
 }
 
 /// Records the state of a stream that shows no sign of loss.
-pub(super) async fn saw(pool: &PgPool, look: Look) -> sqlx::Result<()> {
+pub(super) async fn saw(pool: &PgPool, stream: StreamState) -> sqlx::Result<()> {
     sqlx::query!(
         "update mesh.reconcile_state set stream_created = $1, last_sequence = $2",
-        look.created,
-        look.last_sequence,
+        stream.created,
+        stream.last_sequence.cast_signed(),
     )
     .execute(pool)
     .await?;

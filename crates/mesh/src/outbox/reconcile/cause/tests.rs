@@ -3,6 +3,7 @@
 use time::OffsetDateTime;
 
 use super::*;
+use crate::nats::stream::stream_of;
 
 const CREATED: OffsetDateTime = OffsetDateTime::UNIX_EPOCH;
 
@@ -10,8 +11,8 @@ fn at(seconds: i64) -> OffsetDateTime {
     OffsetDateTime::UNIX_EPOCH + time::Duration::seconds(seconds)
 }
 
-fn look(last_sequence: i64) -> Look {
-    Look { created: CREATED, first_sequence: 1, last_sequence, max_age: None, only_ages: true }
+fn stream(last_sequence: u64) -> StreamState {
+    stream_of(1, last_sequence)
 }
 
 /// A comparison from second 100 to second 110, of a stream that ended at 50; it is second 130.
@@ -36,22 +37,22 @@ const QUIET: Moment = Moment {
 
 #[test]
 fn nothing_is_due_while_nothing_has_happened() {
-    assert_eq!(due(&compared(), look(50), QUIET), None);
-    assert_eq!(due(&compared(), look(51), QUIET), None);
+    assert_eq!(due(&compared(), stream(50), QUIET), None);
+    assert_eq!(due(&compared(), stream(51), QUIET), None);
 }
 
 #[test]
 fn each_sign_of_a_loss_is_a_cause() {
-    let replaced = Look { created: at(1), ..look(60) };
+    let replaced = StreamState { created: at(1), ..stream(60) };
     let asked = Reconciliation { requested_at: Some(at(101)), ..compared() };
     let new_here = Moment { has_compared: false, ..QUIET };
     let reconnected = Moment { has_reconnected: true, ..QUIET };
     let cases = [
-        (due(&compared(), look(49), QUIET), Cause::SequenceFell),
+        (due(&compared(), stream(49), QUIET), Cause::SequenceFell),
         (due(&compared(), replaced, QUIET), Cause::StreamReplaced),
-        (due(&asked, look(50), QUIET), Cause::Request),
-        (due(&compared(), look(50), new_here), Cause::Start),
-        (due(&compared(), look(50), reconnected), Cause::Reconnect),
+        (due(&asked, stream(50), QUIET), Cause::Request),
+        (due(&compared(), stream(50), new_here), Cause::Start),
+        (due(&compared(), stream(50), reconnected), Cause::Reconnect),
     ];
     for (found, expected) in cases {
         assert_eq!(found, Some(expected));
@@ -62,38 +63,38 @@ fn each_sign_of_a_loss_is_a_cause() {
 #[test]
 fn the_schedule_counts_from_the_end_of_the_last_comparison() {
     let late = Reconciliation { now: at(410), ..compared() };
-    assert_eq!(due(&late, look(50), QUIET), Some(Cause::Schedule));
+    assert_eq!(due(&late, stream(50), QUIET), Some(Cause::Schedule));
     let early = Reconciliation { now: at(409), ..compared() };
-    assert_eq!(due(&early, look(50), QUIET), None);
+    assert_eq!(due(&early, stream(50), QUIET), None);
     assert!(!Cause::Schedule.is_suspicious());
 }
 
 #[test]
 fn a_clock_that_was_set_back_delays_nothing() {
     let before = Reconciliation { now: at(-3_600), ..compared() };
-    assert_eq!(due(&before, look(50), QUIET), Some(Cause::Schedule));
+    assert_eq!(due(&before, stream(50), QUIET), Some(Cause::Schedule));
     let failed = Moment { pause: Some(Duration::from_secs(20)), ..QUIET };
-    assert_eq!(due(&before, look(49), failed), Some(Cause::SequenceFell));
+    assert_eq!(due(&before, stream(49), failed), Some(Cause::SequenceFell));
 }
 
 #[test]
 fn republished_events_are_rechecked_without_delaying_other_causes() {
     let again = Moment { again_after: Some(Duration::from_secs(20)), ..QUIET };
-    assert_eq!(due(&compared(), look(50), again), Some(Cause::Again));
+    assert_eq!(due(&compared(), stream(50), again), Some(Cause::Again));
     let early = Reconciliation { now: at(129), ..compared() };
-    assert_eq!(due(&early, look(50), again), None);
-    assert_eq!(due(&early, look(49), again), Some(Cause::SequenceFell));
+    assert_eq!(due(&early, stream(50), again), None);
+    assert_eq!(due(&early, stream(49), again), Some(Cause::SequenceFell));
 }
 
 #[test]
 fn a_comparison_that_failed_is_repeated_after_a_pause_whatever_the_cause() {
     let failed = Moment { has_compared: false, pause: Some(Duration::from_secs(21)), ..QUIET };
     let asked = Reconciliation { requested_at: Some(at(111)), ..compared() };
-    assert_eq!(due(&asked, look(49), failed), None);
+    assert_eq!(due(&asked, stream(49), failed), None);
     let later = Reconciliation { now: at(131), ..asked };
-    assert_eq!(due(&later, look(49), failed), Some(Cause::Request));
+    assert_eq!(due(&later, stream(49), failed), Some(Cause::Request));
     let scheduled = Moment { pause: Some(Duration::from_secs(20)), ..QUIET };
-    assert_eq!(due(&compared(), look(50), scheduled), Some(Cause::Again));
+    assert_eq!(due(&compared(), stream(50), scheduled), Some(Cause::Again));
 }
 
 /// Before the first comparison.

@@ -3,6 +3,7 @@
 use uuid::Uuid;
 
 use super::*;
+use crate::nats::stream::stream_of;
 
 const CREATED: OffsetDateTime = OffsetDateTime::UNIX_EPOCH;
 
@@ -12,24 +13,24 @@ fn sent(stream_sequence: i64, stream_created: OffsetDateTime) -> Sent {
 
 #[test]
 fn sequences_outside_the_stream_need_no_lookup() {
-    let look = Look { created: CREATED, first_sequence: 10, last_sequence: 20, max_age: None, only_ages: true };
+    let state = stream_of(10, 20);
     let (young, old) = (CREATED, CREATED + time::Duration::SECOND);
     let other = CREATED + time::Duration::SECOND;
-    assert_eq!(judge(look, young, &sent(21, CREATED)), Some(false), "beyond the end of the stream");
-    assert_eq!(judge(look, old, &sent(9, CREATED)), Some(true), "expired, which is no loss");
-    assert_eq!(judge(look, young, &sent(9, CREATED)), Some(false), "removed before its expiry");
-    let full = Look { only_ages: false, ..look };
+    assert_eq!(judge(state, young, &sent(21, CREATED)), Some(false), "beyond the end of the stream");
+    assert_eq!(judge(state, old, &sent(9, CREATED)), Some(true), "expired, which is no loss");
+    assert_eq!(judge(state, young, &sent(9, CREATED)), Some(false), "removed before its expiry");
+    let full = StreamState { only_ages: false, ..state };
     assert_eq!(
         judge(full, young, &sent(9, CREATED)),
         Some(true),
         "evicted for space: republishing it would evict another"
     );
     for expired in [young, old] {
-        assert_eq!(judge(look, expired, &sent(9, other)), Some(false), "a sequence of another stream");
+        assert_eq!(judge(state, expired, &sent(9, other)), Some(false), "a sequence of another stream");
         for sequence in [10, 20] {
-            assert_eq!(judge(look, expired, &sent(sequence, CREATED)), None);
+            assert_eq!(judge(state, expired, &sent(sequence, CREATED)), None);
             assert_eq!(
-                judge(look, expired, &sent(sequence, other)),
+                judge(state, expired, &sent(sequence, other)),
                 None,
                 "a stream that was restored under another date"
             );
