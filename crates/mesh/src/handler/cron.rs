@@ -74,11 +74,7 @@ impl Cron {
         }
         let run = schedule.latest(row.now)?;
         let id = self.run_id(context, run.into());
-        let mut tx = Tx::begin_root(&pool.clone().into(), context, self.name, id).await?;
-        if !context.history.is_complete() {
-            tx.rollback().await?;
-            return Ok(next);
-        }
+        let Some(mut tx) = timer::begin_tick(pool, context, self.name, id).await? else { return Ok(next) };
         // A rollback of the database brings an old row back, and the recovery records the runs since then as sent.
         let claim = sqlx::query_scalar!(
             r#"

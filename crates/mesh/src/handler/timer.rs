@@ -7,6 +7,7 @@ use std::time::Duration;
 use contracts::Publishes;
 use sqlx::PgPool;
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
 use super::failure::Failure;
 use super::tx::Tx;
@@ -110,12 +111,9 @@ pub(crate) async fn tick<T: Timer>(
     context: Arc<ServiceContext>,
 ) -> Result<Progress, Failure> {
     // A tick that does not call `continue_flow` starts a new flow. A fresh root id keeps its events unique.
-    let mut tx = Tx::begin_root(&pool.into(), &context, T::NAME, context.clock.draw_id()).await?;
-    // A tick that began before a failover gets its transaction only after the recovery.
-    if !context.history.is_complete() {
-        tx.rollback().await?;
+    let Some(mut tx) = begin_tick(&pool, &context, T::NAME, context.clock.draw_id()).await? else {
         return Ok(Progress::Idle);
-    }
+    };
     match timer.tick(&mut tx).await {
         Ok(progress) => {
             tx.commit().await?;
@@ -126,4 +124,20 @@ pub(crate) async fn tick<T: Timer>(
             Err(failure)
         }
     }
+}
+
+/// Begins the transaction of a tick; `None` while the database's history is incomplete. The check follows `BEGIN`, because a tick
+/// that began before a failover gets its transaction only after the recovery.
+pub(super) async fn begin_tick(
+    pool: &PgPool,
+    context: &Arc<ServiceContext>,
+    name: &str,
+    root_id: Uuid,
+) -> sqlx::Result<Option<Tx>> {
+    let tx = Tx::begin_root(&pool.clone().into(), context, name, root_id).await?;
+    if context.history.is_complete() {
+        return Ok(Some(tx));
+    }
+    tx.rollback().await?;
+    Ok(None)
 }
