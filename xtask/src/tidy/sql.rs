@@ -1,7 +1,11 @@
-//! Finds forbidden SQL in migrations and in every string literal that begins like a statement.
+//! Finds forbidden SQL in migrations and in every string literal that begins like a statement, and statements of the runtime
+//! that the compiler could check and does not.
+
+use syn::spanned::Spanned;
+use syn::visit::{self, Visit};
 
 use super::{Finding, rust};
-use crate::tree::Tree;
+use crate::tree::{self, Tree};
 
 /// Words that a statement begins with.
 const STATEMENT_KEYWORDS: [&str; 16] = [
@@ -20,6 +24,13 @@ pub(super) const SERVERS_OF_TESTS: &str = "crates/testkit/";
 const RAISES_DURABILITY: [&str; 2] =
     ["migrations/mesh/0028_durability.sql", "crates/mesh/tests/runtime/consumer/isolation.rs"];
 
+/// The sources whose statements have to be checked at compile time.
+pub(super) const RUNTIME: &str = "crates/mesh/src/";
+
+/// The files of the runtime that may run a fixed statement unchecked, each with its reason.
+const UNCHECKED: [(&str, &str); 1] =
+    [("crates/mesh/src/postgres/schema/mod.rs", "picks one of several `set` statements, which name no table")];
+
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (path, text) in tree.ending(".sql") {
@@ -33,6 +44,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
                 findings.push(Finding::new(path, literal.line, DURABILITY));
             }
         }
+        findings.extend(unchecked(path, text));
     }
     findings
 }
@@ -101,6 +113,50 @@ fn lowers_durability(text: &str) -> bool {
     })
 }
 
+/// Finds calls of sqlx's query functions with a fixed text. Those take any other text only inside `AssertSqlSafe`.
+fn unchecked(path: &str, text: &str) -> Vec<Finding> {
+    let mut calls = UncheckedCalls::default();
+    if path.starts_with(RUNTIME)
+        && !tree::is_test(path)
+        && !UNCHECKED.iter().any(|(exempt, _)| *exempt == path)
+        && let Some(file) = rust::parsed(text)
+    {
+        calls.visit_file(&file);
+    }
+    let problem = "check a fixed statement at compile time: use `query!`, `query_as!` or `query_scalar!`";
+    calls.lines.into_iter().map(|line| Finding::new(path, line, problem)).collect()
+}
+
+#[derive(Default)]
+struct UncheckedCalls {
+    lines: Vec<usize>,
+}
+
+impl Visit<'_> for UncheckedCalls {
+    fn visit_item_mod(&mut self, module: &syn::ItemMod) {
+        if !rust::for_tests(&module.attrs) {
+            visit::visit_item_mod(self, module);
+        }
+    }
+
+    fn visit_expr_call(&mut self, call: &syn::ExprCall) {
+        let is_query = ["sqlx::query", "sqlx::query_as", "sqlx::query_scalar"].contains(&callee(call).as_str());
+        let is_built =
+            matches!(call.args.first(), Some(syn::Expr::Call(text)) if callee(text).ends_with("AssertSqlSafe"));
+        if is_query && !is_built {
+            self.lines.push(call.span().start().line);
+        }
+        visit::visit_expr_call(self, call);
+    }
+}
+
+/// The path of the called function, without its generic arguments.
+fn callee(call: &syn::ExprCall) -> String {
+    let syn::Expr::Path(function) = &*call.func else { return String::new() };
+    let names: Vec<String> = function.path.segments.iter().map(|segment| segment.ident.to_string()).collect();
+    names.join("::")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -145,6 +201,26 @@ mod tests {
         assert_eq!(findings[0].0, 3);
         assert!(found(CURSOR_FILES[0], cursor).is_empty());
         assert!(found("a.rs", "const A: &str = \"select 1 from t where stream_seq > 1 and seq = 2\";").is_empty());
+    }
+
+    #[test]
+    fn a_fixed_statement_of_the_runtime_has_to_be_checked_at_compile_time() {
+        let source = r#"/// sqlx::query("select 1");
+            fn a() {
+                sqlx::query("select 1").execute(pool);
+                sqlx::query_as(SELECT);
+                sqlx::query_scalar::<_, i64>(select);
+                sqlx::query!("select 1");
+                sqlx::query(AssertSqlSafe(format!("select from {table}")));
+                sqlx::raw_sql("begin; select 1");
+            }
+            #[cfg(test)]
+            mod tests { fn b() { sqlx::query("select 1"); } }"#;
+        let lines: Vec<usize> = found("crates/mesh/src/a.rs", source).into_iter().map(|(line, _)| line).collect();
+        assert_eq!(lines, [3, 4, 5]);
+        for path in ["crates/mesh/src/a/tests.rs", "crates/observer/src/a.rs", UNCHECKED[0].0] {
+            assert!(found(path, source).is_empty(), "{path}");
+        }
     }
 
     #[test]

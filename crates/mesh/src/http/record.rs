@@ -53,8 +53,12 @@ impl Record {
 pub(super) async fn store(tx: &mut Tx) -> sqlx::Result<()> {
     let (events, requests): (Vec<Uuid>, Vec<String>) = tx.repeat.records.drain(..).unzip();
     if !events.is_empty() {
-        let insert = "insert into mesh.request (event_id, request) select * from unnest($1, $2) on conflict do nothing";
-        sqlx::query(insert).bind(events).bind(requests).execute(&mut **tx).await?;
+        let insert = sqlx::query!(
+            "insert into mesh.request (event_id, request) select * from unnest($1::uuid[], $2::text[]) on conflict do nothing",
+            &events,
+            &requests
+        );
+        insert.execute(&mut **tx).await?;
     }
     Ok(())
 }

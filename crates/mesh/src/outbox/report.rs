@@ -107,7 +107,7 @@ pub(crate) async fn dead(pool: &PgPool) -> sqlx::Result<Vec<Dead>> {
 /// Counts the events sent in the last hour. `None` if that takes too long for an interactive request.
 pub(crate) async fn sent_last_hour(pool: &PgPool) -> sqlx::Result<Option<i64>> {
     let mut tx = pool.begin().await?;
-    sqlx::query("set local statement_timeout = '2s'").execute(&mut *tx).await?;
+    sqlx::query!("set local statement_timeout = '2s'").execute(&mut *tx).await?;
     let count = sqlx::query_scalar!(
         r#"select count(*) as "count!" from mesh.outbox_sent where sent_at > now() - interval '1 hour'"#
     )

@@ -29,7 +29,7 @@ pub(crate) async fn explain(pool: &PgPool, question: &WhyRequest) -> sqlx::Resul
 }
 
 async fn look(connection: &mut PgConnection, question: &WhyRequest) -> sqlx::Result<Explanation> {
-    sqlx::query("set local statement_timeout = '4s'").execute(&mut *connection).await?;
+    sqlx::query!("set local statement_timeout = '4s'").execute(&mut *connection).await?;
     let unsent = match (&question.key, question.event_id) {
         (None, Some(event_id)) => key_of(connection, event_id).await?,
         (key, _) => key.clone(),

@@ -136,8 +136,11 @@ pub(super) async fn ask(options: &PgConnectOptions) -> sqlx::Result<()> {
 /// Fails for a read-only connection, which would stay read-only for its lifetime. After a failover an address may point to a
 /// standby for a while, and a hosted database with a full disk is made read-only.
 pub(super) async fn refuse_read_only(connection: &mut PgConnection) -> sqlx::Result<()> {
-    let asked = "select pg_is_in_recovery(), current_setting('transaction_read_only')::boolean";
-    let why = match sqlx::query_as(asked).fetch_one(connection).await? {
+    let select = sqlx::query!(
+        r#"select pg_is_in_recovery() as "is_standby!", current_setting('transaction_read_only')::boolean as "is_read_only!""#
+    );
+    let server = select.fetch_one(connection).await?;
+    let why = match (server.is_standby, server.is_read_only) {
         (true, _) => "the server is a standby",
         (false, true) => "the database is read-only",
         (false, false) => return Ok(()),

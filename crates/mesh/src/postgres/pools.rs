@@ -150,8 +150,8 @@ impl Pools {
             return Err(Refused(why.to_owned()).into());
         }
         let (setting, wanted) = RELAY_PLANS[0];
-        let found: String =
-            sqlx::query_scalar("select current_setting($1)").bind(setting).fetch_one(&mut *connection).await?;
+        let select = sqlx::query_scalar!(r#"select current_setting($1) as "value!""#, setting);
+        let found = select.fetch_one(&mut *connection).await?;
         if found == wanted {
             return Ok(());
         }
@@ -177,8 +177,10 @@ impl Pools {
 
 /// A pooler drops or refuses the settings that a connection asks for, so the role has to have them.
 async fn warn_of_dropped_settings(connection: &mut PgConnection) -> sqlx::Result<()> {
-    let is_unlimited = "select current_setting('idle_in_transaction_session_timeout') = '0'";
-    if sqlx::query_scalar(is_unlimited).fetch_one(connection).await? {
+    let is_unlimited = sqlx::query_scalar!(
+        r#"select current_setting('idle_in_transaction_session_timeout') = '0' as "is_unlimited!""#
+    );
+    if is_unlimited.fetch_one(connection).await? {
         tracing::warn!(
             "a pooler keeps the connection's settings from the database, so a stopped process would hold its locks: run \
              `alter role ROLE set idle_in_transaction_session_timeout = '30s'`"

@@ -36,22 +36,6 @@ const QUEUE_MAX: Duration = Duration::from_secs(120);
 /// Backends that are remembered: more than a pool has at a time.
 const BACKENDS_MAX: usize = 1_024;
 
-/// Terminates the backends of unresponsive connections. The server never sees them close, so their transactions would hold
-/// locks until they time out, one after the other. The age limit of half the silence excludes transactions on new connections.
-const END_SILENT: &str = "
-    select count(*) filter (where pg_terminate_backend(pid))
-    from pg_stat_activity
-    where (pid, backend_start) in (select * from unnest($1::integer[], $2::timestamptz[]))
-      and application_name = current_setting('application_name')
-      and xact_start < clock_timestamp() - make_interval(secs => $3 / 2)";
-
-/// No row behind a pooler. A setting has the source `client` only in a backend that was started for this very connection; a pooler
-/// drops it, or applies it with `SET`.
-const OWN_BACKEND: &str = "
-    select pid, backend_start from pg_stat_activity
-    where pid = pg_backend_pid()
-      and (select source from pg_settings where name = 'idle_in_transaction_session_timeout') = 'client'";
-
 /// A server process, by pid and start time. The pid alone could have been reused, or belong to another server.
 type Backend = (i32, Option<OffsetDateTime>);
 
@@ -82,7 +66,7 @@ impl Examiner {
         if !self.follows_history {
             return Ok(());
         }
-        match sqlx::query_scalar::<_, String>("select mesh.incarnation()").fetch_one(connection).await {
+        match sqlx::query_scalar!(r#"select mesh.incarnation() as "incarnation!""#).fetch_one(connection).await {
             Ok(incarnation) => self.context.saw_database(&incarnation),
             // The schema check reports a schema that is missing, outdated or inaccessible.
             Err(sqlx::Error::Database(error)) if error.code().is_some_and(|code| is_about_schema(&code)) => {}
@@ -98,7 +82,16 @@ impl Examiner {
 
 /// `None` behind a pooler, and where the role may not read the server's views.
 async fn own_backend(connection: &mut PgConnection) -> sqlx::Result<Option<Backend>> {
-    match sqlx::query_as(OWN_BACKEND).fetch_optional(connection).await {
+    // No row behind a pooler. A setting has the source `client` only in a backend that was started for this very connection; a pooler
+    // drops it, or applies it with `SET`.
+    let select = sqlx::query!(
+        r#"
+        select pid as "pid!", backend_start from pg_stat_activity
+        where pid = pg_backend_pid()
+          and (select source from pg_settings where name = 'idle_in_transaction_session_timeout') = 'client'
+        "#
+    );
+    match select.map(|row| (row.pid, row.backend_start)).fetch_optional(connection).await {
         Err(sqlx::Error::Database(error)) if error.code().is_some_and(|code| is_about_schema(&code)) => Ok(None),
         found => found,
     }
@@ -184,9 +177,22 @@ impl Sentinel {
         }
     }
 
+    /// Terminates the backends of unresponsive connections. The server never sees them close, so their transactions would hold
+    /// locks until they time out, one after the other. The age limit of half the silence excludes transactions on new connections.
     async fn end_silent(&self, connection: &mut PgConnection) {
         let (pids, starts): (Vec<_>, Vec<_>) = self.examiner.backends().iter().copied().unzip();
-        let end = sqlx::query_scalar::<_, i64>(END_SILENT).bind(pids).bind(starts).bind(SILENCE_MAX.as_secs_f64());
+        let end = sqlx::query_scalar!(
+            r#"
+            select count(*) filter (where pg_terminate_backend(pid)) as "ended!"
+            from pg_stat_activity
+            where (pid, backend_start) in (select * from unnest($1::integer[], $2::timestamptz[]))
+              and application_name = current_setting('application_name')
+              and xact_start < clock_timestamp() - make_interval(secs => $3::float8 / 2)
+            "#,
+            &pids,
+            &starts as &[Option<OffsetDateTime>],
+            SILENCE_MAX.as_secs_f64()
+        );
         match end.fetch_one(connection).await {
             Ok(sessions) => tracing::info!(sessions, "the transactions of silent connections were ended"),
             Err(error) => tracing::warn!(%error, "the transactions of silent connections end by their time-out"),

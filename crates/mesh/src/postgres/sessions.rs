@@ -138,7 +138,7 @@ impl Session {
     async fn begin_again(&mut self, begin: Begin) -> sqlx::Result<()> {
         let connection = &mut *self.transaction;
         if let Some(Kept { has_timeout: unknown @ None, .. }) = &mut self.kept {
-            let asked = sqlx::query_scalar("select current_setting('statement_timeout') <> '0'");
+            let asked = sqlx::query_scalar!(r#"select current_setting('statement_timeout') <> '0' as "has_timeout!""#);
             *unknown = Some(asked.fetch_one(&mut *connection).await?);
         }
         let has_none = self.kept.as_ref().is_some_and(|kept| kept.has_timeout == Some(false));

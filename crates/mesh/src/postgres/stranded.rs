@@ -19,15 +19,6 @@ const EVERY: Duration = Duration::from_secs(10);
 /// How long a check may take, including the wait for a connection.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Terminates stranded sessions of all replicas, but not of other users of the role. Only sessions that wait for a lock or for
-/// their client are affected, never a commit. Clock steps under five seconds are ignored.
-const END: &str = "
-    select count(*) filter (where pg_terminate_backend(pid))
-    from pg_stat_activity
-    where datname = current_database() and usename = current_user and application_name = current_setting('application_name')
-      and greatest(xact_start, state_change) > clock_timestamp() + interval '5 seconds'
-      and (wait_event_type = 'Lock' or state like 'idle in transaction%')";
-
 /// Terminates stranded sessions until `soft` is cancelled. A delivery sees that as an outage, and is rolled back and redelivered.
 pub(crate) async fn watch(pool: PgPool, context: Arc<ServiceContext>, soft: CancellationToken) {
     let looks = async {
@@ -56,6 +47,17 @@ async fn look(pool: &PgPool) -> sqlx::Result<i64> {
     }
 }
 
+/// Terminates stranded sessions of all replicas, but not of other users of the role. Only sessions that wait for a lock or for
+/// their client are affected, never a commit. Clock steps under five seconds are ignored.
 async fn end(executor: impl PgExecutor<'_>) -> sqlx::Result<i64> {
-    sqlx::query_scalar(END).fetch_one(executor).await
+    let end = sqlx::query_scalar!(
+        r#"
+        select count(*) filter (where pg_terminate_backend(pid)) as "ended!"
+        from pg_stat_activity
+        where datname = current_database() and usename = current_user and application_name = current_setting('application_name')
+          and greatest(xact_start, state_change) > clock_timestamp() + interval '5 seconds'
+          and (wait_event_type = 'Lock' or state like 'idle in transaction%')
+        "#
+    );
+    end.fetch_one(executor).await
 }

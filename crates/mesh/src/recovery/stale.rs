@@ -12,18 +12,9 @@ use time::OffsetDateTime;
 use super::redo::Redoer;
 use super::{Recovery, RecoveryError, hold, record};
 
-/// The latest of the given events for each key. No index finds a sequence, and the service is not ready meanwhile, so only the
-/// last 100,000 events are read.
-const SENT: &str = "
-    select distinct on (partition_key) subject, headers, payload, key_version, occurred_at, stream_sequence
-    from (select * from mesh.outbox_sent order by sent_at desc limit 100000) recent
-    where stream_sequence in (select unnest($1::bigint[])) and abs(extract(epoch from stream_created - $2)) < 0.001
-    order by partition_key, key_version desc";
-
 const DETAIL: &str = "this event was deleted from the stream, probably by an erasure that the database has lost, so the rows \
                       of its key may be stale; check them, and repeat the erasure or discard this";
 
-#[derive(sqlx::FromRow)]
 struct Sent {
     subject: String,
     headers: String,
@@ -39,8 +30,20 @@ impl Recovery {
         if deleted.is_empty() {
             return Ok(());
         }
-        let select = sqlx::query_as(SENT).bind(Vec::from_iter(deleted.iter().map(|at| at.cast_signed())));
-        let sent: Vec<Sent> = select.bind(redoer.fence.stream_created).fetch_all(&self.pool).await?;
+        // The latest of the given events for each key. No index finds a sequence, and the service is not ready meanwhile, so only the
+        // last 100,000 events are read.
+        let select = sqlx::query_as!(
+            Sent,
+            r#"
+            select distinct on (partition_key) subject, headers, payload, key_version, occurred_at, stream_sequence
+            from (select * from mesh.outbox_sent order by sent_at desc limit 100000) recent
+            where stream_sequence in (select unnest($1::bigint[])) and abs(extract(epoch from stream_created - $2)) < 0.001
+            order by partition_key, key_version desc
+            "#,
+            &Vec::from_iter(deleted.iter().map(|at| at.cast_signed())),
+            redoer.fence.stream_created
+        );
+        let sent = select.fetch_all(&self.pool).await?;
         for event in sent.into_iter().filter_map(Sent::into_event) {
             let (database, context, fence) =
                 (redoer.database.clone(), Arc::clone(&self.context), Arc::clone(&redoer.fence));

@@ -5,7 +5,6 @@ use std::time::Duration;
 use anyhow::Context;
 use envelope::RawMessage;
 use time::OffsetDateTime;
-use uuid::Uuid;
 
 use super::{OutboxRow, TestBed};
 use crate::delivery::Verdict;
@@ -31,7 +30,7 @@ impl TestBed {
         let clock = &self.mesh.context().simulated_time;
         let mut now = match clock.get() {
             Some(now) => now,
-            None => sqlx::query_scalar("select now()").fetch_one(self.pool()).await?,
+            None => sqlx::query_scalar!(r#"select now() as "now!""#).fetch_one(self.pool()).await?,
         };
         let end = duration.try_into().ok().and_then(|duration| now.checked_add(duration));
         let end = end.context("the test bed cannot advance past the year 9999")?;
@@ -44,13 +43,13 @@ impl TestBed {
             while let Some(message) = self.next_undelivered(now).await? {
                 verdicts.extend(self.deliver_message(message, false).await);
             }
-            let earliest = "select due_at, partition_key, event_ids[1] from mesh.scheduled order by due_at, id limit 1";
-            let earliest: Option<(OffsetDateTime, String, Uuid)> =
-                sqlx::query_as(earliest).fetch_optional(self.pool()).await?;
-            match earliest {
-                Some((due_at, key, id)) if due_at <= pause_at => {
-                    firing::fire_now(self.pool(), &key, id).await?;
-                    now = now.max(due_at);
+            let earliest = sqlx::query!(
+                r#"select due_at, partition_key, event_ids[1] as "event_id!" from mesh.scheduled order by due_at, id limit 1"#
+            );
+            match earliest.fetch_optional(self.pool()).await? {
+                Some(row) if row.due_at <= pause_at => {
+                    firing::fire_now(self.pool(), &row.partition_key, row.event_id).await?;
+                    now = now.max(row.due_at);
                 }
                 _ if now < end => now = pause_at,
                 _ => return Ok(verdicts),
@@ -70,11 +69,13 @@ impl TestBed {
 
     /// Takes the relay's place. The row stays for [`TestBed::published`], and its count of attempts marks it as delivered.
     async fn next_undelivered(&self, now: OffsetDateTime) -> anyhow::Result<Option<RawMessage>> {
-        let take = sqlx::query_as(
+        let take = sqlx::query_as!(
+            OutboxRow,
             "update mesh.outbox set attempts = 1, occurred_at = $1
              where ctid = (select ctid from mesh.outbox where attempts = 0 order by seq limit 1)
              returning seq, subject, headers, payload, occurred_at, key_version",
+            now
         );
-        take.bind(now).fetch_optional(self.pool()).await?.map(OutboxRow::into_message).transpose()
+        take.fetch_optional(self.pool()).await?.map(OutboxRow::into_message).transpose()
     }
 }

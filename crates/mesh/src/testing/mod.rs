@@ -301,7 +301,6 @@ impl TestBed {
     }
 }
 
-#[derive(sqlx::FromRow)]
 struct OutboxRow {
     seq: i64,
     subject: String,

@@ -7,19 +7,6 @@ use sqlx::PgPool;
 use super::request::Refused;
 use crate::handler::saga::outline::SagaOutline;
 
-/// Keys find the state of a step that has not committed, such as one that cannot read it. The sagas take turns in the
-/// order, so that the limit cuts only those with many states.
-const TOUCHED: &str = "
-    select saga, key, s.state::text, s.version, s.quiet_from is not null
-    from (select saga, key from mesh.saga_step where event_id = any ($1)
-          union
-          select saga, key from unnest($2::text[]) as saga, unnest($3::text[]) as key) touched
-    cross join lateral (select state, version, quiet_from from mesh.saga_state
-                        where saga = touched.saga and key = touched.key limit 1) s
-    where s.state is not null
-    order by row_number() over (partition by saga order by s.quiet_from desc nulls first, key), saga
-    limit $4";
-
 /// The states in one reply take at most this much. Escaped, that still fits into NATS's default `max_payload`.
 const REPLY_BYTES_MAX: usize = 384 * 1024;
 
@@ -28,14 +15,31 @@ pub(super) async fn states(pool: &PgPool, sagas: &[SagaOutline], of: ExplainRequ
         return Err(Refused::Bad(format!("at most {ASKED_MAX} events and keys in one request")));
     }
     let names: Vec<&str> = sagas.iter().map(|saga| saga.name).collect();
-    let select = sqlx::query_as(TOUCHED).bind(of.events).bind(names).bind(of.keys).bind(i32::from(STATES_MAX));
-    let rows: Vec<(String, String, String, i32, bool)> = select.fetch_all(pool).await?;
-    let states =
-        rows.into_iter().map(|(saga, key, state, version, ended)| SagaState { saga, key, version, ended, state });
+    // Keys find the state of a step that has not committed, such as one that cannot read it. The sagas take turns in the
+    // order, so that the limit cuts only those with many states.
+    let select = sqlx::query_as!(
+        SagaState,
+        r#"
+        select saga as "saga!", key as "key!", s.state::text as "state!", s.version, s.quiet_from is not null as "ended!"
+        from (select saga, key from mesh.saga_step where event_id = any ($1)
+              union
+              select saga, key from unnest($2::text[]) as saga, unnest($3::text[]) as key) touched
+        cross join lateral (select state, version, quiet_from from mesh.saga_state
+                            where saga = touched.saga and key = touched.key limit 1) s
+        where s.state is not null
+        order by row_number() over (partition by saga order by s.quiet_from desc nulls first, key), saga
+        limit $4
+        "#,
+        &of.events,
+        &names as &[&str],
+        &of.keys,
+        i64::from(STATES_MAX)
+    );
+    let states = select.fetch_all(pool).await?;
     let mut bytes = 0;
     let fits = |it: &SagaState| {
         bytes += it.state.len();
         bytes <= REPLY_BYTES_MAX
     };
-    Ok(SagaStates { sagas: states.take_while(fits).collect() })
+    Ok(SagaStates { sagas: states.into_iter().take_while(fits).collect() })
 }

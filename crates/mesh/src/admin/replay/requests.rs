@@ -21,26 +21,34 @@ pub(super) struct CapturedRequest {
 
 /// Lists the requests that started or joined a flow.
 pub(super) async fn export(pool: &PgPool, events: &[Uuid]) -> anyhow::Result<Vec<CapturedRequest>> {
-    let select = "select event_id, request from mesh.request where event_id = any ($1) order by recorded_at";
-    let rows: Vec<(Uuid, String)> = sqlx::query_as(select).bind(events).fetch_all(pool).await?;
-    let captured = |(event_id, json): (Uuid, String)| {
-        Ok(CapturedRequest { event_id, record: state::from_json(&Json::parse(json.as_bytes())?) })
-    };
-    rows.into_iter().map(captured).collect()
+    let select = sqlx::query!(
+        "select event_id, request from mesh.request where event_id = any ($1) order by recorded_at",
+        events
+    );
+    let mut captured = Vec::new();
+    for row in select.fetch_all(pool).await? {
+        let record = state::from_json(&Json::parse(row.request.as_bytes())?);
+        captured.push(CapturedRequest { event_id: row.event_id, record });
+    }
+    Ok(captured)
 }
 
 /// Stores the requests in the database, where they outlast the kill of a mutated replay.
 pub(super) async fn import(pool: &PgPool, requests: Vec<CapturedRequest>) -> sqlx::Result<()> {
-    let insert = "insert into mesh.request (event_id, request) values ($1, $2) on conflict do nothing";
     for CapturedRequest { event_id, record } in requests {
-        sqlx::query(insert).bind(event_id).bind(state::to_json(&record).to_string()).execute(pool).await?;
+        let insert = sqlx::query!(
+            "insert into mesh.request (event_id, request) values ($1, $2) on conflict do nothing",
+            event_id,
+            state::to_json(&record).to_string()
+        );
+        insert.execute(pool).await?;
     }
     Ok(())
 }
 
 /// The request whose first event is `event`.
 pub(super) async fn find(pool: &PgPool, event: &StoredEvent) -> anyhow::Result<Option<Record>> {
-    let select = sqlx::query_scalar("select request from mesh.request where event_id = $1").bind(event.id());
-    let json: Option<String> = select.fetch_optional(pool).await?;
+    let select = sqlx::query_scalar!("select request from mesh.request where event_id = $1", event.id());
+    let json = select.fetch_optional(pool).await?;
     Ok(json.as_deref().map(serde_json::from_str).transpose()?)
 }

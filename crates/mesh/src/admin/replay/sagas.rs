@@ -31,12 +31,11 @@ pub(super) struct Snapshot {
     value: Option<Value>,
 }
 
-#[derive(sqlx::FromRow)]
-struct Found {
+/// A step, and the state that it found.
+struct StepInput {
     event_id: Uuid,
     subscriber: String,
     saga: String,
-    #[sqlx(flatten)]
     row: Row,
 }
 
@@ -47,7 +46,7 @@ pub(super) async fn export(
     flow: &[StoredEvent],
 ) -> anyhow::Result<Vec<Snapshot>> {
     let (mut snapshots, mut left_at) = (Vec::new(), HashMap::new());
-    for Found { event_id, subscriber, saga, row } in found(pool, sagas, flow).await? {
+    for StepInput { event_id, subscriber, saga, row } in found(pool, sagas, flow).await? {
         // More steps than the flow's previous one left mean that another flow came between.
         let left = left_at.insert((saga, row.key.clone()), row.steps + 1);
         if left.is_none_or(|left| left < row.steps) {
@@ -60,11 +59,20 @@ pub(super) async fn export(
 }
 
 /// Lists the state that each step of the flow found, in order. A step that has not committed would find the current one.
-async fn found(pool: &PgPool, sagas: &[SagaOutline], flow: &[StoredEvent]) -> sqlx::Result<Vec<Found>> {
+async fn found(pool: &PgPool, sagas: &[SagaOutline], flow: &[StoredEvent]) -> sqlx::Result<Vec<StepInput>> {
     let events: Vec<Uuid> = flow.iter().map(StoredEvent::occurrence).collect();
-    let select = "select event_id, subscriber, saga, key, state::text, version, steps from mesh.saga_step
-                  where event_id = any ($1) order by handled_at, steps";
-    let mut found: Vec<Found> = sqlx::query_as(select).bind(events).fetch_all(pool).await?;
+    let select = sqlx::query!(
+        r#"
+        select event_id, subscriber, saga, key, state::text, version, steps from mesh.saga_step
+        where event_id = any ($1) order by handled_at, steps
+        "#,
+        &events
+    );
+    let select = select.map(|it| {
+        let row = Row { key: it.key, state: it.state, version: it.version, steps: it.steps };
+        StepInput { event_id: it.event_id, subscriber: it.subscriber, saga: it.saga, row }
+    });
+    let mut found = select.fetch_all(pool).await?;
     let committed: HashSet<_> = found.iter().map(|it| (it.event_id, it.subscriber.as_str())).collect();
     let mut open = BTreeMap::new();
     for event in flow {
@@ -79,7 +87,12 @@ async fn found(pool: &PgPool, sagas: &[SagaOutline], flow: &[StoredEvent]) -> sq
     }
     for ((saga, key), (event_id, subscriber)) in open {
         let row = table::read(pool, saga, &key).await?;
-        found.extend(row.map(|row| Found { event_id, subscriber: subscriber.to_owned(), saga: saga.to_owned(), row }));
+        found.extend(row.map(|row| StepInput {
+            event_id,
+            subscriber: subscriber.to_owned(),
+            saga: saga.to_owned(),
+            row,
+        }));
     }
     Ok(found)
 }
@@ -90,10 +103,19 @@ pub(super) async fn import(pool: &PgPool, sagas: &[SagaOutline], snapshots: Vec<
         // A step that the code has lost shows as a difference of the replay.
         let has_step = |saga: &&SagaOutline| saga.steps.iter().any(|step| step.subscriber == subscriber);
         let Some(saga) = sagas.iter().find(has_step) else { continue };
-        let insert = "insert into mesh.saga_step (event_id, subscriber, saga, key, state, version, steps)
-                      values ($1, $2, $3, $4, $5::json, $6, 0) on conflict do nothing";
-        let insert = sqlx::query(insert).bind(event_id).bind(&subscriber).bind(saga.name).bind(&key);
-        insert.bind(value.map(|value| state::to_json(&value).to_string())).bind(version).execute(pool).await?;
+        let insert = sqlx::query!(
+            r#"
+            insert into mesh.saga_step (event_id, subscriber, saga, key, state, version, steps)
+            values ($1, $2, $3, $4, $5::text::json, $6, 0) on conflict do nothing
+            "#,
+            event_id,
+            subscriber,
+            saga.name,
+            key,
+            value.map(|value| state::to_json(&value).to_string()),
+            version
+        );
+        insert.execute(pool).await?;
         // The first snapshot applies now, because a mutated replay may begin with another step.
         if seen.insert((saga.name, key)) {
             restore(pool, event_id, &subscriber).await?;
@@ -104,7 +126,8 @@ pub(super) async fn import(pool: &PgPool, sagas: &[SagaOutline], snapshots: Vec<
 
 /// Applies the snapshot that was imported for a delivery, once. A row of a settled delivery is the step's own record.
 pub(super) async fn restore(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sqlx::Result<()> {
-    let apply = "
+    let apply = sqlx::query!(
+        r#"
         with snapshot as (
             delete from mesh.saga_step
             where event_id = $1 and subscriber = $2
@@ -112,17 +135,25 @@ pub(super) async fn restore(pool: &PgPool, event_id: Uuid, subscriber: &str) -> 
             returning saga, key, state, version
         )
         insert into mesh.saga_state (saga, key, state, version) select saga, key, state, version from snapshot
-        on conflict (saga, key) do update set state = excluded.state, version = excluded.version";
-    sqlx::query(apply).bind(event_id).bind(subscriber).execute(pool).await.map(drop)
+        on conflict (saga, key) do update set state = excluded.state, version = excluded.version
+        "#,
+        event_id,
+        subscriber
+    );
+    apply.execute(pool).await.map(drop)
 }
 
 /// Returns when each step for these events held its state's lock, in microseconds. Unlike the time of the inbox claim, that shows
 /// which of two replicas won a race.
 pub(super) async fn handled_at(pool: &PgPool, events: &[Uuid]) -> sqlx::Result<Vec<((Uuid, String), i64)>> {
-    let select = "select event_id, subscriber, (extract(epoch from handled_at) * 1e6)::bigint from mesh.saga_step
-                  where event_id = any ($1)";
-    let rows: Vec<(Uuid, String, i64)> = sqlx::query_as(select).bind(events).fetch_all(pool).await?;
-    Ok(rows.into_iter().map(|(event, subscriber, at)| ((event, subscriber), at)).collect())
+    let select = sqlx::query!(
+        r#"
+        select event_id, subscriber, (extract(epoch from handled_at) * 1e6)::bigint as "at!" from mesh.saga_step
+        where event_id = any ($1)
+        "#,
+        events
+    );
+    select.map(|row| ((row.event_id, row.subscriber), row.at)).fetch_all(pool).await
 }
 
 /// Gives the events that a step published the time of that step. A shared transaction writes the outbox last, which would place

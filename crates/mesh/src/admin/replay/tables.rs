@@ -46,7 +46,6 @@ pub(super) struct CapturedRows {
     rows: Vec<Value>,
 }
 
-#[derive(sqlx::FromRow)]
 struct Column {
     name: String,
     quoted: String,
@@ -78,13 +77,18 @@ impl Table {
     }
 
     async fn columns(&self, pool: &PgPool) -> sqlx::Result<Vec<Column>> {
-        let select = "
-            select attname::text as name, quote_ident(attname) as quoted, format_type(atttypid, -1) as type_name,
-                   attgenerated <> '' as is_generated, attidentity <> '' as is_identity,
+        let select = sqlx::query_as!(
+            Column,
+            r#"
+            select attname::text as "name!", quote_ident(attname) as "quoted!", format_type(atttypid, -1) as "type_name!",
+                   attgenerated <> '' as "is_generated!", attidentity <> '' as "is_identity!",
                    exists (select from pg_constraint where conrelid = attrelid and contype = 'p' and attnum = any (conkey))
-                       as is_primary_key
-            from pg_attribute where attrelid = $1::regclass and attnum > 0 and not attisdropped";
-        sqlx::query_as(select).bind(self.name).fetch_all(pool).await
+                       as "is_primary_key!"
+            from pg_attribute where attrelid = $1::text::regclass and attnum > 0 and not attisdropped
+            "#,
+            self.name
+        );
+        select.fetch_all(pool).await
     }
 
     /// Reads the rows that the fields of `documents` select.

@@ -1,10 +1,10 @@
 //! The statements on `mesh.saga_state`. Any number of steps take two: one locks and loads, and one saves.
 
-use sqlx::{AssertSqlSafe, PgConnection, PgExecutor};
+use sqlx::{PgConnection, PgExecutor};
 use uuid::Uuid;
 
 /// A stored state.
-#[derive(Debug, Clone, sqlx::FromRow)]
+#[derive(Debug, Clone)]
 pub(crate) struct Row {
     pub(crate) key: String,
     /// JSON; `None` for the default state.
@@ -27,83 +27,132 @@ pub(super) struct Changes<'a> {
 }
 
 pub(crate) async fn read(db: impl PgExecutor<'_>, saga: &str, key: &str) -> sqlx::Result<Option<Row>> {
-    let select = "select key, state::text, version, steps from mesh.saga_state where saga = $1 and key = $2";
-    sqlx::query_as(select).bind(saga).bind(key).fetch_optional(db).await
+    let select = sqlx::query_as!(
+        Row,
+        "select key, state::text, version, steps from mesh.saga_state where saga = $1 and key = $2",
+        saga,
+        key
+    );
+    select.fetch_optional(db).await
 }
 
 /// Locks and loads the states of `keys`. A missing row is created, because `for update` would not make two first steps wait for
 /// each other. The fixed order keeps two batches from deadlocking.
 pub(super) async fn lock(db: &mut PgConnection, saga: &str, keys: &[String]) -> sqlx::Result<Vec<Row>> {
-    let upsert = "
+    let upsert = sqlx::query_as!(
+        Row,
+        r#"
         insert into mesh.saga_state as s (saga, key)
         select distinct $1, key from unnest($2::text[]) as key order by key
         on conflict (saga, key) do update set steps = s.steps
-        returning key, state::text, version, steps";
-    sqlx::query_as(upsert).bind(saga).bind(keys).fetch_all(db).await
+        returning key, state::text, version, steps
+        "#,
+        saga,
+        keys
+    );
+    upsert.fetch_all(db).await
 }
 
 /// The rows exist. An upsert finds them by index whatever the table's statistics are, which a join does not.
 ///
 /// Each `(select $n)` hides an array's length. PostgreSQL would otherwise plan again for every short batch, which takes longer than
 /// running it.
-const SAVE: &str = "
-    with recorded as (
-        insert into mesh.saga_step (saga, subscriber, event_id, key, state, version, steps)
-        select $1, $2, event_id, key, state::json, version, steps
-        from unnest((select $3::uuid[]), (select $4::text[]), (select $5::text[]), (select $6::int[]), (select $7::bigint[]))
-             as f (event_id, key, state, version, steps)
-        on conflict do nothing
-    )
-    insert into mesh.saga_state (saga, key, state, version, steps, quiet_from, keyed_by_field)
-    select $1, key, state::json, version, steps,
-           case when has_ended then greatest(now(), (
-               select max(due_at) from (select due_at from mesh.scheduled where partition_key = n.key offset 0) s
-           )) end,
-           case when has_ended then $13::text[] end
-    from unnest((select $8::text[]), (select $9::text[]), (select $10::int[]), (select $11::bigint[]), (select $12::bool[]))
-             as n (key, state, version, steps, has_ended)
-    on conflict (saga, key) do update
-    set state = excluded.state, version = excluded.version, steps = excluded.steps, quiet_from = excluded.quiet_from,
-        keyed_by_field = excluded.keyed_by_field";
-
 pub(super) async fn save(db: &mut PgConnection, changes: &Changes<'_>) -> sqlx::Result<()> {
     let (events, found): (Vec<Uuid>, Vec<&Row>) = changes.found.iter().map(|(event, row)| (*event, row)).unzip();
     let (rows, ended): (Vec<&Row>, Vec<bool>) = changes.rows.iter().copied().unzip();
-    let mut save = sqlx::query(SAVE).bind(changes.saga).bind(changes.subscriber).bind(events);
-    for rows in [found, rows] {
-        save = save
-            .bind(Vec::from_iter(rows.iter().map(|row| row.key.as_str())))
-            .bind(Vec::from_iter(rows.iter().map(|row| row.state.as_deref())))
-            .bind(Vec::from_iter(rows.iter().map(|row| row.version)))
-            .bind(Vec::from_iter(rows.iter().map(|row| row.steps)));
+    let (found, rows) = (Columns::of(&found), Columns::of(&rows));
+    let save = sqlx::query!(
+        r#"
+        with recorded as (
+            insert into mesh.saga_step (saga, subscriber, event_id, key, state, version, steps)
+            select $1, $2, event_id, key, state::json, version, steps
+            from unnest((select $3::uuid[]), (select $4::text[]), (select $5::text[]), (select $6::int[]), (select $7::bigint[]))
+                 as f (event_id, key, state, version, steps)
+            on conflict do nothing
+        )
+        insert into mesh.saga_state (saga, key, state, version, steps, quiet_from, keyed_by_field)
+        select $1, key, state::json, version, steps,
+               case when has_ended then greatest(now(), (
+                   select max(due_at) from (select due_at from mesh.scheduled where partition_key = n.key offset 0) s
+               )) end,
+               case when has_ended then $13::text[] end
+        from unnest((select $8::text[]), (select $9::text[]), (select $10::int[]), (select $11::bigint[]), (select $12::bool[]))
+                 as n (key, state, version, steps, has_ended)
+        on conflict (saga, key) do update
+        set state = excluded.state, version = excluded.version, steps = excluded.steps, quiet_from = excluded.quiet_from,
+            keyed_by_field = excluded.keyed_by_field
+        "#,
+        changes.saga,
+        changes.subscriber,
+        &events,
+        &found.keys as &[&str],
+        &found.states as &[Option<&str>],
+        &found.versions,
+        &found.steps,
+        &rows.keys as &[&str],
+        &rows.states as &[Option<&str>],
+        &rows.versions,
+        &rows.steps,
+        &ended,
+        &changes.keyed_by_field as &[&str]
+    );
+    save.execute(db).await.map(drop)
+}
+
+/// Rows as one array for each column, as `unnest` takes them.
+struct Columns<'a> {
+    keys: Vec<&'a str>,
+    states: Vec<Option<&'a str>>,
+    versions: Vec<i32>,
+    steps: Vec<i64>,
+}
+
+impl<'a> Columns<'a> {
+    fn of(rows: &[&'a Row]) -> Self {
+        Self {
+            keys: rows.iter().map(|row| row.key.as_str()).collect(),
+            states: rows.iter().map(|row| row.state.as_deref()).collect(),
+            versions: rows.iter().map(|row| row.version).collect(),
+            steps: rows.iter().map(|row| row.steps).collect(),
+        }
     }
-    save.bind(ended).bind(&changes.keyed_by_field).execute(db).await.map(drop)
 }
 
 /// Removes rows that [`lock`] created and no step filled.
+///
+/// Keys have no statistics, so the planner takes each for 0.5 % of the table, and would scan it for a long batch. The `between`
+/// changes no result, but brings that estimate down.
 pub(super) async fn remove(db: &mut PgConnection, saga: &str, keys: &[&str]) -> sqlx::Result<()> {
-    let delete = format!("delete from mesh.saga_state where saga = $1 and {}", is_among_keys("key"));
-    sqlx::query(AssertSqlSafe(delete)).bind(saga).bind(keys).execute(db).await.map(drop)
+    let delete = sqlx::query!(
+        r#"
+        delete from mesh.saga_state
+        where saga = $1 and key = any ((select $2::text[])::text[])
+          and key between (select min(k) from unnest($2::text[]) as k) and (select max(k) from unnest($2::text[]) as k)
+        "#,
+        saga,
+        keys as &[&str]
+    );
+    delete.execute(db).await.map(drop)
 }
 
-/// Cancels the events that `subscribers` have scheduled about `keys`, except those that were caused by `spared`.
+/// Cancels the events that `subscribers` have scheduled about `keys`, except those that were caused by `spared`. The `between` is
+/// for the planner, as in [`remove`].
 pub(super) async fn cancel_scheduled(
     db: &mut PgConnection,
     subscribers: &[&str],
     keys: &[String],
     spared: &[Uuid],
 ) -> sqlx::Result<()> {
-    let delete = format!(
-        "delete from mesh.scheduled
-         where {} and split_part(split_part(emitter, '@', 1), '/', 2) = any ($1) and cause_id <> all ($3)",
-        is_among_keys("partition_key"),
+    let delete = sqlx::query!(
+        r#"
+        delete from mesh.scheduled
+        where partition_key = any ((select $2::text[])::text[])
+          and partition_key between (select min(k) from unnest($2::text[]) as k) and (select max(k) from unnest($2::text[]) as k)
+          and split_part(split_part(emitter, '@', 1), '/', 2) = any ($1) and cause_id <> all ($3)
+        "#,
+        subscribers as &[&str],
+        keys,
+        spared
     );
-    sqlx::query(AssertSqlSafe(delete)).bind(subscribers).bind(keys).bind(spared).execute(db).await.map(drop)
-}
-
-/// The condition that `column` is in `$2`. Keys have no statistics, so the planner takes each for 0.5 % of the table, and would scan
-/// it for a long batch. The range changes no result, but brings that estimate down.
-fn is_among_keys(column: &str) -> String {
-    let [first, last] = ["min", "max"].map(|end| format!("(select {end}(k) from unnest($2::text[]) as k)"));
-    format!("{column} = any ((select $2::text[])::text[]) and {column} between {first} and {last}")
+    delete.execute(db).await.map(drop)
 }

@@ -12,40 +12,47 @@ use sqlx::{AssertSqlSafe, PgConnection, SqlSafeStr, SqlStr};
 /// the role. `mesh.reset_settings` runs it, and keeps the commit as durable as the strictest handler has asked.
 const RESET: &str = "close all; discard temp; reset session authorization; reset role; select mesh.reset_settings()";
 
-/// Reads the deferrable constraints and the settings to restore. Runs in every transaction, since a migration may run at any
-/// time. The runtime's own deferred trigger is left out: it fires only in the transactions of a sidecar's program. A
-/// constraint in a schema that the role may not use cannot be named, and so stays deferred until the end of each handler.
-///
-/// A pooler applies a client's start-up parameters with `set`, so `reset all` would lose them. Setting one to null shows the value
-/// that a reset gives, and the outer `set_config` puts the first value back.
-const SURVEY: &str = "
-    with deferrable_constraint as (
-        select format('%s.%I', c.connamespace::regnamespace, c.conname) as name,
-               not c.condeferred and has_schema_privilege(c.connamespace, 'usage')
-               and not pg_is_other_temp_schema(c.connamespace) as is_immediate
-        from pg_trigger t
-        cross join lateral (select * from pg_constraint where oid = t.tgconstraint offset 0) c
-        where t.tgdeferrable and t.tgrelid <> 'mesh.held_event'::regclass
-    ), parameter as materialized (
-        select name, current_setting(name) as value
-        from unnest('{application_name, client_encoding, DateStyle, IntervalStyle, search_path,
-                      standard_conforming_strings, TimeZone}'::text[]) as name
-    )
-    select exists (select from deferrable_constraint) as has_deferrable,
-           (select string_agg(distinct name, ', ') from deferrable_constraint where is_immediate) as initially_immediate,
-           (select string_agg(format('set_config(%L, %L, false)', name, set_config(name, value, true)), ', ')
-            from parameter where value <> set_config(name, null, true)) as pooler_settings,
-           current_setting('lock_timeout') as lock_timeout,
-           current_setting('statement_timeout') as statement_timeout";
-
-/// The result of [`SURVEY`]. The server has quoted every name and value in it.
-#[derive(Debug, sqlx::FromRow)]
+/// What a clean-up has to restore. The server has quoted every name and value in it.
+#[derive(Debug)]
 struct Survey {
     has_deferrable: bool,
     initially_immediate: Option<String>,
     pooler_settings: Option<String>,
     lock_timeout: String,
     statement_timeout: String,
+}
+
+/// Reads the deferrable constraints and the settings to restore. Runs in every transaction, since a migration may run at any
+/// time. The runtime's own deferred trigger is left out: it fires only in the transactions of a sidecar's program. A
+/// constraint in a schema that the role may not use cannot be named, and so stays deferred until the end of each handler.
+///
+/// A pooler applies a client's start-up parameters with `set`, so `reset all` would lose them. Setting one to null shows the value
+/// that a reset gives, and the outer `set_config` puts the first value back.
+async fn survey(connection: &mut PgConnection) -> sqlx::Result<Survey> {
+    let select = sqlx::query_as!(
+        Survey,
+        r#"
+        with deferrable_constraint as (
+            select format('%s.%I', c.connamespace::regnamespace, c.conname) as name,
+                   not c.condeferred and has_schema_privilege(c.connamespace, 'usage')
+                   and not pg_is_other_temp_schema(c.connamespace) as is_immediate
+            from pg_trigger t
+            cross join lateral (select * from pg_constraint where oid = t.tgconstraint offset 0) c
+            where t.tgdeferrable and t.tgrelid <> 'mesh.held_event'::regclass
+        ), parameter as materialized (
+            select name, current_setting(name) as value
+            from unnest('{application_name, client_encoding, DateStyle, IntervalStyle, search_path,
+                          standard_conforming_strings, TimeZone}'::text[]) as name
+        )
+        select exists (select from deferrable_constraint) as "has_deferrable!",
+               (select string_agg(distinct name, ', ') from deferrable_constraint where is_immediate) as initially_immediate,
+               (select string_agg(format('set_config(%L, %L, false)', name, set_config(name, value, true)), ', ')
+                from parameter where value <> set_config(name, null, true)) as pooler_settings,
+               current_setting('lock_timeout') as "lock_timeout!",
+               current_setting('statement_timeout') as "statement_timeout!"
+        "#
+    );
+    select.fetch_one(connection).await
 }
 
 /// The statements that end a handler's part of one transaction. They take one round trip.
@@ -59,7 +66,7 @@ pub(super) struct CleanUp {
 impl CleanUp {
     /// Builds the clean-up statements. Call this before any handler has run in the transaction.
     pub(super) async fn prepare(connection: &mut PgConnection) -> sqlx::Result<Self> {
-        let survey: Survey = sqlx::query_as(SURVEY).fetch_one(connection).await?;
+        let survey = survey(connection).await?;
         let mut statements = Vec::new();
         if survey.has_deferrable {
             // No statement returns constraints to their declared modes, so those are spelled out.

@@ -3,7 +3,11 @@
 use std::ops::BitAndAssign;
 use std::time::Duration;
 
-use sqlx::{AssertSqlSafe, PgPool};
+use sqlx::postgres::PgArguments;
+use sqlx::query::Query;
+use sqlx::{PgPool, Postgres};
+
+type Delete = Query<'static, Postgres, PgArguments>;
 
 /// A kind of record that has a retention period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,22 +73,23 @@ pub(super) async fn drop_partition(pool: &PgPool, kept: Kept, retention: Duratio
 /// Deletes at most `most` rows that are older than `retention`; returns how many.
 pub(super) async fn delete(pool: &PgPool, kept: Kept, retention: Duration, most: i64) -> sqlx::Result<u64> {
     let seconds = retention.as_secs_f64();
-    match kept {
-        Kept::OutboxSent | Kept::Inbox => from_default(pool, kept, seconds, most).await,
-        Kept::Idempotency => idempotency(pool, seconds, most).await,
-        Kept::Requests => by_age(pool, kept, "recorded_at", seconds, most).await,
-        Kept::Attempts => attempts(pool, seconds, most).await,
-        Kept::Calls => calls(pool, seconds, most).await,
-        Kept::SagaSteps => by_age(pool, kept, "handled_at", seconds, most).await,
-        Kept::EndedSagas => ended_sagas(pool, seconds, most).await,
-        Kept::Discarded => discarded(pool, seconds, most).await,
-        Kept::Operations => operations(pool, seconds, most).await,
-        Kept::TenantRates => tenant_rates(pool, seconds, most).await,
-    }
+    let delete = match kept {
+        Kept::OutboxSent | Kept::Inbox => return from_default(pool, kept, seconds, most).await,
+        Kept::Idempotency => idempotency(seconds, most),
+        Kept::Requests => requests(seconds, most),
+        Kept::Attempts => attempts(seconds, most),
+        Kept::Calls => calls(seconds, most),
+        Kept::SagaSteps => saga_steps(seconds, most),
+        Kept::EndedSagas => ended_sagas(seconds, most),
+        Kept::Discarded => discarded(seconds, most),
+        Kept::Operations => operations(seconds, most),
+        Kept::TenantRates => tenant_rates(seconds, most),
+    };
+    Ok(delete.execute(pool).await?.rows_affected())
 }
 
-async fn tenant_rates(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
-    let deleted = sqlx::query!(
+fn tenant_rates(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
         r#"
         delete from mesh.subscriber where ctid = any (array(
             select ctid from mesh.subscriber where name like '%@%' and next_start_at < now() - make_interval(secs => $1)
@@ -93,8 +98,7 @@ async fn tenant_rates(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u6
         "#,
         seconds,
         most,
-    );
-    Ok(deleted.execute(pool).await?.rows_affected())
+    )
 }
 
 async fn from_default(pool: &PgPool, kept: Kept, seconds: f64, most: i64) -> sqlx::Result<u64> {
@@ -110,8 +114,8 @@ async fn from_default(pool: &PgPool, kept: Kept, seconds: f64, most: i64) -> sql
 }
 
 /// Deletes expired calls, except those of dead letters: a redrive reuses their attempt count or result.
-async fn calls(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
-    let deleted = sqlx::query!(
+fn calls(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
         r#"
         delete from mesh.call where ctid = any (array(
             select ctid from mesh.call c
@@ -124,25 +128,36 @@ async fn calls(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
         seconds,
         most,
     )
-    .execute(pool)
-    .await?;
-    Ok(deleted.rows_affected())
 }
 
-/// Deletes from a table whose rows expire by the time in one column alone.
-async fn by_age(pool: &PgPool, kept: Kept, column: &'static str, seconds: f64, most: i64) -> sqlx::Result<u64> {
-    let table = kept.name();
-    let delete = format!(
-        "delete from mesh.{table} where ctid = any (array(
-             select ctid from mesh.{table} where {column} < now() - make_interval(secs => $1) limit $2 for update skip locked
-         ))"
-    );
-    Ok(sqlx::query(AssertSqlSafe(delete)).bind(seconds).bind(most).execute(pool).await?.rows_affected())
+fn requests(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
+        r#"
+        delete from mesh.request where ctid = any (array(
+            select ctid from mesh.request where recorded_at < now() - make_interval(secs => $1) limit $2 for update skip locked
+        ))
+        "#,
+        seconds,
+        most
+    )
+}
+
+fn saga_steps(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
+        r#"
+        delete from mesh.saga_step where ctid = any (array(
+            select ctid from mesh.saga_step where handled_at < now() - make_interval(secs => $1) limit $2 for update skip locked
+        ))
+        "#,
+        seconds,
+        most
+    )
 }
 
 /// Deletes the states of ended sagas, except those that a dead letter or an unpublished event may still lead to.
-async fn ended_sagas(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
-    let delete = "
+fn ended_sagas(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
+        r#"
         delete from mesh.saga_state where ctid = any (array(
             select ctid from mesh.saga_state s
             where quiet_from < now() - make_interval(secs => $1)
@@ -152,12 +167,15 @@ async fn ended_sagas(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64
               and not exists (select from mesh.scheduled where partition_key = s.key)
             limit $2
             for update skip locked
-        ))";
-    Ok(sqlx::query(delete).bind(seconds).bind(most).execute(pool).await?.rows_affected())
+        ))
+        "#,
+        seconds,
+        most,
+    )
 }
 
-async fn idempotency(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
-    let deleted = sqlx::query!(
+fn idempotency(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
         r#"
         delete from mesh.idempotency
         where (operation, key) in (
@@ -170,16 +188,13 @@ async fn idempotency(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64
         seconds,
         most,
     )
-    .execute(pool)
-    .await?;
-    Ok(deleted.rows_affected())
 }
 
 /// Deletes the attempts of deliveries that cannot be redelivered or were handled. The latter remain if a process dies between
 /// counting a redelivery and finding it already handled. A dead letter's count stays, since its event may be crashing the
 /// process.
-async fn attempts(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
-    let deleted = sqlx::query!(
+fn attempts(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
         r#"
         delete from mesh.delivery_attempt
         where (event_id, subscriber) in (
@@ -194,14 +209,11 @@ async fn attempts(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
         seconds,
         most,
     )
-    .execute(pool)
-    .await?;
-    Ok(deleted.rows_affected())
 }
 
 /// Deletes discarded dead letters. Parked and dead ones wait for an operator indefinitely.
-async fn discarded(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
-    let deleted = sqlx::query!(
+fn discarded(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
         r#"
         delete from mesh.dead_letter
         where id in (
@@ -214,14 +226,11 @@ async fn discarded(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> 
         seconds,
         most,
     )
-    .execute(pool)
-    .await?;
-    Ok(deleted.rows_affected())
 }
 
-/// Deletes finished operations and their members. A redrive's record outlives the dead letters that it settled.
-async fn operations(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
-    let deleted = sqlx::query!(
+/// Deletes finished redrives and discards, and their members. A redrive's record outlives the dead letters that it settled.
+fn operations(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
         r#"
         delete from mesh.operation
         where operation_id in (
@@ -234,7 +243,4 @@ async fn operations(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64>
         seconds,
         most,
     )
-    .execute(pool)
-    .await?;
-    Ok(deleted.rows_affected())
 }

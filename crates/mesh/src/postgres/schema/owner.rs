@@ -107,9 +107,9 @@ impl Tables {
         let mut histories = Vec::new();
         for table in tables {
             // The name is quoted by the database itself.
-            let has_first = AssertSqlSafe(format!("select exists (select from {} where checksum = $1)", table.name));
-            let is_ours =
-                table.is_readable && sqlx::query_scalar(has_first).bind(first).fetch_one(&mut *connection).await?;
+            let has_first = format!("select exists (select from {} where checksum = $1)", table.name);
+            let has_first = sqlx::query_scalar(AssertSqlSafe(has_first)).bind(first);
+            let is_ours = table.is_readable && has_first.fetch_one(&mut *connection).await?;
             let (schema, is_found, is_on_path) = (table.schema, table.is_found, table.is_on_path);
             histories.push(History { schema, is_found, is_on_path, is_ours });
         }

@@ -64,8 +64,10 @@ impl Snapshot {
     }
 
     async fn take_sagas(&mut self, pool: &PgPool) -> sqlx::Result<()> {
-        let select = "select concat_ws(' ', 'saga', saga, key, state::jsonb) from mesh.saga_state";
-        let states: Vec<String> = sqlx::query_scalar(select).fetch_all(pool).await?;
+        let select = sqlx::query_scalar!(
+            r#"select concat_ws(' ', 'saga', saga, key, state::jsonb) as "state!" from mesh.saga_state"#
+        );
+        let states = select.fetch_all(pool).await?;
         self.exact.extend_from_slice(&states);
         self.stable.extend(states);
         Ok(())
