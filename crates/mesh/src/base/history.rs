@@ -25,7 +25,7 @@ pub(crate) enum Standing {
 
 /// Events that the stream holds and whose effects the database lacks.
 #[derive(Debug, Default)]
-pub(crate) struct Held {
+pub(crate) struct HeldEvents {
     /// Their keys, until an operator has settled them.
     pub(crate) keys: HashSet<String>,
     /// Their ids, also after a discard.
@@ -54,7 +54,7 @@ impl fmt::Display for Unchecked {
 #[derive(Debug, Default)]
 pub(crate) struct History {
     state: watch::Sender<State>,
-    held: RwLock<Held>,
+    held: RwLock<HeldEvents>,
 }
 
 #[derive(Debug, Default)]
@@ -146,11 +146,11 @@ impl History {
         self.state.borrow().is_complete()
     }
 
-    pub(crate) fn held(&self) -> RwLockReadGuard<'_, Held> {
+    pub(crate) fn held(&self) -> RwLockReadGuard<'_, HeldEvents> {
         self.held.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn set_held(&self, held: Held) {
+    pub(crate) fn set_held(&self, held: HeldEvents) {
         let is_incomplete = held.unchecked.is_some();
         self.state
             .send_if_modified(|state| std::mem::replace(&mut state.is_incomplete, is_incomplete) != is_incomplete);

@@ -17,12 +17,12 @@ pub(crate) const WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// The number of messages that wait in lanes whose head failed. Clones share it.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Held {
+pub(crate) struct HeldMessages {
     messages: Arc<AtomicUsize>,
     is_unlimited: bool,
 }
 
-impl Held {
+impl HeldMessages {
     /// For a replay, which does not wait between attempts and so never has to park one.
     pub(crate) fn unlimited() -> Self {
         Self { is_unlimited: true, ..Self::default() }
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn a_process_holds_its_share_and_no_more() {
-        let held = Held::default();
+        let held = HeldMessages::default();
         let consumer = held.clone();
         for (messages, too_many) in [(0, false), (99, false), (100, true), (101, true), (1, false)] {
             consumer.are(messages);

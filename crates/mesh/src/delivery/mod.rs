@@ -42,7 +42,7 @@ use poison::{Admission, Suspects};
 use running::{Executions, RUNNING_DELAY};
 
 pub(crate) use attempts::{Attempts, Next};
-pub(crate) use held::{Held, WAIT_MAX};
+pub(crate) use held::{HeldMessages, WAIT_MAX};
 pub(crate) use inbox::{BatchError, Begun, Ended, Execution, Inbox, Unit};
 pub(crate) use incoming::Incoming;
 pub(crate) use outcome::{Outcome, QUEUED};
@@ -74,7 +74,7 @@ pub(crate) struct Delivery<I> {
     /// Deliveries that are suspected of crashing the process.
     pub(crate) suspects: Suspects,
     /// The number of messages that wait in this process for a retry.
-    pub(crate) held: Held,
+    pub(crate) held: HeldMessages,
     /// The sequence numbers that this process has settled, for detecting gaps.
     pub(crate) order: KeyOrder,
     pub(crate) pacing: Pacing,
@@ -83,7 +83,7 @@ pub(crate) struct Delivery<I> {
 impl<I: Inbox> Delivery<I> {
     pub(crate) fn new(inbox: I, context: Arc<ServiceContext>, newer_version_wait: Duration) -> Self {
         let (running, suspects) = (Executions::default(), Suspects::default());
-        let (held, order) = (Held::default(), KeyOrder::default());
+        let (held, order) = (HeldMessages::default(), KeyOrder::default());
         let soft = CancellationToken::new();
         Self { inbox, context, newer_version_wait, running, soft, suspects, held, order, pacing: Pacing::default() }
     }

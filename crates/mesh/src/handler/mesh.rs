@@ -67,8 +67,8 @@ impl Mesh {
     }
 
     /// Begins a transaction for an external request. Its first event gets the id `root_id`.
-    pub(crate) async fn begin(&self, operation: &str, root_id: Uuid) -> sqlx::Result<Tx> {
-        Tx::begin_root(&self.database, &self.context, operation, root_id).await
+    pub(crate) async fn begin(&self, endpoint: &str, root_id: Uuid) -> sqlx::Result<Tx> {
+        Tx::begin_root(&self.database, &self.context, endpoint, root_id).await
     }
 
     /// Begins a transaction for several requests.

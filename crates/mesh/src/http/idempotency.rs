@@ -42,9 +42,9 @@ pub(super) struct Claim {
 
 /// The result of claiming a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum KeyState {
     /// The key is new, and locked until this transaction ends.
-    Nothing,
+    New,
     /// The reply to the same request.
     Reply(Rendered),
     /// Another transaction holds the key.
@@ -75,11 +75,11 @@ fn restored(key_digest: &str) -> String {
     format!("restored {key_digest}")
 }
 
-impl Found {
+impl KeyState {
     /// The label of the metric.
     pub(super) fn outcome(&self) -> &'static str {
         match self {
-            Self::Nothing => "fresh",
+            Self::New => "fresh",
             Self::Reply(_) => "replayed",
             Self::Running => "in_progress",
             Self::OtherRequest => "mismatch",
@@ -144,13 +144,13 @@ pub(super) fn fingerprint(
 }
 
 /// Claims the key for this transaction, or reports how it is already used.
-pub(super) async fn claim(tx: &mut Tx, claim: &Claim) -> sqlx::Result<Found> {
+pub(super) async fn claim(tx: &mut Tx, claim: &Claim) -> sqlx::Result<KeyState> {
     let lock = claim.lock();
     let held = sqlx::query_scalar!(r#"select pg_try_advisory_xact_lock(hashtextextended($1, 0)) as "held!""#, lock)
         .fetch_one(&mut **tx)
         .await?;
     if !held {
-        return Ok(Found::Running);
+        return Ok(KeyState::Running);
     }
     // A separate statement, so that its snapshot is taken after the lock and includes the last holder's commit.
     let stored = sqlx::query!(
@@ -161,15 +161,15 @@ pub(super) async fn claim(tx: &mut Tx, claim: &Claim) -> sqlx::Result<Found> {
     )
     .fetch_optional(&mut **tx)
     .await?;
-    let Some(row) = stored else { return Ok(Found::Nothing) };
+    let Some(row) = stored else { return Ok(KeyState::New) };
     if row.fingerprint != claim.fingerprint && row.fingerprint != claim.hashed(&claim.fingerprint).as_bytes() {
-        return Ok(Found::OtherRequest);
+        return Ok(KeyState::OtherRequest);
     }
     let undecodable = |source: Box<dyn std::error::Error + Send + Sync>| sqlx::Error::ColumnDecode {
         index: format!("mesh.idempotency ({}, {})", claim.operation, claim.key.0),
         source,
     };
-    Ok(Found::Reply(Rendered {
+    Ok(KeyState::Reply(Rendered {
         status: u16::try_from(row.status).map_err(|error| undecodable(error.into()))?,
         headers: serde_json::from_str(&row.headers).map_err(|error| undecodable(error.into()))?,
         body: Bytes::from(row.body),

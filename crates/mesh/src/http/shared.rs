@@ -10,7 +10,7 @@ use tracing::{Instrument, Span};
 
 use super::call::{Call, MAY_BE_DONE, undo};
 use super::gather::Gathering;
-use super::idempotency::{self, Claim, Found};
+use super::idempotency::{self, Claim, KeyState};
 use super::operation::Operation;
 use super::reply::Rendered;
 use super::{Problem, record, transaction};
@@ -79,7 +79,7 @@ async fn run<O: Operation>(operation: &O, mesh: &Mesh, members: &[Member<O>]) ->
     }
     let end = |(member, reply): (&Member<O>, Option<Rendered>)| match (&committed, reply, &member.call.claim) {
         (Ok(()), Some(reply), claim) => {
-            claim.iter().for_each(|_| metrics::idempotent_request(O::NAME, Found::Nothing.outcome()));
+            claim.iter().for_each(|_| metrics::idempotent_request(O::NAME, KeyState::New.outcome()));
             Ended::Done(reply)
         }
         (Err(error), Some(_), None) if is_outage(error) => Ended::InDoubt,

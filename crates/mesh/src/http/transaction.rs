@@ -6,7 +6,7 @@ use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
 
 use super::call::{Call, MAY_BE_DONE, undo};
-use super::idempotency::{self, Claim, Found};
+use super::idempotency::{self, Claim, KeyState};
 use super::operation::Operation;
 use super::problem::Race;
 use super::reply::Rendered;
@@ -75,10 +75,10 @@ async fn work<O: Operation>(operation: &O, tx: &mut Tx, call: &Call<O>) -> Resul
         let found = idempotency::claim(tx, claim).await?;
         metrics::idempotent_request(O::NAME, found.outcome());
         match found {
-            Found::Nothing => {}
-            Found::Reply(reply) => return Ok(Outcome::DoneBefore(reply)),
-            Found::Running => return Err(idempotency::in_progress()),
-            Found::OtherRequest => return Err(idempotency::reused()),
+            KeyState::New => {}
+            KeyState::Reply(reply) => return Ok(Outcome::DoneBefore(reply)),
+            KeyState::Running => return Err(idempotency::in_progress()),
+            KeyState::OtherRequest => return Err(idempotency::reused()),
         }
     }
     let reply = call.execute(operation, tx).await?;

@@ -14,7 +14,7 @@ const BYTES_MAX: usize = 128 * 1_024;
 
 /// The columns of an outbox row that the database fills in.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Position {
+pub(crate) struct OutboxPosition {
     pub(crate) seq: i64,
     pub(crate) key_version: i64,
     pub(crate) occurred_at: OffsetDateTime,
@@ -23,7 +23,7 @@ pub(crate) struct Position {
 /// The outbox rows of one transaction, in order.
 #[derive(Debug)]
 pub(crate) struct Committed {
-    pub(crate) rows: Vec<(StagedEvent, Position)>,
+    pub(crate) rows: Vec<(StagedEvent, OutboxPosition)>,
     /// No relay could see the rows before this.
     pub(crate) visible_after: Instant,
 }

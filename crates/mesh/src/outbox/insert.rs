@@ -6,14 +6,14 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::StagedEvent;
-use super::handover::Position;
+use super::handover::OutboxPosition;
 
 /// Inserts the events of one transaction, in order. Returns their positions, in the same order.
 ///
 /// The upsert of `key_version` takes the row lock of each key (in key order, so that two transactions cannot deadlock on
 /// it) before any `seq` is drawn; the sort by position comes after that join. For one key, `seq` order is therefore lock
 /// order, which is commit order.
-pub(crate) async fn insert(connection: &mut PgConnection, events: &[StagedEvent]) -> sqlx::Result<Vec<Position>> {
+pub(crate) async fn insert(connection: &mut PgConnection, events: &[StagedEvent]) -> sqlx::Result<Vec<OutboxPosition>> {
     match events {
         [event] => insert_one(connection, event).await,
         _ => insert_many(connection, events).await,
@@ -21,9 +21,9 @@ pub(crate) async fn insert(connection: &mut PgConnection, events: &[StagedEvent]
 }
 
 /// A fast path: PostgreSQL replans the array statement for every short array, which takes longer than inserting one row.
-async fn insert_one(connection: &mut PgConnection, event: &StagedEvent) -> sqlx::Result<Vec<Position>> {
+async fn insert_one(connection: &mut PgConnection, event: &StagedEvent) -> sqlx::Result<Vec<OutboxPosition>> {
     sqlx::query_as!(
-        Position,
+        OutboxPosition,
         r#"
         with bumped as (
             insert into mesh.key_version as k (partition_key, version) values ($5, 1)
@@ -47,10 +47,10 @@ async fn insert_one(connection: &mut PgConnection, event: &StagedEvent) -> sqlx:
     .await
 }
 
-async fn insert_many(connection: &mut PgConnection, events: &[StagedEvent]) -> sqlx::Result<Vec<Position>> {
+async fn insert_many(connection: &mut PgConnection, events: &[StagedEvent]) -> sqlx::Result<Vec<OutboxPosition>> {
     let columns = Columns::from_events(events);
     let mut positions = sqlx::query_as!(
-        Position,
+        OutboxPosition,
         r#"
         with staged as (
             select *

@@ -50,11 +50,11 @@ pub(crate) struct Sessions {
 pub(crate) struct Session {
     /// A kept connection stays inside this value, so sqlx goes on making savepoints of a handler's nested transactions.
     transaction: Transaction<'static, Postgres>,
-    kept: Option<Kept>,
+    kept: Option<KeptConnection>,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct KeptConnection {
     _slot: OwnedSemaphorePermit,
     since: Instant,
     /// Whether the role or the database sets a `statement_timeout`. Asked at the second use.
@@ -113,7 +113,7 @@ impl Sessions {
         let since = Instant::now();
         let transaction = self.pool.begin_with(begin.general).await?;
         let slot = Arc::clone(&self.slots).try_acquire_owned().ok();
-        let kept = slot.map(|slot| Kept { _slot: slot, since, has_timeout: None });
+        let kept = slot.map(|slot| KeptConnection { _slot: slot, since, has_timeout: None });
         Ok(Session { transaction, kept })
     }
 
@@ -137,7 +137,7 @@ impl Sessions {
 impl Session {
     async fn begin_again(&mut self, begin: Begin) -> sqlx::Result<()> {
         let connection = &mut *self.transaction;
-        if let Some(Kept { has_timeout: unknown @ None, .. }) = &mut self.kept {
+        if let Some(KeptConnection { has_timeout: unknown @ None, .. }) = &mut self.kept {
             let asked = sqlx::query_scalar!(r#"select current_setting('statement_timeout') <> '0' as "has_timeout!""#);
             *unknown = Some(asked.fetch_one(&mut *connection).await?);
         }

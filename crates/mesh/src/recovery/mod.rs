@@ -27,7 +27,7 @@ use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::base::config::Config;
 use crate::base::context::ServiceContext;
-use crate::base::history::{Held, Standing};
+use crate::base::history::{HeldEvents, Standing};
 use crate::base::lifecycle::Lifecycle;
 use crate::base::metrics;
 use crate::delivery::{Delivery, Registry};
@@ -119,7 +119,7 @@ impl Recovery {
         self
     }
 
-    /// Names the operations that leave nothing to redo.
+    /// Names the HTTP endpoints that leave nothing to redo.
     pub(crate) fn with_only_publishing(self, only_publishing: Vec<&'static str>) -> Self {
         Self { only_publishing, ..self }
     }
@@ -198,7 +198,7 @@ impl Recovery {
         metrics::rolled_back(rollback.as_ref().map(|rollback| rollback.held));
         self.lifecycle.readiness().set_recovering(record.is_recovering());
         let ids = events.iter().map(|(id, _)| *id).collect();
-        self.context.history.set_held(Held {
+        self.context.history.set_held(HeldEvents {
             keys: events.into_iter().filter_map(|(_, key)| key).collect(),
             ids,
             rollback,

@@ -31,7 +31,7 @@ pub(super) struct Step {
     keys: Vec<String>,
 }
 
-/// The operations that redo steps and deliveries.
+/// The actions that redo steps and deliveries.
 pub(super) trait Work: Sync {
     /// Commits a step if it publishes the same events again. The inner error completes the phrase "now it".
     fn repeat(&self, step: &Step) -> impl Future<Output = Result<Result<(), String>, RecoveryError>> + Send;

@@ -9,7 +9,7 @@ use crate::delivery::Registry;
 /// A service's declarations other than its subscribers.
 #[derive(Debug, Default)]
 pub(crate) struct Declarations {
-    /// Operations and timers, by name.
+    /// HTTP endpoints and timers, by name.
     pub(crate) actions: Vec<(&'static str, Publishes)>,
     /// Events that were declared on their own.
     pub(crate) events: Vec<Publishes>,

@@ -179,10 +179,10 @@ impl Counting {
         let context = Arc::clone(&beat.context);
         self.begun = Some(Instant::now());
         self.running = Some(tokio::spawn(async move {
-            if let Some(kept) =
+            if let Some(counts) =
                 context.background.record("heartbeat counts", context.links.bound(counts::look(&pool)).await)
             {
-                context.ops.kept(kept);
+                context.ops.dead_letters(counts);
             }
         }));
     }

@@ -11,7 +11,7 @@ use super::position::ReportedPosition;
 use super::stall;
 use crate::ServiceContext;
 use crate::base::clock::{Clock, System};
-use crate::base::ops::{EVENTS_MAX, Gauges, Kept, Ops, OpsEvent};
+use crate::base::ops::{DeadLetterCounts, EVENTS_MAX, Gauges, Ops, OpsEvent};
 
 fn context() -> Arc<ServiceContext> {
     ServiceContext::new("orders", "1.2.3", Arc::new(System))
@@ -73,7 +73,7 @@ fn a_heartbeat_lists_the_first_retries_and_counts_all() {
     }
     ops.retrying("note", waiting(7));
     ops.settled(Uuid::from_u128(7), "charge");
-    ops.kept(vec![Kept { subscriber: "note".to_owned(), parked: 2, dead: 1 }]);
+    ops.dead_letters(vec![DeadLetterCounts { subscriber: "note".to_owned(), parked: 2, dead: 1 }]);
     let gauges =
         Gauges { pending: 4, oldest: Duration::from_millis(1_500), failed: 1, parked: 2, going_on: 0, dead: 1 };
     ops.outbox(gauges);

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::base::context::ServiceContext;
-use crate::delivery::{Delivery, ErasedSubscriber, Held, Incoming, Next, Registry, RetryCause, Verdict};
+use crate::delivery::{Delivery, ErasedSubscriber, HeldMessages, Incoming, Next, Registry, RetryCause, Verdict};
 use crate::handler::replayable::Redo;
 use crate::handler::tx::Tx;
 use crate::http::{Problem, Rerun};
@@ -66,7 +66,7 @@ impl<I: Records> Replayer<I> {
     ) -> Self {
         // A sandbox neither waits for a newer build nor parks retries.
         let mut delivery = Delivery::new(inbox, Arc::clone(context), Duration::ZERO);
-        delivery.held = Held::unlimited();
+        delivery.held = HeldMessages::unlimited();
         Self { registry, delivery, state: State::default(), timers: Vec::new(), routes: Router::new(), in_sandbox }
     }
 

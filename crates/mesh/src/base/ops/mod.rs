@@ -49,7 +49,7 @@ pub(crate) struct Board {
     /// Deliveries without effect since the last heartbeat, by subscriber and reason.
     skipped: BTreeMap<(&'static str, &'static str), u64>,
     pub(crate) outbox: Option<(Instant, Gauges)>,
-    pub(crate) kept: Vec<Kept>,
+    pub(crate) dead_letters: Vec<DeadLetterCounts>,
     pub(crate) relay_error: Option<(Timestamp, String)>,
 }
 
@@ -108,8 +108,8 @@ impl Ops {
     }
 
     /// Sets the dead-letter counts by subscriber.
-    pub(crate) fn kept(&self, kept: Vec<Kept>) {
-        self.lock().kept = kept;
+    pub(crate) fn dead_letters(&self, counts: Vec<DeadLetterCounts>) {
+        self.lock().dead_letters = counts;
     }
 
     /// Records the relay's last publish error.
@@ -140,14 +140,14 @@ impl Ops {
             let retrying_count = retrying.len() as u64;
             retrying.sort_by_key(|retrying| retrying.sequence);
             retrying.truncate(LISTED_MAX);
-            let kept = board.kept.iter().find(|kept| kept.subscriber == **subscriber);
+            let counts = board.dead_letters.iter().find(|counts| counts.subscriber == **subscriber);
             Handler {
                 subscriber: (*subscriber).to_owned(),
                 watermark,
                 retrying,
                 retrying_count,
-                parked: kept.map_or(0, |kept| kept.parked),
-                dead: kept.map_or(0, |kept| kept.dead),
+                parked: counts.map_or(0, |counts| counts.parked),
+                dead: counts.map_or(0, |counts| counts.dead),
             }
         };
         subscribers.iter().map(handler).collect()
@@ -210,7 +210,7 @@ pub(crate) struct Gauges {
 
 /// The dead-letter counts of one subscriber.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Kept {
+pub(crate) struct DeadLetterCounts {
     pub(crate) subscriber: String,
     pub(crate) parked: u64,
     pub(crate) dead: u64,

@@ -65,7 +65,7 @@ pub struct Tx {
     inner: Session,
     database: Database,
     context: Arc<ServiceContext>,
-    /// The name of the subscriber, operation or timer. Derived ids depend on it, so it must not change.
+    /// The name of the subscriber, HTTP endpoint or timer. Derived ids depend on it, so it must not change.
     emitter: String,
     origin: Origin,
     trace: Option<TraceContext>,
@@ -82,15 +82,15 @@ pub struct Tx {
 }
 
 impl Tx {
-    /// Begins a transaction for an external request. Its first event gets the id `root_id`.
+    /// Begins a transaction that no event has caused, such as a request's. Its first event gets the id `root_id`.
     pub(crate) async fn begin_root(
         database: &Database,
         context: &Arc<ServiceContext>,
-        operation: &str,
+        emitter: &str,
         root_id: Uuid,
     ) -> sqlx::Result<Self> {
         let origin = Origin::root(root_id);
-        Ok(Self::around(database.begin(begin::ROOT, context).await?, database, context, operation, origin))
+        Ok(Self::around(database.begin(begin::ROOT, context).await?, database, context, emitter, origin))
     }
 
     /// Begins a transaction that handles an event.

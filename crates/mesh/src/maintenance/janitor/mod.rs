@@ -22,7 +22,7 @@ use crate::nats::{Broker, STREAM};
 use crate::postgres::errors::{is_locked, is_outage};
 use crate::postgres::task_lease::{self, Task, TaskLease};
 use horizon::{InboxTooShort, inbox_retention};
-use removal::{Kept, Removed};
+use removal::{RecordKind, Removed};
 
 /// A tenant's rate limit has no state that matters once its next start is this long past.
 const TENANT_RATES_KEPT_FOR: Duration = Duration::from_secs(60);
@@ -116,26 +116,26 @@ impl Janitor {
         let Retention { outbox_sent, idempotency, discarded, .. } = self.retention;
         let inbox = self.inbox_retention().await;
         let tables = [
-            (Kept::OutboxSent, Some(outbox_sent)),
-            (Kept::Idempotency, Some(idempotency)),
-            (Kept::Requests, Some(outbox_sent)),
-            (Kept::Discarded, Some(discarded)),
-            (Kept::Operations, Some(discarded)),
-            (Kept::TenantRates, Some(TENANT_RATES_KEPT_FOR)),
-            (Kept::Inbox, inbox),
-            (Kept::Attempts, inbox),
-            (Kept::Calls, inbox),
-            (Kept::SagaSteps, inbox),
-            (Kept::EndedSagas, inbox),
+            (RecordKind::OutboxSent, Some(outbox_sent)),
+            (RecordKind::Idempotency, Some(idempotency)),
+            (RecordKind::Requests, Some(outbox_sent)),
+            (RecordKind::Discarded, Some(discarded)),
+            (RecordKind::Operations, Some(discarded)),
+            (RecordKind::TenantRates, Some(TENANT_RATES_KEPT_FOR)),
+            (RecordKind::Inbox, inbox),
+            (RecordKind::Attempts, inbox),
+            (RecordKind::Calls, inbox),
+            (RecordKind::SagaSteps, inbox),
+            (RecordKind::EndedSagas, inbox),
         ];
         let (mut removed, mut refused) = (Removed::All, None);
-        for (kept, retention) in tables {
+        for (kind, retention) in tables {
             let Some(retention) = retention else { continue };
-            match self.table(lease, kept, retention).await {
+            match self.table(lease, kind, retention).await {
                 Ok(some) => removed &= some,
                 // An error in one table must not prevent the clean-up of the others.
                 Err(RoundError::Database(error)) if !is_outage(&error) => {
-                    refused.get_or_insert(RoundError::Table(kept.name(), error));
+                    refused.get_or_insert(RoundError::Table(kind.name(), error));
                 }
                 Err(error) => return Err(error),
             }
@@ -143,27 +143,27 @@ impl Janitor {
         refused.map_or(Ok(removed), Err)
     }
 
-    async fn table(&self, lease: TaskLease, kept: Kept, retention: Duration) -> Result<Removed, RoundError> {
+    async fn table(&self, lease: TaskLease, kind: RecordKind, retention: Duration) -> Result<Removed, RoundError> {
         let mut removed = Removed::All;
-        if matches!(kept, Kept::OutboxSent | Kept::Inbox) {
-            removed &= self.partitions(kept, retention).await?;
+        if matches!(kind, RecordKind::OutboxSent | RecordKind::Inbox) {
+            removed &= self.partitions(kind, retention).await?;
         }
-        removed &= self.rows(lease, kept, retention).await?;
+        removed &= self.rows(lease, kind, retention).await?;
         Ok(removed)
     }
 
     /// Drops the oldest expired partition, one per round, unless it is in use.
-    async fn partitions(&self, kept: Kept, retention: Duration) -> Result<Removed, RoundError> {
-        match removal::drop_partition(&self.pool, kept, retention).await {
+    async fn partitions(&self, kind: RecordKind, retention: Duration) -> Result<Removed, RoundError> {
+        match removal::drop_partition(&self.pool, kind, retention).await {
             Ok(Some(name)) => {
-                metrics::janitor_dropped(kept.name());
+                metrics::janitor_dropped(kind.name());
                 tracing::info!(partition = name, "a partition was dropped");
                 Ok(Removed::Some)
             }
             Ok(None) => Ok(Removed::All),
             Err(error) if is_locked(&error) => {
                 metrics::janitor_failed("held");
-                tracing::debug!(table = kept.name(), "a partition that is due is in use; it is tried again");
+                tracing::debug!(table = kind.name(), "a partition that is due is in use; it is tried again");
                 Ok(Removed::Some)
             }
             Err(error) => Err(error.into()),
@@ -171,17 +171,17 @@ impl Janitor {
     }
 
     /// Deletes rows that are due, some at a time.
-    async fn rows(&self, lease: TaskLease, kept: Kept, retention: Duration) -> Result<Removed, RoundError> {
+    async fn rows(&self, lease: TaskLease, kind: RecordKind, retention: Duration) -> Result<Removed, RoundError> {
         for _ in 0..STATEMENTS {
             self.renew_lease(lease).await?;
-            let deleted = match removal::delete(&self.pool, kept, retention, ROWS).await {
+            let deleted = match removal::delete(&self.pool, kind, retention, ROWS).await {
                 Err(error) if is_locked(&error) => {
                     metrics::janitor_failed("held");
                     return Ok(Removed::Some);
                 }
                 deleted => deleted?,
             };
-            metrics::janitor_deleted(kept.name(), deleted);
+            metrics::janitor_deleted(kind.name(), deleted);
             failpoints::hit("janitor.mid_delete");
             if deleted < ROWS.unsigned_abs() {
                 return Ok(Removed::All);

@@ -11,7 +11,7 @@ type Delete = Query<'static, Postgres, PgArguments>;
 
 /// A kind of record that has a retention period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kept {
+pub(super) enum RecordKind {
     OutboxSent,
     Inbox,
     Idempotency,
@@ -25,7 +25,7 @@ pub(super) enum Kept {
     TenantRates,
 }
 
-impl Kept {
+impl RecordKind {
     /// Its table.
     pub(super) const fn name(self) -> &'static str {
         match self {
@@ -60,10 +60,14 @@ impl BitAndAssign for Removed {
 }
 
 /// Drops the oldest partition in which everything is older than `retention`; returns its name if there is one.
-pub(super) async fn drop_partition(pool: &PgPool, kept: Kept, retention: Duration) -> sqlx::Result<Option<String>> {
+pub(super) async fn drop_partition(
+    pool: &PgPool,
+    kind: RecordKind,
+    retention: Duration,
+) -> sqlx::Result<Option<String>> {
     sqlx::query_scalar!(
         "select mesh.drop_partition($1, clock_timestamp() - make_interval(secs => $2))",
-        kept.name(),
+        kind.name(),
         retention.as_secs_f64(),
     )
     .fetch_one(pool)
@@ -71,19 +75,19 @@ pub(super) async fn drop_partition(pool: &PgPool, kept: Kept, retention: Duratio
 }
 
 /// Deletes at most `most` rows that are older than `retention`; returns how many.
-pub(super) async fn delete(pool: &PgPool, kept: Kept, retention: Duration, most: i64) -> sqlx::Result<u64> {
+pub(super) async fn delete(pool: &PgPool, kind: RecordKind, retention: Duration, most: i64) -> sqlx::Result<u64> {
     let seconds = retention.as_secs_f64();
-    let delete = match kept {
-        Kept::OutboxSent | Kept::Inbox => return from_default(pool, kept, seconds, most).await,
-        Kept::Idempotency => idempotency(seconds, most),
-        Kept::Requests => requests(seconds, most),
-        Kept::Attempts => attempts(seconds, most),
-        Kept::Calls => calls(seconds, most),
-        Kept::SagaSteps => saga_steps(seconds, most),
-        Kept::EndedSagas => ended_sagas(seconds, most),
-        Kept::Discarded => discarded(seconds, most),
-        Kept::Operations => operations(seconds, most),
-        Kept::TenantRates => tenant_rates(seconds, most),
+    let delete = match kind {
+        RecordKind::OutboxSent | RecordKind::Inbox => return from_default(pool, kind, seconds, most).await,
+        RecordKind::Idempotency => idempotency(seconds, most),
+        RecordKind::Requests => requests(seconds, most),
+        RecordKind::Attempts => attempts(seconds, most),
+        RecordKind::Calls => calls(seconds, most),
+        RecordKind::SagaSteps => saga_steps(seconds, most),
+        RecordKind::EndedSagas => ended_sagas(seconds, most),
+        RecordKind::Discarded => discarded(seconds, most),
+        RecordKind::Operations => operations(seconds, most),
+        RecordKind::TenantRates => tenant_rates(seconds, most),
     };
     Ok(delete.execute(pool).await?.rows_affected())
 }
@@ -101,10 +105,10 @@ fn tenant_rates(seconds: f64, most: i64) -> Delete {
     )
 }
 
-async fn from_default(pool: &PgPool, kept: Kept, seconds: f64, most: i64) -> sqlx::Result<u64> {
+async fn from_default(pool: &PgPool, kind: RecordKind, seconds: f64, most: i64) -> sqlx::Result<u64> {
     let deleted = sqlx::query_scalar!(
         r#"select mesh.delete_from_default($1, clock_timestamp() - make_interval(secs => $2), $3) as "deleted!""#,
-        kept.name(),
+        kind.name(),
         seconds,
         i32::try_from(most).unwrap_or(i32::MAX),
     )

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::base::failpoints;
 use crate::nats::{STREAM, batch};
 use crate::outbox::StagedEvent;
-use crate::outbox::handover::Position;
+use crate::outbox::handover::OutboxPosition;
 
 /// A committed event that the relay has read.
 #[derive(Debug, Clone)]
@@ -49,9 +49,9 @@ struct Pair<'a>(#[serde(borrow)] Cow<'a, str>, #[serde(borrow)] Cow<'a, str>);
 
 impl Row {
     /// Builds from a handed-over event the row that a claim under the lease of `epoch` would read.
-    pub(super) fn handed(event: StagedEvent, position: Position, epoch: i64) -> Self {
+    pub(super) fn handed(event: StagedEvent, position: OutboxPosition, epoch: i64) -> Self {
         let StagedEvent { bucket_group, event_id, subject, key, headers, payload, .. } = event;
-        let Position { seq, key_version, occurred_at } = position;
+        let OutboxPosition { seq, key_version, occurred_at } = position;
         Self {
             bucket_group,
             seq,

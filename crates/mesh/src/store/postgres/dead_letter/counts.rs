@@ -2,13 +2,13 @@
 
 use sqlx::PgPool;
 
-use crate::base::ops::Kept;
+use crate::base::ops::DeadLetterCounts;
 
 /// Counting stops here, because an exact number beyond this is not worth its cost.
 const COUNT_MAX: i64 = 10_000;
 
 /// Takes the numbers. Each kind has its own limit, so that a paused subscriber's backlog hides no failure.
-pub(crate) async fn look(pool: &PgPool) -> sqlx::Result<Vec<Kept>> {
+pub(crate) async fn look(pool: &PgPool) -> sqlx::Result<Vec<DeadLetterCounts>> {
     // A bitmap scan reads every matching entry of its index, whatever the limit.
     let mut tx = pool.begin_with("begin; set local enable_bitmapscan = off").await?;
     let rows = sqlx::query!(
@@ -29,7 +29,7 @@ pub(crate) async fn look(pool: &PgPool) -> sqlx::Result<Vec<Kept>> {
     .fetch_all(&mut *tx)
     .await?;
     tx.commit().await?;
-    let kept = rows.into_iter().map(|row| Kept {
+    let kept = rows.into_iter().map(|row| DeadLetterCounts {
         subscriber: row.subscriber,
         parked: row.parked.unsigned_abs(),
         dead: row.dead.unsigned_abs(),
