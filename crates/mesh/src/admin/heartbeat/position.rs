@@ -14,7 +14,7 @@ use crate::nats::stream::Stream;
 /// How long a heartbeat waits for the consumer info.
 const ANSWER_WITHIN: Duration = Duration::from_millis(600);
 
-/// What a heartbeat reports of the durable consumer.
+/// The state of the durable consumer, as a heartbeat reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ReportedPosition {
     /// Every message that matches the consumer's filters is acknowledged up to this stream sequence.

@@ -12,7 +12,7 @@ use sqlx::{AssertSqlSafe, PgConnection, SqlSafeStr, SqlStr};
 /// the role. `mesh.reset_settings` runs it, and keeps the commit as durable as the strictest handler has asked.
 const RESET: &str = "close all; discard temp; reset session authorization; reset role; select mesh.reset_settings()";
 
-/// What a clean-up has to restore. The server has quoted every name and value in it.
+/// The constraints and settings that a clean-up restores. The server has quoted every name and value.
 #[derive(Debug)]
 struct Survey {
     has_deferrable: bool,
