@@ -3,11 +3,15 @@
 use std::ops::BitAndAssign;
 use std::time::Duration;
 
-use sqlx::{AssertSqlSafe, PgPool};
+use sqlx::postgres::PgArguments;
+use sqlx::query::Query;
+use sqlx::{PgPool, Postgres};
+
+type Delete = Query<'static, Postgres, PgArguments>;
 
 /// A kind of record that has a retention period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kept {
+pub(super) enum RecordKind {
     OutboxSent,
     Inbox,
     Idempotency,
@@ -21,7 +25,7 @@ pub(super) enum Kept {
     TenantRates,
 }
 
-impl Kept {
+impl RecordKind {
     /// Its table.
     pub(super) const fn name(self) -> &'static str {
         match self {
@@ -56,10 +60,14 @@ impl BitAndAssign for Removed {
 }
 
 /// Drops the oldest partition in which everything is older than `retention`; returns its name if there is one.
-pub(super) async fn drop_partition(pool: &PgPool, kept: Kept, retention: Duration) -> sqlx::Result<Option<String>> {
+pub(super) async fn drop_partition(
+    pool: &PgPool,
+    kind: RecordKind,
+    retention: Duration,
+) -> sqlx::Result<Option<String>> {
     sqlx::query_scalar!(
         "select mesh.drop_partition($1, clock_timestamp() - make_interval(secs => $2))",
-        kept.name(),
+        kind.name(),
         retention.as_secs_f64(),
     )
     .fetch_one(pool)
@@ -67,24 +75,25 @@ pub(super) async fn drop_partition(pool: &PgPool, kept: Kept, retention: Duratio
 }
 
 /// Deletes at most `most` rows that are older than `retention`; returns how many.
-pub(super) async fn delete(pool: &PgPool, kept: Kept, retention: Duration, most: i64) -> sqlx::Result<u64> {
+pub(super) async fn delete(pool: &PgPool, kind: RecordKind, retention: Duration, most: i64) -> sqlx::Result<u64> {
     let seconds = retention.as_secs_f64();
-    match kept {
-        Kept::OutboxSent | Kept::Inbox => from_default(pool, kept, seconds, most).await,
-        Kept::Idempotency => idempotency(pool, seconds, most).await,
-        Kept::Requests => by_age(pool, kept, "recorded_at", seconds, most).await,
-        Kept::Attempts => attempts(pool, seconds, most).await,
-        Kept::Calls => calls(pool, seconds, most).await,
-        Kept::SagaSteps => by_age(pool, kept, "handled_at", seconds, most).await,
-        Kept::EndedSagas => ended_sagas(pool, seconds, most).await,
-        Kept::Discarded => discarded(pool, seconds, most).await,
-        Kept::Operations => operations(pool, seconds, most).await,
-        Kept::TenantRates => tenant_rates(pool, seconds, most).await,
-    }
+    let delete = match kind {
+        RecordKind::OutboxSent | RecordKind::Inbox => return from_default(pool, kind, seconds, most).await,
+        RecordKind::Idempotency => idempotency(seconds, most),
+        RecordKind::Requests => requests(seconds, most),
+        RecordKind::Attempts => attempts(seconds, most),
+        RecordKind::Calls => calls(seconds, most),
+        RecordKind::SagaSteps => saga_steps(seconds, most),
+        RecordKind::EndedSagas => ended_sagas(seconds, most),
+        RecordKind::Discarded => discarded(seconds, most),
+        RecordKind::Operations => operations(seconds, most),
+        RecordKind::TenantRates => tenant_rates(seconds, most),
+    };
+    Ok(delete.execute(pool).await?.rows_affected())
 }
 
-async fn tenant_rates(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
-    let deleted = sqlx::query!(
+fn tenant_rates(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
         r#"
         delete from mesh.subscriber where ctid = any (array(
             select ctid from mesh.subscriber where name like '%@%' and next_start_at < now() - make_interval(secs => $1)
@@ -93,14 +102,13 @@ async fn tenant_rates(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u6
         "#,
         seconds,
         most,
-    );
-    Ok(deleted.execute(pool).await?.rows_affected())
+    )
 }
 
-async fn from_default(pool: &PgPool, kept: Kept, seconds: f64, most: i64) -> sqlx::Result<u64> {
+async fn from_default(pool: &PgPool, kind: RecordKind, seconds: f64, most: i64) -> sqlx::Result<u64> {
     let deleted = sqlx::query_scalar!(
         r#"select mesh.delete_from_default($1, clock_timestamp() - make_interval(secs => $2), $3) as "deleted!""#,
-        kept.name(),
+        kind.name(),
         seconds,
         i32::try_from(most).unwrap_or(i32::MAX),
     )
@@ -110,8 +118,8 @@ async fn from_default(pool: &PgPool, kept: Kept, seconds: f64, most: i64) -> sql
 }
 
 /// Deletes expired calls, except those of dead letters: a redrive reuses their attempt count or result.
-async fn calls(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
-    let deleted = sqlx::query!(
+fn calls(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
         r#"
         delete from mesh.call where ctid = any (array(
             select ctid from mesh.call c
@@ -124,25 +132,36 @@ async fn calls(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
         seconds,
         most,
     )
-    .execute(pool)
-    .await?;
-    Ok(deleted.rows_affected())
 }
 
-/// Deletes from a table whose rows expire by the time in one column alone.
-async fn by_age(pool: &PgPool, kept: Kept, column: &'static str, seconds: f64, most: i64) -> sqlx::Result<u64> {
-    let table = kept.name();
-    let delete = format!(
-        "delete from mesh.{table} where ctid = any (array(
-             select ctid from mesh.{table} where {column} < now() - make_interval(secs => $1) limit $2 for update skip locked
-         ))"
-    );
-    Ok(sqlx::query(AssertSqlSafe(delete)).bind(seconds).bind(most).execute(pool).await?.rows_affected())
+fn requests(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
+        r#"
+        delete from mesh.request where ctid = any (array(
+            select ctid from mesh.request where recorded_at < now() - make_interval(secs => $1) limit $2 for update skip locked
+        ))
+        "#,
+        seconds,
+        most
+    )
+}
+
+fn saga_steps(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
+        r#"
+        delete from mesh.saga_step where ctid = any (array(
+            select ctid from mesh.saga_step where handled_at < now() - make_interval(secs => $1) limit $2 for update skip locked
+        ))
+        "#,
+        seconds,
+        most
+    )
 }
 
 /// Deletes the states of ended sagas, except those that a dead letter or an unpublished event may still lead to.
-async fn ended_sagas(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
-    let delete = "
+fn ended_sagas(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
+        r#"
         delete from mesh.saga_state where ctid = any (array(
             select ctid from mesh.saga_state s
             where quiet_from < now() - make_interval(secs => $1)
@@ -152,12 +171,15 @@ async fn ended_sagas(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64
               and not exists (select from mesh.scheduled where partition_key = s.key)
             limit $2
             for update skip locked
-        ))";
-    Ok(sqlx::query(delete).bind(seconds).bind(most).execute(pool).await?.rows_affected())
+        ))
+        "#,
+        seconds,
+        most,
+    )
 }
 
-async fn idempotency(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
-    let deleted = sqlx::query!(
+fn idempotency(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
         r#"
         delete from mesh.idempotency
         where (operation, key) in (
@@ -170,16 +192,13 @@ async fn idempotency(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64
         seconds,
         most,
     )
-    .execute(pool)
-    .await?;
-    Ok(deleted.rows_affected())
 }
 
 /// Deletes the attempts of deliveries that cannot be redelivered or were handled. The latter remain if a process dies between
 /// counting a redelivery and finding it already handled. A dead letter's count stays, since its event may be crashing the
 /// process.
-async fn attempts(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
-    let deleted = sqlx::query!(
+fn attempts(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
         r#"
         delete from mesh.delivery_attempt
         where (event_id, subscriber) in (
@@ -194,14 +213,11 @@ async fn attempts(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
         seconds,
         most,
     )
-    .execute(pool)
-    .await?;
-    Ok(deleted.rows_affected())
 }
 
 /// Deletes discarded dead letters. Parked and dead ones wait for an operator indefinitely.
-async fn discarded(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
-    let deleted = sqlx::query!(
+fn discarded(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
         r#"
         delete from mesh.dead_letter
         where id in (
@@ -214,14 +230,11 @@ async fn discarded(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> 
         seconds,
         most,
     )
-    .execute(pool)
-    .await?;
-    Ok(deleted.rows_affected())
 }
 
-/// Deletes finished operations and their members. A redrive's record outlives the dead letters that it settled.
-async fn operations(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64> {
-    let deleted = sqlx::query!(
+/// Deletes finished redrives and discards, and their members. A redrive's record outlives the dead letters that it settled.
+fn operations(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
         r#"
         delete from mesh.operation
         where operation_id in (
@@ -234,7 +247,4 @@ async fn operations(pool: &PgPool, seconds: f64, most: i64) -> sqlx::Result<u64>
         seconds,
         most,
     )
-    .execute(pool)
-    .await?;
-    Ok(deleted.rows_affected())
 }
