@@ -8,6 +8,7 @@ pub(crate) mod context;
 pub(crate) mod errors;
 pub(crate) mod failpoints;
 pub(crate) mod history;
+pub(crate) mod lease;
 pub(crate) mod lifecycle;
 pub(crate) mod links;
 pub mod metrics;

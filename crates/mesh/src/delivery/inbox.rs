@@ -77,7 +77,7 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), Outage>> + Send;
 
     /// Stores a delivery as a dead letter. Returns false if it is already settled or dead-lettered.
-    fn keep(&self, letter: &DeadLetter<'_>) -> impl Future<Output = Result<bool, Outage>> + Send;
+    fn dead_letter(&self, letter: &DeadLetter<'_>) -> impl Future<Output = Result<bool, Outage>> + Send;
 
     /// Claims the delivery, runs the handler, settles the delivery.
     fn run(

@@ -46,7 +46,6 @@ pub(crate) use held::{Held, WAIT_MAX};
 pub(crate) use inbox::{BatchError, Begun, Ended, Execution, Inbox, Unit};
 pub(crate) use incoming::Incoming;
 pub(crate) use outcome::{Outcome, QUEUED};
-pub(crate) use poison::Turn;
 pub(crate) use registry::{ErasedSubscriber, Prepared, Registry};
 pub(crate) use verdict::Outage;
 pub use verdict::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
@@ -319,7 +318,7 @@ impl<I: Inbox> Delivery<I> {
         let event_type = incoming.event_type_text();
         let letter =
             DeadLetter { tenant, ..outcome.letter(subscriber, incoming, &event_type, attempt, self.context.build) };
-        match self.inbox.keep(&letter).await {
+        match self.inbox.dead_letter(&letter).await {
             Ok(false) => Verdict::Duplicate,
             Ok(true) if matches!(outcome, Outcome::Postponed(..) | Outcome::Queued) => outcome.verdict(),
             Ok(true) => {

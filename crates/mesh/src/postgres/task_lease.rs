@@ -9,8 +9,12 @@ use std::time::Duration;
 use sqlx::PgPool;
 use uuid::Uuid;
 
+use crate::base::lease;
+
 /// How long a lease lasts without renewal: the longest wait for the work of a replica that was killed.
 const LEASE: Duration = Duration::from_secs(10);
+
+const RENEW_EVERY: Duration = Duration::from_secs(3);
 
 /// A task that runs on one replica at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +63,17 @@ pub(crate) async fn hold(pool: &PgPool, task: Task, owner: Uuid) -> sqlx::Result
     .fetch_optional(pool)
     .await?;
     Ok(epoch.map(|epoch| TaskLease { owner, epoch }))
+}
+
+/// Renews a lease during work that has no steps between which to do so. Returns only when it is lost, with the error if there is one.
+pub(crate) async fn until_lost(pool: &PgPool, task: Task, held: TaskLease) -> Option<sqlx::Error> {
+    let renew = || async move {
+        match hold(pool, task, held.owner).await {
+            Ok(renewed) if renewed == Some(held) => Ok(()),
+            lost => Err(lost.err()),
+        }
+    };
+    lease::renew_until(std::future::pending(), RENEW_EVERY, renew).await.err().flatten()
 }
 
 /// Releases the lease at shutdown, so that another replica need not wait for it to expire.

@@ -110,7 +110,7 @@ async fn insert(
         stream_sequence: incoming.stream_sequence(),
         build: context.build,
     };
-    dead_letter::keep(&mut **tx, &letter).await
+    dead_letter::insert(&mut **tx, &letter).await
 }
 
 async fn mark(tx: &mut Tx, letter: i64, detail: &str) -> sqlx::Result<bool> {

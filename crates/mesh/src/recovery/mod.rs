@@ -37,7 +37,7 @@ use crate::handler::tx::{Database, Worker};
 use crate::nats::Broker;
 use crate::nats::stream::{Consumption, Stream, StreamError};
 use crate::outbox::held;
-use crate::postgres::task_lease::{self, Task, TaskLease};
+use crate::postgres::task_lease::{self, Task};
 use crate::store::postgres::SqlInbox;
 use record::Record;
 use redo::Redoer;
@@ -49,9 +49,6 @@ const CHECKPOINT_EVERY: Duration = Duration::from_secs(5);
 
 /// How often to check whether another replica has finished.
 const FOLLOW_EVERY: Duration = Duration::from_millis(200);
-
-/// How often the lease is renewed during the work.
-const RENEW_EVERY: Duration = Duration::from_secs(3);
 
 /// The back-off after a failed iteration.
 const FAILED: Backoff = Backoff { first: Duration::from_millis(200), longest: Duration::from_secs(2) };
@@ -169,7 +166,9 @@ impl Recovery {
         };
         let compared = tokio::select! {
             compared = self.compare(checkpoint, &record.incarnation, lease) => compared,
-            lost = self.renew(lease) => Err(lost),
+            error = task_lease::until_lost(&self.pool, Task::Recovery, lease) => {
+                Err(error.map_or(RecoveryError::NotOurs, RecoveryError::from))
+            }
         };
         task_lease::resign(&self.pool, Task::Recovery, self.context.instance).await?;
         compared
@@ -220,18 +219,6 @@ impl Recovery {
         }
         sleep(if is_first_missing { FAILED.longest } else { CHECKPOINT_EVERY }).await;
         Ok(())
-    }
-
-    /// Renews the lease periodically. Returns only when it is lost.
-    async fn renew(&self, lease: TaskLease) -> RecoveryError {
-        loop {
-            sleep(RENEW_EVERY).await;
-            match task_lease::hold(&self.pool, Task::Recovery, lease.owner).await {
-                Ok(Some(held)) if held == lease => {}
-                Ok(_) => return RecoveryError::NotOurs,
-                Err(error) => return error.into(),
-            }
-        }
     }
 
     fn surveyor(&self) -> Surveyor<'_> {

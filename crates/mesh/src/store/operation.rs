@@ -38,11 +38,11 @@ pub(crate) const TROUBLES_MAX: i64 = 20;
 pub(crate) const LISTED_MAX: i64 = 50;
 
 /// The longest reason or name that is stored.
-const WORDS_MAX: usize = 500;
+const REASON_CHARS_MAX: usize = 500;
 
 /// Trims and truncates text, and replaces NUL, so that both stores accept it.
-pub(crate) fn words(text: &str) -> String {
-    text.trim().replace('\0', "\u{fffd}").chars().take(WORDS_MAX).collect()
+pub(crate) fn sanitize_reason(text: &str) -> String {
+    text.trim().replace('\0', "\u{fffd}").chars().take(REASON_CHARS_MAX).collect()
 }
 
 /// How many event ids of the dead letters that wait behind one are shown.

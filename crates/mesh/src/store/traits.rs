@@ -13,6 +13,9 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::operation::OperationError;
+use super::redrive::Engine;
+use super::redrive::jobs::Jobs;
+use super::redrive::retries::Retries;
 use crate::delivery::{Delivery, Inbox, Registry};
 
 /// An inbox that can be asked about past deliveries.
@@ -39,28 +42,39 @@ pub(crate) trait Records: Inbox {
 }
 
 /// A service's dead letters: reads them, and runs the operations that redrive or discard them.
-pub(crate) trait DeadLetterStore: Send + Sync + 'static {
+pub(crate) trait DeadLetterStore: Jobs + Retries + Sized {
     type Inbox: Records;
-    type Error: std::error::Error + Send + 'static;
 
     /// A redrive runs the handlers in `registry` through `delivery`, which the consumer shares.
     fn new(registry: Registry<<Self::Inbox as Inbox>::Context>, delivery: Delivery<Self::Inbox>) -> Arc<Self>;
 
-    fn registry(&self) -> &Registry<<Self::Inbox as Inbox>::Context>;
+    fn engine(&self) -> &Engine<Self::Inbox>;
 
-    fn records(&self) -> &Self::Inbox;
+    fn registry(&self) -> &Registry<<Self::Inbox as Inbox>::Context> {
+        &self.engine().registry
+    }
+
+    fn records(&self) -> &Self::Inbox {
+        &self.engine().delivery.inbox
+    }
 
     /// Runs the redrive of these dead letters and rolls it back. Must run in a task that nothing cancels.
     fn rehearse(&self, filter: &Filter) -> impl Future<Output = Result<Rehearsal, OperationError>> + Send;
 
     /// Works on recorded operations until `soft` is cancelled.
-    fn run_operations(self: Arc<Self>, soft: CancellationToken) -> impl Future<Output = ()> + Send;
+    fn run_operations(self: Arc<Self>, soft: CancellationToken) -> impl Future<Output = ()> + Send {
+        async move { self.engine().run_jobs(&*self, &soft).await }
+    }
 
     /// Retries parked deliveries whose wait is over, until `soft` is cancelled.
-    fn run_releases(self: Arc<Self>, soft: CancellationToken) -> impl Future<Output = ()> + Send;
+    fn run_releases(self: Arc<Self>, soft: CancellationToken) -> impl Future<Output = ()> + Send {
+        async move { self.engine().run_retries(&self, &soft).await }
+    }
 
     /// Every known delivery of these events to the service's subscribers.
-    fn deliveries(&self, events: &[Uuid]) -> impl Future<Output = anyhow::Result<Vec<Delivered>>> + Send;
+    fn deliveries(&self, events: &[Uuid]) -> impl Future<Output = anyhow::Result<Vec<Delivered>>> + Send {
+        async move { self.records().explain(events, &self.engine().subscribers()).await }
+    }
 
     /// One page; `cursor` is the id of the last dead letter on the previous one.
     fn list(

@@ -6,7 +6,7 @@ use envelope::Timestamp;
 use super::request::Refused;
 use super::subscribers::{named, require_record};
 use crate::admin::rebuild::{Rebuilder, page, refusal};
-use crate::store::operation::words;
+use crate::store::operation::sanitize_reason;
 use crate::store::postgres::erasure::gaps;
 use crate::store::postgres::rebuild::run;
 
@@ -58,7 +58,7 @@ pub(super) async fn start(rebuilder: &Rebuilder, request: StartRequest) -> Resul
         return Err(Refused::Conflict(format!("`run` must be {}: ask for a preview again", latest + 1)));
     }
     run::start(rebuilder.pool(), &request).await?;
-    tracing::info!(subscriber = of.subscriber, who = words(&request.who), "a rebuild was requested");
+    tracing::info!(subscriber = of.subscriber, who = sanitize_reason(&request.who), "a rebuild was requested");
     rebuilder.started.notify_waiters();
     show(rebuilder, of).await
 }

@@ -10,13 +10,17 @@ use super::request::Refused;
 use crate::delivery::dead_letter::refusal::AUTO_RETRIED;
 use crate::delivery::pacing::PAUSE_CACHED_FOR;
 use crate::delivery::{ErasedSubscriber, Inbox, Registry};
-use crate::store::operation::words;
+use crate::store::operation::sanitize_reason;
 use crate::store::{DeadLetterStore, Records};
 
 pub(super) fn named<'a, C>(registry: &'a Registry<C>, name: &str) -> Result<&'a Arc<dyn ErasedSubscriber<C>>, Refused> {
     registry.named(name).ok_or_else(|| {
         let names: Vec<_> = registry.iter().map(|subscriber| subscriber.name()).collect();
-        Refused::NotFound(format!("there is no subscriber {:?}; the service has [{}]", words(name), names.join(", ")))
+        Refused::NotFound(format!(
+            "there is no subscriber {:?}; the service has [{}]",
+            sanitize_reason(name),
+            names.join(", ")
+        ))
     })
 }
 
@@ -50,7 +54,12 @@ pub(super) async fn pause(
 ) -> Result<Subscriber, Refused> {
     let subscriber = named(store.registry(), &request.subscriber)?.name();
     require_record(&request.who, &request.reason)?;
-    let pause = Pause { who: words(&request.who), reason: words(&request.reason), since, for_rebuild: false };
+    let pause = Pause {
+        who: sanitize_reason(&request.who),
+        reason: sanitize_reason(&request.reason),
+        since,
+        for_rebuild: false,
+    };
     store.records().set_pause(subscriber, Some(&pause)).await?;
     tracing::info!(subscriber, who = pause.who, reason = pause.reason, "a subscriber was paused");
     tokio::time::sleep(PAUSE_CACHED_FOR).await;
@@ -60,7 +69,7 @@ pub(super) async fn pause(
 pub(super) async fn resume(store: &impl DeadLetterStore, request: PauseRequest) -> Result<Subscriber, Refused> {
     let subscriber = named(store.registry(), &request.subscriber)?.name();
     store.records().set_pause(subscriber, None).await?;
-    tracing::info!(subscriber, who = words(&request.who), "a subscriber was resumed");
+    tracing::info!(subscriber, who = sanitize_reason(&request.who), "a subscriber was resumed");
     show(store, subscriber).await
 }
 

@@ -3,7 +3,7 @@
 //! A service may not create a consumer on a bucket. So to read many entries, it has the server list the keys and reads them one by
 //! one, several at a time.
 
-mod together;
+mod batcher;
 mod write;
 pub(crate) mod writes;
 
@@ -24,7 +24,7 @@ use time::serde::rfc3339;
 
 use super::Broker;
 use crate::base::clock::SharedClock;
-use together::Together;
+use batcher::WriteBatcher;
 use write::{Write, WriteError};
 use writes::{Stored, Writes};
 
@@ -46,7 +46,7 @@ pub struct Bucket {
     /// Records the writes, if this handle belongs to a handler.
     writes: Option<Writes>,
     /// Batches the writes of concurrent deliveries, if enabled.
-    together: Option<Together>,
+    batcher: Option<WriteBatcher>,
 }
 
 /// An entry's value and revision.
@@ -105,13 +105,13 @@ pub enum KvError {
 
 impl Bucket {
     pub(crate) fn new(broker: Arc<Broker>, name: &str) -> Self {
-        Self { broker, name: name.into(), writes: None, together: None }
+        Self { broker, name: name.into(), writes: None, batcher: None }
     }
 
     /// Returns a handle that batches concurrent writes. Requires a Tokio runtime.
-    pub(crate) fn together(self, clock: SharedClock) -> Self {
-        let together = Together::start(Arc::clone(&self.broker), clock);
-        Self { together: Some(together), ..self }
+    pub(crate) fn batched(self, clock: SharedClock) -> Self {
+        let batcher = WriteBatcher::start(Arc::clone(&self.broker), clock);
+        Self { batcher: Some(batcher), ..self }
     }
 
     /// Returns a handle that records a handler's writes in `writes`.
@@ -230,8 +230,8 @@ impl Bucket {
         }
         let disconnects = self.broker.events().disconnects();
         let write = Write::new(self.broker.connection().api.route(self.subject(key)), headers, value, revision);
-        let written = match &self.together {
-            Some(together) => together.store(write).await,
+        let written = match &self.batcher {
+            Some(batcher) => batcher.store(write).await,
             None => write.store(&self.broker).await,
         };
         let revision = written.map_err(|error| match error {

@@ -41,7 +41,8 @@ pub(super) struct Entry {
 pub(super) enum Redrive {
     Operation(Uuid),
     /// An automatic retry: its predecessor is resolved, or its back-off has ended.
-    Itself,
+    #[serde(rename = "itself")]
+    Automatic,
 }
 
 /// The state of a delivery.
@@ -55,7 +56,8 @@ pub(super) enum State {
     /// Done.
     Settled,
     /// The delivery is dead-lettered.
-    Kept,
+    #[serde(rename = "kept")]
+    DeadLettered,
 }
 
 /// One line of the history.
@@ -121,7 +123,7 @@ impl Entry {
 
     /// Whether the delivery is settled or dead-lettered, so that its message is no longer needed.
     pub(super) fn is_concluded(&self) -> bool {
-        matches!(self.state, State::Settled | State::Kept) || self.redrive.is_some()
+        matches!(self.state, State::Settled | State::DeadLettered) || self.redrive.is_some()
     }
 
     /// Whether this is the claim for execution number `attempt` of a dead letter.
@@ -142,9 +144,9 @@ impl Entry {
     }
 
     /// The entry of a dead-lettered delivery. The dead letter holds the history.
-    pub(super) fn kept(attempt: u32, instance: Uuid) -> Self {
+    pub(super) fn dead_lettered(attempt: u32, instance: Uuid) -> Self {
         Self {
-            state: State::Kept,
+            state: State::DeadLettered,
             attempt,
             instance,
             history: Vec::new(),
@@ -221,7 +223,7 @@ pub(super) fn requeue(found: Option<&Entry>, counted: u32, instance: Uuid, redri
     let next = || Requeue::Write(Entry::redriven(entry.attempt.max(counted) + 1, instance, redrive));
     match (entry.state, entry.redrive) {
         (State::Settled, _) => Requeue::Settled,
-        (State::Kept | State::Failed, _) => next(),
+        (State::DeadLettered | State::Failed, _) => next(),
         (State::Claimed, Some(_)) if entry.instance == instance => Requeue::Ours(entry.attempt),
         (State::Claimed, _) if !lapsed => Requeue::Elsewhere,
         (State::Claimed, Some(Redrive::Operation(_))) if entry.redrive == Some(redrive) => {

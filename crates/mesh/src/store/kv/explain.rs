@@ -85,7 +85,7 @@ fn delivered(
             ..known(&letter.state, Some(letter.reason.clone()))
         }),
         // The dead letter was removed.
-        (State::Kept, None) => Some(known("no_effect", Some("dead_letter".to_owned()))),
+        (State::DeadLettered, None) => Some(known("no_effect", Some("dead_letter".to_owned()))),
         (State::Failed, None) => Some(retrying(known("retrying", None), entry, entry.attempt)),
         (State::Claimed, None) if entry.attempt > 1 => {
             Some(retrying(known("retrying", None), entry, entry.attempt - 1))

@@ -23,6 +23,7 @@ use crate::handler::subscriber::Handled;
 use crate::nats::Broker;
 use crate::nats::bucket::writes::Writes;
 use crate::nats::bucket::{Bucket, Found, KvError, Lifetime, bucket_name};
+use crate::store::redrive::rerun::Rerun;
 
 /// How often a write is retried after a revision conflict. More than one conflict is rare.
 const RACES_MAX: u32 = 5;
@@ -40,12 +41,12 @@ pub(crate) struct KvInbox {
     pub(super) pacing: KvPacing,
     /// The longest timeout of any subscriber. An older claim is abandoned.
     execution_max: Duration,
-    memory: Arc<Mutex<Memory>>,
+    local: Arc<Mutex<LocalState>>,
 }
 
 /// In-memory state in addition to the buckets.
 #[derive(Debug, Default)]
-struct Memory {
+struct LocalState {
     /// Claims of other processes.
     foreign_claims: RevisionAges<Key>,
     /// Effects that happened and could not be recorded yet: their handlers must not run again.
@@ -55,10 +56,10 @@ struct Memory {
 impl KvInbox {
     pub(crate) fn new(broker: Arc<Broker>, context: Arc<ServiceContext>, execution_max: Duration) -> Self {
         let bucket = |name| Bucket::new(Arc::clone(&broker), &bucket_name(name, context.name));
-        let entries = bucket(INBOX).together(Arc::clone(&context.clock));
+        let entries = bucket(INBOX).batched(Arc::clone(&context.clock));
         let letters = Letters::new(bucket(DEAD));
         let pacing = KvPacing::new(bucket(DEAD));
-        Self { broker, context, entries, letters, pacing, execution_max, memory: Arc::default() }
+        Self { broker, context, entries, letters, pacing, execution_max, local: Arc::default() }
     }
 
     pub(crate) fn context(&self) -> &ServiceContext {
@@ -71,7 +72,7 @@ impl KvInbox {
 
     /// Whether another process's claim has been unchanged for longer than an execution may take.
     fn lapsed(&self, key: Key, found: Option<&Found<Entry>>) -> bool {
-        let mut memory = self.memory();
+        let mut memory = self.local();
         let Some(found) = found.filter(|found| self.is_foreign_claim(&found.value)) else {
             memory.foreign_claims.forget(&key);
             return false;
@@ -149,7 +150,7 @@ impl KvInbox {
                 (Claim::Duplicate, _) => return Ok(Err(Ended::Settled(Verdict::Duplicate))),
                 // A process died between writing the dead letter and marking the inbox entry.
                 (_, Some(event)) if event == event_id => {
-                    self.mark_kept(&key, execution.attempt).await?;
+                    self.mark_dead_lettered(&key, execution.attempt).await?;
                     return Ok(Err(Ended::Settled(Verdict::Duplicate)));
                 }
                 (_, Some(event)) => return Ok(Err(Ended::Behind(event))),
@@ -169,9 +170,9 @@ impl KvInbox {
         FailedAttempt { attempt, at: self.context.clock.now(), error: error.to_owned(), build: None, operation: None }
     }
 
-    fn memory(&self) -> std::sync::MutexGuard<'_, Memory> {
+    fn local(&self) -> std::sync::MutexGuard<'_, LocalState> {
         // The maps are consistent between any two statements, so a poisoned lock is safe to use.
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+        self.local.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -181,7 +182,7 @@ impl Inbox for KvInbox {
     type Letter = ();
 
     async fn begin(&self, next: Next, event_id: Uuid, subscriber: &'static str) -> Result<Begun, Outage> {
-        if next == Next::First || self.memory().unrecorded.contains_key(&(event_id, subscriber)) {
+        if next == Next::First || self.local().unrecorded.contains_key(&(event_id, subscriber)) {
             return Ok(Begun::Attempt(1));
         }
         let key = entry_key(event_id, subscriber);
@@ -239,7 +240,7 @@ impl Inbox for KvInbox {
         Ok(self.change(&key, |found| (entry::noted(found, &failure), ())).await?)
     }
 
-    async fn keep(&self, letter: &DeadLetter<'_>) -> Result<bool, Outage> {
+    async fn dead_letter(&self, letter: &DeadLetter<'_>) -> Result<bool, Outage> {
         let key = entry_key(letter.event_id, letter.subscriber);
         let found = self.entries.get::<Entry>(&key).await?;
         if found.as_ref().is_some_and(|found| found.value.is_concluded()) {
@@ -247,18 +248,18 @@ impl Inbox for KvInbox {
         }
         // Write the dead letter first: a delivery that is marked as dead-lettered is never examined again.
         let history = found.map(|found| found.value.history).unwrap_or_default();
-        self.letters.keep(letter, history).await?;
+        self.letters.insert(letter, history).await?;
         failpoints::hit("dead.after_insert_before_term");
-        let kept = self.mark_kept(&key, letter.attempts).await?;
-        if !kept {
+        let is_marked = self.mark_dead_lettered(&key, letter.attempts).await?;
+        if !is_marked {
             self.letters.remove_settled(letter).await?;
         }
-        Ok(kept)
+        Ok(is_marked)
     }
 
     async fn run(self, execution: Execution<()>, handler: Box<dyn Prepared<Kv>>) -> Ended {
         let key = (execution.incoming.id(), execution.name);
-        let unrecorded = self.memory().unrecorded.get(&key).cloned();
+        let unrecorded = self.local().unrecorded.get(&key).cloned();
         if let Some(done) = unrecorded {
             return self.settle(&execution, done).await;
         }
@@ -362,11 +363,11 @@ impl KvInbox {
     }
 
     /// Marks a delivery as dead-lettered. Returns false if it is settled.
-    pub(super) async fn mark_kept(&self, key: &str, attempt: u32) -> Result<bool, KvError> {
+    pub(super) async fn mark_dead_lettered(&self, key: &str, attempt: u32) -> Result<bool, KvError> {
         let instance = self.context.instance;
         self.change(key, |found| match found {
             Some(entry) if entry.is_concluded() => (None, entry.state != State::Settled),
-            _ => (Some(Entry::kept(attempt, instance)), true),
+            _ => (Some(Entry::dead_lettered(attempt, instance)), true),
         })
         .await
     }
@@ -385,17 +386,11 @@ impl KvInbox {
         Ok(claim.is_some_and(|claim| if self.is_foreign_claim(&claim) { !lapsed } else { is_ours_live }))
     }
 
-    /// Releases the claim of a dead letter's execution number `attempt`. It stays dead-lettered, with `counted` attempts.
-    pub(in crate::store::kv) async fn release_claim(
-        &self,
-        subscriber: &str,
-        read_as: Uuid,
-        attempt: u32,
-        counted: u32,
-    ) -> Result<(), KvError> {
+    /// Releases the claim of a rerun. The delivery stays dead-lettered, with `counted` attempts.
+    pub(in crate::store::kv) async fn release_claim(&self, run: &Rerun<'_, Self>, counted: u32) -> Result<(), KvError> {
         let instance = self.context.instance;
-        self.change(&entry_key(read_as, subscriber), |found| match found {
-            Some(entry) if entry.is_redrive(attempt) => (Some(Entry::kept(counted, instance)), ()),
+        self.change(&entry_key(run.read_as, run.subscriber.name()), |found| match found {
+            Some(entry) if entry.is_redrive(run.attempt) => (Some(Entry::dead_lettered(counted, instance)), ()),
             _ => (None, ()),
         })
         .await
@@ -441,7 +436,7 @@ impl KvInbox {
 
     /// Whether its effect has happened and could not be recorded yet.
     pub(in crate::store::kv) fn is_unrecorded(&self, event_id: Uuid, subscriber: &'static str) -> bool {
-        self.memory().unrecorded.contains_key(&(event_id, subscriber))
+        self.local().unrecorded.contains_key(&(event_id, subscriber))
     }
 
     /// Renews the claim that was written before a dead letter's execution began.
@@ -474,7 +469,7 @@ pub(super) struct Done {
 enum Recorded {
     Settled,
     /// There is a dead letter, which is a record of its own.
-    Kept,
+    DeadLettered,
     /// The server may have come back with an older store, and the handler has to run again.
     Lost,
 }
@@ -486,10 +481,10 @@ impl KvInbox {
         let handled = done.handled;
         match self.record(execution, &done).await {
             Ok(recorded) => {
-                self.memory().unrecorded.remove(&key);
+                self.local().unrecorded.remove(&key);
                 match recorded {
                     Recorded::Settled => Ended::Settled(handled.into()),
-                    Recorded::Kept => {
+                    Recorded::DeadLettered => {
                         tracing::warn!(subscriber = key.1, event = %key.0, "handled after it was dead-lettered");
                         Ended::Settled(Verdict::Duplicate)
                     }
@@ -499,7 +494,7 @@ impl KvInbox {
                 }
             }
             Err(error) => {
-                self.memory().unrecorded.insert(key, done);
+                self.local().unrecorded.insert(key, done);
                 Ended::Outage(error.to_string())
             }
         }
@@ -530,7 +525,7 @@ impl KvInbox {
             Some(entry) if entry.state == State::Settled => (None, Recorded::Settled),
             // The delivery was dead-lettered meanwhile, and stays so until it is rerun. Only the dead letter's own run settles
             // it.
-            Some(entry) if entry.is_concluded() && execution.letter.is_none() => (None, Recorded::Kept),
+            Some(entry) if entry.is_concluded() && execution.letter.is_none() => (None, Recorded::DeadLettered),
             _ => (Some(settled.clone().over(found)), Recorded::Settled),
         })
         .await

@@ -34,7 +34,7 @@ impl<K: Eq + Hash> RevisionAges<K> {
     }
 
     /// Stops tracking the entries for which `of_interest` is false.
-    pub(super) fn keep_only(&mut self, of_interest: impl Fn(&K) -> bool) {
+    pub(super) fn retain(&mut self, of_interest: impl Fn(&K) -> bool) {
         self.0.retain(|key, _| of_interest(key));
     }
 }

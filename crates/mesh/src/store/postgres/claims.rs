@@ -82,9 +82,11 @@ async fn why_not(connection: &mut PgConnection, event_id: Uuid, subscriber: &str
 
 /// Whether the subscriber is being rebuilt, so that none of its deliveries may be claimed.
 pub(crate) async fn is_being_rebuilt(connection: &mut PgConnection, subscriber: &str) -> sqlx::Result<bool> {
-    let running =
-        "select exists (select from mesh.rebuild where subscriber = $1 and state in ('resetting', 'feeding'))";
-    sqlx::query_scalar(running).bind(subscriber).fetch_one(connection).await
+    let select = sqlx::query_scalar!(
+        r#"select exists (select from mesh.rebuild where subscriber = $1 and state in ('resetting', 'feeding')) as "is_running!""#,
+        subscriber,
+    );
+    select.fetch_one(connection).await
 }
 
 /// Whether a delivery was settled or dead-lettered.

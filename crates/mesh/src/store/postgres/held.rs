@@ -1,7 +1,6 @@
 //! Handles deliveries whose keys have [held events](crate::outbox::held).
 
 use envelope::Timestamp;
-use time::OffsetDateTime;
 use uuid::Uuid;
 
 use crate::base::context::ServiceContext;
@@ -15,22 +14,27 @@ use crate::outbox::{PublishError, held};
 /// Begins the detail of a dead letter whose handler ran, and published on a key that another dead letter holds.
 pub(super) const PUBLISHES_ON_HELD_KEY: &str = "the handler publishes on a held key";
 
-/// A lost transaction holds the keys of its events and the key of its cause.
-const IS_HELD: &str = "
-    select exists (select from mesh.held_event h
-                   join mesh.dead_letter d on d.event_id = h.letter_event_id and d.subscriber = h.subscriber
-                   where $1 in (h.partition_key, d.partition_key) and d.state <> 'discarded')";
-
-const OCCURRED_AT: &str = "select min(occurred_at) from mesh.outbox_sent where event_id = any ($1)";
-
 /// Refuses a new delivery of a held key. Without the lost effect, even a handler that publishes nothing could record the wrong
 /// thing. The delivery becomes a dead letter `diverged`, and so keeps its place among those of all subscribers.
 pub(super) async fn admit(tx: &mut Tx, context: &ServiceContext, key: &str) -> Result<(), Failure> {
     let may_be_held = context.history.held().keys.contains(key);
-    if may_be_held && sqlx::query_scalar::<_, bool>(IS_HELD).bind(key).fetch_one(&mut **tx).await? {
+    if may_be_held && is_held(tx, key).await? {
         return Err(PublishError::Held { key: key.to_owned() }.into());
     }
     Ok(())
+}
+
+/// A lost transaction holds the keys of its events and the key of its cause.
+async fn is_held(tx: &mut Tx, key: &str) -> sqlx::Result<bool> {
+    let select = sqlx::query_scalar!(
+        r#"
+        select exists (select from mesh.held_event h
+                       join mesh.dead_letter d on d.event_id = h.letter_event_id and d.subscriber = h.subscriber
+                       where $1 in (h.partition_key, d.partition_key) and d.state <> 'discarded') as "is_held!"
+        "#,
+        key,
+    );
+    select.fetch_one(&mut **tx).await
 }
 
 /// Whether a delivery has to go through [`run`]. What the process remembers may be seconds old, but never lacks a held event.
@@ -49,9 +53,9 @@ pub(super) async fn run(
     let published = held::remove(tx, incoming.id(), subscriber).await?;
     if !published.is_empty() {
         let ids: Vec<Uuid> = published.iter().map(|event| event.event_id).collect();
-        let occurred_at: Option<OffsetDateTime> =
-            sqlx::query_scalar(OCCURRED_AT).bind(ids).fetch_one(&mut **tx).await?;
-        tx.repeat.original_time = occurred_at.map(Timestamp::from_offset);
+        let select =
+            sqlx::query_scalar!("select min(occurred_at) from mesh.outbox_sent where event_id = any ($1)", &ids);
+        tx.repeat.original_time = select.fetch_one(&mut **tx).await?.map(Timestamp::from_offset);
     }
     tx.repeat.is_compared = true;
     let handled = handler.run(tx).await?;

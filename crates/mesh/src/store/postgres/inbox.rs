@@ -68,14 +68,14 @@ impl Inbox for SqlInbox {
         self.record_failure(event_id, subscriber, attempt, why).await
     }
 
-    async fn keep(&self, letter: &DeadLetter<'_>) -> Result<bool, Outage> {
+    async fn dead_letter(&self, letter: &DeadLetter<'_>) -> Result<bool, Outage> {
         let kept = async {
             let mut connection = self.pool.acquire().await?;
             // A delivery that is postponed before its first attempt has begun no transaction, which would have checked this.
             if letter.attempts == 0 {
                 self.require_verified()?;
             }
-            dead_letter::keep(&mut *connection, letter).await
+            dead_letter::insert(&mut *connection, letter).await
         };
         self.ask(kept).await
     }

@@ -6,16 +6,9 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::SqlInbox;
+use crate::base::lease;
 
 const RENEW_EVERY: Duration = Duration::from_secs(1);
-
-/// A lease with more than twice its length left was written before the clock was set back.
-const HOLD: &str = "
-    insert into mesh.subscriber as s (name, owner, expires_at) values ($1, $2, clock_timestamp() + interval '4 s')
-    on conflict (name) do update set owner = $2, expires_at = excluded.expires_at
-    where s.owner = $2 or s.expires_at not between clock_timestamp() and clock_timestamp() + interval '8 s'";
-
-const RESIGN: &str = "update mesh.subscriber set owner = null, expires_at = '-infinity' where name = $1 and owner = $2";
 
 /// Runs `work` to its end, unless another replica has the lease. Cancels `stop` when the lease is lost or the work has ended.
 pub(crate) async fn hold_during(
@@ -24,27 +17,34 @@ pub(crate) async fn hold_during(
     stop: &CancellationToken,
     work: impl Future<Output = ()>,
 ) -> sqlx::Result<()> {
-    if !write(inbox, HOLD, subscriber).await? {
+    if !hold(inbox, subscriber).await? {
         return Ok(());
     }
-    let ended = CancellationToken::new();
-    let working = async {
-        work.await;
-        ended.cancel();
-    };
-    let renewing = async {
-        while ended.run_until_cancelled(tokio::time::sleep(RENEW_EVERY)).await.is_some() {
-            if !write(inbox, HOLD, subscriber).await.unwrap_or(false) {
-                break;
-            }
+    let renew = || async {
+        let is_held = hold(inbox, subscriber).await.unwrap_or(false);
+        if !is_held {
+            stop.cancel();
         }
-        stop.cancel();
+        is_held
     };
-    tokio::join!(working, renewing);
-    write(inbox, RESIGN, subscriber).await.map(drop)
+    lease::renew_during(work, RENEW_EVERY, renew).await;
+    stop.cancel();
+    let resign = sqlx::query!(
+        "update mesh.subscriber set owner = null, expires_at = '-infinity' where name = $1 and owner = $2",
+        subscriber,
+        inbox.context.instance,
+    );
+    inbox.context.links.bound(resign.execute(&inbox.pool)).await.map(drop)
 }
 
-async fn write(inbox: &SqlInbox, statement: &'static str, subscriber: &str) -> sqlx::Result<bool> {
-    let write = sqlx::query(statement).bind(subscriber).bind(inbox.context.instance).execute(&inbox.pool);
-    Ok(inbox.context.links.bound(write).await?.rows_affected() == 1)
+/// Takes or renews the lease. One with more than twice its length left was written before the clock was set back.
+async fn hold(inbox: &SqlInbox, subscriber: &str) -> sqlx::Result<bool> {
+    let hold = sqlx::query!(
+        "insert into mesh.subscriber as s (name, owner, expires_at) values ($1, $2, clock_timestamp() + interval '4 s')
+         on conflict (name) do update set owner = $2, expires_at = excluded.expires_at
+         where s.owner = $2 or s.expires_at not between clock_timestamp() and clock_timestamp() + interval '8 s'",
+        subscriber,
+        inbox.context.instance,
+    );
+    Ok(inbox.context.links.bound(hold.execute(&inbox.pool)).await?.rows_affected() == 1)
 }

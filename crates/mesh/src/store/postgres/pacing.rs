@@ -5,7 +5,6 @@ use std::time::Duration;
 use control::subscriber::Pause;
 use envelope::Timestamp;
 use sqlx::PgPool;
-use time::OffsetDateTime;
 
 use super::{SqlInbox, dead_letter};
 use crate::delivery::dead_letter::DeadLetter;
@@ -14,63 +13,77 @@ use crate::delivery::{Outcome, Unit, Verdict};
 use crate::handler::rate::Rate;
 use crate::handler::tx::BEGIN;
 
-const PAUSE: &str = "
-    select paused_by, pause_reason, paused_at, false as for_rebuild from mesh.subscriber where name = $1 and paused_at is not null
-    union all
-    select requested_by, reason, requested_at, true from mesh.rebuild where subscriber = $1 and state in ('resetting', 'feeding')
-    order by for_rebuild limit 1";
-
-const SET_PAUSE: &str = "
-    insert into mesh.subscriber (name, paused_by, pause_reason, paused_at) values ($1, $2, $3, $4)
-    on conflict (name) do update set paused_by = $2, pause_reason = $3, paused_at = $4";
-
-/// The generic cell rate algorithm, with the interval `$2` and the slack `$3`. No reservation reaches as far as `$5`, so a later
-/// start was written under a lower limit or before the clock was set back.
-const RESERVE: &str = "
-    insert into mesh.subscriber as s (name, next_start_at) values ($1, clock_timestamp() + make_interval(secs => $2))
-    on conflict (name) do update
-    set next_start_at = make_interval(secs => $2)
-                      + case when s.next_start_at > clock_timestamp() + make_interval(secs => $5) then clock_timestamp()
-                             else greatest(s.next_start_at, clock_timestamp() - make_interval(secs => $3)) end
-    where s.next_start_at not between clock_timestamp() + make_interval(secs => $4) and clock_timestamp() + make_interval(secs => $5)
-    returning extract(epoch from next_start_at - clock_timestamp())::float8 - $2";
-
-const PARKED: &str = "
-    select (select count(*) from mesh.dead_letter where subscriber = $1 and state = 'parked' and reason in ('behind', 'retrying'))
-         + (select count(*) from mesh.dead_letter where subscriber = $1 and state = 'parked' and reason not in ('behind', 'retrying'))";
-
 pub(super) async fn pause(pool: &PgPool, subscriber: &str) -> sqlx::Result<Option<Pause>> {
-    let row: Option<(String, String, OffsetDateTime, bool)> =
-        sqlx::query_as(PAUSE).bind(subscriber).fetch_optional(pool).await?;
-    Ok(row.map(|(who, reason, since, for_rebuild)| Pause {
-        who,
-        reason,
-        since: Timestamp::from_offset(since),
-        for_rebuild,
+    let select = sqlx::query!(
+        r#"
+        select paused_by as "who!", pause_reason as "reason!", paused_at as "since!", false as "for_rebuild!"
+        from mesh.subscriber where name = $1 and paused_at is not null
+        union all
+        select requested_by, reason, requested_at, true from mesh.rebuild where subscriber = $1 and state in ('resetting', 'feeding')
+        order by "for_rebuild!" limit 1
+        "#,
+        subscriber,
+    );
+    let row = select.fetch_optional(pool).await?;
+    Ok(row.map(|row| Pause {
+        who: row.who,
+        reason: row.reason,
+        since: Timestamp::from_offset(row.since),
+        for_rebuild: row.for_rebuild,
     }))
 }
 
 pub(super) async fn set_pause(pool: &PgPool, subscriber: &str, pause: Option<&Pause>) -> sqlx::Result<()> {
-    let (who, reason) = pause.map(|pause| (&pause.who, &pause.reason)).unzip();
+    let (who, reason) = pause.map(|pause| (pause.who.as_str(), pause.reason.as_str())).unzip();
     let since = pause.map(|pause| pause.since.as_offset());
-    sqlx::query(SET_PAUSE).bind(subscriber).bind(who).bind(reason).bind(since).execute(pool).await.map(drop)
+    let upsert = sqlx::query!(
+        "insert into mesh.subscriber (name, paused_by, pause_reason, paused_at) values ($1, $2, $3, $4)
+         on conflict (name) do update set paused_by = $2, pause_reason = $3, paused_at = $4",
+        subscriber,
+        who,
+        reason,
+        since,
+    );
+    upsert.execute(pool).await.map(drop)
 }
 
+/// The generic cell rate algorithm, with the interval `$2` and the slack `$3`. No reservation reaches as far as `$5`, so a later
+/// start was written under a lower limit or before the clock was set back.
 pub(super) async fn reserve_start(
     pool: &PgPool,
     subscriber: &str,
     rate: Rate,
     within: Duration,
 ) -> sqlx::Result<Option<Duration>> {
-    let mut reserve = sqlx::query_scalar(RESERVE).bind(subscriber);
-    for time in [rate.interval(), rate.slack(), within, rate.interval() + 2 * RESERVE_AHEAD] {
-        reserve = reserve.bind(time.as_secs_f64());
-    }
+    let reserve = sqlx::query_scalar!(
+        r#"
+        insert into mesh.subscriber as s (name, next_start_at) values ($1, clock_timestamp() + make_interval(secs => $2))
+        on conflict (name) do update
+        set next_start_at = make_interval(secs => $2)
+                          + case when s.next_start_at > clock_timestamp() + make_interval(secs => $5) then clock_timestamp()
+                                 else greatest(s.next_start_at, clock_timestamp() - make_interval(secs => $3)) end
+        where s.next_start_at not between clock_timestamp() + make_interval(secs => $4) and clock_timestamp() + make_interval(secs => $5)
+        returning extract(epoch from next_start_at - clock_timestamp())::float8 - $2 as "wait!"
+        "#,
+        subscriber,
+        rate.interval().as_secs_f64(),
+        rate.slack().as_secs_f64(),
+        within.as_secs_f64(),
+        (rate.interval() + 2 * RESERVE_AHEAD).as_secs_f64(),
+    );
     Ok(reserve.fetch_optional(pool).await?.map(|seconds| Duration::try_from_secs_f64(seconds).unwrap_or_default()))
 }
 
 pub(super) async fn parked(pool: &PgPool, subscriber: &str) -> sqlx::Result<u64> {
-    sqlx::query_scalar(PARKED).bind(subscriber).fetch_one(pool).await.map(i64::unsigned_abs)
+    let select = sqlx::query_scalar!(
+        r#"
+        select (select count(*) from mesh.dead_letter where subscriber = $1 and state = 'parked' and reason in ('behind', 'retrying'))
+             + (select count(*) from mesh.dead_letter where subscriber = $1 and state = 'parked' and reason not in ('behind', 'retrying'))
+               as "parked!"
+        "#,
+        subscriber,
+    );
+    select.fetch_one(pool).await.map(i64::unsigned_abs)
 }
 
 /// Parks deliveries with one commit. Duplicates, and events that may be recorded under another id, are left to run alone.
@@ -86,7 +99,7 @@ pub(super) async fn park_all(inbox: &SqlInbox, units: &[(Unit, Outcome)]) -> sql
         let event_type = incoming.event_type_text();
         let letter = outcome.letter(subscriber.name(), incoming, &event_type, 0, inbox.context.build);
         let letter = DeadLetter { tenant: subscriber.tenant(incoming), ..letter };
-        verdicts[index] = dead_letter::keep(&mut *tx, &letter).await?.then(|| outcome.verdict());
+        verdicts[index] = dead_letter::insert(&mut *tx, &letter).await?.then(|| outcome.verdict());
     }
     tx.commit().await?;
     Ok(verdicts)

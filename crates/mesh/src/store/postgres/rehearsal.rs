@@ -8,14 +8,14 @@ use anyhow::anyhow;
 use control::dead::Filter;
 use control::operation::Action;
 use control::rehearsal::{Event, Rehearsal, Rehearsed};
-use envelope::Timestamp;
+use envelope::{Metadata, Timestamp};
 use futures_util::FutureExt;
 use time::OffsetDateTime;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::SqlInbox;
-use super::dead_letter::record::Kept;
+use super::dead_letter::record::LoadedLetter;
 use super::dead_letter::{Letter, held_order, preview};
 use super::inbox::Step;
 use crate::delivery::batch::SHARED_MAX;
@@ -32,19 +32,6 @@ const HANDLER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Only the server can end the statement of a handler that has timed out.
 const LIMIT_STATEMENTS: &str = "set local statement_timeout = '3s'";
-
-/// Outside an operation, a discarded dead letter cannot be claimed.
-const UNDISCARD: &str = "
-    update mesh.dead_letter set state = 'dead', discarded_at = null, discarded_by = null, discard_reason = null
-    where id = $1 and state = 'discarded'";
-
-/// The events that one handler scheduled because of one event. Each arm of the `or` has its index.
-const SCHEDULED: &str = "
-    select v.id, v.event_type, s.partition_key, v.payload, s.due_at
-    from mesh.scheduled s, unnest(s.event_ids, s.event_types, s.payloads) as v (id, event_type, payload)
-    where (s.partition_key = $1::uuid::text or s.flow_id = $1 and s.flow_id::text <> s.partition_key)
-      and s.cause_id = any ($2) and starts_with(s.emitter, $3)
-    order by s.id";
 
 /// The outcome, detail and events of one dead letter.
 type Ran = (&'static str, String, Vec<Event>);
@@ -64,9 +51,9 @@ impl SqlInbox {
         let (begun, mut letters) = (Instant::now(), Vec::new());
         tx.begin_parts().await?;
         for &id in ids.iter().take(LETTERS_MAX) {
-            let Some(kept) = Kept::peek(tx, id).await? else { continue };
-            let Some(subscriber) = registry.named(&kept.subscriber) else { continue };
-            let ran = AssertUnwindSafe(self.rehearse_one(tx, id, &kept, subscriber)).catch_unwind();
+            let Some(loaded) = LoadedLetter::peek(tx, id).await? else { continue };
+            let Some(subscriber) = registry.named(&loaded.subscriber) else { continue };
+            let ran = AssertUnwindSafe(self.rehearse_one(tx, id, &loaded, subscriber)).catch_unwind();
             let (outcome, detail, events) = match tokio::time::timeout(HANDLER_TIMEOUT, ran).await {
                 Ok(Ok(Ok(ran))) => ran,
                 Ok(Ok(Err(failure))) if failure.postponed().is_some() => ("waits", failure.to_string(), Vec::new()),
@@ -76,7 +63,7 @@ impl SqlInbox {
                     ("failed", format!("the handler took longer than a rehearsal's {HANDLER_TIMEOUT:?}"), Vec::new())
                 }
             };
-            letters.push(Rehearsed { id, subscriber: kept.subscriber, outcome: outcome.to_owned(), detail, events });
+            letters.push(Rehearsed { id, subscriber: loaded.subscriber, outcome: outcome.to_owned(), detail, events });
             if begun.elapsed() > 2 * SHARED_MAX {
                 break;
             }
@@ -90,7 +77,7 @@ impl SqlInbox {
         &self,
         tx: &mut Tx,
         id: i64,
-        kept: &Kept,
+        loaded: &LoadedLetter,
         subscriber: &Arc<dyn ErasedSubscriber>,
     ) -> Result<Ran, Failure> {
         let waits = |event: Uuid| ("waits", format!("{event} of the same key is still dead-lettered"), Vec::new());
@@ -100,13 +87,16 @@ impl SqlInbox {
         if let Some(event) = held_order::waits_for(&mut **tx, id).await? {
             return Ok(waits(event));
         }
-        let (name, incoming, attempt) = (subscriber.name(), kept.incoming()?, kept.attempts.unsigned_abs());
+        let (name, incoming, attempt) = (subscriber.name(), loaded.incoming()?, loaded.attempts.unsigned_abs());
         let cause = incoming.metadata().map_err(|error| anyhow!(error.clone()))?;
         let prepared = Arc::clone(subscriber).prepare(&incoming, attempt)?;
         tx.begin_handler(name, Origin::from(cause)).await?;
         (tx.repeat.is_compared, tx.repeat.original_time) = (false, None);
         sqlx::raw_sql(LIMIT_STATEMENTS).execute(&mut **tx).await?;
-        sqlx::query(UNDISCARD).bind(id).execute(&mut **tx).await?;
+        // Outside an operation, a discarded dead letter cannot be claimed.
+        let undiscard = sqlx::query!("update mesh.dead_letter set state = 'dead', discarded_at = null, discarded_by = null, discard_reason = null
+             where id = $1 and state = 'discarded'", id,);
+        undiscard.execute(&mut **tx).await?;
         let execution = Execution { name, incoming: Arc::clone(&incoming), attempt, letter: Some(Letter::alone(id)) };
         let verdict = match execution.in_transaction(self, tx, prepared).await? {
             Step::Commit(verdict) | Step::Stop(Ended::Settled(verdict)) => verdict,
@@ -115,16 +105,32 @@ impl SqlInbox {
         };
         // This runs the deferred constraints, as the commit would.
         tx.keep_part().await?;
-        let select = sqlx::query_as(SCHEDULED).bind(cause.correlation_id).bind([cause.id, cause.occurrence()]);
-        let scheduled = select.bind(format!("{}/{name}@", self.context.name)).fetch_all(&mut **tx).await?;
-        let staged = tx.take_staged().into_iter().map(|it| (it.event_id, it.event_type, it.key, it.payload, None));
-        Ok((verdict.label(), verdict.detail().to_owned(), staged.chain(scheduled).map(event).collect()))
+        let scheduled = scheduled(tx, cause, &format!("{}/{name}@", self.context.name)).await?;
+        let staged =
+            tx.take_staged().into_iter().map(|it| event(it.event_id, it.event_type, it.key, &it.payload, None));
+        Ok((verdict.label(), verdict.detail().to_owned(), staged.chain(scheduled).collect()))
     }
 }
 
-fn event(
-    (event_id, event_type, key, payload, due_at): (Uuid, String, String, Vec<u8>, Option<OffsetDateTime>),
-) -> Event {
-    let body = String::from_utf8_lossy(&payload).into_owned();
+/// The events that one handler scheduled because of one event. Each arm of the `or` has its index.
+async fn scheduled(tx: &mut Tx, cause: &Metadata, emitter: &str) -> sqlx::Result<Vec<Event>> {
+    let select = sqlx::query!(
+        r#"
+        select v.id as "id!", v.event_type as "event_type!", s.partition_key, v.payload as "payload!", s.due_at
+        from mesh.scheduled s, unnest(s.event_ids, s.event_types, s.payloads) as v (id, event_type, payload)
+        where (s.partition_key = $1::uuid::text or s.flow_id = $1 and s.flow_id::text <> s.partition_key)
+          and s.cause_id = any ($2) and starts_with(s.emitter, $3)
+        order by s.id
+        "#,
+        cause.correlation_id,
+        &[cause.id, cause.occurrence()],
+        emitter,
+    );
+    let rows = select.fetch_all(&mut **tx).await?.into_iter();
+    Ok(rows.map(|it| event(it.id, it.event_type, it.partition_key, &it.payload, Some(it.due_at))).collect())
+}
+
+fn event(event_id: Uuid, event_type: String, key: String, payload: &[u8], due_at: Option<OffsetDateTime>) -> Event {
+    let body = String::from_utf8_lossy(payload).into_owned();
     Event { event_id, event_type, key, body, due_at: due_at.map(Timestamp::from_offset) }
 }

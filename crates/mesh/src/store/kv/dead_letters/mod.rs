@@ -84,7 +84,7 @@ impl Letters {
     }
 
     /// Stores a dead letter. Idempotent.
-    pub(super) async fn keep(&self, letter: &DeadLetter<'_>, history: Vec<FailedAttempt>) -> Result<(), KvError> {
+    pub(super) async fn insert(&self, letter: &DeadLetter<'_>, history: Vec<FailedAttempt>) -> Result<(), KvError> {
         let name = name_of(letter.subscriber, letter.key, letter.event_id);
         if self.find(&name).await?.is_some() {
             return Ok(());
@@ -117,6 +117,22 @@ impl Letters {
             self.0.remove(&bucket_key, moved).await?;
         }
         removed
+    }
+
+    /// Changes a dead letter, rereading it first: it may have been discarded meanwhile.
+    pub(super) async fn change(
+        &self,
+        name: &str,
+        change: impl Fn(&StoredEntry<Letter>) -> Letter,
+    ) -> Result<(), KvError> {
+        let mut races = 0;
+        while let Some(stored) = self.find(name).await? {
+            match self.rewrite(&stored, &change(&stored)).await {
+                Err(KvError::Conflict { .. }) if races < RACES_MAX => races += 1,
+                written => return written,
+            }
+        }
+        Ok(())
     }
 
     /// Removes the parked and dead copies of a discarded dead letter, which a process that died during a move may have left.
@@ -161,7 +177,7 @@ pub(super) fn subscriber_key(subscriber: &str, key: &str) -> String {
 }
 
 /// Returns a dead letter's name: the suffix of its bucket key in every state.
-fn name_of(subscriber: &str, key: &str, event_id: Uuid) -> String {
+pub(super) fn name_of(subscriber: &str, key: &str, event_id: Uuid) -> String {
     format!("{}.{event_id}", subscriber_key(subscriber, key))
 }
 

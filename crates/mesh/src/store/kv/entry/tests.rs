@@ -22,7 +22,7 @@ fn a_first_delivery_begins_regardless_of_the_entry() {
 
 #[test]
 fn a_redelivery_is_decided_for_every_entry_state() {
-    use State::{Claimed, Failed, Kept, Settled};
+    use State::{Claimed, DeadLettered, Failed, Settled};
     let go = Begin::Go;
     let write = |attempt| claimed(attempt, ME);
     // state, written by, what Count gives before and after the claim has lapsed, what Counted(3) gives likewise
@@ -34,8 +34,8 @@ fn a_redelivery_is_decided_for_every_entry_state() {
         (Some(Failed), OTHER, [write(4), write(4)], [write(4), write(4)]),
         (Some(Settled), ME, [go(3), go(3)], [go(3), go(3)]),
         (Some(Settled), OTHER, [go(3), go(3)], [go(3), go(3)]),
-        (Some(Kept), ME, [go(3), go(3)], [go(3), go(3)]),
-        (Some(Kept), OTHER, [go(3), go(3)], [go(3), go(3)]),
+        (Some(DeadLettered), ME, [go(3), go(3)], [go(3), go(3)]),
+        (Some(DeadLettered), OTHER, [go(3), go(3)], [go(3), go(3)]),
     ];
     for (state, instance, count, counted) in table {
         let found = state.map(|state| entry(state, 3, instance));
@@ -48,7 +48,7 @@ fn a_redelivery_is_decided_for_every_entry_state() {
 
 #[test]
 fn only_its_own_claim_admits_an_execution() {
-    use State::{Claimed, Failed, Kept, Settled};
+    use State::{Claimed, DeadLettered, Failed, Settled};
     assert_eq!(claim(None, 1, ME), Claim::Write(entry(Claimed, 1, ME)));
     for (state, attempt, instance, expected) in [
         (Claimed, 2, ME, Claim::Write(entry(Claimed, 2, ME))),
@@ -57,7 +57,7 @@ fn only_its_own_claim_admits_an_execution() {
         (Failed, 2, ME, Claim::Recount),
         (Settled, 2, ME, Claim::Duplicate),
         (Settled, 1, OTHER, Claim::Duplicate),
-        (Kept, 9, OTHER, Claim::Duplicate),
+        (DeadLettered, 9, OTHER, Claim::Duplicate),
     ] {
         let found = entry(state, attempt, instance);
         assert_eq!(claim(Some(&found), 2, ME), expected, "{found:?}");
@@ -81,7 +81,7 @@ fn failures_are_counted_and_remembered_and_change_nothing_that_is_concluded() {
     assert_eq!((second.state, second.attempt), (State::Failed, 2));
     assert_eq!(second.history, [failure(1, "one"), failure(2, "two")]);
     assert_eq!(failed(None, &failure(5, "x"), ME).unwrap().attempt, 5, "even if the claim was lost");
-    for state in [State::Settled, State::Kept] {
+    for state in [State::Settled, State::DeadLettered] {
         assert_eq!(failed(Some(&entry(state, 1, OTHER)), &failure(1, "late"), ME), None);
     }
 }
@@ -105,55 +105,55 @@ fn redriven(attempt: u32, instance: Uuid, redrive: Redrive) -> Entry {
 
 #[test]
 fn a_redrive_is_decided_for_every_entry_state() {
-    use State::{Claimed, Failed, Kept, Settled};
+    use State::{Claimed, DeadLettered, Failed, Settled};
     let write = |attempt, redrive| Requeue::Write(redriven(attempt, ME, redrive));
     let other = Redrive::Operation(Uuid::from_u128(8));
     // the entry, what an operation gets before and after a claim has lapsed, what an automatic retry gets likewise
     let table = [
         (None, [Requeue::Forgotten, Requeue::Forgotten], [Requeue::Forgotten, Requeue::Forgotten]),
         (
-            Some(entry(Kept, 3, OTHER)),
+            Some(entry(DeadLettered, 3, OTHER)),
             [write(4, OPERATION), write(4, OPERATION)],
-            [write(4, Redrive::Itself), write(4, Redrive::Itself)],
+            [write(4, Redrive::Automatic), write(4, Redrive::Automatic)],
         ),
         // The dead letter was written, but the entry was not marked.
         (
             Some(entry(Failed, 3, OTHER)),
             [write(4, OPERATION), write(4, OPERATION)],
-            [write(4, Redrive::Itself), write(4, Redrive::Itself)],
+            [write(4, Redrive::Automatic), write(4, Redrive::Automatic)],
         ),
         (
             Some(entry(Claimed, 3, OTHER)),
             [Requeue::Elsewhere, write(4, OPERATION)],
-            [Requeue::Elsewhere, write(4, Redrive::Itself)],
+            [Requeue::Elsewhere, write(4, Redrive::Automatic)],
         ),
         (Some(entry(Settled, 3, OTHER)), [Requeue::Settled, Requeue::Settled], [Requeue::Settled, Requeue::Settled]),
         (Some(redriven(3, ME, OPERATION)), [Requeue::Ours(3), Requeue::Ours(3)], [Requeue::Ours(3), Requeue::Ours(3)]),
         (
             Some(redriven(3, OTHER, OPERATION)),
             [Requeue::Elsewhere, Requeue::Interrupted(3)],
-            [Requeue::Elsewhere, write(4, Redrive::Itself)],
+            [Requeue::Elsewhere, write(4, Redrive::Automatic)],
         ),
         // An operator started a new operation.
         (
             Some(redriven(3, OTHER, other)),
             [Requeue::Elsewhere, write(4, OPERATION)],
-            [Requeue::Elsewhere, write(4, Redrive::Itself)],
+            [Requeue::Elsewhere, write(4, Redrive::Automatic)],
         ),
         (
-            Some(redriven(3, OTHER, Redrive::Itself)),
+            Some(redriven(3, OTHER, Redrive::Automatic)),
             [Requeue::Elsewhere, write(4, OPERATION)],
-            [Requeue::Elsewhere, write(4, Redrive::Itself)],
+            [Requeue::Elsewhere, write(4, Redrive::Automatic)],
         ),
     ];
-    for (found, operation, itself) in table {
-        for (redrive, expected) in [(OPERATION, operation), (Redrive::Itself, itself)] {
+    for (found, operation, automatic) in table {
+        for (redrive, expected) in [(OPERATION, operation), (Redrive::Automatic, automatic)] {
             let got = [false, true].map(|lapsed| requeue(found.as_ref(), 0, ME, redrive, lapsed));
             assert_eq!(got, expected, "{found:?} for {redrive:?}");
         }
     }
     assert_eq!(
-        requeue(Some(&entry(Kept, 0, OTHER)), 5, ME, OPERATION, false),
+        requeue(Some(&entry(DeadLettered, 0, OTHER)), 5, ME, OPERATION, false),
         write(6, OPERATION),
         "the dead letter's attempt count applies"
     );
@@ -185,4 +185,9 @@ fn a_lost_effect_restores_its_claim() {
     let again =
         entry(State::Claimed, 3, ME).over(Some(&Entry::settled(3, ME, None).over(Some(&redriven(3, ME, redrive)))));
     assert_eq!(requeue(Some(&again), 2, ME, redrive, false), Requeue::Ours(3));
+}
+
+#[test]
+fn variants_are_stored_under_their_released_names() {
+    assert_eq!(serde_json::to_string(&(State::DeadLettered, Redrive::Automatic)).unwrap(), r#"["kept","itself"]"#);
 }

@@ -9,9 +9,10 @@ use tokio_util::sync::CancellationToken;
 use super::claim::Letter;
 use super::due::{self, First, QUEUE};
 use super::queue;
-use super::record::Kept;
-use super::redrive::{End, Redriver};
+use super::record::LoadedLetter;
+use super::redrive::Redriver;
 use crate::delivery::Attempts;
+use crate::store::redrive::{End, Outcome};
 
 /// How long one key runs before it makes way for the others that are due.
 const TURN: Duration = Duration::from_millis(500);
@@ -22,10 +23,10 @@ const PAGE: i64 = 32;
 /// A delivery that follows the one just settled.
 struct Follower {
     first: First,
-    /// It is due for an automatic retry in this backlog, and no operation is about to run it.
+    /// It is due for an automatic retry in this backlog, and no job is about to run it.
     is_free: bool,
     /// As its first attempt would find it.
-    kept: Kept,
+    loaded: LoadedLetter,
 }
 
 impl Redriver {
@@ -34,19 +35,20 @@ impl Redriver {
         let (key, ends_at) = (first.key.clone(), Instant::now() + TURN);
         let (mut next, mut page, mut has_moved) = ((first, None), Vec::new().into_iter(), false);
         loop {
-            let (first, kept) = next;
-            match self.run_parked(&first, kept).await? {
-                End::Settled => {}
+            let (first, loaded) = next;
+            match self.run_parked(&first, loaded).await? {
+                End::Outcome(Outcome::Redriven | Outcome::Settled) => {}
                 // The delivery now waits for its next retry time.
-                End::Failed => return Ok(true),
-                End::Stays if backlog == QUEUE => {
+                End::Outcome(Outcome::Failed { .. }) => return Ok(true),
+                End::Outcome(Outcome::Postponed { delay, .. }) if !delay.is_zero() => return Ok(true),
+                End::Outcome(_) if backlog == QUEUE => {
                     // A delivery that was postponed has left the queue already.
                     queue::leave(&self.pool, &first.subscriber, &key).await?;
                     page = Vec::new().into_iter();
-                    self.released.notify_one();
+                    self.engine.wake_retries();
                 }
                 // An earlier dead letter blocks it, it is running elsewhere, or a dependency is unavailable.
-                End::Stays | End::Again { .. } => {
+                End::Outcome(_) | End::Busy | End::Unended => {
                     due::make_due(&self.pool, first.id).await?;
                     return Ok(has_moved);
                 }
@@ -60,38 +62,41 @@ impl Redriver {
                 due::make_due(&self.pool, follower.first.id).await?;
                 return Ok(true);
             }
-            next = (follower.first, Some(follower.kept));
+            next = (follower.first, Some(follower.loaded));
         }
     }
 
     /// A follower's first attempt is not counted before it begins, like that of a delivery from the broker, which halves the
     /// commits. If it ends the process, it is the first of its key afterwards, and counted from then on.
-    async fn run_parked(&self, first: &First, loaded: Option<Kept>) -> sqlx::Result<End> {
-        let Some(subscriber) = self.registry.named(&first.subscriber) else { return Ok(End::Stays) };
-        match self.delivery().may_release(subscriber.name(), first.tenant).await {
+    async fn run_parked(&self, first: &First, loaded: Option<LoadedLetter>) -> sqlx::Result<End> {
+        let delivery = &self.engine.delivery;
+        let Some(subscriber) = self.engine.registry.named(&first.subscriber) else {
+            return Ok(self.engine.no_subscriber(&first.subscriber).into());
+        };
+        match delivery.may_release(subscriber.name(), first.tenant).await {
             Ok(true) => {}
-            Ok(false) => return Ok(End::Stays),
-            Err(_) => return Ok(End::Again { counted: false }),
+            Ok(false) => return Ok(Outcome::Waits("its subscriber is paused or at its rate limit".to_owned()).into()),
+            Err(_) => return Ok(End::Busy),
         }
         let letter = Letter::alone(first.id);
-        if let Some(kept) =
-            loaded.filter(|_| first.begun == 0 && self.delivery().context.history.held().keys.is_empty())
-        {
-            return self.run_kept(letter, &kept).await;
+        if let Some(loaded) = loaded.filter(|_| first.begun == 0 && delivery.context.history.held().keys.is_empty()) {
+            return self.run_loaded(letter, &loaded).await;
         }
         let past = Attempts { begun: first.begun.unsigned_abs(), ended: first.ended.unsigned_abs() };
-        let past = if self.unended().contains(&first.id) { past.before(past.begun) } else { past };
-        let Some(_permit) = self.turn(&first.subscriber, past) else { return Ok(End::Again { counted: false }) };
-        let is_counted = self.unended().remove(&first.id);
+        let past = if self.local().unended.contains(&first.id) { past.before(past.begun) } else { past };
+        let Some(_permit) = delivery.suspects.turn(past, subscriber.policy().attempts_max) else {
+            return Ok(End::Busy);
+        };
+        let is_counted = self.local().unended.remove(&first.id);
         let ended = self.run_letter(letter, is_counted).await;
         // An outage uses up no attempt: the next execution is this one.
         let counts_on = match &ended {
-            Ok(End::Again { counted }) => *counted,
-            Ok(_) => false,
-            Err(_) => is_counted,
+            Ok(End::Outcome(_)) => false,
+            Ok(End::Unended) => true,
+            Ok(End::Busy) | Err(_) => is_counted,
         };
         if counts_on {
-            self.unended().insert(first.id);
+            self.local().unended.insert(first.id);
         }
         ended
     }
@@ -131,7 +136,7 @@ async fn followers(pool: &PgPool, backlog: &str, key: &str) -> sqlx::Result<Vec<
             ended: row.ended,
         },
         is_free: row.is_free,
-        kept: Kept {
+        loaded: LoadedLetter {
             event_id: row.event_id,
             subscriber: row.subscriber,
             key: key.to_owned(),

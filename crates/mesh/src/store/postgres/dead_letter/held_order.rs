@@ -10,46 +10,45 @@ use super::claim::Letter;
 use crate::delivery::dead_letter::refusal::AUTO_RETRIED;
 use crate::store::postgres::held::PUBLISHES_ON_HELD_KEY;
 
+/// The event of the held dead letter, of any subscriber, that has to be redriven or discarded before dead letter `id`.
+///
 /// A dead letter *holds* when the stream has events of its lost transaction; their keys then count as its own.
 ///
 /// An earlier dead letter that publishes on a held key cannot succeed before the holder has. So a holder waits neither for that one
 /// nor for the mere deliveries that may be waiting for it.
-const WAITS_FOR: &str = "
-    with holder as not materialized (
-        select d.id, d.state, d.partition_key as cause_key, h.partition_key as key
-        from mesh.held_event h
-        join mesh.dead_letter d on d.event_id = h.letter_event_id and d.subscriber = h.subscriber
-    ), own as (
-        select d.id, d.stream_sequence, exists (select from holder where id = d.id) as holds,
-               array(select key from holder where id = d.id) || d.partition_key as keys
-        from mesh.dead_letter d where d.id = $1
-    ), related as (
-        select id, bool_or(holds) as holds
-        from (select e.id, false as holds from mesh.dead_letter e, own
-              where e.reason = 'diverged' and e.state = 'dead' and e.partition_key = any (own.keys)
-              union all
-              select h.id, true from holder h, own
-              where h.state <> 'discarded' and (h.key = any (own.keys) or h.cause_key = any (own.keys))) found
-        group by id
-    ), earlier as (
-        select e.id, e.event_id, e.stream_sequence, r.holds, starts_with(e.detail, $2) as needs_holder
-        from related r join mesh.dead_letter e on e.id = r.id, own
-        where (e.stream_sequence, e.id) < (own.stream_sequence, own.id)
-    )
-    select e.event_id from earlier e, own
-    where not (own.holds and (e.needs_holder or not e.holds and exists (select from earlier where needs_holder)))
-    order by e.stream_sequence desc, e.id desc
-    limit 1";
-
-const JOIN_HELD: &str = "
-    update mesh.dead_letter
-    set state = 'dead', reason = 'diverged', retry_at = null, behind_event = $2,
-        detail = 'it waits for event ' || $2 || ' of the same key, which is held after a rollback of the database'
-    where id = $1 and state = 'parked' and reason = any ($3)";
-
-/// The event of the held dead letter, of any subscriber, that has to be redriven or discarded before dead letter `id`.
 pub(crate) async fn waits_for(executor: impl PgExecutor<'_>, id: i64) -> sqlx::Result<Option<Uuid>> {
-    sqlx::query_scalar(WAITS_FOR).bind(id).bind(PUBLISHES_ON_HELD_KEY).fetch_optional(executor).await
+    let select = sqlx::query_scalar!(
+        r#"
+        with holder as not materialized (
+            select d.id, d.state, d.partition_key as cause_key, h.partition_key as key
+            from mesh.held_event h
+            join mesh.dead_letter d on d.event_id = h.letter_event_id and d.subscriber = h.subscriber
+        ), own as (
+            select d.id, d.stream_sequence, exists (select from holder where id = d.id) as holds,
+                   array(select key from holder where id = d.id) || d.partition_key as keys
+            from mesh.dead_letter d where d.id = $1
+        ), related as (
+            select id, bool_or(holds) as holds
+            from (select e.id, false as holds from mesh.dead_letter e, own
+                  where e.reason = 'diverged' and e.state = 'dead' and e.partition_key = any (own.keys)
+                  union all
+                  select h.id, true from holder h, own
+                  where h.state <> 'discarded' and (h.key = any (own.keys) or h.cause_key = any (own.keys))) found
+            group by id
+        ), earlier as (
+            select e.id, e.event_id, e.stream_sequence, r.holds, starts_with(e.detail, $2) as needs_holder
+            from related r join mesh.dead_letter e on e.id = r.id, own
+            where (e.stream_sequence, e.id) < (own.stream_sequence, own.id)
+        )
+        select e.event_id as "event_id!" from earlier e, own
+        where not (own.holds and (e.needs_holder or not e.holds and exists (select from earlier where needs_holder)))
+        order by e.stream_sequence desc, e.id desc
+        limit 1
+        "#,
+        id,
+        PUBLISHES_ON_HELD_KEY,
+    );
+    select.fetch_optional(executor).await
 }
 
 impl Letter {
@@ -58,7 +57,11 @@ impl Letter {
     pub(super) async fn wait_for_held(self, pool: &PgPool) -> sqlx::Result<Option<Uuid>> {
         let earlier = waits_for(pool, self.id).await?;
         if let Some(event) = earlier {
-            sqlx::query(JOIN_HELD).bind(self.id).bind(event).bind(&AUTO_RETRIED[..]).execute(pool).await?;
+            let join_held = sqlx::query!("update mesh.dead_letter
+                 set state = 'dead', reason = 'diverged', retry_at = null, behind_event = $2::uuid,
+                     detail = 'it waits for event ' || $2 || ' of the same key, which is held after a rollback of the database'
+                 where id = $1 and state = 'parked' and reason = any ($3)", self.id, event, &AUTO_RETRIED.map(str::to_owned),);
+            join_held.execute(pool).await?;
         }
         Ok(earlier)
     }

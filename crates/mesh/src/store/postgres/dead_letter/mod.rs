@@ -9,6 +9,7 @@ pub(crate) mod counts;
 mod due;
 mod follow;
 pub(super) mod held_order;
+mod jobs;
 pub(crate) mod operation;
 pub(crate) mod preview;
 pub(super) mod queue;
@@ -16,6 +17,7 @@ pub(crate) mod read;
 pub(super) mod record;
 pub(crate) mod redrive;
 mod release;
+mod rerun;
 
 use envelope::RawMessage;
 use sqlx::PgExecutor;
@@ -32,9 +34,9 @@ pub(crate) use redrive::Redriver;
 /// Dead-letters a delivery and claims it in the inbox with one statement, so that it is never both settled and dead-lettered.
 /// Its attempt history moves to the dead letter. Returns false if it was already settled or dead-lettered, possibly by a
 /// concurrent transaction.
-pub(crate) async fn keep(executor: impl PgExecutor<'_>, letter: &DeadLetter<'_>) -> sqlx::Result<bool> {
+pub(crate) async fn insert(executor: impl PgExecutor<'_>, letter: &DeadLetter<'_>) -> sqlx::Result<bool> {
     let headers = header_list(letter.raw)?;
-    let kept = sqlx::query!(
+    let inserted = sqlx::query!(
         r#"
         with claimed as (
             insert into mesh.inbox (event_id, subscriber, no_effect, content) values ($2, $1, 'dead_letter', $17)
@@ -78,7 +80,7 @@ pub(crate) async fn keep(executor: impl PgExecutor<'_>, letter: &DeadLetter<'_>)
     )
     .execute(executor)
     .await?;
-    Ok(kept.rows_affected() == 1)
+    Ok(inserted.rows_affected() == 1)
 }
 
 fn header_list(raw: &RawMessage) -> sqlx::Result<String> {

@@ -13,17 +13,9 @@ use crate::delivery::dead_letter::refusal::{AUTO_RETRIED, FAILURES_IN_ROW_MAX, F
 use crate::delivery::{Incoming, WAIT_MAX};
 use crate::handler::failure::Postponed;
 
-/// A discarded or diverged dead letter must not become an automatic retry, so it stays as it is. Without a delay, a parked one
-/// keeps its place among those that are due. It leaves the queue, since it must hold up no other subscriber.
-const POSTPONE: &str = "
-    update mesh.dead_letter
-    set state = 'parked', reason = 'retrying', detail = $2, attempts = $3, retry_delay = $4, is_queued = false,
-        retry_at = case when $4 > 0 then clock_timestamp() + make_interval(secs => $4) else retry_at end
-    where id = $1 and state <> 'discarded' and reason <> 'diverged'";
-
 /// A dead letter with its original message, loaded for its next execution.
-#[derive(Debug, sqlx::FromRow)]
-pub(crate) struct Kept {
+#[derive(Debug)]
+pub(crate) struct LoadedLetter {
     pub(super) event_id: Uuid,
     pub(crate) subscriber: String,
     pub(super) key: String,
@@ -37,14 +29,19 @@ pub(crate) struct Kept {
     pub(super) kept_at: OffsetDateTime,
 }
 
-impl Kept {
+impl LoadedLetter {
     /// Loads a dead letter as its next execution would find it, and counts nothing.
     pub(crate) async fn peek(connection: &mut PgConnection, id: i64) -> sqlx::Result<Option<Self>> {
-        let select = "
-            select event_id, subscriber, partition_key as key, reason, attempts + 1 as attempts, subject, headers, payload,
+        let select = sqlx::query_as!(
+            LoadedLetter,
+            r#"
+            select event_id, subscriber, partition_key as key, reason, attempts + 1 as "attempts!", subject, headers, payload,
                    stream_sequence, parked_at as kept_at
-            from mesh.dead_letter where id = $1";
-        sqlx::query_as(select).bind(id).fetch_optional(connection).await
+            from mesh.dead_letter where id = $1
+            "#,
+            id,
+        );
+        select.fetch_optional(connection).await
     }
 
     /// The message as it was received.
@@ -60,7 +57,7 @@ impl Kept {
 /// Whether a dead letter can be run now.
 #[derive(Debug)]
 pub(super) enum Begun {
-    Kept(Box<Kept>),
+    Loaded(Box<LoadedLetter>),
     /// Settled: nothing is left to do.
     Gone,
     /// An earlier dead letter of its key must go first.
@@ -81,8 +78,8 @@ impl Letter {
         if let Some(event) = self.wait_for_held(pool).await? {
             return Ok(Begun::Waits(event));
         }
-        let kept = sqlx::query_as!(
-            Kept,
+        let loaded = sqlx::query_as!(
+            LoadedLetter,
             r#"
             with locked as (
                 select d.id from mesh.dead_letter d
@@ -112,8 +109,8 @@ impl Letter {
         )
         .fetch_optional(pool)
         .await?;
-        match kept {
-            Some(kept) => Ok(Begun::Kept(Box::new(kept))),
+        match loaded {
+            Some(loaded) => Ok(Begun::Loaded(Box::new(loaded))),
             None => self.why_not(pool, subscribers).await,
         }
     }
@@ -196,11 +193,15 @@ impl Letter {
     }
 
     /// Parks the dead letter for an automatic retry, with `attempts` used.
+    ///
+    /// A discarded or diverged dead letter must not become an automatic retry, so it stays as it is. Without a delay, a parked one
+    /// keeps its place among those that are due. It leaves the queue, since it must hold up no other subscriber.
     pub(super) async fn postpone(self, pool: &PgPool, postponed: &Postponed, attempts: u32) -> sqlx::Result<()> {
-        let (why, attempts) = (plain(&postponed.why), i32::try_from(attempts).unwrap_or(i32::MAX));
-        let update = sqlx::query(POSTPONE).bind(self.id).bind(&why).bind(attempts);
-        update.bind(postponed.delay.as_secs_f64()).execute(pool).await?;
-        self.conclude(pool, "waits", Some(&why)).await
+        let update = sqlx::query!("update mesh.dead_letter
+             set state = 'parked', reason = 'retrying', detail = $2, attempts = $3, retry_delay = $4::float8, is_queued = false,
+                 retry_at = case when $4 > 0 then clock_timestamp() + make_interval(secs => $4) else retry_at end
+             where id = $1 and state <> 'discarded' and reason <> 'diverged'", self.id, plain(&postponed.why), i32::try_from(attempts).unwrap_or(i32::MAX), postponed.delay.as_secs_f64(),);
+        update.execute(pool).await.map(drop)
     }
 
     /// Removes a dead letter and its inbox row if the delivery turned out to be settled, under either its stored id or the id
@@ -238,7 +239,7 @@ impl Letter {
             operation_id,
             position,
             outcome,
-            detail,
+            detail.map(plain),
         )
         .execute(pool)
         .await?;

@@ -30,41 +30,33 @@ const PAGE_EVENTS: usize = 1_000;
 const ROW_VERSION: &str = "concat(t.tableoid, t.ctid, t.xmin)";
 const IN_BLOCKS: &str = "t.ctid >= $1::text::tid and t.ctid < $2::text::tid";
 
-/// The tables that still have statistics of a column for which none are gathered any more.
-const WITH_OLD_STATISTICS: &str = "
-    select distinct s.tablename::text from pg_stats s
-    join pg_attribute a on (a.attrelid, a.attname) = (to_regclass(format('%I.%I', s.schemaname, s.tablename)), s.attname)
-    where s.schemaname = 'mesh' and a.attstattarget = 0";
-
 /// The tables of one service.
 #[derive(Debug)]
 pub(crate) struct SqlEraser(pub(crate) PgPool);
 
 impl Eraser for SqlEraser {
     async fn record(&self, order: &Order, events: &BTreeSet<Uuid>, messages: Option<&Messages>) -> anyhow::Result<()> {
-        let insert = sqlx::query(
+        let types = messages.into_iter().flat_map(|messages| &messages.types);
+        let (sequences, types): (Vec<i64>, Vec<String>) = types.map(|(at, it)| (at.cast_signed(), it.clone())).unzip();
+        let insert = sqlx::query!(
             "with events as (insert into mesh.erased_event (event_id) select unnest($5::uuid[]) on conflict do nothing),
                   messages as (insert into mesh.erased_message (stream_created, stream_sequence, event_type)
                                select $8::timestamptz, * from unnest($9::bigint[], $10::text[]) on conflict do nothing)
              insert into mesh.erasure (erasure_id, requested_by, reason, forced, stream_head)
-             values ($1, $2, $3, $4, int8range($6, greatest($6, $7))) on conflict do nothing",
+             values ($1, $2, $3, $4, int8range($6, greatest($6, $7::bigint))) on conflict do nothing", order.id, order.who, order.reason, order.force, &Vec::from_iter(events.iter().copied()), order.head.start.cast_signed(), order.head.end.cast_signed(), messages.map(|messages| messages.stream_created.as_offset()), &sequences, &types,
         );
-        let insert = insert.bind(order.id).bind(&order.who).bind(&order.reason).bind(order.force);
-        let [from, until] = [order.head.start, order.head.end].map(u64::cast_signed);
-        let insert = insert.bind(Vec::from_iter(events)).bind(from).bind(until);
-        let types = messages.into_iter().flat_map(|messages| &messages.types);
-        let (sequences, types): (Vec<i64>, Vec<&str>) = types.map(|(at, it)| (at.cast_signed(), it.as_str())).unzip();
-        let created = messages.map(|messages| messages.stream_created.as_offset());
-        insert.bind(created).bind(sequences).bind(types).execute(&self.0).await?;
+        insert.execute(&self.0).await?;
         Ok(())
     }
 
     async fn settle(&self, subscriber: &str, events: &BTreeSet<Uuid>) -> anyhow::Result<()> {
-        let insert = sqlx::query(
+        let insert = sqlx::query!(
             "insert into mesh.inbox (event_id, subscriber, no_effect) select unnest($1::uuid[]), $2, 'erased'
              on conflict do nothing",
+            &Vec::from_iter(events.iter().copied()),
+            subscriber,
         );
-        insert.bind(Vec::from_iter(events)).bind(subscriber).execute(&self.0).await?;
+        insert.execute(&self.0).await?;
         Ok(())
     }
 
@@ -83,7 +75,15 @@ impl Eraser for SqlEraser {
             }
             block = 0;
         }
-        let tables: Vec<String> = sqlx::query_scalar(WITH_OLD_STATISTICS).fetch_all(&self.0).await?;
+        // The tables that still have statistics of a column for which none are gathered any more.
+        let select = sqlx::query_scalar!(
+            r#"
+            select distinct s.tablename::text as "name!" from pg_stats s
+            join pg_attribute a on (a.attrelid, a.attname) = (to_regclass(format('%I.%I', s.schemaname, s.tablename)), s.attname)
+            where s.schemaname = 'mesh' and a.attstattarget = 0
+            "#
+        );
+        let tables = select.fetch_all(&self.0).await?;
         let remedy = |table| format!("pg_stats of {table}: as the owner, run `call mesh.clear_statistics()`");
         search.sightings.beyond_reach.extend(tables.iter().map(remedy));
         Ok(None)
@@ -93,11 +93,15 @@ impl Eraser for SqlEraser {
 impl SqlEraser {
     /// The length of a table, or of its longest partition.
     async fn blocks_of(&self, table: &Table) -> sqlx::Result<i64> {
-        let select = sqlx::query_scalar(
-            "select greatest(pg_relation_size($1::regclass), max(pg_relation_size(relid))) / current_setting('block_size')::bigint
-             from pg_partition_tree($1::regclass)",
+        let select = sqlx::query_scalar!(
+            r#"
+            select greatest(pg_relation_size($1::text::regclass), max(pg_relation_size(relid)))
+                   / current_setting('block_size')::bigint as "blocks!"
+            from pg_partition_tree($1::text::regclass)
+            "#,
+            format!("mesh.{}", table.name),
         );
-        select.bind(format!("mesh.{}", table.name)).fetch_one(&self.0).await
+        select.fetch_one(&self.0).await
     }
 
     /// Searches the blocks from `block` on, and erases the selected rows if the request has an order.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use sqlx::Row;
 use time::OffsetDateTime;
 use tracing::Span;
 use uuid::Uuid;
@@ -23,35 +22,6 @@ use crate::store::postgres::{SqlInbox, dead_letter};
 
 /// The time for one transaction. The hook may delete millions of rows; handlers also have their own timeouts.
 const TIMEOUT: Duration = Duration::from_secs(600);
-
-const BEGIN_FEEDING: &str = "
-    update mesh.rebuild
-    set state = 'feeding', is_incomplete = true, stream_created = $3, first_sequence = $4, next_sequence = $4, last_sequence = $5,
-        set_aside = 0, error = null
-    where subscriber = $1 and run = $2 and state = 'resetting'";
-
-/// A run that has ended or was replaced claims nothing. Dead letters are left to a redrive, and discarded events stay discarded.
-const CLAIM: &str = "
-    insert into mesh.inbox as i (event_id, subscriber, content, rebuild)
-    select distinct on (c.event_id) c.event_id, $1, c.content, $2
-    from unnest($3::uuid[], $4::bigint[]) as c (event_id, content)
-    where exists (select from mesh.rebuild where subscriber = $1 and run = $2 and state = 'feeding')
-    order by c.event_id
-    on conflict (event_id, subscriber) do update set rebuild = $2
-    where coalesce(i.rebuild, 0) < $2 and i.no_effect is distinct from 'dead_letter'
-    returning event_id";
-
-/// The first dead letter of each of these keys.
-const BLOCKING: &str = "
-    select k.key, d.stream_sequence, d.event_id
-    from unnest($2::text[]) as k (key)
-    cross join lateral (select stream_sequence, event_id from mesh.dead_letter
-                        where subscriber = $1 and partition_key = k.key and state <> 'discarded'
-                        order by stream_sequence, id limit 1) d";
-
-const UNCLAIM: &str = "delete from mesh.inbox where subscriber = $1 and rebuild = $2 and event_id = $3";
-
-const COUNT_SET_ASIDE: &str = "update mesh.rebuild set set_aside = set_aside + $3 where subscriber = $1 and run = $2";
 
 /// One run of one subscriber's rebuild.
 #[derive(Clone)]
@@ -140,19 +110,36 @@ impl Applier {
         created: OffsetDateTime,
         sequences: RangeInclusive<u64>,
     ) -> Result<(), Failure> {
-        let (first, last) = (sequences.start().cast_signed(), sequences.end().cast_signed());
-        let begun = self.run.query(BEGIN_FEEDING).bind(created).bind(first).bind(last).execute(&mut **tx).await?;
-        if begun.rows_affected() == 1 {
+        let begin_feeding = sqlx::query!("update mesh.rebuild
+             set state = 'feeding', is_incomplete = true, stream_created = $3, first_sequence = $4, next_sequence = $4, last_sequence = $5,
+                 set_aside = 0, error = null
+             where subscriber = $1 and run = $2 and state = 'resetting'", self.subscriber.name(), self.run.number, created, sequences.start().cast_signed(), sequences.end().cast_signed(),);
+        if begin_feeding.execute(&mut **tx).await?.rows_affected() == 1 {
             self.subscriber.reset(tx).await?;
         }
         refuse_published(tx)
     }
 
     /// Returns the events that this run has not applied yet. Of two copies, the first counts.
+    ///
+    /// A run that has ended or was replaced claims nothing. Dead letters are left to a redrive, and discarded events stay discarded.
     async fn claim(&self, tx: &mut Tx, mut events: Vec<Arc<Incoming>>) -> sqlx::Result<Vec<Arc<Incoming>>> {
         let (ids, contents): (Vec<Uuid>, Vec<i64>) = events.iter().map(|event| (event.id(), event.content().0)).unzip();
-        let rows = self.run.query(CLAIM).bind(ids).bind(contents).fetch_all(&mut **tx).await?;
-        let mut claimed: HashSet<Uuid> = rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
+        let claim = sqlx::query_scalar!(
+            "insert into mesh.inbox as i (event_id, subscriber, content, rebuild)
+             select distinct on (c.event_id) c.event_id, $1::text, c.content, $2::integer
+             from unnest($3::uuid[], $4::bigint[]) as c (event_id, content)
+             where exists (select from mesh.rebuild where subscriber = $1 and run = $2 and state = 'feeding')
+             order by c.event_id
+             on conflict (event_id, subscriber) do update set rebuild = $2
+             where coalesce(i.rebuild, 0) < $2 and i.no_effect is distinct from 'dead_letter'
+             returning event_id",
+            self.subscriber.name(),
+            self.run.number,
+            &ids,
+            &contents,
+        );
+        let mut claimed: HashSet<Uuid> = claim.fetch_all(&mut **tx).await?.into_iter().collect();
         events.retain(|event| claimed.remove(&event.id()));
         Ok(events)
     }
@@ -160,16 +147,28 @@ impl Applier {
     /// Handles the events, and parks those that follow a dead letter of their key.
     async fn run_unblocked(&self, tx: &mut Tx, events: Vec<Arc<Incoming>>) -> Result<(), Failure> {
         let events = self.claim(tx, events).await?;
-        let keys: Vec<&str> = events.iter().map(|event| event.key()).collect();
-        let select = sqlx::query_as(BLOCKING).bind(self.subscriber.name()).bind(keys);
-        let blocking: Vec<(String, i64, Uuid)> = select.fetch_all(&mut **tx).await?;
+        let keys: Vec<String> = events.iter().map(|event| event.key().to_owned()).collect();
+        // The first dead letter of each of these keys.
+        let select = sqlx::query!(
+            r#"
+            select k.key as "key!", d.stream_sequence as "sequence!", d.event_id as "event_id!"
+            from unnest($2::text[]) as k (key)
+            cross join lateral (select stream_sequence, event_id from mesh.dead_letter
+                                where subscriber = $1 and partition_key = k.key and state <> 'discarded'
+                                order by stream_sequence, id limit 1) d
+            "#,
+            self.subscriber.name(),
+            &keys,
+        );
+        let blocking = select.fetch_all(&mut **tx).await?;
         let (mut free, mut blocked) = (Vec::new(), Vec::new());
         for event in events {
-            match blocking
-                .iter()
-                .find(|(key, at, _)| key == event.key() && at.unsigned_abs() <= event.stream_sequence())
+            let first = blocking.iter().find(|first| first.key == event.key());
+            match first
+                .filter(|first| first.sequence.unsigned_abs() <= event.stream_sequence())
+                .map(|first| first.event_id)
             {
-                Some(&(.., earlier)) => {
+                Some(earlier) => {
                     let detail = format!("{earlier} of the same key is kept as a dead letter");
                     blocked.push((event, Outcome::Parked(ParkReason::Behind(earlier), detail)));
                 }
@@ -219,13 +218,25 @@ impl Applier {
     /// Turns claimed events into dead letters.
     async fn set_aside(&self, tx: &mut Tx, events: &[(Arc<Incoming>, Outcome)]) -> Result<(), Failure> {
         for (event, outcome) in events {
-            self.run.query(UNCLAIM).bind(event.id()).execute(&mut **tx).await?;
+            let unclaim = sqlx::query!(
+                "delete from mesh.inbox where subscriber = $1 and rebuild = $2 and event_id = $3",
+                self.subscriber.name(),
+                self.run.number,
+                event.id(),
+            );
+            unclaim.execute(&mut **tx).await?;
             let event_type = event.event_type_text();
             let letter = outcome.letter(self.subscriber.name(), event, &event_type, 0, self.inbox.context.build);
-            dead_letter::keep(&mut **tx, &letter).await?;
+            dead_letter::insert(&mut **tx, &letter).await?;
         }
         if !events.is_empty() {
-            self.run.query(COUNT_SET_ASIDE).bind(i64::try_from(events.len())?).execute(&mut **tx).await?;
+            let count = sqlx::query!(
+                "update mesh.rebuild set set_aside = set_aside + $3 where subscriber = $1 and run = $2",
+                self.subscriber.name(),
+                self.run.number,
+                i64::try_from(events.len())?,
+            );
+            count.execute(&mut **tx).await?;
         }
         Ok(())
     }

@@ -13,17 +13,6 @@ use crate::store::postgres::SqlInbox;
 /// The pause after a query that was shared. Under load, fewer and larger queries leave the CPU to the program.
 const GATHER_FOR: Duration = Duration::from_millis(2);
 
-/// The range of ids lets the planner skip the partitions of other days.
-const LOOKUP: &str = "
-    select (select i.no_effect is distinct from 'dead_letter' from mesh.inbox i
-            where i.event_id = d.event_id and i.subscriber = d.subscriber and i.event_id between $4 and $5),
-           exists (select from mesh.dead_letter l
-                   where l.subscriber = d.subscriber and l.partition_key = d.key and l.state <> 'discarded' offset 0)
-           or exists (select from mesh.dead_letter l where l.partition_key = d.key and l.is_queued and l.state = 'parked' offset 0),
-           extract(epoch from pg_postmaster_start_time())::text
-    from unnest($1::uuid[], $2::text[], $3::text[]) with ordinality as d (event_id, subscriber, key, position)
-    order by d.position";
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
     Open,
@@ -33,7 +22,7 @@ pub(super) enum State {
 }
 
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct Answer {
     pub(super) state: State,
     /// The start time of the server that answered.
     pub(super) server: String,
@@ -43,7 +32,7 @@ pub(super) struct Found {
 struct Lookup {
     incoming: Arc<Incoming>,
     subscriber: &'static str,
-    reply: oneshot::Sender<Result<Found, Outage>>,
+    reply: oneshot::Sender<Result<Answer, Outage>>,
 }
 
 /// The lookups that wait for the next query; `None` while no task runs queries.
@@ -73,7 +62,11 @@ impl Lookups {
 }
 
 /// Answers from a query that begins after this call, and so sees every commit before it.
-pub(super) async fn find(inbox: &SqlInbox, incoming: Arc<Incoming>, subscriber: &'static str) -> Result<Found, Outage> {
+pub(super) async fn find(
+    inbox: &SqlInbox,
+    incoming: Arc<Incoming>,
+    subscriber: &'static str,
+) -> Result<Answer, Outage> {
     let (reply, found) = oneshot::channel();
     if inbox.lookups.push(Lookup { incoming, subscriber, reply }) {
         tokio::spawn(answer_all(inbox.clone()));
@@ -95,18 +88,36 @@ async fn answer_all(inbox: SqlInbox) {
     }
 }
 
-async fn query(pool: &PgPool, batch: &[Lookup]) -> sqlx::Result<Vec<Found>> {
+async fn query(pool: &PgPool, batch: &[Lookup]) -> sqlx::Result<Vec<Answer>> {
     let ids: Vec<Uuid> = batch.iter().map(|lookup| lookup.incoming.id()).collect();
-    let (subscribers, keys): (Vec<_>, Vec<_>) = batch.iter().map(|it| (it.subscriber, it.incoming.key())).unzip();
-    let lookup = sqlx::query_as(LOOKUP).bind(&ids).bind(subscribers).bind(keys);
-    let rows = lookup.bind(ids.iter().min()).bind(ids.iter().max()).fetch_all(pool).await?;
-    let found = |(is_settled, has_dead_letter, server): (Option<bool>, bool, String)| {
-        let state = match (is_settled, has_dead_letter) {
+    let subscribers: Vec<&str> = batch.iter().map(|lookup| lookup.subscriber).collect();
+    let keys: Vec<&str> = batch.iter().map(|lookup| lookup.incoming.key()).collect();
+    // The range of ids lets the planner skip the partitions of other days.
+    let select = sqlx::query!(
+        r#"
+        select (select i.no_effect is distinct from 'dead_letter' from mesh.inbox i
+                where i.event_id = d.event_id and i.subscriber = d.subscriber and i.event_id between $4 and $5) as is_settled,
+               exists (select from mesh.dead_letter l
+                       where l.subscriber = d.subscriber and l.partition_key = d.key and l.state <> 'discarded' offset 0)
+               or exists (select from mesh.dead_letter l where l.partition_key = d.key and l.is_queued and l.state = 'parked' offset 0)
+               as "has_dead_letter!",
+               extract(epoch from pg_postmaster_start_time())::text as "server!"
+        from unnest($1::uuid[], $2::text[], $3::text[]) with ordinality as d (event_id, subscriber, key, position)
+        order by d.position
+        "#,
+        &ids,
+        &subscribers as &[&str],
+        &keys as &[&str],
+        ids.iter().min().copied(),
+        ids.iter().max().copied(),
+    );
+    let answers = select.fetch_all(pool).await?.into_iter().map(|row| {
+        let state = match (row.is_settled, row.has_dead_letter) {
             (Some(true), _) => State::Settled,
             (None, false) => State::Open,
             _ => State::Blocked,
         };
-        Found { state, server }
-    };
-    Ok(rows.into_iter().map(found).collect())
+        Answer { state, server: row.server }
+    });
+    Ok(answers.collect())
 }

@@ -21,7 +21,7 @@ use crate::delivery::{Ended, Execution, Outage, Verdict};
 use crate::handler::failure::Failure;
 use crate::handler::remote::ClosedConnection;
 use crate::handler::tx::Worker;
-use lookup::{Found, State};
+use lookup::{Answer, State};
 
 /// The argument of `mesh.claim`. It also holds what `mesh.publish` needs of the cause, so that SQL need not decode the event.
 #[derive(Serialize)]
@@ -111,11 +111,15 @@ async fn report_failure_after_claim(
          call `mesh.claim` in the transaction that does the work, not in autocommit"
     );
     metrics::failed_after_claim(name, 1);
-    let mark = sqlx::query("update mesh.inbox set failed_after_claim = true where event_id = $1 and subscriber = $2");
-    inbox.ask(mark.bind(incoming.id()).bind(name).execute(&inbox.pool)).await.map(drop)
+    let mark = sqlx::query!(
+        "update mesh.inbox set failed_after_claim = true where event_id = $1 and subscriber = $2",
+        incoming.id(),
+        name,
+    );
+    inbox.ask(mark.execute(&inbox.pool)).await.map(drop)
 }
 
-async fn look_up(inbox: &SqlInbox, execution: &Execution<Letter>) -> Result<Found, Outage> {
+async fn look_up(inbox: &SqlInbox, execution: &Execution<Letter>) -> Result<Answer, Outage> {
     let found = lookup::find(inbox, execution.incoming.clone(), execution.name).await?;
     // Connecting reveals a rollback of the database, so this check follows the query.
     if inbox.database.worker != Worker::Recovery && !inbox.context.history.is_verified() {

@@ -1,10 +1,8 @@
 //! Operators' operations. Each is recorded before its first member is touched, is idempotent by its id, and can be observed
 //! while it runs.
 
-pub(crate) mod lease;
 pub(crate) mod status;
 pub(crate) mod submit;
 
-pub(super) use lease::{Leased, Next};
 pub(crate) use status::{latest, progress};
 pub(crate) use submit::{stop, submit};

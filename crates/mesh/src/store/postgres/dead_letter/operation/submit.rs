@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::status::progress;
 use crate::outbox::retry;
-use crate::store::operation::{OperationError, RETENTION_DAYS, validate, words};
+use crate::store::operation::{OperationError, RETENTION_DAYS, sanitize_reason, validate};
 use crate::store::postgres::dead_letter::preview::digest_now;
 
 /// Namespace of the advisory lock that serialises the beginnings of operations.
@@ -69,8 +69,8 @@ impl Submission<'_> {
             self.0.operation_id,
             self.0.token,
             action.as_str(),
-            words(&self.0.reason),
-            words(&self.0.who),
+            sanitize_reason(&self.0.reason),
+            sanitize_reason(&self.0.who),
             i32::from(self.0.rate()),
             is_done_at_once,
             RETENTION_DAYS,
@@ -112,8 +112,8 @@ impl Submission<'_> {
             operation = %self.0.operation_id,
             action = action.as_str(),
             members = members.len(),
-            reason = words(&self.0.reason),
-            who = words(&self.0.who),
+            reason = sanitize_reason(&self.0.reason),
+            who = sanitize_reason(&self.0.who),
             "an operation was requested"
         );
         Ok(())
@@ -197,8 +197,8 @@ impl Submission<'_> {
             where id = any ($1)
             "#,
             members,
-            words(&self.0.who),
-            words(&self.0.reason),
+            sanitize_reason(&self.0.who),
+            sanitize_reason(&self.0.reason),
         )
         .execute(connection)
         .await?;
@@ -214,7 +214,7 @@ pub(crate) async fn stop(pool: &PgPool, operation_id: Uuid, who: &str) -> sqlx::
         where operation_id = $1 and state = 'running'
         "#,
         operation_id,
-        words(who),
+        sanitize_reason(who),
     )
     .execute(pool)
     .await?;

@@ -22,7 +22,7 @@ async fn an_automatic_retry_that_is_no_longer_due_is_not_run() {
     let mut run = Vec::new();
     for id in ids {
         let begun = Letter { id, item: None }.begin(database.pool(), &["s".to_owned()], false).await.unwrap();
-        run.push(matches!(begun, Begun::Kept(_)));
+        run.push(matches!(begun, Begun::Loaded(_)));
     }
     assert_eq!(run, [true, true, false, false, false, false]);
 }

@@ -1,4 +1,4 @@
-//! The stored state and progress of one operation. No I/O.
+//! The stored state and progress of one job. No I/O.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +10,12 @@ use uuid::Uuid;
 use crate::delivery::dead_letter::refusal::FAILURES_IN_ROW_MAX;
 use crate::nats::bucket::StoredEntry;
 use crate::store::kv::dead_letters::Letter;
-use crate::store::operation::{TROUBLES_MAX, words};
+use crate::store::operation::{TROUBLES_MAX, sanitize_reason};
+use crate::store::redrive::Outcome;
 
 /// A redrive or discard, with the same fields as the table `mesh.operation`. Its members are in the preview with the same token.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Operation {
+pub(super) struct Job {
     pub(super) operation_id: Uuid,
     pub(super) token: Uuid,
     pub(super) action: Action,
@@ -32,11 +33,11 @@ pub(super) struct Operation {
     troubles: Vec<Trouble>,
     failures_in_row: i32,
     last_signature: Option<String>,
-    /// The process that works on the operation. It renews its lease regularly; if it stops, another process takes over.
+    /// The process that works on the job. It renews its lease regularly; if it stops, another process takes over.
     pub(super) owner: Option<Uuid>,
 }
 
-/// The state of an operation.
+/// The state of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum State {
@@ -58,22 +59,6 @@ pub(super) struct Member {
     pub(super) subscriber: String,
 }
 
-/// The outcome for one member.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Outcome {
-    Redriven,
-    Discarded,
-    /// Nothing was left to do.
-    Settled,
-    Failed {
-        detail: String,
-        signature: String,
-    },
-    /// An earlier dead letter of its key must go first.
-    Waits(String),
-    Refused(String),
-}
-
 impl From<&StoredEntry<Letter>> for Member {
     fn from(letter: &StoredEntry<Letter>) -> Self {
         let Letter { subscriber, event_id, .. } = &letter.value;
@@ -88,19 +73,25 @@ impl From<&StoredEntry<Letter>> for Member {
     }
 }
 
-impl Operation {
-    pub(super) fn new(order: &StartRequest, action: Action, total: usize, now: Timestamp, owner: Option<Uuid>) -> Self {
+impl Job {
+    pub(super) fn new(
+        request: &StartRequest,
+        action: Action,
+        total: usize,
+        now: Timestamp,
+        owner: Option<Uuid>,
+    ) -> Self {
         Self {
-            operation_id: order.operation_id,
-            token: order.token,
+            operation_id: request.operation_id,
+            token: request.token,
             action,
             state: State::Running,
             stop_reason: None,
-            reason: words(&order.reason),
-            requested_by: words(&order.who),
+            reason: sanitize_reason(&request.reason),
+            requested_by: sanitize_reason(&request.who),
             requested_at: now,
             finished_at: None,
-            rate_per_second: order.rate(),
+            rate_per_second: request.rate(),
             total,
             done: 0,
             outcomes: BTreeMap::new(),
@@ -111,9 +102,9 @@ impl Operation {
         }
     }
 
-    /// Whether `order` repeats the request that started this operation.
-    pub(super) fn is(&self, order: &StartRequest, action: Action) -> bool {
-        self.token == order.token && self.action == action
+    /// Whether `request` repeats the request that started this job.
+    pub(super) fn is(&self, request: &StartRequest, action: Action) -> bool {
+        self.token == request.token && self.action == action
     }
 
     /// Returns a copy with another owner, or with none.
@@ -125,18 +116,17 @@ impl Operation {
         self.state == State::Running
     }
 
-    /// Records the next member's outcome. Stops the operation if the same failure keeps recurring.
+    /// Records the next member's outcome. Stops the job if the same failure keeps recurring.
     pub(super) fn conclude(&mut self, member: &Member, outcome: &Outcome, now: Timestamp) {
         self.done += 1;
         *self.outcomes.entry(outcome.code().to_owned()).or_default() += 1;
-        let is_trouble = matches!(outcome, Outcome::Failed { .. } | Outcome::Waits(_) | Outcome::Refused(_));
-        if is_trouble && (self.troubles.len() as u64) < TROUBLES_MAX.unsigned_abs() {
+        if outcome.detail().is_some() && (self.troubles.len() as u64) < TROUBLES_MAX.unsigned_abs() {
             self.troubles.push(Trouble {
                 member: member.id,
                 event_id: member.event_id,
                 subscriber: Some(member.subscriber.clone()),
                 outcome: outcome.code().to_owned(),
-                detail: outcome.detail().map(words),
+                detail: outcome.detail().map(sanitize_reason),
             });
         }
         match outcome {
@@ -200,39 +190,19 @@ impl State {
     }
 }
 
-impl Outcome {
-    const fn code(&self) -> &'static str {
-        match self {
-            Self::Redriven => "redriven",
-            Self::Discarded => "discarded",
-            Self::Settled => "settled",
-            Self::Failed { .. } => "failed",
-            Self::Waits(_) => "waits",
-            Self::Refused(_) => "refused",
-        }
-    }
-
-    fn detail(&self) -> Option<&str> {
-        match self {
-            Self::Redriven | Self::Discarded | Self::Settled => None,
-            Self::Failed { detail, .. } | Self::Waits(detail) | Self::Refused(detail) => Some(detail),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn operation(total: usize) -> Operation {
-        let order = StartRequest {
+    fn job(total: usize) -> Job {
+        let request = StartRequest {
             token: Uuid::from_u128(1),
             operation_id: Uuid::from_u128(2),
             reason: "fixed".to_owned(),
             who: "kim".to_owned(),
             rate_per_second: None,
         };
-        Operation::new(&order, Action::Redrive, total, now(), None)
+        Job::new(&request, Action::Redrive, total, now(), None)
     }
 
     fn now() -> Timestamp {
@@ -251,12 +221,12 @@ mod tests {
 
     #[test]
     fn it_is_finished_when_every_member_has_its_outcome() {
-        let mut operation = operation(3);
+        let mut job = job(3);
         for outcome in [Outcome::Redriven, Outcome::Settled, failed("a")] {
-            assert!(operation.is_running());
-            operation.conclude(&member(), &outcome, now());
+            assert!(job.is_running());
+            job.conclude(&member(), &outcome, now());
         }
-        let progress = operation.progress();
+        let progress = job.progress();
         assert_eq!((progress.overview.state.as_str(), progress.total, progress.troubles.len()), ("finished", 3, 1));
         let outcomes: Vec<_> = progress.outcomes.into_iter().collect();
         assert_eq!(outcomes, [("failed", 1), ("redriven", 1), ("settled", 1)].map(|(code, n)| (code.to_owned(), n)));
@@ -265,21 +235,21 @@ mod tests {
 
     #[test]
     fn the_same_failure_again_and_again_stops_it() {
-        let mut operation = operation(20);
+        let mut job = job(20);
         for outcome in [failed("a"), failed("a"), failed("b"), failed("a"), failed("a"), failed("a"), failed("a")] {
-            operation.conclude(&member(), &outcome, now());
-            assert!(operation.is_running());
+            job.conclude(&member(), &outcome, now());
+            assert!(job.is_running());
         }
-        operation.conclude(&member(), &Outcome::Redriven, now());
+        job.conclude(&member(), &Outcome::Redriven, now());
         for _ in 0..4 {
-            operation.conclude(&member(), &failed("a"), now());
-            assert!(operation.is_running(), "a success resets the count");
+            job.conclude(&member(), &failed("a"), now());
+            assert!(job.is_running(), "a success resets the count");
         }
-        operation.conclude(&member(), &failed("a"), now());
-        assert_eq!(operation.overview().stop_reason.as_deref(), Some("5 failures in a row: a"));
-        // Concluding the last member leaves a stopped operation stopped.
-        operation.done = 19;
-        operation.conclude(&member(), &Outcome::Settled, now());
-        assert_eq!(operation.state, State::Stopped);
+        job.conclude(&member(), &failed("a"), now());
+        assert_eq!(job.overview().stop_reason.as_deref(), Some("5 failures in a row: a"));
+        // Concluding the last member leaves a stopped job stopped.
+        job.done = 19;
+        job.conclude(&member(), &Outcome::Settled, now());
+        assert_eq!(job.state, State::Stopped);
     }
 }

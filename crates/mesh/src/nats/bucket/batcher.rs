@@ -22,7 +22,7 @@ const ROUND_MAX: usize = 256;
 /// Stores one bucket's writes in rounds: writes that arrive during a round form the next. Clones share the task, which ends
 /// when the last clone is dropped.
 #[derive(Debug, Clone)]
-pub(super) struct Together(mpsc::UnboundedSender<QueuedWrite>);
+pub(super) struct WriteBatcher(mpsc::UnboundedSender<QueuedWrite>);
 
 /// A queued write, and the channel for its result.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ struct QueuedWrite {
     written: oneshot::Sender<Written>,
 }
 
-impl Together {
+impl WriteBatcher {
     pub(super) fn start(broker: Arc<Broker>, clock: SharedClock) -> Self {
         let (ask, queued) = mpsc::unbounded_channel();
         tokio::spawn(Rounds { broker, clock, methods: MethodChoice::default() }.run(queued));
