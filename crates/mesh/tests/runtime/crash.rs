@@ -1,15 +1,15 @@
 //! A replica that can crash at any point, like a process on SIGKILL.
 
-use mesh::Service;
-use mesh::config::Config;
-use mesh::testing::Running;
+use mesh::config::{Config, ProcessConfig};
+use mesh::testing::{Running, RunningKv};
+use mesh::{KvService, Service};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::spawn_blocking;
 
 /// A service in its own Tokio runtime. Dropping it aborts all its tasks and closes its connections.
 pub(crate) struct Replica {
     runtime: Option<Runtime>,
-    _running: Running,
+    _running: Box<dyn Send + Sync>,
 }
 
 impl Replica {
@@ -23,11 +23,17 @@ impl Replica {
         Self::start_with(start).await
     }
 
-    async fn start_with(start: impl FnOnce(&Runtime) -> anyhow::Result<Running> + Send + 'static) -> Self {
+    pub(crate) async fn start_kv(service: KvService, config: ProcessConfig) -> Self {
+        Self::start_with(|runtime| runtime.block_on(RunningKv::start(service, config))).await
+    }
+
+    async fn start_with<R: Send + Sync + 'static>(
+        start: impl FnOnce(&Runtime) -> anyhow::Result<R> + Send + 'static,
+    ) -> Self {
         let started = spawn_blocking(|| {
             let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
             let running = start(&runtime).unwrap();
-            Self { runtime: Some(runtime), _running: running }
+            Self { runtime: Some(runtime), _running: Box::new(running) }
         });
         started.await.unwrap()
     }

@@ -1,29 +1,38 @@
-//! Tests dead-letter operations, requested over NATS as an operator would and run by live replicas.
+//! Tests dead-letter operations, requested over NATS as an operator would and run by live replicas. Each scenario runs against
+//! both stores, except those in [`postgres`] and in [`crate::kv`].
+
+/// Declares two tests for each scenario, one for each store.
+macro_rules! on_both_stores {
+    ($($scenario:ident),+ $(,)?) => {$(
+        mod $scenario {
+            use $crate::dead_letters::store::Store;
+
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn postgres() {
+                super::$scenario(Store::Postgres(&$crate::world::World::start().await)).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn buckets() {
+                super::$scenario(Store::Buckets(&$crate::kv::world::KvWorld::start().await)).await;
+            }
+        }
+    )+};
+}
 
 pub(crate) mod asking;
-mod discard;
 mod exact_set;
 mod failing;
-mod paced;
-mod postponed;
+mod postgres;
 mod redrive;
-mod rehearsal;
 mod release;
-mod suspects;
+pub(crate) mod store;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use mesh::testing::Running;
-use uuid::Uuid;
-
-use crate::probe::{Act, AnswerOpened, Opened, service};
-use crate::world::World;
-
-/// Event `n` of a key.
-fn opened(key: u128, n: u32) -> Opened {
-    Opened { id: Uuid::from_u128(key), n }
-}
+use crate::dead_letters::store::Store;
+use crate::probe::{Act, AnswerOpened};
 
 /// A fault that lasts until the test fixes it.
 #[derive(Debug, Clone)]
@@ -51,23 +60,4 @@ impl Fault {
             },
         )
     }
-}
-
-/// Runs the service until these events are handled or dead-lettered.
-async fn run_until_kept(world: &World, subscriber: &AnswerOpened, events: &[Opened], kept: i64) -> Running {
-    let running = world.run(service().subscribe(subscriber.clone())).await;
-    running.publish(events).await.unwrap();
-    world.until_count("select count(*) from mesh.dead_letter", kept).await;
-    let handled = i64::try_from(events.len()).unwrap() - kept;
-    world.until_count("select count(*) from effect", handled).await;
-    running
-}
-
-/// The effects recorded for a key, in commit order.
-async fn effects(world: &World, key: u128) -> Vec<i64> {
-    sqlx::query_scalar("select n from effect where key = $1 order by position")
-        .bind(Uuid::from_u128(key))
-        .fetch_all(world.pool())
-        .await
-        .unwrap()
 }

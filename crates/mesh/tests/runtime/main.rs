@@ -21,6 +21,7 @@ mod failover;
 mod foreign;
 mod guides;
 mod janitor;
+mod kv;
 mod ops;
 mod outbox;
 mod pooler;

@@ -1,14 +1,17 @@
 //! The test domain: the event `Opened`, and a scripted subscriber that reacts by publishing `Answered`.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use envelope::Event;
-use mesh::{Backoff, Failure, Handled, Policy, Received, Service, Subscriber, Tx};
+use mesh::{Backoff, Failure, Handled, Policy, Rate, Received, Service, Subscriber, Tx};
 use serde::{Deserialize, Serialize};
 use sqlx::SqlSafeStr;
 use sqlx::migrate::{Migration, MigrationType, Migrator};
+use tokio::sync::watch;
 use uuid::Uuid;
+
+use crate::world::{PATIENCE, elapse};
 
 /// The name of the service, its event domain and its durable consumer.
 pub(crate) const SERVICE: &str = "probe";
@@ -29,6 +32,11 @@ impl Event for Opened {
     fn key(&self) -> String {
         self.id.to_string()
     }
+}
+
+/// Event `n` of a key.
+pub(crate) fn opened(key: u128, n: u32) -> Opened {
+    Opened { id: Uuid::from_u128(key), n }
 }
 
 /// The reaction to `Opened`.
@@ -54,6 +62,8 @@ impl Event for Answered {
 pub(crate) enum Act {
     /// Succeeds.
     Answer,
+    /// Returns `Handled::NoEffect`.
+    Nothing,
     /// Fails with a transient error.
     Fail(&'static str),
     /// Fails permanently, without retries.
@@ -65,6 +75,8 @@ pub(crate) enum Act {
     Outage,
     /// Never returns.
     Hang,
+    /// Succeeds when the test releases it.
+    Wait(watch::Receiver<bool>),
     /// Holds the transaction open for a while.
     Linger(Duration),
     /// Holds the transaction open for a while, then fails.
@@ -73,6 +85,26 @@ pub(crate) enum Act {
     SwallowError,
     /// Takes [`LOCK`], which is held until the transaction ends.
     Lock,
+}
+
+impl Act {
+    /// Acts without a transaction.
+    pub(crate) async fn perform(self) -> Result<Handled, Failure> {
+        match self {
+            Self::Answer => {}
+            Self::Nothing => return Ok(Handled::NoEffect("no_need")),
+            Self::Fail(why) => return Err(anyhow::anyhow!(why).into()),
+            Self::Reject => return Err(Failure::Reject(anyhow::anyhow!("not now, not ever"))),
+            Self::RetryAfter(delay) => return Err(Failure::retry_after(delay, "too many requests")),
+            Self::Panic => panic!("as scripted"),
+            Self::Outage => return Err(Failure::Outage(anyhow::anyhow!("nobody answers"))),
+            Self::Hang => std::future::pending().await,
+            Self::Wait(mut released) => drop(released.wait_for(|released| *released).await),
+            Self::Linger(time) => elapse(time).await,
+            Self::FailAfter(_) | Self::SwallowError | Self::Lock => panic!("{self:?} needs a transaction"),
+        }
+        Ok(Handled::Effect)
+    }
 }
 
 /// A transaction-level advisory lock, which stands in for a contended row.
@@ -96,7 +128,8 @@ type Script = dyn Fn(&Received<Opened>) -> Act + Send + Sync;
 pub(crate) struct AnswerOpened {
     script: Arc<Script>,
     policy: Policy,
-    entries: Arc<Mutex<Vec<Entry>>>,
+    rate_limit: Option<Rate>,
+    entries: watch::Sender<Vec<Entry>>,
 }
 
 impl AnswerOpened {
@@ -108,7 +141,21 @@ impl AnswerOpened {
     pub(crate) fn script(script: impl Fn(&Received<Opened>) -> Act + Send + Sync + 'static) -> Self {
         let backoff = Backoff { first: Duration::from_millis(50), longest: Duration::from_millis(200) };
         let policy = Policy { attempts_max: 4, backoff, timeout: Duration::from_secs(10) };
-        Self { script: Arc::new(script), policy, entries: Arc::default() }
+        Self { script: Arc::new(script), policy, rate_limit: None, entries: watch::Sender::default() }
+    }
+
+    /// A subscriber with another script that shares these entries.
+    pub(crate) fn then(&self, script: impl Fn(&Received<Opened>) -> Act + Send + Sync + 'static) -> Self {
+        Self { script: Arc::new(script), ..self.clone() }
+    }
+
+    /// Raises the handler's timeout to the test's own limit.
+    pub(crate) fn patient(self) -> Self {
+        self.policy(|policy| policy.timeout = PATIENCE)
+    }
+
+    pub(crate) fn limited(self, rate: Rate) -> Self {
+        Self { rate_limit: Some(rate), ..self }
     }
 
     pub(crate) fn policy(mut self, change: impl FnOnce(&mut Policy)) -> Self {
@@ -123,7 +170,33 @@ impl AnswerOpened {
 
     /// Every run of the handler so far, in order.
     pub(crate) fn entries(&self) -> Vec<Entry> {
-        self.entries.lock().unwrap().clone()
+        self.entries.borrow().clone()
+    }
+
+    /// The event number and the attempt of each entry.
+    pub(crate) fn runs(&self) -> Vec<(u32, u32)> {
+        self.entries.borrow().iter().map(|entry| (entry.n, entry.attempt)).collect()
+    }
+
+    pub(crate) fn clear_entries(&self) {
+        self.entries.send_modify(Vec::clear);
+    }
+
+    /// Waits until there are at least this many entries.
+    pub(crate) async fn until(&self, runs: usize) {
+        let mut entries = self.entries.subscribe();
+        tokio::time::timeout(PATIENCE, entries.wait_for(|entries| entries.len() >= runs)).await.unwrap().unwrap();
+    }
+
+    /// Records a run of the handler.
+    pub(crate) fn enter(&self, received: &Received<Opened>, answer: Uuid) {
+        let Opened { id, n } = received.event;
+        let entry = Entry { event_id: received.metadata.id, key: id, n, attempt: received.attempt, answer };
+        self.entries.send_modify(|entries| entries.push(entry));
+    }
+
+    pub(crate) fn act(&self, received: &Received<Opened>) -> Act {
+        (self.script)(received)
     }
 }
 
@@ -135,25 +208,20 @@ impl Subscriber for AnswerOpened {
         self.policy
     }
 
+    fn rate_limit(&self) -> Option<Rate> {
+        self.rate_limit
+    }
+
     async fn handle(&self, tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {
         let Opened { id, n } = received.event;
-        let answer = tx.publish(&Answered { id, n })?;
-        let entry = Entry { event_id: received.metadata.id, key: id, n, attempt: received.attempt, answer };
-        self.entries.lock().unwrap().push(entry);
+        self.enter(&received, tx.publish(&Answered { id, n })?);
         sqlx::query("insert into effect (event_id, key, n) values ($1, $2, $3)")
             .bind(received.metadata.id)
             .bind(id)
             .bind(i64::from(n))
             .execute(&mut **tx)
             .await?;
-        match (self.script)(&received) {
-            Act::Answer => {}
-            Act::Fail(why) => return Err(anyhow::anyhow!(why).into()),
-            Act::Reject => return Err(Failure::Reject(anyhow::anyhow!("not now, not ever"))),
-            Act::RetryAfter(delay) => return Err(Failure::retry_after(delay, "too many requests")),
-            Act::Panic => panic!("as scripted"),
-            Act::Outage => return Err(Failure::Outage(anyhow::anyhow!("nobody answers"))),
-            Act::Hang => std::future::pending().await,
+        match self.act(&received) {
             Act::SwallowError => {
                 let _ = sqlx::query("select 1 / 0").execute(&mut **tx).await;
             }
@@ -165,6 +233,7 @@ impl Subscriber for AnswerOpened {
                 hold_open(tx, time).await?;
                 return Err(anyhow::anyhow!("after a while").into());
             }
+            act => return act.perform().await,
         }
         Ok(Handled::Effect)
     }

@@ -137,15 +137,7 @@ impl World {
 
     /// Publishes a message unchanged. `id` is its `Nats-Msg-Id`, so the server does not deduplicate different copies.
     pub(crate) async fn publish(&self, raw: &RawMessage, id: &str) {
-        let mut headers = HeaderMap::new();
-        for (name, value) in &raw.headers {
-            headers.append(name.as_str(), value.parse::<HeaderValue>().unwrap());
-        }
-        headers.insert("Nats-Msg-Id", id);
-        let body = raw.body.clone().into();
-        let jetstream = self.jetstream().await;
-        let ack = jetstream.publish_with_headers(raw.subject.clone(), headers, body).await.unwrap();
-        assert!(!ack.await.unwrap().duplicate);
+        publish(&self.jetstream().await, raw, id).await;
     }
 
     /// Waits until the consumer has acknowledged exactly this many messages, and none is pending.
@@ -193,6 +185,31 @@ impl Stored {
     pub(crate) fn id(&self) -> Uuid {
         self.header("ce-id").parse().unwrap()
     }
+}
+
+/// As [`World::publish`], over a connection that many messages can share.
+pub(crate) async fn publish(jetstream: &jetstream::Context, raw: &RawMessage, id: &str) {
+    let mut headers = HeaderMap::new();
+    for (name, value) in &raw.headers {
+        headers.append(name.as_str(), value.parse::<HeaderValue>().unwrap());
+    }
+    headers.insert("Nats-Msg-Id", id);
+    let ack = jetstream.publish_with_headers(raw.subject.clone(), headers, raw.body.clone().into()).await.unwrap();
+    assert!(!ack.await.unwrap().duplicate);
+}
+
+/// Waits until everything on the stream is delivered, and at most `most` messages are unacknowledged.
+pub(crate) async fn until_open(jetstream: &jetstream::Context, most: usize) {
+    let stream = jetstream.get_stream_no_info(mesh::STREAM).await.unwrap();
+    wait::until("acknowledgements", PATIENCE, || async {
+        let info = stream.consumer_info(SERVICE).await.unwrap();
+        match (info.num_pending, info.num_ack_pending) {
+            (0, open) if open <= most => Ok(()),
+            open => Err(format!("{open:?} are open")),
+        }
+    })
+    .await
+    .unwrap();
 }
 
 /// Runs a test's ad hoc SQL statements.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_nats::{Client, Message};
 use serde_json::{Value, json};
-use testkit::wait;
+use testkit::{Nats, wait};
 use uuid::Uuid;
 
 use crate::world::{PATIENCE, World};
@@ -16,7 +16,11 @@ pub(crate) struct Operator {
 
 impl Operator {
     pub(crate) async fn of(world: &World) -> Self {
-        Self { client: world.nats.admin().await.unwrap() }
+        Self::on(&world.nats).await
+    }
+
+    pub(crate) async fn on(nats: &Nats) -> Self {
+        Self { client: nats.admin().await.unwrap() }
     }
 
     /// Calls an endpoint, retrying until a replica replies.
@@ -48,6 +52,16 @@ impl Operator {
         page["letters"].as_array().unwrap().clone()
     }
 
+    /// Waits until the dead letters have these reasons, newest first, and returns them.
+    pub(crate) async fn until_reasons(&self, reasons: &[&str]) -> Vec<Value> {
+        let listed = wait::until("the dead letters", PATIENCE, || async {
+            let letters = self.letters(json!({})).await;
+            let is_reached = letters.iter().map(|letter| &letter["reason"]).eq(reasons);
+            if is_reached { Ok(letters) } else { Err(json!(letters)) }
+        });
+        listed.await.unwrap()
+    }
+
     pub(crate) async fn preview(&self, action: &str, filter: Value) -> Value {
         self.ask("dead.preview", json!({ "action": action, "filter": filter })).await
     }
@@ -60,10 +74,15 @@ impl Operator {
         })
     }
 
-    /// Redrives the dead letters that match the filter, and waits for the operation to end.
-    pub(crate) async fn redrive(&self, filter: Value, operation: u128) -> Value {
+    /// Starts to redrive the dead letters that match the filter.
+    pub(crate) async fn start_redrive(&self, filter: Value, operation: u128) {
         let preview = self.preview("redrive", filter).await;
         self.ask("dead.redrive", Self::order(&preview, operation)).await;
+    }
+
+    /// Redrives the dead letters that match the filter, and waits for the operation to end.
+    pub(crate) async fn redrive(&self, filter: Value, operation: u128) -> Value {
+        self.start_redrive(filter, operation).await;
         self.until_ended(operation).await
     }
 

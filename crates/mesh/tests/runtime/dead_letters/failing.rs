@@ -1,20 +1,22 @@
 //! A dead letter that fails again remains, and a redrive stops automatically after repeated identical failures.
 
-use std::time::Duration;
-
 use serde_json::json;
 
-use super::asking::Operator;
-use super::{Fault, opened, run_until_kept};
-use crate::probe::{Act, AnswerOpened, Opened, service};
-use crate::world::World;
+use super::Fault;
+use super::store::{Store, Witness};
+use crate::probe::{Act, AnswerOpened};
 
-#[tokio::test]
-async fn a_dead_letter_that_fails_again_records_each_attempt_and_blocks_its_key() {
-    let world = World::start().await;
-    let fault = Fault::new();
-    let running = run_until_kept(&world, &fault.rejecting(), &[opened(1, 1), opened(1, 2)], 2).await;
-    let operator = Operator::of(&world).await;
+on_both_stores!(
+    a_dead_letter_that_fails_again_records_each_attempt_and_blocks_its_key,
+    five_identical_failures_in_a_row_stop_an_operation,
+    different_failures_do_not_stop_an_operation,
+    a_dead_letter_that_changes_state_keeps_its_id_and_is_stored_once,
+    a_dead_letter_of_a_renamed_subscriber_is_refused_by_name,
+);
+
+async fn a_dead_letter_that_fails_again_records_each_attempt_and_blocks_its_key(store: Store<'_>) {
+    let running = store.run_until_dead_lettered(&Fault::new().rejecting(), &[(1, 1), (1, 2)], 2).await;
+    let operator = store.operator().await;
     for operation in 1..=2 {
         let ended = operator.redrive(json!({ "reason": "rejected" }), operation).await;
         assert_eq!(ended["state"], "finished");
@@ -27,67 +29,58 @@ async fn a_dead_letter_that_fails_again_records_each_attempt_and_blocks_its_key(
     let attempts: Vec<_> = shown["history"].as_array().unwrap().iter().map(|entry| &entry["attempt"]).collect();
     assert_eq!(attempts, [2, 3], "{shown}");
     assert_eq!(shown["history"][1]["build"], "test");
-    running.publish(&[opened(1, 3)]).await.unwrap();
-    world.until_count("select count(*) from mesh.dead_letter where reason = 'behind'", 2).await;
-    running.stop().await.unwrap();
+    store.deliver(&[(1, 3)]).await;
+    assert_eq!(operator.letters(json!({ "reason": "behind" })).await.len(), 2);
+    running.stop().await;
 }
 
-/// The timed-out handler still locks the dead letter after losing its slot, so its failure cannot be recorded at once.
-#[tokio::test]
-async fn a_redriven_handler_that_times_out_is_counted_and_not_rerun() {
-    let world = World::start().await;
-    let subscriber = AnswerOpened::script(|received| match received.attempt {
-        1 => Act::Reject,
-        _ => Act::FailAfter(Duration::from_secs(1)),
-    })
-    .policy(|policy| policy.timeout = Duration::from_millis(300));
-    let running = run_until_kept(&world, &subscriber, &[opened(1, 1)], 1).await;
-    let ended = Operator::of(&world).await.redrive(json!({}), 1).await;
-    assert_eq!((&ended["state"], &ended["outcomes"]), (&json!("finished"), &json!({ "failed": 1 })), "{ended}");
-    assert_eq!(subscriber.entries().len(), 2);
-    assert_eq!(world.count("select attempts::bigint from mesh.dead_letter").await, 2);
-    running.stop().await.unwrap();
-}
-
-#[tokio::test]
-async fn five_identical_failures_in_a_row_stop_an_operation() {
-    let world = World::start().await;
-    let subscriber = AnswerOpened::script(|_| Act::Reject);
-    let events: Vec<Opened> = (1..=8).map(|key| opened(key, 1)).collect();
-    let running = run_until_kept(&world, &subscriber, &events, 8).await;
-    let operator = Operator::of(&world).await;
+async fn five_identical_failures_in_a_row_stop_an_operation(store: Store<'_>) {
+    let events: Vec<_> = (1..=8).map(|key| (key, 1)).collect();
+    let running = store.run_until_dead_lettered(&Fault::new().rejecting(), &events, 8).await;
+    let operator = store.operator().await;
     let ended = operator.redrive(json!({}), 1).await;
     assert_eq!((&ended["state"], &ended["outcomes"]), (&json!("stopped"), &json!({ "failed": 5 })), "{ended}");
-    let reason = ended["stop_reason"].as_str().unwrap();
-    assert_eq!(reason, "5 failures in a row: answer-opened: not now, not ever");
-    assert_eq!(world.count("select count(*) from mesh.dead_letter where attempts = 1").await, 3, "never tried");
-    running.stop().await.unwrap();
+    assert_eq!(ended["stop_reason"], format!("5 failures in a row: {}: not now, not ever", store.subscriber()));
+    let letters = operator.letters(json!({})).await;
+    assert_eq!(letters.iter().filter(|letter| letter["attempts"] == 1).count(), 3, "never tried");
+    running.stop().await;
 }
 
-#[tokio::test]
-async fn different_failures_do_not_stop_an_operation() {
-    let world = World::start().await;
+async fn different_failures_do_not_stop_an_operation(store: Store<'_>) {
     let subscriber = AnswerOpened::script(|received| match received.event.n % 2 {
         0 => Act::Reject,
         _ => Act::Fail("for another reason"),
     })
     .policy(|policy| policy.attempts_max = 1);
-    let events: Vec<Opened> = (1..=8).map(|n| opened(u128::from(n), n)).collect();
-    let running = run_until_kept(&world, &subscriber, &events, 8).await;
-    let ended = Operator::of(&world).await.redrive(json!({}), 1).await;
+    let events: Vec<_> = (1..=8).map(|n| (u128::from(n), n)).collect();
+    let running = store.run_until_dead_lettered(&subscriber, &events, 8).await;
+    let ended = store.operator().await.redrive(json!({}), 1).await;
     assert_eq!((&ended["state"], &ended["outcomes"]), (&json!("finished"), &json!({ "failed": 8 })), "{ended}");
-    running.stop().await.unwrap();
+    running.stop().await;
 }
 
-#[tokio::test]
-async fn a_dead_letter_of_a_renamed_subscriber_is_refused_by_name() {
-    let world = World::start().await;
-    let running = run_until_kept(&world, &Fault::new().rejecting(), &[opened(1, 1)], 1).await;
-    running.stop().await.unwrap();
-    let running = world.run(service()).await;
-    let preview = Operator::of(&world).await.preview("redrive", json!({})).await;
+/// In a bucket, a parked delivery that fails moves to another key.
+async fn a_dead_letter_that_changes_state_keeps_its_id_and_is_stored_once(store: Store<'_>) {
+    let subscriber =
+        AnswerOpened::script(|received| if received.event.n == 1 { Act::Reject } else { Act::Fail("no paper") })
+            .policy(|policy| policy.attempts_max = 3);
+    let running = store.run_until_dead_lettered(&subscriber, &[(1, 1), (1, 2)], 2).await;
+    let operator = store.operator().await;
+    let behind = operator.letters(json!({ "reason": "behind" })).await;
+    operator.discard(json!({ "reason": "rejected" }), 1).await;
+    let exhausted = operator.until_reasons(&["attempts_exhausted"]).await;
+    assert_eq!((&exhausted[0]["id"], &exhausted[0]["state"]), (&behind[0]["id"], &json!("dead")));
+    assert_eq!(exhausted[0]["attempts"], 3);
+    store.until_left(1).await;
+    running.stop().await;
+}
+
+async fn a_dead_letter_of_a_renamed_subscriber_is_refused_by_name(store: Store<'_>) {
+    store.run_until_dead_lettered(&Fault::new().rejecting(), &[(1, 1)], 1).await.stop().await;
+    let running = store.run_with(None, Some(Witness::default())).await;
+    let preview = store.operator().await.preview("redrive", json!({})).await;
     assert_eq!((&preview["eligible"], &preview["token"]), (&json!(0), &json!(null)));
-    assert_eq!(preview["unknown_subscribers"], json!({ "answer-opened": 1 }));
-    assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 1);
-    running.stop().await.unwrap();
+    assert_eq!(preview["unknown_subscribers"], json!({ store.subscriber(): 1 }));
+    assert_eq!(store.left().await, 1);
+    running.stop().await;
 }

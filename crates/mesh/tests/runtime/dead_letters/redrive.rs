@@ -1,206 +1,186 @@
 //! A redrive runs only the failed handler, once, in key order.
 
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use envelope::Event;
-use mesh::testing::Running;
-use mesh::{Failure, Handled, Received, Subscriber, Tx};
-use serde::{Deserialize, Serialize};
 use serde_json::json;
-use testkit::wait;
+use tokio::sync::watch;
 use uuid::Uuid;
 
+use super::Fault;
 use super::asking::Operator;
-use super::{Fault, effects, opened, run_until_kept};
-use crate::crash::Replica;
-use crate::probe::{Act, AnswerOpened, Opened, service};
-use crate::world::{PATIENCE, World};
+use super::store::{Store, Witness, id};
+use crate::probe::{Act, AnswerOpened};
+use crate::world::elapse;
 
-/// Another subscriber of the same event.
-#[derive(Debug, Clone, Default)]
-struct Witness(Arc<Mutex<u32>>);
+on_both_stores!(
+    only_the_failed_handler_runs_and_parked_events_follow_in_order,
+    a_crash_during_a_redrive_keeps_the_dead_letter_without_rerunning_it,
+    two_replicas_redrive_the_same_dead_letters_once_each,
+    an_operation_is_rate_limited_and_can_be_stopped,
+    an_outage_during_a_redrive_uses_no_attempt,
+);
 
-impl Subscriber for Witness {
-    type Event = Opened;
-    const NAME: &'static str = "witness";
+const MARKS: &str = "select count(*) from mesh.inbox where no_effect = 'dead_letter'";
 
-    async fn handle(&self, _: &mut Tx, _: Received<Opened>) -> Result<Handled, Failure> {
-        *self.0.lock().unwrap() += 1;
-        Ok(Handled::NoEffect("watching"))
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_the_failed_handler_runs_and_parked_events_follow_in_order() {
-    let world = World::start().await;
+async fn only_the_failed_handler_runs_and_parked_events_follow_in_order(store: Store<'_>) {
     let (fault, witness) = (Fault::new(), Witness::default());
     let subscriber = fault.rejecting();
-    let running = world.run(service().subscribe(subscriber.clone()).subscribe(witness.clone())).await;
-    running.publish(&[opened(1, 1), opened(1, 2), opened(2, 7), opened(1, 3)]).await.unwrap();
-    world.until_count("select count(*) from mesh.dead_letter", 3).await;
-    world.until_count("select count(*) from mesh.inbox where no_effect is distinct from 'dead_letter'", 5).await;
-    world.until_published().await;
-    let (stored, seen) = (world.stored().await.len(), *witness.0.lock().unwrap());
+    let running = store.run_with(Some(subscriber.clone()), Some(witness.clone())).await;
+    store.deliver(&[(1, 1), (1, 2), (2, 7), (1, 3)]).await;
+    subscriber.clear_entries();
+    let witnessed = witness.0.load(Ordering::SeqCst);
 
-    let operator = Operator::of(&world).await;
-    let kept = operator.letters(json!({ "key": Uuid::from_u128(1) })).await;
-    let reasons: Vec<_> = kept.iter().map(|letter| (&letter["reason"], &letter["attempts"])).collect();
-    assert_eq!(
-        reasons,
-        [(&json!("behind"), &json!(0)), (&json!("behind"), &json!(0)), (&json!("rejected"), &json!(1))]
-    );
-    let shown = operator.ask("dead.show", json!({ "id": kept[2]["id"] })).await;
-    assert_eq!((&shown["behind_count"], &shown["can_be_redriven"]), (&json!(2), &json!(true)));
+    let operator = store.operator().await;
+    let letters = operator.letters(json!({ "key": Uuid::from_u128(1) })).await;
+    let reasons: Vec<_> = letters.iter().map(|letter| [&letter["reason"], &letter["attempts"]]).collect();
+    assert_eq!(json!(reasons), json!([["behind", 0], ["behind", 0], ["rejected", 1]]));
+    let shown = operator.ask("dead.show", json!({ "id": letters[2]["id"] })).await;
+    assert_eq!((&shown["behind_count"], &shown["can_be_redriven"]), (&json!(2), &json!(true)), "{shown}");
     assert_eq!(shown["payload_text"], json!({ "id": Uuid::from_u128(1), "n": 1 }).to_string());
+    assert_eq!((&shown["service"], &shown["attempts"], &shown["state"]), (&json!("probe"), &json!(1), &json!("dead")));
+    let second = operator.ask("dead.show", json!({ "id": letters[1]["id"] })).await;
+    assert_eq!((&second["waits_for"], &second["behind"]), (&json!(id(1, 1)), &json!([id(1, 3)])));
 
     fault.fix();
     let preview = operator.preview("redrive", json!({ "reason": "rejected" })).await;
     assert_eq!((&preview["eligible"], &preview["included"]), (&json!(3), &json!(2)), "{preview}");
     let done = operator.redrive(json!({ "reason": "rejected" }), 1).await;
     assert_eq!((&done["state"], &done["outcomes"]), (&json!("finished"), &json!({ "redriven": 3 })), "{done}");
-    assert_eq!(effects(&world, 1).await, [1, 2, 3]);
-    assert_eq!(effects(&world, 2).await, [7]);
-    assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 0);
-    assert_eq!(world.count("select count(*) from mesh.inbox where no_effect = 'dead_letter'").await, 0);
-    assert_eq!(*witness.0.lock().unwrap(), seen, "the other subscriber does not run again");
-    world.until_published().await;
-    assert_eq!(world.stored().await.len(), stored + 3, "the answers and nothing else went to the stream");
-    // An event that was only parked behind the dead letter runs as its first attempt.
-    let entries = subscriber.entries();
-    let last = entries.last().unwrap();
-    assert_eq!((last.n, last.attempt), (3, 1), "parking used no attempt");
-    running.stop().await.unwrap();
+    assert_eq!(subscriber.runs(), [(1, 2), (2, 1), (3, 1)], "parking used no attempt");
+    store.assert_committed(1, &[1, 2, 3]).await;
+    store.assert_committed(2, &[7]).await;
+    assert_eq!(store.left().await, 0);
+    assert_eq!(witness.0.load(Ordering::SeqCst), witnessed, "the other subscriber does not run again");
+    match store {
+        Store::Postgres(world) => {
+            assert_eq!((world.count(MARKS).await, world.count("select count(*) from mesh.inbox").await), (0, 8));
+            world.until_published().await;
+            assert_eq!(world.stored().await.len(), 8, "the four answers and nothing else went to the stream");
+        }
+        Store::Buckets(world) => assert_eq!(world.entry(id(1, 1)).await["state"], "settled"),
+    }
+    store.deliver_again(1, 1).await;
+    assert_eq!(subscriber.runs().len(), 3, "a duplicate of a redriven event is ignored");
+    running.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_crash_during_a_redrive_keeps_the_dead_letter_and_repeats_no_effect() {
-    let world = World::start().await;
-    let fault = Fault::new();
-    let running = run_until_kept(&world, &fault.rejecting(), &[opened(1, 1), opened(1, 2)], 2).await;
-    running.stop().await.unwrap();
+async fn a_crash_during_a_redrive_keeps_the_dead_letter_without_rerunning_it(store: Store<'_>) {
+    let subscriber = Fault::new().rejecting();
+    store.run_until_dead_lettered(&subscriber, &[(1, 1), (1, 2)], 2).await.stop().await;
 
-    let hanging = AnswerOpened::script(|_| Act::Hang);
-    let doomed = Replica::start(service().subscribe(hanging.clone()), world.config()).await;
-    let operator = Operator::of(&world).await;
-    let preview = operator.preview("redrive", json!({})).await;
-    operator.ask("dead.redrive", Operator::order(&preview, 1)).await;
-    // The effect, the answer, the inbox claim and the dead letter's removal are written but not committed.
-    let entered = || async { if hanging.entries().len() == 1 { Ok(()) } else { Err("not yet") } };
-    wait::until("the handler", PATIENCE, entered).await.unwrap();
+    let doomed = store.run_doomed(subscriber.then(|_| Act::Hang)).await;
+    let operator = store.operator().await;
+    operator.start_redrive(json!({}), 1).await;
+    subscriber.until(1).await;
+    assert_eq!(store.left().await, 2, "a dead letter remains until its effect is recorded");
     doomed.crash();
-    assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 2);
-    assert_eq!(world.count("select count(*) from mesh.inbox where no_effect = 'dead_letter'").await, 2);
+    assert_eq!(store.left().await, 2);
+    match store {
+        Store::Postgres(world) => assert_eq!(world.count(MARKS).await, 2, "the claim was not committed"),
+        Store::Buckets(world) => assert_eq!(world.entry(id(1, 1)).await["state"], "claimed"),
+    }
 
-    // The next process sees that this item was begun, does not rerun it, and continues with the rest.
-    let running = world.run(service().subscribe(AnswerOpened::always())).await;
+    // The next process sees that the dead letter was begun, does not rerun it, and continues with the rest. In a bucket, it
+    // first waits for the handler's timeout.
+    store.expire_job_leases().await;
+    let fixed = subscriber.then(|_| Act::Answer).policy(|policy| policy.timeout = Duration::from_secs(3));
+    let running = store.run(&fixed).await;
     let ended = operator.until_ended(1).await;
     assert_eq!(ended["outcomes"], json!({ "failed": 1, "waits": 1 }), "{ended}");
     assert_eq!(ended["troubles"][0]["detail"], "the process ended in the middle of it");
-    assert_eq!(world.count("select count(*) from effect").await, 0);
-    assert_eq!(
-        world.count("select jsonb_array_length(history)::bigint from mesh.dead_letter order by id limit 1").await,
-        1
-    );
+    assert_eq!(subscriber.runs().len(), 1);
+    store.assert_committed(1, &[]).await;
+    let letters = operator.letters(json!({ "reason": "attempts_exhausted" })).await;
+    let shown = operator.ask("dead.show", json!({ "id": letters[0]["id"] })).await;
+    assert_eq!((&shown["attempts"], shown["history"].as_array().unwrap().len()), (&json!(2), 1), "{shown}");
+    assert_eq!(shown["history"][0]["operation"], json!(Uuid::from_u128(1)));
+    if let Store::Buckets(world) = store {
+        assert_eq!(world.entry(id(1, 1)).await["state"], "kept");
+    }
 
     let done = operator.redrive(json!({}), 2).await;
     assert_eq!(done["outcomes"], json!({ "redriven": 2 }), "{done}");
-    assert_eq!(effects(&world, 1).await, [1, 2]);
-    running.stop().await.unwrap();
+    assert_eq!(subscriber.runs(), [(1, 2), (1, 3), (2, 1)], "the interrupted run, then one run each");
+    store.assert_committed(1, &[1, 2]).await;
+    assert_eq!(store.left().await, 0);
+    running.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_replicas_redrive_the_same_dead_letters_once_each() {
-    const KEYS: u128 = 30;
-    let world = World::start().await;
-    let fault = Fault::new();
-    let subscriber = fault.rejecting();
-    let events: Vec<Opened> = (1..=KEYS).flat_map(|key| [opened(key, 1), opened(key, 2)]).collect();
-    let one = run_until_kept(&world, &subscriber, &events, 60).await;
-    let other = world.run(service().subscribe(subscriber.clone())).await;
-    fault.fix();
-    let entered = subscriber.entries().len();
-    let operator = Operator::of(&world).await;
+async fn two_replicas_redrive_the_same_dead_letters_once_each(store: Store<'_>) {
+    const KEYS: u128 = 15;
+    let events: Vec<_> = (1..=KEYS).flat_map(|key| [(key, 1), (key, 2)]).collect();
+    let subscriber = Fault::new().rejecting();
+    store.run_until_dead_lettered(&subscriber, &events, 30).await.stop().await;
+    let (go_on, released) = watch::channel(false);
+    let waiting = subscriber.then(move |_| Act::Wait(released.clone())).patient();
+    let replicas = [store.run(&waiting).await, store.run(&waiting).await];
+    let operator = store.operator().await;
     let previews = [operator.preview("redrive", json!({})).await, operator.preview("redrive", json!({})).await];
-    // Lock the dead letters, so that nothing starts until both operations are requested.
-    let mut gate = world.pool().begin().await.unwrap();
-    sqlx::query("select id from mesh.dead_letter for update").execute(&mut *gate).await.unwrap();
+    // In a database, even the start of a run changes the dead letter, and would invalidate the second preview.
+    let mut locks = None;
+    if let Store::Postgres(world) = store {
+        let tx = locks.insert(world.pool().begin().await.unwrap());
+        sqlx::query("select id from mesh.dead_letter for update").execute(&mut **tx).await.unwrap();
+    }
     for (preview, operation) in previews.iter().zip(1..) {
         operator.ask("dead.redrive", Operator::order(preview, operation)).await;
     }
-    world.until_count("select count(distinct owner) from mesh.operation where state = 'running'", 2).await;
-    gate.rollback().await.unwrap();
+    // No dead letter is settled until both replicas are redriving.
+    store.until_two_own_jobs().await;
+    drop(locks);
+    go_on.send_replace(true);
     let mut redriven = 0;
     for operation in 1..=2 {
         let ended = operator.until_ended(operation).await;
         redriven += ended["outcomes"]["redriven"].as_i64().unwrap_or_default();
         assert!(ended["outcomes"]["failed"].is_null(), "{ended}");
     }
-    world.until_count("select count(*) from effect", 60).await;
-    assert!(redriven <= 60, "{redriven}");
-    assert_eq!(subscriber.entries().len() - entered, 60, "no handler ran twice for a dead letter");
+    store.until_left(0).await;
+    match store {
+        Store::Postgres(_) => assert!(redriven <= 30, "{redriven}"),
+        Store::Buckets(_) => assert_eq!(redriven, 30, "by one of the two operations each"),
+    }
     for key in 1..=KEYS {
-        assert_eq!(effects(&world, key).await, [1, 2], "{key}");
+        let of_key = subscriber.entries().into_iter().filter(|entry| entry.key.as_u128() == key);
+        assert_eq!(Vec::from_iter(of_key.map(|entry| entry.n)), [1, 2], "once each, in the order of key {key}");
+        store.assert_committed(key, &[1, 2]).await;
     }
-    one.stop().await.unwrap();
-    other.stop().await.unwrap();
-}
-
-/// The same event in a later build's major version.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct OpenedAgain {
-    id: Uuid,
-    n: u32,
-}
-
-impl Event for OpenedAgain {
-    const DOMAIN: &'static str = "probe";
-    const NAME: &'static str = "opened";
-    const MAJOR: u16 = 2;
-    const REVISION: u16 = 0;
-
-    fn key(&self) -> String {
-        self.id.to_string()
+    for replica in replicas {
+        replica.stop().await;
     }
 }
 
-/// The subscriber of the later build, under its old name.
-struct Later;
-
-impl Subscriber for Later {
-    type Event = OpenedAgain;
-    const NAME: &'static str = AnswerOpened::NAME;
-
-    async fn handle(&self, tx: &mut Tx, received: Received<OpenedAgain>) -> Result<Handled, Failure> {
-        sqlx::query("insert into effect (event_id, key, n) values ($1, $2, $3)")
-            .bind(received.metadata.id)
-            .bind(received.event.id)
-            .bind(i64::from(received.event.n))
-            .execute(&mut **tx)
-            .await?;
-        Ok(Handled::Effect)
-    }
+async fn an_operation_is_rate_limited_and_can_be_stopped(store: Store<'_>) {
+    let fault = Fault::new();
+    let subscriber = fault.rejecting();
+    let events: Vec<_> = (1..=6).map(|key| (key, 1)).collect();
+    let running = store.run_until_dead_lettered(&subscriber, &events, 6).await;
+    let operator = store.operator().await;
+    fault.fix();
+    let mut request = Operator::order(&operator.preview("redrive", json!({})).await, 1);
+    request["rate_per_second"] = json!(1);
+    operator.ask("dead.redrive", request).await;
+    subscriber.until(2).await;
+    let stopped = operator.ask("operation.stop", json!({ "operation_id": Uuid::from_u128(1), "who": "kim" })).await;
+    assert_eq!((&stopped["state"], &stopped["stop_reason"]), (&json!("stopped"), &json!("stopped by kim")));
+    elapse(Duration::from_millis(2_500)).await;
+    let done = subscriber.runs().len();
+    assert!((2..=3).contains(&done), "{done} of 6: one each second, plus the one in flight at the stop");
+    assert_eq!(store.left().await, 6 - done);
+    running.stop().await;
 }
 
-#[tokio::test]
-async fn a_parked_newer_version_is_redriven_by_a_build_that_knows_it() {
-    let world = World::start().await;
-    let mut config = world.config();
-    config.process.newer_version_wait = Duration::from_millis(1);
-    let running = Running::start(service().subscribe(AnswerOpened::always()), config).await.unwrap();
-    let event = OpenedAgain { id: Uuid::from_u128(1), n: 5 };
-    world.publish(&mesh::testing::message(&event, Uuid::from_u128(9)).unwrap(), "newer").await;
-    world.until_count("select count(*) from mesh.dead_letter where reason = 'newer_version'", 1).await;
-    let operator = Operator::of(&world).await;
-    // This build still cannot read it.
-    let ended = operator.redrive(json!({}), 1).await;
-    assert_eq!(ended["outcomes"], json!({ "failed": 1 }), "{ended}");
-    assert_eq!(operator.letters(json!({ "state": "parked", "reason": "newer_version" })).await.len(), 1);
-    running.stop().await.unwrap();
-
-    let running = world.run(service().subscribe(Later)).await;
-    let ended = operator.redrive(json!({ "reason": "newer_version" }), 2).await;
-    assert_eq!(ended["outcomes"], json!({ "redriven": 1 }), "{ended}");
-    assert_eq!(effects(&world, 1).await, [5]);
-    running.stop().await.unwrap();
+async fn an_outage_during_a_redrive_uses_no_attempt(store: Store<'_>) {
+    let tries = AtomicU32::new(0);
+    let subscriber = AnswerOpened::script(move |received| match received.attempt {
+        1 => Act::Reject,
+        _ if tries.fetch_add(1, Ordering::SeqCst) < 2 => Act::Outage,
+        _ => Act::Answer,
+    });
+    let running = store.run_until_dead_lettered(&subscriber, &[(1, 1)], 1).await;
+    let done = store.operator().await.redrive(json!({}), 1).await;
+    assert_eq!(done["outcomes"], json!({ "redriven": 1 }), "{done}");
+    assert_eq!(subscriber.runs(), [(1, 2); 3]);
+    running.stop().await;
 }

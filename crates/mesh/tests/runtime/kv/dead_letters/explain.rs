@@ -3,30 +3,30 @@
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::asking::Operator;
-use super::{id, publish};
-use crate::probe::{Act, SendNote, service};
-use crate::world::World;
+use crate::dead_letters::asking::Operator;
+use crate::dead_letters::store::{Store, id};
+use crate::kv::probe::{script, service};
+use crate::kv::world::KvWorld;
+use crate::probe::Act;
 
 #[tokio::test]
 async fn explain_reports_the_stored_state_of_each_delivery() {
-    let world = World::start().await;
-    let subscriber = SendNote::script(|received| match received.event.n {
-        1 => Act::Done,
+    let world = KvWorld::start().await;
+    let subscriber = script(|received| match received.event.n {
+        1 => Act::Answer,
         2 => Act::Nothing,
         3 => Act::Reject,
         _ => Act::Fail("no paper"),
     });
     let running = world.run(service(subscriber.clone())).await;
-    publish(&world, &[(1, 1), (1, 2), (1, 3), (1, 4)]).await;
-    world.until_acknowledged().await;
+    Store::Buckets(&world).deliver(&[(1, 1), (1, 2), (1, 3), (1, 4)]).await;
     // The entry that a failed attempt leaves while it waits for its retry.
     let failed = json!({
         "state": "failed", "attempt": 2, "instance": Uuid::from_u128(9),
         "history": [{ "attempt": 2, "at": "2026-01-01T00:00:00.000Z", "error": "no ink" }],
     });
     world.put("inbox_probe", &format!("send-note.{}", id(2, 1)), &failed).await;
-    let operator = Operator::of(&world).await;
+    let operator = Operator::on(&world.nats).await;
     let events = [id(1, 1), id(1, 2), id(1, 3), id(1, 4), id(2, 1), id(9, 9)];
     let answer = operator.ask("explain", json!({ "events": events, "keys": ["k"] })).await;
     let deliveries = answer["deliveries"].as_array().unwrap();

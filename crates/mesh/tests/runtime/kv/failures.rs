@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use mesh::testing::message;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::probe::{Act, SendNote, happened, service};
-use crate::world::World;
+use super::probe::{always, script, service};
+use super::world::KvWorld;
+use crate::probe::{Act, opened};
 
 const FIRST: Uuid = Uuid::from_u128(0xF1);
 
@@ -17,16 +19,16 @@ fn of(letters: &[Value], id: Uuid) -> &Value {
 
 #[tokio::test]
 async fn attempts_count_across_processes_and_end_in_a_complete_dead_letter() {
-    let world = World::start().await;
-    let subscriber = SendNote::script(|_| Act::Fail("no paper"));
-    let raw = message(&happened(1, 0), FIRST).unwrap();
+    let world = KvWorld::start().await;
+    let subscriber = script(|_| Act::Fail("no paper"));
+    let raw = message(&opened(1, 0), FIRST).unwrap();
     world.publish_raw(&raw, "first").await;
     let running = world.run(service(subscriber.clone())).await;
     subscriber.until(1).await;
     running.stop().await.unwrap();
     let running = world.run(service(subscriber.then(|_| Act::Fail("no ink")))).await;
     world.until_acknowledged().await;
-    let attempts: Vec<_> = subscriber.notes().iter().map(|note| note.attempt).collect();
+    let attempts: Vec<_> = subscriber.entries().iter().map(|note| note.attempt).collect();
     assert!(attempts == [1, 2, 3], "the policy allows three: {attempts:?}");
     assert_eq!(world.entry(FIRST).await["state"], json!("kept"));
     let letters = world.letters().await;
@@ -35,7 +37,11 @@ async fn attempts_count_across_processes_and_end_in_a_complete_dead_letter() {
     let history: Vec<_> = letter["history"].as_array().unwrap().iter().map(|failed| &failed["attempt"]).collect();
     assert_eq!(history, [1, 2, 3]);
     assert!(letter["history"][2]["error"].as_str().unwrap().contains("no ink"), "{letter}");
-    assert_eq!(letter["message"]["inline"]["payload"], json!(base64(&raw.body)), "the bytes as they came");
+    assert_eq!(
+        letter["message"]["inline"]["payload"],
+        json!(BASE64_STANDARD.encode(&raw.body)),
+        "the bytes as they came"
+    );
     let headers: Vec<(String, String)> =
         serde_json::from_value(letter["message"]["inline"]["headers"].clone()).unwrap();
     for header in &raw.headers {
@@ -44,36 +50,21 @@ async fn attempts_count_across_processes_and_end_in_a_complete_dead_letter() {
     running.stop().await.unwrap();
 }
 
-/// Encodes Base64 (RFC 4648) without a library.
-fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::new();
-    for chunk in bytes.chunks(3) {
-        let bits = chunk.iter().fold(0_u32, |bits, byte| bits << 8 | u32::from(*byte)) << (8 * (3 - chunk.len()));
-        for place in 0..4 {
-            let is_filler = place > chunk.len();
-            let sextet = bits >> (18 - 6 * place) & 0x3f;
-            text.push(if is_filler { '=' } else { char::from(ALPHABET[sextet as usize]) });
-        }
-    }
-    text
-}
-
 #[tokio::test]
 async fn later_events_of_a_key_are_parked_and_other_keys_continue() {
-    let world = World::start().await;
-    let subscriber = SendNote::script(|received| match received.event.n {
+    let world = KvWorld::start().await;
+    let subscriber = script(|received| match received.event.n {
         0 => Act::Reject,
-        _ => Act::Done,
+        _ => Act::Answer,
     });
     let running = world.run(service(subscriber.clone())).await;
     let [second, third, other] = [0xF2, 0xF3, 0xF4].map(Uuid::from_u128);
-    world.publish(&happened(1, 0), FIRST, "1").await;
-    world.publish(&happened(1, 1), second, "2").await;
-    world.publish(&happened(1, 2), third, "3").await;
-    world.publish(&happened(2, 9), other, "4").await;
+    world.publish(&opened(1, 0), FIRST, "1").await;
+    world.publish(&opened(1, 1), second, "2").await;
+    world.publish(&opened(1, 2), third, "3").await;
+    world.publish(&opened(2, 9), other, "4").await;
     world.until_acknowledged().await;
-    let mut entered: Vec<_> = subscriber.notes().iter().map(|note| note.event_id).collect();
+    let mut entered: Vec<_> = subscriber.entries().iter().map(|note| note.event_id).collect();
     entered.sort_unstable();
     assert_eq!(entered, [FIRST, other], "the handler does not run for parked events");
     let letters = world.letters().await;
@@ -83,8 +74,8 @@ async fn later_events_of_a_key_are_parked_and_other_keys_continue() {
     assert!([FIRST, second].map(|id| json!(id)).contains(&of(&letters, third)["behind_event"]));
     assert!(letters.iter().skip(1).all(|letter| letter["state"] == json!("parked")));
     // A duplicate of a dead letter adds no second one.
-    world.publish(&happened(1, 0), FIRST, "5").await;
-    world.publish(&happened(1, 1), second, "6").await;
+    world.publish(&opened(1, 0), FIRST, "5").await;
+    world.publish(&opened(1, 1), second, "6").await;
     world.until_acknowledged().await;
     assert_eq!(world.letters().await.len(), 3);
     running.stop().await.unwrap();
@@ -92,11 +83,11 @@ async fn later_events_of_a_key_are_parked_and_other_keys_continue() {
 
 #[tokio::test]
 async fn an_undecodable_message_of_any_size_is_parked_intact() {
-    let world = World::start().await;
-    let running = world.run(service(SendNote::always())).await;
-    let mut small = message(&happened(1, 0), FIRST).unwrap();
+    let world = KvWorld::start().await;
+    let running = world.run(service(always())).await;
+    let mut small = message(&opened(1, 0), FIRST).unwrap();
     small.body = b"not json".to_vec();
-    let mut large = message(&happened(2, 0), Uuid::from_u128(0xF2)).unwrap();
+    let mut large = message(&opened(2, 0), Uuid::from_u128(0xF2)).unwrap();
     large.body = vec![b'x'; 1_000_000];
     world.publish_raw(&small, "small").await;
     world.publish_raw(&large, "large").await;
@@ -111,18 +102,18 @@ async fn an_undecodable_message_of_any_size_is_parked_intact() {
         whole += entries.iter().find(|(entry, _)| *entry == key).unwrap().1.as_str().unwrap();
     }
     let whole: Value = serde_json::from_str(&whole).unwrap();
-    assert_eq!(whole["payload"], json!(base64(&large.body)));
+    assert_eq!(whole["payload"], json!(BASE64_STANDARD.encode(&large.body)));
     running.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_panicking_handler_is_retried_and_then_dead_lettered() {
-    let world = World::start().await;
-    let subscriber = SendNote::script(|_| Act::Panic);
+    let world = KvWorld::start().await;
+    let subscriber = script(|_| Act::Panic);
     let running = world.run(service(subscriber.clone())).await;
-    world.publish(&happened(1, 0), FIRST, "1").await;
+    world.publish(&opened(1, 0), FIRST, "1").await;
     world.until_acknowledged().await;
-    assert_eq!(subscriber.notes().len(), 3);
+    assert_eq!(subscriber.entries().len(), 3);
     let letters = world.letters().await;
     assert!(of(&letters, FIRST)["detail"].as_str().unwrap().contains("as scripted"), "{letters:?}");
     running.stop().await.unwrap();
@@ -131,12 +122,13 @@ async fn a_panicking_handler_is_retried_and_then_dead_lettered() {
 /// If it were dead-lettered, a redrive would repeat its effect.
 #[tokio::test]
 async fn a_last_attempt_that_succeeds_after_its_timeout_is_not_dead_lettered() {
-    let world = World::start().await;
-    let subscriber = SendNote::script(|_| Act::Linger(Duration::from_secs(1))).once_within(Duration::from_millis(200));
+    let world = KvWorld::start().await;
+    let subscriber = script(|_| Act::Linger(Duration::from_secs(1)))
+        .policy(|policy| (policy.attempts_max, policy.timeout) = (1, Duration::from_millis(200)));
     let running = world.run(service(subscriber.clone())).await;
-    world.publish(&happened(1, 1), FIRST, "first").await;
+    world.publish(&opened(1, 1), FIRST, "first").await;
     world.until_acknowledged().await;
-    assert_eq!((subscriber.notes().len(), world.letters().await), (1, Vec::<Value>::new()));
+    assert_eq!((subscriber.entries().len(), world.letters().await), (1, Vec::<Value>::new()));
     assert_eq!(world.entry(FIRST).await["state"], json!("settled"));
     running.stop().await.unwrap();
 }

@@ -7,9 +7,10 @@ use std::time::Duration;
 use mesh::prelude::*;
 use serde_json::{Value, json};
 
-use super::asking::Operator;
-use super::{Fault, opened, run_until_kept};
-use crate::probe::{Act, AnswerOpened, Answered, Opened, service};
+use super::run_until_dead_lettered;
+use crate::dead_letters::Fault;
+use crate::dead_letters::asking::Operator;
+use crate::probe::{Act, AnswerOpened, Answered, Opened, opened, service};
 use crate::world::{World, execute};
 
 const LETTERS: &str = "select count(*) from mesh.dead_letter";
@@ -25,7 +26,7 @@ fn outcomes(letters: &[Value]) -> Vec<&str> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rehearsal_shows_the_events_of_the_redrive_and_changes_nothing() {
     let (world, fault) = (World::start().await, Fault::new());
-    let running = run_until_kept(&world, &fault.rejecting(), &[opened(1, 1), opened(1, 2)], 2).await;
+    let running = run_until_dead_lettered(&world, &fault.rejecting(), &[opened(1, 1), opened(1, 2)], 2).await;
     let operator = Operator::of(&world).await;
     let before = operator.letters(json!({})).await;
     let failing = rehearse(&operator, json!({})).await;

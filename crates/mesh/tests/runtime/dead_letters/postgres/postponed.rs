@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{effects, opened};
-use crate::probe::{Act, AnswerOpened, service};
+use super::effects;
+use crate::probe::{Act, AnswerOpened, opened, service};
 use crate::world::World;
 
 /// The policy has one attempt, and a back-off far below the requested delay.
@@ -27,8 +27,7 @@ async fn a_requested_retry_waits_its_time_uses_no_attempt_and_keeps_order() {
 
     world.until_count("select count(*) from effect", 2).await;
     assert_eq!(effects(&world, 1).await, [1, 2]);
-    let attempts: Vec<_> = subscriber.entries().iter().map(|entry| (entry.n, entry.attempt)).collect();
-    assert_eq!(attempts, [(1, 1), (1, 1), (1, 1), (2, 1)]);
+    assert_eq!(subscriber.runs(), [(1, 1), (1, 1), (1, 1), (2, 1)]);
     let runs = runs.lock().unwrap().clone();
     assert!(runs[2] - runs[1] >= DELAY, "{runs:?}");
     running.stop().await.unwrap();

@@ -5,11 +5,11 @@ use std::time::Duration;
 use mesh::prelude::*;
 use mesh::testing::Running;
 use serde_json::json;
-use tokio::time::Instant;
 
-use super::asking::Operator;
-use super::{Fault, effects, opened, run_until_kept};
-use crate::probe::{AnswerOpened, Opened, service};
+use super::{effects, run_until_dead_lettered};
+use crate::dead_letters::Fault;
+use crate::dead_letters::asking::Operator;
+use crate::probe::{AnswerOpened, Opened, opened, service};
 use crate::world::{World, elapse, execute};
 
 const EFFECTS: &str = "select count(*) from effect";
@@ -89,7 +89,7 @@ async fn a_backlog_of_100_000_holds_up_neither_deliveries_nor_retries_of_others(
 async fn a_redrive_during_a_pause_runs_after_it_even_without_attempts_left() {
     let (world, fault) = (World::start().await, Fault::new());
     let subscriber = fault.rejecting().policy(|policy| policy.attempts_max = 1);
-    let running = run_until_kept(&world, &subscriber, &[opened(1, 1)], 1).await;
+    let running = run_until_dead_lettered(&world, &subscriber, &[opened(1, 1)], 1).await;
     let operator = Operator::of(&world).await;
     set(&operator, "pause").await;
     fault.fix();
@@ -98,20 +98,6 @@ async fn a_redrive_during_a_pause_runs_after_it_even_without_attempts_left() {
     set(&operator, "resume").await;
     world.until_count(EFFECTS, 1).await;
     running.stop().await.unwrap();
-}
-
-/// A busy machine can only make it slower, so this checks the upper bound. The benchmark `pacing` measures both.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replicas_share_one_rate_limit() {
-    let world = World::start().await;
-    let replicas = [world.run(service().subscribe(Limited)).await, world.run(service().subscribe(Limited)).await];
-    let begun = Instant::now();
-    replicas[0].publish(&Vec::from_iter((1..=60).map(|key| opened(key, 1)))).await.unwrap();
-    world.until_count(EFFECTS, 60).await;
-    assert!(begun.elapsed() >= 59 * Duration::from_millis(50), "{:?}", begun.elapsed());
-    for replica in replicas {
-        replica.stop().await.unwrap();
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,7 @@
 //! A service verifies its declared buckets and refuses drift, and bucket entries expire as configured.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use mesh::testing::RunningKv;
 use mesh::{Bucket, Failure, Handled, Kv, KvError, Lifetime, Received, Service, Subscriber};
@@ -8,24 +9,26 @@ use serde_json::{Value, json};
 use testkit::{NatsOptions, wait};
 use uuid::Uuid;
 
-use crate::probe::{Happened, SERVICE, SendNote, happened, service};
-use crate::world::{PATIENCE, World, bucket, dead, inbox};
+use super::probe::{always, service};
+use super::world::{KvWorld, bucket, dead, inbox};
+use crate::probe::{Opened, SERVICE, opened};
+use crate::world::{PATIENCE, elapse};
 
 const SECOND: u64 = 1_000_000_000;
 
 async fn refusal(buckets: &[Value]) -> String {
-    let world = World::declared(buckets).await;
-    let refused = RunningKv::start(service(SendNote::always()), world.config()).await.unwrap_err();
+    let world = KvWorld::declared(buckets).await;
+    let refused = RunningKv::start(service(always()), world.config()).await.unwrap_err();
     // `check` reports the same error without starting the service.
-    let found = RunningKv::check(&service(SendNote::always()), &world.config()).await.unwrap_err();
+    let found = RunningKv::check(&service(always()), &world.config()).await.unwrap_err();
     assert_eq!(found.to_string(), refused.to_string());
     format!("{refused:#}")
 }
 
 #[tokio::test]
 async fn a_service_that_has_all_its_buckets_passes_its_check() {
-    let world = World::start().await;
-    RunningKv::check(&service(SendNote::always()), &world.config()).await.unwrap();
+    let world = KvWorld::start().await;
+    RunningKv::check(&service(always()), &world.config()).await.unwrap();
 }
 
 #[tokio::test]
@@ -46,10 +49,10 @@ async fn a_missing_or_short_lived_bucket_is_refused_with_name_and_remedy() {
 struct ShowBucket(Arc<Mutex<Option<Bucket>>>);
 
 impl Subscriber<Kv> for ShowBucket {
-    type Event = Happened;
+    type Event = Opened;
     const NAME: &'static str = "show-bucket";
 
-    async fn handle(&self, kv: &mut Kv, _: Received<Happened>) -> Result<Handled, Failure> {
+    async fn handle(&self, kv: &mut Kv, _: Received<Opened>) -> Result<Handled, Failure> {
         *self.0.lock().unwrap() = Some(kv.bucket("own"));
         Ok(Handled::Effect)
     }
@@ -57,11 +60,11 @@ impl Subscriber<Kv> for ShowBucket {
 
 #[tokio::test]
 async fn updates_are_compare_and_set_and_entries_honour_their_lifetime() {
-    let world = World::declared(&[inbox(), dead(), bucket("own", SECOND)]).await;
+    let world = KvWorld::declared(&[inbox(), dead(), bucket("own", SECOND)]).await;
     let subscriber = ShowBucket::default();
     let service = Service::without_database(SERVICE, "test").bucket("own").subscribe(subscriber.clone());
     let running = world.run(service).await;
-    world.publish(&happened(1, 0), Uuid::from_u128(0xF1), "1").await;
+    world.publish(&opened(1, 0), Uuid::from_u128(0xF1), "1").await;
     world.until_acknowledged().await;
     let own = subscriber.0.lock().unwrap().clone().unwrap();
     let first = own.create("short", &"one", Lifetime::Unlimited).await.unwrap();
@@ -79,10 +82,10 @@ async fn updates_are_compare_and_set_and_entries_honour_their_lifetime() {
     })
     .await
     .unwrap();
-    crate::world::elapse(std::time::Duration::from_secs(2)).await;
+    elapse(Duration::from_secs(2)).await;
     assert_eq!(own.get::<String>("long").await.unwrap().unwrap().value, "three", "older, and still there");
     own.create("short", &"four", Lifetime::OfBucket).await.unwrap();
-    own.create("timed", &"five", Lifetime::For(std::time::Duration::from_millis(1_500))).await.unwrap();
+    own.create("timed", &"five", Lifetime::For(Duration::from_millis(1_500))).await.unwrap();
     assert_eq!(world.time_to_live("own_probe", "timed").await.as_deref(), Some("2s"), "the TTL is rounded up");
     running.stop().await.unwrap();
     world.nats.restart().await.unwrap();
@@ -93,14 +96,14 @@ async fn updates_are_compare_and_set_and_entries_honour_their_lifetime() {
 #[tokio::test]
 async fn a_service_works_in_a_jetstream_domain_and_within_the_limits_of_its_server() {
     let options = NatsOptions::new().hub().jetstream("limits", json!({ "max_request_batch": 3 }));
-    let world = World::on(options, &[inbox(), dead()]).await;
+    let world = KvWorld::on(options, &[inbox(), dead()]).await;
     let leaf = world.nats.start_leaf(NatsOptions::new()).await.unwrap();
     for key in 1..=20 {
-        world.publish(&happened(key, 0), Uuid::from_u128(key), &key.to_string()).await;
+        world.publish(&opened(key, 0), Uuid::from_u128(key), &key.to_string()).await;
     }
     let mut config = world.config();
     config.nats_url = format!("{}?domain=hub", leaf.url());
-    let running = RunningKv::start(service(SendNote::always()), config).await.unwrap();
+    let running = RunningKv::start(service(always()), config).await.unwrap();
     world.until_acknowledged().await;
     assert_eq!(world.entries("inbox_probe").await.len(), 20);
     running.stop().await.unwrap();

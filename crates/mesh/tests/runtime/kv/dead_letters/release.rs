@@ -1,6 +1,5 @@
 //! Parked deliveries are released automatically when their predecessor is resolved or their back-off ends.
 
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use serde_json::json;
@@ -9,73 +8,45 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::asking::Operator;
-use super::{Fault, id, publish, reasons, run_until_kept, since, until_left};
-use crate::probe::{Act, SendNote, service};
-use crate::world::{PATIENCE, World, elapse};
-
-/// The predecessor was settled just as this event was parked behind it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_parked_delivery_without_a_predecessor_is_retried_normally() {
-    let world = World::start().await;
-    // The script is called twice for each run of the handler.
-    let asked = AtomicU32::new(0);
-    let subscriber = SendNote::script(move |received| match received.event.n {
-        1 | 4 => Act::Reject,
-        2 if asked.fetch_add(1, Ordering::SeqCst) < 4 => Act::Fail("not yet"),
-        _ => Act::Done,
-    });
-    let running = run_until_kept(&world, &subscriber, &[(1, 1), (1, 2), (1, 3), (1, 4), (1, 5)], 5).await;
-    let entries = world.entries("dead_probe").await;
-    let head = entries.iter().find(|(key, _)| key.starts_with("dead.")).unwrap();
-    world.purge("dead_probe", &head.0).await;
-    // A permanent failure blocks the rest of the key.
-    let operator = Operator::of(&world).await;
-    let held_up = wait::until("the fourth to be rejected", PATIENCE, || async {
-        let letters = operator.letters(json!({})).await;
-        if letters.len() == 2 && reasons(&letters).contains(&"rejected") { Ok(letters) } else { Err(json!(letters)) }
-    });
-    let mut letters = held_up.await.unwrap();
-    letters.sort_by_key(|letter| letter["stream_sequence"].as_u64());
-    assert_eq!(reasons(&letters), ["rejected", "behind"]);
-    assert_eq!(letters[0]["attempts"], 1);
-    assert_eq!(since(&subscriber, 1), [(2, 1), (2, 2), (2, 3), (3, 1), (4, 1)], "in order, after the back-off");
-    running.stop().await.unwrap();
-}
+use super::{reasons, rejecting, run_until_dead_lettered};
+use crate::dead_letters::asking::Operator;
+use crate::dead_letters::store::{Store, id};
+use crate::kv::probe::{script, service};
+use crate::kv::world::{KvWorld, TWO_POLLS};
+use crate::probe::Act;
+use crate::world::{PATIENCE, elapse};
 
 /// The state between the two writes that park a delivery: the dead letter exists, but not yet its inbox entry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_parked_delivery_waits_for_its_inbox_entry() {
-    let world = World::start().await;
-    let subscriber = Fault::new().rejecting();
-    let running = run_until_kept(&world, &subscriber, &[(1, 1), (1, 2)], 2).await;
+    let world = KvWorld::start().await;
+    let subscriber = rejecting();
+    let running = run_until_dead_lettered(&world, &subscriber, &[(1, 1), (1, 2)], 2).await;
     let (mark, entry) = (format!("send-note.{}", id(1, 2)), world.entry(id(1, 2)).await);
     world.purge("inbox_probe", &mark).await;
-    Operator::of(&world).await.discard(json!({ "reason": "rejected" }), 1).await;
-    // Long enough for several polls.
-    elapse(Duration::from_secs(3)).await;
+    Operator::on(&world.nats).await.discard(json!({ "reason": "rejected" }), 1).await;
+    elapse(TWO_POLLS).await;
     assert_eq!(reasons(&world.letters().await), ["behind"]);
     world.put("inbox_probe", &mark, &entry).await;
-    until_left(&world, 0).await;
-    assert_eq!(since(&subscriber, 1), [(2, 1)]);
+    Store::Buckets(&world).until_left(0).await;
+    assert_eq!(subscriber.runs()[1..], [(2, 1)]);
     running.stop().await.unwrap();
 }
 
 /// A long back-off, as for a mail server whose mailbox is full today.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_back_off_parks_the_delivery_and_blocks_its_key() {
-    let world = World::start().await;
-    let subscriber = SendNote::script(|received| if received.event.n == 1 { Act::Fail("no room") } else { Act::Done })
+    let world = KvWorld::start().await;
+    let subscriber = script(|received| if received.event.n == 1 { Act::Fail("no room") } else { Act::Answer })
         .waiting(Duration::from_secs(3_600));
     // Everything is acknowledged, so the broker's acknowledgement window is empty.
-    let running = run_until_kept(&world, &subscriber, &[(1, 1), (1, 2), (2, 2)], 2).await;
+    let running = run_until_dead_lettered(&world, &subscriber, &[(1, 1), (1, 2), (2, 2)], 2).await;
     let letters = world.letters().await;
     assert_eq!(reasons(&letters), ["retrying", "behind"]);
     let wait = letters[0]["retry_after_millis"].as_u64().unwrap();
     assert!((1_800_000..=3_600_000).contains(&wait), "{wait}");
-    // Long enough for several polls.
-    elapse(Duration::from_secs(3)).await;
-    assert_eq!(subscriber.notes().len(), 2, "its time has not come");
+    elapse(TWO_POLLS).await;
+    assert_eq!(subscriber.entries().len(), 2, "its time has not come");
     running.stop().await.unwrap();
 
     // Shorten the back-off, so that the test need not wait an hour.
@@ -84,19 +55,19 @@ async fn a_long_back_off_parks_the_delivery_and_blocks_its_key() {
     let mut due = letter.clone();
     due["retry_after_millis"] = json!(1);
     world.put("dead_probe", place, &due).await;
-    let running = world.run(service(subscriber.then(|_| Act::Done))).await;
-    until_left(&world, 0).await;
-    assert_eq!(since(&subscriber, 2), [(1, 2), (2, 1)], "in order, and the attempt count continues");
+    let running = world.run(service(subscriber.then(|_| Act::Answer))).await;
+    Store::Buckets(&world).until_left(0).await;
+    assert_eq!(subscriber.runs()[2..], [(1, 2), (2, 1)], "in order, and the attempt count continues");
     running.stop().await.unwrap();
 }
 
 /// If a restart reset the back-off, a service deployed every hour would never retry a mail with a two-hour back-off.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_back_off_is_not_reset_by_a_restart() {
-    const WAIT: Duration = Duration::from_secs(10);
-    let world = World::start().await;
-    let subscriber = SendNote::script(|_| Act::Fail("no room")).waiting(Duration::from_secs(3_600));
-    run_until_kept(&world, &subscriber, &[(1, 1)], 1).await.stop().await.unwrap();
+    const WAIT: Duration = Duration::from_secs(5);
+    let world = KvWorld::start().await;
+    let subscriber = script(|_| Act::Fail("no room")).waiting(Duration::from_secs(3_600));
+    run_until_dead_lettered(&world, &subscriber, &[(1, 1)], 1).await.stop().await.unwrap();
     let entries = world.entries("dead_probe").await;
     let (place, letter) = entries.iter().find(|(_, letter)| letter["reason"] == "retrying").unwrap();
     let mut shorter = letter.clone();
@@ -105,8 +76,8 @@ async fn a_back_off_is_not_reset_by_a_restart() {
     elapse(WAIT).await;
 
     let begun = Instant::now();
-    let running = world.run(service(subscriber.then(|_| Act::Done))).await;
-    until_left(&world, 0).await;
+    let running = world.run(service(subscriber.then(|_| Act::Answer))).await;
+    Store::Buckets(&world).until_left(0).await;
     assert!(begun.elapsed() < WAIT, "the back-off restarted: {:?}", begun.elapsed());
     running.stop().await.unwrap();
 }
@@ -114,49 +85,46 @@ async fn a_back_off_is_not_reset_by_a_restart() {
 /// A slow handler, like one that sends mail to a server that stalls for minutes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_released_delivery_blocks_neither_other_keys_nor_operations() {
-    let world = World::start().await;
+    let world = KvWorld::start().await;
     let (go_on, released) = watch::channel(false);
-    let subscriber = SendNote::script(move |received| match (received.event.id.as_u128(), received.event.n) {
+    let subscriber = script(move |received| match (received.event.id.as_u128(), received.event.n) {
         (_, 1) if received.attempt == 1 => Act::Reject,
         (1, _) => Act::Wait(released.clone()),
-        _ => Act::Done,
+        _ => Act::Answer,
     });
     let subscriber = subscriber.patient();
-    let running = run_until_kept(&world, &subscriber, &[(1, 1), (1, 2), (2, 1), (2, 2), (3, 1)], 5).await;
-    let operator = Operator::of(&world).await;
+    let running = run_until_dead_lettered(&world, &subscriber, &[(1, 1), (1, 2), (2, 1), (2, 2), (3, 1)], 5).await;
+    let operator = Operator::on(&world.nats).await;
     let rejected = |key| json!({ "reason": "rejected", "key": Uuid::from_u128(key) });
     operator.discard(rejected(1), 1).await;
     subscriber.until(4).await;
     operator.discard(rejected(2), 2).await;
-    until_left(&world, 2).await;
+    Store::Buckets(&world).until_left(2).await;
     assert_eq!(operator.redrive(rejected(3), 3).await["outcomes"], json!({ "redriven": 1 }));
     let left = world.letters().await;
     assert_eq!((left.len(), &left[0]["event_id"]), (1, &json!(id(1, 2))), "the slow delivery is still running");
     go_on.send_replace(true);
-    until_left(&world, 0).await;
-    assert_eq!(subscriber.notes().len(), 6, "each once, and one that was redriven");
+    Store::Buckets(&world).until_left(0).await;
+    assert_eq!(subscriber.entries().len(), 6, "each once, and one that was redriven");
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn at_most_eight_released_deliveries_run_at_once_in_key_order() {
     const KEYS: u128 = 10;
-    let world = World::start().await;
+    let world = KvWorld::start().await;
     let events: Vec<(u128, u32)> = (1..=KEYS).flat_map(|key| [(key, 1), (key, 2), (key, 3)]).collect();
-    let subscriber = Fault::new().rejecting();
-    run_until_kept(&world, &subscriber, &events, events.len()).await.stop().await.unwrap();
-    for (place, _) in world.entries("dead_probe").await.iter().filter(|(place, _)| place.starts_with("dead.")) {
-        world.purge("dead_probe", place).await;
-    }
+    let subscriber = rejecting();
+    run_until_dead_lettered(&world, &subscriber, &events, events.len()).await.stop().await.unwrap();
+    world.purge_dead().await;
     let (go_on, released) = watch::channel(false);
     let running = world.run(service(subscriber.then(move |_| Act::Wait(released.clone())).patient())).await;
     subscriber.until(10 + 8).await;
-    // Long enough for several polls.
-    elapse(Duration::from_secs(3)).await;
-    assert_eq!(since(&subscriber, 10), [(2, 1); 8]);
+    elapse(TWO_POLLS).await;
+    assert_eq!(subscriber.runs()[10..], [(2, 1); 8]);
     go_on.send_replace(true);
-    until_left(&world, 0).await;
-    let notes: Vec<Uuid> = subscriber.notes()[10..].iter().map(|note| note.event_id).collect();
+    Store::Buckets(&world).until_left(0).await;
+    let notes: Vec<Uuid> = subscriber.entries()[10..].iter().map(|note| note.event_id).collect();
     assert_eq!(notes.len(), 20, "each once");
     for key in 1..=KEYS {
         let place = |n| notes.iter().position(|note| *note == id(key, n)).unwrap();
@@ -168,15 +136,15 @@ async fn at_most_eight_released_deliveries_run_at_once_in_key_order() {
 /// Unless they are parked, the failing events fill the consumer's acknowledgement window, and all deliveries stop.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_failures_than_the_ack_window_block_only_their_own_keys() {
-    let world = World::start().await;
-    let subscriber = SendNote::script(|received| if received.event.n == 1 { Act::Fail("not yet") } else { Act::Done })
-        .waiting(2 * PATIENCE);
+    let world = KvWorld::start().await;
+    let subscriber =
+        script(|received| if received.event.n == 1 { Act::Fail("not yet") } else { Act::Answer }).waiting(2 * PATIENCE);
     let running = world.run(service(subscriber.clone())).await;
     let failing: Vec<_> = (1..=300).map(|key| (key, 1)).collect();
-    publish(&world, &failing).await;
-    publish(&world, &[(301, 2)]).await;
+    Store::Buckets(&world).publish(&failing).await;
+    Store::Buckets(&world).publish(&[(301, 2)]).await;
     wait::until("the event after them", PATIENCE, || async {
-        let notes = subscriber.notes();
+        let notes = subscriber.entries();
         if notes.iter().any(|note| note.n == 2) { Ok(()) } else { Err(format!("{} notes", notes.len())) }
     })
     .await

@@ -7,8 +7,8 @@ use testkit::StoreCopy;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use crate::probe::{Happened, SERVICE, happened};
-use crate::world::{World, bucket, dead, inbox};
+use super::world::{KvWorld, bucket, dead, inbox};
+use crate::probe::{Opened, SERVICE, opened};
 
 /// The event number for which the handler writes a second time before it returns.
 const TWICE: u32 = 2;
@@ -20,10 +20,10 @@ struct Remember {
 }
 
 impl Subscriber<Kv> for Remember {
-    type Event = Happened;
+    type Event = Opened;
     const NAME: &'static str = "send-note";
 
-    async fn handle(&self, kv: &mut Kv, received: Received<Happened>) -> Result<Handled, Failure> {
+    async fn handle(&self, kv: &mut Kv, received: Received<Opened>) -> Result<Handled, Failure> {
         let (memory, key) = (kv.bucket("memory"), received.event.id.to_string());
         let known = memory.get::<u32>(&key).await?.map_or(0, |found| found.revision);
         let revision = memory.update(&key, &received.event.n, known, Lifetime::OfBucket).await?;
@@ -37,14 +37,14 @@ impl Subscriber<Kv> for Remember {
 }
 
 /// A world with the subscriber's bucket, and one published event with number `n` and key 1.
-async fn world_with_event(n: u32) -> World {
-    let world = World::declared(&[inbox(), dead(), bucket("memory", 0)]).await;
-    world.publish(&happened(1, n), Uuid::from_u128(0xF1), "0").await;
+async fn world_with_event(n: u32) -> KvWorld {
+    let world = KvWorld::declared(&[inbox(), dead(), bucket("memory", 0)]).await;
+    world.publish(&opened(1, n), Uuid::from_u128(0xF1), "0").await;
     world
 }
 
 /// Starts a service with `Remember`. Also returns its write count, and a sender that lets the handler return.
-pub(crate) async fn remember(world: &World) -> (RunningKv, watch::Receiver<u32>, watch::Sender<bool>) {
+pub(crate) async fn remember(world: &KvWorld) -> (RunningKv, watch::Receiver<u32>, watch::Sender<bool>) {
     let ((written, writes), (go_on, released)) = (watch::channel(0), watch::channel(false));
     let subscriber = Remember { written, go_on: released };
     let running = world.run(Service::without_database(SERVICE, "test").bucket("memory").subscribe(subscriber)).await;
@@ -52,18 +52,18 @@ pub(crate) async fn remember(world: &World) -> (RunningKv, watch::Receiver<u32>,
 }
 
 /// Like `remember`, and waits until the handler has written once.
-async fn remembering(world: &World) -> (RunningKv, watch::Receiver<u32>, watch::Sender<bool>) {
+async fn remembering(world: &KvWorld) -> (RunningKv, watch::Receiver<u32>, watch::Sender<bool>) {
     let (running, mut writes, go_on) = remember(world).await;
     writes.wait_for(|written| *written == 1).await.unwrap();
     (running, writes, go_on)
 }
 
 /// Deletes the handler's bucket. Each bucket is its own stream, so one can be lost while the inbox survives.
-pub(crate) async fn lose_memory(world: &World) {
+pub(crate) async fn lose_memory(world: &KvWorld) {
     world.jetstream().await.delete_stream("KV_memory_probe").await.unwrap();
 }
 
-pub(crate) async fn declare_memory(world: &World) {
+pub(crate) async fn declare_memory(world: &KvWorld) {
     let _: Value =
         world.jetstream().await.request("STREAM.CREATE.KV_memory_probe", &bucket("memory", 0)).await.unwrap();
 }

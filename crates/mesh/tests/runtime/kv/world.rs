@@ -1,32 +1,34 @@
-//! The NATS server of one test, with helpers to publish to it and inspect it.
+//! The NATS server of a test without a database, with helpers to publish to it and inspect it.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use async_nats::jetstream::consumer::PullConsumer;
-use async_nats::{HeaderMap, HeaderValue, jetstream};
+use async_nats::jetstream;
 use envelope::RawMessage;
 use futures_util::TryStreamExt;
 use mesh::KvService;
 use mesh::config::ProcessConfig;
 use mesh::testing::{RunningKv, message};
 use serde_json::{Value, json};
-use testkit::{Nats, NatsOptions, wait};
+use testkit::{Nats, NatsOptions};
 use uuid::Uuid;
 
-use crate::probe::{Happened, SERVICE};
+use super::probe::service;
+use crate::crash::Replica;
+use crate::probe::{AnswerOpened, Opened, SERVICE};
+use crate::world::{durable, publish, stream, until_open};
 
-/// A generous timeout, which only a failing test reaches.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
+/// Long enough for a service to look for parked deliveries twice.
+pub(super) const TWO_POLLS: Duration = Duration::from_secs(2);
 
 const HOUR: u64 = 3_600_000_000_000;
 
 /// A nats-server with the stream, the durable consumer and the buckets.
-pub(crate) struct World {
+pub(crate) struct KvWorld {
     pub(crate) nats: Nats,
 }
 
-impl World {
+impl KvWorld {
     pub(crate) async fn start() -> Self {
         Self::declared(&[inbox(), dead()]).await
     }
@@ -39,7 +41,9 @@ impl World {
         let nats = Nats::start(options).await.unwrap();
         let declared = testkit::scratch::dir("declared").unwrap();
         let folder = declared.path();
-        std::fs::write(folder.join("stream.json"), stream().to_string()).unwrap();
+        let mut stream = stream();
+        stream["max_age"] = json!(HOUR);
+        std::fs::write(folder.join("stream.json"), stream.to_string()).unwrap();
         for (kind, file, config) in [("consumers", SERVICE, &durable())]
             .into_iter()
             .chain(buckets.iter().map(|bucket| ("buckets", bucket["name"].as_str().unwrap(), bucket)))
@@ -61,44 +65,27 @@ impl World {
         RunningKv::start(service, self.config()).await.unwrap()
     }
 
+    /// Runs a replica that crashes when it is dropped.
+    pub(crate) async fn run_doomed(&self, subscriber: AnswerOpened) -> Replica {
+        Replica::start_kv(service(subscriber), self.config()).await
+    }
+
     pub(crate) async fn jetstream(&self) -> jetstream::Context {
         jetstream::new(self.nats.admin().await.unwrap())
     }
 
     /// Publishes an event. `copy` is its `Nats-Msg-Id`, so the server does not deduplicate different copies.
-    pub(crate) async fn publish(&self, event: &Happened, id: Uuid, copy: &str) {
+    pub(crate) async fn publish(&self, event: &Opened, id: Uuid, copy: &str) {
         self.publish_raw(&message(event, id).unwrap(), copy).await;
     }
 
     pub(crate) async fn publish_raw(&self, raw: &RawMessage, copy: &str) {
-        let mut headers = HeaderMap::new();
-        for (name, value) in &raw.headers {
-            headers.append(name.as_str(), value.parse::<HeaderValue>().unwrap());
-        }
-        headers.insert("Nats-Msg-Id", copy);
-        let jetstream = self.jetstream().await;
-        let ack = jetstream.publish_with_headers(raw.subject.clone(), headers, raw.body.clone().into()).await.unwrap();
-        assert!(!ack.await.unwrap().duplicate);
+        publish(&self.jetstream().await, raw, copy).await;
     }
 
     /// Waits until everything on the stream is acknowledged.
     pub(crate) async fn until_acknowledged(&self) {
-        self.until_open(0).await;
-    }
-
-    /// Waits until everything on the stream is delivered, and at most `most` messages are unacknowledged.
-    pub(crate) async fn until_open(&self, most: usize) {
-        let stream = self.jetstream().await.get_stream_no_info(mesh::STREAM).await.unwrap();
-        wait::until("acknowledgements", PATIENCE, || async {
-            let consumer: PullConsumer = stream.get_consumer(SERVICE).await.unwrap();
-            let info = consumer.cached_info();
-            match (info.num_pending, info.num_ack_pending) {
-                (0, open) if open <= most => Ok(()),
-                open => Err(format!("{open:?} are open")),
-            }
-        })
-        .await
-        .unwrap();
+        until_open(&self.jetstream().await, 0).await;
     }
 
     /// Every entry of a bucket by key.
@@ -130,6 +117,18 @@ impl World {
         entries.into_iter().filter(|(key, _)| waits(key)).map(|(_, letter)| letter).collect()
     }
 
+    /// Removes the dead letters in the state `dead`, as if they had been settled.
+    pub(crate) async fn purge_dead(&self) {
+        for (place, _) in self.entries("dead_probe").await.iter().filter(|(place, _)| place.starts_with("dead.")) {
+            self.purge("dead_probe", place).await;
+        }
+    }
+
+    /// The redrives and discards, by their keys.
+    pub(crate) async fn jobs(&self) -> Vec<(String, Value)> {
+        self.entries("dead_probe").await.into_iter().filter(|(key, _)| key.starts_with("operation.")).collect()
+    }
+
     /// Writes an entry directly, bypassing the service.
     pub(crate) async fn put(&self, bucket: &str, key: &str, value: &Value) {
         let store = self.jetstream().await.get_key_value(bucket).await.unwrap();
@@ -152,30 +151,6 @@ impl World {
         let entry = stream.get_last_raw_message_by_subject(&format!("$KV.{bucket}.{key}")).await.unwrap();
         entry.headers.get(name).map(ToString::to_string)
     }
-}
-
-/// Waits for `time`, so that a test can assert that something did not happen.
-pub(crate) async fn elapse(time: Duration) {
-    let begun = tokio::time::Instant::now();
-    wait::until("time to pass", time + PATIENCE, || async {
-        if begun.elapsed() >= time { Ok(()) } else { Err("too early") }
-    })
-    .await
-    .unwrap();
-}
-
-fn stream() -> Value {
-    json!({
-        "name": mesh::STREAM, "subjects": ["evt.>"], "retention": "limits", "storage": "file", "discard": "new",
-        "duplicate_window": 120_000_000_000_u64, "max_age": HOUR,
-    })
-}
-
-fn durable() -> Value {
-    json!({
-        "name": SERVICE, "durable_name": SERVICE, "ack_policy": "explicit", "deliver_policy": "all",
-        "ack_wait": 10_000_000_000_u64, "max_deliver": -1, "max_ack_pending": 256, "filter_subject": "evt.>",
-    })
 }
 
 /// A bucket configuration that meets a service's requirements.

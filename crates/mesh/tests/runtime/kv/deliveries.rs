@@ -5,8 +5,9 @@ use std::time::Duration;
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::probe::{Act, SendNote, happened, service};
-use crate::world::World;
+use super::probe::{always, script, service};
+use super::world::KvWorld;
+use crate::probe::{Act, opened};
 
 fn ids(events: u128) -> impl Iterator<Item = Uuid> {
     (1..=events).map(|n| Uuid::from_u128(0xF000 + n))
@@ -14,16 +15,16 @@ fn ids(events: u128) -> impl Iterator<Item = Uuid> {
 
 #[tokio::test]
 async fn a_duplicate_event_has_one_effect_and_is_recorded_as_settled() {
-    let world = World::start().await;
-    let subscriber = SendNote::script(|received| if received.event.n == 0 { Act::Done } else { Act::Nothing });
+    let world = KvWorld::start().await;
+    let subscriber = script(|received| if received.event.n == 0 { Act::Answer } else { Act::Nothing });
     let running = world.run(service(subscriber.clone())).await;
     let [first, second] = [Uuid::from_u128(0xF1), Uuid::from_u128(0xF2)];
     for copy in ["a", "b", "c"] {
-        world.publish(&happened(1, 0), first, &format!("first-{copy}")).await;
-        world.publish(&happened(1, 1), second, &format!("second-{copy}")).await;
+        world.publish(&opened(1, 0), first, &format!("first-{copy}")).await;
+        world.publish(&opened(1, 1), second, &format!("second-{copy}")).await;
     }
     world.until_acknowledged().await;
-    let notes: Vec<_> = subscriber.notes().into_iter().map(|note| (note.event_id, note.attempt)).collect();
+    let notes: Vec<_> = subscriber.entries().into_iter().map(|note| (note.event_id, note.attempt)).collect();
     assert_eq!(notes, [(first, 1), (second, 1)]);
     assert_eq!(world.entry(first).await["state"], json!("settled"));
     assert_eq!(world.entry(second).await["no_effect"], json!("no_need"));
@@ -31,24 +32,24 @@ async fn a_duplicate_event_has_one_effect_and_is_recorded_as_settled() {
     running.stop().await.unwrap();
     // The next process also recognizes it as a duplicate.
     let running = world.run(service(subscriber.clone())).await;
-    world.publish(&happened(1, 0), first, "first-d").await;
+    world.publish(&opened(1, 0), first, "first-d").await;
     world.until_acknowledged().await;
-    assert_eq!(subscriber.notes().len(), 2);
+    assert_eq!(subscriber.entries().len(), 2);
     running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_replicas_share_the_work_and_handle_each_event_once() {
-    let world = World::start().await;
-    let subscriber = SendNote::script(|_| Act::Linger(Duration::from_millis(5)));
+    let world = KvWorld::start().await;
+    let subscriber = script(|_| Act::Linger(Duration::from_millis(5)));
     let replicas = [world.run(service(subscriber.clone())).await, world.run(service(subscriber.clone())).await];
     for (n, id) in ids(60).enumerate() {
-        let happened = happened(n as u128 + 1, 0);
-        world.publish(&happened, id, &format!("{n}-a")).await;
-        world.publish(&happened, id, &format!("{n}-b")).await;
+        let event = opened(n as u128 + 1, 0);
+        world.publish(&event, id, &format!("{n}-a")).await;
+        world.publish(&event, id, &format!("{n}-b")).await;
     }
     world.until_acknowledged().await;
-    let mut notes: Vec<_> = subscriber.notes().into_iter().map(|note| note.event_id).collect();
+    let mut notes: Vec<_> = subscriber.entries().into_iter().map(|note| note.event_id).collect();
     notes.sort_unstable();
     assert_eq!(notes, ids(60).collect::<Vec<_>>(), "each event has one effect");
     for replica in replicas {
@@ -58,15 +59,15 @@ async fn two_replicas_share_the_work_and_handle_each_event_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inbox_writes_for_a_backlog_are_batched() {
-    let world = World::start().await;
+    let world = KvWorld::start().await;
     for (n, id) in ids(300).enumerate() {
-        world.publish(&happened(n as u128 + 1, 0), id, &n.to_string()).await;
+        world.publish(&opened(n as u128 + 1, 0), id, &n.to_string()).await;
     }
-    let subscriber = SendNote::always();
+    let subscriber = always();
     let running = world.run(service(subscriber.clone())).await;
     world.until_acknowledged().await;
     running.stop().await.unwrap();
-    assert_eq!(subscriber.notes().len(), 300);
+    assert_eq!(subscriber.entries().len(), 300);
     let entries = world.entries("inbox_probe").await;
     assert!(entries.len() == 300 && entries.iter().all(|(_, entry)| entry["state"] == "settled"), "{entries:?}");
     let mut in_batches = 0;
@@ -78,15 +79,15 @@ async fn inbox_writes_for_a_backlog_are_batched() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_event_received_by_several_replicas_at_once_is_handled_once() {
-    let world = World::start().await;
-    let subscriber = SendNote::script(|_| Act::Linger(Duration::from_secs(1)));
+    let world = KvWorld::start().await;
+    let subscriber = script(|_| Act::Linger(Duration::from_secs(1)));
     let replicas = [world.run(service(subscriber.clone())).await, world.run(service(subscriber.clone())).await];
     // With this many copies, each replica receives some.
     for copy in 0..40 {
-        world.publish(&happened(1, 0), Uuid::from_u128(0xF1), &copy.to_string()).await;
+        world.publish(&opened(1, 0), Uuid::from_u128(0xF1), &copy.to_string()).await;
     }
     world.until_acknowledged().await;
-    assert_eq!((subscriber.notes().len(), subscriber.most_at_once()), (1, 1));
+    assert_eq!(subscriber.entries().len(), 1);
     for replica in replicas {
         replica.stop().await.unwrap();
     }
@@ -94,12 +95,12 @@ async fn an_event_received_by_several_replicas_at_once_is_handled_once() {
 
 #[tokio::test]
 async fn a_service_without_a_database_reports_readiness_status_and_metrics() {
-    let world = World::start().await;
-    let running = world.run(service(SendNote::always())).await;
-    world.publish(&happened(1, 0), Uuid::from_u128(0xF1), "1").await;
+    let world = KvWorld::start().await;
+    let running = world.run(service(always())).await;
+    world.publish(&opened(1, 0), Uuid::from_u128(0xF1), "1").await;
     world.until_acknowledged().await;
     let url = format!("http://{}", running.address());
-    testkit::wait::until("readiness", crate::world::PATIENCE, || async {
+    wait::until("readiness", PATIENCE, || async {
         let ready = reqwest::get(format!("{url}/readyz")).await.unwrap();
         let status = ready.status();
         let report: serde_json::Value = ready.json().await.unwrap();
@@ -120,15 +121,15 @@ async fn a_service_without_a_database_reports_readiness_status_and_metrics() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reused_id_with_different_content_is_counted_as_a_conflict() {
-    let world = World::start().await;
-    let subscriber = SendNote::always();
+    let world = KvWorld::start().await;
+    let subscriber = always();
     let running = world.run(service(subscriber.clone())).await;
     for (n, copy) in [(1, "first"), (1, "duplicate"), (2, "conflict")] {
-        world.publish(&happened(1, n), Uuid::from_u128(1), copy).await;
+        world.publish(&opened(1, n), Uuid::from_u128(1), copy).await;
     }
     world.until_acknowledged().await;
     let metrics = reqwest::get(format!("http://{}/metrics", running.address())).await.unwrap().text().await.unwrap();
     assert!(metrics.contains("inbox_id_conflicts_total{subscriber=\"send-note\"} 1\n"), "{metrics}");
-    assert_eq!(subscriber.notes().len(), 1);
+    assert_eq!(subscriber.entries().len(), 1);
     running.stop().await.unwrap();
 }

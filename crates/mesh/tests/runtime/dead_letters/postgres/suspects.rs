@@ -8,8 +8,9 @@ use futures_util::StreamExt;
 use mesh::testing::message;
 use uuid::Uuid;
 
-use super::{Fault, effects, opened, run_until_kept};
-use crate::probe::{Act, AnswerOpened, LOCK, SERVICE, service};
+use super::{effects, run_until_dead_lettered};
+use crate::dead_letters::Fault;
+use crate::probe::{Act, AnswerOpened, LOCK, SERVICE, opened, service};
 use crate::world::World;
 
 /// Makes the consumer's next message a redelivery.
@@ -24,7 +25,11 @@ async fn give_back_next(world: &World) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_parked_crash_suspect_waits_for_other_suspects_and_blocks_nothing() {
     let world = World::start().await;
-    run_until_kept(&world, &Fault::new().rejecting(), &[opened(1, 1), opened(2, 1)], 2).await.stop().await.unwrap();
+    run_until_dead_lettered(&world, &Fault::new().rejecting(), &[opened(1, 1), opened(2, 1)], 2)
+        .await
+        .stop()
+        .await
+        .unwrap();
     let mut holder = world.pool().begin().await.unwrap();
     sqlx::query(LOCK).execute(&mut *holder).await.unwrap();
     let id = Uuid::from_u128(3);

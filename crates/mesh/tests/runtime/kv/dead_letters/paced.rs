@@ -1,0 +1,65 @@
+//! Requested retries and pauses work without a database too.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use mesh::Received;
+use mesh::testing::RunningKv;
+use serde_json::json;
+use testkit::wait;
+
+use crate::dead_letters::asking::Operator;
+use crate::dead_letters::store::Store;
+use crate::kv::probe::{always, script, service};
+use crate::kv::world::KvWorld;
+use crate::probe::{Act, Opened};
+use crate::world::PATIENCE;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pause_survives_a_restart_and_neither_it_nor_a_requested_retry_uses_an_attempt() {
+    let world = KvWorld::start().await;
+    let asked = AtomicU32::new(0);
+    let act = move |_: &_| {
+        if asked.fetch_add(1, Ordering::SeqCst) == 0 { Act::RetryAfter(Duration::ZERO) } else { Act::Answer }
+    };
+    let subscriber = script(act).policy(|policy| (policy.attempts_max, policy.timeout) = (1, PATIENCE));
+    let (first, operator) = (world.run(service(subscriber.clone())).await, Operator::on(&world.nats).await);
+    let request = json!({ "subscriber": "send-note", "who": "kim", "reason": "maintenance" });
+    operator.ask("subscriber.pause", request.clone()).await;
+    first.stop().await.unwrap();
+    let second = world.run(service(subscriber.clone())).await;
+    Store::Buckets(&world).deliver(&[(1, 1), (1, 2)]).await;
+    let rehearsal = operator.ask("dead.rehearse", json!({})).await;
+    assert_eq!(rehearsal["letters"][1]["outcome"], "refused", "{rehearsal}");
+    assert_eq!(subscriber.entries(), []);
+
+    operator.ask("subscriber.resume", request).await;
+    Store::Buckets(&world).until_left(0).await;
+    assert_eq!(subscriber.runs(), [(1, 1), (1, 1), (2, 1)]);
+    second.stop().await.unwrap();
+}
+
+/// More events wait behind the failing one than the consumer's window of 256 holds.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failing_key_with_a_backlog_holds_up_no_other() {
+    let world = KvWorld::start().await;
+    Store::Buckets(&world).publish(&Vec::from_iter((1..=260).map(|n| (1, n)).chain([(2, 0)]))).await;
+    let act = |received: &Received<Opened>| if received.event.n == 1 { Act::Fail("a bug") } else { Act::Answer };
+    let subscriber = script(act).policy(|policy| policy.attempts_max = u32::MAX);
+    let running = world.run(service(subscriber.clone())).await;
+    let is_handled = || async { subscriber.entries().iter().any(|note| note.n == 0).then_some(()).ok_or("it waits") };
+    wait::until("the other key", PATIENCE, is_handled).await.unwrap();
+    assert!(subscriber.entries().iter().all(|note| note.n <= 1), "nothing passes the failing event");
+    running.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn fairness_is_refused_without_a_database() {
+    #[mesh::subscriber("fair", fairness = mesh::Fairness::among(mesh::ContextKey::<u32>::new("tenant")))]
+    async fn fair(_: &mut mesh::Kv, _: Opened) -> Result<mesh::Handled, mesh::Failure> {
+        Ok(mesh::Handled::Effect)
+    }
+    let world = KvWorld::start().await;
+    let error = RunningKv::start(service(always()).subscribe(Fair), world.config()).await.unwrap_err();
+    assert!(error.to_string().contains("`fair` asks for fairness"), "{error}");
+}
