@@ -69,18 +69,19 @@ impl Servers {
 
     /// Asks the servers whether a service's replicas are on as many of them as possible, and in `account` if one is given.
     pub(super) async fn verify_spread(&self, service: &str, replicas: usize, account: Option<&str>) -> Result<()> {
-        let accounts = wait::until(&format!("the {replicas} replicas of {service} to spread"), CONNECT_LIMIT, || async {
-            let (mut counts, mut accounts) = (Vec::new(), BTreeSet::new());
-            for node in self.broker().nodes() {
-                let connections = connections(node, service).await?;
-                counts.push(connections.keys().filter(|name| !name.ends_with(ACKS)).count());
-                accounts.extend(connections.into_values());
-            }
-            let used = counts.iter().filter(|count| **count > 0).count();
-            ensure!(counts.iter().sum::<usize>() == replicas && used == replicas.min(counts.len()), "{counts:?}");
-            Ok(accounts)
-        })
-        .await?;
+        let accounts =
+            wait::until(&format!("the {replicas} replicas of {service} to spread"), CONNECT_LIMIT, || async {
+                let (mut counts, mut accounts) = (Vec::new(), BTreeSet::new());
+                for node in self.broker().nodes() {
+                    let connections = connections(node, service).await?;
+                    counts.push(connections.keys().filter(|name| !name.ends_with(ACKS)).count());
+                    accounts.extend(connections.into_values());
+                }
+                let used = counts.iter().filter(|count| **count > 0).count();
+                ensure!(counts.iter().sum::<usize>() == replicas && used == replicas.min(counts.len()), "{counts:?}");
+                Ok(accounts)
+            })
+            .await?;
         let is_in = |account| accounts.iter().all(|found| found == account);
         ensure!(account.is_none_or(is_in), "{service} is connected in the accounts {accounts:?}");
         Ok(())

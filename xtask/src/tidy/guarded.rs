@@ -8,7 +8,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let rules: [(&str, &[&str]); 4] = [
         ("transactions", &transactions::INSIDE),
         ("sql", &sql::CURSOR_FILES),
-        ("sql", &[sql::SERVERS_OF_TESTS]),
+        ("sql", &[sql::SERVERS_OF_TESTS, sql::RUNTIME]),
         ("arrows", &packages),
     ];
     rules.iter().flat_map(|(rule, paths)| missing(tree, rule, paths)).collect()

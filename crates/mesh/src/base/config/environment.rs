@@ -74,22 +74,8 @@ fn nearest<'a>(name: &str, known: &'a [String]) -> Option<&'a str> {
     let close_enough = name.len() / 3;
     known
         .iter()
-        .map(|candidate| (distance(name, candidate), candidate.as_str()))
+        .map(|candidate| (strsim::levenshtein(name, candidate), candidate.as_str()))
         .filter(|(edits, _)| *edits <= close_enough)
         .min()
         .map(|(_, candidate)| candidate)
-}
-
-/// Levenshtein distance in bytes: insertions, deletions and replacements that turn `left` into `right`.
-fn distance(left: &str, right: &str) -> usize {
-    let mut previous: Vec<usize> = (0..=right.len()).collect();
-    for (i, a) in left.bytes().enumerate() {
-        let mut current = vec![i + 1];
-        for (j, b) in right.bytes().enumerate() {
-            let replaced = previous[j] + usize::from(a != b);
-            current.push(replaced.min(previous[j + 1] + 1).min(current[j] + 1));
-        }
-        previous = current;
-    }
-    previous[right.len()]
 }

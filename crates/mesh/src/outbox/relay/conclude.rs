@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::blocked::ATTEMPTS_MAX;
-use super::keeper::Held;
+use super::keeper::HeldLeases;
 use super::outcome::Outcome;
 use super::publish::Round;
 use super::row::Row;
@@ -186,7 +186,7 @@ impl Relay {
         metrics::relay_failed("lease_lost");
         self.drop_ahead();
         self.reader.set_leases(&[]);
-        self.held = Held { renewal: self.held.renewal, ..Held::default() };
+        self.held = HeldLeases { renewal: self.held.renewal, ..HeldLeases::default() };
         self.shared.doubt();
     }
 }

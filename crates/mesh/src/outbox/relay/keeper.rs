@@ -22,7 +22,7 @@ const HAND_OVER: Duration = Duration::from_millis(250);
 
 /// The leases that this relay holds, as of the last renewal.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Held {
+pub(super) struct HeldLeases {
     pub(super) leases: Vec<Lease>,
     /// Nothing may be published after this instant. `None` before the first renewal.
     pub(super) deadline: Option<Instant>,
@@ -33,7 +33,7 @@ pub(super) struct Held {
 /// The state shared by the relay and its lease keeper.
 #[derive(Debug, Default)]
 pub(super) struct Shared {
-    pub(super) held: watch::Sender<Held>,
+    pub(super) held: watch::Sender<HeldLeases>,
     work: Mutex<Work>,
     renew_now: Notify,
 }

@@ -38,7 +38,7 @@ use crate::base::metrics::{self, RelayState};
 use crate::nats::{Broker, STREAM};
 use ahead::Ahead;
 use conclude::RoundEnd;
-use keeper::{Held, Shared};
+use keeper::{HeldLeases, Shared};
 use publish::Publisher;
 use reader::Reader;
 use row::Row;
@@ -77,7 +77,7 @@ pub(crate) struct Relay {
     handover: mpsc::Receiver<Committed>,
     /// Commits received from the handover during the last wait.
     handed: Vec<Committed>,
-    held: Held,
+    held: HeldLeases,
     last_claim: Instant,
     idle_polls: u32,
     failures: u32,
@@ -122,7 +122,7 @@ impl Relay {
             ahead: Ahead::default(),
             handover,
             handed: Vec::new(),
-            held: Held::default(),
+            held: HeldLeases::default(),
             last_claim: Instant::now(),
             idle_polls: 0,
             failures: 0,
@@ -221,7 +221,7 @@ impl Relay {
         self.ahead = Ahead::default();
         self.handed.clear();
         while self.handover.try_recv().is_ok() {}
-        self.held = Held { renewal: self.held.renewal, ..Held::default() };
+        self.held = HeldLeases { renewal: self.held.renewal, ..HeldLeases::default() };
         self.shared.doubt();
         self.generation = generation;
     }
@@ -281,7 +281,7 @@ impl Relay {
         self.shared.report(self.held.renewal, self.reader.busy_groups());
     }
 
-    fn take_over(&mut self, newest: Held) {
+    fn take_over(&mut self, newest: HeldLeases) {
         if newest.leases.iter().any(|lease| !self.held.leases.contains(lease)) {
             // The previous holder may just have moved a row to `outbox_dead`.
             self.dead_keys_due = Instant::now();

@@ -126,8 +126,8 @@ impl SqlEraser {
         if search.request.order.is_some() && !selected.is_empty() {
             let action =
                 blank.map_or(format!("delete from mesh.{name} t"), |set| format!("update mesh.{name} t set {set}"));
-            let erase = AssertSqlSafe(format!("{action} where {IN_BLOCKS} and {ROW_VERSION} = any ($3)"));
-            sqlx::query(erase).bind(&from).bind(&until).bind(selected).execute(&self.0).await?;
+            let erase = format!("{action} where {IN_BLOCKS} and {ROW_VERSION} = any ($3)");
+            sqlx::query(AssertSqlSafe(erase)).bind(&from).bind(&until).bind(selected).execute(&self.0).await?;
         }
         Ok(())
     }
