@@ -31,7 +31,6 @@ pub(crate) mod store;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::dead_letters::store::Store;
 use crate::probe::{Act, AnswerOpened};
 
 /// A fault that lasts until the test fixes it.

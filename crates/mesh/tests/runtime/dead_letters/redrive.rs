@@ -113,7 +113,9 @@ async fn two_replicas_redrive_the_same_dead_letters_once_each(store: Store<'_>) 
     let subscriber = Fault::new().rejecting();
     store.run_until_dead_lettered(&subscriber, &events, 30).await.stop().await;
     let (go_on, released) = watch::channel(false);
-    let waiting = subscriber.then(move |_| Act::Wait(released.clone())).patient();
+    let waiting = subscriber.then(move |_| Act::Wait(released.clone()));
+    // A database allows no handler more than 30 s.
+    let waiting = waiting.policy(|policy| policy.timeout = Duration::from_secs(20));
     let replicas = [store.run(&waiting).await, store.run(&waiting).await];
     let operator = store.operator().await;
     let previews = [operator.preview("redrive", json!({})).await, operator.preview("redrive", json!({})).await];

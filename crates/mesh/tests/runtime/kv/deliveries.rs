@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use serde_json::json;
+use testkit::wait;
 use uuid::Uuid;
 
 use super::probe::{always, script, service};
 use super::world::KvWorld;
 use crate::probe::{Act, opened};
+use crate::world::PATIENCE;
 
 fn ids(events: u128) -> impl Iterator<Item = Uuid> {
     (1..=events).map(|n| Uuid::from_u128(0xF000 + n))

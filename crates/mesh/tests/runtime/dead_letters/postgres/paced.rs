@@ -53,7 +53,9 @@ async fn a_pause_survives_a_restart_keeps_order_and_holds_up_no_other_subscriber
     let second = replica().await;
     second.publish(&of_ten_keys(29..=29)).await.unwrap();
     world.until_acknowledged(300).await;
-    assert_eq!((world.count(OTHER_HANDLED).await, world.count(EFFECTS).await), (290, 10));
+    // A backlog that crowds the window is queued, and so acknowledged before it is handled.
+    world.until_count(OTHER_HANDLED, 290).await;
+    assert_eq!(world.count(EFFECTS).await, 10);
     let listed = &operator.ask("subscriber.list", json!({})).await["subscribers"][0];
     assert_eq!((&listed["parked"], &listed["pause"]["who"]), (&json!(280), &json!("kim")));
 
