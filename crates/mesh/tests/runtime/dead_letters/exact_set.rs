@@ -106,7 +106,7 @@ async fn a_dead_letter_whose_inbox_entry_expired_is_not_redriven(store: Store<'_
     let expired = id(1, 1);
     match store {
         Store::Postgres(world) => {
-            execute(world.pool(), format!("delete from mesh.inbox where event_id = '{expired}'")).await
+            execute(world.pool(), format!("delete from mesh.inbox where event_id = '{expired}'")).await;
         }
         Store::Buckets(world) => world.purge("inbox_probe", &format!("send-note.{expired}")).await,
     }
