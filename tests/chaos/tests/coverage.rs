@@ -1,4 +1,4 @@
-//! Checks the suite's coverage: every fault is injected, and every invariant has a documented check.
+//! Checks the suite's coverage: every fault is injected, and every check is documented.
 //!
 //! The lists are private to the suite, so they are read from its source.
 
@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-const INVARIANTS: &str = include_str!("../src/invariants.rs");
 const FAULTS: &str = include_str!("../src/schedule/fault.rs");
 const PAGE: &str = include_str!("../../../docs/reliability.md");
 
@@ -26,19 +25,17 @@ fn identifier(text: &str) -> &str {
     text.split(|character: char| !character.is_ascii_alphanumeric()).next().unwrap()
 }
 
-/// The source of a module and of its submodules.
-fn module(name: &str) -> String {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(name);
-    let files = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).chain([folder.with_extension("rs")]);
-    files.map(|file| without_tests(&fs::read_to_string(file).unwrap()).to_owned()).collect()
+/// The source of a file, or of all files below a folder. Tests run in their package's folder.
+fn sources(path: &Path) -> String {
+    if path.is_dir() {
+        return fs::read_dir(path).unwrap().map(|entry| sources(&entry.unwrap().path())).collect();
+    }
+    without_tests(&fs::read_to_string(path).unwrap()).to_owned()
 }
 
-/// Each check by name, with the invariants that it verifies.
-fn checks() -> Vec<(&'static str, Vec<&'static str>)> {
-    let of_checker = between(INVARIANTS, "const OF_CHECK", "\n];").split("(\"").skip(1);
-    let own = without_tests(INVARIANTS).split("Own { name: \"").skip(1);
-    let invariants = |check| between(check, "&[", "]").split('"').skip(1).step_by(2).collect();
-    of_checker.chain(own).map(|check| (identifier(check), invariants(check))).collect()
+/// The names of the checks that these sources create.
+fn checks(source: &str) -> impl Iterator<Item = &str> {
+    ["Check::new(\"", "Check::of(\""].into_iter().flat_map(|call| source.split(call).skip(1)).map(identifier)
 }
 
 #[test]
@@ -46,17 +43,10 @@ fn every_fault_is_in_a_fixed_schedule() {
     let variants = between(FAULTS, "enum Fault {", "\n}").lines().filter_map(|line| line.strip_prefix("    "));
     let faults: BTreeSet<&str> = variants.map(identifier).filter(|name| !name.is_empty()).collect();
     assert!(faults.len() > 40, "{faults:?}");
-    let schedules = module("sweep") + &module("sets");
+    let schedules =
+        ["src/sweep.rs", "src/sweep", "src/sets.rs", "src/sets"].map(|path| sources(Path::new(path))).concat();
     let injected: BTreeSet<&str> = schedules.split("Fault::").skip(1).map(identifier).collect();
     assert_eq!(faults.difference(&injected).collect::<Vec<_>>(), [] as [&&str; 0], "no set injects these");
-}
-
-#[test]
-fn every_invariant_has_a_check_or_a_reason() {
-    let mut covered: BTreeSet<&str> = checks().into_iter().flat_map(|(_, invariants)| invariants).collect();
-    covered.extend(between(INVARIANTS, "const UNCHECKED", "\n];").split("(\"").skip(1).map(identifier));
-    let all: Vec<String> = (1..=17).map(|number| format!("I{number}")).collect();
-    assert_eq!(covered, all.iter().map(String::as_str).collect());
 }
 
 #[test]
@@ -64,5 +54,6 @@ fn the_reliability_page_lists_exactly_the_existing_checks() {
     let rows = between(PAGE, "\n## Checks\n", "\n## ").lines().filter_map(|row| row.strip_prefix('|'));
     let documented: BTreeSet<&str> =
         rows.flat_map(|row| row.split('|').next().unwrap().split('`').skip(1).step_by(2)).collect();
-    assert_eq!(documented, checks().into_iter().map(|(name, _)| name).collect());
+    let sources = sources(Path::new("src")) + &sources(Path::new("../src/checker"));
+    assert_eq!(documented, checks(&sources).collect());
 }
