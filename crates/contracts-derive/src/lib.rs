@@ -1,8 +1,12 @@
-//! The macros `#[derive(Event)]`, `#[subscriber]` and `#[saga]`. The crates `contracts` and `mesh` re-export and document them.
+//! The macros `#[derive(Event)]`, `#[subscriber]`, `#[call]`, `#[operation]` and `#[saga]`. The crates `contracts` and `mesh`
+//! re-export and document them.
 
 mod attributes;
+mod call;
 mod expand;
 mod fields;
+mod function;
+mod operation;
 mod saga;
 mod subscriber;
 
@@ -15,10 +19,22 @@ pub fn derive_event(input: TokenStream) -> TokenStream {
     expand::event(&parse_macro_input!(input as DeriveInput)).unwrap_or_else(syn::Error::into_compile_error).into()
 }
 
-/// Implements `Subscriber` for a new unit struct that is named after the function.
+/// Implements `Subscriber` for a new struct that is named after the function.
 #[proc_macro_attribute]
 pub fn subscriber(arguments: TokenStream, function: TokenStream) -> TokenStream {
     subscriber::expand(arguments.into(), function.into()).unwrap_or_else(syn::Error::into_compile_error).into()
+}
+
+/// Implements `CallSubscriber` for a new struct that is named after the function.
+#[proc_macro_attribute]
+pub fn call(arguments: TokenStream, function: TokenStream) -> TokenStream {
+    call::expand(arguments.into(), function.into()).unwrap_or_else(syn::Error::into_compile_error).into()
+}
+
+/// Implements `Operation` for a new struct that is named after the function.
+#[proc_macro_attribute]
+pub fn operation(arguments: TokenStream, function: TokenStream) -> TokenStream {
+    operation::expand(arguments.into(), function.into()).unwrap_or_else(syn::Error::into_compile_error).into()
 }
 
 /// Implements `Saga` for the type of an `impl` block, whose methods marked `#[step]` consume events.

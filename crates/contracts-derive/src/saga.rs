@@ -7,14 +7,15 @@ use quote::{format_ident, quote, quote_spanned};
 use syn::spanned::Spanned;
 use syn::{Error, FnArg, ImplItem, ItemImpl, Meta, Result, ReturnType, Signature, Type};
 
-use crate::subscriber::event_in_received;
-use arguments::{SagaArguments, StepArguments};
+use crate::function::inside;
+use arguments::{Arm, SagaArguments, StepArguments};
 
 const SIGNATURE: &str = "write `fn booked(&mut self, effects: &mut Effects, event: &FlightBooked)`, or an `async fn` that \
-                         takes `tx: &mut Tx`; with `on = [A, B]`, take the key by value in place of the event";
+                         takes `tx: &mut Tx`; with `on = [A, B]`, take the key by value in place of the event; \
+                         with `A => VALUE`, take the key and then the value";
 
 pub(crate) fn expand(arguments: TokenStream, block: TokenStream) -> Result<TokenStream> {
-    let SagaArguments { name, ends_when, version, upcasts, personal } = syn::parse2(arguments)?;
+    let SagaArguments { name, ends_when, default, key, version, upcasts, personal } = syn::parse2(arguments)?;
     let misplaced =
         |span| Error::new(span, "put `#[saga]` on a plain `impl` block of the state's type, with the steps");
     let mut block: ItemImpl = syn::parse2(block).map_err(|error| misplaced(error.span()))?;
@@ -26,8 +27,9 @@ pub(crate) fn expand(arguments: TokenStream, block: TokenStream) -> Result<Token
         let ImplItem::Fn(method) = item else { continue };
         for attribute in method.attrs.extract_if(.., |attribute| attribute.path().is_ident("step")) {
             let is_bare = matches!(attribute.meta, Meta::Path(_));
-            let arguments = if is_bare { StepArguments::default() } else { attribute.parse_args()? };
-            for (event, input) in inputs(&method.sig, &arguments)? {
+            let mut arguments = if is_bare { StepArguments::default() } else { attribute.parse_args()? };
+            arguments.key = arguments.key.or_else(|| key.clone());
+            for (event, input) in inputs(&block.self_ty, &method.sig, &arguments)? {
                 steps.push(step(&block.self_ty, &method.sig, &arguments, event, &input));
             }
         }
@@ -37,9 +39,12 @@ pub(crate) fn expand(arguments: TokenStream, block: TokenStream) -> Result<Token
     }
     let state = &block.self_ty;
     let has_ended = ends_when.map(|condition| quote!(fn has_ended(&self) -> bool { #condition }));
+    let default =
+        default.map(|value| quote!(impl ::core::default::Default for #state { fn default() -> Self { #value } }));
     let upcasts = upcasts.iter().map(|(from, with)| quote!((#from, #with)));
     Ok(quote! {
         #block
+        #default
 
         impl ::mesh::Saga for #state {
             const NAME: &'static str = #name;
@@ -55,27 +60,60 @@ pub(crate) fn expand(arguments: TokenStream, block: TokenStream) -> Result<Token
     })
 }
 
-/// The events that a method consumes, each with the expression for its last argument.
-fn inputs<'a>(method: &'a Signature, arguments: &'a StepArguments) -> Result<Vec<(&'a Type, TokenStream)>> {
+/// The arguments of a step's method, after its context.
+struct Input {
+    /// The statements that compute them.
+    prepared: TokenStream,
+    passed: TokenStream,
+}
+
+/// The events that a method consumes, each with its arguments.
+fn inputs<'a>(state: &Type, method: &'a Signature, arguments: &'a StepArguments) -> Result<Vec<(&'a Type, Input)>> {
     let refused = || Error::new_spanned(method, format!("this method cannot be a step: {SIGNATURE}"));
-    let [FnArg::Receiver(_), FnArg::Typed(_), FnArg::Typed(input)] = Vec::from_iter(&method.inputs)[..] else {
+    let inputs = Vec::from_iter(&method.inputs);
+    let [FnArg::Receiver(_), FnArg::Typed(_), FnArg::Typed(input), ref rest @ ..] = inputs[..] else {
         return Err(refused());
     };
-    match (&*input.ty, &arguments.on[..]) {
-        (Type::Reference(input), []) => Ok(vec![match event_in_received(&input.elem) {
-            Some(event) => (event, quote!(received)),
-            None => (&*input.elem, quote!(&received.event)),
+    let plain = |passed| Input { prepared: TokenStream::new(), passed };
+    let key = |key: &Type| quote!(::mesh::derived::parse_key::<Self, #key>(&received.event)?);
+    match (&*input.ty, &arguments.on[..], &arguments.arms[..], rest) {
+        (Type::Reference(input), [], [], []) => Ok(vec![match inside("Received", &input.elem) {
+            Some(event) => (event, plain(quote!(received))),
+            None => (&*input.elem, plain(quote!(&received.event))),
         }]),
-        (Type::Reference(_), _) | (_, []) => Err(refused()),
-        (key, events) => {
-            let parsed = quote!(::mesh::derived::parse_key::<Self, #key>(&received.event)?);
-            Ok(events.iter().map(|event| (event, parsed.clone())).collect())
+        (Type::Reference(_), ..) => Err(refused()),
+        (key_type, events @ [_, ..], [], []) => Ok(events.iter().map(|event| (event, plain(key(key_type)))).collect()),
+        (key_type, [], arms @ [_, ..], [FnArg::Typed(value)]) => {
+            let key = key(key_type);
+            let input = |arm| Input { prepared: evaluate(state, arm, &value.ty), passed: quote!(#key, value) };
+            Ok(arms.iter().map(|arm| (&arm.event, input(arm))).collect())
         }
+        _ => Err(refused()),
+    }
+}
+
+/// Evaluates an arm into `value`. It runs in a method of the state, so that it can use `self`.
+fn evaluate(state: &Type, Arm { event, fields, value }: &Arm, value_type: &Type) -> TokenStream {
+    let fields = fields.as_ref().map_or(quote!(_), |fields| quote!(#fields));
+    let result = quote!(::core::result::Result<#value_type, ::mesh::Failure>);
+    quote! {
+        trait __Arm {
+            fn evaluate(&mut self, event: &#event) -> #result;
+        }
+
+        impl __Arm for #state {
+            fn evaluate(&mut self, #fields: &#event) -> #result {
+                let value = #value;
+                ::core::result::Result::Ok(value)
+            }
+        }
+
+        let value = __Arm::evaluate(state, &received.event)?;
     }
 }
 
 /// Defines the type of one step, and passes it to the visitor.
-fn step(state: &Type, method: &Signature, arguments: &StepArguments, event: &Type, input: &TokenStream) -> TokenStream {
+fn step(state: &Type, method: &Signature, arguments: &StepArguments, event: &Type, input: &Input) -> TokenStream {
     let step = format_ident!("__Step");
     let derived_name = quote!({
         const NAME: [u8; ::mesh::derived::step_name_len::<#step>()] = ::mesh::derived::step_name::<#step, _>();
@@ -91,7 +129,8 @@ fn step(state: &Type, method: &Signature, arguments: &StepArguments, event: &Typ
             }
         }
     });
-    let (ident, passed) = (&method.ident, quote!(state, context, #input));
+    let (ident, Input { prepared, passed }) = (&method.ident, input);
+    let passed = quote!(state, context, #passed);
     let call = quote_spanned!(method.span()=> <#state>::#ident(#passed));
     let (kind, visit, context, output, body) = match (&method.asyncness, &method.output) {
         (Some(_), _) => (quote!(TxStep), quote!(with_tx), quote!(Tx), quote!(::mesh::Handled), quote!(#call.await)),
@@ -118,6 +157,7 @@ fn step(state: &Type, method: &Signature, arguments: &StepArguments, event: &Typ
                 context: &mut ::mesh::#context,
                 received: &::mesh::Received<#event>,
             ) -> ::core::result::Result<#output, ::mesh::Failure> {
+                #prepared
                 #body
             }
         }
@@ -146,6 +186,9 @@ mod tests {
             (r#""a""#, &with("", "event: &E"), "marked `#[step]`"),
             (r#""a""#, &with("#[step]", "event: E"), SIGNATURE),
             (r#""a""#, &with("#[step(on = [A, B])]", "event: &A"), SIGNATURE),
+            (r#""a""#, &with("#[step(A => 1)]", "key: Uuid"), SIGNATURE),
+            (r#""a""#, &with("#[step(on = [A])]", "key: Uuid, value: u8"), SIGNATURE),
+            (r#""a""#, &with("#[step(_ => 1)]", "key: Uuid, value: u8"), "name an event"),
             (r#""a""#, &with("#[step(retries = 3)]", "event: &E"), "`key = FIELD`"),
             (r#""a""#, &with(r#"#[step(name = "b", on = [A, B])]"#, "key: Uuid"), "repeat `#[step]`"),
         ] {

@@ -86,12 +86,11 @@
 //! | to | write | register with |
 //! |---|---|---|
 //! | react to an event in the database | a [`#[subscriber]`](macro@subscriber) function | [`Service::subscribe`] |
-//! | do so with fields or a retry policy of its own | a [`Subscriber`] | [`Service::subscribe`] |
-//! | keep state across events: a join, a deadline, compensation | a [`#[saga]`](macro@saga) | [`Service::saga`] |
+//! | keep state across events: a join, a deadline, compensation | a [`#[saga]`](macro@saga), often with a [`Join`] | [`Service::saga`] |
 //! | handle many events with one statement | a [`BatchSubscriber`] | [`Service::subscribe_batch`] |
-//! | call another system, and record its answer | a [`CallSubscriber`] | [`Service::subscribe_call`] |
+//! | call another system, and record its answer | a [`#[call]`](macro@call) function | [`Service::subscribe_call`] |
 //! | react without a database | a subscriber that takes [`Kv`] | [`KvService::subscribe`] |
-//! | start a flow over HTTP | an [`Operation`](http::Operation) | [`Service::post`] |
+//! | start a flow over HTTP | an [`#[operation]`](macro@operation) function | [`Service::post`] |
 //! | publish later, unless it is cancelled | [`Tx::schedule`] in any handler | |
 //! | publish at times of the calendar | a closure that makes the event | `Service::cron`, with the feature `cron` |
 //! | look for work periodically | a [`Timer`] | [`Service::every`] |
@@ -132,6 +131,7 @@ pub use handler::rate::Rate;
 pub use handler::replayable::{Redo, Replay};
 pub use handler::saga::definition::Saga;
 pub use handler::saga::effects::{AnyEvent, Effects};
+pub use handler::saga::join::{Decision, Join, PARTS_MAX as JOIN_PARTS_MAX};
 pub use handler::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber};
 pub use handler::timer::{Progress, Timer};
 pub use handler::tx::publisher::Publisher;
@@ -161,25 +161,95 @@ pub mod remote {
     };
 }
 
-/// Support for the code that `#[saga]` generates. Not part of the API.
+/// Support for the code that the attributes generate. Not part of the API.
 #[doc(hidden)]
 pub mod derived {
     pub use crate::handler::saga::definition::{
         PureStep, Step, StepVisitor, TxStep, parse_key, step_name, step_name_len,
     };
+    pub use crate::handler::subscriber::FromReceived;
     pub use contracts::derived::{Lift, text};
+    pub use sqlx::{Error as SqlError, PgPool};
 }
 
+/// Turns an `async fn` that calls another system, and one that records its result, into a [`CallSubscriber`].
+///
+/// The attribute defines a struct as [`#[subscriber]`](macro@subscriber) does, for [`Service::subscribe_call`]. The function takes
+/// an optional `&T` for the struct's field, a [`Call`], and `&E` or `&Received<E>`. It returns `Result<Output, Failure>`.
+///
+/// | argument | sets |
+/// |---|---|
+/// | `"issue-ticket"`, `publishes![A, B]` | [`CallSubscriber::NAME`] and [`CallSubscriber::PUBLISHES`] |
+/// | `record = note_ticket` | [`CallSubscriber::record`], to a function that takes `&mut Tx`, `E` or `Received<E>`, and the output |
+/// | `policy`, `rate_limit`, `fairness` | as for a subscriber; optional |
+/// | `concurrency = 2` | [`CallSubscriber::concurrency`], to a constant; optional |
+///
+/// # Examples
+/// ```
+/// # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+/// # #[event(domain = "trips", key = trip_id)]
+/// # pub struct TripRequested { trip_id: uuid::Uuid }
+/// # struct Airline;
+/// # impl Airline { async fn issue(&self, _: uuid::Uuid, _: uuid::Uuid) -> std::io::Result<String> { Ok(String::new()) } }
+/// use mesh::prelude::*;
+///
+/// const PATIENT: Policy = Policy { attempts_max: 70, ..Policy::DEFAULT };
+///
+/// #[call("issue-ticket", publishes![], record = note_ticket, policy = PATIENT)]
+/// async fn issue_ticket(airline: &Airline, call: Call, event: &TripRequested) -> Result<String, Failure> {
+///     Ok(airline.issue(event.trip_id, call.key).await?)
+/// }
+///
+/// async fn note_ticket(tx: &mut Tx, event: TripRequested, ticket: String) -> Result<Handled, Failure> {
+///     sqlx::query("insert into ticket values ($1, $2)").bind(event.trip_id).bind(ticket).execute(&mut **tx).await?;
+///     Ok(Handled::Effect)
+/// }
+///
+/// assert_eq!(IssueTicket(Airline).policy().attempts_max, 70);
+/// ```
+pub use contracts_derive::call;
+/// Turns an `async fn` into an HTTP [`Operation`](http::Operation).
+///
+/// The attribute defines a struct as [`#[subscriber]`](macro@subscriber) does, for [`Service::post`] or [`Service::put`]. The
+/// function takes an optional `&T` for the struct's field, `&mut Tx`, a [`Path`](http::Path) if the route has parameters, and the
+/// body if there is one.
+///
+/// | argument | sets, of the [`Operation`](http::Operation) |
+/// |---|---|
+/// | `"cancel-trip"`, `publishes![A, B]` | `NAME` and `PUBLISHES` |
+/// | `only_publishes = true`, `shares_transactions = true`, `recorded = false`, `personal = ["phone"]` | that constant; optional |
+/// | `context = f`, `outcome = f`, `is_backlogged = f` | that method, to a function with its parameters but `self`; optional |
+///
+/// # Examples
+/// ```
+/// # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+/// # #[event(domain = "trips", key = trip_id)]
+/// # pub struct TripCancelled { trip_id: uuid::Uuid }
+/// use mesh::http::Path;
+/// use mesh::prelude::*;
+///
+/// /// Served with `service.post("/trips/{trip_id}/cancel", CancelTrip)`.
+/// #[operation("cancel-trip", publishes![TripCancelled], only_publishes = true)]
+/// async fn cancel_trip(tx: &mut Tx, Path(trip_id): Path<uuid::Uuid>) -> Result<Reply, Problem> {
+///     tx.publish(&TripCancelled { trip_id })?;
+///     Ok(Reply::no_content())
+/// }
+///
+/// assert_eq!(CancelTrip::NAME, "cancel-trip");
+/// ```
+pub use contracts_derive::operation;
 /// Turns a type into the state of a [`Saga`], and its methods that are marked `#[step]` into subscribers.
 ///
 /// There is one state for each key, which begins as `Default::default()`. The runtime locks and loads it, calls the step, and saves
-/// it in the commit of the delivery. Replicas can deliver a key's events in any order, so any step can be the first. Register the
-/// saga with [`Service::saga`].
+/// it in the commit of the delivery. Services answer independently, and a dead letter holds back only its own step, so any step
+/// can be the first. Register the saga with [`Service::saga`].
 ///
 /// | `#[saga(...)]` | sets |
 /// |---|---|
 /// | `"trip"` | [`Saga::NAME`] |
 /// | `ends_when = self.done` | [`Saga::has_ended`]. Without it, the state is never removed |
+/// | `default = Self(Join::of(["flight", "hotel"]))` | its `Default`, instead of deriving that |
+/// | `key = field` | the `key` of each step that has none |
 /// | `personal = ["name"]` | [`Saga::PERSONAL`] |
 /// | `version = 2, upcast(from = 1, with = f)` | [`Saga::VERSION`] and [`Saga::UPCASTS`] |
 ///
@@ -190,6 +260,7 @@ pub mod derived {
 /// |---|---|
 /// | `publishes![A, B]` | the events that it may publish or schedule |
 /// | `on = [A, B]` | it consumes each of these, and takes the key, of any type that is `FromStr`, in place of the event |
+/// | `A { id, .. } \| B { id, .. } => value` | the same, and it takes `value` after the key. That can use the fields, `self` and `?` |
 /// | `key = field` | this field of the event selects the state, instead of the event's key |
 /// | `name = "..."` | its [`Subscriber::NAME`], instead of `<saga>-on-<event>` |
 ///
@@ -200,47 +271,44 @@ pub mod derived {
 /// #     #[event(domain = "trips", key = trip_id)]
 /// #     pub struct $name { trip_id: uuid::Uuid }
 /// # )* } }
-/// # events!(FlightBooked HotelBooked TripConfirmed);
+/// # events!(FlightBooked HotelBooked FlightRefused TripConfirmed HotelUnneeded);
 /// use mesh::prelude::*;
 ///
-/// #[derive(Default, serde::Serialize, serde::Deserialize)]
-/// struct Trip {
-///     flight: bool,
-///     hotel: bool,
-/// }
+/// #[derive(serde::Serialize, serde::Deserialize)]
+/// struct Trip(Join);
 ///
-/// #[saga("trip", ends_when = self.flight && self.hotel)]
+/// #[saga("trip", default = Self(Join::of(["flight", "hotel"])), ends_when = self.0.has_ended())]
 /// impl Trip {
-///     #[step(publishes![TripConfirmed])]
-///     fn flight_booked(&mut self, effects: &mut Effects, event: &FlightBooked) {
-///         self.flight = true;
-///         effects.publish_if(self.hotel, TripConfirmed { trip_id: event.trip_id });
-///     }
-///
-///     #[step(publishes![TripConfirmed])]
-///     fn hotel_booked(&mut self, effects: &mut Effects, event: &HotelBooked) {
-///         self.hotel = true;
-///         effects.publish_if(self.flight, TripConfirmed { trip_id: event.trip_id });
+///     #[step(FlightBooked => self.0.done("flight"), publishes![TripConfirmed])]
+///     #[step(HotelBooked => self.0.done("hotel"), publishes![TripConfirmed, HotelUnneeded])]
+///     #[step(FlightRefused => self.0.refused("flight"), publishes![HotelUnneeded])]
+///     fn decided(&mut self, effects: &mut Effects, trip_id: uuid::Uuid, decision: Decision) {
+///         effects.publish_if(decision.completed, TripConfirmed { trip_id });
+///         effects.publish_if(decision.undoes("hotel"), HotelUnneeded { trip_id });
 ///     }
 /// }
 /// ```
 pub use contracts_derive::saga;
 /// Turns an `async fn` into a [`Subscriber`].
 ///
-/// The attribute defines a unit struct with the function's name in camel case, and with its visibility and documentation. Pass that
+/// The attribute defines a struct with the function's name in camel case, and with its visibility and documentation. Pass that
 /// struct to [`Service::subscribe`]. The function takes `&mut Tx`, or `&mut Kv` in a service without a database, and then the event.
 /// To get the envelope and the attempt number too, take a [`Received`] instead.
+///
+/// A further first parameter `&T`, such as a client or settings, becomes the struct's field: `.subscribe(BookFlight(fares))`.
 ///
 /// | argument | sets |
 /// |---|---|
 /// | `"book-flight"` | [`Subscriber::NAME`]. It is stored, so it is spelled out and survives a rename of the function |
 /// | `publishes![A, B]` | [`Subscriber::PUBLISHES`]; optional |
+/// | `policy = PATIENT` | [`Subscriber::policy`], to any expression of type [`Policy`]; optional |
 /// | `shares_transactions = false` | [`Subscriber::SHARES_TRANSACTIONS`]; optional |
 /// | `rate_limit = Rate::per_second(50)` | [`Subscriber::rate_limit`]; optional |
 /// | `fairness = Fairness::among(TENANT)` | [`Subscriber::fairness`]; optional |
 /// | `reset = clear` | [`Subscriber::reset`], to the `async fn clear(tx: &mut Tx) -> Result<(), Failure>`; optional |
+/// | `read_model = "trip-list"` | [`Subscriber::READ_MODEL`]; optional |
 ///
-/// A subscriber that needs fields, a [`Policy`] or a probe implements the trait.
+/// A subscriber that needs a probe implements the trait.
 ///
 /// # Examples
 /// ```
@@ -266,8 +334,8 @@ pub use envelope::Metadata;
 pub mod prelude {
     pub use crate::http::{NoBody, Operation, Problem, Reply, RequestHead};
     pub use crate::{
-        Backoff, BatchSubscriber, Call, CallSubscriber, ContextKey, Due, Effects, Failure, Fairness, FlowContext,
-        Handled, Kv, KvService, OrReject, Policy, Progress, Publishes, Rate, Received, Saga, Service, Subscriber,
-        Timer, Tx, publishes, saga, subscriber,
+        Backoff, BatchSubscriber, Call, CallSubscriber, ContextKey, Decision, Due, Effects, Failure, Fairness,
+        FlowContext, Handled, Join, Kv, KvService, OrReject, Policy, Progress, Publishes, Rate, Received, Saga,
+        Service, Subscriber, Timer, Tx, call, operation, publishes, saga, subscriber,
     };
 }

@@ -4,8 +4,6 @@ use mesh::prelude::*;
 
 use crate::events::SignupReceived;
 
-pub(crate) struct ReceiveSignup;
-
 #[derive(Clone, serde::Deserialize)]
 pub(crate) struct NewSignup {
     domain: String,
@@ -13,20 +11,13 @@ pub(crate) struct NewSignup {
     gigabytes: u8,
 }
 
-impl Operation for ReceiveSignup {
-    const NAME: &'static str = "receive-signup";
-    const PUBLISHES: Publishes = publishes![SignupReceived];
-    const ONLY_PUBLISHES: bool = true;
-    type Path = ();
-    type Body = NewSignup;
-
-    async fn execute(&self, tx: &mut Tx, _path: (), body: NewSignup) -> Result<Reply, Problem> {
-        let NewSignup { domain, mailboxes, gigabytes } = body;
-        if domain.trim().is_empty() {
-            return Err(Problem::bad_request("a signup needs a domain"));
-        }
-        let signup = SignupReceived { signup_id: tx.derive_id("signup"), domain, mailboxes, gigabytes };
-        tx.publish(&signup)?;
-        Ok(Reply::accepted(&signup))
+#[operation("receive-signup", publishes![SignupReceived], only_publishes = true)]
+pub(crate) async fn receive_signup(tx: &mut Tx, body: NewSignup) -> Result<Reply, Problem> {
+    let NewSignup { domain, mailboxes, gigabytes } = body;
+    if domain.trim().is_empty() {
+        return Err(Problem::bad_request("a signup needs a domain"));
     }
+    let signup = SignupReceived { signup_id: tx.derive_id("signup"), domain, mailboxes, gigabytes };
+    tx.publish(&signup)?;
+    Ok(Reply::accepted(&signup))
 }

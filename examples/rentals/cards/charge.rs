@@ -7,41 +7,29 @@ use uuid::Uuid;
 
 use crate::gateway::{Charge, Gateway, POLICY};
 
-pub(crate) struct ChargeCard(pub(crate) Gateway);
-
-impl CallSubscriber for ChargeCard {
-    type Event = BookingRequested;
-    type Output = Charge;
-    const NAME: &'static str = "charge-card";
-    const PUBLISHES: Publishes = publishes![CardCharged, CardDeclined, RefundRequested];
-
-    fn policy(&self) -> Policy {
-        POLICY
+#[call("charge-card", publishes![CardCharged, CardDeclined, RefundRequested], record = note_charge, policy = POLICY)]
+pub(crate) async fn charge_card(gateway: &Gateway, call: Call, event: &BookingRequested) -> Result<Charge, Failure> {
+    let BookingRequested { booking_id, cents } = *event;
+    // An earlier attempt may have charged the card, and only the gateway knows.
+    if call.attempt == 1 && is_cancelled(&call.pool, booking_id).await? {
+        return Ok(Charge::Skipped);
     }
+    Ok(gateway.charge(call.key, booking_id, cents).await?)
+}
 
-    async fn call(&self, call: Call, received: &Received<BookingRequested>) -> Result<Charge, Failure> {
-        let BookingRequested { booking_id, cents } = received.event;
-        // An earlier attempt may have charged the card, and only the gateway knows.
-        if call.attempt == 1 && is_cancelled(&call.pool, booking_id).await? {
-            return Ok(Charge::Skipped);
-        }
-        Ok(self.0.charge(call.key, booking_id, cents).await?)
-    }
-
-    async fn record(&self, tx: &mut Tx, received: Received<Self::Event>, charge: Charge) -> Result<Handled, Failure> {
-        let booking_id = received.event.booking_id;
-        match charge {
-            Charge::Skipped => return Ok(Handled::NoEffect("cancelled")),
-            Charge::Declined => _ = tx.publish(&CardDeclined { booking_id })?,
-            Charge::Made(charge) => {
-                tx.publish(&CardCharged { booking_id })?;
-                if store_charge(tx, booking_id, &charge).await?.is_cancelled {
-                    tx.publish(&RefundRequested { booking_id, charge })?;
-                }
+async fn note_charge(tx: &mut Tx, event: BookingRequested, charge: Charge) -> Result<Handled, Failure> {
+    let booking_id = event.booking_id;
+    match charge {
+        Charge::Skipped => return Ok(Handled::NoEffect("cancelled")),
+        Charge::Declined => _ = tx.publish(&CardDeclined { booking_id })?,
+        Charge::Made(charge) => {
+            tx.publish(&CardCharged { booking_id })?;
+            if store_charge(tx, booking_id, &charge).await?.is_cancelled {
+                tx.publish(&RefundRequested { booking_id, charge })?;
             }
         }
-        Ok(Handled::Effect)
     }
+    Ok(Handled::Effect)
 }
 
 async fn is_cancelled(pool: &PgPool, booking_id: Uuid) -> sqlx::Result<bool> {

@@ -18,27 +18,15 @@ pub(crate) async fn note_cancellation(tx: &mut Tx, event: BookingCancelled) -> R
     Ok(Handled::Effect)
 }
 
-pub(crate) struct RefundCard(pub(crate) Gateway);
+#[call("refund-card", publishes![CardRefunded], record = note_refund, policy = POLICY)]
+pub(crate) async fn refund_card(gateway: &Gateway, call: Call, event: &RefundRequested) -> Result<(), Failure> {
+    Ok(gateway.refund(call.key, &event.charge).await?)
+}
 
-impl CallSubscriber for RefundCard {
-    type Event = RefundRequested;
-    type Output = ();
-    const NAME: &'static str = "refund-card";
-    const PUBLISHES: Publishes = publishes![CardRefunded];
-
-    fn policy(&self) -> Policy {
-        POLICY
-    }
-
-    async fn call(&self, call: Call, received: &Received<RefundRequested>) -> Result<(), Failure> {
-        Ok(self.0.refund(call.key, &received.event.charge).await?)
-    }
-
-    async fn record(&self, tx: &mut Tx, received: Received<RefundRequested>, (): ()) -> Result<Handled, Failure> {
-        let booking_id = received.event.booking_id;
-        let update = sqlx::query("update payment set is_refunded = true where booking_id = $1");
-        update.bind(booking_id).execute(&mut **tx).await?;
-        tx.publish(&CardRefunded { booking_id })?;
-        Ok(Handled::Compensated("refund"))
-    }
+async fn note_refund(tx: &mut Tx, event: RefundRequested, (): ()) -> Result<Handled, Failure> {
+    let booking_id = event.booking_id;
+    let update = sqlx::query("update payment set is_refunded = true where booking_id = $1");
+    update.bind(booking_id).execute(&mut **tx).await?;
+    tx.publish(&CardRefunded { booking_id })?;
+    Ok(Handled::Compensated("refund"))
 }

@@ -1,12 +1,12 @@
 //! Parses the arguments of `#[saga]` and `#[step]`.
 
 use syn::parse::{Parse, ParseStream};
-use syn::{Error, Expr, Ident, LitInt, LitStr, Result, Token, Type, bracketed, parenthesized};
+use syn::{Error, Expr, Ident, LitInt, LitStr, Pat, Result, Token, Type, bracketed, parenthesized, parse_quote};
 
 use crate::attributes::unknown_label;
 
-const SAGA: &str = r#"a saga takes `ends_when = CONDITION`, `personal = ["FIELD"]`, `version = 2` and `upcast(from = 1, with = FUNCTION)`"#;
-const STEP: &str = r#"a step takes `publishes![A, B]`, `on = [A, B]`, `key = FIELD` and `name = "NAME"`"#;
+const SAGA: &str = r#"a saga takes `ends_when = CONDITION`, `default = STATE`, `key = FIELD`, `personal = ["FIELD"]`, `version = 2` and `upcast(from = 1, with = FUNCTION)`"#;
+const STEP: &str = r#"a step takes `publishes![A, B]`, `on = [A, B]` or `A { field, .. } | B { field, .. } => VALUE`, `key = FIELD` and `name = "NAME"`"#;
 
 syn::custom_keyword!(upcast);
 syn::custom_keyword!(from);
@@ -15,6 +15,8 @@ syn::custom_keyword!(with);
 pub(super) struct SagaArguments {
     pub(super) name: LitStr,
     pub(super) ends_when: Option<Expr>,
+    pub(super) default: Option<Expr>,
+    pub(super) key: Option<Ident>,
     pub(super) version: u16,
     pub(super) upcasts: Vec<(u16, Expr)>,
     pub(super) personal: Vec<LitStr>,
@@ -24,8 +26,17 @@ pub(super) struct SagaArguments {
 pub(super) struct StepArguments {
     pub(super) publishes: Option<Expr>,
     pub(super) on: Vec<Type>,
+    pub(super) arms: Vec<Arm>,
     pub(super) key: Option<Ident>,
     pub(super) name: Option<LitStr>,
+}
+
+/// One event of `A | B => VALUE`.
+pub(super) struct Arm {
+    pub(super) event: Type,
+    /// The pattern that binds the event's fields, if it has one.
+    pub(super) fields: Option<Pat>,
+    pub(super) value: Expr,
 }
 
 impl Parse for SagaArguments {
@@ -33,8 +44,15 @@ impl Parse for SagaArguments {
         if !input.peek(LitStr) {
             return Err(input.error(r#"a saga needs a name: write `#[saga("trip")]`"#));
         }
-        let mut saga =
-            Self { name: name(input)?, ends_when: None, version: 1, upcasts: Vec::new(), personal: Vec::new() };
+        let mut saga = Self {
+            name: name(input)?,
+            ends_when: None,
+            default: None,
+            key: None,
+            version: 1,
+            upcasts: Vec::new(),
+            personal: Vec::new(),
+        };
         let mut seen = Vec::new();
         while input.parse::<Option<Token![,]>>()?.is_some() && !input.is_empty() {
             let unexpected = input.error(SAGA);
@@ -44,10 +62,13 @@ impl Parse for SagaArguments {
             }
             match label(input, &mut seen)?.as_deref() {
                 Some("ends_when") => saga.ends_when = Some(input.parse()?),
+                Some("default") => saga.default = Some(input.parse()?),
+                Some("key") => saga.key = Some(input.parse()?),
                 Some("version") => saga.version = input.parse::<LitInt>()?.base10_parse()?,
                 Some("personal") => saga.personal = list(input)?,
                 Some(other) => {
-                    return Err(unknown_label(unexpected.span(), other, &["ends_when", "version", "personal"], SAGA));
+                    let known = ["ends_when", "default", "key", "version", "personal"];
+                    return Err(unknown_label(unexpected.span(), other, &known, SAGA));
                 }
                 None => return Err(unexpected),
             }
@@ -68,6 +89,7 @@ impl Parse for StepArguments {
         while !input.is_empty() {
             let unexpected = input.error(STEP);
             match label(input, &mut seen)?.as_deref() {
+                None if is_arm(input) => step.arms.extend(arms(input)?),
                 None if step.publishes.is_none() && !input.peek(LitStr) => step.publishes = Some(input.parse()?),
                 Some("on") => step.on = list(input)?,
                 Some("key") => step.key = Some(input.parse()?),
@@ -79,16 +101,39 @@ impl Parse for StepArguments {
                 input.parse::<Token![,]>()?;
             }
         }
-        if let Some(name) = step.name.as_ref().filter(|_| step.on.len() > 1) {
+        if let Some(name) = step.name.as_ref().filter(|_| step.on.len() + step.arms.len() > 1) {
             return Err(Error::new(name.span(), "each event needs a name of its own: repeat `#[step]` for each"));
         }
         Ok(step)
     }
 }
 
+fn is_arm(input: ParseStream<'_>) -> bool {
+    let ahead = input.fork();
+    Pat::parse_multi(&ahead).is_ok() && ahead.peek(Token![=>])
+}
+
+fn arms(input: ParseStream<'_>) -> Result<Vec<Arm>> {
+    let (pattern, _, value): (_, Token![=>], Expr) = (Pat::parse_multi(input)?, input.parse()?, input.parse()?);
+    let patterns = match pattern {
+        Pat::Or(alternatives) => alternatives.cases.into_iter().collect(),
+        single => vec![single],
+    };
+    let arm = |pattern: Pat| {
+        let (path, fields): (syn::Path, _) = match pattern {
+            Pat::Ident(name) if name.subpat.is_none() => (name.ident.into(), None),
+            Pat::Path(name) => (name.path, None),
+            Pat::Struct(fields) => (fields.path.clone(), Some(Pat::Struct(fields))),
+            other => return Err(Error::new_spanned(other, "name an event: write `A`, or `A { field, .. }`")),
+        };
+        Ok(Arm { event: parse_quote!(#path), fields, value: value.clone() })
+    };
+    patterns.into_iter().map(arm).collect()
+}
+
 /// Parses `label =`, if that comes next.
 fn label(input: ParseStream<'_>, seen: &mut Vec<Ident>) -> Result<Option<String>> {
-    if !input.peek2(Token![=]) {
+    if !input.peek2(Token![=]) || input.peek2(Token![=>]) {
         return Ok(None);
     }
     let (label, _): (Ident, Token![=]) = (input.parse()?, input.parse()?);

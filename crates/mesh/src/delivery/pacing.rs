@@ -176,6 +176,8 @@ impl<I: Inbox> Delivery<I> {
         }
         if let Some((read_at, pause)) = self.pacing.cache().pauses.get(subscriber)
             && read_at.elapsed() < PAUSE_CACHED_FOR
+            // The subscribers of a read model have to see the end of its rebuild together, or one would overtake another.
+            && !pause.as_ref().is_some_and(|pause| pause.for_rebuild)
         {
             return Ok(pause.clone());
         }

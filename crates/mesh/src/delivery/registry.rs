@@ -64,6 +64,11 @@ pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
         false
     }
 
+    /// The read model that it fills together with others.
+    fn read_model(&self) -> Option<&'static str> {
+        None
+    }
+
     fn reset<'a>(&'a self, _: &'a mut Context) -> BoxFuture<'a, Result<(), Failure>> {
         Box::pin(async { Err(no_reset_hook()) })
     }
@@ -237,6 +242,10 @@ impl<S: Subscriber<Context>, Context: Send + 'static> ErasedSubscriber<Context> 
         S::REBUILDS
     }
 
+    fn read_model(&self) -> Option<&'static str> {
+        S::READ_MODEL
+    }
+
     fn reset<'a>(&'a self, context: &'a mut Context) -> BoxFuture<'a, Result<(), Failure>> {
         Box::pin(self.0.reset(context))
     }
@@ -282,6 +291,10 @@ impl<S: BatchSubscriber> ErasedSubscriber for TypedBatch<S> {
 
     fn rebuilds(&self) -> bool {
         S::REBUILDS
+    }
+
+    fn read_model(&self) -> Option<&'static str> {
+        S::READ_MODEL
     }
 
     fn reset<'a>(&'a self, tx: &'a mut Tx) -> BoxFuture<'a, Result<(), Failure>> {

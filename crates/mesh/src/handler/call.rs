@@ -17,6 +17,7 @@ use super::subscriber::{Handled, Policy, Received};
 use super::tx::Tx;
 
 /// A named handler that calls another system, such as a payment gateway, and then records the result.
+/// [`#[call]`](macro@crate::call) implements it for two functions.
 ///
 /// [`call`](Self::call) runs outside any transaction, and again after a failure, a time-out or a crash. The other system must
 /// therefore deduplicate by [`Call::key`]. Once a result is stored there is no further call. [`record`](Self::record) then runs
@@ -56,7 +57,7 @@ use super::tx::Tx;
 /// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a call subscriber",
-    note = "implement `mesh::CallSubscriber`: an `Event`, an `Output`, a `NAME`, `async fn call` and `async fn record`"
+    note = "pass the struct that `#[call]` defines, or implement `mesh::CallSubscriber`: an `Event`, an `Output`, a `NAME`, `async fn call` and `async fn record`"
 )]
 pub trait CallSubscriber: Send + Sync + 'static {
     /// The event type that this subscriber consumes.

@@ -73,6 +73,10 @@ pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
     /// for a handler that does nothing but write to its own tables.
     const REBUILDS: bool = false;
 
+    /// The name of the read model that it fills together with other subscribers. They are rebuilt as one: every reset hook among
+    /// them runs, and then they get their events in stream order. One hook is enough.
+    const READ_MODEL: Option<&'static str> = None;
+
     /// The retry and timeout policy.
     fn policy(&self) -> Policy {
         Policy::default()
@@ -158,6 +162,9 @@ pub trait BatchSubscriber: Send + Sync + 'static {
     /// See [`Subscriber::REBUILDS`].
     const REBUILDS: bool = false;
 
+    /// See [`Subscriber::READ_MODEL`].
+    const READ_MODEL: Option<&'static str> = None;
+
     /// The retry and timeout policy.
     fn policy(&self) -> Policy {
         Policy::default()
@@ -192,6 +199,25 @@ pub struct Received<E> {
     pub attempt: u32,
 }
 
+/// The parameter of a function that takes either the event or all of [`Received`].
+#[diagnostic::on_unimplemented(message = "this function has to take `{E}` or `Received<{E}>`, not `{Self}`")]
+pub trait FromReceived<E> {
+    /// Converts the delivery.
+    fn from_received(received: Received<E>) -> Self;
+}
+
+impl<E> FromReceived<E> for E {
+    fn from_received(received: Received<E>) -> Self {
+        received.event
+    }
+}
+
+impl<E> FromReceived<E> for Received<E> {
+    fn from_received(received: Self) -> Self {
+        received
+    }
+}
+
 /// The result of a handler that succeeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Handled {
@@ -206,7 +232,8 @@ pub enum Handled {
 /// A subscriber's retry and timeout policy.
 ///
 /// # Examples
-/// A policy for a handler that calls an unreliable provider, to return from [`Subscriber::policy`]:
+/// A policy for a handler that calls an unreliable provider, for `policy = ...` in its attribute or for
+/// [`Subscriber::policy`]:
 ///
 /// ```
 /// use std::time::Duration;
@@ -231,13 +258,17 @@ pub struct Policy {
     pub timeout: Duration,
 }
 
+impl Policy {
+    /// Ten attempts over one to two minutes, 30 s each. A constant can take the fields that it leaves alone from here.
+    pub const DEFAULT: Self = Self {
+        attempts_max: 10,
+        backoff: Backoff { first: Duration::from_millis(250), longest: Duration::from_secs(60) },
+        timeout: Duration::from_secs(30),
+    };
+}
+
 impl Default for Policy {
-    /// Ten attempts over one to two minutes, 30 s each.
     fn default() -> Self {
-        Self {
-            attempts_max: 10,
-            backoff: Backoff { first: Duration::from_millis(250), longest: Duration::from_secs(60) },
-            timeout: Duration::from_secs(30),
-        }
+        Self::DEFAULT
     }
 }

@@ -9,7 +9,7 @@ use sqlx::PgPool;
 use super::{Problem, Reply, RequestHead};
 use crate::{Publishes, Tx};
 
-/// One state-changing endpoint.
+/// One state-changing endpoint. [`#[operation]`](macro@crate::operation) implements it for a function.
 ///
 /// The body is validated first. Then one transaction claims the `Idempotency-Key`, runs [`execute`](Operation::execute), and
 /// stores the published events and the reply. A [`Problem`] rolls all of it back and stores nothing, so the client may retry
@@ -50,7 +50,7 @@ use crate::{Publishes, Tx};
 /// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not an HTTP operation",
-    note = "implement `mesh::http::Operation`: a `NAME`, a `Path`, a `Body`, and `async fn execute`"
+    note = "pass the struct that `#[operation]` defines, or implement `mesh::http::Operation`: a `NAME`, a `Path`, a `Body`, and `async fn execute`"
 )]
 pub trait Operation: Send + Sync + 'static {
     /// The operation's name, which is persistent: stored replies are looked up by it, and the ids of published events derive

@@ -82,8 +82,9 @@ impl<S: Saga> SagaTest<S> {
         Self { steps, states, published, scheduled, now: OffsetDateTime::UNIX_EPOCH, delivered: 0 }
     }
 
-    /// Delivers up to eight events in every order, as replicas may, and calls `check` on each result. Each order is printed
-    /// first, so the output of a failed test ends with the one at fault.
+    /// Delivers up to eight events in every order, and calls `check` on each result. Any order can occur: services answer
+    /// independently, and a dead letter holds back only its own step. Each order is printed first, so the output of a failed test
+    /// ends with the one at fault.
     ///
     /// # Errors
     /// As [`SagaTest::deliver`].

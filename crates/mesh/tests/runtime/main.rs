@@ -19,6 +19,7 @@ mod embedded;
 mod end_to_end;
 mod failover;
 mod foreign;
+mod functions;
 mod guides;
 mod janitor;
 mod kv;

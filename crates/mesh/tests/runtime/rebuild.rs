@@ -1,4 +1,4 @@
-//! A rebuild resets one subscriber's tables, and applies each event of the stream once, in the order of its key.
+//! A rebuild resets a read model's tables, and applies each event of the stream once, in the order of its key.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -62,6 +62,26 @@ impl BatchSubscriber for ListMany {
         insert(tx, batch).await?;
         Ok(vec![Handled::Effect; batch.len()])
     }
+}
+
+/// With [`answer_row`], a read model whose result depends on the order across its two events, also of different keys.
+#[subscriber("list", publishes![], read_model = "rows", reset = clear)]
+async fn open_row(tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {
+    sqlx::query(LOCK).execute(&mut **tx).await?;
+    insert(tx, &[received]).await?;
+    Ok(Handled::Effect)
+}
+
+/// Multiplies the row that has the event's number, if that exists.
+#[subscriber("answer", publishes![], read_model = "rows")]
+async fn answer_row(tx: &mut Tx, event: Answered) -> Result<Handled, Failure> {
+    sqlx::query("update effect set n = n * 100 where n = $1").bind(i64::from(event.n)).execute(&mut **tx).await?;
+    Ok(Handled::Effect)
+}
+
+#[subscriber("tell", publishes![crate::sagas::events::Summed], read_model = "rows")]
+async fn tell(_: &mut Tx, _: Opened) -> Result<Handled, Failure> {
+    Ok(Handled::Effect)
 }
 
 #[subscriber("other")]
@@ -246,4 +266,49 @@ async fn a_failing_hook_changes_nothing_and_a_failing_event_blocks_only_its_key(
     assert_eq!(rig.world.count("select count(*) from mesh.outbox_events").await, 1, "nothing is published again");
     assert_eq!(rig.operator.letters(json!({})).await[0]["reason"], "rejected");
     running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_model_is_rebuilt_as_one_in_stream_order_and_its_parked_deliveries_keep_their_order() {
+    let (rig, first) = Rig::start(service().subscribe(OpenRow)).await;
+    let (world, id) = (&rig.world, |n: u32| Uuid::from_u128(n.into()));
+    let answer = async |key, n| {
+        let raw = message(&Answered { id: id(key), n }, id(1_000 + n)).unwrap();
+        world.publish(&raw, &format!("answer {n}")).await;
+    };
+    // The second subscriber is added later, so it has had neither these events nor the first run.
+    assert_eq!(rig.rebuild(1).await["state"], "finished");
+    for n in 1..=20 {
+        rig.publish(n.into(), n, 0).await;
+        answer(100 + n, n).await;
+    }
+    world.until_acknowledged(40).await;
+    first.stop().await.unwrap();
+    let second = world.run(service().subscribe(AnswerRow).subscribe(OpenRow)).await;
+    let preview = rig.operator.ask("rebuild.preview", json!({ "subscriber": "rows" })).await;
+    assert_eq!([&preview["messages"], &preview["subscribers"]], [&json!(40), &json!(["answer", "list"])]);
+
+    let lock = rig.lock().await;
+    rig.operator.ask("rebuild.start", json!({ "subscriber": "answer", "run": 2, "who": "kim", "reason": "new" })).await;
+    world.until_count(BLOCKED, 1).await;
+    for n in 21..=30 {
+        rig.publish(n.into(), n, 0).await;
+        answer(n, n).await;
+    }
+    world.until_count("select count(*) from mesh.dead_letter", 20).await;
+    lock.rollback().await.unwrap();
+    assert_eq!(rig.until_ended().await["run"], 2);
+    world.until_count("select count(*) from mesh.dead_letter", 0).await;
+    assert_eq!(rig.numbers().await, Vec::from_iter((1..=30).map(|n| n * 100)));
+
+    // A run that was recorded before a subscriber joined starts over with all of them.
+    execute(world.pool(), "update mesh.rebuild set run = 3, state = 'resetting' where subscriber = 'list'").await;
+    assert_eq!(rig.until_ended().await["run"], 4);
+    assert_eq!(rig.numbers().await, Vec::from_iter((1..=30).map(|n| n * 100)));
+    second.stop().await.unwrap();
+
+    let third = world.run(service().subscribe(AnswerRow).subscribe(OpenRow).subscribe(Tell)).await;
+    let (_, refusal) = rig.operator.refusal("rebuild.start", request(5)).await;
+    assert!(refusal.contains("rows cannot be rebuilt: tell publishes probe.summed"), "{refusal}");
+    third.stop().await.unwrap();
 }

@@ -2,6 +2,7 @@
 
 mod capture;
 mod join;
+mod parts;
 mod state;
 
 use envelope::{Event, RawMessage};
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use events::{Added, Summed};
 
-#[expect(unreachable_pub, reason = "the template is written for a crate without this lint")]
+#[expect(unreachable_pub, clippy::needless_pass_by_value, reason = "the template is for a crate without these lints")]
 pub(crate) mod trip {
     use super::events;
     include!("../../../meshctl/templates/travel/services/trips/src/trip.rs");

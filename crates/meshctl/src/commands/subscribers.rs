@@ -35,7 +35,7 @@ pub(crate) enum Verb {
     },
     /// Run a paused subscriber again, each key in order
     Resume(Named),
-    /// Reset a subscriber's tables and feed it the stream again; exits 1 unless every event was applied
+    /// Reset a read model, or one subscriber's tables, and feed it the stream again; exits 1 unless every event was applied
     Rebuild(rebuild::Arguments),
 }
 

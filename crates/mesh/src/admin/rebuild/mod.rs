@@ -1,7 +1,7 @@
-//! Rebuilds a subscriber: resets its tables through its hook, and feeds it the stream again.
+//! Rebuilds a read model: resets its tables through the hooks of its subscribers, and feeds those the stream again.
 //!
-//! Recording a rebuild stops new claims, and the subscriber's deliveries are parked as in a pause. Once the older claims have ended,
-//! everything that the subscriber has handled lies before the stream's end. The rebuild applies the stream up to there, and the
+//! Recording a rebuild stops new claims, and the subscribers' deliveries are parked as in a pause. Once the older claims have ended,
+//! everything that the subscribers have handled lies before the stream's end. The rebuild applies the stream up to there, and the
 //! parked deliveries follow.
 
 pub(super) mod page;
@@ -16,10 +16,11 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::delivery::{Delivery, ErasedSubscriber, Incoming, Outage, Registry};
+use crate::delivery::{Delivery, Incoming, Outage, Registry};
 use crate::nats::Broker;
 use crate::nats::stream::{Consumption, Stream};
-use crate::store::postgres::rebuild::apply::Applier;
+use crate::store::postgres::rebuild::apply::{Applier, Feed};
+use crate::store::postgres::rebuild::model::ReadModel;
 use crate::store::postgres::rebuild::run::{self, Run};
 use crate::store::postgres::{SqlInbox, lease};
 
@@ -52,19 +53,6 @@ pub(crate) struct Rebuilder {
     delivery: Delivery<SqlInbox>,
 }
 
-/// Why a subscriber cannot be rebuilt, if it cannot.
-pub(super) fn refusal(subscriber: &dyn ErasedSubscriber) -> Option<String> {
-    Some(match subscriber.publishes().names() {
-        _ if subscriber.call_permits().is_some() => "it calls another system, and would do so again".to_owned(),
-        Some(events) if !events.is_empty() => format!("it publishes {}, and would do so again", events.join(", ")),
-        _ if !subscriber.rebuilds() => {
-            "it has no reset hook; add `reset = FUNCTION`, or `REBUILDS` and `reset`".to_owned()
-        }
-        None => "it does not declare that it publishes nothing; add `publishes![]`".to_owned(),
-        Some(_) => return None,
-    })
-}
-
 impl Rebuilder {
     pub(crate) fn new(inbox: SqlInbox, registry: Registry, broker: &Arc<Broker>) -> Arc<Self> {
         let context = Arc::clone(&inbox.context);
@@ -83,32 +71,34 @@ impl Rebuilder {
 
     /// Works on recorded rebuilds until `soft` is cancelled.
     pub(crate) async fn run(self: Arc<Self>, soft: CancellationToken) {
-        let mut subscribers: Vec<_> = self.registry.iter().cloned().collect();
-        subscribers.retain(|subscriber| refusal(&**subscriber).is_none());
-        join_all(subscribers.iter().map(|subscriber| self.follow(subscriber, &soft)).collect::<Vec<_>>()).await;
+        let models = Vec::from_iter(ReadModel::all(&self.registry).filter(|model| model.refusal().is_none()));
+        join_all(models.iter().map(|model| self.follow(model, &soft)).collect::<Vec<_>>()).await;
         soft.cancelled().await;
     }
 
-    async fn follow(&self, subscriber: &Arc<dyn ErasedSubscriber>, soft: &CancellationToken) {
+    async fn follow(&self, model: &ReadModel, soft: &CancellationToken) {
         let context = &self.delivery.context;
         while !soft.is_cancelled() {
             let started = self.started.notified();
-            let worked = context.links.bound(self.work(subscriber, &soft.child_token())).await;
+            let worked = context.links.bound(self.work(model, &soft.child_token())).await;
             context.background.record(TASK_NAME, worked);
             soft.run_until_cancelled(tokio::time::timeout(POLL, started)).await;
         }
     }
 
-    /// Takes the next step of the subscriber's rebuild, if there is one and no other replica is at it.
-    async fn work(&self, subscriber: &Arc<dyn ErasedSubscriber>, stop: &CancellationToken) -> anyhow::Result<()> {
-        let Some(run) = Run::due(self.pool(), subscriber.name()).await? else { return Ok(()) };
-        let applier = Applier { inbox: self.delivery.inbox.clone(), subscriber: Arc::clone(subscriber), run };
+    /// Takes the next step of the read model's rebuild, if there is one and no other replica is at it.
+    async fn work(&self, model: &ReadModel, stop: &CancellationToken) -> anyhow::Result<()> {
+        let Some(run) = Run::due(self.pool(), model).await? else { return Ok(()) };
+        if !run.is_whole {
+            return Ok(run::start_over(self.pool(), model).await?);
+        }
+        let applier = Applier { inbox: self.delivery.inbox.clone(), model: model.clone(), run };
         let mut ended = Ok(());
         let step = async {
             ended =
                 if applier.run.is_reset { self.feed(&applier, stop).await } else { self.reset(&applier, stop).await };
         };
-        lease::hold_during(&applier.inbox, subscriber.name(), stop, step).await?;
+        lease::hold_during(&applier.inbox, model.leader(), stop, step).await?;
         if let Err(error) = &ended {
             applier.run.record_error(self.pool(), &format!("{error:#}"), false).await?;
         }
@@ -136,9 +126,11 @@ impl Rebuilder {
 
     /// Applies one page while it reads the next, until the rebuild is finished, paused or replaced.
     async fn feed(&self, applier: &Applier, stop: &CancellationToken) -> anyhow::Result<()> {
-        let (run, filter) = (&applier.run, page::filter(&applier.subscriber.event_type()));
-        let read = |from: u64| page::read(&self.stream, &filter, from..run.last_sequence + 1);
-        let lanes_max = (self.pool().options().get_max_connections() / 4).clamp(1, LANES_MAX);
+        let (run, events) = (&applier.run, applier.model.events());
+        let read = |from: u64| page::read(&self.stream, &events, from..run.last_sequence + 1);
+        // Events of different types may meet in one row although their keys differ, as those of an order and of its lines do.
+        let lanes_max = if events.len() > 1 { 1 } else { LANES_MAX };
+        let lanes_max = (self.pool().options().get_max_connections() / 4).clamp(1, lanes_max);
         let (mut page, mut serial_pages) = (read(run.next_sequence).await?, 0_u32);
         loop {
             let lanes = self.lanes(applier, page.events, if serial_pages > 0 { 1 } else { lanes_max }).await?;
@@ -147,13 +139,13 @@ impl Rebuilder {
             let has_failed = applied.into_iter().collect::<Result<Vec<bool>, _>>()?.contains(&false);
             serial_pages = if has_failed { AFTER_FAILURE } else { serial_pages.saturating_sub(1) };
             if self.is_stream_replaced(run).await? {
-                return Ok(run.start_over(self.pool()).await?);
+                return Ok(run::start_over(self.pool(), &applier.model).await?);
             }
             if stop.is_cancelled() || !run.advance(self.pool(), page.next).await? {
                 return Ok(());
             }
             if page.next > run.last_sequence {
-                tracing::info!(subscriber = applier.subscriber.name(), "the rebuild has finished");
+                tracing::info!(subscriber = applier.model.name, "the rebuild has finished");
                 return Ok(());
             }
             page = following?;
@@ -170,19 +162,16 @@ impl Rebuilder {
     }
 
     /// Splits the events that the consumer would deliver into lanes, so that each key stays in one.
-    async fn lanes(
-        &self,
-        applier: &Applier,
-        events: Vec<Incoming>,
-        count: u32,
-    ) -> Result<Vec<Vec<Arc<Incoming>>>, Outage> {
-        let (versions, hasher) = (applier.subscriber.reads(), RandomState::new());
-        let mut lanes = vec![Vec::new(); count as usize];
-        for event in events {
-            if event.subject_type().is_some_and(|version| versions.contains(&version)) {
-                let recorded = self.delivery.as_recorded(applier.subscriber.name(), &event).await?;
-                let lane = hasher.hash_one(event.key()) % u64::from(count);
-                lanes[lane as usize].push(recorded.unwrap_or_else(|| Arc::new(event)));
+    async fn lanes(&self, applier: &Applier, events: Vec<Incoming>, count: u32) -> Result<Vec<Vec<Feed>>, Outage> {
+        let readers = Vec::from_iter(applier.model.subscribers.iter().map(|it| (it, it.reads())));
+        let (mut lanes, hasher) = (vec![Vec::new(); count as usize], RandomState::new());
+        for event in events.into_iter().map(Arc::new) {
+            let lane = &mut lanes[(hasher.hash_one(event.key()) % u64::from(count)) as usize];
+            for (subscriber, versions) in &readers {
+                if event.subject_type().is_some_and(|version| versions.contains(&version)) {
+                    let recorded = self.delivery.as_recorded(subscriber.name(), &event).await?;
+                    lane.push((Arc::clone(subscriber), recorded.unwrap_or_else(|| Arc::clone(&event))));
+                }
             }
         }
         Ok(lanes)
@@ -190,7 +179,7 @@ impl Rebuilder {
 }
 
 /// Applies events in their order. Returns false if a shared transaction failed.
-async fn apply_lane(applier: &Applier, mut events: &[Arc<Incoming>], stop: &CancellationToken) -> Result<bool, Outage> {
+async fn apply_lane(applier: &Applier, mut events: &[Feed], stop: &CancellationToken) -> Result<bool, Outage> {
     let (mut size, mut went_well) = (FIRST_BATCH, true);
     while !events.is_empty() && !stop.is_cancelled() {
         let (begun, (batch, rest)) = (Instant::now(), events.split_at(size.min(events.len())));

@@ -7,8 +7,9 @@ use envelope::json::Json;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The largest state, as JSON. Every step reads and writes all of it, and tools fetch several in one message.
-const STATE_BYTES_MAX: usize = 64 * 1024;
+/// The largest state, as JSON. Every step reads and writes all of it, and tools fetch several in one message. Two
+/// joins of 1,000 UUIDs fit.
+const STATE_BYTES_MAX: usize = 128 * 1024;
 
 /// Why a state cannot be read or stored.
 #[derive(Debug, thiserror::Error)]

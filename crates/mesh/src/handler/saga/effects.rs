@@ -44,6 +44,11 @@ impl Effects {
         }
     }
 
+    /// Publishes each event, such as one for each part of a [`Join`](crate::Join).
+    pub fn publish_all(&mut self, events: impl IntoIterator<Item: Event>) {
+        events.into_iter().for_each(|event| self.publish(event));
+    }
+
     /// Publishes an event later, as [`Tx::schedule`] does. If it has the saga's key, a later step that ends the saga cancels it.
     pub fn schedule(&mut self, event: impl Event, due: impl Into<Due>) {
         self.list.push(Effect::Schedule(Box::new(event), due.into()));

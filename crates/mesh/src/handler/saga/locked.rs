@@ -1,7 +1,6 @@
 //! The states that a transaction has locked, from loading to saving.
 
 use std::collections::BTreeMap;
-use std::marker::PhantomData;
 
 use anyhow::{Context, anyhow};
 use envelope::{KEY_BYTES_MAX, Metadata};
@@ -16,18 +15,19 @@ use crate::handler::failure::Failure;
 
 /// Locked states. Each step calls [`Locked::take`] and then [`Locked::put`]; several may do so for one key.
 pub(super) struct Locked<S> {
-    entries: BTreeMap<String, Entry>,
+    entries: BTreeMap<String, Entry<S>>,
     /// See [`Changes::found`].
     found: Vec<(Uuid, Row)>,
     /// The keys whose sagas these steps have ended.
     ended: Vec<String>,
     /// The events whose steps ran at or after an end, which does not cancel what they have scheduled.
     spared: Vec<Uuid>,
-    saga: PhantomData<S>,
 }
 
-struct Entry {
+struct Entry<S> {
     row: Row,
+    /// The state that the last step left, which saves the next one decoding it.
+    decoded: Option<S>,
     has_ended: bool,
 }
 
@@ -37,12 +37,16 @@ impl<S: Saga> Locked<S> {
             return Err(Failure::Reject(anyhow!("saga {}: a key has 1 to {KEY_BYTES_MAX} bytes", S::NAME)));
         }
         let rows = table::lock(db, S::NAME, keys).await?;
-        let entries = rows.into_iter().map(|row| (row.key.clone(), Entry { row, has_ended: false })).collect();
-        Ok(Self { entries, found: Vec::new(), ended: Vec::new(), spared: Vec::new(), saga: PhantomData })
+        let entries =
+            rows.into_iter().map(|row| (row.key.clone(), Entry { row, decoded: None, has_ended: false })).collect();
+        Ok(Self { entries, found: Vec::new(), ended: Vec::new(), spared: Vec::new() })
     }
 
     pub(super) fn take(&mut self, key: &str) -> Result<S, Failure> {
-        let Entry { row, has_ended } = self.entries.get_mut(key).context("the saga's state was not locked")?;
+        let Entry { row, decoded, has_ended } = self.entries.get_mut(key).context("the saga's state was not locked")?;
+        if let Some(state) = decoded.take() {
+            return Ok(state);
+        }
         let decoded = row.state.as_ref().map(|json| codec::decode(json, row.version, S::VERSION, S::UPCASTS));
         let state: S = decoded.transpose().map_err(|error| failure(S::NAME, key, error))?.unwrap_or_default();
         *has_ended = state.has_ended();
@@ -51,7 +55,7 @@ impl<S: Saga> Locked<S> {
 
     /// Accepts the state that the step for `event` left. Returns whether it differs from the stored one.
     pub(super) fn put(&mut self, key: &str, event: &Metadata, state: &S) -> Result<bool, Failure> {
-        let Entry { row, has_ended } = self.entries.get_mut(key).context("the saga's state was not locked")?;
+        let Entry { row, decoded, has_ended } = self.entries.get_mut(key).context("the saga's state was not locked")?;
         let (json, state) = codec::encode(state).map_err(|error| failure(S::NAME, key, error))?;
         // An event that the saga ignores must not leave a state behind, which would never end.
         let is_blank = row.state.is_none() && serde_json::to_string(&S::default()).is_ok_and(|blank| blank == json);
@@ -60,6 +64,7 @@ impl<S: Saga> Locked<S> {
         let new = Row { key: key.to_owned(), state: json, version: S::VERSION.into(), steps: row.steps + 1 };
         self.found.push((event.occurrence(), std::mem::replace(row, new)));
         let had_ended = std::mem::replace(has_ended, state.has_ended());
+        *decoded = Some(state);
         if *has_ended && !had_ended {
             self.ended.push(key.to_owned());
         }

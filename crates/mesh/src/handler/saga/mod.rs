@@ -5,6 +5,7 @@
 pub(crate) mod codec;
 pub(crate) mod definition;
 pub(crate) mod effects;
+pub(crate) mod join;
 mod locked;
 pub(crate) mod outline;
 pub(crate) mod subscribers;

@@ -13,29 +13,21 @@ struct ReportRequested {
     report_id: Uuid,
 }
 
-struct RequestReport;
+#[operation("request-report", publishes![ReportRequested], context = tenant, outcome = report)]
+async fn request_report(tx: &mut Tx) -> Result<Reply, Problem> {
+    let report_id = tx.derive_id("report");
+    tx.publish(&ReportRequested { report_id })?;
+    Ok(Reply::accepted(&report_id).awaiting(report_id))
+}
 
-impl Operation for RequestReport {
-    const NAME: &'static str = "request-report";
-    const PUBLISHES: Publishes = publishes![ReportRequested];
-    type Path = ();
-    type Body = NoBody;
+fn tenant(request: &RequestHead) -> Result<FlowContext, Problem> {
+    Ok(FlowContext::new().with(TENANT, &request.header("x-tenant")?)?)
+}
 
-    fn context(&self, request: &RequestHead) -> Result<FlowContext, Problem> {
-        Ok(FlowContext::new().with(TENANT, &request.header("x-tenant")?)?)
-    }
-
-    async fn execute(&self, tx: &mut Tx, (): (), _: NoBody) -> Result<Reply, Problem> {
-        let report_id = tx.derive_id("report");
-        tx.publish(&ReportRequested { report_id })?;
-        Ok(Reply::accepted(&report_id).awaiting(report_id))
-    }
-
-    async fn outcome(&self, tx: &mut Tx, report_id: &str) -> Result<Option<Reply>, Problem> {
-        enter_tenant(tx).await?;
-        let report = sqlx::query_scalar("select body from report where report_id = $1::uuid").bind(report_id);
-        Ok(report.fetch_optional(&mut **tx).await?.map(|body: String| Reply::ok(&body)))
-    }
+async fn report(tx: &mut Tx, report_id: &str) -> Result<Option<Reply>, Problem> {
+    enter_tenant(tx).await?;
+    let report = sqlx::query_scalar("select body from report where report_id = $1::uuid").bind(report_id);
+    Ok(report.fetch_optional(&mut **tx).await?.map(|body: String| Reply::ok(&body)))
 }
 
 #[subscriber("write-report", publishes![])]

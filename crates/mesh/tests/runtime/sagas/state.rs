@@ -71,11 +71,11 @@ async fn a_state_that_is_unreadable_or_too_large_is_a_dead_letter_with_the_cause
     assert!(rejection(&bed, added(3, &"k".repeat(129), "x")).await.ends_with("a key has 1 to 128 bytes"));
 
     // `{"text":""}` has 11 bytes.
-    for bytes in [32_768, 32_768 - 11] {
+    for bytes in [32_768, 32_768, 32_768, 32_768 - 11] {
         assert_eq!(verdict(&bed, added(4, "c", &"x".repeat(bytes))).await, Verdict::Handled);
     }
-    assert!(rejection(&bed, added(4, "c", "x")).await.ends_with("has 65537 bytes, and the limit is 65536"));
-    assert_eq!(bed.published::<Summed>().await.unwrap().len(), 2);
+    assert!(rejection(&bed, added(4, "c", "x")).await.ends_with("has 131073 bytes, and the limit is 131072"));
+    assert_eq!(bed.published::<Summed>().await.unwrap().len(), 4);
 
     assert_eq!(verdict(&bed, added(5, "ignored", "")).await, Verdict::NoEffect("state_unchanged"));
     assert_eq!(count(bed.pool(), "select count(*) from mesh.saga_state").await, 3);

@@ -16,7 +16,7 @@ use crate::commands::sync::sample;
 use crate::project::Project;
 
 /// Names that a saga's file uses.
-const IMPORTED: [&str; 4] = ["Default", "Duration", "Effects", "Saga"];
+const IMPORTED: [&str; 6] = ["Decision", "Default", "Duration", "Effects", "Join", "Saga"];
 /// The generated test delivers the parts in every order.
 const PARTS_MAX: usize = 8;
 
@@ -110,17 +110,17 @@ impl NewSaga {
             events.iter().map(filled).collect()
         };
         let Key { ident, rust_type, .. } = key;
-        let revocation = "            effects.publish_if(self.{{part}}, events::{{Revoked}} { {{key}} });\n";
+        let revocation =
+            "        effects.publish_if(decision.undoes(\"{{part}}\"), events::{{Revoked}} { {{key}} });\n";
         let sample = "        let {{part}}: events::{{Part}} = serde_json::from_str({{sample}}).unwrap();\n";
         fill(
             template!("service/saga.rs.in"),
             &[
-                ("fields", &each(parts, "    {{part}}: bool,\n")),
+                ("names", each(parts, "\"{{part}}\", ").trim_end_matches(", ")),
                 ("steps", &each(parts, template!("service/saga_step.rs.in"))),
-                ("failures", &each(failures, "events::{{Part}}, ")),
+                ("failures", &each(failures, "events::{{Part}} | ")),
                 ("revoked", &each(parts, ", events::{{Revoked}}")),
                 ("revocations", &each(parts, revocation)),
-                ("all", &each(parts, " && self.{{part}}")),
                 ("samples", &each(parts, sample)),
                 ("sample_list", &each(parts, "&{{part}}, ")),
                 ("Start", &start.camel),

@@ -46,7 +46,17 @@ pub(crate) struct Arguments {
     dry_run: bool,
 }
 
-type Previewed = Received<Reply<PreviewWithGaps>>;
+/// The reply to `rebuild.preview`.
+#[derive(Debug, serde::Deserialize)]
+struct Plan {
+    #[serde(flatten)]
+    messages: PreviewWithGaps,
+    /// The subscribers that the rebuild feeds. An older release feeds the named one only, and lists none.
+    #[serde(default)]
+    subscribers: Vec<String>,
+}
+
+type Previewed = Received<Reply<Plan>>;
 type Shown = Received<Reply<Rebuild>>;
 
 impl Arguments {
@@ -59,8 +69,9 @@ impl Arguments {
             return Ok(Outcome::Yes);
         }
         say(&preview);
-        let is_running = preview.content.preview.latest.as_ref().is_some_and(|latest| latest.state.is_running());
-        if (self.restart || !is_running) && !self.start(broker, &preview.content).await? {
+        let is_running =
+            preview.content.messages.preview.latest.as_ref().is_some_and(|latest| latest.state.is_running());
+        if (self.restart || !is_running) && !self.start(broker, &preview.content.messages).await? {
             say("nothing was done");
             return Ok(Outcome::No);
         }
@@ -126,7 +137,14 @@ impl Arguments {
 
 impl fmt::Display for Previewed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Preview { event, messages, other_versions, lost, reaches_back_to, latest } = &self.content.preview;
+        let Preview { event, messages, other_versions, lost, reaches_back_to, latest } = &self.content.messages.preview;
+        if let together @ [_, _, ..] = &self.content.subscribers[..] {
+            writeln!(
+                f,
+                "these subscribers fill one read model, and are rebuilt together: {}",
+                Escaped(&together.join(", "))
+            )?;
+        }
         write!(f, "the stream holds {messages} messages of {event}")?;
         if *other_versions > 0 {
             write!(f, "\n{other_versions} more are left out: the subscriber does not read their major version")?;
@@ -135,7 +153,7 @@ impl fmt::Display for Previewed {
             write!(f, "\nthe stream no longer reaches back to its start: its first {lost} messages are gone")?;
             reaches_back_to.iter().try_for_each(|time| write!(f, ", and it begins at {time}"))?;
         }
-        match self.content.gaps {
+        match self.content.messages.gaps {
             None => write!(f, "\nthe service's release cannot tell whether any were erased")?,
             Some(Gaps { erased, unknown }) => {
                 if erased > 0 {
@@ -167,7 +185,7 @@ impl fmt::Display for Shown {
             }
             _ => write!(
                 f,
-                "rebuild {run} waits, because the subscriber is paused: `meshctl subscribers resume` continues it"
+                "rebuild {run} waits, because a subscriber is paused: `meshctl subscribers resume` continues it"
             ),
         }
     }

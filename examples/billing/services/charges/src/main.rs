@@ -9,7 +9,7 @@ use sqlx::migrate::Migrator;
 #[tokio::main]
 async fn main() -> std::process::ExitCode {
     Service::new("charges", env!("CARGO_PKG_VERSION"), Migrator::DEFAULT)
-        .subscribe_call(charge_card::ChargeCard::default())
+        .subscribe_call(charge_card::ChargeCard(reqwest::Client::new()))
         .post("/subscriptions/{id}/card", webhooks::NoteCard)
         .post("/invoices/{id}/transfer", webhooks::NoteTransfer)
         .flow(billing::transfer_flow())

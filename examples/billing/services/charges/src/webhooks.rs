@@ -1,37 +1,20 @@
 //! The notifications of the gateway and the bank.
 
 use billing::{CardVerified, TransferReceived};
+use mesh::http::Path;
 use mesh::prelude::*;
 use uuid::Uuid;
 
 /// The customer has entered a card at the gateway.
-pub(crate) struct NoteCard;
-
-impl Operation for NoteCard {
-    const NAME: &'static str = "note-card";
-    const PUBLISHES: Publishes = publishes![CardVerified];
-    const ONLY_PUBLISHES: bool = true;
-    type Path = Uuid;
-    type Body = NoBody;
-
-    async fn execute(&self, tx: &mut Tx, subscription_id: Uuid, _body: NoBody) -> Result<Reply, Problem> {
-        tx.publish(&CardVerified { subscription_id })?;
-        Ok(Reply::no_content())
-    }
+#[operation("note-card", publishes![CardVerified], only_publishes = true)]
+pub(crate) async fn note_card(tx: &mut Tx, Path(subscription_id): Path<Uuid>) -> Result<Reply, Problem> {
+    tx.publish(&CardVerified { subscription_id })?;
+    Ok(Reply::no_content())
 }
 
 /// The customer has paid an invoice by bank transfer.
-pub(crate) struct NoteTransfer;
-
-impl Operation for NoteTransfer {
-    const NAME: &'static str = "note-transfer";
-    const PUBLISHES: Publishes = publishes![TransferReceived];
-    const ONLY_PUBLISHES: bool = true;
-    type Path = Uuid;
-    type Body = NoBody;
-
-    async fn execute(&self, tx: &mut Tx, invoice_id: Uuid, _body: NoBody) -> Result<Reply, Problem> {
-        tx.publish(&TransferReceived { invoice_id })?;
-        Ok(Reply::no_content())
-    }
+#[operation("note-transfer", publishes![TransferReceived], only_publishes = true)]
+pub(crate) async fn note_transfer(tx: &mut Tx, Path(invoice_id): Path<Uuid>) -> Result<Reply, Problem> {
+    tx.publish(&TransferReceived { invoice_id })?;
+    Ok(Reply::no_content())
 }

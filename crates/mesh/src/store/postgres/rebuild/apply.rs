@@ -1,4 +1,4 @@
-//! Runs a subscriber's reset hook and its handler for a rebuild.
+//! Runs a read model's reset hooks and its handlers for a rebuild.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::RangeInclusive;
@@ -10,6 +10,7 @@ use time::OffsetDateTime;
 use tracing::Span;
 use uuid::Uuid;
 
+use super::model::ReadModel;
 use super::run::Run;
 use crate::delivery::execution::isolated;
 use crate::delivery::{DeadReason, Ended, ErasedSubscriber, Incoming, Outage, Outcome, ParkReason, Unit, Verdict};
@@ -23,23 +24,26 @@ use crate::store::postgres::{SqlInbox, dead_letter};
 /// The time for one transaction. The hook may delete millions of rows; handlers also have their own timeouts.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
-/// One run of one subscriber's rebuild.
+/// An event, with the subscriber that it is applied to.
+pub(crate) type Feed = (Arc<dyn ErasedSubscriber>, Arc<Incoming>);
+
+/// One run of one read model's rebuild.
 #[derive(Clone)]
 pub(crate) struct Applier {
     pub(crate) inbox: SqlInbox,
-    pub(crate) subscriber: Arc<dyn ErasedSubscriber>,
+    pub(crate) model: ReadModel,
     pub(crate) run: Run,
 }
 
 /// The content of one transaction.
 enum Work {
     Reset(OffsetDateTime, RangeInclusive<u64>),
-    Apply(Vec<Arc<Incoming>>),
-    SetAside(Arc<Incoming>, Outcome),
+    Apply(Vec<Feed>),
+    SetAside(Feed, Outcome),
 }
 
 impl Applier {
-    /// Runs the hook, and records with the same commit which `sequences` are to be applied. The inner error is the hook's.
+    /// Runs the hooks, and records with the same commit which `sequences` are to be applied. The inner error is a hook's.
     pub(crate) async fn reset(
         &self,
         stream_created: OffsetDateTime,
@@ -50,20 +54,21 @@ impl Applier {
 
     /// Applies events with one commit, in their order within each key. Returns false if that failed and they ran one by one. An
     /// event that fails alone becomes a dead letter, and gets its retries after the rebuild.
-    pub(crate) async fn apply(&self, events: &[Arc<Incoming>]) -> Result<bool, Outage> {
-        if self.subscriber.shares_transactions() && self.commit(Work::Apply(events.to_vec())).await?.is_ok() {
+    pub(crate) async fn apply(&self, events: &[Feed]) -> Result<bool, Outage> {
+        let is_shared = events.iter().all(|(subscriber, _)| subscriber.shares_transactions());
+        if is_shared && self.commit(Work::Apply(events.to_vec())).await?.is_ok() {
             return Ok(true);
         }
         for event in events {
-            let outcome = match self.commit(Work::Apply(vec![Arc::clone(event)])).await? {
+            let outcome = match self.commit(Work::Apply(vec![event.clone()])).await? {
                 Ok(()) => continue,
                 Err(failure @ Failure::Reject(_)) => Outcome::Dead(DeadReason::Rejected, failure.to_string()),
                 Err(failure) => Outcome::Postponed(failure.requested_delay().unwrap_or_default(), failure.to_string()),
             };
-            let set_aside = self.commit(Work::SetAside(Arc::clone(event), outcome)).await?;
+            let set_aside = self.commit(Work::SetAside(event.clone(), outcome)).await?;
             set_aside.map_err(|failure| Outage(failure.to_string()))?;
         }
-        Ok(!self.subscriber.shares_transactions())
+        Ok(!is_shared)
     }
 
     async fn commit(&self, work: Work) -> Result<Result<(), Failure>, Outage> {
@@ -85,11 +90,11 @@ impl Applier {
         let begun = match &work {
             Work::Apply(events) if events.len() > 1 => Tx::begin_shared(database, context).await,
             // Work that runs alone waits for its locks.
-            _ => Tx::begin_root(database, context, self.subscriber.name(), context.clock.draw_id()).await,
+            _ => Tx::begin_root(database, context, self.model.leader(), context.clock.draw_id()).await,
         };
         let mut tx = begun.map_err(|error| Failure::Outage(error.into()))?;
         let done = match work {
-            Work::Reset(created, sequences) => self.run_hook(&mut tx, created, sequences).await,
+            Work::Reset(created, sequences) => self.run_hooks(&mut tx, created, sequences).await,
             Work::Apply(events) => self.run_unblocked(&mut tx, events).await,
             Work::SetAside(event, outcome) => match self.claim(&mut tx, vec![event]).await?.pop() {
                 Some(event) => self.set_aside(&mut tx, &[(event, outcome)]).await,
@@ -104,18 +109,29 @@ impl Applier {
         done
     }
 
-    async fn run_hook(
+    async fn run_hooks(
         &self,
         tx: &mut Tx,
         created: OffsetDateTime,
         sequences: RangeInclusive<u64>,
     ) -> Result<(), Failure> {
-        let begin_feeding = sqlx::query!("update mesh.rebuild
-             set state = 'feeding', is_incomplete = true, stream_created = $3, first_sequence = $4, next_sequence = $4, last_sequence = $5,
-                 set_aside = 0, error = null
-             where subscriber = $1 and run = $2 and state = 'resetting'", self.subscriber.name(), self.run.number, created, sequences.start().cast_signed(), sequences.end().cast_signed(),);
-        if begin_feeding.execute(&mut **tx).await?.rows_affected() == 1 {
-            self.subscriber.reset(tx).await?;
+        let begin_feeding = sqlx::query!(
+            r#"
+            update mesh.rebuild
+            set state = 'feeding', is_incomplete = true, stream_created = $3, first_sequence = $4, next_sequence = $4, last_sequence = $5,
+                set_aside = 0, error = null
+            where subscriber = any ($1) and run = $2 and state = 'resetting'
+            "#,
+            &self.model.names,
+            self.run.number,
+            created,
+            sequences.start().cast_signed(),
+            sequences.end().cast_signed(),
+        );
+        if begin_feeding.execute(&mut **tx).await?.rows_affected() > 0 {
+            for subscriber in self.model.subscribers.iter().filter(|subscriber| subscriber.rebuilds()) {
+                subscriber.reset(tx).await?;
+            }
         }
         refuse_published(tx)
     }
@@ -123,116 +139,86 @@ impl Applier {
     /// Returns the events that this run has not applied yet. Of two copies, the first counts.
     ///
     /// A run that has ended or was replaced claims nothing. Dead letters are left to a redrive, and discarded events stay discarded.
-    async fn claim(&self, tx: &mut Tx, mut events: Vec<Arc<Incoming>>) -> sqlx::Result<Vec<Arc<Incoming>>> {
-        let (ids, contents): (Vec<Uuid>, Vec<i64>) = events.iter().map(|event| (event.id(), event.content().0)).unzip();
-        let claim = sqlx::query_scalar!(
-            "insert into mesh.inbox as i (event_id, subscriber, content, rebuild)
-             select distinct on (c.event_id) c.event_id, $1::text, c.content, $2::integer
-             from unnest($3::uuid[], $4::bigint[]) as c (event_id, content)
-             where exists (select from mesh.rebuild where subscriber = $1 and run = $2 and state = 'feeding')
-             order by c.event_id
-             on conflict (event_id, subscriber) do update set rebuild = $2
-             where coalesce(i.rebuild, 0) < $2 and i.no_effect is distinct from 'dead_letter'
-             returning event_id",
-            self.subscriber.name(),
+    async fn claim(&self, tx: &mut Tx, mut events: Vec<Feed>) -> sqlx::Result<Vec<Feed>> {
+        let (subscribers, ids, contents): (Vec<&str>, Vec<Uuid>, Vec<i64>) =
+            events.iter().map(|(subscriber, event)| (subscriber.name(), event.id(), event.content().0)).collect();
+        let claim = sqlx::query!(
+            r#"
+            insert into mesh.inbox as i (event_id, subscriber, content, rebuild)
+            select distinct on (c.event_id, c.subscriber) c.event_id, c.subscriber, c.content, $2::integer
+            from unnest($1::text[], $3::uuid[], $4::bigint[]) as c (subscriber, event_id, content)
+            where c.subscriber in (select subscriber from mesh.rebuild where run = $2 and state = 'feeding')
+            order by c.event_id, c.subscriber
+            on conflict (event_id, subscriber) do update set rebuild = $2
+            where coalesce(i.rebuild, 0) < $2 and i.no_effect is distinct from 'dead_letter'
+            returning event_id, subscriber
+            "#,
+            &subscribers as &[&str],
             self.run.number,
             &ids,
             &contents,
         );
-        let mut claimed: HashSet<Uuid> = claim.fetch_all(&mut **tx).await?.into_iter().collect();
-        events.retain(|event| claimed.remove(&event.id()));
+        let claimed = claim.fetch_all(&mut **tx).await?;
+        let mut claimed: HashSet<_> = claimed.iter().map(|row| (row.subscriber.as_str(), row.event_id)).collect();
+        events.retain(|(subscriber, event)| claimed.remove(&(subscriber.name(), event.id())));
         Ok(events)
     }
 
-    /// Handles the events, and parks those that follow a dead letter of their key.
-    async fn run_unblocked(&self, tx: &mut Tx, events: Vec<Arc<Incoming>>) -> Result<(), Failure> {
+    /// Handles the events, and parks those that follow a dead letter of their subscriber and key.
+    async fn run_unblocked(&self, tx: &mut Tx, events: Vec<Feed>) -> Result<(), Failure> {
         let events = self.claim(tx, events).await?;
-        let keys: Vec<String> = events.iter().map(|event| event.key().to_owned()).collect();
+        let (subscribers, keys): (Vec<&str>, Vec<&str>) =
+            events.iter().map(|(subscriber, event)| (subscriber.name(), event.key())).unzip();
         // The first dead letter of each of these keys.
         let select = sqlx::query!(
             r#"
-            select k.key as "key!", d.stream_sequence as "sequence!", d.event_id as "event_id!"
-            from unnest($2::text[]) as k (key)
+            select k.subscriber as "subscriber!", k.key as "key!", d.stream_sequence as "sequence!", d.event_id as "event_id!"
+            from unnest($1::text[], $2::text[]) as k (subscriber, key)
             cross join lateral (select stream_sequence, event_id from mesh.dead_letter
-                                where subscriber = $1 and partition_key = k.key and state <> 'discarded'
+                                where subscriber = k.subscriber and partition_key = k.key and state <> 'discarded'
                                 order by stream_sequence, id limit 1) d
             "#,
-            self.subscriber.name(),
-            &keys,
+            &subscribers as &[&str],
+            &keys as &[&str],
         );
         let blocking = select.fetch_all(&mut **tx).await?;
         let (mut free, mut blocked) = (Vec::new(), Vec::new());
-        for event in events {
-            let first = blocking.iter().find(|first| first.key == event.key());
-            match first
-                .filter(|first| first.sequence.unsigned_abs() <= event.stream_sequence())
-                .map(|first| first.event_id)
-            {
-                Some(earlier) => {
-                    let detail = format!("{earlier} of the same key is kept as a dead letter");
-                    blocked.push((event, Outcome::Parked(ParkReason::Behind(earlier), detail)));
+        for (subscriber, event) in events {
+            let first = blocking.iter().find(|first| first.subscriber == subscriber.name() && first.key == event.key());
+            match first.filter(|first| first.sequence.unsigned_abs() <= event.stream_sequence()) {
+                Some(first) => {
+                    let detail = format!("{} of the same key is kept as a dead letter", first.event_id);
+                    blocked.push(((subscriber, event), Outcome::Parked(ParkReason::Behind(first.event_id), detail)));
                 }
-                None => free.push(event),
+                None => free.push((subscriber, event)),
             }
         }
         self.set_aside(tx, &blocked).await?;
-        for round in self.rounds(free) {
-            self.run_handlers(tx, &round).await?;
-        }
-        Ok(())
-    }
-
-    /// A batch handler gets each key at most once in a call, so a key's nth event goes into the nth round.
-    fn rounds(&self, events: Vec<Arc<Incoming>>) -> Vec<Vec<Unit>> {
-        let (mut rounds, mut seen) = (Vec::<Vec<Unit>>::new(), HashMap::<String, usize>::new());
-        for incoming in events {
-            let round = match self.subscriber.takes_batches() {
-                true => *seen.entry(incoming.key().to_owned()).and_modify(|round| *round += 1).or_default(),
-                false => 0,
-            };
-            rounds.resize_with(rounds.len().max(round + 1), Vec::new);
-            rounds[round].push(Unit { subscriber: Arc::clone(&self.subscriber), incoming, span: Span::none() });
-        }
-        rounds
-    }
-
-    async fn run_handlers(&self, tx: &mut Tx, units: &[Unit]) -> Result<(), Failure> {
-        let parts = parts(units, &vec![true; units.len()]);
-        if parts.iter().map(|part| part.units.len()).sum::<usize>() < units.len() {
-            // An event that cannot be decoded was left out. Decode again for the error.
-            for unit in units {
-                Arc::clone(&self.subscriber).prepare(&unit.incoming, 1).or_reject()?;
-            }
-        }
-        for part in parts {
-            batch::run(tx, part, units, Undo::All).await.map_err(|broken| match broken {
-                Broken::Failed(failure) => failure,
-                Broken::Database(error) => error.into(),
-                Broken::TimedOut(_) => broken.into(),
-            })?;
-            refuse_published(tx)?;
+        let stretches = free.chunk_by(|(one, _), (next, _)| one.name() == next.name());
+        for round in Vec::from_iter(stretches.flat_map(rounds)) {
+            run_handlers(tx, &round).await?;
         }
         Ok(())
     }
 
     /// Turns claimed events into dead letters.
-    async fn set_aside(&self, tx: &mut Tx, events: &[(Arc<Incoming>, Outcome)]) -> Result<(), Failure> {
-        for (event, outcome) in events {
+    async fn set_aside(&self, tx: &mut Tx, events: &[(Feed, Outcome)]) -> Result<(), Failure> {
+        for ((subscriber, event), outcome) in events {
             let unclaim = sqlx::query!(
                 "delete from mesh.inbox where subscriber = $1 and rebuild = $2 and event_id = $3",
-                self.subscriber.name(),
+                subscriber.name(),
                 self.run.number,
                 event.id(),
             );
             unclaim.execute(&mut **tx).await?;
             let event_type = event.event_type_text();
-            let letter = outcome.letter(self.subscriber.name(), event, &event_type, 0, self.inbox.context.build);
+            let letter = outcome.letter(subscriber.name(), event, &event_type, 0, self.inbox.context.build);
             dead_letter::insert(&mut **tx, &letter).await?;
         }
         if !events.is_empty() {
             let count = sqlx::query!(
                 "update mesh.rebuild set set_aside = set_aside + $3 where subscriber = $1 and run = $2",
-                self.subscriber.name(),
+                self.model.leader(),
                 self.run.number,
                 i64::try_from(events.len())?,
             );
@@ -240,6 +226,39 @@ impl Applier {
         }
         Ok(())
     }
+}
+
+/// Splits events of one subscriber. A batch handler gets each key at most once in a call, so a key's nth event goes into the nth round.
+fn rounds(events: &[Feed]) -> Vec<Vec<Unit>> {
+    let (mut rounds, mut seen) = (Vec::<Vec<Unit>>::new(), HashMap::<String, usize>::new());
+    for (subscriber, incoming) in events.iter().cloned() {
+        let round = match subscriber.takes_batches() {
+            true => *seen.entry(incoming.key().to_owned()).and_modify(|round| *round += 1).or_default(),
+            false => 0,
+        };
+        rounds.resize_with(rounds.len().max(round + 1), Vec::new);
+        rounds[round].push(Unit { subscriber, incoming, span: Span::none() });
+    }
+    rounds
+}
+
+async fn run_handlers(tx: &mut Tx, units: &[Unit]) -> Result<(), Failure> {
+    let parts = parts(units, &vec![true; units.len()]);
+    if parts.iter().map(|part| part.units.len()).sum::<usize>() < units.len() {
+        // An event that cannot be decoded was left out. Decode again for the error.
+        for unit in units {
+            Arc::clone(&unit.subscriber).prepare(&unit.incoming, 1).or_reject()?;
+        }
+    }
+    for part in parts {
+        batch::run(tx, part, units, Undo::All).await.map_err(|broken| match broken {
+            Broken::Failed(failure) => failure,
+            Broken::Database(error) => error.into(),
+            Broken::TimedOut(_) => broken.into(),
+        })?;
+        refuse_published(tx)?;
+    }
+    Ok(())
 }
 
 /// Catches a handler that publishes despite its declaration.

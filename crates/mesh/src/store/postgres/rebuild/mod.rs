@@ -5,4 +5,5 @@
 //! is killed and however often the stream holds the event.
 
 pub(crate) mod apply;
+pub(crate) mod model;
 pub(crate) mod run;

@@ -1,45 +1,60 @@
-//! A rebuild's row in `mesh.rebuild`, and its changes of state.
+//! A rebuild's rows in `mesh.rebuild`, and their changes of state. Each subscriber of the read model has one, since claims look
+//! for their own, and every statement changes them together.
 
-use control::rebuild::{Rebuild, StartRequest};
+use control::rebuild::Rebuild;
 use sqlx::PgPool;
 use sqlx::types::Json;
 use time::OffsetDateTime;
 
+use super::model::ReadModel;
 use crate::store::operation::sanitize_reason;
 
 /// A rebuild that has work to do.
 #[derive(Debug, Clone)]
 pub(crate) struct Run {
-    subscriber: String,
+    subscribers: Vec<String>,
     pub(super) number: i32,
+    /// False if a subscriber has joined the read model since the run was recorded.
+    pub(crate) is_whole: bool,
     pub(crate) is_reset: bool,
     pub(crate) stream_created: Option<OffsetDateTime>,
     pub(crate) next_sequence: u64,
     pub(crate) last_sequence: u64,
 }
 
-/// The subscriber's latest rebuild.
-pub(crate) async fn show(pool: &PgPool, subscriber: &str) -> sqlx::Result<Option<Rebuild>> {
+/// The read model's latest rebuild.
+pub(crate) async fn show(pool: &PgPool, model: &ReadModel) -> sqlx::Result<Option<Rebuild>> {
     let select = sqlx::query_scalar!(
         r#"
         select json_build_object(
-            'run', run, 'state', state, 'requested_by', requested_by, 'reason', reason, 'set_aside', set_aside, 'error', error,
+            'run', run, 'state', state, 'requested_by', requested_by, 'reason', reason, 'error', error,
+            'set_aside', sum(set_aside) over (partition by run),
             'done', next_sequence - first_sequence, 'total', last_sequence + 1 - first_sequence,
-            'paused', exists (select from mesh.subscriber where name = $1 and paused_at is not null)) as "rebuild!: Json<Rebuild>"
-        from mesh.rebuild where subscriber = $1
+            'paused', exists (select from mesh.subscriber where name = any ($1) and paused_at is not null)) as "rebuild!: Json<Rebuild>"
+        from mesh.rebuild where subscriber = any ($1)
+        order by run desc, state in ('resetting', 'feeding') desc limit 1
         "#,
-        subscriber,
+        &model.names,
     );
     Ok(select.fetch_optional(pool).await?.map(|Json(rebuild)| rebuild))
 }
 
-/// Records a rebuild, unless its number is not the next one. From then on, no delivery of the subscriber can be claimed.
-pub(crate) async fn start(pool: &PgPool, request: &StartRequest) -> sqlx::Result<()> {
-    let start = sqlx::query!("insert into mesh.rebuild as r (subscriber, requested_by, reason) values ($1, $3, $4)
-         on conflict (subscriber) do update
-         set run = $2, state = default, requested_by = $3, reason = $4, requested_at = default, first_sequence = default,
-             next_sequence = default, last_sequence = default, set_aside = default, error = null
-         where r.run + 1 = $2", request.subscriber, request.run.cast_signed(), sanitize_reason(&request.who), sanitize_reason(&request.reason),);
+/// Records a rebuild, unless its number is taken. From then on, no delivery of the subscribers can be claimed.
+pub(crate) async fn start(pool: &PgPool, model: &ReadModel, run: u32, who: &str, reason: &str) -> sqlx::Result<()> {
+    let start = sqlx::query!(
+        r#"
+        insert into mesh.rebuild as r (subscriber, run, requested_by, reason)
+        select name, $2::integer, $3::text, $4::text from unnest($1::text[]) as name
+        on conflict (subscriber) do update
+        set run = $2, state = default, requested_by = $3, reason = $4, requested_at = default, first_sequence = default,
+            next_sequence = default, last_sequence = default, set_aside = default, error = null
+        where r.run < $2
+        "#,
+        &model.names,
+        run.cast_signed(),
+        sanitize_reason(who),
+        sanitize_reason(reason),
+    );
     start.execute(pool).await.map(drop)
 }
 
@@ -60,19 +75,25 @@ pub(crate) async fn claiming(pool: &PgPool, among: Option<Vec<String>>) -> sqlx:
 }
 
 impl Run {
-    pub(crate) async fn due(pool: &PgPool, subscriber: &str) -> sqlx::Result<Option<Self>> {
+    /// The read model's running rebuild, unless one of its subscribers is paused.
+    pub(crate) async fn due(pool: &PgPool, model: &ReadModel) -> sqlx::Result<Option<Self>> {
         let select = sqlx::query!(
             r#"
-            select subscriber, run, state = 'feeding' as "is_reset!", stream_created, next_sequence, last_sequence
-            from mesh.rebuild
-            where subscriber = $1 and state in ('resetting', 'feeding')
-              and not exists (select from mesh.subscriber where name = $1 and paused_at is not null)
+            select run, state = 'feeding' as "is_reset!", stream_created, next_sequence, last_sequence,
+                   cardinality($1::text[]) = (select count(*) from mesh.rebuild o
+                                              where o.subscriber = any ($1) and (o.run, o.state, o.requested_at)
+                                                    = (r.run, r.state, r.requested_at)) as "is_whole!"
+            from mesh.rebuild r
+            where subscriber = any ($1) and state in ('resetting', 'feeding')
+              and not exists (select from mesh.subscriber where name = any ($1) and paused_at is not null)
+            limit 1
             "#,
-            subscriber,
+            &model.names,
         );
         Ok(select.fetch_optional(pool).await?.map(|row| Self {
-            subscriber: row.subscriber,
+            subscribers: model.names.clone(),
             number: row.run,
+            is_whole: row.is_whole,
             is_reset: row.is_reset,
             stream_created: row.stream_created,
             next_sequence: row.next_sequence.unsigned_abs(),
@@ -81,38 +102,56 @@ impl Run {
     }
 
     /// Records that everything before `next` is applied, which may finish the run. Returns false if it is paused or replaced.
+    ///
+    /// At the finish, the parked deliveries of several subscribers become queued. In their own backlogs, a key's later event could
+    /// overtake an earlier one of another subscriber.
     pub(crate) async fn advance(&self, pool: &PgPool, next: u64) -> sqlx::Result<bool> {
         let update = sqlx::query_scalar!(
             r#"
-            update mesh.rebuild
-            set next_sequence = greatest(next_sequence, $3), error = null, is_incomplete = $3 <= last_sequence,
-                state = case when $3 > last_sequence then 'finished' else state end
-            where subscriber = $1 and run = $2 and state = 'feeding'
-            returning not exists (select from mesh.subscriber where name = $1 and paused_at is not null) as "continues!"
+            with advanced as (
+                update mesh.rebuild
+                set next_sequence = greatest(next_sequence, $3), error = null, is_incomplete = $3 <= last_sequence,
+                    state = case when $3 > last_sequence then 'finished' else state end
+                where subscriber = any ($1) and run = $2 and state = 'feeding'
+                returning state
+            ), queued as (
+                update mesh.dead_letter set is_queued = true
+                where (select count(*) from advanced where state = 'finished') > 1 and subscriber = any ($1)
+                  and reason in ('behind', 'retrying') and state = 'parked' and coalesce(retry_at <= clock_timestamp(), true)
+            )
+            select exists (select from advanced)
+                   and not exists (select from mesh.subscriber where name = any ($1) and paused_at is not null) as "continues!"
             "#,
-            self.subscriber,
+            &self.subscribers,
             self.number,
             next.cast_signed(),
         );
-        Ok(update.fetch_optional(pool).await? == Some(true))
+        update.fetch_one(pool).await
     }
 
     /// Records why the run makes no progress. A permanent error ends it, if the tables are still whole.
     ///
     /// Half-filled tables must not get deliveries, so over those a rebuild never gives up.
     pub(crate) async fn record_error(&self, pool: &PgPool, error: &str, is_permanent: bool) -> sqlx::Result<()> {
-        let update = sqlx::query!("update mesh.rebuild set error = $3, state = case when $4 and not is_incomplete then 'failed' else state end
-             where subscriber = $1 and run = $2 and state in ('resetting', 'feeding')", self.subscriber, self.number, sanitize_reason(error), is_permanent,);
-        update.execute(pool).await.map(drop)
-    }
-
-    /// Replaces the run by a new one.
-    pub(crate) async fn start_over(&self, pool: &PgPool) -> sqlx::Result<()> {
         let update = sqlx::query!(
-            "update mesh.rebuild set run = run + 1, state = 'resetting' where subscriber = $1 and run = $2 and state = 'feeding'",
-            self.subscriber,
+            r#"
+            update mesh.rebuild
+            set error = $3,
+                state = case when $4 and not exists (select from mesh.rebuild where subscriber = any ($1) and is_incomplete)
+                             then 'failed' else state end
+            where subscriber = any ($1) and run = $2 and state in ('resetting', 'feeding')
+            "#,
+            &self.subscribers,
             self.number,
+            sanitize_reason(error),
+            is_permanent,
         );
         update.execute(pool).await.map(drop)
     }
+}
+
+/// Replaces the latest run by a new one, for the same requester.
+pub(crate) async fn start_over(pool: &PgPool, model: &ReadModel) -> sqlx::Result<()> {
+    let Some(latest) = show(pool, model).await? else { return Ok(()) };
+    start(pool, model, latest.run + 1, &latest.requested_by, &latest.reason).await
 }

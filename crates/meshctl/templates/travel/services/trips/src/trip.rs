@@ -1,44 +1,25 @@
-use std::time::Duration;
-
 use events::*;
 use mesh::prelude::*;
 
-/// A trip needs a flight and a hotel. If either is refused or late, the other is undone, even if it is booked afterwards.
-#[derive(Default, serde::Serialize, serde::Deserialize)]
-pub struct Trip {
-    flight: bool,
-    hotel: bool,
-    cancelled: bool,
-}
+/// A trip needs a flight and a hotel. If one is refused or late, the other is undone, even if it is booked afterwards.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub struct Trip(Join);
 
-#[saga("trip", ends_when = self.cancelled || (self.flight && self.hotel))]
+#[saga("trip", default = Self(Join::of(["flight", "hotel"])), ends_when = self.0.has_ended())]
 impl Trip {
     #[step(publishes![TripExpired])]
     fn requested(&mut self, effects: &mut Effects, event: &TripRequested) {
-        effects.schedule(TripExpired { trip_id: event.trip_id }, Duration::from_mins(15));
+        effects.schedule(TripExpired { trip_id: event.trip_id }, std::time::Duration::from_mins(15));
     }
 
-    #[step(publishes![TripConfirmed, FlightUnneeded])]
-    fn flight_booked(&mut self, effects: &mut Effects, &FlightBooked { trip_id }: &FlightBooked) {
-        self.flight = true;
-        effects.publish_if(self.cancelled, FlightUnneeded { trip_id });
-        effects.publish_if(!self.cancelled && self.hotel, TripConfirmed { trip_id });
-    }
-
-    #[step(publishes![TripConfirmed, HotelUnneeded])]
-    fn hotel_booked(&mut self, effects: &mut Effects, &HotelBooked { trip_id }: &HotelBooked) {
-        self.hotel = true;
-        effects.publish_if(self.cancelled, HotelUnneeded { trip_id });
-        effects.publish_if(!self.cancelled && self.flight, TripConfirmed { trip_id });
-    }
-
-    #[step(on = [FlightRefused, HotelRefused, TripExpired], publishes![TripCancelled, FlightUnneeded, HotelUnneeded])]
-    fn cancel(&mut self, effects: &mut Effects, trip_id: uuid::Uuid) {
-        if !self.has_ended() {
-            self.cancelled = true;
-            effects.publish(TripCancelled { trip_id });
-            effects.publish_if(self.flight, FlightUnneeded { trip_id });
-            effects.publish_if(self.hotel, HotelUnneeded { trip_id });
-        }
+    #[step(FlightBooked => self.0.done("flight"), publishes![TripConfirmed, FlightUnneeded])]
+    #[step(HotelBooked => self.0.done("hotel"), publishes![TripConfirmed, HotelUnneeded])]
+    #[step(FlightRefused | HotelRefused | TripExpired => self.0.cancel(),
+        publishes![TripCancelled, FlightUnneeded, HotelUnneeded])]
+    fn decided(&mut self, effects: &mut Effects, trip_id: uuid::Uuid, decision: Decision) {
+        effects.publish_if(decision.completed, TripConfirmed { trip_id });
+        effects.publish_if(decision.failed, TripCancelled { trip_id });
+        effects.publish_if(decision.undoes("flight"), FlightUnneeded { trip_id });
+        effects.publish_if(decision.undoes("hotel"), HotelUnneeded { trip_id });
     }
 }

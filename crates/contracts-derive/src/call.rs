@@ -1,0 +1,60 @@
+//! Expands `#[call]` into a struct whose implementation of `CallSubscriber` calls the function, and then its `record`.
+
+use proc_macro2::{Span, TokenStream};
+use quote::{quote, quote_spanned};
+use syn::spanned::Spanned;
+use syn::{Error, Result};
+
+use crate::function::{Arguments, Function, Usage, future, inside, locals, shared};
+
+pub(crate) const USAGE: Usage = Usage {
+    kind: "an outside call",
+    example: r#"#[call("charge-card", publishes![CardCharged], record = note_charge)]"#,
+    options: &["record", "policy", "concurrency", "rate_limit", "fairness"],
+    signature: "async fn charge_card(call: Call, event: &TripRequested) -> Result<Charge, Failure>",
+};
+
+const NO_RECORD: &str = "an outside call has to record its result: add `record = FUNCTION`, with \
+                         `async fn note_charge(tx: &mut Tx, event: TripRequested, charge: Charge) -> Result<Handled, Failure>`";
+
+pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<TokenStream> {
+    let (arguments, function) = (Arguments::parse(arguments, &USAGE)?, Function::parse(function, &USAGE)?);
+    let [_, input_type] = &function.parameters[..] else { return Err(function.unfit) };
+    let Some((input_type, output_type)) = shared(input_type).zip(function.output()) else {
+        return Err(function.unfit);
+    };
+    let [attempt, tx, received, output] = locals(["attempt", "tx", "received", "output"]);
+    let (event_type, call) = match inside("Received", input_type) {
+        Some(event_type) => (event_type, function.call(&quote!(#attempt, #received))),
+        None => (input_type, function.call(&quote!(#attempt, &#received.event))),
+    };
+    let input = quote!(::mesh::derived::FromReceived::from_received(#received));
+    let record = arguments.item("record", |record| quote_spanned!(record.span()=> #record(#tx, #input, #output)));
+    let record = record.ok_or_else(|| Error::new(Span::call_site(), NO_RECORD))?;
+    let (declaration, pacing) = (arguments.declaration(), arguments.pacing());
+    let concurrency = arguments.item("concurrency", |calls| {
+        quote! {
+            fn concurrency(&self) -> ::core::num::NonZeroUsize {
+                const { ::core::num::NonZeroUsize::new(#calls).expect("`concurrency` is at least 1") }
+            }
+        }
+    });
+    let failure = quote!(::mesh::Failure);
+    let (called, handled) = (future(output_type, &failure), future(quote!(::mesh::Handled), &failure));
+    let items = quote! {
+        type Event = #event_type;
+        type Output = #output_type;
+        #declaration
+        #pacing
+        #concurrency
+
+        fn call(&self, #attempt: ::mesh::Call, #received: &::mesh::Received<#event_type>) -> #called {
+            #call
+        }
+
+        fn record(&self, #tx: &mut ::mesh::Tx, #received: ::mesh::Received<#event_type>, #output: #output_type) -> #handled {
+            #record
+        }
+    };
+    Ok(function.implement(&quote!(::mesh::CallSubscriber), &items))
+}

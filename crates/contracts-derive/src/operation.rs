@@ -1,0 +1,69 @@
+//! Expands `#[operation]` into a struct whose implementation of `Operation` calls the function.
+
+use proc_macro2::TokenStream;
+use quote::{ToTokens, quote};
+use syn::{Result, Type};
+
+use crate::function::{Arguments, Function, Usage, exclusive, future, inside, locals};
+
+pub(crate) const USAGE: Usage = Usage {
+    kind: "an operation",
+    example: r#"#[operation("move-trip", publishes![TripMoved])]"#,
+    options: &["only_publishes", "shares_transactions", "recorded", "personal", "context", "outcome", "is_backlogged"],
+    signature: "async fn move_trip(tx: &mut Tx, Path(trip_id): Path<Uuid>, body: NewDate) -> Result<Reply, Problem>",
+};
+
+pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<TokenStream> {
+    let (arguments, function) = (Arguments::parse(arguments, &USAGE)?, Function::parse(function, &USAGE)?);
+    let Some((tx_type, rest)) = function.parameters.split_first() else { return Err(function.unfit) };
+    let path_type = rest.first().and_then(|first| inside("Path", first));
+    let (tx_type, body_type) = match (exclusive(tx_type), &rest[usize::from(path_type.is_some())..]) {
+        (Some(tx_type), []) => (tx_type, None),
+        (Some(tx_type), [body]) if !matches!(body, Type::Reference(_)) && inside("Path", body).is_none() => {
+            (tx_type, Some(body))
+        }
+        _ => return Err(function.unfit),
+    };
+    let [tx, path, body] = locals(["tx", "path", "body"]);
+    let inputs = path_type.map(|_| quote!(::mesh::http::Path(#path))).into_iter();
+    let inputs = inputs.chain(body_type.map(|_| quote!(#body)));
+    let call = function.call(&quote!(#tx #(, #inputs)*));
+    let path_type = path_type.map_or(quote!(()), ToTokens::to_token_stream);
+    let body_type = body_type.map_or(quote!(::mesh::http::NoBody), ToTokens::to_token_stream);
+    let (declaration, hooks) = (arguments.declaration(), hooks(&arguments));
+    let flags = ["only_publishes", "shares_transactions", "recorded"].map(|option| arguments.flag(option));
+    let personal = arguments.item("personal", |names| quote!(const PERSONAL: &'static [&'static str] = &#names;));
+    let reply = future(quote!(::mesh::http::Reply), quote!(::mesh::http::Problem));
+    let items = quote! {
+        type Path = #path_type;
+        type Body = #body_type;
+        #declaration
+        #(#flags)*
+        #personal
+        #hooks
+
+        fn execute(&self, #tx: &mut #tx_type, #path: Self::Path, #body: Self::Body) -> #reply {
+            #call
+        }
+    };
+    Ok(function.implement(&quote!(::mesh::http::Operation), &items))
+}
+
+/// The optional methods, each of which calls a function with its own parameters.
+fn hooks(arguments: &Arguments) -> TokenStream {
+    let [request, tx, key, pool] = locals(["request", "tx", "key", "pool"]);
+    let problem = quote!(::mesh::http::Problem);
+    let context = arguments.item("context", |hook| {
+        let context = quote!(::core::result::Result<::mesh::FlowContext, #problem>);
+        quote!(fn context(&self, #request: &::mesh::http::RequestHead) -> #context { #hook(#request) })
+    });
+    let outcome = arguments.item("outcome", |hook| {
+        let reply = future(quote!(::core::option::Option<::mesh::http::Reply>), &problem);
+        quote!(fn outcome(&self, #tx: &mut ::mesh::Tx, #key: &str) -> #reply { #hook(#tx, #key) })
+    });
+    let is_backlogged = arguments.item("is_backlogged", |hook| {
+        let answer = future(quote!(bool), quote!(::mesh::derived::SqlError));
+        quote!(fn is_backlogged(&self, #pool: &::mesh::derived::PgPool) -> #answer { #hook(#pool) })
+    });
+    quote!(#context #outcome #is_backlogged)
+}

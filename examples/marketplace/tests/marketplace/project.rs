@@ -1,0 +1,69 @@
+//! Runs the project on real servers, with the faults of the mock bank.
+
+use reqwest::Method;
+use serde_json::json;
+
+use crate::dev::Dev;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_tools_name_the_open_part_and_its_orders_replay() {
+    let home = testkit::scratch::dir("marketplace").unwrap();
+    let dev = Dev::start(home.path().join("state")).await;
+    for line in ["sync --check --no-build", "contracts check", "graph --check"] {
+        dev.meshctl(line).unwrap();
+    }
+    let orders = [one_of_three_reversals_is_a_dead_letter(&dev).await, one_of_three_payouts_is_retried(&dev).await];
+    let cancelled = two_sellers_and_a_cancellation(&dev).await;
+
+    let rebuilt = dev.meshctl("subscribers rebuild sellers balances --yes").unwrap();
+    assert!(rebuilt.contains("rebuilt together: credit-seller, debit-seller"), "{rebuilt}");
+    // Only the second order was completed.
+    for (seller, cents) in [("ada", 100), ("bob", 100), ("frozen", 0), ("offline", 100)] {
+        dev.until_balance(seller, cents).await;
+    }
+
+    let file = home.path().join("flows.jsonl").display().to_string();
+    dev.meshctl(&format!("capture {} {cancelled} -o {file}", orders.join(" "))).unwrap();
+    dev.meshctl(&format!("replay {file} --no-build")).unwrap();
+}
+
+/// The declined payout has the other three reversed.
+async fn one_of_three_reversals_is_a_dead_letter(dev: &Dev) -> String {
+    let order = dev.order(&["ada", "bob", "frozen", "closed"]).await;
+    let (show, part) = (format!("flows show {order}"), format!("{order}/frozen"));
+    let open = ["payouts owes PayoutReversed", &part, "2 of 3", "the bank declined to debit frozen"];
+    let shown = dev.until_printed(&show, &open).await.unwrap();
+    assert!(!shown.contains("finished"), "{shown}");
+    dev.until_printed("flows stuck", &open).await.unwrap_err();
+
+    dev.request(Method::POST, "bank", "/accounts/frozen/repair", json!({})).await;
+    dev.meshctl("dead redrive --service payouts --yes").unwrap();
+    dev.until_printed(&show, &["finished with OrderCancelled"]).await.unwrap();
+    order
+}
+
+async fn one_of_three_payouts_is_retried(dev: &Dev) -> String {
+    let order = dev.order(&["ada", "bob", "offline"]).await;
+    let (show, part) = (format!("flows show {order}"), format!("{order}/offline"));
+    let open = ["payouts owes PayoutSent", &part, "2 of 3", "503 Service Unavailable"];
+    dev.until_printed(&show, &open).await.unwrap();
+    let (Ok(stuck) | Err(stuck)) = dev.until_printed("flows stuck --open", &open).await;
+    assert!(!stuck.contains("checkout"), "{stuck}");
+
+    dev.request(Method::POST, "bank", "/accounts/offline/repair", json!({})).await;
+    dev.until_printed(&show, &["finished with OrderCompleted"]).await.unwrap();
+    order
+}
+
+/// The payouts are made after the cancellation.
+async fn two_sellers_and_a_cancellation(dev: &Dev) -> String {
+    dev.meshctl("subscribers pause payouts pay-seller").unwrap();
+    let order = dev.order(&["ada", "bob"]).await;
+    let show = format!("flows show {order}");
+    dev.until_printed(&show, &["payouts owes PayoutSent", "paused"]).await.unwrap();
+    dev.request(Method::POST, "checkout", &format!("/orders/{order}/cancel"), json!({})).await;
+    dev.until_printed(&show, &[" PartReleased  "]).await.unwrap();
+    dev.meshctl("subscribers resume payouts pay-seller").unwrap();
+    dev.until_printed(&show, &["finished with OrderCancelled", "PayoutReversed"]).await.unwrap();
+    order
+}
