@@ -88,7 +88,20 @@ impl<S: Saga> SagaTest<S> {
     ///
     /// # Errors
     /// As [`SagaTest::deliver`].
-    pub fn every_order(events: &[&dyn AnyEvent], mut check: impl FnMut(Self)) -> anyhow::Result<()> {
+    pub fn every_order(events: &[&dyn AnyEvent], check: impl FnMut(Self)) -> anyhow::Result<()> {
+        Self::every_order_after(&[], events, check)
+    }
+
+    /// As [`SagaTest::every_order`], with `first` delivered before each order. That suits answers which cannot come before the step
+    /// that asks for them.
+    ///
+    /// # Errors
+    /// As [`SagaTest::deliver`].
+    pub fn every_order_after(
+        first: &[&dyn AnyEvent],
+        events: &[&dyn AnyEvent],
+        mut check: impl FnMut(Self),
+    ) -> anyhow::Result<()> {
         ensure!(
             events.len() <= PERMUTED_MAX,
             "{} events have too many orders: pass at most {PERMUTED_MAX}",
@@ -103,7 +116,7 @@ impl<S: Saga> SagaTest<S> {
             }
             println!("order: {order:?}");
             let mut test = Self::with(Arc::clone(&steps));
-            order.into_iter().try_for_each(|event| test.deliver(event))?;
+            first.iter().copied().chain(order).try_for_each(|event| test.deliver(event))?;
             check(test);
         }
         Ok(())

@@ -24,16 +24,22 @@ fn the_two_joins_take_at_most_45_lines() {
 }
 
 #[test]
-fn a_refusal_withdraws_each_acceptance_once_in_every_order() -> anyhow::Result<()> {
+fn a_refusal_and_a_cancellation_withdraw_each_acceptance_once_in_every_order() -> anyhow::Result<()> {
     let [ada, bob] = ["ada", "bob"].map(|seller| PartAccepted::new(ORDER, share(seller)));
     let refused = PartRefused::new(ORDER, share("cy"));
-    SagaTest::<Order>::every_order(&[&placed(&["ada", "bob", "cy"]), &ada, &bob, &bob, &refused], |order| {
-        let mut withdrawn = Vec::from_iter(order.published::<PartWithdrawn>().into_iter().map(|it| it.share.seller));
-        withdrawn.sort();
-        assert_eq!(withdrawn, ["ada", "bob"]);
-        assert_eq!(order.published::<OrderCancelled>().len(), 1);
-        assert_eq!(order.published::<PayoutRequested>(), []);
-    })
+    let cancel = CancellationRequested { order_id: ORDER };
+    SagaTest::<Order>::every_order_after(
+        &[&placed(&["ada", "bob", "cy"])],
+        &[&ada, &bob, &bob, &refused, &cancel],
+        |order| {
+            let mut withdrawn =
+                Vec::from_iter(order.published::<PartWithdrawn>().into_iter().map(|it| it.share.seller));
+            withdrawn.sort();
+            assert_eq!(withdrawn, ["ada", "bob"]);
+            assert_eq!(order.published::<OrderCancelled>().len(), 1);
+            assert_eq!(order.published::<PayoutRequested>(), []);
+        },
+    )
 }
 
 #[test]
