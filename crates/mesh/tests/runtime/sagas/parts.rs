@@ -35,7 +35,7 @@ struct Total {
     unknown: BTreeSet<u8>,
 }
 
-/// What a join of the parts below `parts` has to have decided after `inputs`. It reasons about the whole history, and keeps no state.
+/// The decisions that a join of the parts below `parts` owes after `inputs`. They are derived from the whole history, with no state.
 fn expected(parts: u8, inputs: &[Input]) -> Total {
     let has = |end: usize, input| inputs[..end].contains(&input);
     let first = |holds: &dyn Fn(usize) -> bool| (1..=inputs.len()).find(|end| holds(*end));
