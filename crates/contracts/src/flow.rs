@@ -53,14 +53,15 @@ pub struct Flow {
 
 /// After `after`, one of `expect` within `within`.
 ///
-/// A step is open while the flow holds `after` (and `given`, if one is named) and none of `expect`, in whatever order they
-/// arrived. Its time runs from the later of `after` and `given`. [`Flow`] has an example.
+/// Each occurrence of `after` opens the step, once the flow also holds `given`, if one is named. Its time runs from the later of
+/// the two. It is closed by one of `expect` that has its key or descends from it, or that is about the whole flow, in whatever
+/// order they arrived. [`Flow`] has an example.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Step {
     /// The event that opens the step.
     pub after: String,
-    /// A second event without which the step does not open.
+    /// A second event without which the step does not open. It equals `after` in a step of [`Step::after_all`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub given: Option<String>,
     /// Any one of these events completes it.
@@ -116,6 +117,14 @@ impl Step {
     /// Begins a step that `E` opens.
     pub fn after<E: Event>() -> After {
         After { after: qualified_name::<E>(), given: None }
+    }
+
+    /// Begins a step that opens once however often `E` occurs, and that any expected event closes. Its time runs from the last `E`.
+    ///
+    /// It declares a join whose result could be taken for the answer to one part. It is stored as a `given` and no field of its
+    /// own, because released tools refuse a flow with an unknown field.
+    pub fn after_all<E: Event>() -> After {
+        Self::after::<E>().given::<E>()
     }
 
     /// Adds another event that completes the step.

@@ -1,10 +1,11 @@
 //! Diagnoses why a step of a flow is still open.
 
+mod diagnosis;
 mod text;
 
 use std::borrow::Borrow;
 
-use contracts::catalogue::{Reaction, ServiceEntry};
+use contracts::catalogue::ServiceEntry;
 use control::explain::Delivered;
 use control::explain::FAILED_AFTER_CLAIM;
 use control::subscriber::PAUSED;
@@ -14,13 +15,16 @@ use uuid::Uuid;
 
 use super::evidence::Evidence;
 use super::heartbeat::Retry;
-use super::progress::Expected;
+use super::questions::questions;
+use super::summary::signature;
 use super::timeline::{Timeline, TimelineEvent};
+
+pub use diagnosis::{Diagnoser, Diagnosis};
 
 /// Why one step is open, and which service owes it.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Why {
-    /// The service that owes the step.
+    /// The service that owes the step, or an earlier one whose failed delivery holds it up.
     pub service: String,
     /// Any of these settles it, `<domain>.<event>`.
     pub expect: Vec<String>,
@@ -123,103 +127,18 @@ pub fn explain<E: Borrow<Evidence>>(
     services: &[ServiceEntry],
     evidence: impl Fn(&str) -> E,
 ) -> Vec<Why> {
-    let mut found: Vec<(bool, Why)> = Vec::new();
-    for step in &timeline.expected {
-        let entry = services.iter().find(|entry| entry.service == step.owner);
-        let candidates = candidates(step, timeline, entry);
-        let cause = decide(step, timeline, entry, &candidates, evidence(&step.owner).borrow());
-        let why = Why { service: step.owner.clone(), expect: step.expect.clone(), cause };
-        if !found.iter().any(|(_, known)| known.service == why.service && known.cause == why.cause) {
-            found.push((!candidates.is_empty(), why));
-        }
-    }
-    // The step that spans the whole flow is open as long as any other is, so report it only when no other step has a candidate.
-    let any_has_candidates = found.iter().any(|(has_candidates, _)| *has_candidates);
-    found.into_iter().filter(|(has_candidates, _)| *has_candidates || !any_has_candidates).map(|(_, why)| why).collect()
-}
-
-/// The subscribers that may take the step, each with an event of the flow that it consumes.
-pub(crate) fn candidates<'a>(
-    step: &Expected,
-    timeline: &'a Timeline,
-    entry: Option<&'a ServiceEntry>,
-) -> Vec<(&'a str, &'a TimelineEvent)> {
-    let reactions = || entry.into_iter().flat_map(|entry| &entry.reactions);
-    let settles = |reaction: &Reaction| reaction.emits.iter().any(|published| step.expect.contains(published));
-    // A subscriber need not declare what it publishes. In that case it is matched by the event that opens the step.
-    let is_declared = reactions().any(settles);
-    let is_likely = |reaction: &Reaction| reaction.emits.is_empty() && step.because_of.contains(&reaction.on);
-    let able = reactions().filter(|reaction| if is_declared { settles(reaction) } else { is_likely(reaction) });
-    // In a recurring flow, the deliveries before the step's last answer belong to earlier rounds.
-    let is_answer = |event: &TimelineEvent| step.expect.iter().any(|name| name == event.qualified_name());
-    let round = &timeline.facts[timeline.facts.iter().rposition(is_answer).unwrap_or_default()..];
-    able.flat_map(|reaction| {
-        let consumed = round.iter().filter(|event| event.qualified_name() == reaction.on);
-        consumed.map(|event| (reaction.subscriber.as_str(), event))
-    })
-    .collect()
-}
-
-fn decide(
-    step: &Expected,
-    timeline: &Timeline,
-    entry: Option<&ServiceEntry>,
-    candidates: &[(&str, &TimelineEvent)],
-    evidence: &Evidence,
-) -> Cause {
-    if !evidence.alive && evidence.unasked.is_none() {
-        return Cause::SubscriberDown;
-    }
-    if candidates.is_empty() {
-        let actions = entry.into_iter().flat_map(|entry| &entry.actions);
-        let able = actions.filter(|action| action.emits.iter().any(|published| step.expect.contains(published)));
-        return Cause::NoSubscriber { actions: able.map(|action| action.name.clone()).collect() };
-    }
-    if let Some(cause) = unpublished(step, timeline, evidence) {
-        return cause;
-    }
-    let mut causes: Vec<Cause> =
-        candidates.iter().map(|(subscriber, event)| delivery(subscriber, event, evidence)).collect();
-    causes.sort_by_key(Cause::rank);
-    match causes.into_iter().next() {
-        Some(cause) if evidence.explained || cause.is_certain() => cause,
-        _ => Cause::Unknown { missing: why_no_evidence(evidence) },
-    }
-}
-
-/// Why there is no evidence.
-fn why_no_evidence(evidence: &Evidence) -> String {
-    match &evidence.unasked {
-        Some(why) => format!("the service could not be asked about its deliveries: {why}"),
-        None => "the service does not report on its deliveries".to_owned(),
-    }
-}
-
-/// An event that settles the step and is not in the stream yet.
-fn unpublished(step: &Expected, timeline: &Timeline, evidence: &Evidence) -> Option<Cause> {
-    let keys: Vec<&String> = timeline.facts.iter().map(|event| &event.key).collect();
-    let settles = |event_type: &str| {
-        let event = event_type.rsplit_once(".v").map_or(event_type, |(event, _major)| event);
-        step.expect.iter().any(|expected| expected == event)
-    };
-    let waiting = evidence.unpublished.iter().find(|row| keys.contains(&&row.key) && settles(&row.event_type))?;
-    Some(Cause::NotPublished {
-        event_type: waiting.event_type.clone(),
-        waiting_seconds: waiting.waiting_seconds,
-        error: waiting.error.clone(),
-        given_up: waiting.dead,
-    })
+    let asked = questions(std::slice::from_ref(timeline), services).into_keys();
+    let reports: Vec<(E, String)> = asked.map(|service| (evidence(&service), service)).collect();
+    let none = Evidence::default();
+    let diagnoser = Diagnoser::new(services, reports.iter().map(|(it, service)| (service, it.borrow())), &none);
+    diagnoser.diagnose(timeline).into_iter().map(|diagnosis| diagnosis.why).collect()
 }
 
 /// The state of one delivery. The service's reply is exact; the heartbeat adds when and how often.
-fn delivery(subscriber: &str, event: &TimelineEvent, evidence: &Evidence) -> Cause {
+fn delivery(subscriber: &str, event: &TimelineEvent, known: Option<&Delivered>, evidence: &Evidence) -> Cause {
     let subscriber_name = || subscriber.to_owned();
     let handler = evidence.handlers.iter().find(|handler| handler.subscriber == subscriber);
     let waits = handler.and_then(|handler| handler.retrying.iter().find(|retry| retry.event_id == event.occurrence_id));
-    let known = evidence
-        .deliveries
-        .iter()
-        .find(|known| known.event_id == event.occurrence_id && known.subscriber == subscriber);
     if let Some(known) = known {
         return from_service(known, waits);
     }
@@ -342,6 +261,27 @@ impl Cause {
             Self::NoSubscriber { .. } => 8,
             Self::Unknown { .. } => 9,
         }
+    }
+
+    /// What like causes have in common: the code, the subscriber, and the error without its numbers and ids.
+    pub fn signature(&self) -> String {
+        let detail = match self {
+            Self::NotPublished { given_up, error, .. } => {
+                format!("{given_up} {}", error.as_deref().unwrap_or_default())
+            }
+            Self::Retrying { error, .. } => error.clone(),
+            Self::DeadLetter { reason, error, .. } => format!("{reason} {error}"),
+            Self::NothingEmitted { reason, .. } => reason.clone().unwrap_or_default(),
+            Self::NoSubscriber { actions } => actions.join(","),
+            Self::Unknown { missing } => missing.clone(),
+            Self::NotReached { .. } | Self::SubscriberDown | Self::ParkedBehind { .. } => String::new(),
+        };
+        format!("{} {} {}", self.code(), self.subscriber().unwrap_or_default(), signature(&detail))
+    }
+
+    /// Whether work on the step is pending somewhere. The other causes only find that none is.
+    fn is_obstacle(&self) -> bool {
+        !matches!(self, Self::NothingEmitted { .. } | Self::NoSubscriber { .. } | Self::Unknown { .. })
     }
 
     /// Whether it holds even when the evidence is incomplete. The other causes are inferred from what is absent.

@@ -1,10 +1,14 @@
 //! The declared kinds of flows, each with the events that mean that it will not succeed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use contracts::OutcomeKind;
 use contracts::catalogue::ServiceEntry;
 use contracts::flow::{Flow, Step};
+
+/// How long an undo may take that no step declares. It is the default of a step.
+const UNDO_WITHIN: Duration = Duration::from_secs(30);
 
 /// The declared kinds of flows, prepared once for any number of timelines.
 #[derive(Debug, Clone, Default)]
@@ -20,12 +24,17 @@ pub(super) struct Kind {
     pub(super) flow: Flow,
     /// Failures, compensations, and ends that only these lead to.
     pub(super) setbacks: BTreeSet<String>,
+    /// For each effect, the steps that its `undone_by` implies: one for each setback that may call for the undo, ends first.
+    pub(super) compensations: Vec<Vec<Step>>,
 }
 
 impl Kinds {
     /// The kinds of a mesh with this catalogue.
     pub fn new(services: &[ServiceEntry], flows: &[Flow], personal_fields: BTreeSet<String>) -> Self {
-        let kind = |flow: &Flow| Kind { flow: flow.clone(), setbacks: setbacks(flow, services) };
+        let kind = |flow: &Flow| {
+            let setbacks = setbacks(flow, services);
+            Kind { flow: flow.clone(), compensations: compensations(flow, services, &setbacks), setbacks }
+        };
         Self { kinds: flows.iter().map(kind).collect(), personal_fields }
     }
 
@@ -43,6 +52,40 @@ impl Kinds {
     pub fn mentions(&self, event: &str) -> bool {
         self.kinds.iter().any(|kind| events_of(&kind.flow).any(|named| named == event))
     }
+}
+
+impl Kind {
+    /// Whether a step, declared or implied, names this event.
+    pub(super) fn has_step_with(&self, event: &str) -> bool {
+        let mut steps = self.flow.steps.iter().chain(self.compensations.iter().flatten());
+        steps.any(|step| openers(step).chain(&step.expect).any(|named| named == event))
+    }
+}
+
+fn compensations(flow: &Flow, services: &[ServiceEntry], setbacks: &BTreeSet<String>) -> Vec<Vec<Step>> {
+    let declared = services.iter().flat_map(|entry| &entry.facts);
+    let undos: BTreeMap<String, &String> =
+        declared.filter_map(|it| Some((it.event_type.qualified_name(), it.undone_by.as_ref()?))).collect();
+    let is_cause = |event: &&String| flow.terminal.contains(event) || undos.values().all(|undo| undo != event);
+    let mut causes: Vec<&String> = setbacks.iter().filter(is_cause).collect();
+    causes.sort_by_key(|event| !flow.terminal.contains(event));
+    // A step that accepts another event of the same service in place of the undo allows the effect to stay.
+    let service = |event: &str| event.split('.').next().unwrap_or_default().to_owned();
+    let is_optional = |undo: &String| {
+        let offering = flow.steps.iter().filter(|step| step.expect.contains(undo));
+        offering.flat_map(|step| &step.expect).any(|other| other != undo && service(other) == service(undo))
+    };
+    let steps = |(effect, undo): (&String, &&String)| {
+        let step = |cause: &&String| Step {
+            after: effect.clone(),
+            given: Some((*cause).clone()),
+            expect: vec![(*undo).clone()],
+            within: UNDO_WITHIN,
+            owner: service(undo),
+        };
+        causes.iter().filter(|cause| **cause != effect).map(step).collect()
+    };
+    undos.iter().filter(|(_, undo)| !is_optional(undo)).map(steps).collect()
 }
 
 fn events_of(flow: &Flow) -> impl Iterator<Item = &String> {
@@ -85,8 +128,8 @@ fn setbacks(flow: &Flow, services: &[ServiceEntry]) -> BTreeSet<String> {
 /// non-terminal event, or if it leads only to terminal events that are such a `given`.
 fn looks_like_setback(flow: &Flow, event: &str) -> bool {
     let is_join = |step: &&Step| step.expect.iter().all(|owed| flow.terminal.contains(owed));
-    let given =
-        |event: &str| flow.steps.iter().filter(|step| !is_join(step)).any(|step| step.given.as_deref() == Some(event));
+    let is_given = |step: &Step, event: &str| step.given.as_deref() == Some(event) && step.after != event;
+    let given = |event: &str| flow.steps.iter().filter(|step| !is_join(step)).any(|step| is_given(step, event));
     let mut only = flow.steps.iter().filter(|step| step.after == event && step.given.is_none()).peekable();
     given(event) || only.peek().is_some() && only.all(|step| is_join(&step) && step.expect.iter().all(|end| given(end)))
 }

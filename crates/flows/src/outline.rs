@@ -1,7 +1,7 @@
 //! A summary of a long flow that is updated message by message, and does not grow with the flow.
 //!
-//! A flow's state depends only on the first and last event of each name, and on the last scheduled one. The outline remembers
-//! where those are, and keeps the count and the anomalies, which depend on all events.
+//! Unless a flow has parts, its state depends only on the first and last event of each name. The outline remembers where those
+//! are, and keeps the count and the anomalies, which depend on all events.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -103,9 +103,17 @@ impl Outline {
         self.firsts.values().chain(self.lasts.values()).copied().chain(others.into_iter().flatten()).collect()
     }
 
+    /// Whether an event that the flow's steps name has occurred more than once. Its parts can then be matched only on all events.
+    pub fn has_parts(&self, kinds: &Kinds) -> bool {
+        let repeated = || self.firsts.iter().filter(|(event, first)| self.lasts.get(*event) != Some(first));
+        let mut begun = self.firsts.keys().filter_map(|event| kinds.begun_by(event));
+        begun.any(|kind| repeated().any(|(event, _)| kind.has_step_with(event)))
+    }
+
     /// The whole flow's state and anomalies, with the events of `sample` only.
     ///
-    /// The sample must have the [milestones](Self::milestones), and may have any other messages up to the last event.
+    /// The sample must have the [milestones](Self::milestones), and may have any other messages up to the last event. If the
+    /// flow [has parts](Self::has_parts), only those in the sample are judged.
     pub fn timeline(
         &self,
         flow_id: Uuid,

@@ -1,12 +1,16 @@
 //! Compares a flow's events with its declaration, to find its open steps and its terminal events.
 
-use contracts::flow::{Flow, Step};
+use std::collections::BTreeSet;
+
+use contracts::flow::Step;
 use envelope::Timestamp;
 use serde::Serialize;
 
-use super::timeline_event::TimelineEvent;
+use super::kinds::Kind;
+use super::lineage::Lineage;
+use super::matching::{Matching, Part, Rule};
 
-/// A step that is open: one of `expect` is owed.
+/// A step that is open: one of `expect` is owed, for one or more of its [parts](crate::Parts).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Expected {
     /// Any of these settles it, `<domain>.<event>`.
@@ -19,57 +23,67 @@ pub struct Expected {
     pub due_in_ms: i64,
 }
 
+impl Expected {
+    /// Matches its parts again. `ends` are the flow's terminal events.
+    pub(crate) fn matching<'a>(&'a self, lineage: &'a Lineage<'a>, ends: &'a [String]) -> Matching<'a> {
+        let opener = |at: usize| self.because_of.get(at).map(String::as_str);
+        let (after, given) = (opener(0).unwrap_or_default(), opener(1));
+        Matching::new(lineage, Rule { after, given, expect: &self.expect, owner: &self.owner, ends })
+    }
+}
+
 /// The open steps at `now`, most urgent first, and the events that ended the flow.
-/// `last_scheduled` is the stream sequence of the last event that was scheduled.
+/// `scheduled` has the stream sequences of the events that were scheduled.
 pub(super) fn of(
-    flow: &Flow,
-    events: &[TimelineEvent],
-    last_scheduled: Option<u64>,
+    kind: &Kind,
+    lineage: &Lineage<'_>,
+    scheduled: &BTreeSet<u64>,
     now: Timestamp,
 ) -> (Vec<Expected>, Vec<String>) {
-    let mut ended_with: Vec<String> = Vec::new();
-    for event in
-        events.iter().map(TimelineEvent::qualified_name).filter(|event| flow.terminal.iter().any(|end| end == event))
-    {
-        if !ended_with.iter().any(|known| known == event) {
-            ended_with.push(event.to_owned());
+    let mut ends: Vec<String> = Vec::new();
+    for event in lineage.names.iter().filter(|event| kind.flow.terminal.iter().any(|end| end == *event)) {
+        if !ends.iter().any(|known| known == event) {
+            ends.push((*event).to_owned());
         }
     }
-    // A renewal that falls due after the end is owed no answer.
-    let last_scheduled = last_scheduled.filter(|_| ended_with.is_empty());
-    let mut expected: Vec<Expected> =
-        flow.steps.iter().filter_map(|step| open(step, events, last_scheduled, now)).collect();
+    let open = |step: &Step| open(step, lineage, &ends, scheduled, now);
+    let mut expected: Vec<Expected> = kind.flow.steps.iter().filter_map(open).collect();
+    // The declared steps say who is to act, and by when. An effect that they have left in place still has to be undone.
+    if expected.is_empty() && !ends.is_empty() && ends.iter().all(|end| kind.setbacks.contains(end)) {
+        expected.extend(kind.compensations.iter().filter_map(|steps| steps.iter().find_map(open)));
+    }
     expected.sort_by_key(|step| step.due_in_ms);
-    (expected, ended_with)
+    (expected, ends)
 }
 
-fn open(step: &Step, events: &[TimelineEvent], last_scheduled: Option<u64>, now: Timestamp) -> Option<Expected> {
-    let round = current_round(step, events, last_scheduled)?;
-    if round.iter().any(|event| step.expect.iter().any(|name| name == event.qualified_name())) {
+fn open(
+    step: &Step,
+    lineage: &Lineage<'_>,
+    ends: &[String],
+    scheduled: &BTreeSet<u64>,
+    now: Timestamp,
+) -> Option<Expected> {
+    let opened_by = || std::iter::once(&step.after).chain(&step.given);
+    if !opened_by().all(|name| lineage.names.contains(&name.as_str())) {
         return None;
     }
-    let find = |name: &String| round.iter().find(|event| event.qualified_name() == name);
-    let opened_by: Vec<&String> = std::iter::once(&step.after).chain(&step.given).collect();
-    let openers: Option<Vec<&TimelineEvent>> = opened_by.iter().map(|name| find(name)).collect();
-    let since = openers?.iter().map(|event| event.time.unix_millis()).max()?;
-    let within = i64::try_from(step.within.as_millis()).unwrap_or(i64::MAX);
+    let Step { after, given, expect, owner, within } = step;
+    let matching = Matching::new(lineage, Rule { after, given: given.as_deref(), expect, owner, ends });
+    // A renewal that falls due after the end is owed no answer. Unlike the timers of parts, it is scheduled in the round before.
+    let is_renewal = |(number, part): (usize, &Part)| {
+        let follows = |before: &Part| lineage.causes[part.event].is_none_or(|cause| cause >= before.event);
+        scheduled.contains(&lineage.events[part.event].first_sequence())
+            && matching.parts[..number].last().is_some_and(follows)
+    };
+    if !ends.is_empty() && matching.open().all(is_renewal) {
+        return None;
+    }
+    let since = matching.open().map(|(_, part)| part.since_ms).min()?;
+    let within = i64::try_from(within.as_millis()).unwrap_or(i64::MAX);
     Some(Expected {
-        expect: step.expect.clone(),
-        because_of: opened_by.into_iter().cloned().collect(),
-        owner: step.owner.clone(),
+        expect: expect.clone(),
+        because_of: opened_by().cloned().collect(),
+        owner: owner.clone(),
         due_in_ms: since.saturating_add(within) - now.unix_millis(),
     })
-}
-
-/// The events that count for a step: all, unless its opening event has recurred in a flow that went on by a scheduled event. Then
-/// the answers of earlier rounds do not settle it. A join opens once, because its events cannot be paired by their names.
-fn current_round<'a>(
-    step: &Step,
-    events: &'a [TimelineEvent],
-    last_scheduled: Option<u64>,
-) -> Option<&'a [TimelineEvent]> {
-    let opens = |event: &TimelineEvent| event.qualified_name() == step.after;
-    let (first, last) = (events.iter().position(opens)?, events.iter().rposition(opens)?);
-    let recurs = step.given.is_none() && first < last && last_scheduled > Some(events[first].first_sequence());
-    Some(if recurs { &events[last..] } else { events })
 }

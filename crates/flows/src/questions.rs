@@ -5,18 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use contracts::catalogue::ServiceEntry;
 use uuid::Uuid;
 
-use crate::cause::candidates;
+use crate::inquiry::Inquiry;
 use crate::timeline::Timeline;
 
-/// For each service that owes these flows a step: the occurrence ids and the keys to ask it about.
+/// For each service that owes these flows a step, or has a delivery that leads to one: the occurrence ids and the keys to ask it about.
 pub fn questions(timelines: &[Timeline], services: &[ServiceEntry]) -> BTreeMap<String, (Vec<Uuid>, Vec<String>)> {
     let mut asked: BTreeMap<String, (BTreeSet<Uuid>, BTreeSet<String>)> = BTreeMap::new();
-    for timeline in timelines {
-        for step in &timeline.expected {
-            let entry = services.iter().find(|entry| entry.service == step.owner);
-            let (events, keys) = asked.entry(step.owner.clone()).or_default();
-            events.extend(candidates(step, timeline, entry).into_iter().map(|(_, event)| event.occurrence_id));
-            keys.extend(timeline.facts.iter().map(|event| event.key.clone()));
+    for inquiry in timelines.iter().flat_map(|timeline| Inquiry::all(timeline, services)) {
+        for leads in inquiry.open.iter().chain([&inquiry.common]) {
+            let (_, keys) = asked.entry(inquiry.step.owner.clone()).or_default();
+            keys.extend(leads.keys.iter().map(|key| (*key).to_owned()));
+            for candidate in leads.direct.iter().chain(&leads.indirect) {
+                asked.entry(candidate.service.to_owned()).or_default().0.insert(candidate.event.occurrence_id);
+            }
         }
     }
     let listed = |(service, (events, keys)): (String, (BTreeSet<Uuid>, BTreeSet<String>))| {

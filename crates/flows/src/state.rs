@@ -76,7 +76,7 @@ pub(super) fn of(
     ended_with: &[String],
     now: Timestamp,
 ) -> FlowState {
-    let (Some(Kind { flow, setbacks }), Some(first)) = (kind, events.first()) else { return FlowState::Undeclared };
+    let (Some(Kind { flow, setbacks, .. }), Some(first)) = (kind, events.first()) else { return FlowState::Undeclared };
     let is_set_back = events.iter().any(|event| setbacks.contains(event.qualified_name()));
     if expected.is_empty() && !ended_with.is_empty() {
         return if is_set_back { FlowState::Cancelled } else { FlowState::Completed };

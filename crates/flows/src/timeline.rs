@@ -12,13 +12,16 @@ use uuid::Uuid;
 use super::anomaly;
 use super::event::RecordedEvent;
 use super::kinds::Kinds;
+use super::lineage::Lineage;
+use super::matching::{Matching, Rule};
 use super::occurrence::{Occurrence, fold};
+use super::parts::Parts;
 use super::progress::{self, Expected};
 use super::state::{self, FlowState};
 use super::summary::summary;
 
 pub use super::timeline_event::TimelineEvent;
-pub use text::section;
+pub use text::{Text, section};
 
 /// One flow.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -67,8 +70,8 @@ impl Timeline {
         let flow = kind.map(|kind| &kind.flow);
         let scheduled = occurrences.iter().zip(&events).filter(|(it, _)| it.event.metadata.is_scheduled());
         let scheduled: BTreeSet<u64> = scheduled.map(|(_, event)| event.first_sequence()).collect();
-        let (expected, ended_with) =
-            flow.map(|flow| progress::of(flow, &events, scheduled.last().copied(), now)).unwrap_or_default();
+        let progress = |kind| progress::of(kind, &Lineage::new(flow_id, &events), &scheduled, now);
+        let (expected, ended_with) = kind.map(progress).unwrap_or_default();
         let mut found = Vec::from_iter(anomaly::several_ends(&ended_with));
         found.extend(flow.into_iter().flat_map(|flow| repeated_ends(flow, &events)));
         found.extend(anomalies(flow_id, &events, &scheduled));
@@ -85,6 +88,24 @@ impl Timeline {
             facts: events,
             unread: None,
         })
+    }
+
+    /// The parts of its open steps, for those steps that have any. Call it before [`Timeline::expect_scheduled`], whose entries
+    /// are no steps.
+    pub fn parts(&self) -> Vec<Parts> {
+        if self.expected.is_empty() {
+            return Vec::new();
+        }
+        let lineage = Lineage::new(self.flow_id, &self.facts);
+        self.expected.iter().filter_map(|step| Parts::of(step, &step.matching(&lineage, &self.ended_with))).collect()
+    }
+
+    /// Whether each occurrence of an effect has its undo, matched as the answers of a step are.
+    pub fn is_undone(&self, effect: &str, undo: &str) -> bool {
+        let (lineage, expect) = (Lineage::new(self.flow_id, &self.facts), [undo.to_owned()]);
+        let owner = undo.split('.').next().unwrap_or_default();
+        let rule = Rule { after: effect, given: None, expect: &expect, owner, ends: &self.ended_with };
+        Matching::new(&lineage, rule).open().count() == 0
     }
 
     /// Marks the timeline as partial: only the events about the flow's own key were read, and `unread` others were skipped.

@@ -96,6 +96,7 @@ async fn ready(State(observer): State<Observer>) -> Result<&'static str, Error> 
 }
 
 async fn metrics(State(observer): State<Observer>) -> Result<impl IntoResponse, Error> {
-    let text = observer.metrics.render(&observer.status(), &observer.store.categories().await?);
+    let (categories, parts) = (observer.store.categories().await?, observer.store.overdue_parts().await?);
+    let text = observer.metrics.render(&observer.status(), &categories, &parts);
     Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text))
 }

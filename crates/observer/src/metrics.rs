@@ -3,7 +3,7 @@
 use metrics::{Key, Label, Level, Metadata, Recorder};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 
-use crate::store::{Counted, Finished};
+use crate::store::{Counted, DEAD_LETTER, Finished, PartCount};
 use crate::view::{Freshness, Status};
 
 /// A name and its help text.
@@ -11,6 +11,9 @@ type Metric = (&'static str, &'static str);
 
 const FLOWS: Metric = ("observer_flows", "Flows by kind and state");
 const OVERDUE: Metric = ("observer_overdue_flows", "Late and stuck flows by cause, and by the service that has to act");
+const BLOCKED: Metric = ("observer_blocked_flows", "Flows in any state whose cause is a dead letter");
+const PARTS: Metric = ("observer_overdue_parts", "Parts of the late, stuck and blocked flows");
+const ANSWERED: Metric = ("observer_overdue_parts_answered", "Parts of those flows that have their answer");
 const LIVE: Metric = ("observer_live", "1 while the observer follows the stream, 0 while it catches up or cannot");
 const LAG: Metric = ("observer_lag_events", "Messages of the stream that the observer has not read yet");
 const DURATION: Metric = ("observer_flow_duration_seconds", "Time from the first event of a flow to its last");
@@ -53,7 +56,7 @@ impl Metrics {
         self.0.handle().run_upkeep();
     }
 
-    pub(crate) fn render(&self, status: &Status, categories: &[Counted]) -> String {
+    pub(crate) fn render(&self, status: &Status, categories: &[Counted], parts: &[PartCount]) -> String {
         // A recorder for each scrape, so that a series disappears with its last flow.
         let gauges = PrometheusBuilder::new().build_recorder();
         let add = |metric: Metric, labels: &[(&'static str, &str)], value: f64| {
@@ -65,10 +68,19 @@ impl Metrics {
         for Counted { category, flows, .. } in categories {
             let (kind, state) = (("kind", category.kind.as_deref().unwrap_or_default()), ("state", &*category.state));
             add(FLOWS, &[kind, state], *flows as f64);
+            let service = ("service", category.service.as_deref().unwrap_or_default());
             if let Some(cause) = category.overdue_cause() {
-                let service = ("service", category.service.as_deref().unwrap_or_default());
                 add(OVERDUE, &[kind, state, ("cause", cause), service], *flows as f64);
             }
+            if category.cause.as_deref() == Some(DEAD_LETTER) {
+                add(BLOCKED, &[kind, state, ("cause", DEAD_LETTER), service], *flows as f64);
+            }
+        }
+        for PartCount { kind, service, parts, answered } in parts {
+            let labels =
+                [("kind", kind.as_deref().unwrap_or_default()), ("service", service.as_deref().unwrap_or_default())];
+            add(PARTS, &labels, *parts as f64);
+            add(ANSWERED, &labels, *answered as f64);
         }
         gauges.handle().render() + &self.0.handle().render()
     }

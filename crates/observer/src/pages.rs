@@ -25,9 +25,6 @@ use crate::query::Version;
 use crate::{FlowFilter, Observer, Paging};
 use page::{Failure, Page};
 
-/// The messages on one page of a timeline, unless the address has a `limit`.
-const TIMELINE_LIMIT: u32 = 100;
-
 pub(crate) fn router(observer: Observer) -> Router {
     Router::new()
         .route("/", get(overview))
@@ -55,7 +52,7 @@ async fn overview(State(observer): State<Observer>, page: Page) -> Response {
 async fn flows(State(observer): State<Observer>, page: Page, RawQuery(query): RawQuery) -> Response {
     let query = query.unwrap_or_default();
     page.show("flows.html", async {
-        let list = observer.flows(&page.caller, &FlowFilter::parse(&query)?).await?;
+        let list = observer.flow_list(&page.caller, &FlowFilter::parse(&query)?).await?;
         Ok(context! { list => Serde(list), query => Serde(parameters(&query)) })
     })
     .await
@@ -76,10 +73,9 @@ async fn flow(
         Err(error) => return page.fail(error.into()),
     };
     let limit = paging.limit;
-    let paging = Paging { limit: limit.or(Some(TIMELINE_LIMIT)), ..paging };
     match observer.timeline_in(Version::Newest, &page.caller, &id, &paging).await {
         Ok(found) => {
-            let timeline = timeline::draw(&found.detail);
+            let timeline = timeline::draw(&found);
             let content = context! { detail => Serde(&found), timeline => Serde(timeline), limit => Serde(limit) };
             page.render(StatusCode::OK, "flow.html", content)
         }

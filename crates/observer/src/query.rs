@@ -7,6 +7,7 @@ mod list;
 mod mask;
 mod overview;
 mod paging;
+mod parts;
 mod services;
 mod subscriber;
 

@@ -8,8 +8,11 @@ use std::time::Duration;
 use async_nats::connection::State;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use control::Endpoint;
+use control::dead::{LIMIT_MAX, Page, Summary};
 use envelope::Timestamp;
-use flows::{Evidence, Kinds, Timeline, Why, cause};
+use flows::{Diagnoser, Diagnosis, Evidence, Kinds, Timeline, is_dead_letter};
+use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use tokio::sync::{Semaphore, broadcast};
 use tokio_util::sync::CancellationToken;
@@ -26,9 +29,11 @@ use crate::view::{Freshness, Status};
 const CHANGES_BUFFERED: usize = 64;
 /// Limits concurrent captures, since each reads the stream and is held in memory.
 const CAPTURES_AT_ONCE: usize = 2;
+/// The most pages of dead letters in one state that are read from a service at a time.
+const DEAD_PAGES_MAX: usize = 10;
 
 /// Raised when a build derives other rows from the same events, so that the flows that an older one stored are corrected.
-const DERIVATION: u32 = 2;
+const DERIVATION: u32 = 3;
 
 /// A running observer. The JSON API and the pages call the same methods of it.
 #[derive(Debug, Clone)]
@@ -140,7 +145,7 @@ impl Observer {
     }
 
     /// Why each of these flows has not finished, according to the services' current replies.
-    pub(crate) async fn explain(&self, timelines: &[Timeline], timeout: Duration) -> Vec<Vec<Why>> {
+    pub(crate) async fn explain(&self, timelines: &[Timeline], timeout: Duration) -> Vec<Vec<Diagnosis>> {
         let model = self.model();
         let services = &model.declarations.services;
         let (mut evidence, mut otherwise) = (BTreeMap::new(), Evidence::default());
@@ -151,7 +156,37 @@ impl Observer {
         } else {
             otherwise.unasked = Some("NATS is down".to_owned());
         }
-        let evidence_of = |service: &str| evidence.get(service).unwrap_or(&otherwise);
-        timelines.iter().map(|timeline| cause::explain(timeline, services, evidence_of)).collect()
+        let diagnoser = Diagnoser::new(services, &evidence, &otherwise);
+        timelines.iter().map(|timeline| diagnoser.diagnose(timeline)).collect()
+    }
+
+    /// A service's dead letters, of one flow or of any, and whether those are all. Each request may take `timeout`.
+    pub(crate) async fn dead_letters_of(
+        &self,
+        service: &str,
+        flow: Option<Uuid>,
+        timeout: Duration,
+    ) -> (Vec<Summary>, bool) {
+        let (mut letters, mut is_complete) = (Vec::new(), true);
+        // Read apart, so that the parked backlog of a paused subscriber hides no dead ones.
+        for state in ["dead", "parked"] {
+            let mut cursor = None;
+            for _ in 0..DEAD_PAGES_MAX {
+                let filter = serde_json::json!({ "state": state, "flow": flow });
+                let request = serde_json::json!({ "filter": filter, "limit": LIMIT_MAX, "cursor": cursor });
+                let reply = self.mesh.control(service, Endpoint::DeadList.name(), &request);
+                let reply = tokio::time::timeout(timeout, reply).await.ok().and_then(Result::ok);
+                let Some(page) = reply.and_then(|reply| Page::deserialize(&reply).ok()) else {
+                    return (letters, false);
+                };
+                letters.extend(page.letters.into_iter().filter(|it| is_dead_letter(&it.state, &it.reason)));
+                cursor = page.next_cursor;
+                if cursor.is_none() {
+                    break;
+                }
+            }
+            is_complete &= cursor.is_none();
+        }
+        (letters, is_complete)
     }
 }

@@ -21,9 +21,9 @@ use uuid::Uuid;
 pub(crate) use activity::{Activity, Series, latency, minute_of};
 pub(crate) use derive::Derived;
 pub(crate) use events::{Message, Row};
-pub(crate) use flow::{Category, Counted, Explanation, FlowRecord};
+pub(crate) use flow::{Category, Counted, DEAD_LETTER, Explanation, FlowRecord};
 pub(crate) use page::MessagePage;
-pub(crate) use read::ListPosition;
+pub(crate) use read::{ListPosition, PartCount};
 pub(crate) use write::{Changes, Finished};
 
 const CONNECTIONS_MAX: u32 = 8;

@@ -1,5 +1,6 @@
 //! The background tasks that keep the read model current. Each outlasts any outage of NATS or PostgreSQL.
 
+mod dead_letters;
 mod erasure;
 mod ingest;
 mod reader;
@@ -41,6 +42,9 @@ pub(crate) fn spawn(observer: &Observer, retention: Duration) -> JoinSet<()> {
     tasks.spawn(ingest::run(observer.clone()));
     tasks.spawn(repeat(observer.clone(), "listen to heartbeats", every(1_000), listen));
     tasks.spawn(repeat(observer.clone(), "count dead letters", every(3_000), count_dead_letters));
+    tasks.spawn(repeat(observer.clone(), "find flows with dead letters", every(3_000), |observer| async move {
+        dead_letters::mark_flows(&observer).await.map(|()| false)
+    }));
     tasks.spawn(repeat(observer.clone(), "mark overdue flows", every(250), mark_overdue));
     tasks.spawn(repeat(observer.clone(), "explain open flows", every(500), explain));
     tasks.spawn(repeat(observer.clone(), "read the declarations", every(5_000), reload_declarations));

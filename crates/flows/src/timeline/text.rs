@@ -1,27 +1,121 @@
 //! Formats a timeline as text.
 
+use std::collections::{BTreeSet, HashSet};
 use std::fmt;
 
+use envelope::ids;
 use terminal::{Escaped, duration, table};
+use uuid::Uuid;
 
 use super::{Timeline, TimelineEvent};
+use crate::alike::fold_alike;
 use crate::event::display_name;
+use crate::parts::{Parts, some_of};
 use crate::progress::Expected;
 
+/// The events of a step's open parts keep their own lines if there are no more than this.
+const UNFOLDED_MAX: usize = 3;
 /// An event that was stored this much later than it happened gets a remark, since it was delayed in its outbox.
 const HELD_UP_MS: i64 = 1_000;
 
+/// A timeline as text, with what its events alone do not show.
+pub struct Text<'a> {
+    timeline: &'a Timeline,
+    parts: &'a [Parts],
+    dead_letters: usize,
+    is_folded: bool,
+    mask: &'a dyn Fn(&str) -> String,
+}
+
 impl fmt::Display for Timeline {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{} {}: {}", self.kind.as_deref().unwrap_or("flow"), self.name(), state(self))?;
-        writeln!(f)?;
-        let mut rows: Vec<[String; 5]> = self.facts.iter().map(row).collect();
+        Text::new(self, &self.parts()).fmt(f)
+    }
+}
+
+impl<'a> Text<'a> {
+    /// The text of a timeline with these [parts](Timeline::parts).
+    pub fn new(timeline: &'a Timeline, parts: &'a [Parts]) -> Self {
+        Self { timeline, parts, dead_letters: 0, is_folded: true, mask: &str::to_owned }
+    }
+
+    /// Counts the flow's dead letters in the headline.
+    #[must_use]
+    pub fn dead_letters(self, dead_letters: usize) -> Self {
+        Self { dead_letters, ..self }
+    }
+
+    /// Whether like events share a line, as they do by default.
+    #[must_use]
+    pub fn folded(self, is_folded: bool) -> Self {
+        Self { is_folded, ..self }
+    }
+
+    /// Passes the keys of parts through `mask`, since they may be personal.
+    #[must_use]
+    pub fn masked(self, mask: &'a dyn Fn(&str) -> String) -> Self {
+        Self { mask, ..self }
+    }
+
+    fn rows(&self) -> Vec<[String; 5]> {
+        let events = &self.timeline.facts;
+        let few = self.parts.iter().filter(|step| step.open.len() <= UNFOLDED_MAX);
+        let open: HashSet<Uuid> = few.flat_map(|step| &step.open).map(|part| part.event_id).collect();
+        let likenesses = events.iter().map(|event| {
+            let is_folded = self.is_folded && !open.contains(&event.id);
+            is_folded.then_some((&event.event_type, &event.speaker, &event.because_of))
+        });
+        let row = |group: Vec<usize>| self.row(&Vec::from_iter(group.into_iter().map(|at| &events[at])));
+        fold_alike(likenesses).into_iter().map(row).collect()
+    }
+
+    /// The line of one event, or of several like ones.
+    fn row(&self, events: &[&TimelineEvent]) -> [String; 5] {
+        let (first, last) = (events[0], events[events.len() - 1]);
+        let mut name = format!("{}{}", "  ".repeat(first.depth), display_name(first.qualified_name()));
+        let keys = events.iter().map(|event| event.key.as_str());
+        let keys: BTreeSet<&str> = keys.filter(|key| ids::flow(key) != self.timeline.flow_id).collect();
+        let keys = (!keys.is_empty()).then(|| format!("[{}]", (self.mask)(&some_of(keys.into_iter(), 1))));
+        let phrase = events.iter().all(|event| event.phrase == first.phrase).then(|| first.phrase.clone());
+        let about = Vec::from_iter(keys.into_iter().chain(phrase)).join(" ");
+        let mut remarks = why(first);
+        if events.len() > 1 {
+            name += &format!(" x {}", events.len());
+            remarks.push(format!("the last at {}", offset(last)));
+        } else {
+            remarks.extend(unusual(first));
+        }
+        [offset(first), first.service.clone(), name, about.trim_end().to_owned(), remarks.join(", ")]
+    }
+
+    /// A line for each open step. Like scheduled events share one.
+    fn expected(&self) -> Vec<String> {
+        let steps = &self.timeline.expected;
+        let line = |group: Vec<usize>| {
+            let step = &steps[group[0]];
+            let parts = self.parts.iter().find(|parts| parts.step == *step);
+            let several = (group.len() > 1).then(|| format!("{} times, the first", group.len()));
+            owed(step, parts.map(|parts| format!("{};", (self.mask)(&parts.to_string()))).or(several))
+        };
+        fold_alike(steps.iter().map(|step| Some((&step.expect, &step.because_of)))).into_iter().map(line).collect()
+    }
+}
+
+impl fmt::Display for Text<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let timeline = self.timeline;
+        write!(f, "{} {}: {}", timeline.kind.as_deref().unwrap_or("flow"), timeline.name(), state(timeline))?;
+        if self.dead_letters > 0 {
+            write!(f, ", {} {}", self.dead_letters, plural(self.dead_letters, "dead letter"))?;
+        }
+        f.write_str("\n\n")?;
+        let mut rows = self.rows();
         let width = rows.iter().map(|[delay, ..]| delay.len()).max().unwrap_or_default();
         rows.iter_mut().for_each(|[delay, ..]| *delay = format!("{delay:>width$}"));
         f.write_str(&table("  ", rows))?;
-        section(f, "still expected", self.expected.iter().map(owed))?;
-        section(f, "anomalies", self.anomalies.iter().cloned())?;
-        let unread = self.unread.map(|unread| {
+        section(f, "still expected", self.expected().into_iter())?;
+        section(f, "anomalies", timeline.anomalies.iter().cloned())?;
+        let unread = timeline.unread.map(|unread| {
             format!(
                 "about other keys than its own: {unread} events were stored since it began, and --all looks at them"
             )
@@ -56,20 +150,25 @@ fn state(timeline: &Timeline) -> String {
     state
 }
 
-fn row(event: &TimelineEvent) -> [String; 5] {
-    let name = format!("{}{}", "  ".repeat(event.depth), display_name(event.qualified_name()));
+fn offset(event: &TimelineEvent) -> String {
     let sign = if event.delay_ms < 0 { "" } else { "+" };
-    [format!("{sign}{}", duration(event.delay_ms)), event.service.clone(), name, event.phrase.clone(), why(event)]
+    format!("{sign}{}", duration(event.delay_ms))
 }
 
-/// The handler, the cause, and anything unusual.
-fn why(event: &TimelineEvent) -> String {
+/// The handler and the cause.
+fn why(event: &TimelineEvent) -> Vec<String> {
     let mut parts = vec![event.speaker.clone()];
     match (&event.because_of, event.caused_by) {
         (Some(cause), _) => parts.push(format!("because of {}", display_name(cause))),
         (None, Some(_)) => parts.push("because of an event that is not here".to_owned()),
         (None, None) => {}
     }
+    parts.retain(|part| !part.is_empty());
+    parts
+}
+
+fn unusual(event: &TimelineEvent) -> Vec<String> {
+    let mut parts = Vec::new();
     let held_up = event.stored_at.unix_millis() - event.time.unix_millis();
     if held_up >= HELD_UP_MS {
         parts.push(format!("published {} later", duration(held_up)));
@@ -83,17 +182,20 @@ fn why(event: &TimelineEvent) -> String {
         let sequences: Vec<String> = event.duplicates.iter().map(u64::to_string).collect();
         parts.push(format!("stored again at {}", sequences.join(", ")));
     }
-    parts.retain(|part| !part.is_empty());
-    parts.join(", ")
+    parts
 }
 
-fn owed(expected: &Expected) -> String {
-    let join =
-        |events: &[String], word: &str| events.iter().map(|event| display_name(event)).collect::<Vec<_>>().join(word);
+fn owed(expected: &Expected, parts: Option<String>) -> String {
+    let join = |events: &[String], word: &str| {
+        let mut names: Vec<String> = events.iter().map(|event| display_name(event)).collect();
+        names.dedup();
+        names.join(word)
+    };
     let due = match expected.due_in_ms {
         late if late < 0 => format!("late by {}", duration(-late)),
         due => format!("due in {}", duration(due)),
     };
+    let due = Vec::from_iter(parts.into_iter().chain([due])).join(" ");
     let (owner, what) = (&expected.owner, join(&expected.expect, " or "));
     match join(&expected.because_of, " and ") {
         // A request scheduled it.

@@ -13,11 +13,14 @@ mod stopped;
 mod stuck;
 mod tail;
 mod uncovered;
+mod unhandled;
 
 use std::fmt;
 
 use clap::{Args, Subcommand};
-use flows::{Timeline, Why};
+use flows::timeline::Text;
+use flows::{Diagnoser, Diagnosis, Evidence, Parts, Timeline};
+use replay::personal::{PersonalValues, Scope};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -59,6 +62,9 @@ pub struct Show {
     /// Search the whole stream for the flow's events on other keys, however long that takes
     #[arg(long)]
     all: bool,
+    /// Give each event a line of its own, also where many are alike
+    #[arg(long)]
+    unfold: bool,
 }
 
 /// Runs the subcommand, with the project in the working directory if there is one.
@@ -96,7 +102,7 @@ impl Show {
             say(format_args!("there is no event of flow {} in the stream{hint}", self.key));
             return Ok(Outcome::No);
         };
-        format.print(&explained(broker, timeline, declarations).await?)?;
+        format.print(&Explained { is_folded: !self.unfold, ..explained(broker, timeline, declarations).await? })?;
         Ok(Outcome::Yes)
     }
 }
@@ -108,14 +114,22 @@ struct Explained {
     timeline: ExactTimeline,
     /// The key that started the flow.
     key: String,
-    /// One entry for each blocking step; empty when no step is outstanding.
-    why: Vec<Why>,
+    /// The open steps that have parts.
+    parts: Vec<Parts>,
+    /// One entry for each cause of each blocking step; empty when no step is outstanding.
+    why: Vec<Diagnosis>,
+    /// The number of `failed` deliveries.
+    dead_letters: usize,
     /// The saga states that the flow has touched, as they are now.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     sagas: Vec<sagas::ShownSaga>,
-    /// The deliveries that count as handled although their program failed.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<String>,
+    #[serde(flatten)]
+    deliveries: evidence::Deliveries,
+    /// The personal values of its bodies, which the keys of its parts may quote.
+    #[serde(skip)]
+    personal: PersonalValues,
+    #[serde(skip)]
+    is_folded: bool,
 }
 
 /// Explains a flow by querying the services that have an outstanding step, may have scheduled an event, or have consumed one.
@@ -125,24 +139,43 @@ async fn explained(
     declarations: &Declarations,
 ) -> anyhow::Result<Explained> {
     let services = &declarations.catalogue.services;
-    let (by_service, scheduled, sagas, warnings) = tokio::join!(
+    let (by_service, scheduled, sagas, deliveries) = tokio::join!(
         evidence::gather(broker, std::slice::from_ref(&*timeline), services),
         evidence::scheduled(broker, &timeline, services),
         sagas::of(broker, &timeline, declarations),
-        evidence::warnings(broker, &timeline, services)
+        evidence::deliveries(broker, &timeline, services)
     );
-    let by_service = by_service?;
-    let why = cause::of(&timeline, services, |service| by_service.get(service).cloned().unwrap_or_default());
+    let why = Diagnoser::new(services, &by_service?, &Evidence::default()).diagnose(&timeline);
+    let (parts, dead_letters) = (timeline.parts(), deliveries.failed.len());
     timeline.expect_scheduled(scheduled, clock::now());
-    Ok(Explained { key: timeline.name(), timeline, why, sagas, warnings })
+    timeline.finished &= dead_letters == 0;
+    let mut personal = PersonalValues::for_masking();
+    for body in timeline.bodies.values() {
+        personal.learn(body.to_string().as_bytes(), &declarations.personal_fields);
+    }
+    let key = timeline.name();
+    Ok(Explained { key, timeline, parts, why, dead_letters, sagas, deliveries, personal, is_folded: true })
 }
+
+/// The most dead letters that the text of a flow lists.
+const DEAD_LETTERS_SHOWN: usize = 10;
 
 impl fmt::Display for Explained {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.timeline)?;
-        timeline::section(f, "warnings", self.warnings.iter().cloned())?;
+        let mask = |text: &str| self.personal.mask(text, Scope::Key);
+        let text = Text::new(&self.timeline, &self.parts).dead_letters(self.dead_letters);
+        write!(f, "{}", text.folded(self.is_folded).masked(&mask))?;
+        timeline::section(f, "warnings", self.deliveries.warnings.iter().cloned())?;
         timeline::section(f, "saga state", self.sagas.iter().map(ToString::to_string))?;
-        timeline::section(f, "why it has not finished", self.why.iter().map(Why::to_string))
+        timeline::section(f, "why it has not finished", self.why.iter().map(|why| mask(&why.to_string())))?;
+        let failed = self.deliveries.failed.iter().take(DEAD_LETTERS_SHOWN).map(|failed| mask(&failed.to_string()));
+        let more = self.dead_letters.saturating_sub(DEAD_LETTERS_SHOWN);
+        let more = (more > 0).then(|| format!("and {more} more, which `meshctl dead list` shows"));
+        timeline::section(f, "dead letters", Vec::from_iter(failed.chain(more)).into_iter())?;
+        if !self.deliveries.uncounted.is_empty() {
+            writeln!(f)?;
+        }
+        unhandled::uncounted(f, &self.deliveries.uncounted)
     }
 }
 

@@ -19,7 +19,7 @@ use crate::prefix::PathPrefix;
 use crate::query::{DeadFilter, FlowFilter, Paging, parameter, parse};
 use crate::state::Observer;
 use crate::view::{
-    Action, ActionRequest, DeadLetterDetail, DeadLetters, FlowPage, Graph, Lookup, Operation, PauseRequest, Preview,
+    Action, ActionRequest, DeadLetterDetail, DeadLetters, FlowList, Graph, Lookup, Operation, PauseRequest, Preview,
     PreviewRequest, Problem, Services, Status, SubscriberState, Summary, TimelinePage,
 };
 
@@ -99,9 +99,9 @@ async fn summary(State(observer): State<Observer>) -> Reply<Summary> {
 
 /// Lists flows, newest first
 #[utoipa::path(get, path = "/flows", params(FlowFilter),
-    responses((status = OK, description = "One page", body = FlowPage)))]
-async fn flows(State(observer): State<Observer>, caller: Who, RawQuery(query): RawQuery) -> Reply<FlowPage> {
-    observer.flows(&caller, &FlowFilter::parse(&query.unwrap_or_default())?).await.map(Json)
+    responses((status = OK, description = "One page", body = FlowList)))]
+async fn flows(State(observer): State<Observer>, caller: Who, RawQuery(query): RawQuery) -> Reply<FlowList> {
+    observer.flow_list(&caller, &FlowFilter::parse(&query.unwrap_or_default())?).await.map(Json)
 }
 
 /// Returns a flow's state, why it has not finished, and a page of its timeline

@@ -1,13 +1,15 @@
 //! The geometry of a flow's timeline: a lane for each service, and in it a row for each event, failed delivery or open step.
+//! Like events share a row, as do like deliveries.
 //!
 //! Horizontal positions are fractions from 0 to 1 and vertical ones are row numbers; the template scales both.
 
 use std::collections::HashMap;
 
+use flows::fold_alike;
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::view::{Delivery, Event, ExpectedStep, FlowDetail};
+use crate::view::{Delivery, Event, ExpectedStep, StepParts, TimelinePage};
 
 /// A wait is cut when it is this many times as long as the median one, and is drawn half as long as that.
 const CUT_FROM: f64 = 8.0;
@@ -23,6 +25,8 @@ pub(super) struct Timeline<'a> {
     rows: Vec<Row<'a>>,
     ticks: Vec<Tick>,
     cuts: Vec<Cut>,
+    /// The positions of the page's events, with like ones together.
+    groups: Vec<Vec<usize>>,
 }
 
 #[derive(Debug, PartialEq, Serialize)]
@@ -37,6 +41,8 @@ struct Row<'a> {
     service: &'a str,
     #[serde(flatten)]
     subject: Subject<'a>,
+    /// The like events, deliveries or scheduled events that it stands for. Its subject is the first.
+    count: usize,
     x: f64,
     /// The row of the event that led to this one, where its arrow starts.
     cause: Option<usize>,
@@ -57,6 +63,7 @@ enum Subject<'a> {
     },
     Expected {
         step: &'a ExpectedStep,
+        parts: Option<&'a StepParts>,
     },
 }
 
@@ -74,15 +81,20 @@ struct Cut {
     duration_ms: i64,
 }
 
-pub(super) fn draw(detail: &FlowDetail) -> Timeline<'_> {
-    let index_of: HashMap<Uuid, usize> = detail.events.iter().enumerate().map(|(at, event)| (event.id, at)).collect();
-    let causes: Vec<Option<usize>> =
-        detail.events.iter().map(|event| index_of.get(&event.caused_by?).copied()).collect();
-    let waiting = waiting(detail);
+pub(super) fn draw(page: &TimelinePage) -> Timeline<'_> {
+    let (detail, events) = (&page.detail, &page.detail.events);
+    let by_id: HashMap<Uuid, &Event> = events.iter().map(|event| (event.id, event)).collect();
+    let cause_of = |event: &Event| by_id.get(&event.caused_by?).copied();
+    let groups = fold_alike(events.iter().map(|it| Some((&it.event, &it.handler, cause_of(it).map(|it| &it.event)))));
+    let row_of: HashMap<Uuid, usize> =
+        groups.iter().enumerate().flat_map(|(row, group)| group.iter().map(move |at| (events[*at].id, row))).collect();
+    let firsts = || groups.iter().map(|group| &events[group[0]]);
+    let causes: Vec<Option<usize>> = firsts().map(|event| row_of.get(&event.caused_by?).copied()).collect();
+    let waiting = waiting(page, &row_of);
 
     // Where clocks disagree an effect can be older than its cause. It is still drawn after it.
     let mut times: Vec<i64> = Vec::new();
-    for (event, cause) in detail.events.iter().zip(&causes) {
+    for (event, cause) in firsts().zip(&causes) {
         let earliest = cause.and_then(|cause| times.get(cause).copied());
         times.push(event.offset_ms.max(earliest.unwrap_or(i64::MIN)));
     }
@@ -91,34 +103,36 @@ pub(super) fn draw(detail: &FlowDetail) -> Timeline<'_> {
     }
     let Scale { positions, ticks, cuts } = Scale::of(&times);
 
-    let published = detail.events.iter().zip(causes).zip(positions).map(|((event, cause), x)| {
-        let deliveries = cause.iter().flat_map(|cause| &detail.events[*cause].deliveries);
+    let published = groups.iter().zip(causes).zip(positions).map(|((group, cause), x)| {
+        let (event, count) = (&events[group[0]], group.len());
+        let deliveries = cause_of(event).filter(|_| count == 1).into_iter().flat_map(|cause| &cause.deliveries);
         let own = deliveries.filter(|tried| tried.service == event.service && tried.subscriber == event.handler);
         let failed_attempts = own.map(|delivery| delivery.failed_attempts).sum();
-        Row { service: &event.service, subject: Subject::Event { event, failed_attempts }, x, cause }
+        Row { service: &event.service, subject: Subject::Event { event, failed_attempts }, count, x, cause }
     });
     let (lanes, rows) = into_lanes(published.chain(waiting).collect(), &detail.lanes);
-    Timeline { lanes, rows, ticks, cuts }
+    Timeline { lanes, rows, ticks, cuts, groups }
 }
 
 /// The rows that reach to the present: deliveries that have not succeeded, and open steps.
-fn waiting(detail: &FlowDetail) -> Vec<Row<'_>> {
-    let mut rows = Vec::new();
-    for (index, event) in detail.events.iter().enumerate() {
-        let is_unsettled = |delivery: &&Delivery| ["retrying", "parked", "dead"].contains(&delivery.state.as_str());
-        rows.extend(event.deliveries.iter().filter(is_unsettled).map(|delivery| Row {
-            service: &delivery.service,
-            subject: Subject::Delivery { event, delivery },
-            x: 1.0,
-            cause: Some(index),
-        }));
+fn waiting<'a>(page: &'a TimelinePage, row_of: &HashMap<Uuid, usize>) -> Vec<Row<'a>> {
+    let (events, expected, mut rows) = (&page.detail.events, &page.detail.expected, Vec::new());
+    let deliveries = events.iter().flat_map(|event| event.deliveries.iter().map(move |delivery| (event, delivery)));
+    let unsettled = Vec::from_iter(deliveries.filter(|(_, it)| ["retrying", "parked", "dead"].contains(&&*it.state)));
+    for group in fold_alike(unsettled.iter().map(|(_, it)| Some((&it.service, &it.subscriber, &it.state, &it.reason))))
+    {
+        let (event, delivery) = unsettled[group[0]];
+        let (subject, cause) = (Subject::Delivery { event, delivery }, row_of.get(&event.id).copied());
+        rows.push(Row { service: &delivery.service, subject, count: group.len(), x: 1.0, cause });
     }
-    rows.extend(detail.expected.iter().map(|step| Row {
-        service: &step.service,
-        subject: Subject::Expected { step },
-        x: 1.0,
-        cause: detail.events.iter().rposition(|event| step.because_of.contains(&event.event)),
-    }));
+    for group in fold_alike(expected.iter().map(|step| Some((&step.expect, &step.because_of)))) {
+        let step = &expected[group[0]];
+        let parts = page.parts.iter().find(|parts| parts.step == *step);
+        let latest = || events.iter().rfind(|event| step.because_of.contains(&event.event)).map(|event| event.id);
+        let opener = parts.and_then(|parts| parts.open.first()).map(|part| part.event_id).or_else(latest);
+        let (subject, cause) = (Subject::Expected { step, parts }, opener.and_then(|id| row_of.get(&id).copied()));
+        rows.push(Row { service: &step.service, subject, count: group.len(), x: 1.0, cause });
+    }
     rows
 }
 
@@ -206,7 +220,13 @@ mod tests {
     #[test]
     fn an_arrow_follows_its_cause_into_another_lane() {
         let step = ExpectedStep { service: String::new(), expect: Vec::new(), because_of: Vec::new(), due_in_ms: 0 };
-        let row = |service, cause| Row { service, subject: Subject::Expected { step: &step }, x: 0.0, cause };
+        let row = |service, cause| Row {
+            service,
+            subject: Subject::Expected { step: &step, parts: None },
+            count: 1,
+            x: 0.0,
+            cause,
+        };
         let services = ["orders", "mailer", "payments"].map(str::to_owned);
         let (lanes, rows) =
             into_lanes(vec![row("orders", None), row("payments", Some(0)), row("orders", Some(1))], &services);

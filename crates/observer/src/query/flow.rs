@@ -6,7 +6,7 @@ use std::time::Duration;
 use contracts::catalogue::ServiceEntry;
 use control::saga::{SagaState, SagaStates};
 use envelope::{Timestamp, ids};
-use flows::{Delivered, Timeline, TimelineEvent, display_name};
+use flows::{Delivered, Diagnosis, Timeline, TimelineEvent, display_name};
 use futures_util::future::join_all;
 use serde::Deserialize;
 use serde_json::json;
@@ -15,17 +15,22 @@ use uuid::Uuid;
 use super::list::row;
 use super::mask::{Mask, without_key};
 use super::paging::Paging;
+use super::parts::{expected_step, masked, step_parts};
 use crate::access::Caller;
 use crate::clock;
 use crate::error::Error;
 use crate::state::{Model, Observer};
-use crate::store::{Explanation, FlowRecord, MessagePage, Row};
-use crate::view::{Delivery, Event, ExpectedStep, FlowDetail, Saga, Time, TimelinePage, Why};
+use crate::store::{Derived, Explanation, FlowRecord, MessagePage, Row};
+use crate::view::{Delivery, Event, ExpectedStep, FailedDelivery, FlowDetail, Saga, Time, TimelinePage, Why};
 
 /// How long a page waits for a service.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
-/// The events that a service is asked about: the latest ones.
+/// The events that one request asks a service about.
 const ASKED_MAX: usize = 200;
+/// For people, a flow of up to this many events is one page, so that its like events fold into whole counts.
+const UNPAGED_MAX: u64 = 500;
+/// The messages on a page of a longer one, unless the address has a `limit`.
+const PAGE_FOR_PEOPLE: u32 = 100;
 
 /// The data that is needed to present the events of one flow.
 struct Context<'a> {
@@ -74,46 +79,41 @@ impl Observer {
         paging: &Paging,
     ) -> Result<TimelinePage, Error> {
         let (status, model, flow_id) = (self.status(), self.model(), ids::flow(name.trim()));
-        let (limit, now) = (paging.checked_limit()?, clock::now());
+        let (mut limit, now) = (paging.checked_limit()?, clock::now());
+        let flow = self.store.derived(&[flow_id], &model.kinds, now).await?.pop().ok_or_else(|| not_found(name))?;
+        if version == Version::Newest && paging.limit.is_none() && flow.event_count > UNPAGED_MAX {
+            limit = PAGE_FOR_PEOPLE;
+        }
         let cursor = match (paging.cursor, paging.event) {
             (None, Some(event_id)) => self.store.cursor_of(flow_id, event_id, limit).await?,
             (cursor, _) => cursor.unwrap_or_default(),
         };
-        let flow = self.store.derived(&[flow_id], &model.kinds, now).await?.pop().ok_or_else(|| not_found(name))?;
         let mut page = self.store.messages(flow_id, cursor, limit).await?;
         // The mask is built after the page is read, so that it knows every body on it. A page may quote a personal value from
         // another page.
         let mut mask = self.mask_of(caller, [flow_id].into()).await?;
         let related = fold(&mut page, flow_id, &model, now);
-        let is_shown = |event: &&TimelineEvent| {
-            page.rows.binary_search_by_key(&event.first_sequence(), |row| row.stream_sequence).is_ok()
-        };
-        let shown: Vec<&TimelineEvent> = related.iter().filter(is_shown).collect();
-        let (mut whys, deliveries, scheduled, sagas) = tokio::join!(
+        let shown = on_page(&related, &page);
+        let (mut whys, deliveries, scheduled, sagas, (failed, uncounted)) = tokio::join!(
             self.explain(std::slice::from_ref(&flow.timeline), ASK_TIMEOUT),
             self.deliveries(&shown, &model),
             self.scheduled(&flow.timeline, &model),
-            self.sagas(&related, &model, &mut mask)
+            self.sagas(&related, &model, &mut mask),
+            self.failed(&flow.timeline, &model, ASK_TIMEOUT)
         );
         let whys = whys.pop().unwrap_or_default();
-        let record = FlowRecord::new(&flow, &model.kinds, Some(Explanation::new(&flow.timeline, &whys, now)), now);
-        let mut timeline = flow.timeline;
+        let record = record(&flow, &whys, &failed, &model, now);
+        let Derived { mut timeline, has_unmatched_parts, .. } = flow;
+        let parts = timeline.parts().iter().map(|parts| step_parts(parts, &whys, &mask)).collect();
         timeline.expect_scheduled(scheduled, now);
-        let context = Context {
-            timeline: &timeline,
-            related: &related,
-            page: &page,
-            model: &model,
-            mask: &mask,
-            deliveries: &deliveries,
-            version,
-        };
+        let (page, mask, model, deliveries) = (&page, &mask, &*model, &*deliveries);
+        let context = Context { timeline: &timeline, related: &related, page, model, mask, deliveries, version };
         let events: Vec<Event> = shown.into_iter().map(|event| context.event(event)).collect();
         let expected: Vec<ExpectedStep> = timeline.expected.iter().map(expected_step).collect();
         let detail = FlowDetail {
             status,
-            flow: row(record, &mask, now),
-            why: whys.into_iter().map(|found| why(found, &mask)).collect(),
+            flow: row(record, mask, now),
+            why: whys.into_iter().map(|found| why(found.why, mask)).collect(),
             lanes: lanes(&events, &expected),
             events,
             expected,
@@ -124,7 +124,18 @@ impl Observer {
         };
         let [previous_cursor, next_cursor, last_cursor] =
             [page.previous, page.next, page.last].map(|at| at.map(|at| at.to_string()));
-        Ok(TimelinePage { detail, sagas, previous_cursor, next_cursor, last_cursor })
+        let failed = failed.into_iter().map(|failed| masked(failed, mask)).collect();
+        Ok(TimelinePage {
+            detail,
+            parts,
+            has_unmatched_parts,
+            failed,
+            uncounted,
+            sagas,
+            previous_cursor,
+            next_cursor,
+            last_cursor,
+        })
     }
 
     /// The flow's id, and a file for `meshctl replay`. Personal fields hold pseudonyms for every role.
@@ -185,11 +196,13 @@ impl Observer {
         let answers = self.answering(model).map(async |entry| {
             let consumed =
                 |event: &&TimelineEvent| entry.reactions.iter().any(|reaction| reaction.on == event.qualified_name());
-            let events = shown.iter().copied().rev().filter(consumed).take(ASKED_MAX);
-            let events: Vec<Uuid> = events.map(|event| event.occurrence_id).collect();
-            let request = (!events.is_empty()).then(|| json!({ "events": events }))?;
-            let answer = tokio::time::timeout(ASK_TIMEOUT, self.mesh.control(&entry.service, "explain", &request));
-            let deliveries = Vec::<Delivered>::deserialize(&answer.await.ok()?.ok()?["deliveries"]).ok()?;
+            let events: Vec<Uuid> = shown.iter().copied().filter(consumed).map(|event| event.occurrence_id).collect();
+            let mut deliveries = Vec::new();
+            for some in events.chunks(ASKED_MAX) {
+                let request = json!({ "events": some });
+                let answer = tokio::time::timeout(ASK_TIMEOUT, self.mesh.control(&entry.service, "explain", &request));
+                deliveries.extend(Vec::<Delivered>::deserialize(&answer.await.ok()?.ok()?["deliveries"]).ok()?);
+            }
             Some(deliveries.into_iter().map(|delivery| (entry.service.clone(), delivery)).collect::<Vec<_>>())
         });
         join_all(answers.collect::<Vec<_>>()).await.into_iter().flatten().flatten().collect()
@@ -252,13 +265,16 @@ fn fold(page: &mut MessagePage, flow_id: Uuid, model: &Model, now: Timestamp) ->
     events
 }
 
-fn expected_step(step: &flows::Expected) -> ExpectedStep {
-    ExpectedStep {
-        service: step.owner.clone(),
-        expect: step.expect.clone(),
-        because_of: step.because_of.clone(),
-        due_in_ms: step.due_in_ms,
-    }
+fn on_page<'a>(events: &'a [TimelineEvent], page: &MessagePage) -> Vec<&'a TimelineEvent> {
+    let has = |sequence: u64| page.rows.binary_search_by_key(&sequence, |row| row.stream_sequence).is_ok();
+    events.iter().filter(|event| has(event.first_sequence())).collect()
+}
+
+/// The flow's row according to the services' current replies.
+fn record(flow: &Derived, whys: &[Diagnosis], failed: &[FailedDelivery], model: &Model, now: Timestamp) -> FlowRecord {
+    let record = FlowRecord::new(flow, &model.kinds, Some(Explanation::new(&flow.timeline, whys, now)), now);
+    let Some(failed) = failed.first().filter(|_| !record.category.is_open) else { return record };
+    FlowRecord::new(flow, &model.kinds, Some(Explanation::of_closed(&record, Some(failed.service.clone()))), now)
 }
 
 fn why(why: flows::Why, mask: &Mask) -> Why {

@@ -13,7 +13,7 @@ use crate::clock;
 use crate::error::Error;
 use crate::state::Observer;
 use crate::store::{Counted, FlowRecord, ListPosition};
-use crate::view::{Choices, FlowPage, FlowRow, Lookup, Match, Time};
+use crate::view::{Choices, FlowList, FlowPage, FlowRow, Lookup, Match, Tally, Time};
 
 const PAGE: u16 = 50;
 const MATCHES_MAX: usize = 20;
@@ -24,6 +24,14 @@ impl Observer {
     /// # Errors
     /// When the database is unavailable.
     pub async fn flows(&self, caller: &Caller, filter: &FlowFilter) -> Result<FlowPage, Error> {
+        Ok(self.flow_list(caller, filter).await?.page)
+    }
+
+    /// Like [`Observer::flows`], with the parts of those flows.
+    ///
+    /// # Errors
+    /// When the database is unavailable.
+    pub async fn flow_list(&self, caller: &Caller, filter: &FlowFilter) -> Result<FlowList, Error> {
         let (status, now) = (self.status(), clock::now());
         let mut snapshot = self.store.snapshot().await?;
         let categories = snapshot.categories().await?;
@@ -47,13 +55,17 @@ impl Observer {
         let next_cursor =
             last.map(|last| cursor(ListPosition { started_at: last.started_at.into(), flow_id: last.flow_id }));
         let is_counted = filter.since.is_none() && filter.until.is_none() && filter.context.is_none();
-        Ok(FlowPage {
+        let tally =
+            |it: &FlowRecord| Tally { answered: it.parts_answered.unsigned_abs(), total: it.parts.unsigned_abs() };
+        let parts = flows.iter().filter(|flow| flow.parts > 0).map(|it| (it.flow_id.to_string(), tally(it))).collect();
+        let page = FlowPage {
             status,
             flows: self.rows(caller, flows).await?,
             total: is_counted.then(|| matching().map(|counted| counted.flows).sum()),
             next_cursor,
             choices: choices(&categories),
-        })
+        };
+        Ok(FlowList { page, parts })
     }
 
     /// The flows that a flow id, an event id or a key belongs to.

@@ -1,8 +1,9 @@
 //! Derives flows from their stored events: a short one from all of them, a long one from its outline and a sample.
 //!
-//! A new event therefore costs the same time and memory in a flow of any length.
+//! A new event therefore costs the same time and memory in a flow of any length. The parts of a long flow can be matched only on
+//! all its events, so a new event only schedules that, after a pause that grows with the flow.
 
-use envelope::Timestamp;
+use envelope::{Timestamp, ids};
 use flows::{Kinds, Outline, RecordedEvent, Timeline};
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -14,6 +15,10 @@ use super::signed;
 const CHUNK: u32 = 500;
 /// The latest messages in a long flow's sample, so that the services are asked about them too.
 const LATEST: i64 = 200;
+/// The latest messages on which the parts of a long flow are matched. It bounds the memory that one flow takes.
+const MATCHED_MAX: usize = 20_000;
+/// The pause before a long flow's parts are matched again is a millisecond for this many events. Matching takes a small share of it.
+const EVENTS_PER_MS_OF_PAUSE: u64 = 4;
 
 /// The current state of a flow, derived from its events.
 #[derive(Debug)]
@@ -21,6 +26,17 @@ pub(crate) struct Derived {
     /// Without bodies. Of a long flow it has the first and latest events, and those that decide its state.
     pub(crate) timeline: Timeline,
     pub(crate) event_count: u64,
+    /// Whether it has parts that are too old to be matched.
+    pub(crate) has_unmatched_parts: bool,
+}
+
+/// What is left to write after some flows were derived.
+#[derive(Debug, Default)]
+pub(super) struct Remainder {
+    /// The outlines that have advanced.
+    pub(super) outlines: Vec<Outlined>,
+    /// The flows that were not derived, each with the milliseconds after which it is to be.
+    pub(super) postponed: Vec<(Uuid, i64)>,
 }
 
 /// The outline of a flow's messages up to `read_to`.
@@ -31,33 +47,40 @@ pub(super) struct Outlined {
     outline: Outline,
 }
 
-/// Calls `take` with each of these distinct flows that has events, and returns the outlines that have advanced.
+/// Calls `take` with each of these distinct flows that has events, except the long ones with parts that `may_wait`.
 pub(super) async fn each(
     connection: &mut PgConnection,
     flows: &[Uuid],
     kinds: &Kinds,
     now: Timestamp,
+    may_wait: impl Fn(Uuid) -> bool,
     mut take: impl FnMut(Derived),
-) -> sqlx::Result<Vec<Outlined>> {
-    let (mut long, mut advanced) = (Vec::new(), Vec::new());
+) -> sqlx::Result<Remainder> {
+    let (mut long, mut remainder) = (Vec::new(), Remainder::default());
     events::by_flow(&mut *connection, flows, |flow_id, rows| {
         if rows.len() == MESSAGES_MAX {
             long.push(flow_id);
         } else if let Some(timeline) = Timeline::of(flow_id, without_bodies(&rows), kinds, now) {
-            take(Derived { event_count: timeline.facts.len() as u64, timeline });
+            take(Derived { event_count: timeline.facts.len() as u64, timeline, has_unmatched_parts: false });
         }
     })
     .await?;
     for flow_id in long {
         let mut flow = Outlined::load(connection, flow_id).await?;
         let has_advanced = flow.catch_up(connection).await?;
-        let sample = flow.sample(connection).await?;
-        if let Some(timeline) = flow.outline.timeline(flow_id, sample, kinds, now) {
-            take(Derived { timeline, event_count: flow.outline.event_count() });
+        let (event_count, has_parts) = (flow.outline.event_count(), flow.outline.has_parts(kinds));
+        if has_parts && may_wait(flow_id) {
+            remainder.postponed.push((flow_id, signed(event_count / EVENTS_PER_MS_OF_PAUSE)));
+        } else {
+            let (sample, has_unmatched_parts) =
+                if has_parts { flow.matched(connection).await? } else { (flow.sample(connection).await?, false) };
+            if let Some(timeline) = flow.outline.timeline(flow_id, sample, kinds, now) {
+                take(Derived { timeline, event_count, has_unmatched_parts });
+            }
         }
-        advanced.extend(has_advanced.then_some(flow));
+        remainder.outlines.extend(has_advanced.then_some(flow));
     }
-    Ok(advanced)
+    Ok(remainder)
 }
 
 impl Outlined {
@@ -102,6 +125,31 @@ impl Outlined {
         let query = query.bind(self.flow_id).bind(signed(MESSAGES_MAX as u64)).bind(milestones);
         let rows = query.bind(signed(self.outline.last_sequence())).bind(LATEST).fetch_all(connection).await?;
         Ok(without_bodies(&events::distinct(rows)))
+    }
+
+    /// The messages on which parts are matched, and whether the flow has older ones. Of those, only the milestones are added.
+    async fn matched(&self, connection: &mut PgConnection) -> sqlx::Result<(Vec<RecordedEvent>, bool)> {
+        let query = sqlx::query_as(
+            "select flow_id, stream_sequence, stored_at, headers, ''::bytea as body from observer.event
+             where flow_id = $1 and stream_sequence <= $2 order by stream_sequence desc limit $3",
+        );
+        let query = query.bind(self.flow_id).bind(signed(self.read_to)).bind(signed(MATCHED_MAX as u64));
+        let rows: Vec<Row> = query.fetch_all(&mut *connection).await?;
+        let mut events = without_bodies(&rows);
+        let Some(oldest) = rows.get(MATCHED_MAX - 1) else { return Ok((events, false)) };
+        let milestones = self.outline.milestones();
+        let is_older = |it: &RecordedEvent| {
+            it.stream_sequence < oldest.stream_sequence && milestones.contains(&it.stream_sequence)
+        };
+        let mut older = Vec::from_iter(self.sample(connection).await?.into_iter().filter(is_older));
+        // Their own answers are not in the sample, so they count as events about the whole flow, which any answer closes.
+        let own = older.iter().map(|it| it.metadata.key.clone()).find(|key| ids::flow(key) == self.flow_id);
+        let own = own.unwrap_or_else(|| self.flow_id.to_string());
+        for event in &mut older {
+            (event.metadata.key, event.metadata.causation_id) = (own.clone(), None);
+        }
+        events.append(&mut older);
+        Ok((events, true))
     }
 
     pub(super) async fn save(&self, connection: &mut PgConnection) -> sqlx::Result<()> {

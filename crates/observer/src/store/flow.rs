@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use envelope::Timestamp;
-use flows::{FlowState, Kinds, Timeline, Why};
+use flows::{Diagnosis, FlowState, Kinds, Parts, Timeline};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use sqlx::FromRow;
@@ -18,6 +18,8 @@ const EXPLAIN_AFTER_MS: i64 = 1_000;
 /// The services are asked again after a tenth of the time that a flow has waited, and at least this often.
 const EXPLAIN_EVERY_MS_MAX: i64 = 30_000;
 const UNKNOWN: &str = "unknown";
+/// The only cause that a flow can have when it is not open.
+pub(crate) const DEAD_LETTER: &str = "dead_letter";
 
 /// Everything about a flow that a list filters by.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, FromRow)]
@@ -56,6 +58,9 @@ pub(crate) struct FlowRecord {
     pub(crate) key: String,
     pub(crate) last_event: String,
     pub(crate) waiting_for: Vec<String>,
+    /// Those of its [leading step](Parts::leading), or 0.
+    pub(crate) parts: i64,
+    pub(crate) parts_answered: i64,
 }
 
 /// The main cause of a wait. It holds until the flow gets another event.
@@ -90,10 +95,12 @@ impl Category {
 }
 
 impl Explanation {
-    pub(crate) fn new(timeline: &Timeline, whys: &[Why], now: Timestamp) -> Self {
-        let main = whys.iter().min_by_key(|why| why.cause.rank());
+    pub(crate) fn new(timeline: &Timeline, found: &[Diagnosis], now: Timestamp) -> Self {
+        let main = found.iter().map(|diagnosis| &diagnosis.why).min_by_key(|why| why.cause.rank());
         let waited = now.unix_millis() - timeline.started_at.unix_millis() - timeline.duration_ms;
-        let pause = (waited / 10).clamp(EXPLAIN_AFTER_MS, EXPLAIN_EVERY_MS_MAX);
+        // Asking about a flow takes time in proportion to its events, so the pause is at least a millisecond for each.
+        let pause =
+            (waited / 10).max(signed(timeline.facts.len() as u64)).clamp(EXPLAIN_AFTER_MS, EXPLAIN_EVERY_MS_MAX);
         Self {
             last_sequence: last_sequence(timeline),
             cause: main.map_or(UNKNOWN, |why| why.cause.code()).to_owned(),
@@ -101,17 +108,27 @@ impl Explanation {
             next_at: Some(clock::at(now.unix_millis() + pause).as_offset()),
         }
     }
+
+    /// For a flow that is not open: the service in which it has a dead letter, or that it has none.
+    pub(crate) fn of_closed(flow: &FlowRecord, service: Option<String>) -> Self {
+        let cause = if service.is_some() { DEAD_LETTER } else { UNKNOWN };
+        Self { last_sequence: flow.last_sequence, cause: cause.to_owned(), service, next_at: None }
+    }
 }
 
 impl FlowRecord {
     pub(crate) fn new(flow: &Derived, kinds: &Kinds, explanation: Option<Explanation>, now: Timestamp) -> Self {
         let timeline = &flow.timeline;
         let (is_open, last_sequence) = (timeline.state.is_open(), last_sequence(timeline));
-        let explanation = explanation.filter(|known| is_open && known.last_sequence == last_sequence);
-        let first_ask = || is_open.then(|| clock::at(now.unix_millis() + EXPLAIN_AFTER_MS).as_offset());
-        let explain_at = explanation.as_ref().map_or_else(first_ask, |known| known.next_at);
+        let applies = |known: &Explanation| is_open || known.cause == DEAD_LETTER;
+        let explanation = explanation.filter(|known| applies(known) && known.last_sequence == last_sequence);
+        let first_ask = || clock::at(now.unix_millis() + EXPLAIN_AFTER_MS).as_offset();
+        let explain_at =
+            is_open.then(|| explanation.as_ref().and_then(|known| known.next_at).unwrap_or_else(first_ask));
         let (cause, service) = explanation.map(|known| (known.cause, known.service)).unzip();
-        let step = timeline.expected.first();
+        let parts = timeline.parts();
+        let leading = Parts::leading(&parts);
+        let step = leading.map(|parts| &parts.step).or(timeline.expected.first());
         let events: BTreeSet<&str> = timeline.facts.iter().map(flows::TimelineEvent::qualified_name).collect();
         Self {
             flow_id: timeline.flow_id,
@@ -135,6 +152,8 @@ impl FlowRecord {
             key: storable(&timeline.name()),
             last_event: timeline.facts.last().map(|event| event.qualified_name().to_owned()).unwrap_or_default(),
             waiting_for: step.map(|step| step.expect.clone()).unwrap_or_default(),
+            parts: leading.map_or(0, |parts| signed(parts.tally.total as u64)),
+            parts_answered: leading.map_or(0, |parts| signed(parts.tally.answered as u64)),
         }
     }
 

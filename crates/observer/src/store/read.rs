@@ -3,7 +3,7 @@
 use envelope::Timestamp;
 use flows::Kinds;
 use futures_util::TryStreamExt;
-use sqlx::{PgExecutor, PgTransaction};
+use sqlx::{FromRow, PgExecutor, PgTransaction};
 use uuid::Uuid;
 
 use super::{Activity, Counted, Derived, FlowRecord, Row, Store, derive, events, storable};
@@ -13,6 +13,15 @@ use super::{Activity, Counted, Derived, FlowRecord, Row, Store, derive, events, 
 pub(crate) struct ListPosition {
     pub(crate) started_at: Timestamp,
     pub(crate) flow_id: Uuid,
+}
+
+/// The parts of some flows of one kind that wait for one service.
+#[derive(Debug, FromRow)]
+pub(crate) struct PartCount {
+    pub(crate) kind: Option<String>,
+    pub(crate) service: Option<String>,
+    pub(crate) parts: i64,
+    pub(crate) answered: i64,
 }
 
 const CATEGORIES: &str = "select * from observer.category where flows > 0";
@@ -75,7 +84,7 @@ impl Store {
     /// These distinct flows as they stand at `now`, in any order.
     pub(crate) async fn derived(&self, flows: &[Uuid], kinds: &Kinds, now: Timestamp) -> sqlx::Result<Vec<Derived>> {
         let (mut connection, mut derived) = (self.pool.acquire().await?, Vec::new());
-        derive::each(&mut connection, flows, kinds, now, |flow| derived.push(flow)).await?;
+        derive::each(&mut connection, flows, kinds, now, |_| false, |flow| derived.push(flow)).await?;
         Ok(derived)
     }
 
@@ -117,7 +126,28 @@ impl Store {
             .await
     }
 
-    /// Flows whose state has changed with time.
+    /// The parts of the flows that are late, stuck or blocked by a dead letter. It reads only those flows.
+    pub(crate) async fn overdue_parts(&self) -> sqlx::Result<Vec<PartCount>> {
+        sqlx::query_as(
+            "select c.kind, c.service, sum(f.parts)::bigint as parts, sum(f.parts_answered)::bigint as answered
+             from observer.category c join observer.flow f on f.category = c.id
+             where (c.state in ('late', 'stuck') or c.cause = 'dead_letter') and f.parts > 0 group by c.kind, c.service",
+        )
+        .fetch_all(&self.pool)
+        .await
+    }
+
+    /// The flows that are not open and are known to have a dead letter.
+    pub(crate) async fn closed_with_dead_letters(&self) -> sqlx::Result<Vec<FlowRecord>> {
+        sqlx::query_as(
+            "select * from observer.category c join observer.flow f on f.category = c.id
+             where not c.is_open and c.cause is not null",
+        )
+        .fetch_all(&self.pool)
+        .await
+    }
+
+    /// Flows whose state has changed with time, or whose parts are to be matched again.
     pub(crate) async fn due(&self, now: Timestamp, limit: i64) -> sqlx::Result<Vec<Uuid>> {
         let query = sqlx::query_scalar("select flow_id from observer.flow where due_at <= $1 order by due_at limit $2");
         query.bind(now.as_offset()).bind(limit).fetch_all(&self.pool).await

@@ -68,7 +68,7 @@ impl Writer {
         let mut flows: Vec<Uuid> = messages.iter().map(|message| message.metadata.correlation_id).collect();
         flows.sort_unstable();
         flows.dedup();
-        self.derive(kinds, &flows, HashMap::new()).await?;
+        self.derive_or_postpone(kinds, &flows, HashMap::new(), true).await?;
         context::insert(&mut self.transaction, messages).await?;
         // A duplicate changes a flow's page and not its row.
         self.changes.flows.extend(flows);
@@ -103,24 +103,42 @@ impl Writer {
         .map(drop)
     }
 
-    /// Derives these distinct flows from their events as of now. The only code that changes a flow's row.
+    /// Derives these distinct flows from their events as of now.
     pub(crate) async fn derive(
         &mut self,
         kinds: &Kinds,
         flows: &[Uuid],
+        explanations: HashMap<Uuid, Explanation>,
+    ) -> sqlx::Result<()> {
+        self.derive_or_postpone(kinds, flows, explanations, false).await
+    }
+
+    /// The only code that changes a flow's row. With `may_wait`, a long flow with parts that has a row is only marked as due.
+    async fn derive_or_postpone(
+        &mut self,
+        kinds: &Kinds,
+        flows: &[Uuid],
         mut explanations: HashMap<Uuid, Explanation>,
+        may_wait: bool,
     ) -> sqlx::Result<()> {
         let stored = read::flows_by_id(&mut *self.transaction, flows).await?;
         let stored: HashMap<Uuid, FlowRecord> = stored.into_iter().map(|flow| (flow.flow_id, flow)).collect();
         let (now, mut derived) = (self.now, Vec::new());
-        let outlines = derive::each(&mut self.transaction, flows, kinds, now, |flow| {
+        let may_wait = |id| may_wait && stored.contains_key(&id);
+        let remainder = derive::each(&mut self.transaction, flows, kinds, now, may_wait, |flow| {
             let id = flow.timeline.flow_id;
             let explanation = explanations.remove(&id).or_else(|| stored.get(&id)?.explanation());
             let flow = FlowRecord::new(&flow, kinds, explanation, now);
             derived.extend(Some(flow).filter(|flow| stored.get(&id) != Some(flow)));
         });
-        for outline in outlines.await? {
+        let derive::Remainder { outlines, postponed } = remainder.await?;
+        for outline in outlines {
             outline.save(&mut self.transaction).await?;
+        }
+        for (flow_id, pause) in postponed {
+            let due = sqlx::query("update observer.flow set due_at = least(due_at, $2) where flow_id = $1");
+            let at = clock::at(now.unix_millis() + pause).as_offset();
+            due.bind(flow_id).bind(at).execute(&mut *self.transaction).await?;
         }
         let mut counts: BTreeMap<i64, (&Category, i64)> = BTreeMap::new();
         for flow in &derived {
@@ -197,7 +215,9 @@ impl Writer {
 
 impl Changes {
     fn note(&mut self, before: Option<&FlowRecord>, flow: &FlowRecord) {
-        if before.is_none_or(|before| before.category != flow.category) {
+        if before
+            .is_none_or(|before| (&before.category, before.parts_answered) != (&flow.category, flow.parts_answered))
+        {
             self.flows.insert(flow.flow_id);
         }
         if flow.category.is_finished() && !before.is_some_and(|before| before.category.is_finished()) {
@@ -236,16 +256,16 @@ async fn upsert(connection: &mut PgConnection, flows: &[FlowRecord]) -> sqlx::Re
     sqlx::query(
         "insert into observer.flow
          select flow_id, category, started_at, duration_ms, last_sequence, event_count, due_at, explain_at, key,
-                last_event, string_to_array(waiting_for, ' ')
-         from unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11) as f (
+                last_event, string_to_array(waiting_for, ' '), parts, parts_answered
+         from unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) as f (
              flow_id, category, started_at, duration_ms, last_sequence, event_count, due_at, explain_at, key,
-             last_event, waiting_for
+             last_event, waiting_for, parts, parts_answered
          )
          on conflict (flow_id) do update set
              category = excluded.category, started_at = excluded.started_at, duration_ms = excluded.duration_ms,
              last_sequence = excluded.last_sequence, event_count = excluded.event_count, due_at = excluded.due_at,
              explain_at = excluded.explain_at, key = excluded.key, last_event = excluded.last_event,
-             waiting_for = excluded.waiting_for",
+             waiting_for = excluded.waiting_for, parts = excluded.parts, parts_answered = excluded.parts_answered",
     )
     .bind(column(flows, |flow| flow.flow_id))
     .bind(column(flows, |flow| flow.category.id()))
@@ -258,6 +278,8 @@ async fn upsert(connection: &mut PgConnection, flows: &[FlowRecord]) -> sqlx::Re
     .bind(column(flows, |flow| flow.key.as_str()))
     .bind(column(flows, |flow| flow.last_event.as_str()))
     .bind(column(flows, |flow| flow.waiting_for.join(" ")))
+    .bind(column(flows, |flow| flow.parts))
+    .bind(column(flows, |flow| flow.parts_answered))
     .execute(connection)
     .await
     .map(drop)

@@ -1,5 +1,7 @@
 //! Flows: lists, one flow's timeline, and look-up.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -19,6 +21,77 @@ pub struct FlowPage {
     pub next_cursor: Option<String>,
     /// The values that the filters can take.
     pub choices: Choices,
+}
+
+/// A page of flows, and how far those with parts have come.
+#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct FlowList {
+    /// The page.
+    #[serde(flatten)]
+    pub page: FlowPage,
+    /// By flow id, the parts of the step that the flow is waiting for, if there are several.
+    pub parts: BTreeMap<String, Tally>,
+}
+
+/// How many parts of a step are answered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct Tally {
+    /// The parts that have their answer.
+    pub answered: u64,
+    /// All parts so far.
+    pub total: u64,
+}
+
+/// An open step that has opened more than once, or for another key than the flow's own.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct StepParts {
+    /// The step, which is due when its most urgent part is.
+    #[serde(flatten)]
+    pub step: ExpectedStep,
+    /// How far it has come.
+    #[serde(flatten)]
+    pub tally: Tally,
+    /// The answers that named no part by key or by cause. If there are any, other parts than those listed may be the open ones.
+    pub counted: usize,
+    /// The parts without an answer.
+    pub open: Vec<OpenPart>,
+}
+
+/// A part without an answer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct OpenPart {
+    /// Its key, or its number where parts share a key.
+    pub name: String,
+    /// The key of its event.
+    pub key: String,
+    /// The event that opened it.
+    pub event_id: Uuid,
+    /// Until it is due; negative when it is late.
+    pub due_in_ms: i64,
+    /// The position of its cause in `why`; null if it only waits for another step.
+    pub why: Option<usize>,
+}
+
+/// A dead letter of a flow.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct FailedDelivery {
+    /// The service that has it.
+    pub service: String,
+    /// Its number in that service.
+    pub id: i64,
+    /// The subscriber that failed.
+    pub subscriber: String,
+    /// The event's type, with its major version.
+    pub event_type: String,
+    /// The event's key.
+    pub key: String,
+    /// The last error.
+    pub error: String,
 }
 
 /// The values that the filters of a list can take.
@@ -61,11 +134,11 @@ pub struct FlowRow {
     pub event_count: u64,
     /// Its last event.
     pub last_event: String,
-    /// The events of which one settles its most urgent step.
+    /// The events of which one settles its most urgent step, or the step whose parts are counted.
     pub waiting_for: Vec<String>,
     /// The service that has to act: the one that the cause is about, else the owner of that step.
     pub service: Option<String>,
-    /// Why it waits; null for the first moments of a wait.
+    /// Why it waits; null for the first moments of a wait. A flow that is not open has the cause `dead_letter` while it has one.
     pub cause: Option<String>,
 }
 
@@ -119,6 +192,14 @@ pub struct TimelinePage {
     /// The flow.
     #[serde(flatten)]
     pub detail: FlowDetail,
+    /// Its open steps that have parts.
+    pub parts: Vec<StepParts>,
+    /// Whether it is so long that only the parts among its latest events are matched.
+    pub has_unmatched_parts: bool,
+    /// Its dead letters, whether or not a step waits for them.
+    pub failed: Vec<FailedDelivery>,
+    /// The services that consume its events and did not list their dead letters.
+    pub uncounted: Vec<String>,
     /// The saga states that the page's events have touched, as the running services report them now.
     pub sagas: Vec<Saga>,
     /// The `cursor` of the page before this one.
@@ -132,7 +213,7 @@ pub struct TimelinePage {
 /// Why a step is open.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
 pub struct Why {
-    /// The service that owes the step.
+    /// The service that owes the step, or an earlier one whose failed delivery holds it up.
     pub service: String,
     /// The events of which one settles it.
     pub expect: Vec<String>,

@@ -184,7 +184,10 @@ function switchTheme() {
 
 function openLinkedEvent() {
   const linked = document.getElementById(location.hash.slice(1));
-  if (linked instanceof HTMLDetailsElement) linked.open = true;
+  if (!(linked instanceof HTMLDetailsElement)) return;
+  linked.open = true;
+  // It may be one of several like events, which are folded.
+  linked.parentElement?.closest("details")?.setAttribute("open", "");
 }
 
 /** @param {KeyboardEvent} event */

@@ -38,7 +38,7 @@ impl Dev {
     /// Waits until `flows show` prints what `is_ready` accepts.
     async fn shown(&self, flow: &str, is_ready: impl Fn(&str) -> bool) -> String {
         let shown = wait::until("the flow", Duration::from_secs(60), || async {
-            let shown = self.meshctl(&format!("flows show {flow}"))?;
+            let shown = self.meshctl(&format!("flows show {flow} --unfold"))?;
             if is_ready(&shown) { Ok(shown) } else { Err(shown) }
         });
         shown.await.unwrap()

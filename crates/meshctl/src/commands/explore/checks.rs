@@ -98,13 +98,14 @@ impl Checks {
     /// Checks that the flow has one end and no open step, and that a cancelled one has undone its effects.
     pub(super) fn declared(&self, captured: &Flow, flow: &Flow, running: &Services) -> Vec<String> {
         let mut problems = judge::problems(captured, flow, &self.catalogue, running);
-        let (ends, counts) = (judge::ends(flow, &self.catalogue), counts(flow));
-        let mut outcomes = ends.iter().filter_map(|end| self.catalogue.event(end)).flat_map(|end| &end.outcome);
+        let Some(timeline) = judge::declared(flow, &self.catalogue) else { return problems };
+        let mut outcomes =
+            timeline.ended_with.iter().filter_map(|end| self.catalogue.event(end)).flat_map(|end| &end.outcome);
         if outcomes.any(|outcome| matches!(outcome, OutcomeKind::Undo | OutcomeKind::Failure)) {
-            for (effect, count) in &counts {
+            for effect in counts(flow).keys() {
                 let Some(undo) = self.catalogue.event(effect).and_then(|it| it.undone_by.as_ref()) else { continue };
                 let can_undo = undo.split_once('.').is_some_and(|(service, _)| running.contains_key(service));
-                if can_undo && counts.get(undo).is_none_or(|undone| undone < count) {
+                if can_undo && !timeline.is_undone(effect, undo) {
                     problems.push(format!("{} is not undone by {}", display_name(effect), display_name(undo)));
                 }
             }

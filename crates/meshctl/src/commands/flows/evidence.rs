@@ -1,16 +1,18 @@
 //! Queries the services about their deliveries in a set of flows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ::control::explain::{Explained, FAILED_AFTER_CLAIM};
 use contracts::catalogue::ServiceEntry;
 pub use flows::{Delivered, Evidence as Sight, Unpublished};
-use flows::{Evidence, Heartbeat, Scheduled, Timeline, display_name, questions};
+use flows::{Evidence, Heartbeat, Scheduled, Timeline, TimelineEvent, display_name, is_dead_letter, questions};
 use futures_util::future::join_all;
+use serde::Serialize;
 use serde_json::json;
 use uuid::Uuid;
 
+use super::unhandled::FailedDelivery;
 use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError};
 use crate::client::{STREAM, control, heartbeat, services};
 
@@ -18,7 +20,7 @@ use crate::client::{STREAM, control, heartbeat, services};
 const REQUEST_ITEMS_MAX: usize = 200;
 
 /// How long a finished flow waits for a service that owes it nothing.
-const WARNINGS_WITHIN: Duration = Duration::from_secs(2);
+const DELIVERIES_WITHIN: Duration = Duration::from_secs(2);
 
 /// Asks a flow's services for the events that they have scheduled in it. Services that do not answer are skipped.
 pub(super) async fn scheduled(broker: &Broker, timeline: &Timeline, services: &[ServiceEntry]) -> Vec<Scheduled> {
@@ -28,28 +30,50 @@ pub(super) async fn scheduled(broker: &Broker, timeline: &Timeline, services: &[
     answers.into_iter().flatten().flat_map(|answer: Explained| answer.scheduled).collect()
 }
 
-/// Asks a flow's consumers for the deliveries that count as handled although their program failed. Services that do not answer
-/// are skipped.
-pub(super) async fn warnings(broker: &Broker, timeline: &Timeline, services: &[ServiceEntry]) -> Vec<String> {
-    let answers = services.iter().map(async |ServiceEntry { service, reactions, .. }| {
-        let consumed = timeline.facts.iter().filter(|event| reactions.iter().any(|it| it.on == event.qualified_name()));
-        let names: BTreeMap<Uuid, &str> = consumed.map(|event| (event.occurrence_id, event.qualified_name())).collect();
-        let (events, mut evidence) = (Vec::from_iter(names.keys().copied()), Evidence::default());
-        let _ = ask(broker, service, (&events, &[]), WARNINGS_WITHIN, &mut evidence).await;
-        let failed = evidence.deliveries.iter().filter(|it| it.reason.as_deref() == Some(FAILED_AFTER_CLAIM));
-        let warning = |Delivered { event_id, subscriber, .. }: &Delivered| {
-            Some(format!(
-                "{service}/{subscriber} failed on {} after its claim was committed, so its work may be incomplete; \
-                 the sidecar's log has the error, under {event_id}",
-                display_name(names.get(event_id)?)
-            ))
-        };
-        failed.filter_map(warning).collect::<Vec<_>>()
-    });
-    join_all(answers.collect::<Vec<_>>()).await.concat()
+/// What went wrong with the deliveries of one flow, whether or not a step waits for them.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Deliveries {
+    /// Its dead letters.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) failed: Vec<FailedDelivery>,
+    /// Those that count as handled although their program failed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) warnings: Vec<String>,
+    /// The consumers that did not answer.
+    pub(super) uncounted: BTreeSet<String>,
 }
 
-/// Listens for heartbeats, then queries the services that have an outstanding step in these flows.
+/// Asks a flow's consumers about all its events.
+pub(super) async fn deliveries(broker: &Broker, timeline: &Timeline, services: &[ServiceEntry]) -> Deliveries {
+    let answers = services.iter().map(async |ServiceEntry { service, reactions, .. }| {
+        let consumed = timeline.facts.iter().filter(|event| reactions.iter().any(|it| it.on == event.qualified_name()));
+        let (events, mut evidence) = (Vec::from_iter(consumed.map(|event| event.occurrence_id)), Evidence::default());
+        let asked = ask(broker, service, (&events, &[]), DELIVERIES_WITHIN, &mut evidence).await;
+        (service.clone(), asked.is_ok(), evidence.deliveries)
+    });
+    let events: BTreeMap<Uuid, &TimelineEvent> = timeline.facts.iter().map(|it| (it.occurrence_id, it)).collect();
+    let mut found = Deliveries::default();
+    for (service, is_complete, deliveries) in join_all(answers.collect::<Vec<_>>()).await {
+        for Delivered { event_id, subscriber, state, reason, error, .. } in deliveries {
+            let (Some(event), reason) = (events.get(&event_id), reason.unwrap_or_default()) else { continue };
+            if reason == FAILED_AFTER_CLAIM {
+                found.warnings.push(format!(
+                    "{service}/{subscriber} failed on {} after its claim was committed, so its work may be incomplete; \
+                     the sidecar's log has the error, under {event_id}",
+                    display_name(event.qualified_name())
+                ));
+            } else if is_dead_letter(&state, &reason) {
+                let (service, key, event) = (service.clone(), event.key.clone(), event.qualified_name().to_owned());
+                let error = error.unwrap_or_default();
+                found.failed.push(FailedDelivery { service, subscriber, event, event_id, key, reason, error });
+            }
+        }
+        found.uncounted.extend((!is_complete).then_some(service));
+    }
+    found
+}
+
+/// Listens for heartbeats, then queries the services on which the open steps of these flows depend.
 ///
 /// # Errors
 /// When subscribing to heartbeats fails. A service that does not answer is recorded in its evidence instead.

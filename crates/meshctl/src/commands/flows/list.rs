@@ -4,19 +4,17 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 
 use clap::Args;
-use control::Endpoint;
 use envelope::Timestamp;
-use flows::{Expected, FlowState, Kinds, Timeline, display_name};
-use futures_util::future::join_all;
+use flows::{Expected, FlowState, Kinds, Parts, Tally, Timeline, display_name};
 use serde::Serialize;
 use uuid::Uuid;
 
 use super::scan::{self, Scanned, Since};
+use super::unhandled::{self, Unhandled};
 use crate::base::clock;
 use crate::base::outcome::Outcome;
-use crate::base::output::{Format, duration, say};
+use crate::base::output::{Format, duration};
 use crate::client::broker::Broker;
-use crate::client::{dead_letters, services};
 
 /// The default page size.
 const PAGE: usize = 50;
@@ -86,6 +84,11 @@ pub(super) struct Summary {
     first_sequence: u64,
     last_fact: Option<String>,
     expected: Vec<Expected>,
+    /// How far its leading step with parts has come.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    parts: Option<Tally>,
+    #[serde(skip)]
+    waiting_for: Option<Expected>,
     anomalies: Vec<String>,
     /// The number of parked or dead deliveries. `state` does not reflect them, because it is derived from the stream alone.
     dead_letters: usize,
@@ -97,7 +100,7 @@ impl List {
         let scanned = scan::of_kinds(broker, kinds, self.selector.since.before(now), now).await?;
         let mut page = self.page(scanned, now);
         if !page.flows.is_empty() {
-            page.count_dead_letters(broker).await;
+            page.count_dead_letters(unhandled::of_mesh(broker).await);
         }
         format.print(&page)?;
         Ok(Outcome::Yes)
@@ -123,24 +126,11 @@ impl List {
 }
 
 impl Page {
-    /// Counts each flow's dead letters. Best effort: the flows are listed even when no service answers.
-    async fn count_dead_letters(&mut self, broker: &Broker) {
-        let found = match services::discover(broker, BTreeSet::new()).await {
-            Ok(found) => found,
-            Err(error) => return say(format_args!("dead letters are not counted: {error:#}")),
-        };
-        self.uncounted = found.missing.silent;
-        let listing = found.answered.into_iter().filter(|(_, endpoints)| endpoints.contains(Endpoint::DeadList.name()));
-        let asked =
-            listing.map(|(service, _)| async move { (dead_letters::waiting(broker, &service, None).await, service) });
+    fn count_dead_letters(&mut self, unhandled: Unhandled) {
+        self.uncounted = unhandled.uncounted;
         let mut counts: HashMap<Uuid, usize> = HashMap::new();
-        for (answer, service) in join_all(asked).await {
-            if !answer.as_ref().is_ok_and(|waiting| !waiting.is_cut) {
-                self.uncounted.insert(service);
-            }
-            for flow_id in answer.unwrap_or_default().letters.into_iter().filter_map(|letter| letter.flow_id) {
-                *counts.entry(flow_id).or_default() += 1;
-            }
+        for flow_id in unhandled.by_service.values().flatten().filter_map(|letter| letter.flow_id) {
+            *counts.entry(flow_id).or_default() += 1;
         }
         for flow in &mut self.flows {
             flow.dead_letters = counts.get(&flow.flow_id).copied().unwrap_or_default();
@@ -186,6 +176,8 @@ impl fmt::Display for Selector {
 
 impl Summary {
     pub(super) fn new(flow: &Timeline, now: Timestamp) -> Self {
+        let parts = flow.parts();
+        let leading = Parts::leading(&parts);
         Self {
             flow_id: flow.flow_id,
             key: flow.name(),
@@ -199,15 +191,18 @@ impl Summary {
             first_sequence: flow.facts.first().map_or(0, |event| event.stream_sequence),
             last_fact: flow.facts.last().map(|event| event.qualified_name().to_owned()),
             expected: flow.expected.clone(),
+            parts: leading.map(|parts| parts.tally),
+            waiting_for: leading.map(|parts| &parts.step).or(flow.expected.first()).cloned(),
             anomalies: flow.anomalies.clone(),
             dead_letters: 0,
         }
     }
 
     fn waits_for(&self) -> String {
-        let Some(step) = self.expected.first() else { return String::new() };
+        let Some(step) = &self.waiting_for else { return String::new() };
         let events: Vec<String> = step.expect.iter().map(|event| display_name(event)).collect();
-        format!("waits for {} of {}", events.join(" or "), step.owner)
+        let parts = self.parts.map(|tally| format!(", {tally}")).unwrap_or_default();
+        format!("waits for {} of {}{parts}", events.join(" or "), step.owner)
     }
 }
 
@@ -220,10 +215,7 @@ impl fmt::Display for Page {
         if self.flows.iter().any(|flow| flow.dead_letters > 0) {
             writeln!(f, "`meshctl dead list` shows the dead letters")?;
         }
-        if !self.uncounted.is_empty() {
-            let services: Vec<&str> = self.uncounted.iter().map(String::as_str).collect();
-            writeln!(f, "dead letters of {} could not be counted", services.join(", "))?;
-        }
+        unhandled::uncounted(f, &self.uncounted)?;
         if self.begun_earlier > 0 {
             writeln!(f, "{} flows have events here and began before; --since shows them", self.begun_earlier)?;
         }

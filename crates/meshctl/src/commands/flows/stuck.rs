@@ -1,12 +1,12 @@
 //! `flows stuck`: groups the stuck flows by cause.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 
 use clap::Args;
 use contracts::catalogue::ServiceEntry;
 use envelope::Timestamp;
-use flows::{Cause, Evidence, FlowState, Timeline, Why, cause, display_name};
+use flows::{Cause, Diagnoser, Evidence, FlowState, OpenPart, Tally, Timeline, Why, display_name, is_dead_letter};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -14,10 +14,10 @@ use super::evidence;
 use super::scan::{self, Scanned, Since};
 use super::stopped::{self, Stopped};
 use super::uncovered::{self, NAMED, Uncovered, is_uncovered, some_of};
+use super::unhandled::{self, Unhandled};
 use crate::base::clock;
 use crate::base::outcome::Outcome;
-use crate::base::output::Format;
-use crate::base::output::duration;
+use crate::base::output::{Escaped, Format, duration};
 use crate::client::broker::Broker;
 use crate::declarations::Declarations;
 
@@ -49,12 +49,15 @@ pub(super) struct Report {
     /// Flows whose state is unknown, grouped by the missing declaration.
     uncovered: Vec<Uncovered>,
     stopped: Vec<Stopped>,
+    /// Services whose dead letters could not be read, or only in part.
+    uncounted: BTreeSet<String>,
 }
 
 /// Flows that are stuck for the same cause.
 #[derive(Debug, PartialEq, Serialize)]
 pub(super) struct Group {
     pub(super) service: String,
+    /// Empty for dead letters that no open step explains.
     pub(super) expect: Vec<String>,
     /// The cause, as found for the oldest flow.
     #[serde(flatten)]
@@ -66,9 +69,24 @@ pub(super) struct Group {
     pub(super) flow_ids: Vec<Uuid>,
     /// The keys that started those flows.
     keys: Vec<String>,
+    /// The parts that have this cause, for those of the flows that have parts.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    parts: Vec<FlowParts>,
     #[serde(skip)]
     age_ms: i64,
 }
+
+/// The open parts of one flow in a [`Group`].
+#[derive(Debug, PartialEq, Serialize)]
+struct FlowParts {
+    flow_id: Uuid,
+    #[serde(flatten)]
+    tally: Tally,
+    open: Vec<OpenPart>,
+}
+
+/// One cause of one flow, and the parts that it holds up.
+type Finding = (Why, Option<FlowParts>);
 
 impl Stuck {
     pub(super) async fn run(
@@ -79,14 +97,26 @@ impl Stuck {
     ) -> anyhow::Result<Outcome> {
         let (now, services) = (clock::now(), &declarations.catalogue.services);
         let mut scanned = scan::of_kinds(broker, &declarations.kinds(), self.since.before(now), now).await?;
+        let mut unhandled = unhandled::of_mesh(broker).await;
+        unhandled.by_service.retain(|service, _| self.wants(service));
+        unhandled.uncounted.retain(|service| self.wants(service));
+        let dead = dead_letters(&unhandled);
+        // These are reported whatever their state.
+        let mut failed = Vec::from_iter(scanned.flows.extract_if(.., |flow| dead.contains_key(&flow.flow_id)));
         scanned.flows.retain(|flow| flow.state.is_open() || is_uncovered(flow));
         super::sleeping::remove(broker, &mut scanned.flows, services, now).await;
+        scanned.flows.append(&mut failed);
         let (by_service, mut stopped) =
             tokio::try_join!(evidence::gather(broker, &scanned.flows, services), stopped::find(broker))?;
-        stopped.retain(|stopped| self.service.as_ref().is_none_or(|service| stopped.service == *service));
-        let report = Report { stopped, ..self.report(scanned, services, &by_service, now) };
+        stopped.retain(|stopped| self.wants(&stopped.service));
+        let report = self.report(scanned, services, &by_service, &dead, now);
+        let report = Report { stopped, uncounted: unhandled.uncounted, ..report };
         format.print(&report)?;
         Ok(Outcome::from_answer(report.is_fine()))
+    }
+
+    fn wants(&self, service: &str) -> bool {
+        self.service.as_ref().is_none_or(|wanted| wanted == service)
     }
 
     /// Whether an uncovered flow matches `--service`. Its outstanding steps are unknown, so any service that publishes or
@@ -98,34 +128,61 @@ impl Stuck {
         flow.facts.iter().any(|event| event.service == *service) || reactions.any(|reaction| flow.has(&reaction.on))
     }
 
-    /// Builds the report of what blocks the open flows.
+    /// Builds the report of what blocks the open flows, and of the flows that have one of the `dead` letters.
     pub(super) fn report(
         &self,
         open: Scanned,
         services: &[ServiceEntry],
         by_service: &BTreeMap<String, Evidence>,
+        dead: &HashMap<Uuid, Vec<Why>>,
         now: Timestamp,
     ) -> Report {
         let Scanned { mut flows, as_of, begun_earlier } = open;
         flows.sort_by_key(|flow| flow.started_at.unix_millis());
         let uncovered =
             uncovered::groups(flows.iter().filter(|flow| is_uncovered(flow) && self.concerns(flow, services)));
-        let mut explained: Vec<(Timeline, Vec<Why>)> = Vec::new();
+        let mut explained: Vec<(Timeline, Vec<Finding>)> = Vec::new();
         let no_evidence = Evidence::default();
+        let diagnoser = Diagnoser::new(services, by_service, &no_evidence);
         for flow in flows {
-            let mut whys = cause::explain(&flow, services, |service| by_service.get(service).unwrap_or(&no_evidence));
-            whys.retain(|why| self.service.as_ref().is_none_or(|service| why.service == *service));
+            let mut found: Vec<Finding> = Vec::new();
+            for it in diagnoser.diagnose(&flow).into_iter().filter(|it| self.wants(&it.why.service)) {
+                found.push((it.why, it.tally.map(|tally| FlowParts { flow_id: flow.flow_id, tally, open: it.parts })));
+            }
+            let sort = |why: &Why| (why.service.clone(), why.cause.signature());
+            let mut known: BTreeSet<_> = found.iter().map(|(why, _)| sort(why)).collect();
+            let unexplained = dead.get(&flow.flow_id).into_iter().flatten().filter(|why| known.insert(sort(why)));
+            found.extend(unexplained.map(|why| (why.clone(), None)));
             let overdue = matches!(flow.state, FlowState::Late | FlowState::Stuck);
             // A dead letter or a stopped service can block a flow before any step is late.
-            let is_blocked = whys.iter().any(|why| why.cause.needs_a_person() || why.cause == Cause::SubscriberDown);
-            if !whys.is_empty() && (self.open || overdue || is_blocked) {
-                explained.push((flow, whys));
+            let blocks = |(why, _): &Finding| why.cause.needs_a_person() || why.cause == Cause::SubscriberDown;
+            if !found.is_empty() && (self.open || overdue || found.iter().any(blocks)) {
+                explained.push((flow, found));
             }
         }
-        let flows = explained.len();
-        let groups = groups(explained, now);
-        Report { since: self.since.before(now), begun_earlier, as_of, flows, groups, uncovered, stopped: Vec::new() }
+        let (flows, since) = (explained.len(), self.since.before(now));
+        let (groups, stopped, uncounted) = (groups(explained, now), Vec::new(), BTreeSet::new());
+        Report { since, begun_earlier, as_of, flows, groups, uncovered, stopped, uncounted }
     }
+}
+
+/// The dead letters by flow, as causes that name no step.
+fn dead_letters(unhandled: &Unhandled) -> HashMap<Uuid, Vec<Why>> {
+    let mut by_flow: HashMap<Uuid, Vec<Why>> = HashMap::new();
+    for (service, letters) in &unhandled.by_service {
+        for letter in letters.iter().filter(|letter| is_dead_letter(&letter.state, &letter.reason)) {
+            let Some(flow_id) = letter.flow_id else { continue };
+            let cause = Cause::DeadLetter {
+                subscriber: letter.subscriber.clone(),
+                event_id: letter.event_id,
+                state: letter.state.clone(),
+                reason: letter.reason.clone(),
+                error: letter.detail.clone(),
+            };
+            by_flow.entry(flow_id).or_default().push(Why { service: service.clone(), expect: Vec::new(), cause });
+        }
+    }
+    by_flow
 }
 
 impl Report {
@@ -135,11 +192,13 @@ impl Report {
 }
 
 /// Groups the flows by cause, largest group first. The flows must be sorted oldest first.
-fn groups(explained: Vec<(Timeline, Vec<Why>)>, now: Timestamp) -> Vec<Group> {
-    let mut groups: BTreeMap<(String, String), Group> = BTreeMap::new();
-    for (flow, whys) in explained {
-        for why in whys {
-            let signature = (why.service.clone(), signature(&why));
+fn groups(explained: Vec<(Timeline, Vec<Finding>)>, now: Timestamp) -> Vec<Group> {
+    let mut groups: BTreeMap<(String, String, Vec<String>), Group> = BTreeMap::new();
+    for (flow, found) in explained {
+        let mut counted = BTreeSet::new();
+        for (why, parts) in found {
+            let signature = (why.service.clone(), why.cause.signature(), why.expect.clone());
+            let is_new = counted.insert(signature.clone());
             let group = groups.entry(signature).or_insert_with(|| Group {
                 service: why.service.clone(),
                 expect: why.expect.clone(),
@@ -149,35 +208,21 @@ fn groups(explained: Vec<(Timeline, Vec<Why>)>, now: Timestamp) -> Vec<Group> {
                 newest: flow.started_at,
                 flow_ids: Vec::new(),
                 keys: Vec::new(),
+                parts: Vec::new(),
                 age_ms: now.unix_millis() - flow.started_at.unix_millis(),
             });
-            group.count += 1;
+            group.count += usize::from(is_new);
             group.newest = flow.started_at;
-            if group.flow_ids.len() < NAMED {
+            if is_new && group.count <= NAMED {
                 group.flow_ids.push(flow.flow_id);
                 group.keys.push(flow.name());
             }
+            group.parts.extend(parts.filter(|_| group.count <= NAMED));
         }
     }
     let mut groups: Vec<Group> = groups.into_values().collect();
     groups.sort_by_key(|group| std::cmp::Reverse(group.count));
     groups
-}
-
-/// The grouping key of a cause: the subscriber, and the error without its numbers and ids.
-fn signature(why: &Why) -> String {
-    let (who, what) = match &why.cause {
-        Cause::NotPublished { given_up, error, .. } => (given_up.to_string(), error.clone()),
-        Cause::NotReached { subscriber, .. } => (subscriber.clone(), None),
-        Cause::SubscriberDown => (String::new(), None),
-        Cause::Retrying { subscriber, error, .. } => (subscriber.clone(), Some(error.clone())),
-        Cause::ParkedBehind { subscriber, .. } => (subscriber.clone(), None),
-        Cause::DeadLetter { subscriber, reason, error, .. } => (subscriber.clone(), Some(format!("{reason} {error}"))),
-        Cause::NothingEmitted { subscriber, reason } => (subscriber.clone(), reason.clone()),
-        Cause::NoSubscriber { actions } => (actions.join(","), None),
-        Cause::Unknown { missing } => (String::new(), Some(missing.clone())),
-    };
-    format!("{} {who} {} {}", why.cause.code(), why.expect.join(","), flows::signature(&what.unwrap_or_default()))
 }
 
 impl fmt::Display for Report {
@@ -196,6 +241,7 @@ impl fmt::Display for Report {
         if self.begun_earlier > 0 {
             writeln!(f, "{} flows that began earlier were not checked: use an earlier --since", self.begun_earlier)?;
         }
+        unhandled::uncounted(f, &self.uncounted)?;
         self.groups.iter().try_for_each(|group| write!(f, "\n{group}"))?;
         self.uncovered.iter().try_for_each(|group| write!(f, "\n{group}"))
     }
@@ -204,15 +250,14 @@ impl fmt::Display for Report {
 impl fmt::Display for Group {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let owed: Vec<String> = self.expect.iter().map(|event| display_name(event)).collect();
-        writeln!(
-            f,
-            "{} x {} of {}, the oldest since {}",
-            self.count,
-            owed.join(" or "),
-            self.service,
-            duration(self.age_ms)
-        )?;
+        let owed = if owed.is_empty() { "a dead letter".to_owned() } else { owed.join(" or ") };
+        writeln!(f, "{} x {owed} of {}, the oldest since {}", self.count, self.service, duration(self.age_ms))?;
         writeln!(f, "  {}", self.cause)?;
-        some_of(f, &self.keys, self.count)
+        let line = |(flow_id, key): (&Uuid, &String)| {
+            let parts = self.parts.iter().filter(|parts| parts.flow_id == *flow_id);
+            let parts = parts.map(|it| format!(": {}, open: {}", it.tally, Escaped(OpenPart::names(&it.open))));
+            format!("{key}{}", parts.collect::<String>())
+        };
+        some_of(f, &Vec::from_iter(self.flow_ids.iter().zip(&self.keys).map(line)), self.count)
     }
 }

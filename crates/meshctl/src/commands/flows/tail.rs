@@ -7,6 +7,7 @@ use clap::Args;
 use envelope::json::Json;
 use envelope::{DecodeError, Timestamp, ids};
 use flows::{RecordedEvent, display_name, summary};
+use replay::personal::{PersonalValues, Scope};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -98,6 +99,12 @@ fn with_causes(error: &DecodeError) -> String {
 
 impl Line {
     fn new(event: RecordedEvent, data: Json, personal: &BTreeSet<String>) -> Self {
+        let mut summary = summary::of_json(&data, &event.metadata.key, personal);
+        if ids::flow(&event.metadata.key) != event.metadata.correlation_id {
+            let mut values = PersonalValues::for_masking();
+            values.learn(data.to_string().as_bytes(), personal);
+            summary = format!("[{}] {summary}", values.mask(&event.metadata.key, Scope::Key));
+        }
         Self {
             stream_sequence: event.stream_sequence,
             stored_at: event.stored_at,
@@ -110,7 +117,7 @@ impl Line {
             service: event.service().to_owned(),
             speaker: event.publisher().to_owned(),
             fact: event.qualified_name(),
-            summary: summary::of_json(&data, &event.metadata.key, personal),
+            summary,
             key: event.metadata.key,
             data,
         }

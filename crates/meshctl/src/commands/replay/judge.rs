@@ -12,7 +12,7 @@ use crate::project::catalogue::Catalogue;
 pub(super) const FINISHED_WITH: &str = "finished with ";
 
 /// The timeline of a flow that a declaration covers.
-fn declared(flow: &Flow, catalogue: &Catalogue) -> Option<Timeline> {
+pub(crate) fn declared(flow: &Flow, catalogue: &Catalogue) -> Option<Timeline> {
     let events = flow.events.iter().zip(1..);
     let events = events.filter_map(|(event, sequence)| StoredFact::new(sequence, event.stored_at(), event.raw()).ok());
     Timeline::new(flow.id, events.collect(), &catalogue.flows, clock::now()).filter(|timeline| timeline.kind.is_some())

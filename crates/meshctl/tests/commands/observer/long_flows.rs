@@ -247,7 +247,8 @@ fn an_outline_agrees_with_the_timeline_of_all_messages() {
             added += chunk.len();
         }
         let milestones = outline.milestones();
-        let sample = messages.iter().filter(|message| milestones.contains(&message.stream_sequence)).cloned().collect();
+        let is_needed = |it: &&RecordedEvent| outline.has_parts(&kinds) || milestones.contains(&it.stream_sequence);
+        let sample = messages.iter().filter(is_needed).cloned().collect();
         let whole = Timeline::of(flow_id, messages, &kinds, now).unwrap();
         assert_eq!(outline.event_count(), whole.facts.len() as u64, "seed {seed}");
         assert_eq!(essence(outline.timeline(flow_id, sample, &kinds, now).unwrap()), essence(whole), "seed {seed}");

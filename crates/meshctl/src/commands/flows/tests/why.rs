@@ -237,7 +237,7 @@ fn flows_are_grouped_by_subscriber_and_error_ignoring_numbers() {
     let by_service = BTreeMap::from([("inventory".to_owned(), Sight { deliveries, ..alive() })]);
     let command = Stuck { since: "1h".parse().unwrap(), service: None, open: false };
     let open = |flows| Scanned { flows, as_of: 14, begun_earlier: 0 };
-    let report = command.report(open(flows), &services, &by_service, at(40_000));
+    let report = command.report(open(flows), &services, &by_service, &[].into(), at(40_000));
     let groups = serde_json::to_value(&report).unwrap();
     let counts: Vec<_> = groups["groups"].as_array().unwrap().iter().map(|group| group["count"].clone()).collect();
     assert_eq!((&groups["flows"], counts), (&json!(3), vec![json!(2), json!(1)]));
@@ -266,7 +266,7 @@ fn a_flow_on_time_is_stuck_only_when_it_needs_an_operator() {
     let groups = |stuck: Stuck, deliveries: Vec<Delivered>| {
         let by_service = BTreeMap::from([("inventory".to_owned(), Sight { deliveries, ..alive() })]);
         let open = Scanned { flows: vec![young()], as_of: 14, begun_earlier: 0 };
-        let report = stuck.report(open, &services, &by_service, at(1_000));
+        let report = stuck.report(open, &services, &by_service, &[].into(), at(1_000));
         serde_json::to_value(&report).unwrap()["groups"].as_array().unwrap().len()
     };
     let dead = || vec![noted(), delivered(2, "reserve-stock", "dead", Some("rejected"))];
@@ -282,7 +282,7 @@ fn flows_before_the_window_are_not_reported_as_on_time() {
     let command = Stuck { since: "1h".parse().unwrap(), service: None, open: false };
     let render = |begun_earlier| {
         let nothing = Scanned { flows: Vec::new(), as_of: 14, begun_earlier };
-        command.report(nothing, &[], &BTreeMap::new(), at(0)).to_string()
+        command.report(nothing, &[], &BTreeMap::new(), &[].into(), at(0)).to_string()
     };
     assert_eq!(render(0), "every flow that began since 2026-01-31T08:30:00.000Z is on time\n");
     let expected = "\

@@ -1,0 +1,28 @@
+//! Folds like rows of a timeline into one, so that a flow of fifty parts reads like one of three.
+
+use std::collections::HashMap;
+use std::hash::Hash;
+
+/// Fewer like rows than this are shown one by one.
+const FOLDED_FROM: usize = 4;
+
+/// Groups the positions of rows by what makes them alike, in the order of each group's first row. A row without a likeness, or with
+/// too few like it, is a group of its own.
+pub fn fold_alike<K: Eq + Hash>(likenesses: impl IntoIterator<Item = Option<K>>) -> Vec<Vec<usize>> {
+    let (mut alike, mut groups) = (HashMap::<K, Vec<usize>>::new(), Vec::new());
+    for (at, likeness) in likenesses.into_iter().enumerate() {
+        match likeness {
+            Some(likeness) => alike.entry(likeness).or_default().push(at),
+            None => groups.push(vec![at]),
+        }
+    }
+    for rows in alike.into_values() {
+        if rows.len() < FOLDED_FROM {
+            groups.extend(rows.into_iter().map(|at| vec![at]));
+        } else {
+            groups.push(rows);
+        }
+    }
+    groups.sort_unstable_by_key(|rows| rows[0]);
+    groups
+}

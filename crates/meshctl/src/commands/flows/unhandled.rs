@@ -1,0 +1,72 @@
+//! Finds the deliveries of flows that have failed. The stream does not show them, so a flow with one may look finished.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use control::Endpoint;
+use control::dead::Summary;
+use futures_util::future::join_all;
+use serde::Serialize;
+
+use crate::base::output::say;
+use crate::client::broker::Broker;
+use crate::client::{dead_letters, services};
+
+/// The parked and dead deliveries of a whole mesh.
+#[derive(Debug, Default)]
+pub(super) struct Unhandled {
+    pub(super) by_service: BTreeMap<String, Vec<Summary>>,
+    /// Services whose dead letters could not be read, or only in part.
+    pub(super) uncounted: BTreeSet<String>,
+}
+
+/// A dead letter of one flow.
+#[derive(Debug, Serialize)]
+pub(super) struct FailedDelivery {
+    pub(super) service: String,
+    pub(super) subscriber: String,
+    /// `<domain>.<event>`.
+    pub(super) event: String,
+    pub(super) event_id: uuid::Uuid,
+    pub(super) key: String,
+    pub(super) reason: String,
+    pub(super) error: String,
+}
+
+/// Best effort: flows are reported even when no service answers.
+pub(super) async fn of_mesh(broker: &Broker) -> Unhandled {
+    let found = match services::discover(broker, BTreeSet::new()).await {
+        Ok(found) => found,
+        Err(error) => {
+            say(format_args!("dead letters are not counted: {error:#}"));
+            return Unhandled::default();
+        }
+    };
+    let mut unhandled = Unhandled { by_service: BTreeMap::new(), uncounted: found.missing.silent };
+    let listing = found.answered.into_iter().filter(|(_, endpoints)| endpoints.contains(Endpoint::DeadList.name()));
+    let asked =
+        listing.map(|(service, _)| async move { (dead_letters::waiting(broker, &service, None).await, service) });
+    for (answer, service) in join_all(asked).await {
+        if !answer.as_ref().is_ok_and(|waiting| !waiting.is_cut) {
+            unhandled.uncounted.insert(service.clone());
+        }
+        unhandled.by_service.insert(service, answer.unwrap_or_default().letters);
+    }
+    unhandled
+}
+
+/// The line that names the services whose dead letters are unknown, if there are any.
+pub(super) fn uncounted(f: &mut fmt::Formatter<'_>, services: &BTreeSet<String>) -> fmt::Result {
+    if services.is_empty() {
+        return Ok(());
+    }
+    let services: Vec<&str> = services.iter().map(String::as_str).collect();
+    writeln!(f, "dead letters of {} could not be counted", services.join(", "))
+}
+
+impl fmt::Display for FailedDelivery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { service, subscriber, event, key, reason, error, .. } = self;
+        write!(f, "{service}/{subscriber} failed on {} of {key} ({reason}): {error}", flows::display_name(event))
+    }
+}

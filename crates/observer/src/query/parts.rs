@@ -1,0 +1,76 @@
+//! What holds up one flow: its open parts and its dead letters.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use flows::{Diagnosis, Expected, Parts, Timeline};
+use futures_util::future::join_all;
+
+use super::mask::Mask;
+use crate::state::{Model, Observer};
+use crate::view::{ExpectedStep, FailedDelivery, OpenPart, StepParts, Tally};
+
+impl Observer {
+    /// A flow's dead letters, unmasked, and the consumers of its events that did not list theirs.
+    pub(super) async fn failed(
+        &self,
+        timeline: &Timeline,
+        model: &Model,
+        timeout: Duration,
+    ) -> (Vec<FailedDelivery>, Vec<String>) {
+        let running = self.heartbeats.by_service();
+        let mut asked = Vec::new();
+        for entry in &model.declarations.services {
+            if entry.reactions.iter().any(|reaction| timeline.has(&reaction.on)) {
+                let may_answer = running.contains_key(&entry.service) || !self.heartbeats.are_complete();
+                let listed = self.dead_letters_of(&entry.service, Some(timeline.flow_id), timeout);
+                asked.push(async move { (&entry.service, if may_answer { listed.await } else { Default::default() }) });
+            }
+        }
+        let (mut failed, mut uncounted) = (Vec::new(), Vec::new());
+        for (service, (letters, is_complete)) in join_all(asked).await {
+            uncounted.extend((!is_complete).then(|| service.clone()));
+            failed.extend(letters.into_iter().map(|letter| FailedDelivery {
+                service: service.clone(),
+                id: letter.id,
+                subscriber: letter.subscriber,
+                event_type: letter.event_type,
+                key: letter.key,
+                error: letter.detail,
+            }));
+        }
+        (failed, uncounted)
+    }
+}
+
+pub(super) fn masked(failed: FailedDelivery, mask: &Mask) -> FailedDelivery {
+    FailedDelivery { key: mask.text(&failed.key), error: mask.text(&failed.error), ..failed }
+}
+
+pub(super) fn expected_step(step: &Expected) -> ExpectedStep {
+    ExpectedStep {
+        service: step.owner.clone(),
+        expect: step.expect.clone(),
+        because_of: step.because_of.clone(),
+        due_in_ms: step.due_in_ms,
+    }
+}
+
+pub(super) fn step_parts(parts: &Parts, found: &[Diagnosis], mask: &Mask) -> StepParts {
+    let of_step = found.iter().enumerate().filter(|(_, it)| it.why.expect == parts.step.expect);
+    let causes: HashMap<_, usize> =
+        of_step.flat_map(|(at, it)| it.parts.iter().map(move |part| (part.event_id, at))).collect();
+    let open_part = |part: &flows::OpenPart| OpenPart {
+        name: mask.text(&part.name),
+        key: mask.text(&part.key),
+        event_id: part.event_id,
+        due_in_ms: part.due_in_ms,
+        why: causes.get(&part.event_id).copied(),
+    };
+    StepParts {
+        step: expected_step(&parts.step),
+        tally: Tally { answered: parts.tally.answered as u64, total: parts.tally.total as u64 },
+        counted: parts.counted,
+        open: parts.open.iter().map(open_part).collect(),
+    }
+}
