@@ -4,6 +4,7 @@ mod access;
 mod erasure;
 mod long_flows;
 mod outages;
+mod parts;
 mod proxy;
 mod read_model;
 mod rig;

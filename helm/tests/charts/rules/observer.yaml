@@ -51,6 +51,30 @@ tests:
         alertname: MeshObserverDown
         exp_alerts: []
 
+  - name: A dead letter counts in any state and once, and the summary counts the parts
+    interval: 1m
+    input_series:
+      - series: 'observer_live{namespace="default",job="shop-mesh-observer"}'
+        values: '1x20'
+      - series: 'observer_blocked_flows{namespace="default",job="shop-mesh-observer",kind="order",state="cancelled",cause="dead_letter",service="bank"}'
+        values: '1x20'
+      - series: 'observer_blocked_flows{namespace="default",job="shop-mesh-observer",kind="order",state="stuck",cause="dead_letter",service="bank"}'
+        values: '1x20'
+      - series: 'observer_overdue_flows{namespace="default",job="shop-mesh-observer",kind="order",state="stuck",cause="dead_letter",service="bank"}'
+        values: '1x20'
+      - series: 'observer_overdue_parts{namespace="default",job="shop-mesh-observer",kind="order",service="bank"}'
+        values: '3x20'
+      - series: 'observer_overdue_parts_answered{namespace="default",job="shop-mesh-observer",kind="order",service="bank"}'
+        values: '2x20'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: MeshFlowsStuck
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: default, kind: order, service: bank }
+            exp_annotations:
+              summary: "2 order flows are stuck at bank. 2 of 3 parts are answered."
+              runbook_url: docs/runbooks/MeshFlowsStuck.md
+
   - name: The counts of an observer that is behind are not believed, and its absence is an alert of its own
     interval: 1m
     input_series:

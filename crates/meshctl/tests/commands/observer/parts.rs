@@ -1,0 +1,146 @@
+//! Tests flows with many parts in `meshctl flows` and in the observer.
+
+use mesh::config::Config;
+use mesh::testing::{Running, migrate};
+use serde_json::{Value, json};
+use testkit::wait;
+use uuid::Uuid;
+
+use crate::observer::rig::{Api, Bare, CUSTOMER, Event, PATIENCE, each, meshctl, project};
+
+const KEY: &str = "basket";
+
+/// A mesh in which each declined payment is a part, which `orders` answers with a cancellation.
+async fn mesh() -> Bare {
+    let (mesh, project) = (Bare::start().await, project());
+    let step = |after, expect| json!({ "after": after, "expect": [expect], "within_seconds": 30, "owner": "orders" });
+    let steps = [step("payments.payment_declined", "orders.order_cancelled")];
+    let flows = json!([{ "name": "order", "entry": "orders.order_created", "terminal": ["orders.order_confirmed"], "steps": steps }]);
+    std::fs::write(project.path().join("events/flows.json"), flows.to_string()).unwrap();
+    mesh.apply(project.path()).await;
+    mesh
+}
+
+fn key(part: u128) -> String {
+    Uuid::from_u128(part).to_string()
+}
+
+fn asked(part: u128, entry: &Event) -> Event {
+    let mut event = Event::new(KEY, "payments.payment_declined", 60);
+    (event.metadata.key, event.metadata.causation_id) = (key(part), Some(entry.metadata.id));
+    let amount = json!({ "minor": 1999, "scale": 2, "currency": "EUR" });
+    event.body =
+        json!({ "order_id": key(part), "customer_id": CUSTOMER, "amount": amount, "reason": "insufficient_funds" });
+    event
+}
+
+/// It has no cause, so only its key tells its part.
+fn answer(part: u128) -> Event {
+    let mut event = Event::new(KEY, "orders.order_cancelled", 59);
+    (event.metadata.key, event.body) = (key(part), json!({}));
+    event
+}
+
+async fn printed(mesh: &Bare, arguments: &[&str]) -> String {
+    String::from_utf8(mesh.command(&mesh.nats.url(), arguments).output().await.unwrap().stdout).unwrap()
+}
+
+async fn until_metrics(api: &Api, lines: &[&str]) {
+    let found = wait::until("the metrics", PATIENCE, || async {
+        let metrics = api.text("/metrics").await;
+        if lines.iter().all(|line| metrics.contains(line)) { Ok(()) } else { Err(metrics) }
+    });
+    found.await.unwrap();
+}
+
+#[tokio::test]
+async fn one_dead_letter_among_fifty_parts_is_named_and_outlasts_the_end_of_its_flow() {
+    let (mesh, service) = (mesh().await, || orders::service(orders::Settings::default()));
+    let database =
+        testkit::database("orders", |url: String| async move { migrate(&service(), &url).await }).await.unwrap();
+    let mut config = Config::new(database.url().parse().unwrap(), mesh.nats.url());
+    config.process.listen = ([127, 0, 0, 1], 0).into();
+    config.process.nats_creds = Some(mesh.nats.creds_file("orders").unwrap().into());
+    let orders = Running::start(service(), config).await.unwrap();
+    let (_process, api) = mesh.observe(&[]).await;
+
+    let entry = Event::created(KEY, 61);
+    let mut parts = Vec::from_iter((1..=50).map(|part| asked(part, &entry)));
+    parts[6].body = json!({});
+    let answers = (1..=50).filter(|part| *part != 7).map(answer);
+    mesh.publish([entry].into_iter().chain(parts).chain(answers)).await;
+    let flow = api.until("flows/basket", |flow| flow["why"][0]["cause"] == "dead_letter").await;
+    let progress =
+        |step: &Value| json!([step["answered"], step["total"], each(step["open"].as_array().unwrap(), "key")]);
+    assert_eq!(
+        (progress(&flow["parts"][0]), &flow["parts"][0]["open"][0]["why"]),
+        (json!([49, 50, [key(7)]]), &json!(0))
+    );
+    let page = api.text("/flows/basket").await;
+    assert!(page.contains("49 of 50 answered") && page.contains("PaymentDeclined × 50"), "{page}");
+    assert!(api.text("/flows").await.contains("49 of 50 answered"));
+    let parts = [
+        r#"observer_overdue_parts{kind="order",service="orders"} 50"#,
+        r#"_answered{kind="order",service="orders"} 49"#,
+    ];
+    until_metrics(&api, &parts).await;
+    let (shown, stuck) = tokio::join!(printed(&mesh, &["flows", "show", KEY]), printed(&mesh, &["flows", "stuck"]));
+    assert!(
+        shown.contains(&format!("OrderCancelled of orders for {} (49 of 50 answered): dead letter", key(7))),
+        "{shown}"
+    );
+    assert!(stuck.contains(&format!("basket: 49 of 50 answered, open: {}", key(7))), "{stuck}");
+
+    // The events now say that all is done.
+    mesh.publish([answer(7), Event::new(KEY, "orders.order_confirmed", 0)]).await;
+    until_metrics(
+        &api,
+        &[r#"observer_blocked_flows{kind="order",state="cancelled",cause="dead_letter",service="orders"} 1"#],
+    )
+    .await;
+    assert_eq!(each(&api.flows("cause=dead_letter").await, "key"), [KEY]);
+    assert!(api.text("/flows/basket").await.contains("1 dead letter: not all"));
+    let shown = printed(&mesh, &["flows", "show", KEY]).await;
+    let headline = shown.lines().next().unwrap();
+    assert!(headline.contains("OrderConfirmed, not finished") && headline.ends_with("1 dead letter"), "{shown}");
+    let stuck = meshctl(&mut mesh.command(&mesh.nats.url(), &["flows", "stuck"]), &[1]).await;
+    assert_eq!((&stuck["groups"][0]["cause"], &stuck["groups"][0]["keys"]), (&json!("dead_letter"), &json!([KEY])));
+
+    let id = &api.get("flows/basket").await["failed"][0]["id"];
+    let (_, preview) =
+        api.post("dead/preview", &json!({ "service": "orders", "action": "discard", "ids": [id] })).await;
+    api.post("dead/discard", &json!({ "service": "orders", "token": preview["token"], "reason": "a test" })).await;
+    api.until("flows", |list| list["flows"][0]["cause"].is_null()).await;
+    orders.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_thousand_parts_are_matched_as_they_arrive_and_in_a_database_of_the_last_release() {
+    let mesh = mesh().await;
+    let (process, api) = mesh.observe(&[]).await;
+    let entry = Event::created(KEY, 61);
+    let parts = Vec::from_iter((1..=1_000).map(|part| asked(part, &entry)));
+    // Neither the first thousand messages nor the latest have the open part's neighbours.
+    let answers = (1..=1_000).filter(|part| *part != 500).map(answer);
+    let end = Event::new(KEY, "orders.order_confirmed", 0);
+    api.has_read(mesh.publish([entry].into_iter().chain(parts).chain(answers).chain([end])).await).await;
+    let flow_id = envelope::ids::flow(KEY).to_string();
+    let is_counted = |list: &Value| {
+        list["parts"][&flow_id] == json!({ "answered": 999, "total": 1_000 }) && list["flows"][0]["state"] == "late"
+    };
+    api.until("flows", is_counted).await;
+    assert_eq!(each(api.get("flows/basket?limit=1").await["parts"][0]["open"].as_array().unwrap(), "key"), [key(500)]);
+
+    // That release took one answer for all parts.
+    process.kill9().await;
+    let released =
+        "alter table observer.flow drop parts, drop parts_answered; delete from _sqlx_migrations where version > 4;
+         update observer.checkpoint set declarations = 'the digest of an older build';
+         update observer.flow set due_at = null, explain_at = null, category = 1; delete from observer.category;
+         insert into observer.category values (1, 'order', 'cancelled', false, false, null, null, '{}', 1)";
+    sqlx::raw_sql(released).execute(mesh.database.pool()).await.unwrap();
+    let (_process, api) = mesh.observe(&[]).await;
+    assert_eq!(api.until("flows", is_counted).await["status"]["reset"], json!(null));
+    mesh.publish([answer(500)]).await;
+    api.until("flows", |list| list["flows"][0]["state"] == "cancelled" && list["parts"] == json!({})).await;
+}
