@@ -263,7 +263,7 @@ impl Cause {
         }
     }
 
-    /// What like causes have in common: the code, the subscriber, and the error without its numbers and ids.
+    /// The text that like causes share: the code, the subscriber, and the error without its numbers and ids.
     pub fn signature(&self) -> String {
         let detail = match self {
             Self::NotPublished { given_up, error, .. } => {

@@ -10,7 +10,7 @@ use crate::parts::Parts;
 use crate::progress::Expected;
 use crate::timeline::{Timeline, TimelineEvent};
 
-/// What to find out about one open step.
+/// The leads of one open step.
 pub(crate) struct Inquiry<'a> {
     pub(crate) step: &'a Expected,
     pub(crate) parts: Option<Parts>,

@@ -10,7 +10,7 @@ use crate::lineage::{Key, KeyIndex, Lineage, OWN};
 use opening::Origin;
 pub(crate) use opening::Part;
 
-/// What matching needs of a step.
+/// A step, as far as matching needs it.
 #[derive(Clone, Copy)]
 pub(crate) struct Rule<'a> {
     pub(crate) after: &'a str,

@@ -79,16 +79,10 @@ impl Observer {
         paging: &Paging,
     ) -> Result<TimelinePage, Error> {
         let (status, model, flow_id) = (self.status(), self.model(), ids::flow(name.trim()));
-        let (mut limit, now) = (paging.checked_limit()?, clock::now());
+        let (limit, now) = (paging.checked_limit()?, clock::now());
         let flow = self.store.derived(&[flow_id], &model.kinds, now).await?.pop().ok_or_else(|| not_found(name))?;
-        if version == Version::Newest && paging.limit.is_none() && flow.event_count > UNPAGED_MAX {
-            limit = PAGE_FOR_PEOPLE;
-        }
-        let cursor = match (paging.cursor, paging.event) {
-            (None, Some(event_id)) => self.store.cursor_of(flow_id, event_id, limit).await?,
-            (cursor, _) => cursor.unwrap_or_default(),
-        };
-        let mut page = self.store.messages(flow_id, cursor, limit).await?;
+        let is_shortened = version == Version::Newest && paging.limit.is_none() && flow.event_count > UNPAGED_MAX;
+        let mut page = self.page(flow_id, paging, if is_shortened { PAGE_FOR_PEOPLE } else { limit }).await?;
         // The mask is built after the page is read, so that it knows every body on it. A page may quote a personal value from
         // another page.
         let mut mask = self.mask_of(caller, [flow_id].into()).await?;
@@ -150,6 +144,14 @@ impl Observer {
             Ok(file) => Ok((flow.flow_id, file)),
             Err(error) => Err(Error::Unavailable(without_key(&format!("{error:#}"), &flow.key, flow.flow_id))),
         }
+    }
+
+    async fn page(&self, flow_id: Uuid, paging: &Paging, limit: u32) -> sqlx::Result<MessagePage> {
+        let cursor = match (paging.cursor, paging.event) {
+            (None, Some(event_id)) => self.store.cursor_of(flow_id, event_id, limit).await?,
+            (cursor, _) => cursor.unwrap_or_default(),
+        };
+        self.store.messages(flow_id, cursor, limit).await
     }
 
     /// The events that the running services have scheduled in the flow.

@@ -1,4 +1,4 @@
-//! What holds up one flow: its open parts and its dead letters.
+//! The open parts and the dead letters of one flow.
 
 use std::collections::HashMap;
 use std::time::Duration;

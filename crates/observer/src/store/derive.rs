@@ -30,7 +30,7 @@ pub(crate) struct Derived {
     pub(crate) has_unmatched_parts: bool,
 }
 
-/// What is left to write after some flows were derived.
+/// The writes that remain after some flows were derived.
 #[derive(Debug, Default)]
 pub(super) struct Remainder {
     /// The outlines that have advanced.

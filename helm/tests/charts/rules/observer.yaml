@@ -72,7 +72,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: default, kind: order, service: bank }
             exp_annotations:
-              summary: "2 order flows are stuck at bank. 2 of 3 parts are answered."
+              summary: "2 order flows are stuck at bank (2 of 3 parts answered)."
               runbook_url: docs/runbooks/MeshFlowsStuck.md
 
   - name: The counts of an observer that is behind are not believed, and its absence is an alert of its own

@@ -30,7 +30,7 @@ pub(super) async fn scheduled(broker: &Broker, timeline: &Timeline, services: &[
     answers.into_iter().flatten().flat_map(|answer: Explained| answer.scheduled).collect()
 }
 
-/// What went wrong with the deliveries of one flow, whether or not a step waits for them.
+/// The failed deliveries of one flow, whether or not a step waits for them.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Deliveries {
     /// Its dead letters.
