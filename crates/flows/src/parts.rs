@@ -54,14 +54,14 @@ pub struct OpenPart {
 }
 
 impl Parts {
-    /// `None` for a step that is only about the flow as a whole.
+    /// `None` for a step that is only about the flow as a whole. Without its own key, a flow is about that of its first event.
     pub(crate) fn of(step: &Expected, matching: &Matching<'_>) -> Option<Self> {
         let (lineage, total) = (matching.lineage, matching.parts.len());
         let earliest = matching.open().map(|(_, part)| part.since_ms).min()?;
         let mut seen = HashSet::new();
         let keys = matching.parts.iter().map(|part| lineage.keys[part.event]);
         let shared: HashSet<_> = keys.filter(|key| !seen.insert(*key)).collect();
-        if matching.opens_once() || total == 1 && seen.contains(&OWN) {
+        if matching.opens_once() || total == 1 && seen.contains(&lineage.keys[lineage.first_of(OWN)]) {
             return None;
         }
         let open_part = |(number, part): (usize, &Part)| {
