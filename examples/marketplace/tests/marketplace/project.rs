@@ -30,10 +30,10 @@ async fn the_tools_name_the_open_part_and_its_orders_replay() {
 /// The declined payout has the other three reversed.
 async fn one_of_three_reversals_is_a_dead_letter(dev: &Dev) -> String {
     let order = dev.order(&["ada", "bob", "frozen", "closed"]).await;
-    let (show, part) = (format!("flows show {order}"), format!("{order}/frozen"));
-    let open = ["payouts owes PayoutReversed", &part, "2 of 3", "the bank declined to debit frozen"];
+    let (show, part) = (format!("flows show {order}"), format!("2 of 3 answered, open: {order}/frozen"));
+    let open = ["PayoutReversed of payouts", &part, "the bank declined to debit frozen"];
     let shown = dev.until_printed(&show, &open).await.unwrap();
-    assert!(!shown.contains("finished"), "{shown}");
+    assert!(shown.contains("OrderCancelled, not finished"), "{shown}");
     dev.until_printed("flows stuck", &open).await.unwrap_err();
 
     dev.request(Method::POST, "bank", "/accounts/frozen/repair", json!({})).await;
@@ -44,9 +44,10 @@ async fn one_of_three_reversals_is_a_dead_letter(dev: &Dev) -> String {
 
 async fn one_of_three_payouts_is_retried(dev: &Dev) -> String {
     let order = dev.order(&["ada", "bob", "offline"]).await;
-    let (show, part) = (format!("flows show {order}"), format!("{order}/offline"));
-    let open = ["payouts owes PayoutSent", &part, "2 of 3", "503 Service Unavailable"];
-    dev.until_printed(&show, &open).await.unwrap();
+    let (show, part) = (format!("flows show {order}"), format!("2 of 3 answered, open: {order}/offline"));
+    let open = ["PayoutSent or PayoutDeclined of payouts", &part, "503 Service Unavailable"];
+    let shown = dev.until_printed(&show, &open).await.unwrap();
+    assert!(!shown.contains("of checkout"), "{shown}");
     let (Ok(stuck) | Err(stuck)) = dev.until_printed("flows stuck --open", &open).await;
     assert!(!stuck.contains("checkout"), "{stuck}");
 
