@@ -134,6 +134,7 @@ pub use handler::saga::definition::Saga;
 pub use handler::saga::effects::{AnyEvent, Effects};
 pub use handler::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber};
 pub use handler::timer::{Progress, Timer};
+pub use handler::tx::deferred::{DeferError, Deferred};
 pub use handler::tx::publisher::Publisher;
 pub use handler::tx::scheduling::OutboxError;
 pub use handler::tx::{Cause, Tx};

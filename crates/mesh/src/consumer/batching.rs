@@ -10,8 +10,6 @@
 
 use std::time::Duration;
 
-use crate::delivery::batch::PARTS_MAX;
-
 /// The maximum number of concurrent batches. A few keep the database busy; more only wait for each other.
 const CONCURRENT_BATCHES_MAX: usize = 4;
 
@@ -30,8 +28,11 @@ const SLOW: Duration = Duration::from_secs(1);
 /// The factor by which each single message decays the measured batch cost, so that batching is eventually tried again.
 const DECAY: (u32, u32) = (255, 256);
 
-/// The maximum batch size when every subscriber is a batch subscriber.
+/// The maximum batch size.
 const BATCH_MAX: usize = 256;
+
+/// While batches slow each other down, one more starts only if at least this many messages wait for each that runs.
+const BACKLOG_MIN: usize = 60;
 
 /// Handlers that take no longer than this are quick.
 const QUICK: Duration = Duration::from_millis(25);
@@ -46,7 +47,7 @@ const AFTER_CONTENTION: u32 = 128;
 /// Chooses between single and shared transactions from measured durations.
 #[derive(Debug)]
 pub(super) struct Sharing {
-    /// The maximum batch size, which is larger when every subscriber is a batch subscriber.
+    /// The maximum batch size: 1 if deliveries cannot share.
     most: usize,
     /// The smoothed duration of a message in its own transaction, including the effect of concurrent ones.
     single: Duration,
@@ -54,6 +55,8 @@ pub(super) struct Sharing {
     grouped: Duration,
     /// How long a message takes while no other transaction of this consumer runs.
     unloaded: Duration,
+    /// The number of messages that `unloaded` rests on, with older ones counting less.
+    evidence: u32,
     /// The number of batches that must still run one at a time because of contention.
     contended: u32,
 }
@@ -94,16 +97,14 @@ pub(super) enum Start {
 }
 
 impl Sharing {
-    /// `batches` is true when every subscriber is a batch subscriber.
-    pub(super) fn new(batches: bool) -> Self {
-        let most = if batches { BATCH_MAX } else { PARTS_MAX };
+    pub(super) fn new() -> Self {
         // These initial estimates make the first batch small, and have it tried before many single transactions.
-        Self { most, single: BUDGET / 2, grouped: BUDGET / 8, unloaded: SLOW, contended: 0 }
+        Self { most: BATCH_MAX, single: BUDGET / 2, grouped: BUDGET / 8, unloaded: SLOW, evidence: 0, contended: 0 }
     }
 
     /// For deliveries that cannot share: each has a transaction of its own.
     pub(super) fn none() -> Self {
-        Self { most: 1, single: BUDGET, grouped: BUDGET, unloaded: SLOW, contended: 0 }
+        Self { most: 1, single: BUDGET, grouped: BUDGET, ..Self::new() }
     }
 
     pub(super) fn start(&self, load: Load) -> Start {
@@ -118,8 +119,8 @@ impl Sharing {
         let has_room = match running {
             0 => true,
             _ if self.contended > 0 => false,
-            _ if is_slowed => running < CONCURRENT_BATCHES_MAX && ready >= running * PARTS_MAX,
-            _ => ready >= share.min(PARTS_MAX),
+            _ if is_slowed => running < CONCURRENT_BATCHES_MAX && ready >= running * share.max(BACKLOG_MIN),
+            _ => ready >= share,
         };
         match (has_room, ready) {
             (false, _) => Start::Wait,
@@ -145,7 +146,13 @@ impl Sharing {
             return;
         }
         let each = took / count(settled);
-        self.unloaded = if was_concurrent { self.unloaded } else { smoothed(self.unloaded, each) }.min(each);
+        if !was_concurrent {
+            // Each message counts once. A lone one pays for a whole commit, and must not shrink the batches around it.
+            let evidence = self.evidence + count(settled);
+            self.unloaded = (self.unloaded * self.evidence + took) / evidence;
+            self.evidence = evidence - evidence / 4;
+        }
+        self.unloaded = self.unloaded.min(each);
         if messages == 1 {
             self.single_took(took);
         } else {
@@ -213,7 +220,7 @@ mod tests {
     use super::*;
 
     fn quick() -> Sharing {
-        let mut sharing = Sharing::new(false);
+        let mut sharing = Sharing::new();
         (0..20).for_each(|_| sharing.group_took(50, Duration::from_millis(10)));
         sharing
     }
@@ -245,7 +252,7 @@ mod tests {
 
     #[test]
     fn quick_messages_wait_for_the_transaction_in_progress_and_share_the_next() {
-        let mut sharing = Sharing::new(false);
+        let mut sharing = Sharing::new();
         let beside_one = Load { singles: 1, ..load(2, 0) };
         assert_eq!(sharing.start(beside_one), Start::Single, "an unmeasured handler is not waited for");
         measure(&mut sharing, 2, false);
@@ -259,7 +266,7 @@ mod tests {
 
     #[test]
     fn a_backlog_gets_more_batches_until_they_slow_each_other_down() {
-        let mut sharing = Sharing::new(false);
+        let mut sharing = Sharing::new();
         measure(&mut sharing, 2, false);
         assert_eq!([24, 25].map(|ready| sharing.start(load(ready, 10))), [Start::Wait, Start::Shared(25)]);
         measure(&mut sharing, 6, true);
@@ -268,8 +275,17 @@ mod tests {
     }
 
     #[test]
+    fn a_lone_message_between_large_batches_does_not_split_the_next() {
+        let mut sharing = Sharing::new();
+        for (messages, millis) in [(80, 20), (1, 10)].repeat(10) {
+            sharing.measured(Sample { was_concurrent: false, ..sample(messages, messages, millis) });
+        }
+        assert_eq!([0, 1].map(|groups| sharing.start(load(120, groups))), [Start::Shared(120), Start::Wait]);
+    }
+
+    #[test]
     fn contending_batches_run_one_at_a_time() {
-        let mut sharing = Sharing::new(false);
+        let mut sharing = Sharing::new();
         measure(&mut sharing, 2, false);
         sharing.measured(sample(25, 0, 200));
         assert_eq!([0, 1].map(|groups| sharing.start(load(500, groups))), [Start::Shared(25), Start::Wait]);
@@ -278,7 +294,7 @@ mod tests {
     #[test]
     fn redeliveries_do_not_lower_the_concurrency_of_a_backlog() {
         for (what, sample) in [("one leaves its batch", sample(4, 3, 60)), ("a duplicate", sample(1, 1, 1))] {
-            let mut sharing = Sharing::new(false);
+            let mut sharing = Sharing::new();
             measure(&mut sharing, 20, true);
             sharing.measured(Sample { has_redelivery: true, ..sample });
             assert_eq!(sharing.start(load(500, 13)), Start::Shared(SHARED_MIN), "{what}");
@@ -288,14 +304,16 @@ mod tests {
     #[test]
     fn a_few_batches_run_and_other_messages_wait_for_the_next() {
         let sharing = quick();
-        assert_eq!(sharing.next(500, 0, 3, 14), Start::Shared(PARTS_MAX));
+        let share = sharing.fitting(sharing.grouped);
+        assert!((200..=250).contains(&share), "{share} messages of 0.2 ms in 50 ms");
+        assert_eq!(sharing.next(500, 0, 3, 14), Start::Shared(share));
         assert_eq!(sharing.next(500, 0, 4, 14), Start::Wait);
         assert_eq!(sharing.next(20, 0, 0, 14), Start::Shared(20));
         assert_eq!(sharing.next(20, 0, 1, 14), Start::Wait, "there will be more when the first has ended");
-        assert_eq!(sharing.next(PARTS_MAX / 2, 0, 1, 14), Start::Shared(PARTS_MAX / 2));
+        assert_eq!(sharing.next(share / 2, 0, 1, 14), Start::Shared(share / 2));
         assert_eq!(sharing.next(3, 0, 1, 14), Start::Wait, "the next group is quicker than three commits");
         assert_eq!(sharing.next(500, 0, 1, 1), Start::Wait, "the worker limit applies");
-        assert_eq!(sharing.next(500, 0, 0, 1), Start::Shared(PARTS_MAX));
+        assert_eq!(sharing.next(500, 0, 0, 1), Start::Shared(share));
         assert_eq!(sharing.next(2, 0, 0, 1), Start::Shared(2), "no other worker would start them");
     }
 
@@ -333,7 +351,7 @@ mod tests {
 
     #[test]
     fn nothing_waits_while_nothing_runs() {
-        for sharing in [quick(), Sharing::new(false), Sharing::new(true), Sharing::none()] {
+        for sharing in [quick(), Sharing::new(), Sharing::none()] {
             for (ready, workers) in (1..100).flat_map(|ready| (1..20).map(move |workers| (ready, workers))) {
                 assert_ne!(sharing.next(ready, 0, 0, workers), Start::Wait, "{ready} for {workers}");
             }
@@ -348,8 +366,8 @@ mod tests {
     }
 
     #[test]
-    fn batch_subscribers_get_larger_batches() {
-        let mut sharing = Sharing::new(true);
+    fn the_quickest_handlers_get_the_largest_batches() {
+        let mut sharing = Sharing::new();
         (0..20).for_each(|_| sharing.group_took(256, Duration::from_millis(12)));
         assert_eq!(sharing.next(1_000, 0, 0, 14), Start::Shared(256));
     }

@@ -99,7 +99,7 @@ impl<I: Inbox> Consumer<I> {
         concurrency: usize,
     ) -> Self {
         let shares = I::SHARES && registry.iter().any(|subscriber| subscriber.shares_transactions());
-        let sharing = if shares { Sharing::new(registry.takes_batches_only()) } else { Sharing::none() };
+        let sharing = if shares { Sharing::new() } else { Sharing::none() };
         Self {
             name,
             broker,

@@ -11,10 +11,6 @@ use super::execution::abort_late;
 use super::pacing::{Source, bounded};
 use super::{BatchError, Delivery, ErasedSubscriber, Inbox, Incoming, Next, Outage, Outcome, Unit, Verdict};
 
-/// The maximum number of savepoints per transaction. A backend caches 64 subtransaction ids in shared memory; beyond that,
-/// visibility checks across the server must look them up.
-pub(crate) const PARTS_MAX: usize = 60;
-
 /// How long a shared transaction keeps starting handlers. The remaining deliveries run alone.
 pub(crate) const SHARED_MAX: Duration = Duration::from_secs(1);
 

@@ -372,11 +372,6 @@ impl<Context> Registry<Context> {
         self.iter().any(|subscriber| subscriber.call_permits().is_some())
     }
 
-    /// Whether every subscriber is a batch subscriber.
-    pub(crate) fn takes_batches_only(&self) -> bool {
-        self.iter().all(|subscriber| subscriber.takes_batches())
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
         self.subscribers.is_empty()
     }

@@ -71,8 +71,8 @@ impl Mesh {
         Tx::begin_root(&self.database, &self.context, endpoint, root_id).await
     }
 
-    /// Begins a transaction for several requests.
+    /// Begins a transaction for several requests, which run again alone if it fails.
     pub(crate) async fn begin_shared(&self) -> sqlx::Result<Tx> {
-        Tx::begin_shared(&self.database, &self.context).await
+        Tx::begin_optimistic(&self.database, &self.context).await
     }
 }

@@ -7,7 +7,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 
 /// The maximum number of requests in one transaction.
-const GROUP_MAX: usize = 32;
+const GROUP_MAX: usize = 128;
 
 /// How long a group waits for the transaction before it, which may be stuck on a lock.
 const PERMIT_TIMEOUT: Duration = Duration::from_millis(25);

@@ -106,6 +106,7 @@ async fn work<O: Operation>(
         tx.begin_handler(O::NAME, Origin::root(call.root_id)).instrument(span.clone()).await?;
         replies.push(Some(call.execute(operation, tx).instrument(span.clone()).await?));
     }
+    tx.send_deferred().await?;
     let done: Vec<_> = members
         .iter()
         .zip(&replies)

@@ -7,7 +7,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use sqlx::{AssertSqlSafe, PgConnection, PgPool, Postgres, SqlStr, Transaction};
+use sqlx::{AssertSqlSafe, PgConnection, PgPool, Postgres, Transaction};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -24,7 +24,7 @@ const IDLE_MAX: Duration = Duration::from_millis(250);
 const KEPT_FOR: Duration = Duration::from_secs(60);
 
 /// A statement that fails only when its transaction has failed.
-pub(crate) const CHECK: SqlStr = SqlStr::from_static("select");
+pub(crate) const CHECK: &str = "select";
 
 /// The statements that begin one kind of transaction.
 #[derive(Debug, Clone, Copy)]
@@ -51,6 +51,8 @@ pub(crate) struct Session {
     /// A kept connection stays inside this value, so sqlx goes on making savepoints of a handler's nested transactions.
     transaction: Transaction<'static, Postgres>,
     kept: Option<KeptConnection>,
+    /// The statements that reset it between two handlers. They last while the connection is kept, which any failure ends.
+    pub(crate) clean_up: Option<Arc<[String]>>,
 }
 
 #[derive(Debug)]
@@ -114,21 +116,20 @@ impl Sessions {
         let transaction = self.pool.begin_with(begin.general).await?;
         let slot = Arc::clone(&self.slots).try_acquire_owned().ok();
         let kept = slot.map(|slot| KeptConnection { _slot: slot, since, has_timeout: None });
-        Ok(Session { transaction, kept })
+        Ok(Session { transaction, kept, clean_up: None })
     }
 
     /// Runs the `last` statements and commits. After a failed statement COMMIT rolls back and still reports success, while any
     /// other statement is an error. So pass at least [`CHECK`], unless the previous statement is known to have succeeded.
-    pub(crate) async fn commit_after(&self, mut session: Session, last: Option<SqlStr>) -> sqlx::Result<()> {
+    pub(crate) async fn commit_after(&self, mut session: Session, last: &[&str]) -> sqlx::Result<()> {
         let is_kept = session.kept.as_ref().is_some_and(|kept| kept.since.elapsed() < KEPT_FOR);
         if !is_kept || self.slots.is_closed() {
-            if let Some(last) = last {
-                sqlx::raw_sql(last).execute(&mut *session).await?;
+            if !last.is_empty() {
+                sqlx::raw_sql(AssertSqlSafe(last.join("; "))).execute(&mut *session).await?;
             }
             return session.transaction.commit().await;
         }
-        let statements = last.map_or_else(|| "commit".to_owned(), |last| format!("{}; commit", last.as_str()));
-        sqlx::raw_sql(AssertSqlSafe(statements)).execute(&mut *session).await?;
+        sqlx::raw_sql(AssertSqlSafe([last, &["commit"]].concat().join("; "))).execute(&mut *session).await?;
         self.idle().push((session, Instant::now()));
         Ok(())
     }

@@ -69,6 +69,20 @@ async fn a_refused_request_rolls_back_and_the_rest_of_its_batch_commits_once() {
     assert_eq!((shop.value("a").await, shop.value("closed").await, shop.published().await), (35, 0, 35));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deferred_write_that_fails_refuses_its_own_request_only() {
+    let shop = Shop::open().await;
+    shop.add("/together/a", "first").send().await.unwrap().error_for_status().unwrap();
+    let name = |n| if n == 27 { "unknown" } else { "a" };
+    for round in ["k", "l"] {
+        let request = |n| shop.add(&format!("/deferred/{}", name(n)), &format!("{round}-{n}"));
+        for (n, (status, _)) in (0..).zip(at_once((0..40).map(request)).await) {
+            assert_eq!(status, if n == 27 { StatusCode::NOT_FOUND } else { StatusCode::ACCEPTED });
+        }
+    }
+    assert_eq!((shop.value("a").await, shop.stored_replies().await), (79, 79));
+}
+
 #[tokio::test]
 async fn an_overloaded_operation_returns_503_and_others_continue() {
     let shop = Shop::open().await;

@@ -102,6 +102,25 @@ impl Operation for AddTogether {
     }
 }
 
+/// Adds with a deferred write, which demands that the tally exists.
+struct AddDeferred;
+
+impl Operation for AddDeferred {
+    const NAME: &'static str = "add-deferred";
+    const SHARES_TRANSACTIONS: bool = true;
+    type Path = String;
+    type Body = Amount;
+
+    async fn execute(&self, tx: &mut Tx, name: String, body: Amount) -> Result<Reply, Problem> {
+        match tx.defer("update tally set value = value + $2 where name = $1").bind(name).bind(body.amount).rows(1).await
+        {
+            Ok(()) => Ok(Reply::accepted(&"added")),
+            Err(mesh::DeferError::Rows { .. }) => Err(Problem::not_found("no such tally")),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
 /// Adds, and then holds its transaction open until the test releases it.
 struct AddSlowly(Arc<Gate>);
 
@@ -274,6 +293,7 @@ fn routes(gate: &Arc<Gate>, runs: &Arc<AtomicU32>) -> Router<Mesh> {
     Router::new()
         .route("/tallies/{name}", post(Add).get(read))
         .route("/together/{name}", post(AddTogether))
+        .route("/deferred/{name}", post(AddDeferred))
         .route("/slow/{name}", put(AddSlowly(Arc::clone(gate))).merge(post(AddSlowly(Arc::clone(gate)))))
         .route("/stumble/{code}", post(Stumble(Arc::clone(runs))))
         .route("/refuse/{how}", post(Refuse))

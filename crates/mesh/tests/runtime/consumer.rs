@@ -2,6 +2,7 @@
 
 mod backlog;
 mod cluster;
+mod deferred;
 mod durable;
 mod effects;
 mod fatal;

@@ -3,18 +3,27 @@
 //! Deferred constraints are checked and deferred triggers fire, still under the first handler's settings. Then its cursors,
 //! temporary tables, role and settings are discarded. Releasing a savepoint does none of this. PostgreSQL cannot renew `now()`
 //! or release locks before the commit; see [`Subscriber::SHARES_TRANSACTIONS`](crate::Subscriber::SHARES_TRANSACTIONS).
+//!
+//! A handler that has not taken the connection needs no reset, unless its deferred writes can leave something behind. In a *plain*
+//! schema they cannot: it has no deferrable constraint, and no function of the application's.
 
 use std::sync::Arc;
 
-use sqlx::{AssertSqlSafe, PgConnection, SqlSafeStr, SqlStr};
+use sqlx::PgConnection;
+
+use crate::postgres::sessions::Session;
 
 /// Only `reset all` can clear a custom setting such as `app.tenant`, because PostgreSQL does not list those. It does not reset
 /// the role. `mesh.reset_settings` runs it, and keeps the commit as durable as the strictest handler has asked.
-const RESET: &str = "close all; discard temp; reset session authorization; reset role; select mesh.reset_settings()";
+const RESET: [&str; 5] =
+    ["close all", "discard temp", "reset session authorization", "reset role", "select mesh.reset_settings()"];
+
+const CONFIRM_PLAIN: &str = "select mesh.confirm_plain_schema()";
 
 /// The constraints and settings that a clean-up restores. The server has quoted every name and value.
 #[derive(Debug)]
 struct Survey {
+    is_plain: bool,
     has_deferrable: bool,
     initially_immediate: Option<String>,
     pooler_settings: Option<String>,
@@ -22,9 +31,9 @@ struct Survey {
     statement_timeout: String,
 }
 
-/// Reads the deferrable constraints and the settings to restore. Runs in every transaction, since a migration may run at any
-/// time. The runtime's own deferred trigger is left out: it fires only in the transactions of a sidecar's program. A
-/// constraint in a schema that the role may not use cannot be named, and so stays deferred until the end of each handler.
+/// Reads the deferrable constraints and the settings to restore. The runtime's own deferred trigger is left out: it
+/// fires only in the transactions of a sidecar's program. A constraint in a schema that the role may not use cannot be named, and
+/// so stays deferred until the end of each handler.
 ///
 /// A pooler applies a client's start-up parameters with `set`, so `reset all` would lose them. Setting one to null shows the value
 /// that a reset gives, and the outer `set_config` puts the first value back.
@@ -44,7 +53,7 @@ async fn survey(connection: &mut PgConnection) -> sqlx::Result<Survey> {
             from unnest('{application_name, client_encoding, DateStyle, IntervalStyle, search_path,
                           standard_conforming_strings, TimeZone}'::text[]) as name
         )
-        select exists (select from deferrable_constraint) as "has_deferrable!",
+        select mesh.has_plain_schema() as "is_plain!", exists (select from deferrable_constraint) as "has_deferrable!",
                (select string_agg(distinct name, ', ') from deferrable_constraint where is_immediate) as initially_immediate,
                (select string_agg(format('set_config(%L, %L, false)', name, set_config(name, value, true)), ', ')
                 from parameter where value <> set_config(name, null, true)) as pooler_settings,
@@ -58,35 +67,69 @@ async fn survey(connection: &mut PgConnection) -> sqlx::Result<Survey> {
 /// The statements that end a handler's part of one transaction. They take one round trip.
 #[derive(Debug)]
 pub(super) struct CleanUp {
-    statements: SqlStr,
-    /// Whether a handler has run since the last clean-up.
-    is_due: bool,
+    statements: Arc<[String]>,
+    is_plain: bool,
+    /// Whether an earlier transaction surveyed the schema.
+    is_reused: bool,
+    /// What the current handler has done since the last clean-up. `None` before the first handler.
+    used: Option<Used>,
+}
+
+/// How far a handler has used the database.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Used {
+    Nothing,
+    /// It has deferred writes in a schema that is not plain.
+    Writes,
+    Connection,
 }
 
 impl CleanUp {
-    /// Builds the clean-up statements. Call this before any handler has run in the transaction.
-    pub(super) async fn prepare(connection: &mut PgConnection) -> sqlx::Result<Self> {
-        let survey = survey(connection).await?;
+    /// Surveys the schema, and builds the statements. Call this before any handler has run in the transaction.
+    pub(super) async fn prepare(session: &mut Session) -> sqlx::Result<Self> {
+        let survey = survey(session).await?;
         let mut statements = Vec::new();
         if survey.has_deferrable {
             // No statement returns constraints to their declared modes, so those are spelled out.
-            statements.push("set constraints all immediate; set constraints all deferred".to_owned());
+            statements.extend(["set constraints all immediate", "set constraints all deferred"].map(str::to_owned));
             statements.extend(survey.initially_immediate.map(|names| format!("set constraints {names} immediate")));
         }
-        statements.push(RESET.to_owned());
+        statements.extend(RESET.map(str::to_owned));
         statements.extend(survey.pooler_settings.map(|calls| format!("select {calls}")));
         statements.push(format!("set local lock_timeout = '{}'", survey.lock_timeout));
         statements.push(format!("set local statement_timeout = '{}'", survey.statement_timeout));
-        Ok(Self { statements: AssertSqlSafe(Arc::<str>::from(statements.join("; "))).into_sql_str(), is_due: false })
+        let statements = Arc::<[String]>::from(statements);
+        session.clean_up = survey.is_plain.then(|| Arc::clone(&statements));
+        Ok(Self { statements, is_plain: survey.is_plain, is_reused: false, used: None })
     }
 
-    /// Notes that a handler begins. Returns the statements if they have to run first.
-    pub(super) fn begin_part(&mut self) -> Option<SqlStr> {
-        std::mem::replace(&mut self.is_due, true).then(|| self.statements.clone())
+    /// Uses the statements of the connection's last survey, if that found a plain schema. A migration may run at any time, so the
+    /// commit then confirms it.
+    pub(super) fn reuse(session: &Session) -> Option<Self> {
+        Some(Self { statements: session.clean_up.clone()?, is_plain: true, is_reused: true, used: None })
     }
 
-    /// Returns the statements if a handler has run since the last clean-up.
-    pub(super) fn take_due(&mut self) -> Option<SqlStr> {
-        std::mem::take(&mut self.is_due).then(|| self.statements.clone())
+    pub(super) fn connection_taken(&mut self) {
+        self.used = self.used.and(Some(Used::Connection));
+    }
+
+    pub(super) fn write_deferred(&mut self) {
+        if !self.is_plain {
+            self.used = self.used.max(Some(Used::Writes));
+        }
+    }
+
+    /// Ends the current handler's part. Returns what it has used, and the statements that clean up after it.
+    pub(super) fn end_part(&mut self) -> (Used, &[String]) {
+        match self.used.replace(Used::Nothing) {
+            None | Some(Used::Nothing) => (Used::Nothing, &[]),
+            Some(used) => (used, &self.statements),
+        }
+    }
+
+    /// Ends the last part, and returns the statements that precede the commit.
+    pub(super) fn before_commit(&mut self) -> Vec<&str> {
+        let confirmation = self.is_reused.then_some(CONFIRM_PLAIN);
+        self.end_part().1.iter().map(String::as_str).chain(confirmation).collect()
     }
 }

@@ -3,6 +3,7 @@
 mod begin;
 mod clean_up;
 mod context;
+pub(crate) mod deferred;
 mod origin;
 pub(crate) mod publisher;
 mod repeat;
@@ -26,6 +27,7 @@ use crate::outbox::{self, PublishError, StagedEvent};
 use crate::postgres::errors::is_outage;
 use crate::postgres::sessions::{CHECK, Session};
 use clean_up::CleanUp;
+use deferred::Unsent;
 use origin::Lineage;
 use repeat::Repeat;
 
@@ -37,9 +39,11 @@ pub(crate) use repeat::{REQUEST_DIGEST, StoredReply};
 /// A transaction on a service's database that can also publish events. The runtime commits it when the handler succeeds;
 /// dropping it uncommitted rolls everything back.
 ///
-/// It dereferences to the connection, so queries take `&mut **tx`. Events passed to [`Tx::publish`] are staged in memory and
-/// inserted by one statement just before the commit, while the business statements hold their locks. For one key, outbox
-/// order is therefore commit order.
+/// It dereferences to the connection, so queries take `&mut **tx`. A write whose result is not read is faster through
+/// [`Tx::defer`].
+///
+/// Events passed to [`Tx::publish`] are staged in memory and inserted by one statement just before the commit, while the business
+/// statements hold their locks. For one key, outbox order is therefore commit order.
 ///
 /// # Examples
 /// ```
@@ -78,6 +82,7 @@ pub struct Tx {
     compensations: Vec<&'static str>,
     /// Present when several handlers share this transaction.
     clean_up: Option<CleanUp>,
+    unsent: Unsent,
     pub(crate) repeat: Repeat,
 }
 
@@ -116,6 +121,7 @@ impl Tx {
             told: HashMap::new(),
             compensations: Vec::new(),
             clean_up: None,
+            unsent: Unsent::default(),
             repeat: Repeat::default(),
         }
     }
@@ -302,17 +308,18 @@ impl Tx {
     /// An error of the COMMIT itself leaves the outcome *unknown*: the work is repeated, and the inbox or the idempotency
     /// key decides.
     pub(crate) async fn commit(mut self) -> sqlx::Result<()> {
+        self.send_deferred().await?;
         // The last handler may have lowered `synchronous_commit`, which must not weaken the commit of the others' work.
-        let clean_up = self.clean_up.as_mut().and_then(CleanUp::take_due);
+        let last = self.clean_up.as_mut().map(CleanUp::before_commit).unwrap_or_default();
         if self.staged.is_empty() {
-            self.database.sessions.commit_after(self.inner, clean_up.or(Some(CHECK))).await?;
+            self.database.sessions.commit_after(self.inner, if last.is_empty() { &[CHECK] } else { &last }).await?;
         } else {
             let positions = outbox::insert(&mut self.inner, &self.staged).await?;
             // A trigger may have dropped rows; then the handover is skipped.
             let is_whole = positions.len() == self.staged.len();
             let rows = self.staged.into_iter().zip(positions).collect();
             let committed = Committed { rows, visible_after: Instant::now() };
-            self.database.sessions.commit_after(self.inner, clean_up).await?;
+            self.database.sessions.commit_after(self.inner, &last).await?;
             if is_whole && self.database.handover.offer(committed) {
                 self.context.wake.notify_peers();
             } else {
@@ -342,7 +349,10 @@ impl Deref for Tx {
 }
 
 impl DerefMut for Tx {
+    /// Takes the connection, after the deferred writes have run.
     fn deref_mut(&mut self) -> &mut PgConnection {
+        self.unsent.send_blocking(&mut self.inner, &self.context.links);
+        self.clean_up.iter_mut().for_each(CleanUp::connection_taken);
         &mut self.inner
     }
 }

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use sqlx::AssertSqlSafe;
-
-use super::clean_up::CleanUp;
+use super::clean_up::{CleanUp, Used};
+use super::deferred::Unsent;
 use super::{Database, Origin, Tx, begin};
 use crate::base::context::ServiceContext;
 use crate::outbox::StagedEvent;
@@ -15,6 +14,18 @@ impl Tx {
         let mut session = database.begin(begin::SHARED, context).await?;
         let clean_up = Some(CleanUp::prepare(&mut session).await?);
         Ok(Self { clean_up, ..Self::around(session, database, context, "", Origin::Batch) })
+    }
+
+    /// Begins a shared transaction that holds deferred writes back, and may skip the survey of the schema. Its errors name no
+    /// culprit, so after any of them the caller has to run the handlers again in another kind of transaction.
+    pub(crate) async fn begin_optimistic(database: &Database, context: &Arc<ServiceContext>) -> sqlx::Result<Self> {
+        let mut session = database.begin(begin::SHARED, context).await?;
+        let clean_up = match CleanUp::reuse(&session) {
+            Some(clean_up) => clean_up,
+            None => CleanUp::prepare(&mut session).await?,
+        };
+        let tx = Self::around(session, database, context, "", Origin::Batch);
+        Ok(Self { clean_up: Some(clean_up), unsent: Unsent::holding_writes(), ..tx })
     }
 
     /// Gives each of the following parts a savepoint.
@@ -28,8 +39,9 @@ impl Tx {
     /// # Errors
     /// When the database fails, or the previous part cannot be completed; see [`Tx::keep_part`].
     pub(crate) async fn begin_handler(&mut self, name: &str, origin: Origin) -> sqlx::Result<()> {
-        if let Some(statements) = self.clean_up.as_mut().and_then(CleanUp::begin_part) {
-            sqlx::raw_sql(statements).execute(&mut *self.inner).await?;
+        // After a handler that took the connection, the next is likely to take it too, and would block to send the clean-up.
+        if self.end_part() == Used::Connection {
+            self.send_deferred().await?;
         }
         self.emitter = format!("{}/{name}", self.context.name);
         self.origin = origin;
@@ -37,6 +49,13 @@ impl Tx {
         self.staged_before = self.staged.len();
         self.told.clear();
         Ok(())
+    }
+
+    /// Queues the clean-up that the open part needs.
+    fn end_part(&mut self) -> Used {
+        let Some((used, statements)) = self.clean_up.as_mut().map(CleanUp::end_part) else { return Used::Nothing };
+        statements.iter().for_each(|statement| self.unsent.push(statement));
+        used
     }
 
     /// Makes one event of a batch the cause of what its handler publishes, schedules and derives from now on.
@@ -51,10 +70,10 @@ impl Tx {
     /// When the database fails, a deferred constraint is violated, or the handler swallowed a statement's error. The part must
     /// then be rolled back.
     pub(crate) async fn keep_part(&mut self) -> sqlx::Result<()> {
-        let clean_up = self.clean_up.as_mut().and_then(CleanUp::take_due).unwrap_or(sqlx::SqlStr::from_static(""));
-        let statements = format!("{}; release savepoint part; savepoint part", clean_up.as_str());
-        sqlx::raw_sql(AssertSqlSafe(statements)).execute(&mut *self.inner).await?;
-        Ok(())
+        self.end_part();
+        self.unsent.push("release savepoint part");
+        self.unsent.push("savepoint part");
+        self.send_deferred().await
     }
 
     /// Whether the current handler has published or scheduled an event.
@@ -70,7 +89,7 @@ impl Tx {
 
     /// Rolls the open part back to its savepoint, which also undoes its settings.
     pub(crate) async fn roll_back_part(&mut self) -> sqlx::Result<()> {
-        self.clean_up.as_mut().and_then(CleanUp::take_due);
+        self.clean_up.as_mut().map(CleanUp::end_part);
         self.staged.truncate(self.staged_before);
         self.told.clear();
         sqlx::raw_sql("rollback to savepoint part").execute(&mut *self.inner).await?;

@@ -11,6 +11,7 @@ use envelope::ContextError;
 use serde::Serialize;
 
 use crate::PublishError;
+use crate::handler::tx::deferred::DeferError;
 use crate::handler::tx::scheduling::OutboxError;
 use crate::postgres::errors::{is_cancelled, is_conflict, is_outage};
 
@@ -280,6 +281,15 @@ impl From<OutboxError> for Problem {
         match error {
             OutboxError::Refused(error) => error.into(),
             OutboxError::Database(error) => error.into(),
+        }
+    }
+}
+
+impl From<DeferError> for Problem {
+    fn from(error: DeferError) -> Self {
+        match error {
+            DeferError::Database(error) => error.into(),
+            DeferError::Rows { .. } => Self::internal(error),
         }
     }
 }

@@ -27,7 +27,7 @@ async fn notes(database: &TestDatabase) -> Vec<String> {
 
 /// A session in its second transaction.
 async fn reused(sessions: &Sessions) -> Session {
-    sessions.commit_after(sessions.begin(BEGIN).await.unwrap(), Some(CHECK)).await.unwrap();
+    sessions.commit_after(sessions.begin(BEGIN).await.unwrap(), &[CHECK]).await.unwrap();
     assert_eq!(sessions.idle().len(), 1);
     sessions.begin(BEGIN).await.unwrap()
 }
@@ -38,7 +38,7 @@ async fn a_kept_connection_commits_and_rolls_back_like_any_other() {
     let sessions = keeping(&database).await;
     let mut session = reused(&sessions).await;
     note(&mut session, "committed").await.unwrap();
-    sessions.commit_after(session, None).await.unwrap();
+    sessions.commit_after(session, &[]).await.unwrap();
 
     let mut session = sessions.begin(BEGIN).await.unwrap();
     let mut nested = session.begin().await.unwrap();
@@ -49,7 +49,7 @@ async fn a_kept_connection_commits_and_rolls_back_like_any_other() {
     let mut session = reused(&sessions).await;
     note(&mut session, "dropped").await.unwrap();
     drop(session);
-    sessions.commit_after(reused(&sessions).await, Some(CHECK)).await.unwrap();
+    sessions.commit_after(reused(&sessions).await, &[CHECK]).await.unwrap();
     assert_eq!(notes(&database).await, ["committed"]);
 }
 
@@ -60,7 +60,7 @@ async fn a_swallowed_error_fails_the_commit_of_a_kept_connection() {
     let mut session = reused(&sessions).await;
     note(&mut session, "twice").await.unwrap();
     note(&mut session, "twice").await.unwrap_err();
-    sessions.commit_after(session, Some(CHECK)).await.unwrap_err();
+    sessions.commit_after(session, &[CHECK]).await.unwrap_err();
     assert_eq!(notes(&database).await, [""; 0]);
 }
 
@@ -70,12 +70,12 @@ async fn a_kept_connection_that_was_lost_is_replaced() {
     let sessions = keeping(&database).await;
     let mut session = reused(&sessions).await;
     let backend: i32 = sqlx::query_scalar("select pg_backend_pid()").fetch_one(&mut *session).await.unwrap();
-    sessions.commit_after(session, None).await.unwrap();
+    sessions.commit_after(session, &[]).await.unwrap();
     sqlx::query("select pg_terminate_backend($1, 20000)").bind(backend).execute(database.pool()).await.unwrap();
 
     let mut session = sessions.begin(BEGIN).await.unwrap();
     note(&mut session, "after").await.unwrap();
-    sessions.commit_after(session, None).await.unwrap();
+    sessions.commit_after(session, &[]).await.unwrap();
     assert_eq!(notes(&database).await, ["after"]);
 }
 
@@ -92,7 +92,7 @@ async fn a_timeout_of_the_session_is_left_as_it_is() {
 
     let mut session = sessions.begin(BEGIN).await.unwrap();
     sqlx::raw_sql("set statement_timeout = '9s'").execute(&mut *session).await.unwrap();
-    sessions.commit_after(session, None).await.unwrap();
+    sessions.commit_after(session, &[]).await.unwrap();
     assert_eq!(timeout(&mut sessions.begin(BEGIN).await.unwrap()).await, "9s");
 }
 
@@ -100,7 +100,7 @@ async fn a_timeout_of_the_session_is_left_as_it_is() {
 async fn an_idle_connection_goes_back_to_the_pool() {
     let database = schema::migrated().await;
     let sessions = keeping(&database).await;
-    sessions.commit_after(reused(&sessions).await, None).await.unwrap();
+    sessions.commit_after(reused(&sessions).await, &[]).await.unwrap();
     tokio::spawn(sessions.clone().keep(CancellationToken::new()));
     wait::until("the pool to have all its connections", Duration::from_secs(20), || async {
         let (idle, size) = (sessions.pool().num_idle(), sessions.pool().size() as usize);

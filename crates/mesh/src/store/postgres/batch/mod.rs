@@ -75,11 +75,24 @@ pub(crate) async fn transaction(inbox: &SqlInbox, units: &[Unit]) -> Result<Vec<
             ended => return ended,
         }
     }
-    attempt(inbox, units, Undo::Part).await
+    let mut verdicts = Vec::with_capacity(units.len());
+    for units in units.chunks(savepoints::PARTS_MAX) {
+        match attempt(inbox, units, Undo::Part).await {
+            Ok(committed) => verdicts.extend(committed),
+            Err(broken) if verdicts.is_empty() => return Err(broken),
+            // The earlier commits stand, and the remaining deliveries run alone.
+            Err(_) => break,
+        }
+    }
+    verdicts.resize(units.len(), None);
+    Ok(verdicts)
 }
 
 async fn attempt(inbox: &SqlInbox, units: &[Unit], undo: Undo) -> Result<Vec<Option<Verdict>>, Broken> {
-    let mut tx = Tx::begin_shared(&inbox.database, &inbox.context).await?;
+    let mut tx = match undo {
+        Undo::All => Tx::begin_optimistic(&inbox.database, &inbox.context).await?,
+        Undo::Part => Tx::begin_shared(&inbox.database, &inbox.context).await?,
+    };
     match in_transaction(&mut tx, units, undo, inbox).await {
         Ok(verdicts) if verdicts.iter().any(Option::is_some) => {
             failpoints::hit("consume.before_commit");
@@ -151,6 +164,7 @@ async fn run_all(tx: &mut Tx, units: &[Unit], claimed: &[bool], undo: Undo) -> R
             Ran::Blocked => break,
         }
     }
+    tx.send_deferred().await?;
     Ok(all)
 }
 

@@ -6,6 +6,10 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
+/// The maximum number of savepoints per transaction. A backend caches 64 subtransaction ids in shared memory; beyond that,
+/// visibility checks across the server must look them up.
+pub(super) const PARTS_MAX: usize = 60;
+
 /// How many transactions use savepoints after a failure. Rare failures each cost one rerun of their batch; with frequent
 /// failures, savepoints stay on.
 const TRANSACTIONS: u32 = 32;

@@ -1,0 +1,127 @@
+//! Deferred writes: statements whose results a handler does not read, so that those of a whole batch share one round trip.
+//!
+//! A write is held back only in a transaction that is rerun when anything in it fails. In the rerun, and in every other
+//! transaction, it runs at once with ordinary binding. So an error always reaches the handler that caused it.
+
+mod literal;
+mod unsent;
+
+use futures_util::future::BoxFuture;
+use sqlx::error::BoxDynError;
+use sqlx::postgres::PgArguments;
+use sqlx::{Arguments, Encode, Postgres, Type};
+
+use super::Tx;
+use literal::Literal;
+
+pub(super) use unsent::Unsent;
+
+/// Why a deferred write failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum DeferError {
+    /// The statement failed, and with it the transaction.
+    #[error("a deferred write failed")]
+    Database(#[from] sqlx::Error),
+    /// The statement changed another number of rows than [`Deferred::rows`] demands.
+    #[error("a deferred write changed {changed} rows instead of {demanded}: {sql}")]
+    Rows {
+        /// The statement, without its values.
+        sql: &'static str,
+        /// The number of rows that it had to change.
+        demanded: u64,
+        /// The number of rows that it changed.
+        changed: u64,
+    },
+}
+
+/// A write that [`Tx::defer`] has begun. Bind its values, then await it.
+#[derive(Debug)]
+#[must_use = "a deferred write does nothing unless it is awaited"]
+pub struct Deferred<'t> {
+    tx: &'t mut Tx,
+    sql: &'static str,
+    arguments: Result<PgArguments, BoxDynError>,
+    /// The same values as text, as long as the write can still be held back.
+    literals: Option<Vec<Literal>>,
+    rows: Option<u64>,
+}
+
+impl Tx {
+    /// Hands over a statement whose result the handler does not read. Under load the writes of all handlers in a
+    /// [shared transaction](crate::Subscriber::SHARES_TRANSACTIONS) then reach the database in one round trip.
+    ///
+    /// The outcome is that of running the statement here. It runs in order, before the handler's next use of the connection. If
+    /// it fails in a shared transaction, that is rolled back, and the handler runs again and gets the error from this call.
+    ///
+    /// These are held back: one `insert`, `update`, `delete`, `merge` or `with` statement, whose values are booleans, numbers,
+    /// text, bytes, UUIDs, JSON, dates, timestamps, or arrays of those. Any other statement or value works too, and runs at once.
+    /// Bind an enum as text, and cast it in the statement.
+    ///
+    /// # Examples
+    /// ```
+    /// use mesh::{Failure, Handled, Tx};
+    ///
+    /// async fn charge(tx: &mut Tx, account: &str, amount: i64) -> Result<Handled, Failure> {
+    ///     tx.defer("insert into payment (account, amount) values ($1, $2)").bind(account).bind(amount).await?;
+    ///     // The delivery fails if there is no such account.
+    ///     tx.defer("update account set balance = balance - $2 where id = $1").bind(account).bind(amount).rows(1).await?;
+    ///     Ok(Handled::Effect)
+    /// }
+    /// ```
+    pub fn defer(&mut self, sql: &'static str) -> Deferred<'_> {
+        let literals = self.unsent.accepts_writes().then(Vec::new);
+        Deferred { tx: self, sql, arguments: Ok(PgArguments::default()), literals, rows: None }
+    }
+
+    /// Sends the writes that are held back. Fails if one of them has failed, now or earlier.
+    pub(crate) async fn send_deferred(&mut self) -> sqlx::Result<()> {
+        self.unsent.send(&mut self.inner).await
+    }
+}
+
+impl Deferred<'_> {
+    /// Binds the next value, as [`sqlx::query::Query::bind`] does.
+    pub fn bind<'v, T: Encode<'v, Postgres> + Type<Postgres>>(mut self, value: T) -> Self {
+        self.literals = self.literals.and_then(|mut literals| {
+            literals.push(Literal::of(&value)?);
+            Some(literals)
+        });
+        self.arguments = self.arguments.and_then(|mut arguments| arguments.add(value).map(|()| arguments));
+        self
+    }
+
+    /// Demands that the statement changes exactly this many rows. Otherwise it fails with [`DeferError::Rows`].
+    ///
+    /// This is for what must never happen. Where a handler decides by the number of rows, an ordinary statement is faster.
+    pub fn rows(self, rows: u64) -> Self {
+        Self { rows: Some(rows), ..self }
+    }
+
+    async fn run(self) -> Result<(), DeferError> {
+        let Self { tx, sql, arguments, literals, rows } = self;
+        let arguments = arguments.map_err(sqlx::Error::Encode)?;
+        if literals.is_some_and(|literals| tx.unsent.hold(sql, &literals, rows)) {
+            tx.clean_up.iter_mut().for_each(super::CleanUp::write_deferred);
+            if tx.unsent.is_full() {
+                tx.unsent.send_keeping_failure(&mut tx.inner).await;
+            }
+            return Ok(());
+        }
+        tx.unsent.send_keeping_failure(&mut tx.inner).await;
+        let changed = sqlx::query_with(sql, arguments).execute(&mut **tx).await?.rows_affected();
+        match rows {
+            Some(demanded) if demanded != changed => Err(DeferError::Rows { sql, demanded, changed }),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl<'t> IntoFuture for Deferred<'t> {
+    type Output = Result<(), DeferError>;
+    type IntoFuture = BoxFuture<'t, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.run())
+    }
+}
