@@ -3,6 +3,7 @@
 //! Each measurement is a [`Trial`]: one system on fresh servers, in a process and a network namespace of its own.
 
 mod books;
+mod brokers;
 mod choreography;
 mod cpu;
 mod databases;

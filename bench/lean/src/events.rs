@@ -1,9 +1,14 @@
-//! The events of the lean saga.
+//! The events of the lean saga, and its one setting.
+
+use std::sync::LazyLock;
 
 use contracts::Event;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+
+/// Whether the handlers defer their statements.
+pub static DEFERS: LazyLock<bool> = LazyLock::new(|| std::env::var_os("LEAN_DEFERRED").is_some());
 
 /// A customer has ordered one product.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, Event)]

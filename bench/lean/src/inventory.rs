@@ -1,17 +1,18 @@
 //! Reserves the product.
 
-use lean::{OrderPaid, StockReserved};
+use lean::{DEFERS, OrderPaid, StockReserved};
 use mesh::prelude::*;
+
+const RESERVE: &str = include_str!("../../orchestrators/statements/reserve.sql");
 
 #[subscriber("reserve", publishes![StockReserved])]
 async fn reserve(tx: &mut Tx, event: OrderPaid) -> Result<Handled, Failure> {
     let OrderPaid { order_id, sku, quantity } = event;
-    sqlx::query(include_str!("../../orchestrators/statements/reserve.sql"))
-        .bind(order_id)
-        .bind(sku)
-        .bind(i64::from(quantity))
-        .execute(&mut **tx)
-        .await?;
+    if *DEFERS {
+        tx.defer(RESERVE).bind(order_id).bind(sku).bind(i64::from(quantity)).await?;
+    } else {
+        sqlx::query(RESERVE).bind(order_id).bind(sku).bind(i64::from(quantity)).execute(&mut **tx).await?;
+    }
     tx.publish(&StockReserved { order_id })?;
     Ok(Handled::Effect)
 }

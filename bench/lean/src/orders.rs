@@ -1,10 +1,13 @@
 //! Places and confirms orders.
 
-use lean::{OrderPlaced, StockReserved};
+use lean::{DEFERS, OrderPlaced, StockReserved};
 use mesh::prelude::*;
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use uuid::Uuid;
+
+const PLACE: &str = include_str!("../../orchestrators/statements/place.sql");
+const CONFIRM: &str = include_str!("../../orchestrators/statements/confirm.sql");
 
 #[derive(Clone, Deserialize)]
 struct NewOrder {
@@ -32,14 +35,13 @@ impl Operation for Place {
     async fn execute(&self, tx: &mut Tx, (): (), order: NewOrder) -> Result<Reply, Problem> {
         let NewOrder { customer_id, currency, lines: [line] } = order;
         let (order_id, total) = (tx.derive_id("order"), u32::from(line.quantity) * u32::from(line.unit_price));
-        sqlx::query(include_str!("../../orchestrators/statements/place.sql"))
-            .bind(order_id)
-            .bind(customer_id)
-            .bind(currency)
-            .bind(i64::from(total))
-            .bind(Json([&line]))
-            .execute(&mut **tx)
-            .await?;
+        if *DEFERS {
+            let place = tx.defer(PLACE).bind(order_id).bind(customer_id).bind(currency);
+            place.bind(i64::from(total)).bind(Json([&line])).await?;
+        } else {
+            let place = sqlx::query(PLACE).bind(order_id).bind(customer_id).bind(currency);
+            place.bind(i64::from(total)).bind(Json([&line])).execute(&mut **tx).await?;
+        }
         let placed = OrderPlaced { order_id, customer_id, total, sku: line.sku, quantity: line.quantity };
         tx.publish(&placed)?;
         Ok(Reply::accepted(&placed))
@@ -48,10 +50,11 @@ impl Operation for Place {
 
 #[subscriber("confirm", publishes![])]
 async fn confirm(tx: &mut Tx, event: StockReserved) -> Result<Handled, Failure> {
-    sqlx::query(include_str!("../../orchestrators/statements/confirm.sql"))
-        .bind(event.order_id)
-        .execute(&mut **tx)
-        .await?;
+    if *DEFERS {
+        tx.defer(CONFIRM).bind(event.order_id).await?;
+    } else {
+        sqlx::query(CONFIRM).bind(event.order_id).execute(&mut **tx).await?;
+    }
     Ok(Handled::Effect)
 }
 

@@ -16,8 +16,9 @@ use meshctl::project::{Project, accounts};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tempfile::TempDir;
-use testkit::{ChildProcess, Nats, NatsOptions, Program};
+use testkit::{ChildProcess, NatsOptions, Program};
 
+use super::brokers::Brokers;
 use super::cpu::Part;
 use super::databases::{BUSINESS, Databases};
 use super::system::{Ingress, Kind, System, ready};
@@ -43,7 +44,7 @@ pub(super) struct Choreography {
     // Dropped before the servers that they talk to.
     processes: Vec<Process>,
     jetstream: jetstream::Context,
-    nats: Nats,
+    nats: Brokers,
     databases: Databases,
     client: Client,
     files: TempDir,
@@ -98,13 +99,14 @@ impl Choreography {
         if !matches!(system, Kind::ShopOneAccount | Kind::MeshOneAccount) {
             options = options.accounts(accounts::of_users(&declaration.users));
         }
-        let nats = Nats::start(options).await?;
+        let nats = Brokers::start(system, options).await?;
         let names = BUSINESS.into_iter().chain(is_observed.then_some(OBSERVER_PART)).collect();
         let databases = Databases::start(names, replicas > 1, statements).await?;
-        let jetstream = jetstream::new(nats.admin().await?);
+        let jetstream = jetstream::new(nats.first().admin().await?);
         let mut started =
             Self { system, processes: Vec::new(), jetstream, nats, databases, client: Client::new()?, files };
         finish(started.connected(meshctl(&project.root)?, OPERATOR)?.args(["streams", "apply"])).await?;
+        started.nats.replicate(&started.jetstream).await?;
         if system == Kind::ShopUnordered {
             started.turn_off_order_across_replicas().await?;
         }
@@ -148,7 +150,7 @@ impl Choreography {
     }
 
     fn connected(&self, program: Program, user: &str) -> anyhow::Result<Program> {
-        Ok(program.env("MESH_NATS_URL", self.nats.url()).env("MESH_NATS_CREDS", self.nats.creds_file(user)?))
+        Ok(program.env("MESH_NATS_URL", self.nats.url()).env("MESH_NATS_CREDS", self.nats.first().creds_file(user)?))
     }
 
     async fn start_service(&mut self, launch: &Launch, replicas: u16) -> anyhow::Result<()> {
@@ -168,6 +170,9 @@ impl Choreography {
         let mut program = Program::new(&service.name, &command.program).args(&command.arguments).env("MESH_LOG", log);
         if self.system == Kind::MeshUnrecorded {
             program = program.env("LEAN_UNRECORDED", "1");
+        }
+        if self.system.defers() {
+            program = program.env("LEAN_DEFERRED", "1");
         }
         for (name, template) in &service.env {
             let value = template.replace("{data}", &self.files.path().to_string_lossy());
@@ -237,7 +242,7 @@ impl System for Choreography {
 
     fn parts(&self) -> Vec<Part> {
         let processes = self.processes.iter().map(|process| Part::new(&process.name, process.child.pid()));
-        processes.chain([Part::new("nats-server", self.nats.pid())]).collect()
+        processes.chain(self.nats.all().iter().map(|server| Part::new("nats-server", server.pid()))).collect()
     }
 
     /// Busy until every event is in the stream, every service has acknowledged its deliveries, and the observer has read all

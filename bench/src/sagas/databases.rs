@@ -48,6 +48,16 @@ impl Databases {
         PgConnection::connect(&self.server(name).url(name)).await
     }
 
+    /// The number of transactions that have written so far, on all servers. Savepoints that have written count too.
+    pub(super) async fn commits(&self) -> sqlx::Result<i64> {
+        let mut commits = 0;
+        for server in &self.servers {
+            let next = sqlx::query_scalar::<_, i64>("select pg_snapshot_xmax(pg_current_snapshot())::text::bigint");
+            commits += next.fetch_one(&mut PgConnection::connect(&server.url("postgres")).await?).await?;
+        }
+        Ok(commits)
+    }
+
     pub(super) fn parts(&self) -> Vec<Part> {
         match &self.servers[..] {
             [only] => vec![Part::new("PostgreSQL", only.pid())],

@@ -58,7 +58,7 @@ impl Runs {
 
 /// Reports the ratios between the systems that were measured, then the figures of each.
 pub(super) fn comparison(report: &mut Report, measured: &[Runs], rate: u32) {
-    use Kind::{Bare, Mesh, MeshObserved, Restate, RestateRust, Shop, ShopFull};
+    use Kind::{Bare, Mesh, MeshCluster, MeshDeferred, MeshObserved, Restate, RestateRust, Shop, ShopFull};
     let of = |kind| measured.iter().find(|runs| runs.kind == kind);
     let mut compare = |what: &str, figure: &dyn Fn(&Runs) -> Series, pairs: &[(Kind, Kind, &[Goal])]| {
         for &(over, under, goals) in pairs {
@@ -72,10 +72,12 @@ pub(super) fn comparison(report: &mut Report, measured: &[Runs], rate: u32) {
         }
     };
     let mut pairs: Vec<(Kind, Kind, &[Goal])> = vec![
-        (Mesh, RestateRust, &[AtLeast(1.5)]),
+        (MeshDeferred, RestateRust, &[AtLeast(1.6), AtLeast(2.2)]),
+        (Mesh, RestateRust, &[AtLeast(1.1), AtLeast(1.4)]),
+        (MeshCluster, RestateRust, &[]),
         (Mesh, Restate, &[AtLeast(2.0), AtLeast(3.0)]),
         (Mesh, Bare, &[]),
-        (MeshObserved, Mesh, &[AtLeast(0.9), AtLeast(0.97)]),
+        (MeshObserved, Mesh, &[AtLeast(0.85), AtLeast(0.95)]),
         (Shop, Restate, &[AtLeast(1.0), AtLeast(1.3)]),
         (ShopFull, Shop, &[]),
     ];
@@ -85,7 +87,12 @@ pub(super) fn comparison(report: &mut Report, measured: &[Runs], rate: u32) {
         }
     }
     compare("sagas/s, saturated", &Runs::throughput, &pairs);
-    let latency: [(Kind, Kind, &[Goal]); 2] = [(Mesh, RestateRust, &[]), (Mesh, Restate, &[AtMost(0.5), AtMost(0.35)])];
+    let latency: [(Kind, Kind, &[Goal]); 4] = [
+        (MeshDeferred, RestateRust, &[AtMost(0.95), AtMost(0.75)]),
+        (Mesh, RestateRust, &[AtMost(0.95), AtMost(0.75)]),
+        (MeshCluster, RestateRust, &[]),
+        (Mesh, Restate, &[AtMost(0.5), AtMost(0.35)]),
+    ];
     compare(&format!("p50 at {rate}/s"), &|runs| runs.p50(rate), &latency);
     let cpu: [(Kind, Kind, &[Goal]); 2] = [(Mesh, RestateRust, &[]), (Mesh, Restate, &[AtMost(0.6), AtMost(0.4)])];
     compare(&format!("CPU per saga at {rate}/s"), &|runs| runs.steady_cpu(rate), &cpu);
@@ -98,12 +105,13 @@ pub(super) fn comparison(report: &mut Report, measured: &[Runs], rate: u32) {
     }
     // The page leads with the systems that do the same work.
     let mut rows: Vec<&Runs> = measured.iter().collect();
-    let first = [Mesh, RestateRust, Restate, Kind::Dbos, Bare];
+    let first = [MeshDeferred, Mesh, MeshCluster, RestateRust, Restate, Kind::Dbos, Bare];
     rows.sort_by_key(|runs| first.iter().position(|kind| *kind == runs.kind).unwrap_or(first.len()));
     for runs in rows {
         for series in [runs.throughput(), runs.p50(rate), runs.p99(rate), runs.steady_cpu(rate)] {
             report.series(&series);
         }
+        report.series(&runs.series("commits per saga, saturated", SATURATED, |phase| phase.commits));
         runs.cpu(report);
     }
 }

@@ -46,6 +46,8 @@ pub(super) struct Phase {
     pub(super) failures: usize,
     /// Milliseconds per saga, by part.
     pub(super) cpu: BTreeMap<String, f64>,
+    /// PostgreSQL transactions that wrote, per saga.
+    pub(super) commits: f64,
     pub(super) statements: Option<String>,
 }
 
@@ -77,7 +79,7 @@ impl Tally {
             refusal_time: Percentiles::of(self.refusals.iter().map(|refusal| milliseconds(refusal.took)).collect()),
             failures: self.failures,
             cpu: cpu.into_iter().map(|(part, time)| (part, milliseconds(time) / sagas as f64)).collect(),
-            statements: None,
+            ..Phase::default()
         })
     }
 }
@@ -108,6 +110,7 @@ impl fmt::Display for Phase {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { throughput, latency: Percentiles { p50, p99 }, drain, refusals, failures, .. } = self;
         write!(out, "{throughput:.0} sagas/s, p50 {p50:.1} ms, p99 {p99:.1} ms, drained in {drain:.1} s, ")?;
+        write!(out, "{:.2} commits per saga, ", self.commits)?;
         write!(out, "{refusals} refused, {failures} failed; CPU ms per saga {:.2}", self.total_cpu())?;
         self.cpu.iter().try_for_each(|(part, time)| write!(out, ", {part} {time:.2}"))
     }

@@ -22,8 +22,12 @@ pub(super) enum Kind {
     MeshUnrecorded,
     /// Three services with the tables and statements of the orchestrators
     Mesh,
+    /// The mesh with handlers that defer their statements
+    MeshDeferred,
     /// One Restate server and an application on its Rust SDK
     RestateRust,
+    /// The mesh with deferred writes on three NATS servers, as in production
+    MeshCluster,
     /// One Restate server and a Node.js application
     Restate,
     /// The shop with all services in one NATS account; runs only when it is named
@@ -47,6 +51,8 @@ impl Kind {
             Self::MeshObserved => "mesh with observer",
             Self::MeshUnrecorded => "mesh without recorded requests",
             Self::Mesh => "mesh",
+            Self::MeshDeferred => "mesh with deferred writes",
+            Self::MeshCluster => "mesh with deferred writes and three NATS servers",
             Self::RestateRust => "Restate with Rust",
             Self::Restate => "Restate with Node.js",
             Self::ShopOneAccount => "shop in one account",
@@ -65,7 +71,12 @@ impl Kind {
 
     /// Whether its services are those of `bench/lean`.
     pub(super) fn is_lean(self) -> bool {
-        matches!(self, Self::MeshOneAccount | Self::MeshObserved | Self::MeshUnrecorded | Self::Mesh)
+        matches!(self, Self::MeshOneAccount | Self::MeshObserved | Self::MeshUnrecorded | Self::Mesh) || self.defers()
+    }
+
+    /// Whether its handlers use `Tx::defer`.
+    pub(super) fn defers(self) -> bool {
+        matches!(self, Self::MeshDeferred | Self::MeshCluster)
     }
 
     /// The system from which it leaves one feature out, to show what that costs.

@@ -98,7 +98,9 @@ impl Trial {
             if self.statements {
                 statements::reset(&databases.servers).await?;
             }
+            let commits = databases.commits().await?;
             let mut phase = generator.run(step, best(&phases)).await.with_context(|| format!("at {}", step.pace))?;
+            phase.commits = (databases.commits().await? - commits) as f64 / phase.sagas as f64;
             if self.statements {
                 phase.statements = Some(statements::table(&databases.servers, phase.sagas).await?);
             }
