@@ -13,5 +13,6 @@ pub(crate) mod lifecycle;
 pub(crate) mod links;
 pub mod metrics;
 pub(crate) mod ops;
+pub(crate) mod surge;
 pub mod telemetry;
 pub(crate) mod text_file;

@@ -139,8 +139,10 @@ impl<I: Inbox> Consumer<I> {
             let retry_at = self.lanes.release_due(now.into_std()).map(Instant::from_std);
             let relieve_at = self.relieve_window(now);
             self.delivery.held.are(self.lanes.held());
-            self.start_workers();
-            let due = self.workers.overdue_at().filter(|at| *at > now && self.lanes.ready() > 0);
+            let due = self.workers.linger(self.lanes.ready(), now).or_else(|| {
+                self.start_workers();
+                self.workers.overdue_at().filter(|at| *at > now && self.lanes.ready() > 0)
+            });
             metrics::consumer_in_flight(self.lanes.running() as u64);
             self.delivery.context.ops.in_flight(self.lanes.running() as u64);
             tokio::select! {

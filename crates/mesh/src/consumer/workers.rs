@@ -16,6 +16,7 @@ use super::batching::{Load, Sample, Start};
 use super::message::{KeepAlive, Pending};
 use super::work::{Answer, work, work_batch, work_calls};
 use crate::base::failpoints;
+use crate::base::surge::Surge;
 use crate::delivery::{Delivery, Inbox};
 
 /// Messages of different keys.
@@ -31,6 +32,9 @@ pub(super) struct Workers<Context> {
     most: usize,
     /// When each task is overdue, and whether another has run beside it. Tasks that make outside calls are not among them.
     timing: HashMap<Id, (Instant, bool)>,
+    surge: Surge,
+    /// Until when the first messages of a burst wait for the rest.
+    lingers_until: Option<Instant>,
 }
 
 /// The result of a task.
@@ -57,7 +61,8 @@ type Ended<Context> = Result<(Id, Finished<Context>), JoinError>;
 impl<Context: 'static> Workers<Context> {
     /// Creates a set of at most `most` concurrent workers.
     pub(super) fn new(most: usize) -> Self {
-        Self { tasks: JoinSet::new(), work: HashMap::new(), groups: 0, most, timing: HashMap::new() }
+        let (tasks, surge) = (JoinSet::new(), Surge::default());
+        Self { tasks, work: HashMap::new(), groups: 0, most, timing: HashMap::new(), surge, lingers_until: None }
     }
 
     /// Waits for the next worker to finish. `None` if none is running.
@@ -75,6 +80,15 @@ impl<Context: 'static> Workers<Context> {
         self.timing.values().map(|(at, _)| *at).min()
     }
 
+    /// Until when to start no worker for the `ready` messages, if they begin a burst.
+    pub(super) fn linger(&mut self, ready: usize, now: Instant) -> Option<Instant> {
+        self.lingers_until = match ready > 0 && self.timing.is_empty() {
+            true => self.lingers_until.or_else(|| self.surge.start_at(ready, now)).filter(|until| now < *until),
+            false => None,
+        };
+        self.lingers_until
+    }
+
     fn start<I: Inbox<Context = Context>>(
         &mut self,
         delivery: Delivery<I>,
@@ -83,6 +97,7 @@ impl<Context: 'static> Workers<Context> {
     ) {
         let work = work_of(&messages);
         self.groups += usize::from(work.len() > 1);
+        self.surge.batch_began(work.len(), Instant::now());
         let task = self.tasks.spawn(deliver(delivery, messages));
         self.timing.values_mut().for_each(|(_, was_concurrent)| *was_concurrent = true);
         self.timing.insert(task.id(), (Instant::now() + patience, !self.timing.is_empty()));

@@ -9,14 +9,18 @@
 
 use std::sync::Arc;
 
-use sqlx::PgConnection;
+use sqlx::{AssertSqlSafe, PgConnection, Row};
 
 use crate::postgres::sessions::Session;
 
 /// Only `reset all` can clear a custom setting such as `app.tenant`, because PostgreSQL does not list those. It does not reset
 /// the role. `mesh.reset_settings` runs it, and keeps the commit as durable as the strictest handler has asked.
-const RESET: [&str; 5] =
-    ["close all", "discard temp", "reset session authorization", "reset role", "select mesh.reset_settings()"];
+const RESET: [&str; 5] = ["close all", "discard temp", "reset session authorization", "reset role", RESET_SETTINGS];
+const RESET_SETTINGS: &str = "select mesh.reset_settings()";
+
+/// Stands in for [`RESET_SETTINGS`], whose call is half the cost of a clean-up. Its two rows show whether the handler has asked for
+/// another durability.
+const RESET_SETTINGS_QUICKLY: &str = "show synchronous_commit; reset all; show synchronous_commit";
 
 const CONFIRM_PLAIN: &str = "select mesh.confirm_plain_schema()";
 
@@ -71,6 +75,8 @@ pub(super) struct CleanUp {
     is_plain: bool,
     /// Whether an earlier transaction surveyed the schema.
     is_reused: bool,
+    /// The statements with [`RESET_SETTINGS_QUICKLY`], until `mesh.reset_settings` has run: they would drop the durability it keeps.
+    quick: Option<Arc<str>>,
     /// What the current handler has done since the last clean-up. `None` before the first handler.
     used: Option<Used>,
 }
@@ -100,13 +106,32 @@ impl CleanUp {
         statements.push(format!("set local statement_timeout = '{}'", survey.statement_timeout));
         let statements = Arc::<[String]>::from(statements);
         session.clean_up = survey.is_plain.then(|| Arc::clone(&statements));
-        Ok(Self { statements, is_plain: survey.is_plain, is_reused: false, used: None })
+        Ok(Self { is_plain: survey.is_plain, is_reused: false, ..Self::reusing(statements) })
     }
 
     /// Uses the statements of the connection's last survey, if that found a plain schema. A migration may run at any time, so the
     /// commit then confirms it.
     pub(super) fn reuse(session: &Session) -> Option<Self> {
-        Some(Self { statements: session.clean_up.clone()?, is_plain: true, is_reused: true, used: None })
+        session.clean_up.clone().map(Self::reusing)
+    }
+
+    fn reusing(statements: Arc<[String]>) -> Self {
+        let quick = Some(statements.join("; ").replace(RESET_SETTINGS, RESET_SETTINGS_QUICKLY).into());
+        Self { statements, is_plain: true, is_reused: true, quick, used: None }
+    }
+
+    /// Cleans up after a handler that has taken the connection, if the quick statements will do. Otherwise the clean-up stays due.
+    pub(super) async fn run_quickly(&mut self, connection: &mut PgConnection) -> sqlx::Result<()> {
+        let Some(quick) = self.quick.clone().filter(|_| self.used == Some(Used::Connection)) else { return Ok(()) };
+        let rows = sqlx::raw_sql(AssertSqlSafe(quick)).fetch_all(&mut *connection).await?;
+        let level = |index: usize| rows.get(index).ok_or(sqlx::Error::RowNotFound)?.try_get::<&str, _>(0);
+        let (asked, usual) = (level(0)?, level(1)?);
+        if asked == usual {
+            self.used = Some(Used::Nothing);
+        } else {
+            sqlx::raw_sql(AssertSqlSafe(format!("set local mesh.durability = '{asked}'"))).execute(connection).await?;
+        }
+        Ok(())
     }
 
     pub(super) fn connection_taken(&mut self) {
@@ -123,7 +148,10 @@ impl CleanUp {
     pub(super) fn end_part(&mut self) -> (Used, &[String]) {
         match self.used.replace(Used::Nothing) {
             None | Some(Used::Nothing) => (Used::Nothing, &[]),
-            Some(used) => (used, &self.statements),
+            Some(used) => {
+                self.quick = None;
+                (used, &self.statements)
+            }
         }
     }
 

@@ -39,6 +39,9 @@ impl Tx {
     /// # Errors
     /// When the database fails, or the previous part cannot be completed; see [`Tx::keep_part`].
     pub(crate) async fn begin_handler(&mut self, name: &str, origin: Origin) -> sqlx::Result<()> {
+        if let Some(clean_up) = self.clean_up.as_mut().filter(|_| self.unsent.is_empty()) {
+            clean_up.run_quickly(&mut self.inner).await?;
+        }
         // After a handler that took the connection, the next is likely to take it too, and would block to send the clean-up.
         if self.end_part() == Used::Connection {
             self.send_deferred().await?;

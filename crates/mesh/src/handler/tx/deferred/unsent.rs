@@ -54,6 +54,10 @@ impl Unsent {
         self.runtime.is_some()
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.query.len() >= BYTES_MAX
     }
@@ -119,7 +123,7 @@ impl Unsent {
     /// Sends the query when a handler takes the connection, which it does through a dereference that cannot await. The runtime
     /// moves this thread's other tasks elsewhere meanwhile. Later writes run at once, so a transaction blocks at most once.
     pub(crate) fn send_blocking(&mut self, connection: &mut PgConnection, links: &Links) {
-        if !self.rows.is_empty()
+        if !self.is_empty()
             && let Some(runtime) = self.runtime.take()
         {
             let sent = links.bound(self.send(connection));
