@@ -6,12 +6,11 @@ use mesh::prelude::*;
 /// The reaction to [`RefundIssued`].
 #[subscriber("take-back-points")]
 pub async fn take_back_points(tx: &mut Tx, event: RefundIssued) -> Result<Handled, Failure> {
-    sqlx::query(
+    tx.defer(
         "insert into award (order_id, taken_back) values ($1, true)
          on conflict (order_id) do update set taken_back = true",
     )
     .bind(event.order_id)
-    .execute(&mut **tx)
     .await?;
     Ok(Handled::Compensated("take_back"))
 }

@@ -270,7 +270,8 @@ impl<'a, W: Work> Order<'a, W> {
         self.work.hold(step, now).await
     }
 
-    /// Tries quiet deliveries out of order, since replicas may reorder the events of a key. Returns true if one was settled.
+    /// Tries quiet deliveries out of order, since a redrive or `within_replica` may reorder the events of a key. Returns true if
+    /// one was settled.
     async fn handle_out_of_order(&mut self, step: &Step) -> Result<bool, RecoveryError> {
         for key in &step.keys {
             let Some(quiet) = self.quiet.get_mut(key) else { continue };

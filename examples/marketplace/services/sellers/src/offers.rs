@@ -18,7 +18,7 @@ pub(crate) async fn answer_offer(tx: &mut Tx, event: PartOffered) -> Result<Hand
 
 #[subscriber("release-part", publishes![PartReleased])]
 pub(crate) async fn release_part(tx: &mut Tx, event: PartWithdrawn) -> Result<Handled, Failure> {
-    sqlx::query("delete from reservation where part_id = $1").bind(event.part_id).execute(&mut **tx).await?;
+    tx.defer("delete from reservation where part_id = $1").bind(event.part_id).await?;
     tx.publish(&PartReleased::new(event.order_id, event.share))?;
     Ok(Handled::Compensated("release"))
 }
