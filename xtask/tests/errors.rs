@@ -29,7 +29,7 @@ const SHOWN: [(&str, &str); 12] = [
 ];
 
 /// Errors that are not on the page, each with where or why it is reported instead.
-const ELSEWHERE: [(&str, &str, &str); 29] = [
+const ELSEWHERE: [(&str, &str, &str); 30] = [
     ("crates/mesh/src/handler/remote.rs", "ClosedConnection", "the cause of a failed attempt behind the sidecar"),
     ("crates/mesh/src/handler/failure.rs", "Postponed", "the detail of a parked delivery"),
     ("crates/mesh/src/handler/saga/codec.rs", "StateError", "the detail of a dead letter; see the guide to sagas"),
@@ -51,6 +51,7 @@ const ELSEWHERE: [(&str, &str, &str); 29] = [
     ("crates/mesh/src/store/kv/dead_letters/message.rs", "CorruptMessage", "reported with the affected dead letter"),
     ("crates/mesh/src/base/lifecycle/mod.rs", "Unfinished", "an interrupted drain, which names the tasks"),
     ("crates/mesh/src/outbox/staged.rs", "PublishError", "for programmers: the error of a handler"),
+    ("crates/mesh/src/handler/tx/deferred/mod.rs", "DeferError", "for programmers: the error of a handler"),
     ("crates/mesh/src/handler/tx/scheduling.rs", "OutboxError", "for programmers: the error of a handler"),
     ("crates/mesh/src/outbox/reconcile/comparison.rs", "ComparisonError", "transient"),
     ("crates/mesh/src/outbox/reconcile/mod.rs", "TickError", "transient"),

@@ -128,19 +128,19 @@ async fn a_stuck_flow_names_the_suspended_service(bench: &Bench) {
     signal(inventory, Signal::STOP);
     let order = bench.json(&["order"]);
     let order_id = order["order_id"].as_str().unwrap();
-    let stuck = wait::until("the cause", GONE_WITHIN, || async {
-        let printed = bench.meshctl(&["flows", "stuck", "--open", "--json"]);
-        let printed: Value = serde_json::from_slice(&printed.stdout).unwrap();
+    let (stuck, exit_code) = wait::until("the cause", GONE_WITHIN, || async {
+        let output = bench.meshctl(&["flows", "stuck", "--open", "--json"]);
+        let printed: Value = serde_json::from_slice(&output.stdout).unwrap();
         let down = |group: &&Value| group["service"] == "inventory" && group["cause"] == "subscriber_down";
         let found = printed["groups"].as_array().unwrap().iter().find(down).cloned();
-        found.ok_or_else(|| printed.to_string())
+        found.map(|found| (found, output.status.code())).ok_or_else(|| printed.to_string())
     })
     .await
     .unwrap();
     assert_eq!(stuck["flow_ids"][0], order_id, "{stuck}");
     // The report names the missing event and the responsible service.
     assert_eq!((&stuck["service"], &stuck["expect"][0]), (&"inventory".into(), &"inventory.inventory_reserved".into()));
-    bench.expect(1, &["flows", "stuck", "--open"]);
+    assert_eq!(exit_code, Some(1));
     let flow = bench.json(&["flows", "show", order_id]);
     assert_eq!((&flow["state"], &flow["why"][0]["cause"]), (&"running".into(), &"subscriber_down".into()), "{flow}");
     signal(inventory, Signal::CONT);

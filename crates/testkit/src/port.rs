@@ -4,8 +4,10 @@
 //! These ports come from below the ephemeral range, and each is claimed by a UDP socket with the same number, which keeps other
 //! processes that use this module away from it. The kernel releases the claim when the process ends.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicU16, Ordering};
+
+use tokio::net::TcpSocket;
 
 use crate::error::{Error, Result};
 
@@ -40,7 +42,9 @@ impl Port {
     /// Reserves this port if it is neither claimed nor listened on.
     fn claim(number: u16) -> Option<Port> {
         let claim = claim(number)?;
-        TcpListener::bind((Ipv4Addr::LOCALHOST, number)).ok()?;
+        // The probe does not listen. A child that another thread forks meanwhile holds it until its exec, and would block the port.
+        let probe = TcpSocket::new_v4().ok()?;
+        probe.set_reuseaddr(true).and_then(|()| probe.bind((Ipv4Addr::LOCALHOST, number).into())).ok()?;
         Some(Port { number, _claim: Some(claim) })
     }
 
@@ -75,7 +79,7 @@ mod tests {
     fn a_port_with_a_listener_is_skipped() {
         let port = Port::reserve().unwrap();
         let number = port.number();
-        let _listener = TcpListener::bind((Ipv4Addr::LOCALHOST, number)).unwrap();
+        let _listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, number)).unwrap();
         drop(port);
         assert!(Port::claim(number).is_none());
     }

@@ -7,11 +7,13 @@
 mod asked;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::time::timeout;
 
 use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::say;
@@ -50,30 +52,39 @@ struct Endpoint {
 /// # Errors
 /// When the broker does not reply, or refuses to list the consumers.
 pub async fn discover(broker: &Broker, declared: BTreeSet<String>) -> anyhow::Result<Asked<Verbs>> {
+    discover_within(broker, declared, Duration::MAX).await
+}
+
+/// Like [`discover`], but waits at most `patience` for a service that has missed the broadcast.
+pub(crate) async fn discover_within(
+    broker: &Broker,
+    declared: BTreeSet<String>,
+    patience: Duration,
+) -> anyhow::Result<Asked<Verbs>> {
     let (infos, consumers) = tokio::join!(control::ask_everybody::<Info>(broker, INFO), consumers(broker));
     let mut infos = infos.map_err(|error| error.during("cannot discover the services"))?;
     let consumers = unless_unavailable(consumers)?;
     let mut expected = declared;
     expected.extend(with_durables(consumers.as_deref().unwrap_or_default()));
     let late = discovered(&infos, expected.clone()).missing.silent;
-    infos.extend(by_name(broker, &late).await);
+    infos.extend(by_name(broker, &late, patience).await);
     let mut discovered = discovered(&infos, expected);
     discovered.missing.jetstream_away = consumers.is_none();
     Ok(discovered)
 }
 
 /// Queries each service by name. A broadcast stops waiting after a pause in the replies, and so can miss a busy service.
-async fn by_name(broker: &Broker, services: &BTreeSet<String>) -> Vec<Info> {
+async fn by_name(broker: &Broker, services: &BTreeSet<String>, patience: Duration) -> Vec<Info> {
     let subjects: Vec<String> = services.iter().map(|service| format!("{INFO}.{service}")).collect();
-    let asked = join_all(subjects.iter().map(|subject| control::ask_everybody::<Info>(broker, subject))).await;
-    // A failed request counts as no reply.
-    asked.into_iter().flatten().flatten().collect()
+    let asked = subjects.iter().map(|subject| timeout(patience, control::ask_everybody::<Info>(broker, subject)));
+    // A late or failed request counts as no reply.
+    join_all(asked).await.into_iter().flatten().flatten().flatten().collect()
 }
 
 /// Refuses to use an endpoint that only some replicas of a service have, as during an upgrade.
 pub(crate) async fn require_of_all_replicas(broker: &Broker, service: &str, endpoint_name: &str) -> anyhow::Result<()> {
     let subject = control::subject(service, endpoint_name);
-    let replicas = by_name(broker, &BTreeSet::from([service.to_owned()])).await;
+    let replicas = by_name(broker, &BTreeSet::from([service.to_owned()]), Duration::MAX).await;
     anyhow::ensure!(
         replicas.iter().all(|replica| replica.endpoints.iter().any(|endpoint| endpoint.subject == subject)),
         "a replica of {service} runs a release without {endpoint_name}: finish its upgrade first"

@@ -77,7 +77,7 @@ pub(super) struct CleanUp {
     is_reused: bool,
     /// The statements with [`RESET_SETTINGS_QUICKLY`], until `mesh.reset_settings` has run: they would drop the durability it keeps.
     quick: Option<Arc<str>>,
-    /// What the current handler has done since the last clean-up. `None` before the first handler.
+    /// The current handler's use of the database since the last clean-up. `None` before the first handler.
     used: Option<Used>,
 }
 

@@ -17,7 +17,8 @@ async fn a_standby_takes_over_from_the_pinned_replica_in_key_order() {
     let mut pinned = durable();
     pinned["priority_policy"] = json!("pinned_client");
     pinned["priority_groups"] = json!(["one"]);
-    pinned["priority_timeout"] = json!(3_000_000_000_u64);
+    // Long enough that a stall of the machine does not cost the pin. A replica that stops releases it.
+    pinned["priority_timeout"] = json!(10_000_000_000_u64);
     let world = World::declared(&stream(), &pinned).await;
     let writer = world.writer().await;
     let events: Vec<Opened> = (0..EVENTS).map(|n| Opened { id: Uuid::from_u128(u128::from(n) % 20 + 1), n }).collect();

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::time::Duration;
 
 use control::Endpoint;
 use control::dead::Summary;
@@ -11,6 +12,9 @@ use serde::Serialize;
 use crate::base::output::say;
 use crate::client::broker::Broker;
 use crate::client::{dead_letters, services};
+
+/// A frozen service must not hold up the report that is about to name it.
+const DISCOVERED_WITHIN: Duration = Duration::from_secs(2);
 
 /// The parked and dead deliveries of a whole mesh.
 #[derive(Debug, Default)]
@@ -35,7 +39,7 @@ pub(super) struct FailedDelivery {
 
 /// Best effort: flows are reported even when no service answers.
 pub(super) async fn of_mesh(broker: &Broker) -> Unhandled {
-    let found = match services::discover(broker, BTreeSet::new()).await {
+    let found = match services::discover_within(broker, BTreeSet::new(), DISCOVERED_WITHIN).await {
         Ok(found) => found,
         Err(error) => {
             say(format_args!("dead letters are not counted: {error:#}"));
