@@ -13,29 +13,33 @@ use crate::world::{World, durable, stream};
 /// Each replica stops while it holds events of every key, with the next one on standby.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_standby_takes_over_from_the_pinned_replica_in_key_order() {
-    const EVENTS: u32 = 2_000;
+    const EVENTS: u32 = 2_100;
+    // No key has enough events to be parked as a backlog, which a standby may run too.
+    const KEYS: u128 = 100;
     let mut pinned = durable();
     pinned["priority_policy"] = json!("pinned_client");
     pinned["priority_groups"] = json!(["one"]);
-    // Long enough that a stall of the machine does not cost the pin. A replica that stops releases it.
-    pinned["priority_timeout"] = json!(10_000_000_000_u64);
+    pinned["priority_timeout"] = json!(3_000_000_000_u64);
     let world = World::declared(&stream(), &pinned).await;
     let writer = world.writer().await;
-    let events: Vec<Opened> = (0..EVENTS).map(|n| Opened { id: Uuid::from_u128(u128::from(n) % 20 + 1), n }).collect();
-    for chunk in events.chunks(500) {
-        writer.publish(chunk).await.unwrap();
-    }
+    let events: Vec<Opened> =
+        (0..EVENTS).map(|n| Opened { id: Uuid::from_u128(u128::from(n) % KEYS + 1), n }).collect();
 
     let slow = || AnswerOpened::script(|_| Act::Linger(Duration::from_millis(5)));
     let mut subscriber = slow();
     let mut running = world.run(service().subscribe(subscriber.clone())).await;
     let mut entries = Vec::new();
-    for _ in 0..3 {
-        until_entered(&subscriber, 300).await;
+    for round in events.chunks(700) {
+        // The load follows the standby's start, so that it lasts until the stop on a machine of any speed.
+        let (first, load) = round.split_at(100);
+        writer.publish(first).await.unwrap();
+        until_entered(&subscriber, first.len()).await;
         let next = slow();
         let standby = world.run(service().subscribe(next.clone())).await;
         until_trouble(&standby, "").await;
-        until_entered(&subscriber, 450).await;
+        let entered = subscriber.entries().len();
+        writer.publish(load).await.unwrap();
+        until_entered(&subscriber, entered + 100).await;
         assert!(next.entries().is_empty(), "only one replica receives events");
         running.stop().await.unwrap();
         entries.extend(subscriber.entries());
@@ -43,9 +47,9 @@ async fn a_standby_takes_over_from_the_pinned_replica_in_key_order() {
     }
     world.until_count("select count(*) from effect", i64::from(EVENTS)).await;
     entries.extend(subscriber.entries());
-    for key in (1..=20).map(Uuid::from_u128) {
+    for key in (1..=KEYS).map(Uuid::from_u128) {
         let order: Vec<u32> = entries.iter().filter(|entry| entry.key == key).map(|entry| entry.n).collect();
-        assert!(order.is_sorted() && order.len() == 100, "{key}: {order:?}");
+        assert!(order.is_sorted() && order.len() == 21, "{key}: {order:?}");
     }
     running.stop().await.unwrap();
     writer.stop().await.unwrap();
