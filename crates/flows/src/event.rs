@@ -108,6 +108,11 @@ pub fn display_name(event: &str) -> String {
     name.split('_').map(capitalised).collect()
 }
 
+/// The service that publishes an event: `orders` for `orders.order_created`.
+pub(crate) fn service_of(event: &str) -> &str {
+    event.split('.').next().unwrap_or_default()
+}
+
 fn capitalised(word: &str) -> String {
     let mut chars = word.chars();
     chars.next().map(|first| first.to_ascii_uppercase().to_string() + chars.as_str()).unwrap_or_default()

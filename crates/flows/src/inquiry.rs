@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use contracts::catalogue::{Reaction, ServiceEntry};
 
+use crate::event::service_of;
 use crate::lineage::Lineage;
 use crate::matching::Scope;
 use crate::parts::Parts;
@@ -78,7 +79,7 @@ impl<'a> Inquiry<'a> {
 
 /// The expected events that the step's owner publishes.
 fn owed(step: &Expected) -> impl Iterator<Item = &str> {
-    step.expect.iter().map(String::as_str).filter(|event| event.split('.').next() == Some(&step.owner))
+    step.expect.iter().map(String::as_str).filter(|event| service_of(event) == step.owner)
 }
 
 fn reactions(services: &[ServiceEntry]) -> impl Iterator<Item = (&str, &Reaction)> {

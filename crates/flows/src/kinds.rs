@@ -7,6 +7,8 @@ use contracts::OutcomeKind;
 use contracts::catalogue::ServiceEntry;
 use contracts::flow::{Flow, Step};
 
+use crate::event::service_of;
+
 /// How long an undo may take that no step declares. It is the default of a step.
 const UNDO_WITHIN: Duration = Duration::from_secs(30);
 
@@ -70,10 +72,9 @@ fn compensations(flow: &Flow, services: &[ServiceEntry], setbacks: &BTreeSet<Str
     let mut causes: Vec<&String> = setbacks.iter().filter(is_cause).collect();
     causes.sort_by_key(|event| !flow.terminal.contains(event));
     // A step that accepts another event of the same service in place of the undo allows the effect to stay.
-    let service = |event: &str| event.split('.').next().unwrap_or_default().to_owned();
     let is_optional = |undo: &String| {
         let offering = flow.steps.iter().filter(|step| step.expect.contains(undo));
-        offering.flat_map(|step| &step.expect).any(|other| other != undo && service(other) == service(undo))
+        offering.flat_map(|step| &step.expect).any(|other| other != undo && service_of(other) == service_of(undo))
     };
     let steps = |(effect, undo): (&String, &&String)| {
         let step = |cause: &&String| Step {
@@ -81,7 +82,7 @@ fn compensations(flow: &Flow, services: &[ServiceEntry], setbacks: &BTreeSet<Str
             given: Some((*cause).clone()),
             expect: vec![(*undo).clone()],
             within: UNDO_WITHIN,
-            owner: service(undo),
+            owner: service_of(undo).to_owned(),
         };
         causes.iter().filter(|cause| **cause != effect).map(step).collect()
     };
@@ -92,7 +93,7 @@ fn events_of(flow: &Flow) -> impl Iterator<Item = &String> {
     flow.steps.iter().flat_map(|step| openers(step).chain(&step.expect)).chain(&flow.terminal)
 }
 
-fn openers(step: &Step) -> impl Iterator<Item = &String> {
+pub(super) fn openers(step: &Step) -> impl Iterator<Item = &String> {
     std::iter::once(&step.after).chain(&step.given)
 }
 

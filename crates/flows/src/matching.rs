@@ -6,6 +6,7 @@ mod opening;
 
 use std::collections::{HashMap, HashSet};
 
+use crate::event::service_of;
 use crate::lineage::{Key, KeyIndex, Lineage, OWN};
 use opening::Origin;
 pub(crate) use opening::Part;
@@ -145,7 +146,7 @@ impl<'a> Matching<'a> {
         let (is_by_starter, is_request) = (lineage.is_by_starter(answer), lineage.is_by_starter(part.event));
         let (has_origin, was_under_way) = (self.origins[answer].is_some(), part.began < answer);
         let is_end = self.rule.ends.iter().any(|end| end == lineage.names[answer]);
-        let is_by_owner = lineage.names[answer].split('.').next() == Some(self.rule.owner);
+        let is_by_owner = service_of(lineage.names[answer]) == self.rule.owner;
         if !is_by_owner && (!has_origin || is_by_starter && !series.is_per_part) {
             // Such as a cancellation. Only an end also answers the later rounds of a recurring flow.
             return is_end || was_under_way || self.origins[part.event].is_none();

@@ -6,7 +6,7 @@ use contracts::flow::Step;
 use envelope::Timestamp;
 use serde::Serialize;
 
-use super::kinds::Kind;
+use super::kinds::{Kind, openers};
 use super::lineage::Lineage;
 use super::matching::{Matching, Part, Rule};
 
@@ -63,8 +63,7 @@ fn open(
     scheduled: &BTreeSet<u64>,
     now: Timestamp,
 ) -> Option<Expected> {
-    let opened_by = || std::iter::once(&step.after).chain(&step.given);
-    if !opened_by().all(|name| lineage.names.contains(&name.as_str())) {
+    if !openers(step).all(|name| lineage.names.contains(&name.as_str())) {
         return None;
     }
     let Step { after, given, expect, owner, within } = step;
@@ -82,7 +81,7 @@ fn open(
     let within = i64::try_from(within.as_millis()).unwrap_or(i64::MAX);
     Some(Expected {
         expect: expect.clone(),
-        because_of: opened_by().cloned().collect(),
+        because_of: openers(step).cloned().collect(),
         owner: owner.clone(),
         due_in_ms: since.saturating_add(within) - now.unix_millis(),
     })

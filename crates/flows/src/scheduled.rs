@@ -4,6 +4,7 @@ use contracts::catalogue::ServiceEntry;
 use control::explain::Scheduled;
 use envelope::Timestamp;
 
+use crate::event::service_of;
 use crate::progress::Expected;
 use crate::timeline::{Timeline, TimelineEvent};
 
@@ -23,7 +24,7 @@ impl Timeline {
         {
             let cause = self.facts.iter().find(|known| Some(known.id) == caused_by);
             self.expected.push(Expected {
-                owner: event.split('.').next().unwrap_or_default().to_owned(),
+                owner: service_of(&event).to_owned(),
                 expect: vec![event],
                 because_of: cause.map(|cause| cause.qualified_name().to_owned()).into_iter().collect(),
                 due_in_ms: due_at.unix_millis() - now.unix_millis(),

@@ -10,7 +10,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::anomaly;
-use super::event::RecordedEvent;
+use super::event::{RecordedEvent, service_of};
 use super::kinds::Kinds;
 use super::lineage::Lineage;
 use super::matching::{Matching, Rule};
@@ -103,8 +103,8 @@ impl Timeline {
     /// Whether each occurrence of an effect has its undo, matched as the answers of a step are.
     pub fn is_undone(&self, effect: &str, undo: &str) -> bool {
         let (lineage, expect) = (Lineage::new(self.flow_id, &self.facts), [undo.to_owned()]);
-        let owner = undo.split('.').next().unwrap_or_default();
-        let rule = Rule { after: effect, given: None, expect: &expect, owner, ends: &self.ended_with };
+        let rule =
+            Rule { after: effect, given: None, expect: &expect, owner: service_of(undo), ends: &self.ended_with };
         Matching::new(&lineage, rule).open().count() == 0
     }
 
