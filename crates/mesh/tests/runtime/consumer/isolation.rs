@@ -4,9 +4,8 @@ use mesh::testing::Running;
 use mesh::{Failure, Handled, Policy, Received, Subscriber, Tx};
 use sqlx::AssertSqlSafe;
 use testkit::{Pooler, Postgres, PostgresOptions};
-use uuid::Uuid;
 
-use super::shared::{EVENTS, run};
+use super::shared::{EVENTS, publish_backlog, run};
 use crate::probe::{Opened, SERVICE, service};
 use crate::world::{World, execute};
 
@@ -163,11 +162,7 @@ async fn behind_a_pooler_each_handler_has_the_clients_parameters() {
     let world = World::on(&postgres).await;
     postgres.execute(&format!("alter database {SERVICE} set timezone = 'America/Lima'")).await.unwrap();
     execute(world.pool(), "create table seen (found text)").await;
-    let publisher = world.run(service()).await;
-    let events: Vec<_> = (1..=EVENTS).map(|n| Opened { id: Uuid::from_u128(n.into()), n }).collect();
-    publisher.publish(&events).await.unwrap();
-    world.until_published().await;
-    publisher.stop().await.unwrap();
+    publish_backlog(&world).await;
 
     let pooler = Pooler::start(&postgres, SERVICE).await.unwrap();
     let mut config = world.config();

@@ -21,12 +21,17 @@ fn facts() -> Vec<Opened> {
     (1..=EVENTS).map(|n| Opened { id: Uuid::from_u128(n.into()), n }).collect()
 }
 
-/// Publishes a backlog, then starts the service with one transaction at a time.
-pub(super) async fn run(world: &World, service: Service) -> Running {
+/// Leaves [`EVENTS`] events in the stream, which no subscriber has handled.
+pub(super) async fn publish_backlog(world: &World) {
     let publisher = world.run(crate::probe::service()).await;
     publisher.publish(&facts()).await.unwrap();
     world.until_published().await;
     publisher.stop().await.unwrap();
+}
+
+/// Publishes a backlog, then starts the service with one transaction at a time.
+pub(super) async fn run(world: &World, service: Service) -> Running {
+    publish_backlog(world).await;
     let mut config = world.config();
     config.process.concurrency = 1;
     Running::start(service, config).await.unwrap()

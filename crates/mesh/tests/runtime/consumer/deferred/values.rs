@@ -19,7 +19,8 @@ use time::{OffsetDateTime, PrimitiveDateTime};
 use uuid::Uuid;
 
 use super::{EVENTS, SETTLED, Writes};
-use crate::probe::{SERVICE, opened, service};
+use crate::consumer::shared::publish_backlog;
+use crate::probe::{SERVICE, service};
 use crate::world::World;
 
 const TABLES: &str = "
@@ -129,10 +130,7 @@ async fn deferred_values_equal_bound_ones_through_a_pooler() {
     let postgres = testkit::Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
     let world = World::on(&postgres).await;
     sqlx::raw_sql(TABLES).execute(world.pool()).await.unwrap();
-    let publisher = world.run(service()).await;
-    publisher.publish(&(1..=EVENTS).map(|n| opened(n.into(), n)).collect::<Vec<_>>()).await.unwrap();
-    world.until_published().await;
-    publisher.stop().await.unwrap();
+    publish_backlog(&world).await;
     for n in 1..=i32::try_from(EVENTS).unwrap() {
         insert!(sqlx::query(), "bound", n).execute(world.pool()).await.unwrap();
         if n % 10 == 0 {
@@ -149,6 +147,8 @@ async fn deferred_values_equal_bound_ones_through_a_pooler() {
     let mut config = world.config();
     config.relay_database_url = Some(config.database_url.clone());
     config.database_url = pooler.through(&world.database_url).parse().unwrap();
+    // With more workers, a slow start runs many events alone, where nothing is held back.
+    config.process.concurrency = 1;
     let running = Running::start(service().subscribe(Writes(|tx, n| Box::pin(defer(tx, n)))), config).await.unwrap();
     world.until_count(SETTLED, EVENTS.into()).await;
     running.stop().await.unwrap();
