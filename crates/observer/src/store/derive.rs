@@ -3,12 +3,14 @@
 //! A new event therefore costs the same time and memory in a flow of any length. The parts of a long flow can be matched only on
 //! all its events, so a new event only schedules that, after a pause that grows with the flow.
 
+use std::collections::{BTreeMap, HashSet};
+
 use envelope::{Timestamp, ids};
 use flows::{Kinds, Outline, RecordedEvent, Timeline};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::events::{self, MESSAGES_MAX, Row};
+use super::events::{self, MESSAGES_MAX, Message, Row};
 use super::signed;
 
 /// The messages that are added to an outline at a time.
@@ -30,6 +32,13 @@ pub(crate) struct Derived {
     pub(crate) has_unmatched_parts: bool,
 }
 
+impl Derived {
+    fn short(flow_id: Uuid, events: Vec<RecordedEvent>, kinds: &Kinds, now: Timestamp) -> Option<Self> {
+        let timeline = Timeline::of(flow_id, events, kinds, now)?;
+        Some(Self { event_count: timeline.facts.len() as u64, timeline, has_unmatched_parts: false })
+    }
+}
+
 /// The writes that remain after some flows were derived.
 #[derive(Debug, Default)]
 pub(super) struct Remainder {
@@ -47,6 +56,25 @@ pub(super) struct Outlined {
     outline: Outline,
 }
 
+/// Calls `take` with each short flow among `messages`, which are all that their flows have, and returns the ids of those flows.
+/// Under load most flows are such, and reading them back would cost as much as storing them.
+pub(super) fn each_new<'a>(
+    messages: impl Iterator<Item = &'a Message>,
+    kinds: &Kinds,
+    now: Timestamp,
+    take: impl FnMut(Derived),
+) -> HashSet<Uuid> {
+    let mut flows: BTreeMap<Uuid, Vec<RecordedEvent>> = BTreeMap::new();
+    for Message { stream_sequence, stored_at, metadata, raw } in messages {
+        let event = RecordedEvent::from_parts(*stream_sequence, *stored_at, metadata.clone(), &raw.body);
+        flows.entry(metadata.correlation_id).or_default().push(event.without_body());
+    }
+    flows.retain(|_, events| events.len() < MESSAGES_MAX);
+    let ids = flows.keys().copied().collect();
+    flows.into_iter().filter_map(|(flow_id, events)| Derived::short(flow_id, events, kinds, now)).for_each(take);
+    ids
+}
+
 /// Calls `take` with each of these distinct flows that has events, except the long ones with parts that `may_wait`.
 pub(super) async fn each(
     connection: &mut PgConnection,
@@ -60,8 +88,8 @@ pub(super) async fn each(
     events::by_flow(&mut *connection, flows, |flow_id, rows| {
         if rows.len() == MESSAGES_MAX {
             long.push(flow_id);
-        } else if let Some(timeline) = Timeline::of(flow_id, without_bodies(&rows), kinds, now) {
-            take(Derived { event_count: timeline.facts.len() as u64, timeline, has_unmatched_parts: false });
+        } else if let Some(flow) = Derived::short(flow_id, without_bodies(&rows), kinds, now) {
+            take(flow);
         }
     })
     .await?;

@@ -68,7 +68,7 @@ impl Writer {
         let mut flows: Vec<Uuid> = messages.iter().map(|message| message.metadata.correlation_id).collect();
         flows.sort_unstable();
         flows.dedup();
-        self.derive_or_postpone(kinds, &flows, HashMap::new(), true).await?;
+        self.derive_or_postpone(kinds, &flows, HashMap::new(), messages).await?;
         context::insert(&mut self.transaction, messages).await?;
         // A duplicate changes a flow's page and not its row.
         self.changes.flows.extend(flows);
@@ -110,27 +110,32 @@ impl Writer {
         flows: &[Uuid],
         explanations: HashMap<Uuid, Explanation>,
     ) -> sqlx::Result<()> {
-        self.derive_or_postpone(kinds, flows, explanations, false).await
+        self.derive_or_postpone(kinds, flows, explanations, &[]).await
     }
 
-    /// The only code that changes a flow's row. With `may_wait`, a long flow with parts that has a row is only marked as due.
+    /// The only code that changes a flow's row. `appended` are the messages that this transaction has added, if that is the reason:
+    /// a new flow is then derived from them alone, and a long flow with parts that has a row is only marked as due.
     async fn derive_or_postpone(
         &mut self,
         kinds: &Kinds,
         flows: &[Uuid],
         mut explanations: HashMap<Uuid, Explanation>,
-        may_wait: bool,
+        appended: &[Message],
     ) -> sqlx::Result<()> {
         let stored = read::flows_by_id(&mut *self.transaction, flows).await?;
         let stored: HashMap<Uuid, FlowRecord> = stored.into_iter().map(|flow| (flow.flow_id, flow)).collect();
         let (now, mut derived) = (self.now, Vec::new());
-        let may_wait = |id| may_wait && stored.contains_key(&id);
-        let remainder = derive::each(&mut self.transaction, flows, kinds, now, may_wait, |flow| {
+        let mut take = |flow: derive::Derived| {
             let id = flow.timeline.flow_id;
             let explanation = explanations.remove(&id).or_else(|| stored.get(&id)?.explanation());
             let flow = FlowRecord::new(&flow, kinds, explanation, now);
             derived.extend(Some(flow).filter(|flow| stored.get(&id) != Some(flow)));
-        });
+        };
+        let of_new_flows = appended.iter().filter(|message| !stored.contains_key(&message.metadata.correlation_id));
+        let done = derive::each_new(of_new_flows, kinds, now, &mut take);
+        let others: Vec<Uuid> = flows.iter().copied().filter(|id| !done.contains(id)).collect();
+        let may_wait = |id| !appended.is_empty() && stored.contains_key(&id);
+        let remainder = derive::each(&mut self.transaction, &others, kinds, now, may_wait, take);
         let derive::Remainder { outlines, postponed } = remainder.await?;
         for outline in outlines {
             outline.save(&mut self.transaction).await?;

@@ -17,13 +17,8 @@ use tokio::time::{sleep, timeout};
 use crate::store::{Checkpoint, Message};
 
 const STREAM: &str = "EVT";
-const BATCH_MESSAGES: usize = 1_000;
+const BATCH_MESSAGES: usize = 4_000;
 const BATCH_BYTES: usize = 4 << 20;
-/// Lets events gather at the head of the stream, so that there are at most 20 commits a second.
-const LINGER: Duration = Duration::from_millis(50);
-/// The wait after a batch of [`BUSY_FROM`] messages. Most flows then end within one batch, and are derived and written once.
-const LINGER_WHEN_BUSY: Duration = Duration::from_millis(250);
-const BUSY_FROM: usize = 8;
 const LONG_POLL: Duration = Duration::from_secs(1);
 /// A pull that is silent for this long was lost with its connection or its consumer.
 const PULL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -70,7 +65,13 @@ impl Reader {
         };
         let consumer =
             stream.create_consumer(config).await.with_context(|| format!("cannot read the stream {STREAM}"))?;
-        Ok(Self { stream, pending: consumer.cached_info().num_pending, consumer, delivered: 0, linger: LINGER })
+        Ok(Self {
+            stream,
+            pending: consumer.cached_info().num_pending,
+            consumer,
+            delivered: 0,
+            linger: linger_after(0),
+        })
     }
 
     /// Compares the last message that was read with the one that the stream has at its sequence.
@@ -117,7 +118,7 @@ impl Reader {
             let (next, error) = drain(self.consumer.batch().max_messages(1).expires(LONG_POLL).messages().await?).await;
             messages = error.map_or(Ok(next), Err)?;
         }
-        self.linger = if messages.len() >= BUSY_FROM { LINGER_WHEN_BUSY } else { LINGER };
+        self.linger = linger_after(messages.len());
         let (mut events, mut last) = (Vec::with_capacity(messages.len()), None);
         for message in messages {
             let info = message.info().map_err(|error| anyhow!("a delivery without its sequence: {error}"))?;
@@ -133,6 +134,16 @@ impl Reader {
         let pending = self.pending;
         Ok(last.map(|(last_sequence, last_stored_at_ns)| Batch { events, last_sequence, last_stored_at_ns, pending }))
     }
+}
+
+/// How long events gather at the head of the stream after a batch. There are at most 20 commits a second, and under load, when flows
+/// take longer, most still end within one batch, and are derived and written once.
+fn linger_after(messages: usize) -> Duration {
+    Duration::from_millis(match messages {
+        0..8 => 50,
+        8..400 => 250,
+        400.. => 750,
+    })
 }
 
 /// The messages of a pull, and the error that ended it. The server also ends it with an error at its byte limit.
