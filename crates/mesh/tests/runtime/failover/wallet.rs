@@ -7,7 +7,9 @@ use mesh::clock::{Clock, System};
 use mesh::config::Config;
 use mesh::http::{NoBody, Operation, Problem, Reply};
 use mesh::testing::{Running, message};
-use mesh::{Failure, Handled, Progress, Received, Redo, Replay, Service, StoredEvent, Subscriber, Timer, Tx};
+use mesh::{
+    DeferError, Failure, Handled, Progress, Received, Redo, Replay, Service, StoredEvent, Subscriber, Timer, Tx,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
@@ -52,9 +54,10 @@ impl Event for Declined {
     }
 }
 
-async fn book(tx: &mut Tx, key: Uuid, amount: i64) -> sqlx::Result<()> {
-    let insert = sqlx::query("insert into effect (event_id, key, n) values ($1, $2, $3)");
-    insert.bind(tx.derive_id("entry")).bind(key).bind(amount).execute(&mut **tx).await.map(drop)
+/// The write is deferred, so that recovery is tested with those too. Other services of these tests have ordinary statements.
+async fn book(tx: &mut Tx, key: Uuid, amount: i64) -> Result<(), DeferError> {
+    let id = tx.derive_id("entry");
+    tx.defer("insert into effect (event_id, key, n) values ($1, $2, $3)").bind(id).bind(key).bind(amount).await
 }
 
 struct Pay;

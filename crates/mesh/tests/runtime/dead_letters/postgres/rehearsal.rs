@@ -71,6 +71,27 @@ async fn a_panic_and_a_deferred_constraint_fail_only_their_own_dead_letters() {
     running.stop().await.unwrap();
 }
 
+#[subscriber("defers")]
+async fn defers(tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {
+    tx.defer("delete from seat").rows(1).await?;
+    if received.attempt == 1 { Err(Failure::Reject(anyhow::anyhow!("not yet"))) } else { Ok(Handled::Effect) }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deferred_write_is_seen_by_the_next_dead_letter_and_rolled_back() {
+    let world = World::start().await;
+    execute(world.pool(), "create table seat as select 1 as number").await;
+    let running = world.run(service().subscribe(Defers)).await;
+    for key in [1_u8, 2] {
+        running.publish(&[opened(key.into(), 1)]).await.unwrap();
+        world.until_count(LETTERS, key.into()).await;
+    }
+    let letters = rehearse(&Operator::of(&world).await, json!({})).await;
+    assert_eq!(outcomes(&letters), ["handled", "failed"], "{letters:?}");
+    assert_eq!(world.count("select count(*) from seat").await, 1);
+    running.stop().await.unwrap();
+}
+
 /// Counts its calls, which are all rejected.
 struct Calls(Arc<AtomicU32>);
 
