@@ -1,0 +1,43 @@
+"""Typed events, subscribers, operations and sagas for a service that runs beside the sidecar `meshctl relay`.
+
+The adapters are in `sagamesh.psycopg`, `sagamesh.sqlalchemy` and `sagamesh.django`, the mounts in `sagamesh.fastapi`,
+`sagamesh.django` and `sagamesh.asgi`, and the test kit in `sagamesh.testing`.
+"""
+
+from ._database import Database, database_url
+from ._effects import Call, Effects, Envelope, Tx
+from ._errors import DeclarationError, Reject, RetryAfter
+from ._events import Event, Model, Personal, downcast, upcast
+from ._flows import Step
+from ._http import Problem, Reply, Request
+from ._join import Decision, Join
+from ._publisher import Publisher
+from ._saga import Saga, step
+from ._service import Service
+
+__all__ = [
+    "Call",
+    "Database",
+    "Decision",
+    "DeclarationError",
+    "Effects",
+    "Envelope",
+    "Event",
+    "Join",
+    "Model",
+    "Personal",
+    "Problem",
+    "Publisher",
+    "Reject",
+    "Reply",
+    "Request",
+    "RetryAfter",
+    "Saga",
+    "Service",
+    "Step",
+    "Tx",
+    "database_url",
+    "downcast",
+    "step",
+    "upcast",
+]

@@ -1,0 +1,71 @@
+"""The command line of a service."""
+
+import json
+import logging
+import os
+import sys
+from pathlib import Path
+from types import FrameType
+from typing import Any
+
+from ._database import database_url
+from ._registry import Registry
+from ._signature import secrets
+from .asgi import application
+
+
+def main(service: Registry[Any], schema: Path | None, app: Any) -> None:
+    if file := os.environ.get("MESH_DESCRIPTION"):
+        Path(file).write_text(json.dumps(service.describe()), encoding="utf-8")
+        return
+    match sys.argv[1:]:
+        case ["describe"]:
+            print(json.dumps(service.describe(), indent=2))
+        case ["migrate"]:
+            _migrate(schema)
+        case [] | ["serve"]:
+            _serve(service, app or application(service))
+        case arguments:
+            sys.exit(f"{service.name}: {' '.join(arguments)!r} is none of `serve`, `migrate` and `describe`")
+
+
+def _migrate(schema: Path | None) -> None:
+    if schema is None:
+        return
+    import psycopg
+
+    try:
+        statements = schema.read_text(encoding="utf-8-sig")
+        with psycopg.connect(os.environ.get("MESH_MIGRATION_DATABASE_URL") or database_url()) as db:
+            # Replicas start together.
+            db.execute("select pg_advisory_xact_lock(hashtext('sagamesh migrate'))")
+            db.execute(statements.encode())
+    except (OSError, UnicodeError, psycopg.Error) as error:
+        sys.exit(f"{schema}: {error}")
+
+
+def _serve(service: Registry[Any], app: Any) -> None:
+    """Serves until SIGTERM, and then finishes the requests in flight."""
+    try:
+        import uvicorn
+
+        secrets()
+    except ImportError:
+        sys.exit(f"{service.name}: `main` serves with uvicorn: install sagamesh[server]")
+    except ValueError as error:
+        sys.exit(f"{service.name}: {error}")
+    listen = os.environ.get("MESH_LISTEN", "127.0.0.1:3000")
+    host, _, port = listen.rpartition(":")
+    if not (host and port.isdecimal()):
+        sys.exit(f"{service.name}: MESH_LISTEN is {listen!r}, and must be like 127.0.0.1:3000")
+
+    class Server(uvicorn.Server):
+        def handle_exit(self, sig: int, frame: FrameType | None) -> None:
+            # Requests that wait for an outcome would otherwise delay the exit.
+            service._is_draining = True
+            super().handle_exit(sig, frame)
+
+    logging.basicConfig(format="%(levelname)s %(name)s: %(message)s")
+    # The sidecar closes an idle connection first, so that it never posts on one that is just being closed.
+    config = uvicorn.Config(app, host.strip("[]"), int(port), log_level="warning", timeout_keep_alive=120)
+    Server(config).run()

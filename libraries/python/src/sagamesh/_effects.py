@@ -1,0 +1,190 @@
+"""The first argument of a handler, which collects its effects in memory."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from types import MappingProxyType
+from typing import Any, Generic, Never
+from uuid import UUID, uuid5
+
+from typing_extensions import TypeVar
+
+from ._errors import Reject
+from ._events import Event, encode, info, key_of, older_versions
+
+Db = TypeVar("Db")
+Publishes = TypeVar("Publishes", bound=Event, contravariant=True, default=Never)
+
+
+@dataclass(frozen=True)
+class Envelope:
+    """The delivered CloudEvent. `attributes` has all of it, such as `correlationid`."""
+
+    attributes: Mapping[str, Any]
+
+    @property
+    def id(self) -> UUID:
+        return UUID(self.attributes["id"])
+
+    @property
+    def type(self) -> str:
+        """The type as it was published, before any upcast."""
+        return str(self.attributes["type"])
+
+    @property
+    def key(self) -> str:
+        return str(self.attributes["subject"])
+
+    @property
+    def time(self) -> datetime:
+        return datetime.fromisoformat(self.attributes["time"])
+
+    @property
+    def attempt(self) -> int:
+        """Counts from 1."""
+        return int(self.attributes.get("attempt", 1))
+
+
+@dataclass(frozen=True)
+class Emitter:
+    """A handler's stored name, and the events that it may publish."""
+
+    name: str
+    publishes: tuple[type[Event], ...]
+
+
+@dataclass(frozen=True)
+class Effect:
+    """An effect as the protocol has it, and for tests its event."""
+
+    json: dict[str, Any]
+    event: Event | None = None
+    due: timedelta | datetime | None = None
+
+
+class Effects(Generic[Publishes]):
+    """The effects of a saga's step or a cron run. `Effects[A | B]` declares that it may publish A and B."""
+
+    def __init__(
+        self, emitter: Emitter, seed: UUID, envelope: Envelope | None = None, context: Mapping[str, str] | None = None
+    ) -> None:
+        self._emitter, self._seed, self._envelope = emitter, seed, envelope
+        attributes = envelope.attributes if envelope else {}
+        self._inherited = {name[3:]: str(it) for name, it in attributes.items() if name.startswith("ctx")}
+        self._inherited.update(context or {})
+        self._added: dict[str, str] = {}
+        self._effects: list[Effect] = []
+        self._compensates: str | None = None
+        self._has_ended = False
+
+    @property
+    def envelope(self) -> Envelope:
+        """The envelope of the event that is being handled."""
+        if self._envelope is None:
+            raise RuntimeError(f"{self._emitter.name} handles no event here, so it has no envelope")
+        return self._envelope
+
+    @property
+    def context(self) -> Mapping[str, str]:
+        """The flow's context, such as its tenant."""
+        return MappingProxyType(self._inherited | self._added)
+
+    def set_context(self, name: str, value: str) -> None:
+        """Adds a value to the context of the events that are published from here on."""
+        self._added[name] = value
+
+    def derive_id(self, label: str) -> UUID:
+        """An id for something new. It is the same at a retry and in a replay, and differs for each `label`."""
+        return uuid5(self._seed, label)
+
+    def publish(self, event: Publishes) -> None:
+        """Publishes `event` if the handler succeeds."""
+        self._add(Effect({"do": "publish", **self._encode(event)}, event))
+
+    def publish_if(self, condition: bool, event: Publishes) -> None:
+        if condition:
+            self.publish(event)
+
+    def publish_all(self, events: Iterable[Publishes]) -> None:
+        for event in events:
+            self.publish(event)
+
+    def schedule(self, event: Publishes, due: timedelta | datetime) -> None:
+        """Publishes `event` after a delay, or at a time that has a time zone."""
+        when: dict[str, Any]
+        if isinstance(due, timedelta):
+            when = {"delay_ms": max(0, -(-due // timedelta(milliseconds=1)))}
+        elif isinstance(due, datetime) and due.utcoffset() is not None:
+            when = {"due_at": due.isoformat()}
+        else:
+            raise Reject(
+                f"{self._emitter.name} scheduled for {due!r}: pass a timedelta, or a datetime with a time zone"
+            )
+        self._add(Effect({"do": "schedule", **self._encode(event), **when}, event, due))
+
+    def cancel_scheduled(self, event: type[Event], key: str | int | UUID) -> None:
+        """Cancels the scheduled events of this name and key. One may be on its way already."""
+        self._add(Effect({"do": "cancel", "event": info(event).qualified_name, "key": str(key)}))
+
+    def compensates(self, action: str) -> None:
+        """Counts a saga's step as this compensation in the metrics."""
+        self._compensates = action
+
+    def _encode(self, event: Event) -> dict[str, Any]:
+        if type(event) not in self._emitter.publishes:
+            if isinstance(event, type):
+                raise Reject(f"{self._emitter.name} published the class {event.__name__}: publish an instance of it")
+            declared = " | ".join(it.__name__ for it in (*self._emitter.publishes, type(event)))
+            raise Reject(
+                f"{self._emitter.name} published {type(event).__name__}, which it does not declare: "
+                f"annotate it with {type(self).__name__}[{declared}]"
+            )
+        encoded = _version(event)
+        encoded["key"] = key_of(encoded["data"], info(type(event)).key)
+        if older := older_versions(event):
+            encoded["older"] = [_version(it) for it in older]
+        if self._added:
+            encoded["context"] = dict(self._added)
+        return encoded
+
+    def _add(self, effect: Effect) -> None:
+        if self._has_ended:
+            raise RuntimeError(f"{self._emitter.name} has returned, so this would be lost: publish before it returns")
+        self._effects.append(effect)
+
+    def _end(self) -> list[dict[str, Any]]:
+        self._has_ended = True
+        return [effect.json for effect in self._effects]
+
+
+class Tx(Effects[Publishes], Generic[Db, Publishes]):
+    """A transaction: the claim, the writes through `db` and the events are one commit.
+
+    Import `Tx` from your adapter's module, which fills in the type of `db`. `Tx[A | B]` declares that the handler may
+    publish A and B, and a bare `Tx` that it publishes nothing.
+    """
+
+    def __init__(
+        self,
+        db: Db,
+        emitter: Emitter,
+        seed: UUID,
+        envelope: Envelope | None = None,
+        context: Mapping[str, str] | None = None,
+    ) -> None:
+        super().__init__(emitter, seed, envelope, context)
+        self.db = db
+
+
+class Call(Effects[Publishes]):
+    """An outside call, which has no transaction. `Call[A | B]` declares that it may publish A and B."""
+
+    @property
+    def idempotency_key(self) -> str:
+        """The same at every attempt. Send it to the other system, because a call can repeat."""
+        return str(self._seed)
+
+
+def _version(event: Event) -> dict[str, Any]:
+    declared = info(type(event))
+    return {"type": declared.type, "revision": declared.revision, "data": encode(event)}

@@ -1,0 +1,252 @@
+"""Events: their declaration, their versions and their JSON."""
+
+import json
+import re
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from types import NoneType
+from typing import Annotated, Any, ClassVar, TypeVar, get_args
+
+from pydantic import BaseModel, ConfigDict, ValidationError
+
+from ._annotations import hints, members, snake_case
+from ._errors import DeclarationError, Reject, summary
+
+T = TypeVar("T")
+Conversion = TypeVar("Conversion", bound=Callable[[Any], "Event"])
+
+_NAME = re.compile(r"[a-z][a-z0-9_]{0,31}")
+_KEY = re.compile(r"[!#$&-~]{1,128}")
+
+
+class _IsPersonal:
+    """The mark of `Personal`."""
+
+
+Personal = Annotated[T, _IsPersonal]
+"""Marks a field as personal data, which captures pseudonymize and the observer masks: `phone: Personal[str]`."""
+
+
+class Model(BaseModel):
+    """The base of an object inside an event. A docstring below a field is its description in the schema."""
+
+    model_config = ConfigDict(
+        use_attribute_docstrings=True, validate_by_name=True, serialize_by_alias=True, protected_namespaces=()
+    )
+
+
+@dataclass
+class EventInfo:
+    """The declaration of one major version of an event."""
+
+    service: str
+    name: str
+    major: int
+    revision: int
+    key: str
+    outcome: list[str]
+    undone_by: str | None
+    upcasts: dict[type["Event"], Callable[[Any], "Event"]] = field(default_factory=dict)
+    downcasts: dict[type["Event"], Callable[[Any], "Event"]] = field(default_factory=dict)
+
+    @property
+    def qualified_name(self) -> str:
+        return f"{self.service}.{self.name}"
+
+    @property
+    def type(self) -> str:
+        return f"{self.qualified_name}.v{self.major}"
+
+
+class Event(Model):
+    """The base of an event: `class OrderPlaced(Event, service="orders", key="order_id")`.
+
+    A subclass without `service` is no event itself, and passes its fields and its `key` on to others.
+    """
+
+    model_config = ConfigDict(frozen=True)
+
+    __event__: ClassVar[EventInfo | None] = None
+    __event_key__: ClassVar[str] = ""
+
+    def __init_subclass__(
+        cls,
+        *,
+        service: str | None = None,
+        key: str | None = None,
+        name: str | None = None,
+        major: int = 1,
+        revision: int = 1,
+        entry: bool = False,
+        end: bool = False,
+        failure: bool = False,
+        undo: bool = False,
+        undone_by: "str | type[Event] | None" = None,
+    ) -> None:
+        """Declares the event.
+
+        Args:
+            service: The service that publishes it.
+            key: The field that orders it: events with one key are handled one after the other.
+            name: Its name in subjects. The default is the class's in snake case, without an ending such as `V2`.
+            major: Its major version.
+            revision: Counts the compatible changes within a major version.
+            entry: It begins a flow.
+            end: It ends a flow.
+            failure: Its flow can no longer succeed.
+            undo: It undoes an effect.
+            undone_by: It reports an effect, and this event has to follow if the flow fails.
+        """
+        super().__init_subclass__()
+        cls.__event__, cls.__event_key__ = None, key or cls.__event_key__
+        if service is None:
+            return
+        name = name or snake_case(re.sub(r"V\d+$", "", cls.__name__))
+        check_name(service, f"{cls.__name__}: the service")
+        check_name(name, f"{cls.__name__}: the name")
+        if isinstance(undone_by, type):
+            undone_by = info(undone_by).qualified_name
+        elif undone_by and "." not in undone_by:
+            undone_by = f"{service}.{snake_case(undone_by)}"
+        roles = {"entry": entry, "effect": undone_by, "failure": failure, "undo": undo, "end": end}
+        outcome = [role for role, is_set in roles.items() if is_set] or ["note"]
+        cls.__event__ = EventInfo(service, name, major, revision, cls.__event_key__, outcome, undone_by)
+
+    @classmethod
+    def __pydantic_init_subclass__(cls, **options: Any) -> None:
+        """Checks the declaration against the fields, which Pydantic has collected by now."""
+        if cls.__event__ is None:
+            return
+        key = cls.__event__.key = key_field(cls, cls.__event_key__)
+        if key in personal_fields(cls):
+            raise DeclarationError(f"{cls.__name__}.{key} is the key, which every tool shows, so it cannot be Personal")
+        for name, declared in cls.model_fields.items():
+            if NoneType in members(declared.annotation) and declared.default is not None:
+                raise DeclarationError(
+                    f"{cls.__name__}.{name} needs `= None`: an event leaves out a field that is None"
+                )
+
+
+def check_name(name: str, subject: str) -> None:
+    if not _NAME.fullmatch(name):
+        raise DeclarationError(f"{subject} {name!r} must be at most 32 lower-case letters, digits and _, from a letter")
+
+
+def info(event: Any) -> EventInfo:
+    if not (isinstance(event, type) and issubclass(event, Event)):
+        raise DeclarationError(f"{getattr(event, '__name__', event)} is no event: an event is a subclass of Event")
+    if event.__event__ is None:
+        raise DeclarationError(
+            f'{event.__name__} names no publisher: write `class {event.__name__}(..., service="...")`'
+        )
+    return event.__event__
+
+
+def key_field(event: type[Event], key: str) -> str:
+    """The JSON name of the required field `key`, which may be given by that name or by its attribute's."""
+    required = {name: it.serialization_alias or name for name, it in event.model_fields.items() if it.is_required()}
+    if key in required or key in required.values():
+        return required.get(key, key)
+    given = f"the key {key!r} is not" if key else "add `key=`, with"
+    raise DeclarationError(f"{event.__name__}: {given} one of its required fields ({', '.join(required)})")
+
+
+def personal_fields(annotation: Any, seen: frozenset[type] = frozenset()) -> list[str]:
+    """The JSON names of the `Personal` fields in a type, at any depth."""
+    names = {name for part in get_args(annotation) for name in personal_fields(part, seen)}
+    if isinstance(annotation, type) and issubclass(annotation, BaseModel) and annotation not in seen:
+        for name, declared in annotation.model_fields.items():
+            names.update(personal_fields(declared.annotation, seen | {annotation}))
+            if any(map(_has_mark, [declared.annotation, *declared.metadata])):
+                names.add(declared.serialization_alias or name)
+    return sorted(names)
+
+
+def _has_mark(annotation: Any) -> bool:
+    return annotation is _IsPersonal or any(map(_has_mark, get_args(annotation)))
+
+
+def upcast(function: Conversion) -> Conversion:
+    """Lets the consumers of the version that `function` returns take the older one that it gets. It must be pure."""
+    older, newer = _versions(function)
+    if info(older).major >= info(newer).major:
+        raise DeclarationError(f"{function.__qualname__}: an upcast takes an older major version than it returns")
+    info(newer).upcasts[older] = function
+    return function
+
+
+def downcast(function: Conversion) -> Conversion:
+    """Dual-publishes: each event of the version that `function` takes also appears as the older one that it returns."""
+    newer, older = _versions(function)
+    if info(older).major >= info(newer).major:
+        raise DeclarationError(f"{function.__qualname__}: a downcast takes a newer major version than it returns")
+    info(newer).downcasts[older] = function
+    return function
+
+
+def _versions(function: Callable[[Any], Event]) -> list[type[Event]]:
+    versions = list(hints(function).values())
+    if len(versions) != 2 or len({info(version).qualified_name for version in versions}) != 1:
+        raise DeclarationError(f"{function.__qualname__}: annotate its parameter and result with versions of one event")
+    return versions
+
+
+def published_versions(event: type[Event]) -> Iterator[type[Event]]:
+    yield event
+    for older in info(event).downcasts:
+        yield from published_versions(older)
+
+
+def consumed_versions(event: type[Event]) -> Iterator[type[Event]]:
+    yield event
+    for older in info(event).upcasts:
+        yield from consumed_versions(older)
+
+
+def older_versions(event: Event) -> list[Event]:
+    """The versions that are published along with `event`, oldest first."""
+    direct = [convert(event) for convert in info(type(event)).downcasts.values()]
+    by_major = {info(type(it)).major: it for older in direct for it in [*older_versions(older), older]}
+    return [by_major[major] for major in sorted(by_major)]
+
+
+def encode(event: Event) -> dict[str, Any]:
+    """The body of `event`. It is read back first, because `model_construct` and `model_copy` check nothing."""
+    body: dict[str, Any] = _without_nulls(json.loads(event.model_dump_json(warnings=False)))
+    decode(type(event), info(type(event)).type, body)
+    return body
+
+
+def decode(event: type[Event], event_type: str, body: Any) -> Event:
+    """Reads a body of `event_type`, and upcasts it to `event`."""
+    if event_type == info(event).type:
+        try:
+            return event.model_validate_json(json.dumps(body))
+        except ValidationError as error:
+            raise Reject(f"the body of {event_type} does not fit {event.__name__}: {summary(error)}") from None
+    for older, convert in info(event).upcasts.items():
+        if any(info(version).type == event_type for version in consumed_versions(older)):
+            read = decode(older, event_type, body)
+            try:
+                return convert(read)
+            except Exception as error:
+                reason = summary(error) if isinstance(error, ValidationError) else repr(error)
+                raise Reject(f"the upcast {convert.__qualname__} failed: {reason}") from error
+    raise Reject(f"{event.__name__} is {info(event).type}, and has no upcast from {event_type}")
+
+
+def key_of(body: dict[str, Any], name: str) -> str:
+    key = body.get(name)
+    if not isinstance(key, str | int) or not _KEY.fullmatch(str(key)):
+        raise BadKey(f'the key `{name}` must be 1 to 128 visible ASCII characters without % and "')
+    return str(key)
+
+
+class BadKey(Reject):
+    """The value of a key field cannot be a key. In an operation, the client has usually chosen it."""
+
+
+def _without_nulls(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {name: _without_nulls(it) for name, it in value.items() if it is not None}
+    return [_without_nulls(it) for it in value] if isinstance(value, list) else value

@@ -1,0 +1,43 @@
+"""Flows: which events are expected after which. Tools read them, and no service acts on them."""
+
+from collections.abc import Sequence
+from dataclasses import KW_ONLY, dataclass
+from datetime import timedelta
+from typing import Any
+
+from ._errors import DeclarationError
+from ._events import Event, info
+
+
+@dataclass(frozen=True)
+class Step:
+    """After `after`, one of `expect` is due `within` a time. With `given`, only in a flow that has that event too."""
+
+    after: type[Event]
+    expect: Sequence[type[Event]]
+    _: KW_ONLY
+    given: type[Event] | None = None
+    within: timedelta = timedelta(seconds=30)
+    owner: str | None = None
+    """The service that owes the step; by default the publisher of the first expected event."""
+
+
+def describe_flow(name: str, entry: type[Event], ends: Sequence[type[Event]], steps: Sequence[Step]) -> dict[str, Any]:
+    return {
+        "name": name,
+        "entry": info(entry).qualified_name,
+        "terminal": [info(event).qualified_name for event in ends],
+        "steps": [_describe_step(name, step) for step in steps],
+    }
+
+
+def _describe_step(flow: str, step: Step) -> dict[str, Any]:
+    if not isinstance(step.expect, Sequence) or not step.expect:
+        raise DeclarationError(f"the flow {flow}: the step after {step.after.__name__} needs a list of expected events")
+    return {
+        "after": info(step.after).qualified_name,
+        **({"given": info(step.given).qualified_name} if step.given else {}),
+        "expect": [info(event).qualified_name for event in step.expect],
+        "within_seconds": int(step.within.total_seconds()),
+        "owner": step.owner or info(step.expect[0]).service,
+    }

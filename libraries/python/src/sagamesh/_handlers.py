@@ -1,0 +1,155 @@
+"""The handlers of a service, as read from their functions."""
+
+import inspect
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from datetime import timedelta
+from threading import Semaphore
+from typing import Any, TypedDict, get_args, get_origin
+
+from pydantic import TypeAdapter
+
+from ._annotations import members, parameters
+from ._effects import Effects, Emitter, Tx
+from ._errors import DeclarationError
+from ._events import Event, info
+from ._http import Request
+
+PLACEHOLDER = re.compile(r"\{(\w+)\}")
+_ROUTE = re.compile(r"(POST|PUT|PATCH|DELETE) (/[^\s?{}<>]*(?:\{\w+\}[^\s?{}<>]*)*)")
+
+# Outcomes are polled, and must leave connections for the work that they wait for.
+_OUTCOME_READS_MAX = 2
+
+
+class Options(TypedDict, total=False):
+    """The settings of a subscriber, an outside call or a step. A duration may be text, such as `"250ms"`."""
+
+    attempts: int
+    """The attempts before the event becomes a dead letter; 10."""
+    backoff: timedelta | str
+    """The first delay between attempts; 250 ms."""
+    backoff_max: timedelta | str
+    """The longest delay between attempts; a minute."""
+    timeout: timedelta | str
+    """The time for one attempt; 30 seconds."""
+    concurrency: int
+    """The deliveries in flight for each replica; 16."""
+    fair_among: str
+    """A value of the context to be fair among, such as `"tenant"`."""
+    rate_for_each: str
+    """A rate for each of its values, such as `"10/s"`."""
+    at_most_per_key: int
+    """Bounds a cycle of events that the handler is part of."""
+    recurring: bool
+    """The cycle that it is part of is meant to go on."""
+
+
+@dataclass(frozen=True)
+class Handler(Emitter):
+    function: Callable[..., Any]
+
+
+@dataclass(frozen=True)
+class Consumer(Handler):
+    event: type[Event]
+    options: Options
+
+    def __post_init__(self) -> None:
+        if unknown := sorted(self.options.keys() - Options.__annotations__.keys()):
+            known = ", ".join(Options.__annotations__)
+            hint = "the annotation of its first parameter declares its events" if "publishes" in unknown else known
+            raise DeclarationError(f"{self.function.__qualname__}: there is no option `{unknown[0]}` ({hint})")
+
+
+@dataclass(frozen=True)
+class Subscriber(Consumer):
+    is_call: bool = False
+    batch: int | None = None
+    read_model: str | None = None
+    reset: Callable[..., Any] | None = None
+
+
+@dataclass(frozen=True)
+class Cron(Handler):
+    schedule: str
+    time_zone: str
+
+
+@dataclass(frozen=True)
+class Parameter:
+    name: str
+    annotation: Any
+    adapter: TypeAdapter[Any]
+
+
+@dataclass(frozen=True)
+class Operation(Handler):
+    method: str
+    path: str
+    path_parameters: list[Parameter]
+    body: Parameter | None
+    context: Callable[[Request], Mapping[str, str]] | None
+    outcome: Callable[..., Any] | None
+    only_publishes: bool
+    recorded: bool
+    outcome_reads: Semaphore = field(default_factory=lambda: Semaphore(_OUTCOME_READS_MAX))
+
+    @property
+    def route(self) -> str:
+        return f"{self.method} {self.path}"
+
+    @property
+    def summary(self) -> str | None:
+        return inspect.getdoc(self.function)
+
+
+def signature(
+    function: Callable[..., Any], first: type[Effects[Any]], *, is_method: bool = False
+) -> tuple[tuple[type[Event], ...], dict[str, Any]]:
+    """The events that `function` declares with its parameter of the type `first`, and the parameters after that."""
+    (_, annotation), *others = list(parameters(function).items())[int(is_method) :] or [("", None)]
+    if (get_origin(annotation) or annotation) is not first:
+        name = first.__name__
+        raise DeclarationError(
+            f"{function.__qualname__}: annotate its first parameter with `{name}[A | B]` for the events A and B that "
+            f"it may publish, or with `{name}` for none"
+        )
+    arguments = get_args(annotation)
+    if first is Tx and arguments and all(hasattr(it, "__event__") for it in members(arguments[0])):
+        raise DeclarationError(f"{function.__qualname__}: import Tx from your adapter, such as sagamesh.psycopg")
+    return events_in(function, arguments[-1]) if arguments else (), dict(others)
+
+
+def consumed(function: Callable[..., Any], others: dict[str, Any]) -> tuple[type[Event], ...]:
+    if len(others) != 1 or None in others.values():
+        raise DeclarationError(f"{function.__qualname__}: give it one more parameter, annotated with its event")
+    return events_in(function, *others.values())
+
+
+def events_in(function: Callable[..., Any], annotation: Any) -> tuple[type[Event], ...]:
+    try:
+        return tuple(event for event in members(annotation) if info(event))
+    except DeclarationError as error:
+        raise DeclarationError(f"{function.__qualname__}: {error}") from None
+
+
+def route_of(
+    function: Callable[..., Any], route: str, others: dict[str, Any]
+) -> tuple[str, str, list[Parameter], Parameter | None]:
+    """The method, the path, the path's parameters and the body of an operation."""
+    where, parsed = function.__qualname__, _ROUTE.fullmatch(route)
+    if not parsed or parsed[2].startswith("/mesh/"):
+        raise DeclarationError(
+            f"{where}: {route!r} is no route of an operation: write POST, PUT, PATCH or DELETE and a path outside "
+            '/mesh/, such as "POST /trips/{trip_id}/cancel"'
+        )
+    for name in [*PLACEHOLDER.findall(route), *others]:
+        if others.get(name) is None:
+            raise DeclarationError(f"{where} needs the parameter `{name}` with an annotation, for {route}")
+    typed = {name: Parameter(name, annotation, TypeAdapter(annotation)) for name, annotation in others.items()}
+    in_path = [typed.pop(name) for name in PLACEHOLDER.findall(route)]
+    if len(typed) > 1:
+        raise DeclarationError(f"{where}: {' and '.join(typed)} are not in {route}, and only one can be the body")
+    return parsed[1], parsed[2], in_path, next(iter(typed.values()), None)

@@ -1,0 +1,141 @@
+"""The declarations of a service, and their description for `meshctl sync`."""
+
+import re
+from collections.abc import Iterable
+from datetime import timedelta
+from types import ModuleType
+from typing import Any, Generic
+
+from ._database import Database, Db
+from ._effects import Emitter
+from ._errors import DeclarationError
+from ._events import Event, check_name, consumed_versions, info, personal_fields, published_versions
+from ._handlers import Consumer, Cron, Operation, Subscriber
+from ._saga import Saga, SagaStep
+
+PROTOCOL = 1
+
+
+class Registry(Generic[Db]):
+    """The part of a `Service` that holds its handlers."""
+
+    def __init__(self, name: str, database: Database[Db], events: ModuleType | None) -> None:
+        check_name(name, "the service's name")
+        self.name, self.database = name, database
+        self._module = events
+        self._emitters: dict[str, Emitter] = {}
+        self._flows: list[dict[str, Any]] = []
+        self._is_mounted = False
+        self._is_draining = False
+
+    def _register(self, emitter: Emitter) -> None:
+        name, longest = emitter.name, 68 if isinstance(emitter, SagaStep) else 32
+        if not re.fullmatch(r"[a-z0-9_-]+", name) or len(name) > longest:
+            raise DeclarationError(f"{name!r}: pass a `name` of at most {longest} lower-case letters, digits, - and _")
+        if name in self._emitters:
+            raise DeclarationError(f"{self.name} has two handlers named {name}: give one of them another `name`")
+        for event in emitter.publishes:
+            if info(event).service != self.name:
+                owner = info(event).service
+                raise DeclarationError(
+                    f"{name} of {self.name} cannot publish {event.__name__}, which belongs to {owner}"
+                )
+        if isinstance(emitter, Operation) and any(it.route == emitter.route for it in self._operations()):
+            raise DeclarationError(f"{self.name} has two operations for {emitter.route}")
+        if isinstance(emitter, Operation) and self._is_mounted:
+            raise DeclarationError(f"{name} would have no route: mount {self.name} after its operations are declared")
+        self._emitters[name] = emitter
+
+    def _operations(self) -> list[Operation]:
+        return [it for it in self._emitters.values() if isinstance(it, Operation)]
+
+    def describe(self) -> dict[str, Any]:
+        """The description from which `meshctl sync` writes the schemas and the sidecar's settings."""
+        emitters = self._emitters.values()
+        sagas: dict[type[Saga], list[SagaStep]] = {}
+        for step in emitters:
+            if isinstance(step, SagaStep):
+                sagas.setdefault(step.saga, []).append(step)
+        return _present(
+            protocol=PROTOCOL,
+            service=self.name,
+            events=[_event(event) for event in self._published()],
+            subscribers=[_subscriber(it) for it in emitters if isinstance(it, Subscriber)],
+            sagas=[_saga(saga, steps) for saga, steps in sagas.items()],
+            operations=[_operation(it) for it in self._operations()],
+            crons=[
+                _emitter(it, schedule=it.schedule, time_zone=it.time_zone) for it in emitters if isinstance(it, Cron)
+            ],
+            publishers={it.name: _types(it.publishes) for it in emitters if type(it) is Emitter},
+            flows=self._flows,
+        )
+
+    def _published(self) -> list[type[Event]]:
+        """The versions that handlers publish, and the newest of each event in the module that none does."""
+        events = [event for emitter in self._emitters.values() for event in emitter.publishes]
+        declared = [it for it in vars(self._module).values() if _is_event(it)] if self._module else []
+        for event in sorted(declared, key=lambda it: -info(it).major):
+            if info(event).service == self.name and all(info(it).name != info(event).name for it in events):
+                events.append(event)
+        by_type: dict[str, type[Event]] = {}
+        for version in (version for event in events for version in published_versions(event)):
+            if (other := by_type.setdefault(info(version).type, version)) is not version:
+                raise DeclarationError(f"{other.__name__} and {version.__name__} are both {info(version).type}")
+        return list(by_type.values())
+
+
+def _is_event(value: object) -> bool:
+    return isinstance(value, type) and issubclass(value, Event) and value.__event__ is not None
+
+
+def _present(**fields: Any) -> dict[str, Any]:
+    return {name: value for name, value in fields.items() if value not in (None, [], {})}
+
+
+def _types(events: Iterable[type[Event]]) -> list[str]:
+    return list(dict.fromkeys(info(version).type for event in events for version in published_versions(event)))
+
+
+def _schema(event: type[Event]) -> dict[str, Any]:
+    return event.model_json_schema(mode="serialization")
+
+
+def _event(event: type[Event]) -> dict[str, Any]:
+    declared = info(event)
+    return _present(
+        type=declared.type,
+        revision=declared.revision,
+        key=declared.key,
+        outcome=declared.outcome,
+        undone_by=declared.undone_by,
+        personal=personal_fields(event),
+        schema=_schema(event),
+    )
+
+
+def _emitter(emitter: Emitter, **fields: Any) -> dict[str, Any]:
+    return _present(name=emitter.name, publishes=_types(emitter.publishes), **fields)
+
+
+def _consumer(consumer: Consumer, **fields: Any) -> dict[str, Any]:
+    for name, value in consumer.options.items():
+        fields[name] = f"{value // timedelta(milliseconds=1)}ms" if isinstance(value, timedelta) else value
+    event = info(consumer.event)
+    older = sorted({info(version).major for version in consumed_versions(consumer.event)} - {event.major})
+    return _emitter(consumer, event=event.type, older_majors=older, reads=_schema(consumer.event), **fields)
+
+
+def _subscriber(it: Subscriber) -> dict[str, Any]:
+    mode = "reply" if it.is_call else "claim"
+    return _consumer(it, mode=mode, batch=it.batch, read_model=it.read_model, reset=True if it.reset else None)
+
+
+def _saga(saga: type[Saga], steps: list[SagaStep]) -> dict[str, Any]:
+    declared = saga.__saga__
+    described = [_consumer(step, key=step.key) for step in steps]
+    return _present(name=declared.name, version=declared.version, personal=personal_fields(saga), steps=described)
+
+
+def _operation(it: Operation) -> dict[str, Any]:
+    personal = personal_fields(it.body.annotation) if it.body else []
+    return _emitter(it, route=it.route, recorded=it.recorded, only_publishes=it.only_publishes, personal=personal)

@@ -1,0 +1,200 @@
+"""A service, and the decorators that declare its handlers."""
+
+import inspect
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from datetime import datetime
+from pathlib import Path
+from types import ModuleType
+from typing import Any, Concatenate, ParamSpec, TypeVar, Unpack
+from uuid import UUID
+
+from . import _command
+from ._annotations import dashed
+from ._database import Database, Db, call, drive, run
+from ._effects import Call, Effects, Emitter, Tx
+from ._errors import DeclarationError
+from ._events import Event
+from ._flows import Step, describe_flow
+from ._handlers import Cron, Operation, Options, Subscriber, consumed, events_in, route_of, signature
+from ._http import Request
+from ._publisher import Publisher
+from ._registry import Registry
+from ._saga import S, load, steps_of
+
+E = TypeVar("E", bound=Event)
+P = TypeVar("P", bound=Event)
+Result = TypeVar("Result")
+Done = TypeVar("Done", bound=Awaitable[None] | None)
+Rest = ParamSpec("Rest")
+
+
+class Service(Registry[Db]):
+    """A service: its subscribers, outside calls, operations, sagas, cron schedules and flows."""
+
+    def __init__(
+        self, name: str, database: Database[Db], *, events: ModuleType | None = None, schema: str | Path | None = None
+    ) -> None:
+        """Declares the service.
+
+        Args:
+            name: Its name in `mesh.toml`.
+            database: The adapter, such as `Psycopg()`. It connects when it is first used.
+            events: A module whose events of this service are declared, also those that nothing publishes yet.
+            schema: A file of SQL that is safe to repeat, which `main` runs for the argument `migrate`.
+        """
+        super().__init__(name, database, events)
+        self._schema = Path(schema) if schema else None
+
+    def subscriber(
+        self,
+        name: str | None = None,
+        *,
+        batch: int | None = None,
+        read_model: str | None = None,
+        reset: Callable[[Tx[Db]], Awaitable[None] | None] | None = None,
+        **options: Unpack[Options],
+    ) -> Callable[[Callable[[Tx[Db, P], E], Done]], Callable[[Tx[Db, P], E], Done]]:
+        """Declares a function `(tx: Tx[...], event: SomeEvent)`, whose transaction commits once for each event.
+
+        Args:
+            name: Its stored name. The default is the function's, with dashes; pass that before you rename it.
+            batch: Lets up to so many deliveries share a transaction. The function is still called for each.
+            read_model: The name under which it is rebuilt together with other subscribers.
+            reset: Deletes what it has written, for a rebuild.
+        """
+        _check_parentheses(name, "subscriber")
+
+        def declare(function: Callable[[Tx[Db, P], E], Done]) -> Callable[[Tx[Db, P], E], Done]:
+            self._check_style(function, reset)
+            publishes, others = signature(function, Tx)
+            common = (name or dashed(function.__name__), publishes, function, _one_event(function, others), options)
+            self._register(Subscriber(*common, batch=batch, read_model=read_model, reset=reset))
+            return function
+
+        return declare
+
+    def call(
+        self, name: str | None = None, **options: Unpack[Options]
+    ) -> Callable[[Callable[[Call[P], E], Done]], Callable[[Call[P], E], Done]]:
+        """Declares an outside call `(call: Call[...], event: SomeEvent)`. It may repeat; its events commit once."""
+        _check_parentheses(name, "call")
+
+        def declare(function: Callable[[Call[P], E], Done]) -> Callable[[Call[P], E], Done]:
+            publishes, others = signature(function, Call)
+            common = (name or dashed(function.__name__), publishes, function, _one_event(function, others), options)
+            self._register(Subscriber(*common, is_call=True))
+            return function
+
+        return declare
+
+    def operation(
+        self,
+        route: str,
+        *,
+        name: str | None = None,
+        context: Callable[[Request], Mapping[str, str]] | None = None,
+        outcome: Callable[[Tx[Db], str], Any] | None = None,
+        only_publishes: bool = False,
+        recorded: bool = True,
+    ) -> Callable[[Callable[Concatenate[Tx[Db, P], Rest], Result]], Callable[Concatenate[Tx[Db, P], Rest], Result]]:
+        """Declares an endpoint whose writes, events and reply commit once for each `Idempotency-Key`.
+
+        After `tx`, the function takes the route's parameters by their names, and the body under any other. It returns a
+        `Reply`, or a value for 200, or `None` for 204.
+
+        Args:
+            route: Such as `"POST /trips/{trip_id}/cancel"`.
+            name: Its stored name. The default is the function's, with dashes.
+            context: Takes the flow's context, such as its tenant, from the request.
+            outcome: Returns the reply for a client that waits for a key, or `None` until there is one.
+            only_publishes: It writes no row and schedules nothing, so recovery can redo it from its events.
+            recorded: Whether its requests are stored for captures.
+        """
+
+        def declare(
+            function: Callable[Concatenate[Tx[Db, P], Rest], Result],
+        ) -> Callable[Concatenate[Tx[Db, P], Rest], Result]:
+            self._check_style(function, outcome)
+            publishes, others = signature(function, Tx)
+            common = (name or dashed(function.__name__), publishes, function, *route_of(function, route, others))
+            self._register(Operation(*common, context, outcome, only_publishes, recorded))
+            return function
+
+        return declare
+
+    def cron(
+        self, schedule: str, *, time_zone: str = "UTC", name: str | None = None
+    ) -> Callable[[Callable[[Effects[P], datetime], Done]], Callable[[Effects[P], datetime], Done]]:
+        """Declares a function `(effects: Effects[...], due: datetime)`, whose events are published once a run."""
+
+        def declare(function: Callable[[Effects[P], datetime], Done]) -> Callable[[Effects[P], datetime], Done]:
+            publishes, others = signature(function, Effects)
+            if len(others) != 1:
+                raise DeclarationError(f"{function.__qualname__}: give it one more parameter, `due: datetime`")
+            self._register(Cron(name or dashed(function.__name__), publishes, function, schedule, time_zone))
+            return function
+
+        return declare
+
+    def saga(self, saga: type[S]) -> type[S]:
+        """Adds a saga; write `@mesh.saga` above its class."""
+        for step in steps_of(saga):
+            self._register(step)
+        return saga
+
+    def publisher(self, name: str, *events: type[P]) -> Publisher[Db, P]:
+        """Declares a name under which existing code publishes `events` in its own transactions."""
+        emitter = Emitter(name, tuple(it for event in events for it in events_in(self.publisher, event)))
+        self._register(emitter)
+        return Publisher(self, emitter)
+
+    def flow(self, name: str, *, entry: type[Event], ends: Sequence[type[Event]], steps: Sequence[Step] = ()) -> None:
+        """Declares what is expected after what, so that `meshctl flows stuck` can name the late step."""
+        self._flows.append(describe_flow(name, entry, ends, steps))
+
+    def read_saga(self, saga: type[S], key: str | int | UUID, db: Db | None = None) -> S | None:
+        """The state of `key`, or `None` before its first step. It reads in the transaction of `db`, or in a new one."""
+        if self.database.is_async:
+            raise TypeError("the service's adapter is async: write `await mesh.aread_saga(...)`")
+        return drive(self._read_saga(saga, str(key), db))
+
+    async def aread_saga(self, saga: type[S], key: str | int | UUID, db: Db | None = None) -> S | None:
+        """`read_saga` for async code."""
+        return await run(self._read_saga(saga, str(key), db), is_async=self.database.is_async)
+
+    def main(self, app: Any = None) -> None:
+        """Describes the service for `meshctl sync`, runs `schema` for the argument `migrate`, or serves on MESH_LISTEN.
+
+        Args:
+            app: An ASGI application into which the service is mounted, to be served in place of the service alone.
+        """
+        _command.main(self, self._schema, app)
+
+    async def _read_saga(self, saga: type[S], key: str, db: Db | None) -> S | None:
+        if db is None:
+            async with self.database.transaction() as own:
+                return await self._read_saga(saga, key, own)
+        stored = await call(self.database, db, "read_saga", saga.__saga__.name, key)
+        return load(saga, stored["state"], stored["version"]) if stored else None
+
+    def _check_style(self, *functions: Callable[..., Any] | None) -> None:
+        adapter = type(self.database).__name__
+        for function in filter(None, functions):
+            is_async = inspect.iscoroutinefunction(function)
+            if is_async and not self.database.is_async:
+                raise DeclarationError(f"{function.__qualname__} is async, and {adapter} blocks: write `def`")
+            # A lambda can return an awaitable.
+            if self.database.is_async and not is_async and function.__name__ != "<lambda>":
+                raise DeclarationError(f"{function.__qualname__} blocks, and {adapter} is async: write `async def`")
+
+
+def _check_parentheses(name: object, decorator: str) -> None:
+    if callable(name):
+        raise DeclarationError(f"write `@mesh.{decorator}()`, with parentheses")
+
+
+def _one_event(function: Callable[..., Any], others: dict[str, Any]) -> type[Event]:
+    event, *more = consumed(function, others)
+    if more:
+        raise DeclarationError(f"{function.__qualname__} can consume only one event: write a function for each")
+    return event

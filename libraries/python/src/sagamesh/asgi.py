@@ -1,0 +1,89 @@
+"""Serves a service as an ASGI application, without a web framework."""
+
+import re
+from collections.abc import Awaitable, Callable, Iterable, MutableMapping
+from typing import Any
+from urllib.parse import quote, unquote
+
+from . import _operations, _sidecar
+from ._handlers import PLACEHOLDER, Operation
+from ._http import Problem, Request, Response
+from ._operations import Host, Invocation
+from ._registry import Registry
+
+__all__ = ["application"]
+
+Message = MutableMapping[str, Any]
+Receive = Callable[[], Awaitable[Message]]
+Send = Callable[[Message], Awaitable[None]]
+
+
+def application(service: Registry[Any]) -> Callable[[Message, Receive, Send], Awaitable[None]]:
+    """The sidecar's routes below `/mesh/`, and the operations' routes without any authentication."""
+
+    async def app(scope: Message, receive: Receive, send: Send) -> None:
+        if scope["type"] == "lifespan":
+            while (await receive())["type"] == "lifespan.startup":
+                await send({"type": "lifespan.startup.complete"})
+            await service.database.close()
+            await send({"type": "lifespan.shutdown.complete"})
+        elif scope["type"] == "http":
+            try:
+                response = await _respond(service, scope, receive)
+            except Problem as problem:
+                response = Response.of_problem(problem)
+            length = {} if response.status == 204 else {"content-length": str(len(response.body))}
+            headers = [(name.encode(), value.encode()) for name, value in (response.headers | length).items()]
+            await send({"type": "http.response.start", "status": response.status, "headers": headers})
+            await send({"type": "http.response.body", "body": response.body})
+
+    return app
+
+
+async def _respond(service: Registry[Any], scope: Message, receive: Receive) -> Response:
+    # The raw path keeps an encoded slash inside its parameter.
+    path = scope["raw_path"].decode("latin-1") if scope.get("raw_path") else quote(scope["path"])
+    path = path.removeprefix(scope.get("root_path", ""))
+    if scope["method"] == "POST" and (names := re.fullmatch(r"/mesh/([^/]+)/([^/]+)", path)):
+        request = await read(scope, receive, _sidecar.BODY_BYTES_MAX, scope)
+        return await _sidecar.answer(service, names[1], names[2], request, Host())
+    found = matching(service, path)
+    for operation, parameters in found:
+        if operation.method == scope["method"]:
+            request = await read(scope, receive, _operations.BODY_BYTES_MAX, scope)
+            return await Invocation(service, operation, parameters, request, Host()).respond()
+    if not found:
+        raise Problem.not_found("there is no such route")
+    allowed = ", ".join(operation.method for operation, _ in found)
+    return Response.of_problem(Problem(405, f"this route takes {allowed}")).with_header("allow", allowed)
+
+
+def matching(service: Registry[Any], path: str) -> list[tuple[Operation, dict[str, str]]]:
+    """The operations at a percent-encoded path, each with its parameters."""
+    found = []
+    for operation in service._operations():
+        parts = PLACEHOLDER.split(operation.path)
+        if values := re.fullmatch("([^/]+)".join(map(re.escape, parts[::2])), path):
+            found.append((operation, dict(zip(parts[1::2], map(unquote, values.groups()), strict=True))))
+    return found
+
+
+async def read(scope: Message, receive: Receive, bytes_max: int, native: Any) -> Request:
+    body, has_more = bytearray(), True
+    while has_more:
+        message = await receive()
+        if message["type"] == "http.disconnect":
+            raise Problem.bad_request("the client left before the end of its request")
+        body += message.get("body", b"")
+        has_more = message.get("more_body", False)
+        if len(body) > bytes_max:
+            raise Problem(413, f"the body has more than {bytes_max} bytes")
+    return Request(_headers(scope["headers"]), bytes(body), (scope.get("client") or [None])[0], native)
+
+
+def _headers(lines: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:
+    headers: dict[str, str] = {}
+    for raw_name, raw_value in lines:
+        name, value = raw_name.decode("latin-1").lower(), raw_value.decode("latin-1")
+        headers[name] = f"{headers[name]}, {value}" if name in headers else value
+    return headers

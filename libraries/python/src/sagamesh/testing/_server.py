@@ -1,0 +1,52 @@
+"""A throwaway PostgreSQL from `meshctl dev database`, and copies of its database."""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from urllib.parse import urlsplit
+from uuid import uuid4
+
+
+@contextmanager
+def database(service: str, project: Path) -> Iterator[str]:
+    """The URL of a database with the schema `mesh` and the service's tables."""
+    command = [_meshctl(), "dev", "database", service]
+    with (
+        tempfile.TemporaryFile("w+") as errors,
+        # It stops when its stdin closes, and so also when the tests are killed.
+        subprocess.Popen(command, cwd=project, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors) as server,
+    ):
+        line = server.stdout.readline() if server.stdout else b""
+        if not line:
+            server.wait()
+            errors.seek(0)
+            raise RuntimeError(f"`meshctl dev database {service}` failed in {project}:\n{errors.read()}")
+        yield json.loads(line)["url"]
+
+
+@contextmanager
+def copy(url: str) -> Iterator[str]:
+    """The URL of a copy of the database, so that each test begins with the same rows."""
+    import psycopg
+    from psycopg.sql import SQL, Identifier
+
+    parts, name = urlsplit(url), f"test_{uuid4().hex}"
+    with psycopg.connect(url, dbname="postgres", autocommit=True) as server:
+        server.execute(SQL("create database {} template {}").format(Identifier(name), Identifier(parts.path[1:])))
+        try:
+            yield parts._replace(path=f"/{name}").geturl()
+        finally:
+            server.execute(SQL("drop database {} with (force)").format(Identifier(name)))
+
+
+def _meshctl() -> str:
+    beside = shutil.which("meshctl", path=Path(sys.executable).parent)
+    if found := os.environ.get("MESHCTL") or beside or shutil.which("meshctl"):
+        return found
+    raise RuntimeError("the tests need `meshctl` for their database: put it on the PATH, or its path into MESHCTL")

@@ -1,0 +1,32 @@
+import sys
+from collections.abc import Callable, Iterator
+from importlib.metadata import entry_points
+
+import psycopg
+import pytest
+
+from sagamesh.testing import _server
+
+# Without an installation, nothing registers the plugin.
+pytest_plugins = [] if entry_points(group="pytest11", name="sagamesh") else ["sagamesh.testing.plugin"]
+
+SCHEMA = "create table item (name text primary key, count integer not null default 0 check (count >= 0))"
+
+
+@pytest.fixture(scope="session")
+def mesh_database(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[str], str]]:
+    """One database for all tests, of a service `shop` with the table `item`."""
+    project = tmp_path_factory.mktemp("project")
+    (project / "mesh.toml").write_text(
+        f'[project]\nname = "tests"\n\n[services.shop]\ncommand = [{sys.executable!r}]\nrelay = true\n'
+    )
+    with _server.database("shop", project) as url:
+        with psycopg.connect(url) as db:
+            db.execute(SCHEMA)
+        yield lambda _: url
+
+
+@pytest.fixture(autouse=True)
+def _without_the_settings_of_a_mesh(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("MESH_WEBHOOK_SECRET", "MESH_DESCRIPTION", "MESH_DATABASE_URL"):
+        monkeypatch.delenv(name, raising=False)

@@ -1,0 +1,148 @@
+"""Events, their versions, the description, and the errors of wrong declarations."""
+
+import re
+import sys
+from datetime import timedelta
+from typing import Any, Never
+
+import pytest
+from pydantic import Field
+
+import sagamesh
+import shop
+from sagamesh import Call, DeclarationError, Event, Model, Personal, Reject, Service, Step, downcast, upcast
+from sagamesh._events import decode, encode, older_versions
+from sagamesh.psycopg import AsyncPsycopg, Psycopg, Tx
+from shop import Named, Ordered, Stocked
+
+
+class Address(Model):
+    street: Personal[str] = Field(alias="streetName")
+    floor: int | None = None
+
+
+class Shipped(Named, service="shop"):
+    kilos: int
+
+
+class ShippedV2(Named, service="shop", major=2):
+    grams: int
+
+
+class ShippedV3(Named, service="shop", major=3, revision=2, end=True, undone_by="returned"):
+    grams: int
+    """The weight."""
+    phone: Personal[str] | None = None
+    stops: tuple[Address, ...] = ()
+
+
+@upcast
+def to_v2(old: Shipped) -> ShippedV2:
+    return ShippedV2(name=old.name, grams=old.kilos * 1000)
+
+
+@upcast
+def to_v3(old: ShippedV2) -> ShippedV3:
+    return ShippedV3(name=old.name, grams=old.grams)
+
+
+@downcast
+def from_v3(new: ShippedV3) -> ShippedV2:
+    return ShippedV2(name=new.name, grams=new.grams)
+
+
+def test_a_body_has_the_json_names_and_no_nulls() -> None:
+    event = ShippedV3(name="pen", grams=5, stops=(Address(streetName="Elm"),))
+    assert encode(event) == {"name": "pen", "grams": 5, "stops": [{"streetName": "Elm"}]}
+    assert older_versions(event) == [ShippedV2(name="pen", grams=5)]
+
+
+def test_upcasts_chain_and_new_fields_are_ignored() -> None:
+    read = decode(ShippedV3, "shop.shipped.v1", {"name": "pen", "kilos": 2, "added": True})
+    assert read == ShippedV3(name="pen", grams=2000)
+    with pytest.raises(Reject, match="does not fit Shipped: kilos: Field required"):
+        decode(ShippedV3, "shop.shipped.v1", {"name": "pen"})
+
+
+def test_the_description_follows_from_the_annotations() -> None:
+    mesh = Service("shop", Psycopg(), events=sys.modules[__name__])
+
+    @mesh.subscriber(batch=8, backoff=timedelta(seconds=2))
+    def count_parcels(tx: Tx[Stocked], event: ShippedV3) -> None:
+        pass
+
+    mesh.flow("order", entry=Ordered, ends=[Stocked], steps=[Step(Ordered, expect=[Stocked])])
+    described = mesh.describe()
+    events, [subscriber] = {event.pop("type"): event for event in described["events"]}, described["subscribers"]
+    # Version 1 is only upcast from.
+    assert sorted(events) == ["shop.ordered.v1", "shop.shipped.v2", "shop.shipped.v3", "shop.stocked.v1"]
+    schema = events["shop.shipped.v3"].pop("schema")
+    assert (schema["required"], schema["properties"]["grams"]["description"]) == (["name", "grams"], "The weight.")
+    assert events["shop.shipped.v3"] == {
+        "revision": 2,
+        "key": "name",
+        "outcome": ["effect", "end"],
+        "undone_by": "shop.returned",
+        "personal": ["phone", "streetName"],
+    }
+    assert subscriber == {
+        "name": "count-parcels",
+        "event": "shop.shipped.v3",
+        "older_majors": [1, 2],
+        "reads": schema,
+        "publishes": ["shop.stocked.v1"],
+        "mode": "claim",
+        "batch": 8,
+        "backoff": "2000ms",
+    }
+    step = {"after": "shop.ordered", "expect": ["shop.stocked"], "within_seconds": 30, "owner": "shop"}
+    assert described["flows"] == [
+        {"name": "order", "entry": "shop.ordered", "terminal": ["shop.stocked"], "steps": [step]}
+    ]
+
+
+def the_type_checker_refuses(mesh: Service[Never], tx: Tx[Stocked], bare: Tx, call: Call[Stocked]) -> None:
+    """Strict mypy reports an `ignore` that is not needed, so each line is a test of the types."""
+    tx.publish(Ordered(name="pen"))  # type: ignore[arg-type]
+    bare.publish(Stocked(name="pen"))  # type: ignore[arg-type]
+    tx.db.add(1)  # type: ignore[attr-defined]
+    call.db.execute("")  # type: ignore[attr-defined]
+    mesh.subscriber(attempt=1)  # type: ignore[call-arg]
+
+    @Service("shop", AsyncPsycopg()).subscriber()  # type: ignore[arg-type]
+    async def on_another_adapter(tx: Tx, event: Ordered) -> None:
+        pass
+
+
+@pytest.mark.parametrize(
+    ("code", "message"),
+    [
+        ("class A(Event, service='shop'): id: str", "A: add `key=`, with one of its required fields (id)"),
+        ("class A(Event, service='shop', key='di'): id: str", "A: the key 'di' is not one of its required fields"),
+        ("class A(Event, service='shop', key='id'): id: Personal[str]", "A.id is the key"),
+        ("class A(Named, service='Shop'): pass", "A: the service 'Shop' must be"),
+        ("class A(Named, service='shop'): note: str | None", "A.note needs `= None`"),
+        ("@upcast\ndef f(old: Ordered) -> Stocked: pass", "f: annotate its parameter and result with versions of one"),
+        ("@mesh.subscriber\ndef f(tx: Tx, event: Ordered): pass", "write `@mesh.subscriber()`"),
+        ("@mesh.subscriber()\ndef f(tx, event: Ordered): pass", "f: annotate its first parameter with `Tx[A | B]`"),
+        ("@mesh.subscriber()\ndef f(tx: Tx, event): pass", "f: give it one more parameter, annotated with its event"),
+        ("@mesh.subscriber()\ndef f(tx: Tx, event: dict): pass", "f: dict is no event"),
+        ("@mesh.subscriber()\ndef f(tx: Tx, event: Named): pass", "f: Named names no publisher"),
+        ("@mesh.subscriber()\ndef f(tx: Tx, event: 'Later'): pass", "f: name 'Later' is not defined"),
+        ("@mesh.subscriber()\ndef f(tx: Tx, event: Ordered | Stocked): pass", "f can consume only one event"),
+        ("@mesh.subscriber()\ndef f(tx: Generic[Stocked], event: Ordered): pass", "f: import Tx from your adapter"),
+        ("@mesh.subscriber()\nasync def f(tx: Tx, event: Ordered): pass", "f is async, and Psycopg blocks"),
+        ("@mesh.subscriber(publishes=[])\ndef f(tx: Tx, event: Ordered): pass", "there is no option `publishes`"),
+        ("mesh.publisher('a'); mesh.publisher('a')", "shop has two handlers named a"),
+        ("Service('bank', Psycopg()).publisher('a', Ordered)", "cannot publish Ordered, which belongs to shop"),
+        ("@mesh.operation('GET /a')\ndef f(tx: Tx): pass", "'GET /a' is no route of an operation"),
+        ("@mesh.operation('POST /a/{id}')\ndef f(tx: Tx): pass", "f needs the parameter `id`"),
+        ("@mesh.operation('POST /a')\ndef f(tx: Tx, a: int, b: int): pass", "a and b are not in POST /a"),
+        ("@mesh.saga\nclass A(Saga): count: int", "A.count needs a default"),
+        ("@mesh.saga\nclass A(Saga): pass", "A has no step"),
+    ],
+)
+def test_a_wrong_declaration_is_refused_with_its_remedy(code: str, message: str) -> None:
+    names: dict[str, Any] = {**vars(sagamesh), **vars(shop), "Event": Event, "Generic": sagamesh.Tx}
+    with pytest.raises(DeclarationError, match=re.escape(message)):
+        exec(code, names | {"mesh": Service("shop", Psycopg()), "Tx": Tx, "Psycopg": Psycopg})

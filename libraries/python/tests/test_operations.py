@@ -1,0 +1,192 @@
+"""Operations, alone and mounted into FastAPI and Django."""
+
+import asyncio
+import random
+from collections.abc import Iterator
+from datetime import timedelta
+from types import ModuleType
+from typing import Annotated, Any
+
+import pytest
+from django.core.asgi import get_asgi_application
+from django.http import Http404
+from django.test import override_settings
+from django.views.decorators.csrf import csrf_exempt
+from fastapi import Depends, FastAPI, Header, HTTPException
+from pydantic import BaseModel, Field
+
+from sagamesh import DeclarationError, Problem, Reply, Service
+from sagamesh._operations import wait_seconds
+from sagamesh.asgi import application
+from sagamesh.django import Django, urls
+from sagamesh.django import Tx as DjangoTx
+from sagamesh.fastapi import mount
+from sagamesh.psycopg import Psycopg, Tx
+from sagamesh.testing import Bed, StartBed
+from shop import Answer, Expired, Ordered, Stocked, committed, delivery, post, send
+
+
+class Size(BaseModel):
+    count: int = Field(ge=0)
+
+
+class Order(BaseModel):
+    size: Size
+
+
+def shop() -> Service[Any]:
+    mesh = Service("shop", Psycopg())
+
+    def stocked(tx: Tx, name: str) -> Any:
+        row = tx.db.execute("select count from item where name = %s and count > 0", [name]).fetchone()
+        return row and {"count": row[0], "tenant": tx.context["tenant"]}
+
+    @mesh.operation("POST /items/{name}", outcome=stocked, context=lambda request: {"tenant": "acme"})
+    def order(tx: Tx[Ordered | Expired], name: str, order: Order) -> Reply:
+        """Orders an item."""
+        tx.db.execute("insert into item values (%s, %s)", [name, order.size.count])
+        tx.publish(Ordered(name=name))
+        tx.schedule(Expired(name=name), timedelta(minutes=1))
+        errors = {"refused": Problem.conflict("no"), "crash": KeyError("secret"), "teapot": HTTPException(418)}
+        if name in errors:
+            raise errors[name]
+        return Reply.created(f"/items/{name}", {"id": tx.derive_id("item")}).awaiting(name)
+
+    return mesh
+
+
+def order(app: Any, name: str, count: int = 0, **headers: str) -> Answer:
+    lines = {name.replace("_", "-"): value for name, value in headers.items()}
+    return asyncio.run(send(app, f"POST /items/{name}", {"size": {"count": count}}, lines))
+
+
+def test_a_repeated_request_gets_the_first_reply_and_another_body_is_refused(start_bed: StartBed) -> None:
+    bed = start_bed(shop())
+    first, again, other = (
+        bed.request("POST /items/pen", {"size": {"count": count}}, headers={"Idempotency-Key": "k"})
+        for count in (1, 1, 2)
+    )
+    assert (first.status, first.headers["location"], first.published) == (201, "/items/pen", [Ordered(name="pen")])
+    assert first.scheduled == [(Expired(name="pen"), timedelta(minutes=1))]
+    assert (again.body, again.headers["idempotency-replayed"], again.published) == (first.body, "true", [])
+    assert (other.status, other.body["type"]) == (422, "urn:mesh:problem:idempotency-key-reused")
+    assert committed(bed) == (0, 1, 1)
+
+
+def test_a_refused_or_failed_request_changes_nothing(start_bed: StartBed) -> None:
+    bed = start_bed(mesh := shop())
+    answers = [order(application(mesh), name) for name in ("refused", "crash", "two%20words", "pen", "pen")]
+    assert [answer.status for answer in answers] == [409, 500, 422, 201, 409]
+    assert answers[1].headers["content-type"] == "application/problem+json"
+    assert "secret" not in answers[1].text
+    assert committed(bed) == (0, 1, 1)
+
+
+@pytest.mark.parametrize(
+    ("body", "headers", "status", "detail"),
+    [
+        (b'{"size": {"count": -1}}', {}, 422, "size.count: Input should be greater than or equal to 0"),
+        (b"", {}, 422, "body: Input should be an object"),
+        (b'{"size": ', {}, 400, "the body is no JSON"),
+        (b'{"size": NaN}', {}, 400, "the body is no JSON"),
+        (b'"\xff"', {}, 400, "the body is no JSON"),
+        (b"{}", {"content-type": "text/plain"}, 415, "the body must be application/json"),
+        (b" " * 300_000, {}, 413, "the body has more than"),
+    ],
+    ids=lambda value: str(value)[:20],
+)
+def test_a_bad_request_is_told_its_fault(body: bytes, headers: dict[str, str], status: int, detail: str) -> None:
+    answer = post(shop(), "/items/pen", body, headers=headers)
+    assert (answer.status, answer.json["detail"][: len(detail)]) == (status, detail)
+
+
+def test_a_body_with_a_byte_order_mark_is_read(start_bed: StartBed) -> None:
+    start_bed(mesh := shop())
+    assert post(mesh, "/items/pen", b'\xef\xbb\xbf{"size":\r\n{"count": 1}}\r\n').status == 201
+
+
+def test_a_client_waits_for_the_outcome_or_gets_the_reply_in_time(start_bed: StartBed) -> None:
+    bed = start_bed(mesh := shop())
+    late = order(application(mesh), "pen", prefer="wait=1", idempotency_key="k")
+    assert (late.status, "preference-applied" in late.headers) == (201, False)
+    bed.sql("update item set count = 3")
+    again = order(application(mesh), "pen", prefer="wait=30", idempotency_key="k")
+    assert (again.status, again.json) == (200, {"count": 3, "tenant": "acme"})
+    assert again.headers["preference-applied"] == "wait=30"
+
+
+def test_the_first_wait_counts_and_quoted_text_neither_hides_nor_supplies_one() -> None:
+    assert {wait_seconds(it) for it in ["wait=5", 'respond-async, WAIT = "5"; x=1', "wait=5, wait=9"]} == {5}
+    assert {wait_seconds(it) for it in ["", "wait", "wait=-1", "wait=1.5", "await=5", "x; wait=5"]} == {0}
+    assert wait_seconds("wait=" + "9" * 5000) == 60
+    chance = random.Random(1)
+    for wait in range(1, 300):
+        text = "".join(chance.choices([",", ";", "wait=7", '\\"', "\\\\", " "], k=chance.randrange(9)))
+        assert wait_seconds(f'note="{text}", wait={wait}') == min(wait, 60)
+
+
+def test_fastapi_authenticates_and_documents_operations_and_lets_the_sidecar_pass(start_bed: StartBed) -> None:
+    def authenticate(authorization: Annotated[str, Header()] = "") -> None:
+        if authorization != "Bearer ada":
+            raise HTTPException(401)
+
+    bed, app = start_bed(mesh := shop()), FastAPI(dependencies=[Depends(authenticate)])
+
+    @mesh.subscriber()
+    def stock(tx: Tx, event: Ordered) -> None:
+        pass
+
+    mount(app, mesh)
+    assert order(app, "pen").status == 401
+    assert order(app, "teapot", authorization="Bearer ada").status == 418
+    assert order(app, "pen", authorization="Bearer ada").status == 201
+    assert asyncio.run(send(app, "POST /mesh/subscribers/stock", delivery(bed, "stock", "pen"))).status == 204
+    assert committed(bed) == (1, 1, 1)
+
+    assert list(app.openapi()["paths"]) == ["/items/{name}"]
+    documented = app.openapi()["paths"]["/items/{name}"]["post"]
+    body = documented["requestBody"]["content"]["application/json"]["schema"]
+    assert (documented["description"], body["properties"]["size"]["required"]) == ("Orders an item.", ["count"])
+
+    with pytest.raises(DeclarationError, match="mount shop after its operations"):
+
+        @mesh.operation("POST /late")
+        def late(tx: Tx) -> None:
+            pass
+
+
+@pytest.fixture
+def django_shop(start_bed: StartBed) -> Iterator[tuple[Service[Any], Bed, list[Any]]]:
+    mesh, urlconf = Service("shop", Django()), ModuleType("urls")
+    patterns = urlconf.__dict__["urlpatterns"] = []
+
+    @mesh.operation("POST /items/{name}")
+    def order(tx: DjangoTx[Ordered], name: str) -> None:
+        tx.publish(Ordered(name=name))
+        if name == "unknown":
+            raise Http404
+
+    @mesh.subscriber()
+    def stock(tx: DjangoTx[Stocked], event: Ordered) -> None:
+        tx.publish(Stocked(name=event.name))
+
+    with override_settings(ROOT_URLCONF=urlconf):
+        yield mesh, start_bed(mesh), patterns
+
+
+def test_django_asks_clients_for_a_csrf_token_and_not_the_sidecar(django_shop: tuple[Any, Bed, list[Any]]) -> None:
+    mesh, bed, patterns = django_shop
+    patterns += urls(mesh)
+    app = get_asgi_application()
+    assert order(app, "pen").status == 403
+    assert asyncio.run(send(app, "POST /mesh/subscribers/stock", delivery(bed, "stock", "pen"))).status == 204
+    assert committed(bed) == (1, 0, 1)
+
+
+def test_django_answers_its_own_errors_after_the_rollback(django_shop: tuple[Any, Bed, list[Any]]) -> None:
+    mesh, bed, patterns = django_shop
+    patterns += urls(mesh, decorators=[csrf_exempt])
+    app = get_asgi_application()
+    assert [order(app, name).status for name in ("unknown", "pen")] == [404, 204]
+    assert asyncio.run(send(app, "GET /items/pen")).headers["allow"] == "POST"
+    assert committed(bed) == (0, 0, 1)
