@@ -29,13 +29,14 @@ const SHOWN: [(&str, &str); 12] = [
 ];
 
 /// Errors that are not on the page, each with where or why it is reported instead.
-const ELSEWHERE: [(&str, &str, &str); 30] = [
+const ELSEWHERE: [(&str, &str, &str); 31] = [
     ("crates/mesh/src/handler/remote.rs", "ClosedConnection", "the cause of a failed attempt behind the sidecar"),
     ("crates/mesh/src/handler/failure.rs", "Postponed", "the detail of a parked delivery"),
     ("crates/mesh/src/handler/saga/codec.rs", "StateError", "the detail of a dead letter; see the guide to sagas"),
     ("crates/mesh/src/outbox/held.rs", "Diverged", "the detail of a dead letter `diverged`"),
     ("crates/mesh/src/recovery/redo.rs", "Unrepeatable", "part of the detail of a dead letter `diverged`"),
-    ("crates/mesh/src/delivery/remote/mod.rs", "ProgramCommits", "part of the detail of a dead letter `diverged`"),
+    ("crates/mesh/src/handler/saga/remote.rs", "StateChanged", "transient: the step is asked again"),
+    ("crates/mesh/src/delivery/remote/event.rs", "ProgramCommits", "part of the detail of a dead letter `diverged`"),
     ("crates/mesh/src/recovery/mod.rs", "RecoveryError", "transient"),
     ("crates/mesh/src/nats/acks.rs", "AckConnectionError", "a cause, documented with the pull that it prevents"),
     ("crates/mesh/src/base/errors.rs", "Refused", "carries the text of another error"),

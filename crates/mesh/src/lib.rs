@@ -157,6 +157,11 @@ pub mod dependencies {
 /// Support for `meshctl relay`, which delivers to programs in other languages. Not part of the API.
 #[doc(hidden)]
 pub mod remote {
+    #[cfg(feature = "cron")]
+    pub use crate::handler::cron::check_schedule;
+    #[cfg(feature = "cron")]
+    pub use crate::handler::remote::library::RemoteCron;
+    pub use crate::handler::remote::library::{Answer, Library, Program, RemoteOperation, Role};
     pub use crate::handler::remote::{
         ClosedConnection, Mode, Post, RemoteSubscriber, RepliedEvent, ReplyEvent, Transport,
     };

@@ -9,6 +9,7 @@ use super::{Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming};
 use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::handler::failure::Failure;
+use crate::handler::saga::remote::StateChanged;
 
 /// The number of tries after a conflict over the same rows, before the attempt counts as failed.
 const CONFLICT_TRIES: u32 = 5;
@@ -29,7 +30,7 @@ pub(super) async fn execute<I: Inbox>(
         let ended = guarded(delivery, subscriber, incoming, attempt, letter).await;
         tries += 1;
         match ended {
-            Ended::Failed(Failure::Conflict(_)) if tries < CONFLICT_TRIES => {
+            Ended::Failed(Failure::Conflict(error)) if tries < CONFLICT_TRIES || error.is::<StateChanged>() => {
                 let pause = jittered(CONFLICT_BACKOFF.delay(tries), &*delivery.context.clock);
                 tokio::time::sleep(pause).await;
             }

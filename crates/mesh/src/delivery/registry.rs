@@ -5,6 +5,7 @@ use std::sync::Arc;
 use contracts::Publishes;
 use envelope::{DecodeError, Event, EventType, Lift, decode_peeked};
 use futures_util::future::BoxFuture;
+use sqlx::PgPool;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
@@ -15,6 +16,8 @@ use crate::handler::failure::Failure;
 use crate::handler::fairness::Fairness;
 use crate::handler::rate::Rate;
 use crate::handler::remote::RemoteSubscriber;
+use crate::handler::remote::library::Endpoint;
+use crate::handler::saga::remote::Turn;
 use crate::handler::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber, no_reset_hook};
 use crate::handler::tx::Tx;
 
@@ -51,6 +54,21 @@ pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
         None
     }
 
+    /// Whether its requests may have an effect that no rollback undoes. Those to a library's claims and steps have none.
+    fn calls_outside(&self) -> bool {
+        self.call_permits().is_some()
+    }
+
+    /// The events that it may publish, if it declares them.
+    fn published_names(&self) -> Option<Vec<String>> {
+        self.declaration().publishes.names()
+    }
+
+    /// Present if a library claims its deliveries.
+    fn library_claims(&self) -> Option<LibraryClaims<'_>> {
+        None
+    }
+
     fn rate_limit(&self) -> Option<Rate> {
         None
     }
@@ -73,7 +91,7 @@ pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
         Box::pin(async { Err(no_reset_hook()) })
     }
 
-    /// Whether another program claims its deliveries.
+    /// Whether a program without a library claims its deliveries.
     fn claims_remotely(&self) -> bool {
         false
     }
@@ -85,6 +103,12 @@ pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
 
     /// Checks that the handler's dependencies are available.
     fn probe(&self) -> BoxFuture<'_, Result<(), Outage>>;
+}
+
+/// Where a library takes a subscriber's deliveries, and how many in one request.
+pub(crate) struct LibraryClaims<'a> {
+    pub(crate) endpoint: &'a Endpoint,
+    pub(crate) batch: usize,
 }
 
 /// The name and the events of a subscriber of any kind.
@@ -176,6 +200,11 @@ pub(crate) trait Prepared<Context = Tx>: Send {
     fn remote_claim(&self) -> Option<Arc<dyn RemoteClaim>> {
         None
     }
+
+    /// The request to a saga's step in another program, which precedes the transaction. The turn is held until that has ended.
+    fn ask_step<'a>(&'a mut self, _: &'a PgPool, _service: &'a str) -> Option<BoxFuture<'a, Option<Turn>>> {
+        None
+    }
 }
 
 /// A delivery to a program that calls `mesh.claim`.
@@ -183,7 +212,27 @@ pub(crate) trait RemoteClaim: Send + Sync {
     fn subscriber(&self) -> &RemoteSubscriber;
 
     /// Sends the event, with its idempotency key and the argument for `mesh.claim`.
-    fn post<'a>(&'a self, key: Uuid, ticket: &'a str, is_resend: bool) -> BoxFuture<'a, Result<(), Failure>>;
+    fn post<'a>(&'a self, key: Uuid, ticket: &'a str, sending: Sending) -> BoxFuture<'a, Result<(), Failure>>;
+
+    /// The event as [`post`](Self::post) sends it.
+    fn cloud_event(&self, ticket: &str) -> serde_json::Result<String>;
+
+    /// Whether a library owns the transaction, so that the claim cannot commit without the work.
+    fn is_of_library(&self) -> bool {
+        false
+    }
+}
+
+/// The circumstances of a [`RemoteClaim::post`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sending {
+    /// A first attempt, which may share a request.
+    First,
+    Alone,
+    /// It follows a closed connection in the same attempt.
+    Resend,
+    /// The database has lost the delivery.
+    Redo,
 }
 
 /// The call that precedes a handler's transaction.

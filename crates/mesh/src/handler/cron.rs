@@ -6,15 +6,20 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use envelope::{Event, Timestamp, ids};
+use anyhow::anyhow;
+use envelope::{Event, EventType, Timestamp, ids};
 use sqlx::PgPool;
 use time::OffsetDateTime;
 use uuid::{Builder, Uuid};
 
 use super::failure::Failure;
 use super::mesh::Mesh;
+use super::remote::effects::{Allowed, Answered, Effect};
+use super::remote::library::{Endpoint, JSON, Program, RemoteCron};
+use super::subscriber::Policy;
 use super::timer::{self, Progress};
 use super::tx::Tx;
+use super::tx::untyped::UntypedEvent;
 use crate::base::context::ServiceContext;
 use crate::outbox::PublishError;
 use schedule::Schedule;
@@ -29,8 +34,28 @@ pub(crate) struct Cron {
     name: &'static str,
     /// The builder cannot fail, so an error waits here for [`validate`].
     schedule: Result<Schedule, String>,
-    major: u16,
-    publish: Box<Publish>,
+    source: Source,
+}
+
+/// What makes a run's events.
+enum Source {
+    Typed {
+        major: u16,
+        publish: Box<Publish>,
+    },
+    /// A program, which every replica may ask. Only one answer is committed.
+    Remote {
+        endpoint: Endpoint,
+        publishes: Vec<EventType>,
+    },
+}
+
+/// Checks a cron pattern and its time zone.
+///
+/// # Errors
+/// What is wrong with either.
+pub fn check_schedule(pattern: &str, time_zone: &str) -> Result<(), String> {
+    Schedule::parse(pattern, time_zone).map(drop)
 }
 
 impl Cron {
@@ -41,7 +66,15 @@ impl Cron {
         event: impl Fn(Timestamp) -> E + Send + Sync + 'static,
     ) -> Self {
         let publish = Box::new(move |tx: &mut Tx, due| tx.publish_due(&event(due), due));
-        Self { name, schedule: Schedule::parse(pattern, time_zone), major: E::MAJOR, publish }
+        Self { name, schedule: Schedule::parse(pattern, time_zone), source: Source::Typed { major: E::MAJOR, publish } }
+    }
+
+    pub(crate) fn remote(
+        program: &Arc<dyn Program>,
+        RemoteCron { name, schedule, time_zone, publishes }: RemoteCron,
+    ) -> Self {
+        let endpoint = Endpoint::new(program, "crons", name, Policy::DEFAULT.timeout);
+        Self { name, schedule: Schedule::parse(&schedule, &time_zone), source: Source::Remote { endpoint, publishes } }
     }
 
     /// Ticks until the process stops.
@@ -74,6 +107,12 @@ impl Cron {
         }
         let run = schedule.latest(row.now)?;
         let id = self.run_id(context, run.into());
+        let is_due = row.next_at.is_some_and(|stored| stored <= run);
+        let answered = if is_due { self.ask(id, run.into()).await? } else { Vec::new() };
+        let major = match &self.source {
+            Source::Typed { major, .. } => *major,
+            Source::Remote { .. } => answered.first().map_or(1, |event| event.newest.event_type.major),
+        };
         let Some(mut tx) = timer::begin_tick(pool, context, self.name, id).await? else { return Ok(next) };
         // A rollback of the database brings an old row back, and the recovery records the runs since then as sent.
         let claim = sqlx::query_scalar!(
@@ -86,14 +125,29 @@ impl Cron {
             next,
             row.now,
             row.next_at,
-            ids::of_major(id, self.major),
+            ids::of_major(id, major),
         );
         let is_ours = claim.fetch_optional(&mut *tx).await? == Some(true);
-        if is_ours && row.next_at.is_some_and(|stored| stored <= run) {
-            (self.publish)(&mut tx, run.into())?;
+        match &self.source {
+            _ if !(is_ours && is_due) => {}
+            Source::Typed { publish, .. } => publish(&mut tx, run.into())?,
+            Source::Remote { .. } => answered.into_iter().try_for_each(|it| tx.publish_untyped_due(it, run.into()))?,
         }
         tx.commit().await?;
         Ok(next)
+    }
+
+    /// Asks a program for the events of a run, before the transaction begins.
+    async fn ask(&self, id: Uuid, due: Timestamp) -> Result<Vec<UntypedEvent>, Failure> {
+        let Source::Remote { endpoint, publishes } = &self.source else { return Ok(Vec::new()) };
+        let answered: Answered =
+            endpoint.post(JSON, id, serde_json::json!({ "due": due }).to_string(), None).await?.json()?;
+        let effects = Allowed { publishes, program: &*endpoint.program }.check(&answered.effects)?;
+        let published = |effect| match effect {
+            Effect::Publish(event) => Ok(event),
+            _ => Err(Failure::Reject(anyhow!("a cron schedule can only publish"))),
+        };
+        effects.into_iter().map(published).collect()
     }
 
     fn schedule(&self) -> Result<&Schedule, CronError> {

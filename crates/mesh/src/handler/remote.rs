@@ -1,5 +1,8 @@
 //! Subscribers whose handler is another program. `meshctl relay` declares them, and supplies the transport.
 
+pub(crate) mod effects;
+pub(crate) mod library;
+
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 

@@ -19,6 +19,7 @@ mod path;
 mod problem;
 mod query;
 pub(crate) mod record;
+pub(crate) mod remote;
 mod reply;
 mod rerun;
 mod route;

@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::extract::{MatchedPath, RawPathParams, Request};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
+use envelope::FlowContext;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -35,6 +36,24 @@ impl Record {
             route: format!("{} {pattern}", parts.method),
             path: path.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
             body: if body.is_empty() { None } else { Some(serde_json::from_slice(body)?) },
+        })
+    }
+
+    /// The body of the request that makes a library run it again.
+    pub(super) fn to_rerun(&self, context: &FlowContext, rerun: Uuid) -> serde_json::Result<String> {
+        #[derive(Serialize)]
+        struct Rerun<'a> {
+            path: &'a BTreeMap<String, String>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            body: Option<&'a RawValue>,
+            context: BTreeMap<&'a str, &'a str>,
+            rerun: Uuid,
+        }
+        serde_json::to_string(&Rerun {
+            path: &self.path,
+            body: self.body.as_deref(),
+            context: context.iter().collect(),
+            rerun,
         })
     }
 

@@ -7,6 +7,7 @@ use anyhow::anyhow;
 use envelope::{RawMessage, Timestamp, ids, peek};
 use futures_util::future::BoxFuture;
 use replay::StoredEvent;
+use sqlx::PgPool;
 use uuid::Uuid;
 
 use super::RecoveryError;
@@ -22,6 +23,7 @@ use crate::delivery::{
 };
 use crate::handler::failure::Failure;
 use crate::handler::replayable::{ErasedReplay, Redo};
+use crate::handler::saga::remote::Turn;
 use crate::handler::subscriber::Handled;
 use crate::handler::tx::{Database, ROUTE_PROBED, Tx};
 use crate::nats::stream::{Stream, StreamError};
@@ -155,10 +157,23 @@ impl Redoer<'_> {
         let recorded = incoming.unscoped_id().filter(is_seed).and_then(|id| incoming.recorded_as(id));
         let incoming = recorded.map_or(incoming, Arc::new);
         let execution = Execution { name: subscriber.name(), incoming, attempt: 2, letter: letter.map(Letter::alone) };
+        let database = self.database.clone();
         isolated("it", timeout, async move {
-            match subscriber.prepare(&execution.incoming, execution.attempt) {
-                Ok(handler) => inbox.run(execution, Box::new(Compared { handler, events, fence })).await,
-                Err(error) => Ended::Undecodable(error),
+            let handler = match subscriber.prepare(&execution.incoming, execution.attempt) {
+                Ok(handler) => handler,
+                Err(error) => return Ended::Undecodable(error),
+            };
+            let Some(remote) = handler.remote_claim().filter(|remote| remote.is_of_library()) else {
+                return inbox.run(execution, Box::new(Compared { handler, events, fence })).await;
+            };
+            match inbox.redo_in_library(execution, handler, &*remote, &events).await {
+                Ended::Settled(Verdict::Handled) => {
+                    let recorded = inbox.context.links.bound(record_apart(&database, &inbox.context, &fence, &events));
+                    recorded
+                        .await
+                        .map_or_else(|it| Ended::Outage(it.to_string()), |()| Ended::Settled(Verdict::Handled))
+                }
+                ended => ended,
             }
         })
         .await
@@ -253,6 +268,10 @@ impl Prepared for Compared {
     fn outside_call(&mut self) -> Option<&mut dyn PreparedCall> {
         self.handler.outside_call()
     }
+
+    fn ask_step<'a>(&'a mut self, pool: &'a PgPool, service: &'a str) -> Option<BoxFuture<'a, Option<Turn>>> {
+        self.handler.ask_step(pool, service)
+    }
 }
 
 async fn compare(tx: &mut Tx, fence: &Fence, events: &[StoredEvent]) -> Result<(), Failure> {
@@ -269,6 +288,25 @@ async fn record(tx: &mut Tx, fence: &Fence, events: &[StoredEvent]) -> Result<()
         sent::record(tx, fence, event).await?;
     }
     Ok(())
+}
+
+/// Records as sent the events that a library has committed again, which takes them out of the outbox. After a crash before this,
+/// the relay publishes them a second time, as duplicates.
+async fn record_apart(
+    database: &Database,
+    context: &Arc<ServiceContext>,
+    fence: &Fence,
+    events: &[StoredEvent],
+) -> Result<(), Failure> {
+    let Some(first) = events.first() else { return Ok(()) };
+    let mut tx = Tx::begin_redo(database, context, first).await?;
+    let recorded = record(&mut tx, fence, events).await;
+    if recorded.is_ok() {
+        tx.commit().await?;
+    } else {
+        tx.rollback().await?;
+    }
+    recorded
 }
 
 /// Classifies an execution. An outage is the outer error and ends the iteration. The inner error completes the phrase "now it".

@@ -238,7 +238,7 @@ impl Surveyor<'_> {
             return message.metadata().ok().map(|_| (EXTERNAL, false)).into_iter().collect();
         }
         let subscribers = message.subject_type().map(|read| self.registry.subscribed(&read)).unwrap_or_default();
-        subscribers.iter().map(|subscriber| (subscriber.name(), subscriber.call_permits().is_some())).collect()
+        subscribers.iter().map(|subscriber| (subscriber.name(), subscriber.calls_outside())).collect()
     }
 }
 

@@ -21,6 +21,7 @@ use crate::base::lifecycle::Lifecycle;
 use crate::base::metrics;
 use crate::handler::mesh::Mesh;
 use crate::handler::remote::RemoteSubscriber;
+use crate::handler::remote::library::Library;
 use crate::handler::tx::publisher::Publisher;
 use crate::http;
 use crate::postgres::{pools, schema};
@@ -156,6 +157,20 @@ impl Service {
         subscribers: Option<Vec<RemoteSubscriber>>,
         events: Option<serde_json::Value>,
     ) -> BoxFuture<'static, ExitCode> {
+        Self::library_sidecar_main(name, build, arguments, subscribers, events, None)
+    }
+
+    /// Like [`Service::declared_sidecar_main`], with what the program's `library` declares besides.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn library_sidecar_main(
+        name: &'static str,
+        build: &'static str,
+        arguments: Vec<OsString>,
+        subscribers: Option<Vec<RemoteSubscriber>>,
+        events: Option<serde_json::Value>,
+        library: Option<Library>,
+    ) -> BoxFuture<'static, ExitCode> {
         Box::pin(async move {
             let mut migrations = Migrator::DEFAULT;
             // The relay must ignore the program's own migration history, which may have the default name.
@@ -166,6 +181,7 @@ impl Service {
                 Some(subscribers) => subscribers.into_iter().fold(service, Self::subscribe_remote),
                 None => service.with_external_consumer(),
             };
+            let service = library.into_iter().fold(service, Self::with_library);
             match cli::parse_arguments(name, build, [name.into()].into_iter().chain(arguments)) {
                 Ok(invocation) => startup::invoke(service, invocation).await,
                 Err(code) => code,

@@ -26,6 +26,7 @@ use crate::handler::replayable::{ErasedReplay, Replay};
 use crate::handler::saga::outline::SagaOutline;
 use crate::handler::subscriber::{BatchSubscriber, Subscriber};
 use crate::handler::timer::{self, Timer};
+use crate::http::remote::RemoteOperations;
 use crate::http::{self, Operation};
 use crate::store::postgres::SqlInbox;
 
@@ -73,6 +74,7 @@ pub struct Service {
     pub(super) only_publishing: Vec<&'static str>,
     timer_names: Vec<&'static str>,
     pub(super) has_external_consumer: bool,
+    pub(super) remote_operations: Option<RemoteOperations>,
 }
 
 impl Service {
@@ -102,6 +104,7 @@ impl Service {
             only_publishing: Vec::new(),
             timer_names: Vec::new(),
             has_external_consumer: false,
+            remote_operations: None,
         }
     }
 
@@ -177,11 +180,16 @@ impl Service {
         time_zone: &str,
         event: impl Fn(envelope::Timestamp) -> E + Send + Sync + 'static,
     ) -> Self {
-        let cron = Arc::new(Cron::new(name, pattern, time_zone, event));
         self.declared.actions.push((name, publishes![E]));
+        self.add_cron(Cron::new(name, pattern, time_zone, event));
+        self
+    }
+
+    #[cfg(feature = "cron")]
+    pub(super) fn add_cron(&mut self, cron: Cron) {
+        let cron = Arc::new(cron);
         self.crons.push(Arc::clone(&cron));
         self.timers.push(Box::new(|mesh: &Mesh| cron.start(mesh)));
-        self
     }
 
     /// Serves `operation` on `POST path`, and declares the events that it publishes.
@@ -273,6 +281,7 @@ impl Service {
         replayer.timers = self.timer_names.iter().map(ToString::to_string).collect();
         if in_sandbox {
             replayer.routes = self.routes.clone().with_state(mesh.clone());
+            replayer.remote.clone_from(&self.remote_operations);
         }
         replayer
     }

@@ -2,6 +2,7 @@
 
 mod declared;
 mod events;
+mod library;
 mod reply;
 mod settings;
 mod signature;
@@ -47,10 +48,10 @@ pub async fn run_if_asked() -> Option<ExitCode> {
         )))));
     }
     let variable = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
-    Some(match settings::subscribers(&name, variable).and_then(|all| declared::enforce(&name, all, variable)) {
-        Ok((subscribers, events)) => {
+    Some(match settings::read(&name, variable) {
+        Ok(settings::Sidecar { subscribers, events, library }) => {
             let (name, build) = (name.leak(), env!("CARGO_PKG_VERSION"));
-            mesh::Service::declared_sidecar_main(name, build, arguments.collect(), subscribers, events).await
+            mesh::Service::library_sidecar_main(name, build, arguments.collect(), subscribers, events, library).await
         }
         Err(error) => exit_code(Err(error)),
     })

@@ -1,5 +1,7 @@
 //! Parses and validates `subscribers.toml`, in which a program in another language declares what it consumes and publishes.
 
+mod library;
+
 use std::collections::BTreeMap;
 use std::num::{NonZeroU16, NonZeroU32};
 use std::path::{Path, PathBuf};
@@ -18,6 +20,9 @@ use toml::Spanned;
 use super::file::{Located, parse_toml};
 use crate::base::json::read_bytes;
 use crate::base::outcome::Failure;
+use library::{CronTable, OperationTable, SagaTable};
+
+pub(crate) use library::{Cron, Operation, PROTOCOL, Saga, Step};
 
 /// The path of the file, for the sidecar.
 pub(crate) const FILE_VARIABLE: &str = "MESH_SUBSCRIBERS";
@@ -33,9 +38,15 @@ const DURATION_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// The declarations of one service.
 #[derive(Debug)]
 pub(crate) struct Subscribers {
+    /// Whether the program speaks the libraries' protocol, as `protocol` says.
+    pub(crate) has_library: bool,
+    /// The steps of sagas are among them.
     pub(crate) subscribers: Vec<Subscriber>,
-    /// The events that the program publishes outside a delivery, by the `emitter` that it passes to `mesh.publish`.
+    /// The events that the program publishes outside a delivery, by emitter. Operations and cron schedules are among them.
     pub(crate) publishers: BTreeMap<String, Vec<EventType>>,
+    pub(crate) sagas: Vec<Saga>,
+    pub(crate) operations: Vec<Operation>,
+    pub(crate) crons: Vec<Cron>,
     pub(crate) flows: Vec<Flow>,
     /// Schemas by event type, which `sync` appends for a sidecar that has no [`SCHEMAS`] beside its file.
     pub(crate) schemas: BTreeMap<EventType, Value>,
@@ -55,6 +66,13 @@ pub(crate) struct Subscriber {
     pub(crate) policy: Policy,
     pub(crate) concurrency: NonZeroU16,
     pub(crate) fairness: Option<Fairness>,
+    /// The most deliveries in one request.
+    pub(crate) batch: NonZeroU16,
+    pub(crate) read_model: Option<String>,
+    /// Whether it has a reset hook, for a rebuild.
+    pub(crate) resets: bool,
+    /// Present if it is a step of a saga.
+    pub(crate) step: Option<Step>,
 }
 
 /// Where a subscriber's events are posted.
@@ -68,8 +86,15 @@ pub(crate) enum Address {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
+    protocol: Option<Spanned<u32>>,
     #[serde(default)]
     subscribers: BTreeMap<Spanned<String>, Table>,
+    #[serde(default)]
+    sagas: BTreeMap<Spanned<String>, SagaTable>,
+    #[serde(default)]
+    operations: BTreeMap<Spanned<String>, OperationTable>,
+    #[serde(default)]
+    crons: BTreeMap<Spanned<String>, CronTable>,
     #[serde(default)]
     publishers: BTreeMap<Spanned<String>, Vec<Spanned<String>>>,
     #[serde(default)]
@@ -82,7 +107,8 @@ struct File {
 #[serde(deny_unknown_fields)]
 struct Table {
     event: Spanned<String>,
-    url: Spanned<String>,
+    /// A step has none.
+    url: Option<Spanned<String>>,
     #[serde(default)]
     publishes: Vec<Spanned<String>>,
     #[serde(default)]
@@ -99,6 +125,11 @@ struct Table {
     at_most_per_key: Option<u32>,
     #[serde(default)]
     recurring: bool,
+    batch: Option<Spanned<NonZeroU16>>,
+    read_model: Option<Spanned<String>>,
+    reset: Option<Spanned<bool>>,
+    /// Only a step has one.
+    key: Option<Spanned<String>>,
 }
 
 impl Subscribers {
@@ -113,26 +144,43 @@ impl Subscribers {
     }
 
     fn checked(file: File, text: &str, service: &str) -> Result<Self, Located> {
+        let has_library = library::check(&file)?;
+        let subscribers = subscribers(&file, service)?;
+        let of_operations = file.operations.iter().map(|(key, table)| (key, &table.publishes));
+        let of_crons = file.crons.iter().map(|(key, table)| (key, &table.publishes));
         let mut publishers = BTreeMap::new();
-        for (emitter, events) in &file.publishers {
-            if file.subscribers.contains_key(emitter) {
+        for (emitter, events) in file.publishers.iter().chain(of_operations).chain(of_crons) {
+            if subscribers.iter().any(|subscriber| subscriber.name == *emitter.get_ref()) {
                 return Err((emitter.span(), "a subscriber has this name too: rename the publisher".to_owned()));
             }
-            publishers.insert(name(emitter)?, own_events(events, service)?);
-        }
-        let mut subscribers: Vec<Subscriber> = Vec::new();
-        for (key, table) in &file.subscribers {
-            let new = subscriber(name(key)?, table, service)?;
-            // They share one consumer, so each receives every version that either asks for.
-            let differs = |old: &&Subscriber| (&old.event, &old.older_majors) != (&new.event, &new.older_majors);
-            if let Some(old) = subscribers.iter().filter(|old| old.event.same_event(&new.event)).find(differs) {
-                let problem = format!("{} reads other major versions of this event: give both the same", old.name);
-                return Err((table.event.span(), problem));
+            if publishers.insert(name(emitter)?, own_events(events, service)?).is_some() {
+                let problem = "another publisher, operation or cron schedule has this name too: rename one";
+                return Err((emitter.span(), problem.to_owned()));
             }
-            subscribers.push(new);
         }
-        let schemas = file.schemas.iter().map(schema).collect::<Result<_, _>>()?;
-        Ok(Self { subscribers, publishers, flows: file.flows, schemas, text: text.replace("\r\n", "\n") })
+        Ok(Self {
+            has_library,
+            subscribers,
+            publishers,
+            sagas: file.sagas.iter().map(library::saga).collect::<Result<_, _>>()?,
+            operations: file.operations.iter().map(library::operation).collect::<Result<_, _>>()?,
+            crons: file.crons.iter().map(library::cron).collect::<Result<_, _>>()?,
+            schemas: file.schemas.iter().map(schema).collect::<Result<_, _>>()?,
+            flows: file.flows,
+            text: text.replace("\r\n", "\n"),
+        })
+    }
+
+    /// Whether the library serves this subscriber, and not a route of the program's own.
+    pub(crate) fn is_of_library(&self, subscriber: &Subscriber) -> bool {
+        let has_path = subscriber.address == Address::Path(library::subscriber_path(&subscriber.name));
+        self.has_library && (has_path || subscriber.step.is_some())
+    }
+
+    /// The personal fields of saga states and of requests.
+    pub(crate) fn personal(&self) -> impl Iterator<Item = &String> {
+        let of_sagas = self.sagas.iter().flat_map(|saga| &saga.personal);
+        of_sagas.chain(self.operations.iter().flat_map(|operation| &operation.personal))
     }
 
     /// Each event that the service may publish, with the subscribers and publishers that declare it.
@@ -158,7 +206,40 @@ fn schema((name, text): (&Spanned<String>, &Spanned<String>)) -> Result<(EventTy
     Ok((event_type(name)?, schema.map_err(|error| (text.span(), format!("this schema is not JSON: {error}")))?))
 }
 
-fn subscriber(name: String, table: &Table, service: &str) -> Result<Subscriber, Located> {
+/// The subscribers, and then the steps of each saga.
+fn subscribers(file: &File, service: &str) -> Result<Vec<Subscriber>, Located> {
+    let plain = file.subscribers.iter().map(|(key, table)| (key, table, None));
+    let steps =
+        file.sagas.iter().flat_map(|(saga, it)| it.steps.iter().map(move |(key, table)| (key, table, Some(saga))));
+    let mut subscribers: Vec<Subscriber> = Vec::new();
+    for (key, table, saga) in plain.chain(steps) {
+        let new = match saga {
+            Some(saga) => library::step(saga.get_ref(), key, table, service)?,
+            None => plain_subscriber(key, table, service)?,
+        };
+        if subscribers.iter().any(|old| old.name == new.name) {
+            return Err((key.span(), "a subscriber or another step has this name too: rename one".to_owned()));
+        }
+        // They share one consumer, so each receives every version that either asks for.
+        let differs = |old: &&Subscriber| (&old.event, &old.older_majors) != (&new.event, &new.older_majors);
+        if let Some(old) = subscribers.iter().filter(|old| old.event.same_event(&new.event)).find(differs) {
+            let problem = format!("{} reads other major versions of this event: give both the same", old.name);
+            return Err((table.event.span(), problem));
+        }
+        subscribers.push(new);
+    }
+    Ok(subscribers)
+}
+
+fn plain_subscriber(key: &Spanned<String>, table: &Table, service: &str) -> Result<Subscriber, Located> {
+    if let Some(field) = &table.key {
+        return Err((field.span(), "only a step of a saga has a `key`: remove it".to_owned()));
+    }
+    let url = table.url.as_ref().ok_or_else(|| (key.span(), "missing field `url`".to_owned()))?;
+    subscriber(name(key)?, address(url.get_ref()).map_err(|problem| (url.span(), problem))?, table, service)
+}
+
+fn subscriber(name: String, address: Address, table: &Table, service: &str) -> Result<Subscriber, Located> {
     let (event, default) = (event_type(&table.event)?, Policy::default());
     if let Some(major) = table.older_majors.iter().find(|major| !(1..event.major).contains(major.get_ref())) {
         return Err((major.span(), format!("{} is no older major version of {event}", major.get_ref())));
@@ -172,7 +253,7 @@ fn subscriber(name: String, table: &Table, service: &str) -> Result<Subscriber, 
         name,
         event,
         older_majors,
-        address: address(table.url.get_ref()).map_err(|problem| (table.url.span(), problem))?,
+        address,
         publishes: own_events(&table.publishes, service)?,
         at_most_per_key: table.at_most_per_key.or(table.recurring.then_some(Reaction::RECURRING)),
         mode: table.mode,
@@ -183,6 +264,10 @@ fn subscriber(name: String, table: &Table, service: &str) -> Result<Subscriber, 
         },
         concurrency: table.concurrency.unwrap_or(NonZeroU16::MIN.saturating_add(15)),
         fairness: fairness(table)?,
+        batch: table.batch.as_ref().map_or(NonZeroU16::MIN, |batch| *batch.get_ref()),
+        read_model: table.read_model.as_ref().map(self::name).transpose()?,
+        resets: table.reset.as_ref().is_some_and(|reset| *reset.get_ref()),
+        step: None,
     })
 }
 

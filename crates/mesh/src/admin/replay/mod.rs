@@ -25,6 +25,7 @@ use crate::base::context::ServiceContext;
 use crate::delivery::{Delivery, ErasedSubscriber, HeldMessages, Incoming, Next, Registry, RetryCause, Verdict};
 use crate::handler::replayable::Redo;
 use crate::handler::tx::Tx;
+use crate::http::remote::RemoteOperations;
 use crate::http::{Problem, Rerun};
 use crate::outbox::schedule::firing;
 use crate::store::Records;
@@ -47,6 +48,8 @@ pub(crate) struct Replayer<I: Records> {
     pub(crate) timers: Vec<String>,
     /// The routes to which recorded requests are sent again.
     pub(crate) routes: Router,
+    /// The program that gets them instead, if this is its sidecar.
+    pub(crate) remote: Option<RemoteOperations>,
     /// Replay steps are accepted only in a sandbox.
     pub(crate) in_sandbox: bool,
 }
@@ -67,7 +70,15 @@ impl<I: Records> Replayer<I> {
         // A sandbox neither waits for a newer build nor parks retries.
         let mut delivery = Delivery::new(inbox, Arc::clone(context), Duration::ZERO);
         delivery.held = HeldMessages::unlimited();
-        Self { registry, delivery, state: State::default(), timers: Vec::new(), routes: Router::new(), in_sandbox }
+        Self {
+            registry,
+            delivery,
+            state: State::default(),
+            timers: Vec::new(),
+            routes: Router::new(),
+            remote: None,
+            in_sandbox,
+        }
     }
 
     /// Returns the service's part in each flow. Read-only.
@@ -205,7 +216,10 @@ impl<I: Records> Replayer<I> {
             redone?;
         }
         let Some(record) = requests::find(pool, event).await? else { return Ok(Redo::Unknown) };
-        Rerun::send(&self.routes, &record, event).await
+        match &self.remote {
+            Some(program) => program.rerun(&self.delivery.context, &record, event).await,
+            None => Rerun::send(&self.routes, &record, event).await,
+        }
     }
 
     /// Publishes a scheduled event now. An event scheduled by a request that was not redone comes from the capture instead.

@@ -1,6 +1,9 @@
 //! A [`RemoteSubscriber`] as the delivery path sees it. With [`Mode::Reply`] it is an outside call whose result is published.
 
 mod cloud_event;
+mod event;
+mod gather;
+mod library;
 pub(crate) mod readiness;
 mod reply;
 
@@ -8,17 +11,15 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use anyhow::anyhow;
-use envelope::{DecodeError, FlowContext, Metadata};
+use envelope::{DecodeError, FlowContext};
 use futures_util::future::BoxFuture;
-use serde_json::value::RawValue;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::calling::RECORD_WITHIN;
-use super::registry::{Declaration, ErasedSubscriber, Prepared, PreparedCall, Registry, RemoteClaim};
+use super::registry::{Declaration, ErasedSubscriber, Prepared, PreparedCall, Registry, RemoteClaim, Sending};
 use super::{Incoming, Outage};
-use crate::base::telemetry::trace;
 use crate::handler::call::Call;
 use crate::handler::failure::Failure;
 use crate::handler::fairness::Fairness;
@@ -26,15 +27,13 @@ use crate::handler::remote::{ClosedConnection, Mode, Post, RemoteSubscriber, Rep
 use crate::handler::subscriber::{Handled, Policy};
 use crate::handler::tx::Tx;
 use crate::handler::tx::untyped::UntypedEvent;
+use event::{Claiming, RemoteEvent};
 use reply::StoredEvent;
+
+pub(crate) use event::ProgramCommits;
 
 /// The most different warnings about one subscriber's replies. They quote names that the program chooses.
 const WARNINGS_MAX: usize = 32;
-
-/// The result of running a [`Mode::Claim`] subscriber in a transaction of the runtime, which therefore rolls back.
-#[derive(Debug, thiserror::Error)]
-#[error("only the program can commit this delivery; redrive it")]
-pub(crate) struct ProgramCommits;
 
 struct Remote {
     subscriber: RemoteSubscriber,
@@ -46,14 +45,10 @@ struct Remote {
 /// One attempt at a delivery.
 struct Request {
     remote: Arc<Remote>,
-    metadata: Metadata,
-    data: Box<RawValue>,
-    attempt: u32,
+    event: RemoteEvent,
     /// The end of the timeout, which a resend shares with the first request.
     deadline: OnceLock<Instant>,
 }
-
-struct Claiming(Arc<Request>);
 
 struct Replying {
     request: Request,
@@ -78,20 +73,8 @@ impl ErasedSubscriber for Remote {
     }
 
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared>, DecodeError> {
-        let metadata = incoming.metadata().map_err(Clone::clone)?.clone();
-        let RemoteSubscriber { event, older_majors, mode, .. } = self.subscriber;
-        let major = metadata.event_type.major;
-        if !metadata.event_type.same_event(event) {
-            return Err(DecodeError::UnexpectedType { got: metadata.event_type, expected: event.clone() });
-        } else if major > event.major {
-            return Err(DecodeError::NewerMajor { got: major, known: event.major });
-        } else if major < event.major && !older_majors.contains(&major) {
-            return Err(DecodeError::NoLift { from: major });
-        }
-        let data = incoming.raw().data();
-        envelope::profile::check(&data)?;
-        let data = serde_json::from_slice(&data).map_err(|error| DecodeError::BadBody(error.to_string()))?;
-        let request = Request { remote: self, metadata, data, attempt, deadline: OnceLock::new() };
+        let (event, mode) = (RemoteEvent::read(&self.subscriber, incoming, attempt)?, self.subscriber.mode);
+        let request = Request { remote: self, event, deadline: OnceLock::new() };
         Ok(match mode {
             Mode::Claim => Box::new(Claiming(Arc::new(request))),
             Mode::Reply => Box::new(Replying { request, result: None }),
@@ -148,8 +131,7 @@ impl Remote {
 impl Request {
     async fn send(&self, key: Uuid, ticket: Option<&str>, is_resend: bool) -> Result<Vec<StoredEvent>, Failure> {
         let RemoteSubscriber { transport, policy: Policy { timeout, .. }, .. } = self.subscriber();
-        let trace = trace::current_context().or_else(|| self.metadata.trace.clone());
-        let event = cloud_event::encode(&self.metadata, &self.data, trace.clone(), self.attempt, ticket)?;
+        let (event, trace) = (self.event.encode(ticket)?, self.event.trace());
         let deadline = *self.deadline.get_or_init(|| Instant::now() + *timeout);
         let replied = tokio::time::timeout_at(deadline, transport.post(Post { key, event, trace, is_resend })).await;
         let replied = replied.map_err(|_| anyhow!("the program took longer than {timeout:?}"))??;
@@ -157,7 +139,7 @@ impl Request {
     }
 
     fn validated(&self, replied: &[StoredEvent]) -> Result<Vec<(UntypedEvent, FlowContext)>, Failure> {
-        reply::validated(replied, &self.metadata, &self.subscriber().publishes)
+        reply::validated(replied, &self.event.metadata, &self.subscriber().publishes)
     }
 }
 
@@ -166,18 +148,12 @@ impl RemoteClaim for Request {
         &self.remote.subscriber
     }
 
-    fn post<'a>(&'a self, key: Uuid, ticket: &'a str, is_resend: bool) -> BoxFuture<'a, Result<(), Failure>> {
-        Box::pin(async move { self.send(key, Some(ticket), is_resend).await.map(drop) })
-    }
-}
-
-impl Prepared for Claiming {
-    fn run<'a>(self: Box<Self>, _: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {
-        Box::pin(async { Err(Failure::Reject(ProgramCommits.into())) })
+    fn post<'a>(&'a self, key: Uuid, ticket: &'a str, sending: Sending) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move { self.send(key, Some(ticket), sending == Sending::Resend).await.map(drop) })
     }
 
-    fn remote_claim(&self) -> Option<Arc<dyn RemoteClaim>> {
-        Some(self.0.clone())
+    fn cloud_event(&self, ticket: &str) -> serde_json::Result<String> {
+        self.event.encode(Some(ticket))
     }
 }
 

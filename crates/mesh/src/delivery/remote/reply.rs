@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::handler::failure::{Failure, OrReject};
+use crate::handler::remote::effects::is_plain;
 use crate::handler::remote::{RepliedEvent, ReplyEvent};
-use crate::handler::tx::untyped::UntypedEvent;
+use crate::handler::tx::untyped::{UntypedEvent, UntypedVersion};
 
 /// The start of the attributes that hold context values.
 const CONTEXT_PREFIX: &str = "ctx";
@@ -75,15 +76,15 @@ impl StoredEvent {
         let declared = publishes.iter().find(|declared| declared.to_string() == *name);
         let event_type = declared.with_context(|| format!("`{name:.80}` is not in the subscriber's `publishes`"))?;
         let key = subject.as_ref().unwrap_or(&cause.key).clone();
-        let is_plain = key.bytes().all(|byte| byte.is_ascii_graphic() && !b"%\"".contains(&byte));
         ensure!(
-            is_plain && (1..=128).contains(&key.len()),
+            is_plain(&key),
             "the key, `partitionkey` or else `subject`, must be 1 to 128 visible ASCII characters without % and \""
         );
         let prefix = format!("urn:mesh:schema:{}:{}:", event_type.qualified_name(), event_type.major);
         let revision = dataschema.as_ref().map_or(Some(1), |id| id.strip_prefix(&prefix)?.parse().ok());
         let revision = revision.with_context(|| format!("`dataschema` must be {prefix}<revision>"))?;
-        Ok(UntypedEvent { event_type: event_type.clone(), revision, key, body: envelope::encode_body(data)? })
+        let version = UntypedVersion { event_type: event_type.clone(), revision, body: envelope::encode_body(data)? };
+        Ok(UntypedEvent::new(version, key))
     }
 
     fn flow_context(&self, cause: &Metadata) -> anyhow::Result<FlowContext> {

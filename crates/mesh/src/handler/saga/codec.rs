@@ -60,12 +60,13 @@ pub(crate) fn decode<S: Serialize + DeserializeOwned>(
 /// Encodes a state, and returns it too as the next step will read it. So a value that JSON cannot hold, such as NaN, fails the
 /// step that made it, and not every later one.
 pub(crate) fn encode<S: Serialize + DeserializeOwned>(state: &S) -> Result<(String, S), StateError> {
-    let json = serde_json::to_string(state).map_err(|error| StateError::Unwritable(error.to_string()))?;
-    if json.len() > STATE_BYTES_MAX {
-        return Err(StateError::TooLarge(json.len()));
-    }
+    let json = within_limit(serde_json::to_string(state).map_err(|error| StateError::Unwritable(error.to_string()))?)?;
     let read_back = parse(&json).map_err(StateError::Unwritable)?;
     Ok((json, read_back))
+}
+
+pub(super) fn within_limit(json: String) -> Result<String, StateError> {
+    if json.len() > STATE_BYTES_MAX { Err(StateError::TooLarge(json.len())) } else { Ok(json) }
 }
 
 fn parse<S: DeserializeOwned>(json: &str) -> Result<S, String> {

@@ -8,5 +8,6 @@ pub(crate) mod effects;
 pub(crate) mod join;
 mod locked;
 pub(crate) mod outline;
+pub(crate) mod remote;
 pub(crate) mod subscribers;
 pub(crate) mod table;

@@ -4,19 +4,19 @@ use envelope::RawMessage;
 
 use super::definition::{PureStep, Saga, Step, StepVisitor, TxStep};
 
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct SagaOutline {
     pub(crate) name: &'static str,
     pub(crate) personal: &'static [&'static str],
     pub(crate) steps: Vec<StepOutline>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct StepOutline {
     pub(crate) subscriber: &'static str,
     pub(crate) is_keyed_by_field: bool,
     /// Finds the key of the state that a message concerns; `None` if the step cannot read the message.
-    pub(crate) key: fn(&RawMessage) -> Option<String>,
+    pub(crate) key: &'static (dyn Fn(&RawMessage) -> Option<String> + Send + Sync),
 }
 
 impl SagaOutline {
@@ -27,7 +27,7 @@ impl SagaOutline {
     }
 
     fn add<T: Step>(&mut self) {
-        let key = |raw: &RawMessage| envelope::decode(raw).ok().map(|(_, event)| T::key(&event));
+        let key = &|raw: &RawMessage| envelope::decode(raw).ok().map(|(_, event)| T::key(&event));
         self.steps.push(StepOutline { subscriber: T::NAME, is_keyed_by_field: T::IS_KEYED_BY_FIELD, key });
     }
 }

@@ -64,12 +64,17 @@ impl Tx {
         let lineage =
             Lineage { origin: &origin, emitter: &self.emitter, ordinal, trace: self.trace.clone(), due: Some(due) };
         let (id, waiting) = stage(&self.context, event, &lineage)?;
-        let start = self.original_time().map(|time| time.as_offset()).or_else(|| self.context.simulated_time.get());
-        let due = start.and_then(|start| counted_from(start, due)).unwrap_or(due);
+        let due = self.counted_from_start(due);
         // Insert now instead of at the commit, so that a later cancellation in this transaction finds the row.
         schedule::insert(self, &waiting, due).await?;
         self.keep(Vec::new(), self.origin.seed());
         Ok(id)
+    }
+
+    /// Counts a delay from the original time of a redo, or from a test's clock.
+    pub(super) fn counted_from_start(&self, due: Due) -> Due {
+        let start = self.original_time().map(|time| time.as_offset()).or_else(|| self.context.simulated_time.get());
+        start.and_then(|start| counted_from(start, due)).unwrap_or(due)
     }
 
     /// Stages a transaction's only event as a scheduled one that is due. Recovery and replay then look for no handler to redo.

@@ -1,26 +1,90 @@
-//! Publishes events that have no Rust type.
+//! Publishes and schedules events that have no Rust type.
 
-use envelope::EventType;
+use std::collections::BTreeMap;
+
+use envelope::{EventType, FlowContext, Metadata, ids};
 
 use super::origin::Lineage;
+use super::scheduling::OutboxError;
 use super::{Tx, repeat};
+use crate::outbox::schedule::{self, Due, Waiting};
 use crate::outbox::{PublishError, StagedEvent};
 
-/// An event of the service's own domain, with an encoded body.
+/// An event of the service's own domain.
 pub(crate) struct UntypedEvent {
+    pub(crate) newest: UntypedVersion,
+    key: String,
+    /// The dual-published versions, oldest first.
+    pub(crate) older: Vec<UntypedVersion>,
+    /// The values that it adds to the inherited context.
+    pub(crate) context: BTreeMap<String, String>,
+}
+
+/// One major version of an event, with an encoded body.
+pub(crate) struct UntypedVersion {
     pub(crate) event_type: EventType,
     pub(crate) revision: u16,
-    pub(crate) key: String,
     pub(crate) body: Vec<u8>,
+}
+
+impl UntypedEvent {
+    pub(crate) fn new(newest: UntypedVersion, key: String) -> Self {
+        Self { newest, key, older: Vec::new(), context: BTreeMap::new() }
+    }
 }
 
 impl Tx {
     /// Like [`Tx::publish`], in a transaction that handles an event.
     pub(crate) fn publish_untyped(&mut self, event: UntypedEvent) -> Result<(), PublishError> {
+        let staged = self.stage_untyped(event, &self.next_lineage(None))?;
+        self.keep_unless_held(staged.versions)
+    }
+
+    /// Like [`Tx::schedule`], in a transaction that handles an event.
+    pub(crate) async fn schedule_untyped(&mut self, event: UntypedEvent, due: Due) -> Result<(), OutboxError> {
+        let waiting = self.stage_untyped(event, &self.next_lineage(Some(due)))?;
+        let due = self.counted_from_start(due);
+        schedule::insert(self, &waiting, due).await?;
+        self.keep(Vec::new(), self.origin.seed());
+        Ok(())
+    }
+
+    /// Like [`Tx::publish_due`], for any number of events. Each is the root of its own flow.
+    #[cfg(feature = "cron")]
+    pub(crate) fn publish_untyped_due(
+        &mut self,
+        event: UntypedEvent,
+        due: envelope::Timestamp,
+    ) -> Result<(), PublishError> {
+        let (lineage, run) = (self.next_lineage(Some(due.into())), self.origin.seed().unwrap_or_default());
+        let id = if lineage.ordinal == 0 { run } else { ids::derive(run, &self.emitter, lineage.ordinal) };
+        let staged = self.stage_untyped(event, &Lineage { origin: &super::Origin::root(id), ..lineage })?;
+        self.keep_unless_held(staged.versions)
+    }
+
+    fn next_lineage(&self, due: Option<Due>) -> Lineage<'_> {
         let (ordinal, trace) = (self.told(&self.origin), self.trace.clone());
-        let lineage = Lineage { origin: &self.origin, emitter: &self.emitter, ordinal, trace, due: None };
-        let metadata = Self::metadata_of(&self.context, event.event_type, event.revision, event.key, &lineage)?;
-        let staged = vec![StagedEvent::new(&metadata, event.body)?];
+        Lineage { origin: &self.origin, emitter: &self.emitter, ordinal, trace, due }
+    }
+
+    fn stage_untyped(&self, event: UntypedEvent, lineage: &Lineage<'_>) -> Result<Waiting, PublishError> {
+        let UntypedEvent { newest, key, older, context } = event;
+        let mut metadata = Self::metadata_of(&self.context, newest.event_type.clone(), newest.revision, key, lineage)?;
+        if !context.is_empty() {
+            let added = context.into_iter().map(|(name, value)| (format!("ce-ctx{name}"), value));
+            let headers: BTreeMap<_, _> = metadata.extensions.drain(..).chain(added).collect();
+            metadata.extensions.extend(headers);
+            FlowContext::of(&metadata).check()?;
+        }
+        let stage = |UntypedVersion { event_type, revision, body }| {
+            let id = ids::of_major(metadata.occurrence(), event_type.major);
+            StagedEvent::new(&Metadata { id, event_type, revision, ..metadata.clone() }, body)
+        };
+        let versions = older.into_iter().chain([newest]).map(stage).collect::<Result<_, _>>()?;
+        Ok(Waiting { metadata, versions })
+    }
+
+    fn keep_unless_held(&mut self, staged: Vec<StagedEvent>) -> Result<(), PublishError> {
         if !self.repeat.is_compared {
             repeat::refuse_held(&self.context, &staged)?;
         }

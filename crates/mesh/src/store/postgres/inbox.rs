@@ -82,7 +82,7 @@ impl Inbox for SqlInbox {
 
     async fn run(self, execution: Execution<Letter>, mut handler: Box<dyn Prepared>) -> Ended {
         if let Some(remote) = handler.remote_claim() {
-            let ended = super::remote::run(&self, execution, handler, &*remote).boxed().await;
+            let ended = super::remote::run(&self, execution, handler, &*remote, None).boxed().await;
             return ended.unwrap_or_else(|Outage(why)| Ended::Outage(why));
         }
         if let Some(call) = handler.outside_call() {
@@ -94,6 +94,13 @@ impl Inbox for SqlInbox {
                 Err(failure) => return from_failure(failure),
             }
         }
+        let _turn = match handler.ask_step(&self.pool, self.context.name) {
+            Some(asking) => match self.ask(asking.map(Ok)).await {
+                Ok(turn) => turn,
+                Err(Outage(why)) => return Ended::Outage(why),
+            },
+            None => None,
+        };
         let transaction = execution.transaction(&self, handler).map(Ok);
         self.context.links.bound(transaction).await.unwrap_or_else(from_database)
     }

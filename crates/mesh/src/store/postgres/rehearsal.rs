@@ -1,4 +1,6 @@
 //! Rehearses a redrive: runs its dead letters through their real claims and handlers, in one transaction that is rolled back.
+//!
+//! No transaction spans a request, so for a program on a library each dead letter has its own.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -10,6 +12,7 @@ use control::operation::Action;
 use control::rehearsal::{Event, Rehearsal, Rehearsed};
 use envelope::{Metadata, Timestamp};
 use futures_util::FutureExt;
+use serde::Deserialize;
 use time::OffsetDateTime;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -18,10 +21,13 @@ use super::SqlInbox;
 use super::dead_letter::record::LoadedLetter;
 use super::dead_letter::{Letter, held_order, preview};
 use super::inbox::Step;
+use super::remote::ticket::{self, Purpose};
 use crate::delivery::batch::SHARED_MAX;
 use crate::delivery::dead_letter::plan::Plan;
-use crate::delivery::{Ended, ErasedSubscriber, Execution, Registry};
+use crate::delivery::remote::ProgramCommits;
+use crate::delivery::{Ended, ErasedSubscriber, Execution, Prepared, Registry};
 use crate::handler::failure::Failure;
+use crate::handler::remote::library::EVENT;
 use crate::handler::tx::{Origin, Tx};
 
 /// The most dead letters in one rehearsal. It holds their locks on live rows until it ends.
@@ -36,13 +42,24 @@ const LIMIT_STATEMENTS: &str = "set local statement_timeout = '3s'";
 /// The outcome, detail and events of one dead letter.
 type Ran = (&'static str, String, Vec<Event>);
 
+/// The `answer` of `mesh.apply`.
+#[derive(Deserialize)]
+struct Answer {
+    events: Vec<Event>,
+}
+
 impl SqlInbox {
     pub(crate) async fn rehearse(&self, registry: &Registry, filter: &Filter) -> sqlx::Result<Rehearsal> {
         let subscribers = registry.iter().map(|subscriber| subscriber.name()).collect();
         let plan = Plan::of(Action::Redrive, &preview::known(&self.pool, filter).await?, &subscribers);
-        let mut tx = Tx::begin_shared(&self.database, &self.context).await?;
-        let letters = self.rehearse_all(&mut tx, registry, &plan.members).await;
-        tx.rollback().await?;
+        let letters = if registry.iter().any(|it| it.call_permits().is_some() && !it.calls_outside()) {
+            self.rehearse_each(registry, &plan.members).await
+        } else {
+            let mut tx = Tx::begin_shared(&self.database, &self.context).await?;
+            let letters = self.rehearse_all(&mut tx, registry, &plan.members).await;
+            tx.rollback().await?;
+            letters
+        };
         let left_out = plan.too_old + plan.blocked + plan.unknown_subscribers.values().sum::<usize>();
         letters.map(|letters| Rehearsal { not_run: plan.members.len() - letters.len(), letters, left_out })
     }
@@ -53,17 +70,13 @@ impl SqlInbox {
         for &id in ids.iter().take(LETTERS_MAX) {
             let Some(loaded) = LoadedLetter::peek(tx, id).await? else { continue };
             let Some(subscriber) = registry.named(&loaded.subscriber) else { continue };
-            let ran = AssertUnwindSafe(self.rehearse_one(tx, id, &loaded, subscriber)).catch_unwind();
-            let (outcome, detail, events) = match tokio::time::timeout(HANDLER_TIMEOUT, ran).await {
-                Ok(Ok(Ok(ran))) => ran,
-                Ok(Ok(Err(failure))) if failure.postponed().is_some() => ("waits", failure.to_string(), Vec::new()),
-                Ok(Ok(Err(failure))) => ("failed", failure.to_string(), Vec::new()),
-                Ok(Err(_)) => ("failed", "the handler panicked".to_owned(), Vec::new()),
-                Err(_) => {
-                    ("failed", format!("the handler took longer than a rehearsal's {HANDLER_TIMEOUT:?}"), Vec::new())
-                }
+            let ran = AssertUnwindSafe(self.rehearse_one(tx, id, &loaded, subscriber, None)).catch_unwind();
+            let ran = match tokio::time::timeout(HANDLER_TIMEOUT, ran).await {
+                Ok(Ok(ran)) => ran,
+                Ok(Err(_)) => Err(anyhow!("the handler panicked").into()),
+                Err(_) => Err(too_slow()),
             };
-            letters.push(Rehearsed { id, subscriber: loaded.subscriber, outcome: outcome.to_owned(), detail, events });
+            letters.push(rehearsed(id, loaded, ran));
             if begun.elapsed() > 2 * SHARED_MAX {
                 break;
             }
@@ -73,15 +86,58 @@ impl SqlInbox {
         Ok(letters)
     }
 
+    async fn rehearse_each(&self, registry: &Registry, ids: &[i64]) -> sqlx::Result<Vec<Rehearsed>> {
+        let (begun, mut letters) = (Instant::now(), Vec::new());
+        for &id in ids.iter().take(LETTERS_MAX) {
+            let Some(loaded) = LoadedLetter::peek(&mut *self.pool.acquire().await?, id).await? else { continue };
+            let Some(subscriber) = registry.named(&loaded.subscriber) else { continue };
+            let ran = self.rehearse_in_library(id, &loaded, subscriber).await;
+            letters.push(rehearsed(id, loaded, ran));
+            if begun.elapsed() > 2 * SHARED_MAX {
+                break;
+            }
+        }
+        Ok(letters)
+    }
+
+    /// A step is asked before the runtime's transaction. A claim is posted after it, once that has shown that nothing is in the way.
+    async fn rehearse_in_library(
+        &self,
+        id: i64,
+        loaded: &LoadedLetter,
+        subscriber: &Arc<dyn ErasedSubscriber>,
+    ) -> Result<Ran, Failure> {
+        let (incoming, attempt) = (loaded.incoming()?, loaded.attempts.unsigned_abs());
+        let mut prepared = Arc::clone(subscriber).prepare(&incoming, attempt)?;
+        let _turn = match prepared.ask_step(&self.pool, self.context.name) {
+            Some(asking) => within_limit(asking).await?,
+            None => None,
+        };
+        let remote = prepared.remote_claim();
+        let mut tx = Tx::begin_shared(&self.database, &self.context).await?;
+        tx.begin_parts().await?;
+        let ran = self.rehearse_one(&mut tx, id, loaded, subscriber, Some(prepared)).await;
+        tx.rollback().await?;
+        let is_open = ran.as_ref().is_err_and(|failure| failure.error().is::<ProgramCommits>());
+        let Some((remote, library)) = remote.zip(subscriber.library_claims()).filter(|_| is_open) else { return ran };
+        let execution = Execution { name: subscriber.name(), incoming, attempt, letter: Some(Letter::alone(id)) };
+        let server = ticket::server(self).await?;
+        let ticket = ticket::encode(self, &execution, remote.subscriber(), &server, Some(&Purpose::Rehearsal(())))?;
+        let posting = library.endpoint.post(EVENT, self.context.clock.draw_id(), remote.cloud_event(&ticket)?, None);
+        let Answer { events } = within_limit(posting).await??.json()?;
+        Ok(("handled", String::new(), events))
+    }
+
     async fn rehearse_one(
         &self,
         tx: &mut Tx,
         id: i64,
         loaded: &LoadedLetter,
         subscriber: &Arc<dyn ErasedSubscriber>,
+        prepared: Option<Box<dyn Prepared>>,
     ) -> Result<Ran, Failure> {
         let waits = |event: Uuid| ("waits", format!("{event} of the same key is still dead-lettered"), Vec::new());
-        if subscriber.call_permits().is_some() {
+        if subscriber.calls_outside() {
             return Ok(("refused", "it calls another system, which cannot be rolled back".to_owned(), Vec::new()));
         }
         if let Some(event) = held_order::waits_for(&mut **tx, id).await? {
@@ -89,7 +145,7 @@ impl SqlInbox {
         }
         let (name, incoming, attempt) = (subscriber.name(), loaded.incoming()?, loaded.attempts.unsigned_abs());
         let cause = incoming.metadata().map_err(|error| anyhow!(error.clone()))?;
-        let prepared = Arc::clone(subscriber).prepare(&incoming, attempt)?;
+        let prepared = prepared.map_or_else(|| Arc::clone(subscriber).prepare(&incoming, attempt), Ok)?;
         tx.begin_handler(name, Origin::from(cause)).await?;
         (tx.repeat.is_compared, tx.repeat.original_time) = (false, None);
         sqlx::raw_sql(LIMIT_STATEMENTS).execute(&mut **tx).await?;
@@ -110,6 +166,22 @@ impl SqlInbox {
             tx.take_staged().into_iter().map(|it| event(it.event_id, it.event_type, it.key, &it.payload, None));
         Ok((verdict.label(), verdict.detail().to_owned(), staged.chain(scheduled).collect()))
     }
+}
+
+fn rehearsed(id: i64, loaded: LoadedLetter, ran: Result<Ran, Failure>) -> Rehearsed {
+    let failed = |failure: Failure| {
+        (if failure.postponed().is_some() { "waits" } else { "failed" }, failure.to_string(), Vec::new())
+    };
+    let (outcome, detail, events) = ran.unwrap_or_else(failed);
+    Rehearsed { id, subscriber: loaded.subscriber, outcome: outcome.to_owned(), detail, events }
+}
+
+async fn within_limit<T>(request: impl Future<Output = T>) -> Result<T, Failure> {
+    tokio::time::timeout(HANDLER_TIMEOUT, request).await.map_err(|_| too_slow())
+}
+
+fn too_slow() -> Failure {
+    Failure::Retry(anyhow!("the handler took longer than a rehearsal's {HANDLER_TIMEOUT:?}"))
 }
 
 /// The events that one handler scheduled because of one event. Each arm of the `or` has its index.

@@ -1,12 +1,16 @@
-//! Builds the sidecar's subscribers from its environment.
+//! Builds the sidecar's subscribers, and what a library adds, from its environment.
 
 use std::net::IpAddr;
 
-use mesh::remote::{Mode, RemoteSubscriber};
+use mesh::Policy;
+use mesh::remote::{Library, Mode, RemoteSubscriber, Transport};
 use reqwest::Url;
+use serde_json::Value;
 
+use super::declared::{self, Checked, Schemas};
+use super::library::{self, LibraryProgram};
 use super::signature::Signer;
-use super::webhook::{Clients, Webhook};
+use super::webhook::{Clients, Webhook, below};
 use crate::base::outcome::Failure;
 use crate::project::subscribers::{
     Address, FILE_VARIABLE, PROGRAM_VARIABLE, Subscriber, Subscribers, TEXT_VARIABLE, http_url,
@@ -14,13 +18,28 @@ use crate::project::subscribers::{
 
 const SECRET_VARIABLE: &str = "MESH_WEBHOOK_SECRET";
 
-/// `None` if no subscribers are configured, so that the program consumes for itself.
-pub(super) fn subscribers(
-    service: &str,
-    variable: impl Fn(&str) -> Option<String>,
-) -> anyhow::Result<Option<Vec<RemoteSubscriber>>> {
-    let declared = match (variable(FILE_VARIABLE), variable(TEXT_VARIABLE)) {
-        (None, None) => return Ok(None),
+/// What the sidecar runs.
+#[derive(Default)]
+pub(super) struct Sidecar {
+    /// Those that no library serves. `None` without declarations, so that the program consumes for itself.
+    pub(super) subscribers: Option<Vec<RemoteSubscriber>>,
+    /// The rows of `mesh.declared_event`.
+    pub(super) events: Option<Value>,
+    pub(super) library: Option<Library>,
+}
+
+/// What all requests to the program share.
+struct Sender {
+    program: Option<Url>,
+    signer: Option<Signer>,
+    schemas: Schemas,
+    is_replay: bool,
+}
+
+pub(super) fn read(service: &str, variable: impl Fn(&str) -> Option<String>) -> anyhow::Result<Sidecar> {
+    let file = variable(FILE_VARIABLE);
+    let mut declared = match (&file, variable(TEXT_VARIABLE)) {
+        (None, None) => return Ok(Sidecar::default()),
         (Some(path), None) => Subscribers::read(path.as_ref(), service)?,
         (None, Some(text)) => Subscribers::parse(text.as_bytes(), TEXT_VARIABLE, service)?,
         (Some(_), Some(_)) => return Err(Failure::usage(format!("set {FILE_VARIABLE} or {TEXT_VARIABLE}, not both"))),
@@ -30,51 +49,71 @@ pub(super) fn subscribers(
         variable(PROGRAM_VARIABLE).map(|url| http_url(&url)).transpose().map_err(invalid(PROGRAM_VARIABLE))?;
     let signer =
         variable(SECRET_VARIABLE).map(|secrets| secrets.parse()).transpose().map_err(invalid(SECRET_VARIABLE))?;
-    let remote = |subscriber| remote(subscriber, program.as_ref(), signer.clone());
-    declared.subscribers.into_iter().map(remote).collect::<anyhow::Result<_>>().map(Some)
+    // A replay's pseudonyms may violate a schema.
+    let is_replay = variable(replay::protocol::SANDBOX_VARIABLE).is_some();
+    let (schemas, events) = (!is_replay).then(|| declared::read(&declared, file.as_deref())).transpose()?.unzip();
+    let sender = Sender { program, signer, schemas: schemas.unwrap_or_default(), is_replay };
+    let (mut subscribers, mut of_library) = (Vec::new(), Vec::new());
+    for subscriber in std::mem::take(&mut declared.subscribers) {
+        match declared.is_of_library(&subscriber).then(|| library::role(&declared, &subscriber)) {
+            Some(role) => of_library.push((sender.remote(subscriber)?, role)),
+            None => subscribers.push(sender.remote(subscriber)?),
+        }
+    }
+    let mut library = None;
+    if !(of_library.is_empty() && declared.operations.is_empty() && declared.crons.is_empty()) {
+        let webhook = sender.webhook("the library", Address::Path(String::new()), Policy::DEFAULT, false)?;
+        library = Some(library::new(declared, LibraryProgram { webhook, schemas: sender.schemas }, of_library));
+    }
+    Ok(Sidecar { subscribers: Some(subscribers), events, library })
 }
 
-fn remote(subscriber: Subscriber, program: Option<&Url>, signer: Option<Signer>) -> anyhow::Result<RemoteSubscriber> {
-    let Subscriber { name, event, older_majors, address, publishes, mode, policy, concurrency, fairness, .. } =
-        subscriber;
-    let is_own_program = matches!(address, Address::Path(_));
-    let url = match (address, program) {
-        (Address::Url(url), _) => url,
-        // `Url::join` would take a path that begins with two slashes for another host.
-        (Address::Path(path), Some(program)) => format!("{}{path}", program.as_str().trim_end_matches('/')).parse()?,
-        (Address::Path(_), None) => {
+impl Sender {
+    fn remote(&self, subscriber: Subscriber) -> anyhow::Result<RemoteSubscriber> {
+        let Subscriber { name, event, older_majors, address, publishes, mode, policy, concurrency, fairness, .. } =
+            subscriber;
+        // The events in any other subscriber's reply are not published, so they must not fail its delivery.
+        let expects_events = mode == Mode::Reply && !publishes.is_empty();
+        let webhook = self.webhook(&name, address, policy, expects_events)?;
+        let (is_sandboxed, mut transport) = (webhook.is_own_program, Box::new(webhook) as Box<dyn Transport>);
+        if expects_events {
+            transport = Box::new(Checked { transport, schemas: self.schemas.clone() });
+        }
+        // The runtime's names and types live as long as the process.
+        Ok(RemoteSubscriber {
+            name: name.leak(),
+            event: Box::leak(Box::new(event)),
+            older_majors: older_majors.leak(),
+            publishes,
+            mode,
+            policy,
+            concurrency: concurrency.into(),
+            fairness,
+            is_sandboxed,
+            transport,
+        })
+    }
+
+    fn webhook(&self, name: &str, address: Address, policy: Policy, expects_events: bool) -> anyhow::Result<Webhook> {
+        let is_own_program = matches!(address, Address::Path(_));
+        let url = match (address, &self.program) {
+            (Address::Url(url), _) => url,
+            (Address::Path(path), Some(program)) => below(program, &path)?,
+            (Address::Path(_), None) => {
+                return Err(Failure::usage(format!(
+                    "the `url` of {name} is a path: set {PROGRAM_VARIABLE} to the program's address"
+                )));
+            }
+        };
+        // A replay has no secret, and posts to no such URL.
+        if self.signer.is_none() && !is_loopback(&url) && !self.is_replay {
             return Err(Failure::usage(format!(
-                "the `url` of {name} is a path: set {PROGRAM_VARIABLE} to the program's address"
+                "{name} is not on loopback, so its requests must be signed: set {SECRET_VARIABLE}"
             )));
         }
-    };
-    // A replay has no secret, and posts to no such URL.
-    let is_replay = std::env::var_os(replay::protocol::SANDBOX_VARIABLE).is_some();
-    if signer.is_none() && !is_loopback(&url) && !is_replay {
-        return Err(Failure::usage(format!(
-            "{name} is not on loopback, so its requests must be signed: set {SECRET_VARIABLE}"
-        )));
+        let (clients, signer) = (Clients::new(policy.timeout)?, self.signer.clone());
+        Ok(Webhook { clients, url, signer, is_own_program, expects_events })
     }
-    let expects_events = mode == Mode::Reply && !publishes.is_empty();
-    // The runtime's names and types live as long as the process.
-    Ok(RemoteSubscriber {
-        name: name.leak(),
-        event: Box::leak(Box::new(event)),
-        older_majors: older_majors.leak(),
-        publishes,
-        mode,
-        policy,
-        concurrency: concurrency.into(),
-        fairness,
-        is_sandboxed: is_own_program,
-        transport: Box::new(Webhook {
-            clients: Clients::new(policy.timeout)?,
-            url,
-            signer,
-            is_own_program,
-            expects_events,
-        }),
-    })
 }
 
 fn is_loopback(url: &Url) -> bool {
@@ -91,7 +130,7 @@ mod tests {
         let text = format!("[subscribers.note]\nevent = \"a.b.v1\"\nurl = {url:?}");
         let variables = [&[(TEXT_VARIABLE, &*text)], more].concat();
         let variable = |name: &str| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
-        subscribers("notes", variable).err().map(|error| error.to_string()).unwrap_or_default()
+        read("notes", variable).err().map(|error| error.to_string()).unwrap_or_default()
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use futures_util::future::BoxFuture;
-use mesh::remote::{ClosedConnection, Post, RepliedEvent, ReplyEvent, Transport};
+use mesh::remote::{Answer, ClosedConnection, Post, RepliedEvent, ReplyEvent, Transport};
 use mesh::{Failure, OrReject};
 use reqwest::header::{ACCEPT_ENCODING, CONTENT_TYPE, HeaderValue};
 use reqwest::{Client, Response, Url, redirect};
@@ -60,17 +60,42 @@ impl Clients {
         self.pooled_at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn returned(&self, is_pooled: bool) {
+        if is_pooled {
+            *self.pooled_at() = Some(Instant::now());
+        }
+    }
+
     /// Whether a request that began then may have got a used connection. The client does not tell, so this errs towards yes.
     fn may_have_reused(&self, begun: Instant) -> bool {
         self.pooled_at().is_some_and(|at| begun < at + 2 * IDLE_MAX)
     }
 }
 
+/// The URL of a program's path. `Url::join` would take a path that begins with two slashes for another host.
+pub(super) fn below(program: &Url, path: &str) -> anyhow::Result<Url> {
+    Ok(format!("{}{path}", program.as_str().trim_end_matches('/')).parse()?)
+}
+
 impl Webhook {
-    async fn request(&self, Post { key, event, trace, is_resend, .. }: Post) -> Result<Response, Failure> {
+    /// Posts to a path below its URL, and reads the whole body of a success.
+    pub(super) async fn ask(&self, path: &str, media_type: &'static str, post: Post) -> Result<Answer, Failure> {
+        let is_pooled = !post.is_resend;
+        let mut response = self.request(below(&self.url, path)?, media_type, post).await?;
+        let status = response.status();
+        let body = match status.is_success() {
+            true => whole_body(&mut response).await,
+            false => verdict(response).await.map(|()| Vec::new()),
+        };
+        self.clients.returned(is_pooled);
+        Ok(Answer { status: status.as_u16(), body })
+    }
+
+    async fn request(&self, url: Url, media_type: &'static str, post: Post) -> Result<Response, Failure> {
+        let Post { key, event, trace, is_resend, .. } = post;
         let (id, timestamp, begun) = (key.to_string(), clock::now().as_offset().unix_timestamp(), Instant::now());
         let client = if is_resend { &self.clients.unpooled } else { &self.clients.pooled };
-        let mut request = client.post(self.url.clone()).header(CONTENT_TYPE, "application/cloudevents+json");
+        let mut request = client.post(url).header(CONTENT_TYPE, media_type);
         // Without this header, a server may choose any compression.
         request = request.header(ACCEPT_ENCODING, "identity");
         let signature = self.signer.as_ref().map(|signer| signer.sign(&id, timestamp, &event));
@@ -101,7 +126,7 @@ impl Webhook {
         }
     }
 
-    async fn interpret(&self, mut response: Response) -> Result<Vec<ReplyEvent>, Failure> {
+    async fn interpret(&self, response: Response) -> Result<Vec<ReplyEvent>, Failure> {
         let status = response.status();
         if status.is_success() && self.expects_events {
             return events_of(response).await;
@@ -109,9 +134,7 @@ impl Webhook {
         if status.is_success() && events::are_announced(response.headers()) {
             return Ok(events_of(response).await.unwrap_or_default());
         }
-        // Reading a short body to its end also frees the connection for the next request.
-        let excerpt = read(&mut response, EXCERPT_BYTES).await.unwrap_or_default();
-        reply::verdict(status, response.headers(), &excerpt, clock::now().as_offset()).map(|()| Vec::new())
+        verdict(response).await.map(|()| Vec::new())
     }
 }
 
@@ -125,10 +148,9 @@ impl Transport for Webhook {
     fn post(&self, post: Post) -> BoxFuture<'_, Result<Vec<ReplyEvent>, Failure>> {
         Box::pin(async move {
             let is_pooled = !post.is_resend;
-            let replied = self.interpret(self.request(post).await?).await;
-            if is_pooled {
-                *self.clients.pooled_at() = Some(Instant::now());
-            }
+            let response = self.request(self.url.clone(), "application/cloudevents+json", post).await?;
+            let replied = self.interpret(response).await;
+            self.clients.returned(is_pooled);
             replied
         })
     }
@@ -146,12 +168,23 @@ impl Transport for Webhook {
     }
 }
 
+async fn verdict(mut response: Response) -> Result<(), Failure> {
+    // Reading a short body to its end also frees the connection for the next request.
+    let excerpt = read(&mut response, EXCERPT_BYTES).await.unwrap_or_default();
+    reply::verdict(response.status(), response.headers(), &excerpt, clock::now().as_offset())
+}
+
 async fn events_of(mut response: Response) -> Result<Vec<ReplyEvent>, Failure> {
-    let body = read(&mut response, REPLY_BYTES_MAX + 1).await.context("the program's reply broke off")?;
+    let body = whole_body(&mut response).await?;
+    events::read(response.headers(), &body).or_reject()
+}
+
+async fn whole_body(response: &mut Response) -> Result<Vec<u8>, Failure> {
+    let body = read(response, REPLY_BYTES_MAX + 1).await.context("the program's reply broke off")?;
     if body.len() > REPLY_BYTES_MAX {
         return Err(Failure::Reject(anyhow!("the program's reply has more than {REPLY_BYTES_MAX} bytes")));
     }
-    events::read(response.headers(), &body).or_reject()
+    Ok(body)
 }
 
 /// Reads at most `limit` bytes of the body.

@@ -33,6 +33,9 @@ fn a_mistake_is_named_with_its_line() {
         ("fair_among = \"tenant\"\nrate_for_each = \"0/s\"", "5: \"0/s\" is no rate"),
         ("fair_among = \"tenant\"\nrate_for_each = \"10/day\"", "5: \"10/day\" is no rate"),
         ("older_majors = [2]", "4: 2 is no older major version"),
+        ("batch = 8", "4: this needs a program that speaks the libraries' protocol"),
+        ("key = \"id\"", "4: only a step of a saga has a `key`"),
+        ("[subscribers.z]\nevent = \"a.b.v1\"", "4: missing field `url`"),
         ("[publishers]\ngrant-credit = []", "5: a subscriber has this name too"),
         ("[publishers]\n\"a b\" = []", "5: \"a b\" cannot name"),
         ("[subscribers.z]\nevent = \"members.joined.v1\"\nurl = \"/\"", "5: grant-credit reads other major versions"),
@@ -42,6 +45,51 @@ fn a_mistake_is_named_with_its_line() {
     ] {
         let error = parse(format!("{FILE}{added}")).unwrap_err();
         assert!(error.starts_with(&format!("file:{expected}")), "{added}: {error}");
+    }
+}
+
+const OF_LIBRARY: &str = r#"protocol = 1
+[sagas.loan.steps.loan-on-joined]
+event = "members.joined.v1"
+key = "member_id"
+[operations.lend]
+route = "POST /loans"
+publishes = ["credits.lent.v1"]
+[crons.close-day]
+schedule = "0 18 * * MON-FRI"
+publishes = ["credits.day_closed.v1"]
+[subscribers.count]
+event = "members.left.v1"
+url = "/mesh/subscribers/count"
+"#;
+
+#[test]
+fn steps_are_subscribers_and_operations_and_schedules_are_publishers() {
+    let parsed = parse(OF_LIBRARY).unwrap();
+    let addresses = Vec::from_iter(parsed.subscribers.iter().map(|it| &it.address));
+    let paths = ["/mesh/subscribers/count", "/mesh/steps/loan-on-joined"].map(|path| Address::Path(path.to_owned()));
+    assert_eq!(addresses, [&paths[0], &paths[1]]);
+    assert!(parsed.subscribers.iter().all(|it| parsed.is_of_library(it)));
+    assert_eq!(Vec::from_iter(parsed.emitters().into_values()), [["close-day"], ["lend"]]);
+}
+
+#[test]
+fn a_mistake_in_what_a_library_declares_is_named_with_its_line() {
+    for (old, new, expected) in [
+        ("protocol = 1", "protocol = 2", "1: this meshctl speaks protocol 1"),
+        ("protocol = 1", "", "2: this needs a program that speaks the libraries' protocol"),
+        ("loan-on-joined", "count", "2: a subscriber or another step has this name too"),
+        ("loan-on-joined", "\"../x\"", "2: \"../x\" cannot name a step"),
+        ("key = \"member_id\"", "batch = 2", "4: a step has no `url`, `mode`, `batch`"),
+        ("POST /loans", "/loans", "6: \"/loans\" is no route"),
+        ("close-day", "lend", "8: another publisher, operation or cron schedule has this name too"),
+        ("0 18", "0 25", "9: pattern \"0 25 * * MON-FRI\""),
+        ("/count\"", "/count\"\nbatch = 257", "14: a batch has at most 256"),
+        ("/count\"", "/other\"\nreset = true", "14: this needs the library's route"),
+        ("/count\"", "/count\"\nbatch = 2\nmode = \"reply\"", "14: a subscriber in `reply` mode has no transaction"),
+    ] {
+        let error = parse(OF_LIBRARY.replace(old, new)).unwrap_err();
+        assert!(error.starts_with(&format!("file:{expected}")), "{new}: {error}");
     }
 }
 

@@ -6,15 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
+use sqlx::PgExecutor;
 use time::OffsetDateTime;
 use tracing::Span;
 use uuid::Uuid;
 
 use super::model::ReadModel;
+use super::remote;
 use super::run::Run;
 use crate::delivery::execution::isolated;
 use crate::delivery::{DeadReason, Ended, ErasedSubscriber, Incoming, Outage, Outcome, ParkReason, Unit, Verdict};
 use crate::handler::failure::{Failure, OrReject};
+use crate::handler::remote::library::Endpoint;
 use crate::handler::tx::Tx;
 use crate::store::postgres::batch::parts::parts;
 use crate::store::postgres::batch::{self, Broken, Undo};
@@ -39,7 +42,7 @@ pub(crate) struct Applier {
 enum Work {
     Reset(OffsetDateTime, RangeInclusive<u64>),
     Apply(Vec<Feed>),
-    SetAside(Feed, Outcome),
+    SetAside(Vec<(Feed, Outcome)>),
 }
 
 impl Applier {
@@ -65,7 +68,7 @@ impl Applier {
                 Err(failure @ Failure::Reject(_)) => Outcome::Dead(DeadReason::Rejected, failure.to_string()),
                 Err(failure) => Outcome::Postponed(failure.requested_delay().unwrap_or_default(), failure.to_string()),
             };
-            let set_aside = self.commit(Work::SetAside(event.clone(), outcome)).await?;
+            let set_aside = self.commit(Work::SetAside(vec![(event.clone(), outcome)])).await?;
             set_aside.map_err(|failure| Outage(failure.to_string()))?;
         }
         Ok(!is_shared)
@@ -74,7 +77,7 @@ impl Applier {
     async fn commit(&self, work: Work) -> Result<Result<(), Failure>, Outage> {
         let applier = self.clone();
         let task = async move {
-            let committed = applier.inbox.context.links.bound(applier.transaction(work)).await;
+            let committed = applier.inbox.context.links.bound(applier.run_work(work)).await;
             committed.map_or_else(from_failure, |()| Ended::Settled(Verdict::Handled))
         };
         match isolated("a transaction of the rebuild", TIMEOUT, task).await {
@@ -83,6 +86,30 @@ impl Applier {
             Ended::Failed(failure) => Ok(Err(failure)),
             _ => Ok(Ok(())),
         }
+    }
+
+    async fn run_work(&self, work: Work) -> Result<(), Failure> {
+        match (work, self.model.subscribers.iter().find_map(|subscriber| subscriber.library_claims())) {
+            (Work::Reset(created, sequences), Some(library)) => {
+                let hooks = Endpoint::new(&library.endpoint.program, "resets", self.model.name, TIMEOUT);
+                remote::reset(&self.inbox, (&self.model, &self.run), &hooks, created, sequences).await
+            }
+            (Work::Apply(events), Some(_)) => self.post_unblocked(events).await,
+            (work, _) => self.transaction(work).await,
+        }
+    }
+
+    /// Like [`Applier::run_unblocked`], for a library. Each request has its own commit, so a failure may leave some events applied.
+    async fn post_unblocked(&self, events: Vec<Feed>) -> Result<(), Failure> {
+        let (free, blocked) = split_blocked(&self.inbox.pool, events).await?;
+        if !blocked.is_empty() {
+            self.transaction(Work::SetAside(blocked)).await?;
+        }
+        for stretch in Vec::from_iter(free.chunk_by(|(one, _), (next, _)| one.name() == next.name())) {
+            let events = Vec::from_iter(stretch.iter().map(|(_, event)| event));
+            remote::apply(&self.inbox, &self.run, &stretch[0].0, &events).await?;
+        }
+        Ok(())
     }
 
     async fn transaction(&self, work: Work) -> Result<(), Failure> {
@@ -96,10 +123,7 @@ impl Applier {
         let done = match work {
             Work::Reset(created, sequences) => self.run_hooks(&mut tx, created, sequences).await,
             Work::Apply(events) => self.run_unblocked(&mut tx, events).await,
-            Work::SetAside(event, outcome) => match self.claim(&mut tx, vec![event]).await?.pop() {
-                Some(event) => self.set_aside(&mut tx, &[(event, outcome)]).await,
-                None => Ok(()),
-            },
+            Work::SetAside(events) => self.claim_and_set_aside(&mut tx, events).await,
         };
         if done.is_ok() {
             tx.commit().await?;
@@ -167,36 +191,20 @@ impl Applier {
     /// Handles the events, and parks those that follow a dead letter of their subscriber and key.
     async fn run_unblocked(&self, tx: &mut Tx, events: Vec<Feed>) -> Result<(), Failure> {
         let events = self.claim(tx, events).await?;
-        let (subscribers, keys): (Vec<&str>, Vec<&str>) =
-            events.iter().map(|(subscriber, event)| (subscriber.name(), event.key())).unzip();
-        // The first dead letter of each of these keys.
-        let select = sqlx::query!(
-            r#"
-            select k.subscriber as "subscriber!", k.key as "key!", d.stream_sequence as "sequence!", d.event_id as "event_id!"
-            from unnest($1::text[], $2::text[]) as k (subscriber, key)
-            cross join lateral (select stream_sequence, event_id from mesh.dead_letter
-                                where subscriber = k.subscriber and partition_key = k.key and state <> 'discarded'
-                                order by stream_sequence, id limit 1) d
-            "#,
-            &subscribers as &[&str],
-            &keys as &[&str],
-        );
-        let blocking = select.fetch_all(&mut **tx).await?;
-        let (mut free, mut blocked) = (Vec::new(), Vec::new());
-        for (subscriber, event) in events {
-            let first = blocking.iter().find(|first| first.subscriber == subscriber.name() && first.key == event.key());
-            match first.filter(|first| first.sequence.unsigned_abs() <= event.stream_sequence()) {
-                Some(first) => {
-                    let detail = format!("{} of the same key is kept as a dead letter", first.event_id);
-                    blocked.push(((subscriber, event), Outcome::Parked(ParkReason::Behind(first.event_id), detail)));
-                }
-                None => free.push((subscriber, event)),
-            }
-        }
+        let (free, blocked) = split_blocked(&mut **tx, events).await?;
         self.set_aside(tx, &blocked).await?;
         let stretches = free.chunk_by(|(one, _), (next, _)| one.name() == next.name());
         for round in Vec::from_iter(stretches.flat_map(rounds)) {
             run_handlers(tx, &round).await?;
+        }
+        Ok(())
+    }
+
+    async fn claim_and_set_aside(&self, tx: &mut Tx, events: Vec<(Feed, Outcome)>) -> Result<(), Failure> {
+        for (event, outcome) in events {
+            if let Some(event) = self.claim(tx, vec![event]).await?.pop() {
+                self.set_aside(tx, &[(event, outcome)]).await?;
+            }
         }
         Ok(())
     }
@@ -226,6 +234,37 @@ impl Applier {
         }
         Ok(())
     }
+}
+
+/// Separates the events that follow a dead letter of their subscriber and key.
+async fn split_blocked(db: impl PgExecutor<'_>, events: Vec<Feed>) -> sqlx::Result<(Vec<Feed>, Vec<(Feed, Outcome)>)> {
+    let (subscribers, keys): (Vec<&str>, Vec<&str>) =
+        events.iter().map(|(subscriber, event)| (subscriber.name(), event.key())).unzip();
+    // The first dead letter of each of these keys.
+    let select = sqlx::query!(
+        r#"
+            select k.subscriber as "subscriber!", k.key as "key!", d.stream_sequence as "sequence!", d.event_id as "event_id!"
+            from unnest($1::text[], $2::text[]) as k (subscriber, key)
+            cross join lateral (select stream_sequence, event_id from mesh.dead_letter
+                                where subscriber = k.subscriber and partition_key = k.key and state <> 'discarded'
+                                order by stream_sequence, id limit 1) d
+            "#,
+        &subscribers as &[&str],
+        &keys as &[&str],
+    );
+    let blocking = select.fetch_all(db).await?;
+    let (mut free, mut blocked) = (Vec::new(), Vec::new());
+    for (subscriber, event) in events {
+        let first = blocking.iter().find(|first| first.subscriber == subscriber.name() && first.key == event.key());
+        match first.filter(|first| first.sequence.unsigned_abs() <= event.stream_sequence()) {
+            Some(first) => {
+                let detail = format!("{} of the same key is kept as a dead letter", first.event_id);
+                blocked.push(((subscriber, event), Outcome::Parked(ParkReason::Behind(first.event_id), detail)));
+            }
+            None => free.push((subscriber, event)),
+        }
+    }
+    Ok((free, blocked))
 }
 
 /// Splits events of one subscriber. A batch handler gets each key at most once in a call, so a key's nth event goes into the nth round.

@@ -6,4 +6,5 @@
 
 pub(crate) mod apply;
 pub(crate) mod model;
+mod remote;
 pub(crate) mod run;

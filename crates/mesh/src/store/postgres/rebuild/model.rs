@@ -59,8 +59,8 @@ impl ReadModel {
         let has_hook = self.subscribers.iter().any(|subscriber| subscriber.rebuilds());
         self.subscribers.iter().find_map(|subscriber| {
             let it = if subscriber.name() == self.name { "it" } else { subscriber.name() };
-            Some(match subscriber.publishes().names() {
-                _ if subscriber.call_permits().is_some() => format!("{it} calls another system, and would do so again"),
+            Some(match subscriber.published_names() {
+                _ if subscriber.calls_outside() => format!("{it} calls another system, and would do so again"),
                 Some(events) if !events.is_empty() => {
                     format!("{it} publishes {}, and would do so again", events.join(", "))
                 }

@@ -19,6 +19,8 @@ pub(super) enum State {
     Settled,
     /// It is a dead letter, or its key has one.
     Blocked,
+    /// Its subscriber is being rebuilt.
+    Rebuilding,
 }
 
 #[derive(Debug)]
@@ -101,6 +103,7 @@ async fn query(pool: &PgPool, batch: &[Lookup]) -> sqlx::Result<Vec<Answer>> {
                        where l.subscriber = d.subscriber and l.partition_key = d.key and l.state <> 'discarded' offset 0)
                or exists (select from mesh.dead_letter l where l.partition_key = d.key and l.is_queued and l.state = 'parked' offset 0)
                as "has_dead_letter!",
+               d.subscriber in (select subscriber from mesh.rebuild where state in ('resetting', 'feeding')) as "is_rebuilding!",
                extract(epoch from pg_postmaster_start_time())::text as "server!"
         from unnest($1::uuid[], $2::text[], $3::text[]) with ordinality as d (event_id, subscriber, key, position)
         order by d.position
@@ -114,6 +117,7 @@ async fn query(pool: &PgPool, batch: &[Lookup]) -> sqlx::Result<Vec<Answer>> {
     let answers = select.fetch_all(pool).await?.into_iter().map(|row| {
         let state = match (row.is_settled, row.has_dead_letter) {
             (Some(true), _) => State::Settled,
+            _ if row.is_rebuilding => State::Rebuilding,
             (None, false) => State::Open,
             _ => State::Blocked,
         };

@@ -3,48 +3,36 @@
 //! The inbox decides, not the reply: a delivery is settled if and only if its claim is found committed.
 
 pub(super) mod lookup;
-
-use std::collections::BTreeMap;
+pub(super) mod ticket;
 
 use anyhow::anyhow;
-use envelope::{Metadata, headers};
-use serde::Serialize;
-use uuid::Uuid;
+use replay::StoredEvent;
 
 use super::dead_letter::Letter;
 use super::{SqlInbox, attempts, calls};
-use crate::base::telemetry::trace;
 use crate::base::{failpoints, metrics};
-use crate::delivery::registry::{Prepared, RemoteClaim};
+use crate::delivery::registry::{Prepared, RemoteClaim, Sending};
 use crate::delivery::remote::ProgramCommits;
 use crate::delivery::{Ended, Execution, Outage, Verdict};
 use crate::handler::failure::Failure;
 use crate::handler::remote::ClosedConnection;
 use crate::handler::tx::Worker;
 use lookup::{Answer, State};
+use ticket::Purpose;
 
-/// The argument of `mesh.claim`. It also holds what `mesh.publish` needs of the cause, so that SQL need not decode the event.
-#[derive(Serialize)]
-struct Ticket<'a> {
-    service: &'a str,
-    subscriber: &'a str,
-    emitter: String,
-    publishes: Vec<String>,
-    timeout_ms: u128,
-    server: &'a str,
-    attempt: u32,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    letter: Option<Letter>,
-    id: Uuid,
-    occurrence: Uuid,
-    key: &'a str,
-    content: i64,
-    flow: Uuid,
-    hops: u16,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    traceparent: Option<String>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    inherited: BTreeMap<&'a str, &'a str>,
+impl SqlInbox {
+    /// Posts a lost delivery to a library, whose transaction commits only if it publishes `events`, or nothing if there are none.
+    /// They are then in the outbox.
+    pub(crate) async fn redo_in_library(
+        &self,
+        execution: Execution<Letter>,
+        handler: Box<dyn Prepared>,
+        remote: &dyn RemoteClaim,
+        events: &[StoredEvent],
+    ) -> Ended {
+        let ended = run(self, execution, handler, remote, Some(&Purpose::redo(events))).await;
+        ended.unwrap_or_else(|Outage(why)| Ended::Outage(why))
+    }
 }
 
 pub(super) async fn run(
@@ -52,6 +40,7 @@ pub(super) async fn run(
     execution: Execution<Letter>,
     handler: Box<dyn Prepared>,
     remote: &dyn RemoteClaim,
+    redo: Option<&Purpose>,
 ) -> Result<Ended, Outage> {
     let Execution { name, ref incoming, attempt, letter } = execution;
     let before = look_up(inbox, &execution).await?;
@@ -64,18 +53,25 @@ pub(super) async fn run(
             ended => return Ok(ended),
         }
     }
-    let mut posted = post(inbox, &execution, remote, &before.server, false).await;
+    let sending = match redo {
+        Some(_) => Sending::Redo,
+        None if attempt == 1 && letter.is_none() => Sending::First,
+        None => Sending::Alone,
+    };
+    let post = |sending| post(inbox, &execution, remote, &before.server, redo, sending);
+    let mut posted = post(sending).await;
     failpoints::hit("consume.before_commit");
     let mut after = look_up(inbox, &execution).await?;
     // The lookup comes first: a program that claimed and then crashed would answer the resend with success.
     if ClosedConnection::ended(&posted) && after.state != State::Settled && after.server == before.server {
-        posted = post(inbox, &execution, remote, &before.server, true).await;
+        posted = post(Sending::Resend).await;
         after = look_up(inbox, &execution).await?;
     }
     Ok(match (after.state, posted) {
         (State::Settled, posted) => {
             // After an outage the program has not had this request, so the claim is that of another.
-            if let Some(failure) = posted.err().filter(|failure| !matches!(failure, Failure::Outage(_))) {
+            let may_be_partial = |failure: &Failure| !remote.is_of_library() && !matches!(failure, Failure::Outage(_));
+            if let Some(failure) = posted.err().filter(may_be_partial) {
                 report_failure_after_claim(inbox, &execution, &failure).await?;
             }
             // An earlier attempt that committed late has left the count of this one.
@@ -90,6 +86,7 @@ pub(super) async fn run(
             Ended::Settled(Verdict::Handled)
         }
         _ if after.server != before.server => Ended::Outage("the database has restarted".to_owned()),
+        (State::Rebuilding, _) => Ended::Elsewhere,
         (State::Blocked, _) if letter.is_none() => Ended::Elsewhere,
         (_, Err(failure)) => Ended::Failed(failure),
         (_, Ok(())) => Ended::Failed(Failure::Retry(anyhow!(
@@ -130,38 +127,15 @@ async fn look_up(inbox: &SqlInbox, execution: &Execution<Letter>) -> Result<Answ
 
 async fn post(
     inbox: &SqlInbox,
-    Execution { name, incoming, attempt, letter }: &Execution<Letter>,
+    execution: &Execution<Letter>,
     remote: &dyn RemoteClaim,
     server: &str,
-    is_resend: bool,
+    purpose: Option<&Purpose>,
+    sending: Sending,
 ) -> Result<(), Failure> {
-    let (subscriber, metadata) = (remote.subscriber(), incoming.metadata().map_err(Clone::clone)?);
-    if inbox.is_replaying && !subscriber.is_sandboxed {
+    if inbox.is_replaying && !remote.subscriber().is_sandboxed {
         return Err(Failure::Reject(anyhow!("a replay posts only to the program that it starts: make `url` a path")));
     }
-    let ticket = Ticket {
-        service: inbox.context.name,
-        subscriber: name,
-        emitter: format!("{name}@{}", inbox.context.build),
-        publishes: subscriber.publishes.iter().map(ToString::to_string).collect(),
-        timeout_ms: subscriber.policy.timeout.as_millis(),
-        server,
-        attempt: *attempt,
-        letter: *letter,
-        id: metadata.id,
-        occurrence: incoming.id(),
-        key: incoming.key(),
-        content: incoming.content().0,
-        flow: metadata.correlation_id,
-        hops: metadata.hops,
-        traceparent: trace::current_context().or_else(|| metadata.trace.clone()).map(|trace| trace.traceparent),
-        inherited: inherited(metadata),
-    };
-    remote.post(calls::key(inbox, incoming.id(), name), &serde_json::to_string(&ticket)?, is_resend).await
-}
-
-/// The headers that `mesh.inherited_headers` chooses from.
-fn inherited(metadata: &Metadata) -> BTreeMap<&str, &str> {
-    let headers = metadata.extensions.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-    headers.filter(|(name, _)| name.starts_with("ce-ctx") || *name == headers::CE_DUETIME).collect()
+    let ticket = ticket::encode(inbox, execution, remote.subscriber(), server, purpose)?;
+    remote.post(calls::key(inbox, execution.incoming.id(), execution.name), &ticket, sending).await
 }

@@ -1,0 +1,294 @@
+//! The subscribers of a program on a library, as the delivery path sees them: claims, outside calls and steps of sagas.
+
+use std::sync::Arc;
+
+use anyhow::anyhow;
+use envelope::{DecodeError, ids};
+use futures_util::future::BoxFuture;
+use serde::Serialize;
+use serde_json::value::RawValue;
+use sqlx::PgPool;
+use tokio::sync::Semaphore;
+use uuid::Uuid;
+
+use super::event::{Claiming, RemoteEvent};
+use super::gather::Gather;
+use crate::delivery::calling::{RECORD_WITHIN, stored_result};
+use crate::delivery::registry::{
+    Declaration, ErasedSubscriber, LibraryClaims, Prepared, PreparedCall, Registry, RemoteClaim, Sending,
+};
+use crate::delivery::{Incoming, Outage};
+use crate::handler::call::Call;
+use crate::handler::failure::Failure;
+use crate::handler::fairness::Fairness;
+use crate::handler::remote::RemoteSubscriber;
+use crate::handler::remote::effects::{self, Allowed, Answered};
+use crate::handler::remote::library::{EVENT, Endpoint, JSON, Program, Role};
+use crate::handler::saga::outline::SagaOutline;
+use crate::handler::saga::remote::{self as saga, ReadState, RemoteSaga, Stepped, Turn};
+use crate::handler::subscriber::{Handled, Policy};
+use crate::handler::tx::Tx;
+
+/// The status with which a library says that its database is away.
+const UNAVAILABLE: u16 = 503;
+
+struct OfLibrary {
+    subscriber: RemoteSubscriber,
+    role: Role,
+    endpoint: Endpoint,
+    /// One for each delivery in flight.
+    permits: Semaphore,
+    /// Present if it takes lists.
+    gather: Option<Gather>,
+    /// Present if it is a step.
+    saga: Option<Arc<RemoteSaga>>,
+}
+
+/// One attempt at a delivery.
+struct Request {
+    of: Arc<OfLibrary>,
+    event: RemoteEvent,
+}
+
+struct Calling {
+    request: Request,
+    result: Option<String>,
+}
+
+struct Stepping {
+    request: Request,
+    saga: Arc<RemoteSaga>,
+    field: Option<&'static str>,
+    /// The outer error is the event's own, and holds whatever the state is.
+    asked: Result<(ReadState, Result<Stepped, Failure>), Failure>,
+}
+
+/// The body of a request to a step.
+#[derive(Serialize)]
+struct StepInput<'a> {
+    event: Box<RawValue>,
+    key: &'a str,
+    state: Option<&'a RawValue>,
+    version: i32,
+    seed: Uuid,
+}
+
+impl Registry {
+    /// Adds a library's subscribers, and returns the sagas that some of them are steps of.
+    pub(crate) fn add_library(
+        &mut self,
+        program: &Arc<dyn Program>,
+        subscribers: Vec<(RemoteSubscriber, Role)>,
+    ) -> Vec<SagaOutline> {
+        let sagas = sagas(&subscribers);
+        for (subscriber, role) in subscribers {
+            let (kind, batch, saga) = match role {
+                Role::Claim { batch, .. } => ("subscribers", batch.get(), None),
+                Role::Call => ("subscribers", 1, None),
+                Role::Step { saga, .. } => ("steps", 1, sagas.iter().find(|it| it.outline.name == saga).cloned()),
+            };
+            let endpoint = Endpoint::new(program, kind, subscriber.name, subscriber.policy.timeout);
+            let concurrency = subscriber.concurrency.get();
+            let gather = (batch > 1).then(|| Gather::new(endpoint.clone(), batch, concurrency));
+            let permits = Semaphore::new(concurrency.saturating_mul(batch).min(Semaphore::MAX_PERMITS));
+            self.push(Arc::new(OfLibrary { subscriber, role, endpoint, permits, gather, saga }));
+        }
+        sagas.iter().map(|saga| saga.outline.clone()).collect()
+    }
+}
+
+fn sagas(subscribers: &[(RemoteSubscriber, Role)]) -> Vec<Arc<RemoteSaga>> {
+    let mut sagas: Vec<RemoteSaga> = Vec::new();
+    for (subscriber, role) in subscribers {
+        let Role::Step { saga: name, version, key } = *role else { continue };
+        let step = saga::step_outline(subscriber, key);
+        match sagas.iter_mut().find(|saga| saga.outline.name == name) {
+            Some(saga) => saga.outline.steps.push(step),
+            // Tools find the personal fields in the catalogue.
+            None => sagas.push(RemoteSaga::new(SagaOutline { name, personal: &[], steps: vec![step] }, version)),
+        }
+    }
+    sagas.into_iter().map(Arc::new).collect()
+}
+
+impl ErasedSubscriber for OfLibrary {
+    fn declaration(&self) -> Declaration {
+        Declaration::untyped(self.subscriber.name, self.subscriber.event, self.subscriber.older_majors)
+    }
+
+    fn policy(&self) -> Policy {
+        // A delivery may be posted in a list and then alone.
+        let (policy, requests) = (self.subscriber.policy, if self.gather.is_some() { 2 } else { 1 });
+        Policy { timeout: policy.timeout.saturating_mul(requests).saturating_add(RECORD_WITHIN), ..policy }
+    }
+
+    fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared>, DecodeError> {
+        let (event, role, saga) =
+            (RemoteEvent::read(&self.subscriber, incoming, attempt)?, self.role, self.saga.clone());
+        let request = Request { of: self, event };
+        Ok(match (role, saga) {
+            (Role::Step { key: field, .. }, Some(saga)) => {
+                let asked = Err(Failure::Retry(anyhow!("the step has not been asked")));
+                Box::new(Stepping { request, saga, field, asked })
+            }
+            (Role::Call, _) => Box::new(Calling { request, result: None }),
+            _ => Box::new(Claiming(Arc::new(request))),
+        })
+    }
+
+    fn fairness(&self) -> Option<Fairness> {
+        self.subscriber.fairness
+    }
+
+    fn calls_max(&self) -> Option<usize> {
+        Some(self.subscriber.concurrency.get())
+    }
+
+    fn call_permits(&self) -> Option<&Semaphore> {
+        Some(&self.permits)
+    }
+
+    fn calls_outside(&self) -> bool {
+        matches!(self.role, Role::Call)
+    }
+
+    fn published_names(&self) -> Option<Vec<String>> {
+        Some(self.subscriber.publishes.iter().map(ToString::to_string).collect())
+    }
+
+    fn rebuilds(&self) -> bool {
+        matches!(self.role, Role::Claim { resets: true, .. })
+    }
+
+    fn read_model(&self) -> Option<&'static str> {
+        let Role::Claim { read_model, .. } = self.role else { return None };
+        read_model
+    }
+
+    fn library_claims(&self) -> Option<LibraryClaims<'_>> {
+        let Role::Claim { batch, .. } = self.role else { return None };
+        Some(LibraryClaims { endpoint: &self.endpoint, batch: batch.get() })
+    }
+
+    fn posts_to_own_program(&self) -> bool {
+        true
+    }
+
+    fn probe(&self) -> BoxFuture<'_, Result<(), Outage>> {
+        let RemoteSubscriber { name, transport, .. } = &self.subscriber;
+        Box::pin(async move { transport.probe().await.map_err(|error| Outage(format!("{name}: {error:#}"))) })
+    }
+}
+
+impl Request {
+    fn allowed(&self) -> Allowed<'_> {
+        Allowed { publishes: &self.of.subscriber.publishes, program: &*self.of.endpoint.program }
+    }
+}
+
+impl RemoteClaim for Request {
+    fn subscriber(&self) -> &RemoteSubscriber {
+        &self.of.subscriber
+    }
+
+    fn cloud_event(&self, ticket: &str) -> serde_json::Result<String> {
+        self.event.encode(Some(ticket))
+    }
+
+    fn is_of_library(&self) -> bool {
+        true
+    }
+
+    fn post<'a>(&'a self, key: Uuid, ticket: &'a str, sending: Sending) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            let alone = async {
+                let answer = self.of.endpoint.post(EVENT, key, self.cloud_event(ticket)?, self.event.trace()).await?;
+                match answer.body {
+                    // The program's connections were lost in the same failover, which is no reason to hold a key.
+                    Err(failure) if sending == Sending::Redo && answer.status == UNAVAILABLE => {
+                        Err(Failure::Outage(anyhow!("{failure}")))
+                    }
+                    body => body.map(drop),
+                }
+            };
+            let Some(gather) = &self.of.gather else { return alone.await };
+            let listed = (sending == Sending::First).then(|| self.cloud_event(ticket)).transpose()?;
+            gather.post(key, listed, alone).await
+        })
+    }
+}
+
+impl PreparedCall for Calling {
+    fn call(&mut self, call: Call) -> BoxFuture<'_, Result<String, Failure>> {
+        Box::pin(async move {
+            let Request { of, event } = &self.request;
+            let answered: Answered =
+                of.endpoint.post(EVENT, call.key, event.encode(None)?, event.trace()).await?.json()?;
+            // A stored answer is final, so an invalid one would outlive the program's fix.
+            self.request.allowed().check(&answered.effects)?;
+            Ok(serde_json::to_string(&answered)?)
+        })
+    }
+
+    fn answer(&mut self, result: String) {
+        self.result = Some(result);
+    }
+}
+
+impl Prepared for Calling {
+    fn run<'a>(self: Box<Self>, tx: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {
+        Box::pin(async move {
+            let answered: Answered = stored_result(self.result)?;
+            effects::apply(self.request.allowed().check(&answered.effects)?, tx).await?;
+            Ok(Handled::Effect)
+        })
+    }
+
+    fn outside_call(&mut self) -> Option<&mut dyn PreparedCall> {
+        Some(self)
+    }
+}
+
+impl Stepping {
+    async fn ask(&self, read: &ReadState, service: &str) -> Result<Stepped, Failure> {
+        let Request { of, event } = &self.request;
+        let emitter = format!("{service}/{}", of.subscriber.name);
+        let state = read.stored.as_ref().and_then(|row| row.state.as_deref());
+        let input = StepInput {
+            event: RawValue::from_string(event.encode(None)?)?,
+            key: &read.key,
+            state: state.map(serde_json::from_str).transpose()?,
+            version: read.stored.as_ref().map_or(self.saga.version.into(), |row| row.version),
+            seed: ids::derive_named(event.metadata.occurrence(), &emitter, "saga"),
+        };
+        of.endpoint.post(JSON, input.seed, serde_json::to_string(&input)?, event.trace()).await?.json()
+    }
+}
+
+impl Prepared for Stepping {
+    /// The step's failure waits for the transaction, whose claim may show that the delivery is settled or has to wait.
+    fn ask_step<'a>(&'a mut self, pool: &'a PgPool, service: &'a str) -> Option<BoxFuture<'a, Option<Turn>>> {
+        Some(Box::pin(async move {
+            let RemoteEvent { metadata, data, .. } = &self.request.event;
+            let read = async { self.saga.read(pool, saga::key_of(metadata, data.get().as_bytes(), self.field)?).await };
+            match read.await {
+                Ok((turn, read)) => {
+                    let answer = self.ask(&read, service).await;
+                    self.asked = Ok((read, answer));
+                    Some(turn)
+                }
+                Err(failure) => {
+                    self.asked = Err(failure);
+                    None
+                }
+            }
+        }))
+    }
+
+    fn run<'a>(self: Box<Self>, tx: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {
+        Box::pin(async move {
+            let Self { request, saga, asked, .. } = *self;
+            saga.commit(tx, (request.of.subscriber.name, request.allowed()), &request.event.metadata, asked?).await
+        })
+    }
+}

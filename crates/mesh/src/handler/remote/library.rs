@@ -1,0 +1,155 @@
+//! A program that speaks the libraries' protocol, which `docs/library-protocol.md` describes.
+
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use envelope::TraceContext;
+use futures_util::future::BoxFuture;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+use tokio::time::{Instant, timeout_at};
+use uuid::Uuid;
+
+use super::{ClosedConnection, Post, RemoteSubscriber};
+use crate::handler::failure::{Failure, OrReject};
+
+/// The media type of one event. None of these three is `application/json`, so that an application's body parser leaves the
+/// signed bytes alone.
+pub(crate) const EVENT: &str = "application/cloudevents+json";
+/// The media type of a list of events.
+pub(crate) const EVENTS: &str = "application/cloudevents-batch+json";
+/// The media type of every other request.
+pub(crate) const JSON: &str = "application/vnd.mesh+json";
+
+/// What a program on a library declares.
+pub struct Library {
+    /// The way to the program.
+    pub program: Arc<dyn Program>,
+    /// Its subscribers and the steps of its sagas.
+    pub subscribers: Vec<(RemoteSubscriber, Role)>,
+    /// Its HTTP operations.
+    pub operations: Vec<RemoteOperation>,
+    /// Its cron schedules.
+    #[cfg(feature = "cron")]
+    pub crons: Vec<RemoteCron>,
+}
+
+/// What a library does with a subscriber's events.
+#[derive(Debug, Clone, Copy)]
+pub enum Role {
+    /// It claims them in its own transaction.
+    Claim {
+        /// The most deliveries in one request.
+        batch: NonZeroUsize,
+        /// See [`Subscriber::READ_MODEL`](crate::Subscriber::READ_MODEL).
+        read_model: Option<&'static str>,
+        /// Whether it has a reset hook.
+        resets: bool,
+    },
+    /// It calls another system, and answers with effects.
+    Call,
+    /// It answers with a saga's next state and effects.
+    Step {
+        /// The saga's name.
+        saga: &'static str,
+        /// The version of the state that the program writes, unless its answer names another.
+        version: u16,
+        /// The field of the body that holds the saga's key, if that is not the event's.
+        key: Option<&'static str>,
+    },
+}
+
+/// An operation that the program serves itself.
+#[derive(Debug, Clone, Copy)]
+pub struct RemoteOperation {
+    /// See [`Operation::NAME`](crate::http::Operation::NAME).
+    pub name: &'static str,
+    /// See [`Operation::ONLY_PUBLISHES`](crate::http::Operation::ONLY_PUBLISHES).
+    pub only_publishes: bool,
+}
+
+/// A cron schedule whose events the program makes.
+#[cfg(feature = "cron")]
+#[derive(Debug, Clone)]
+pub struct RemoteCron {
+    /// Its persistent name.
+    pub name: &'static str,
+    /// The cron pattern.
+    pub schedule: String,
+    /// The IANA time zone.
+    pub time_zone: String,
+    /// The events that it may publish.
+    pub publishes: Vec<envelope::EventType>,
+}
+
+/// Sends requests to a library.
+pub trait Program: Send + Sync {
+    /// Posts to `path`. The error is for a request that got no answer.
+    fn ask<'a>(&'a self, path: &'a str, media_type: &'static str, post: Post)
+    -> BoxFuture<'a, Result<Answer, Failure>>;
+
+    /// How a body violates the schema of its event, if it does.
+    fn problem(&self, event_type: &str, body: &RawValue) -> Option<String>;
+}
+
+/// A program's answer.
+#[derive(Debug)]
+pub struct Answer {
+    /// The HTTP status.
+    pub status: u16,
+    /// The body of a success, or what any other status means for a delivery.
+    pub body: Result<Vec<u8>, Failure>,
+}
+
+impl Answer {
+    pub(crate) fn json<T: DeserializeOwned>(self) -> Result<T, Failure> {
+        // The parser's message quotes a string of any length.
+        let unreadable =
+            |error: serde_json::Error| anyhow!("the program's answer cannot be read: {:.200}", error.to_string());
+        serde_json::from_slice(&self.body?).map_err(unreadable).or_reject()
+    }
+}
+
+/// One path of a program.
+#[derive(Clone)]
+pub(crate) struct Endpoint {
+    pub(crate) program: Arc<dyn Program>,
+    path: String,
+    pub(crate) timeout: Duration,
+}
+
+impl Endpoint {
+    /// The path `/mesh/<kind>/<name>`.
+    pub(crate) fn new(program: &Arc<dyn Program>, kind: &str, name: &str, timeout: Duration) -> Self {
+        Self { program: Arc::clone(program), path: format!("/mesh/{kind}/{name}"), timeout }
+    }
+
+    /// Posts `body`, and once more if the program has closed the connection. A library commits nothing without its claim, so a
+    /// second request is safe.
+    pub(crate) async fn post(
+        &self,
+        media_type: &'static str,
+        key: Uuid,
+        body: String,
+        trace: Option<TraceContext>,
+    ) -> Result<Answer, Failure> {
+        let deadline = Instant::now() + self.timeout;
+        let post = |is_resend| Post { key, event: body.clone(), trace: trace.clone(), is_resend };
+        let requests = async {
+            let answer = self.program.ask(&self.path, media_type, post(false)).await;
+            if ClosedConnection::ended(&answer) {
+                self.program.ask(&self.path, media_type, post(true)).await
+            } else {
+                answer
+            }
+        };
+        timeout_at(deadline, requests).await.map_err(|_| anyhow!("the program took longer than {:?}", self.timeout))?
+    }
+
+    /// Posts CloudEvents as one list.
+    pub(crate) async fn post_list(&self, key: Uuid, events: &[String]) -> Result<(), Failure> {
+        self.post(EVENTS, key, format!("[{}]", events.join(",")), None).await?.body.map(drop)
+    }
+}

@@ -1,0 +1,22 @@
+//! Registers what a program on a library declares.
+
+use super::service::Service;
+use crate::handler::remote::library::Library;
+use crate::http::remote::RemoteOperations;
+
+impl Service {
+    /// For `meshctl relay`: adds the subscribers, sagas, operations and cron schedules of a program on a library.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_library(mut self, library: Library) -> Self {
+        let program = library.program;
+        self.sagas.extend(self.registry.add_library(&program, library.subscribers));
+        #[cfg(feature = "cron")]
+        for cron in library.crons {
+            self.add_cron(crate::handler::cron::Cron::remote(&program, cron));
+        }
+        self.only_publishing.extend(library.operations.iter().filter(|it| it.only_publishes).map(|it| it.name));
+        self.remote_operations = Some(RemoteOperations { program, operations: library.operations });
+        self
+    }
+}

@@ -1,0 +1,120 @@
+//! The argument of `mesh.claim` and `mesh.claim_all`, which a program gets as the attribute `delivery`.
+
+use std::collections::BTreeMap;
+
+use envelope::{Metadata, Timestamp, headers};
+use replay::StoredEvent;
+use serde::Serialize;
+use uuid::Uuid;
+
+use crate::base::telemetry::trace;
+use crate::delivery::Execution;
+use crate::handler::failure::Failure;
+use crate::handler::remote::RemoteSubscriber;
+use crate::store::postgres::SqlInbox;
+use crate::store::postgres::dead_letter::Letter;
+
+/// It also holds what `mesh.publish` needs of the cause, so that SQL need not decode the event.
+#[derive(Serialize)]
+struct Ticket<'a> {
+    service: &'a str,
+    subscriber: &'a str,
+    emitter: String,
+    publishes: Vec<String>,
+    timeout_ms: u128,
+    server: &'a str,
+    attempt: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    letter: Option<Letter>,
+    id: Uuid,
+    occurrence: Uuid,
+    key: &'a str,
+    content: i64,
+    flow: Uuid,
+    hops: u16,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    traceparent: Option<String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    inherited: BTreeMap<&'a str, &'a str>,
+    #[serde(flatten)]
+    purpose: Option<&'a Purpose>,
+}
+
+/// Why a library gets an event, other than for a delivery or a redrive.
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(in crate::store::postgres) enum Purpose {
+    /// The run of a rebuild.
+    Rebuild(i32),
+    Rehearsal(()),
+    /// The database has lost the delivery, which has to publish these events again.
+    Redo {
+        time: Option<Timestamp>,
+        events: Vec<Expected>,
+    },
+}
+
+#[derive(Serialize)]
+pub(in crate::store::postgres) struct Expected {
+    id: Uuid,
+    #[serde(rename = "type")]
+    event_type: String,
+    key: String,
+    body: String,
+}
+
+impl Purpose {
+    pub(super) fn redo(events: &[StoredEvent]) -> Self {
+        let expected = |event: &StoredEvent| Expected {
+            id: event.id(),
+            event_type: event.metadata().event_type.to_string(),
+            key: event.metadata().key.clone(),
+            body: String::from_utf8_lossy(&event.raw().body).into_owned(),
+        };
+        Self::Redo { time: events.first().map(|it| it.metadata().time), events: events.iter().map(expected).collect() }
+    }
+}
+
+/// `server` is the start time of the server that was found to agree with the stream.
+pub(in crate::store::postgres) fn encode(
+    inbox: &SqlInbox,
+    Execution { name, incoming, attempt, letter }: &Execution<Letter>,
+    subscriber: &RemoteSubscriber,
+    server: &str,
+    purpose: Option<&Purpose>,
+) -> Result<String, Failure> {
+    let metadata = incoming.metadata().map_err(Clone::clone)?;
+    Ok(serde_json::to_string(&Ticket {
+        service: inbox.context.name,
+        subscriber: name,
+        emitter: format!("{name}@{}", inbox.context.build),
+        publishes: subscriber.publishes.iter().map(ToString::to_string).collect(),
+        timeout_ms: subscriber.policy.timeout.as_millis(),
+        server,
+        attempt: *attempt,
+        letter: *letter,
+        id: metadata.id,
+        occurrence: incoming.id(),
+        key: incoming.key(),
+        content: incoming.content().0,
+        flow: metadata.correlation_id,
+        hops: metadata.hops,
+        traceparent: trace::current_context().or_else(|| metadata.trace.clone()).map(|trace| trace.traceparent),
+        inherited: inherited(metadata),
+        purpose,
+    })?)
+}
+
+/// The headers that `mesh.inherited_headers` chooses from.
+fn inherited(metadata: &Metadata) -> BTreeMap<&str, &str> {
+    let headers = metadata.extensions.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    headers.filter(|(name, _)| name.starts_with("ce-ctx") || *name == headers::CE_DUETIME).collect()
+}
+
+/// The start time of the server, once that is known to agree with the stream.
+pub(in crate::store::postgres) async fn server(inbox: &SqlInbox) -> sqlx::Result<String> {
+    let select = sqlx::query_scalar!(r#"select extract(epoch from pg_postmaster_start_time())::text as "server!""#);
+    let server = select.fetch_one(&inbox.pool).await?;
+    // Connecting reveals a rollback of the database, so this check follows the query.
+    inbox.require_verified().map(|()| server)
+}

@@ -1,0 +1,73 @@
+//! Hands the runtime what a program on a library declares.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use mesh::Failure;
+use mesh::remote::{Answer, Library, Mode, Post, Program, RemoteCron, RemoteOperation, RemoteSubscriber, Role};
+use serde_json::value::RawValue;
+
+use super::declared::Schemas;
+use super::webhook::Webhook;
+use crate::project::subscribers::{Cron, Operation, Step, Subscriber, Subscribers};
+
+pub(super) struct LibraryProgram {
+    /// Its URL is the program's own.
+    pub(super) webhook: Webhook,
+    pub(super) schemas: Schemas,
+}
+
+impl Program for LibraryProgram {
+    fn ask<'a>(
+        &'a self,
+        path: &'a str,
+        media_type: &'static str,
+        post: Post,
+    ) -> BoxFuture<'a, Result<Answer, Failure>> {
+        Box::pin(self.webhook.ask(path, media_type, post))
+    }
+
+    fn problem(&self, event_type: &str, body: &RawValue) -> Option<String> {
+        self.schemas.problem(event_type, body)
+    }
+}
+
+pub(super) fn role(declared: &Subscribers, subscriber: &Subscriber) -> Role {
+    match (&subscriber.step, subscriber.mode) {
+        (Some(Step { saga, key }), _) => Role::Step {
+            saga: leak(saga),
+            version: declared.sagas.iter().find(|it| it.name == *saga).map_or(1, |saga| saga.version),
+            key: key.as_deref().map(leak),
+        },
+        (None, Mode::Reply) => Role::Call,
+        (None, Mode::Claim) => Role::Claim {
+            batch: subscriber.batch.into(),
+            read_model: subscriber.read_model.as_deref().map(leak),
+            resets: subscriber.resets,
+        },
+    }
+}
+
+pub(super) fn new(
+    declared: Subscribers,
+    program: LibraryProgram,
+    subscribers: Vec<(RemoteSubscriber, Role)>,
+) -> Library {
+    let Subscribers { operations, crons, mut publishers, .. } = declared;
+    let operation = |Operation { name, only_publishes, .. }| RemoteOperation { name: name.leak(), only_publishes };
+    let cron = |Cron { name, schedule, time_zone }| {
+        let publishes = publishers.remove(&name).unwrap_or_default();
+        RemoteCron { name: name.leak(), schedule, time_zone, publishes }
+    };
+    Library {
+        program: Arc::new(program),
+        subscribers,
+        operations: operations.into_iter().map(operation).collect(),
+        crons: crons.into_iter().map(cron).collect(),
+    }
+}
+
+/// The runtime's names live as long as the process.
+fn leak(name: &str) -> &'static str {
+    name.to_owned().leak()
+}
