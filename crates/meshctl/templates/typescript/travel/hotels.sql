@@ -1,0 +1,1 @@
+create table if not exists stay (trip_id uuid primary key);

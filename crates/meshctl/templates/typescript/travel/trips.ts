@@ -1,0 +1,62 @@
+import { isMain, join, Reply, service } from "sagamesh";
+import { postgres } from "sagamesh/pg";
+import { z } from "zod";
+
+import { FlightBooked, FlightRefused, FlightReleased, FlightUnneeded, HotelBooked, HotelRefused } from "./events.ts";
+import { HotelReleased, HotelUnneeded, TripCancelled, TripConfirmed, TripExpired, TripRequested } from "./events.ts";
+
+export const mesh = service("trips", { db: postgres });
+
+const NewTrip = TripRequested.schema.omit({ trip_id: true });
+
+// Remove `onlyPublishes` if you add SQL: recovery after a failover relies on it.
+mesh.operation("POST /trips", NewTrip, { publishes: [TripRequested], onlyPublishes: true }, (tx, body) => {
+  const trip = { ...body, trip_id: tx.deriveId("trip") };
+  tx.publish(TripRequested, trip);
+  return Reply.accepted(trip);
+});
+
+/** A trip needs a flight and a hotel. If one is refused or late, the other is undone, even if it is booked later. */
+export const trip = mesh
+  .saga("trip", z.object({ parts: join(["flight", "hotel"]) }), { endsWhen: ({ parts }) => parts.hasEnded })
+  .on(TripRequested, { publishes: [TripExpired] }, (_, effects, event) => effects.schedule(TripExpired, event, "15m"))
+  .on(FlightBooked, { publishes: [TripConfirmed, FlightUnneeded] }, ({ parts }, effects, event) => {
+    const { completed, undo } = parts.done("flight");
+    if (completed) effects.publish(TripConfirmed, event);
+    if (undo.includes("flight")) effects.publish(FlightUnneeded, event);
+  })
+  .on(HotelBooked, { publishes: [TripConfirmed, HotelUnneeded] }, ({ parts }, effects, event) => {
+    const { completed, undo } = parts.done("hotel");
+    if (completed) effects.publish(TripConfirmed, event);
+    if (undo.includes("hotel")) effects.publish(HotelUnneeded, event);
+  })
+  .on(
+    [FlightRefused, HotelRefused, TripExpired],
+    { publishes: [TripCancelled, FlightUnneeded, HotelUnneeded] },
+    ({ parts }, effects, event) => {
+      const { failed, undo } = parts.cancel();
+      if (failed) effects.publish(TripCancelled, event);
+      if (undo.includes("flight")) effects.publish(FlightUnneeded, event);
+      if (undo.includes("hotel")) effects.publish(HotelUnneeded, event);
+    },
+  );
+
+// No service acts on the flow: `meshctl flows stuck` uses it to find the step that is late.
+mesh.flow({
+  name: "trip",
+  entry: TripRequested,
+  ends: [TripConfirmed, TripCancelled],
+  steps: [
+    { after: TripRequested, expect: [FlightBooked, FlightRefused] },
+    { after: TripRequested, expect: [HotelBooked, HotelRefused] },
+    { after: FlightBooked, given: HotelBooked, expect: [TripConfirmed, TripCancelled] },
+    { after: FlightRefused, expect: [TripCancelled], within: "10s" },
+    { after: HotelRefused, expect: [TripCancelled], within: "10s" },
+    { after: FlightBooked, given: TripCancelled, expect: [FlightUnneeded] },
+    { after: HotelBooked, given: TripCancelled, expect: [HotelUnneeded] },
+    { after: FlightUnneeded, expect: [FlightReleased] },
+    { after: HotelUnneeded, expect: [HotelReleased] },
+  ],
+});
+
+if (isMain(import.meta)) await mesh.main();

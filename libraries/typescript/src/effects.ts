@@ -1,0 +1,143 @@
+// What a handler publishes, schedules and cancels. It stays in memory until the handler has returned.
+
+import { createHash } from "node:crypto";
+
+import { milliseconds, type Duration } from "./duration.ts";
+import { Reject } from "./errors.ts";
+import { encode, qualifiedName, typeOf, type AnyEvent, type Input, type Version } from "./event.ts";
+
+type Undeclared<E extends AnyEvent, Declared extends AnyEvent> = Exclude<E["name"], Declared["name"]>;
+
+/** `E` if it is among the `Declared` events, and otherwise a text that the compiler shows in its error. */
+export type IfDeclared<E extends AnyEvent, Declared extends AnyEvent> = [Undeclared<E, Declared>] extends [never]
+  ? E
+  : `add ${Undeclared<E, Declared>} to the option publishes`;
+
+/** The values that each event of a flow inherits, such as a tenant. */
+export type Context = Readonly<Record<string, string | undefined>>;
+
+/** The CloudEvents attributes of the event that is being handled. */
+export interface Envelope {
+  readonly id: string;
+  /** The type as it was published, before any upcast: `orders.order_placed.v1`. */
+  readonly type: string;
+  readonly source: string;
+  /** The key. */
+  readonly subject: string;
+  /** When it was published, in RFC 3339. */
+  readonly time: string;
+  /** The flow. */
+  readonly correlationid: string;
+  readonly causationid?: string;
+  readonly traceparent?: string;
+  readonly tracestate?: string;
+  /** Counts the attempts of this delivery, from 1. */
+  readonly attempt: number;
+  readonly [attribute: string]: unknown;
+}
+
+/** What every handler can do. `Declared` is the union of its `publishes`. */
+export interface Publishing<Declared extends AnyEvent = never> {
+  /** Checks the body, and publishes the event if and when the handler's work is committed. */
+  publish<E extends AnyEvent>(event: IfDeclared<E, Declared>, data: Input<E>): void;
+  readonly context: Context;
+  /** Adds a value to the context of the events that follow, or replaces one. */
+  setContext(name: string, value: string): void;
+  /** Has no value. With it, the compiler refuses to pass this to a function that may publish more. */
+  readonly "~publishes"?: (name: Declared["name"]) => void;
+}
+
+/** What a handler can do that is committed with its claim. */
+export interface Effects<Declared extends AnyEvent = never> extends Publishing<Declared> {
+  /** Publishes the event after a delay, or at a time. */
+  schedule<E extends AnyEvent>(event: IfDeclared<E, Declared>, data: Input<E>, when: Duration | Date): void;
+  /** Cancels the scheduled events of this name and key. One may be on its way already. */
+  cancelScheduled(event: AnyEvent, key: string | number): void;
+  /** A UUID that is the same whenever this work is repeated or replayed, and differs for each label. */
+  deriveId(label: string): string;
+}
+
+/** A handler's transaction. */
+export interface Tx<Db, Declared extends AnyEvent = never> extends Effects<Declared> {
+  /** The ORM's own transaction. The library commits it; await every query. */
+  readonly db: Db;
+}
+
+type Staged = Version & { key: string; older?: Version[]; context?: Context };
+
+/** An effect as the protocol has it. */
+export type Effect =
+  | ({ do: "publish" } & Staged)
+  | ({ do: "schedule"; delay_ms?: number; due_at?: string } & Staged)
+  | { do: "cancel"; event: string; key: string };
+
+/** A part of a service that can publish. */
+export interface Emitter {
+  readonly service: string;
+  readonly name: string;
+  readonly publishes: readonly AnyEvent[];
+}
+
+export function contextOf(envelope: Envelope): Context {
+  const values = Object.entries(envelope).filter(([name]) => name.startsWith("ctx"));
+  return Object.fromEntries(values.map(([name, value]) => [name.slice(3), String(value)]));
+}
+
+/** Version 5 of RFC 9562. */
+export function uuidV5(namespace: string, name: string): string {
+  const bytes = createHash("sha1").update(namespace.replaceAll("-", ""), "hex").update(name).digest();
+  bytes.writeUInt8((bytes.readUInt8(6) & 0x0f) | 0x50, 6);
+  bytes.writeUInt8((bytes.readUInt8(8) & 0x3f) | 0x80, 8);
+  return bytes.toString("hex", 0, 16).replace(/(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
+}
+
+/** Collects the effects of one run of a handler. The methods use no `this`, so a handler may destructure them. */
+export function recorder(emitter: Emitter, seed: string, inherited: Context = {}) {
+  const { service, name, publishes } = emitter;
+  const [list, context] = [[] as Effect[], { ...inherited }];
+  let added: Context | undefined;
+  let isFinished = false;
+
+  const add = (effect: Effect) => {
+    if (isFinished)
+      throw new Error(`${name} has returned already, so this event would be lost: an \`await\` is missing`);
+    list.push(effect);
+  };
+  const stage = (event: AnyEvent, data: unknown): Staged => {
+    const type = typeOf(event, service);
+    // The declared one has the downcasts.
+    const declared = publishes.find((other) => typeOf(other, service) === type);
+    if (!declared) throw new Reject(`${name} published ${type}: add it to its \`publishes\``);
+    return { ...encode(declared, data, service), ...(added && { context: added }) };
+  };
+
+  const effects: Effects<AnyEvent> = {
+    context,
+    publish: (event, data) => add({ do: "publish", ...stage(event as AnyEvent, data) }),
+    schedule(event, data, when) {
+      const due = when instanceof Date ? { due_at: when.toISOString() } : { delay_ms: milliseconds(when) };
+      add({ do: "schedule", ...stage(event as AnyEvent, data), ...due });
+    },
+    cancelScheduled(event, key) {
+      add({ do: "cancel", event: qualifiedName(event, service), key: String(key) });
+    },
+    setContext(name, value) {
+      context[name] = value;
+      added = { ...added, [name]: value };
+    },
+    deriveId: (label) => uuidV5(seed, label),
+  };
+  const finish = () => {
+    isFinished = true;
+    return list;
+  };
+  return { effects, finish };
+}
+
+/** Refuses the promise of a handler that has to be synchronous. */
+export function checkSynchronous(result: unknown, name: string): void {
+  if (!(result instanceof Promise)) return;
+  // The error below reports the mistake. A second one from the promise would end the process.
+  result.catch(() => undefined);
+  throw new TypeError(`${name} must be pure, not async: publish an event, and do the I/O in a subscriber or a call`);
+}

@@ -1,0 +1,36 @@
+// The errors with which a handler decides what becomes of its delivery.
+
+import { milliseconds, type Duration } from "./duration.ts";
+
+/** Makes the delivery a dead letter at once. Throw it when another attempt cannot succeed; any other error is retried. */
+export class Reject extends Error {
+  override readonly name = "Reject";
+}
+
+/** An event's key is invalid. In an operation, the value has most likely come from the client. */
+export class BadKey extends Reject {
+  readonly field: string;
+  readonly detail = 'must be 1 to 128 visible ASCII characters without % and "';
+
+  constructor(type: string, field: string) {
+    super();
+    this.field = field;
+    this.message = `${type}: the key \`${field}\` ${this.detail}`;
+  }
+}
+
+/** Has the delivery repeated after `delay`, without using an attempt, as when another system asks for a pause. */
+export class RetryAfter extends Error {
+  override readonly name = "RetryAfter";
+  /** The delay, rounded up. */
+  readonly seconds: number;
+
+  constructor(delay: Duration, reason = "the handler asked to wait", options?: ErrorOptions) {
+    super(reason, options);
+    this.seconds = Math.max(1, Math.ceil(milliseconds(delay) / 1000));
+  }
+}
+
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message || error.name : String(error);
+}

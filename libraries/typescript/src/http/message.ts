@@ -1,0 +1,51 @@
+// Requests and responses, whatever the web framework.
+
+import type { IncomingMessage } from "node:http";
+
+import { Problem } from "../reply.ts";
+
+export interface Request {
+  readonly message: Pick<IncomingMessage, "headers"> & { socket: { remoteAddress?: string } };
+  /** The web framework's own request. */
+  readonly raw: unknown;
+  /** The body's bytes, as they arrive. */
+  readonly body: AsyncIterable<Buffer> | Iterable<Buffer>;
+}
+
+export interface Response {
+  readonly status: number;
+  readonly headers: Record<string, string>;
+  readonly body?: string;
+}
+
+export function header({ message }: Request, name: string): string | undefined {
+  return message.headers[name]?.toString();
+}
+
+export async function readBody({ body }: Request, limit: number): Promise<Buffer> {
+  const chunks = [];
+  let size = 0;
+  for await (const chunk of body) {
+    size += chunk.length;
+    if (size <= limit) chunks.push(chunk);
+    // Leaving the loop closes the connection, and the client would miss the response. So some excess is read and dropped.
+    if (size > 16 * limit) break;
+  }
+  if (size > limit) throw new Problem(413, `the body has more than ${limit} bytes`);
+  return Buffer.concat(chunks);
+}
+
+export function parseJson(bytes: Buffer): unknown {
+  try {
+    // The decoder drops a byte order mark.
+    return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
+  } catch (error) {
+    throw Problem.badRequest(`the body is not JSON in UTF-8: ${(error as Error).message}`);
+  }
+}
+
+export function json(status: number, body: unknown, headers: Record<string, string> = {}): Response {
+  if (body === undefined || body === null) return { status, headers };
+  const type = status >= 400 ? "application/problem+json" : "application/json";
+  return { status, headers: { "content-type": type, ...headers }, body: JSON.stringify(body) };
+}

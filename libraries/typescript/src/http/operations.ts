@@ -1,0 +1,92 @@
+// Answers the public requests of operations.
+
+import type { Context } from "../effects.ts";
+import { BadKey, Reject, RetryAfter } from "../errors.ts";
+import { awaitOutcome, execute, waitSeconds, type Executed, type Operation } from "../operation.ts";
+import type { Registry } from "../registry.ts";
+import { Problem } from "../reply.ts";
+import { traced } from "../trace.ts";
+import { header, json, parseJson, readBody, type Request, type Response } from "./message.ts";
+
+const BODY_BYTES_MAX = 256 * 1024;
+
+export function render({ reply, replayed }: Executed, headers: Record<string, string> = {}): Response {
+  return json(reply.status, reply.body, {
+    ...headers,
+    ...(reply.location && { location: reply.location }),
+    ...(replayed && { "idempotency-replayed": "true" }),
+    ...(reply.retry_after && { "retry-after": String(reply.retry_after) }),
+  });
+}
+
+/** The response to a failed request. Its cause goes to the log, and not to the client. */
+export function renderFailure<Db>(registry: Registry<Db>, operation: Operation<Db>, error: unknown): Response {
+  const respond = (problem: Problem, headers?: Record<string, string>) => json(problem.status, problem, headers);
+  if (error instanceof Problem) return respond(error);
+  if (error instanceof BadKey) return respond(Problem.invalid([{ field: error.field, detail: error.detail }]));
+  registry.log(`${operation.route} failed:`, error);
+  if (error instanceof RetryAfter) {
+    return respond(new Problem(503, "the service cannot take the request now"), {
+      "retry-after": String(error.seconds),
+    });
+  }
+  if (error instanceof Reject && error.message.includes("is held after a rollback")) {
+    return respond(Problem.conflict("this is held after a rollback of the database, until an operator has settled it"));
+  }
+  return respond(new Problem(500, "the request failed inside the service"));
+}
+
+async function readJson(request: Request): Promise<unknown> {
+  const bytes = await readBody(request, BODY_BYTES_MAX);
+  if (bytes.length === 0) return undefined;
+  // A browser posts other types across origins without asking.
+  if (!/^application\/([\w.-]+\+)?json\s*(;|$)/i.test(header(request, "content-type") ?? "")) {
+    throw new Problem(415, "the body must be application/json");
+  }
+  return parseJson(bytes);
+}
+
+/** Waits for the outcome. If that fails, the client gets the first reply, since its request has been committed. */
+async function outcomeOf<Db>(
+  registry: Registry<Db>,
+  operation: Operation<Db>,
+  key: string,
+  context: Context,
+  seconds: number,
+) {
+  const waiting = new AbortController();
+  const timer = setTimeout(() => waiting.abort(), seconds * 1000);
+  try {
+    const signal = AbortSignal.any([waiting.signal, registry.stopping.signal]);
+    return await awaitOutcome(registry.database(), operation, { key, context, signal });
+  } catch (error) {
+    registry.log(`the outcome of ${operation.route} failed:`, error);
+    return undefined;
+  } finally {
+    clearTimeout(timer);
+    waiting.abort();
+  }
+}
+
+/** `parameters` gives the decoded parameters of the path, or throws a problem. */
+export async function serveOperation<Db>(
+  registry: Registry<Db>,
+  operation: Operation<Db>,
+  parameters: () => Record<string, string>,
+  request: Request,
+): Promise<Response> {
+  const { headers } = request.message;
+  try {
+    const [body, path] = [await readJson(request), parameters()];
+    const context = (await operation.options.context?.({ headers, path, raw: request.raw })) ?? {};
+    const submission = { path, body, context, idempotency_key: header(request, "idempotency-key") };
+    const executed = await traced("request", operation.name, headers as object, (traceparent) =>
+      execute(registry.database(), operation, { ...submission, traceparent }),
+    );
+    const [key, seconds] = [executed.reply.awaiting, waitSeconds(header(request, "prefer") ?? "")];
+    const reply = key && seconds ? await outcomeOf(registry, operation, key, context, seconds) : undefined;
+    return reply ? render({ ...executed, reply }, { "preference-applied": `wait=${seconds}` }) : render(executed);
+  } catch (error) {
+    return renderFailure(registry, operation, error);
+  }
+}

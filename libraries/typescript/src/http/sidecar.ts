@@ -1,0 +1,93 @@
+// Answers the sidecar's requests, below /mesh/.
+
+import { Outage, reasonOf } from "../database.ts";
+import { checkSynchronous, recorder, type Effect } from "../effects.ts";
+import { Reject, RetryAfter } from "../errors.ts";
+import { execute, type Submission } from "../operation.ts";
+import type { Cron, Registry } from "../registry.ts";
+import { Problem } from "../reply.ts";
+import { runStep, type StepRequest } from "../saga.ts";
+import { callOut, deliver, reset, type Posted } from "../subscriber.ts";
+import { traced } from "../trace.ts";
+import { header, json, parseJson, readBody, type Request, type Response } from "./message.ts";
+import { render, renderFailure } from "./operations.ts";
+import { refusal, secrets } from "./signature.ts";
+
+/** The sidecar posts the events of a larger batch one by one. */
+const BODY_BYTES_MAX = 4 * 1024 * 1024;
+
+function text(status: number, body: string, headers?: Record<string, string>): Response {
+  return { status, headers: { "content-type": "text/plain; charset=utf-8", ...headers }, body };
+}
+
+export function runCron(cron: Cron, due: Date): Effect[] {
+  const { effects, finish } = recorder(cron, "");
+  const { publish, context, setContext } = effects;
+  checkSynchronous(cron.run({ publish, context, setContext } as never, due), `the cron schedule ${cron.name}`);
+  return finish();
+}
+
+async function dispatch<Db>(registry: Registry<Db>, kind: string, name: string, body: unknown, request: Request) {
+  const subscriber = kind === "subscribers" && registry.subscribers.get(name);
+  if (subscriber && subscriber.mode === "reply") {
+    const posted = body as Posted;
+    return json(200, { effects: await callOut(subscriber, posted, header(request, "webhook-id") ?? posted.id) });
+  }
+  if (subscriber) return json(200, await deliver(registry.database(), subscriber, [body].flat() as Posted[]));
+
+  const step = kind === "steps" && registry.steps.get(name);
+  if (step)
+    return json(
+      200,
+      await traced("delivery", name, (body as StepRequest).event, () => runStep(step, body as StepRequest)),
+    );
+
+  const cron = kind === "crons" && registry.crons.get(name);
+  if (cron) return json(200, { effects: runCron(cron, new Date((body as { due: string }).due)) });
+
+  const operation = kind === "operations" && registry.operations.get(name);
+  if (operation) {
+    const { path, body: recorded, context, rerun } = body as Submission;
+    const submission = { path: path ?? {}, body: recorded ?? undefined, context: context ?? {}, rerun };
+    return execute(registry.database(), operation, submission).then(render, (error) =>
+      renderFailure(registry, operation, error),
+    );
+  }
+
+  const model = [...registry.subscribers.values()].filter((other) => (other.options.readModel ?? other.name) === name);
+  if (kind === "resets" && model.some(({ options }) => options.reset)) {
+    return json(200, await reset(registry.database(), model, (body as { delivery: string }).delivery));
+  }
+  return text(
+    404,
+    `this build of ${registry.service} has no ${kind}/${name}: run \`meshctl sync\`, and deploy both together`,
+  );
+}
+
+export async function serveSidecar<Db>(
+  registry: Registry<Db>,
+  kind: string,
+  name: string,
+  request: Request,
+): Promise<Response> {
+  let body;
+  try {
+    const bytes = await readBody(request, BODY_BYTES_MAX);
+    const refused = refusal(request, bytes, secrets());
+    if (refused) return text(401, refused);
+    body = parseJson(bytes);
+  } catch (error) {
+    return text(error instanceof Problem ? error.status : 500, reasonOf(error));
+  }
+  try {
+    return await dispatch(registry, kind, name, body, request);
+  } catch (error) {
+    if (error instanceof Reject) return text(422, error.message);
+    if (error instanceof Outage) registry.log(`${name} waits:`, error.message);
+    if (error instanceof RetryAfter) {
+      return text(error instanceof Outage ? 503 : 429, error.message, { "retry-after": String(error.seconds) });
+    }
+    registry.log(`${name} failed:`, error);
+    return text(500, reasonOf(error));
+  }
+}

@@ -1,0 +1,94 @@
+// A service's command line: describe, migrate, or serve.
+
+import { once } from "node:events";
+import { realpathSync } from "node:fs";
+import { readFile, writeFile } from "node:fs/promises";
+import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
+import { createRequire } from "node:module";
+import { fileURLToPath } from "node:url";
+
+import { reasonOf, transact } from "./database.ts";
+import { describe } from "./describe.ts";
+import { json } from "./http/message.ts";
+import { requestOf, route, send } from "./http/node.ts";
+import { secrets } from "./http/signature.ts";
+import type { Registry } from "./registry.ts";
+import { Problem } from "./reply.ts";
+
+const MIGRATION_TIMEOUT_MS = 600_000;
+
+/** Where to listen, from `MESH_LISTEN`. */
+export interface Address {
+  host: string;
+  port: number;
+}
+
+/** Whether Node was started with this module, rather than a test importing it: `if (isMain(import.meta)) await mesh.main()`. */
+export function isMain({ url }: { url: string }): boolean {
+  try {
+    // As Node resolves it, so that the extension may be missing.
+    return realpathSync(createRequire(url).resolve(process.argv[1] ?? "")) === realpathSync(fileURLToPath(url));
+  } catch {
+    return false;
+  }
+}
+
+export function address(text = process.env.MESH_LISTEN || "127.0.0.1:3000"): Address {
+  const [, host, port] = /^(\[[^\]]+\]|[^:]+):(\d{1,5})$/.exec(text) ?? [];
+  if (!host || Number(port) > 65_535)
+    throw new Error(`MESH_LISTEN is ${JSON.stringify(text)}: write HOST:PORT, like 127.0.0.1:3000`);
+  return { host: host.replace(/[[\]]/g, ""), port: Number(port) };
+}
+
+export async function migrate<Db>(registry: Registry<Db>): Promise<void> {
+  const { schema } = registry.options;
+  if (!schema) return;
+  const script = (await readFile(schema, "utf8")).replace(/^\uFEFF/, "");
+  const database = registry.database(process.env.MESH_MIGRATION_DATABASE_URL || undefined);
+  // One statement, which every ORM can send. The lock is for replicas that start together.
+  const block = `do $sagamesh_block$ begin
+    perform pg_advisory_xact_lock(hashtext('sagamesh.migrate'));
+    execute $sagamesh_script$${script}\n$sagamesh_script$;
+  end $sagamesh_block$`;
+  await transact(database, MIGRATION_TIMEOUT_MS, (db) => database.query(db, block, [])).catch((error: unknown) => {
+    throw new Error(`cannot apply ${schema instanceof URL ? fileURLToPath(schema) : schema}: ${reasonOf(error)}`);
+  });
+}
+
+/** Serves until SIGTERM or SIGINT, and then finishes the requests in flight. */
+async function serve<Db>(registry: Registry<Db>, { host, port }: Address): Promise<void> {
+  const { stopping } = registry;
+  const answer = async (request: IncomingMessage, response: ServerResponse) => {
+    const found = await route(registry, request.method ?? "", request.url ?? "")?.(requestOf(request));
+    if (stopping.signal.aborted) response.setHeader("connection", "close");
+    send(response, found ?? json(404, Problem.notFound(`${registry.service} has no such operation`)));
+  };
+  const server = createServer((request, response) => {
+    answer(request, response).catch((error: Error) => response.destroy(error));
+  });
+  await once(server.listen(port, host), "listening");
+  await Promise.race([once(process, "SIGTERM"), once(process, "SIGINT")]);
+  stopping.abort();
+  await once(server.close(), "close");
+}
+
+export async function main<Db>(registry: Registry<Db>, listen?: (address: Address) => unknown): Promise<void> {
+  const [command, file] = [process.argv[2], process.env.MESH_DESCRIPTION];
+  if (file || command === "describe") {
+    const text = `${JSON.stringify(describe(registry), null, 2)}\n`;
+    await (file ? writeFile(file, text) : new Promise((resolve) => process.stdout.write(text, resolve)));
+  } else if (command === "migrate") {
+    await migrate(registry);
+  } else {
+    // A bad setting should stop the start, and not each delivery.
+    secrets();
+    if (registry.options.db) registry.database();
+    if (listen) return void (await listen(address()));
+    if (command !== undefined)
+      throw new Error(`unknown argument ${JSON.stringify(command)}: give describe, migrate, or none to serve`);
+    await serve(registry, address());
+  }
+  await registry.connected?.close();
+  // The application's modules may hold timers and sockets.
+  process.exit();
+}

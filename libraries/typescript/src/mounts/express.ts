@@ -1,0 +1,19 @@
+// Mounts a service into Express 4 or 5, or anything else that takes Connect's middleware.
+
+import type { IncomingMessage, ServerResponse } from "node:http";
+
+import { requestOf, route, send, type MountOptions } from "../http/node.ts";
+import type { Service } from "../service.ts";
+
+export type { MountOptions };
+
+/** Serves the service's operations and the sidecar's requests, and passes on all others: `app.use(middleware(mesh))`. */
+export function middleware<Db>(service: Service<Db>, options: MountOptions = {}) {
+  return (request: IncomingMessage, response: ServerResponse, next: (error?: unknown) => void): void => {
+    const serve = route(service.registry, request.method ?? "", request.url ?? "", options);
+    if (!serve) return next();
+    serve(requestOf(request))
+      .then((answer) => send(response, answer))
+      .catch(next);
+  };
+}

@@ -1,0 +1,131 @@
+// Runs a request in its transaction, and waits for its outcome.
+
+import type { IncomingHttpHeaders } from "node:http";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import type { z } from "zod";
+
+import { call, Rollback, serverError, TIMEOUT_MS, transact, type Database } from "./database.ts";
+import { recorder, type Context, type Emitter } from "./effects.ts";
+import type { AnyEvent } from "./event.ts";
+import { explain, fieldErrors } from "./json.ts";
+import { Problem, toReply, type ReplyData } from "./reply.ts";
+import type { Pattern } from "./route.ts";
+import type { PublishOptions } from "./subscriber.ts";
+
+/** A request before its body is read. */
+export interface RequestHead {
+  readonly headers: IncomingHttpHeaders;
+  readonly path: Readonly<Record<string, string>>;
+  /** The web framework's own request, where authentication has left its result. */
+  readonly raw: unknown;
+}
+
+export interface OperationOptions<Db, Declared extends AnyEvent, Path> extends PublishOptions<Declared> {
+  /** The name under which its requests are stored; by default the route, as `post-orders-id-cancel`. */
+  name?: string;
+  /** Checks and converts the parameters of the path. A request that fails it gets 400. */
+  path?: z.ZodType<Path>;
+  /** Takes the flow's context from the request. Throw a `Problem` to refuse it. */
+  context?: (request: RequestHead) => Context | Promise<Context>;
+  /** For `Prefer: wait=N`: reads the response for the key of `Reply.awaiting`, or gives undefined while there is none. */
+  outcome?: (tx: { db: Db; context: Context }, key: string) => Promise<unknown>;
+  /** Promises that it runs no SQL, so that recovery after a failover needs only its events. */
+  onlyPublishes?: boolean;
+  /** With false, its requests are not stored for replay. */
+  recorded?: boolean;
+}
+
+export interface Operation<Db> extends Emitter {
+  readonly route: string;
+  readonly pattern: Pattern;
+  readonly body: z.ZodType;
+  readonly options: OperationOptions<Db, AnyEvent, unknown>;
+  readonly handle: (tx: never, body: never, path: never) => unknown;
+  /** The requests that wait for an outcome. */
+  readonly waiters: { count: number; lanes: Promise<unknown>[] };
+}
+
+/** A request as `mesh.claim_request` takes it. */
+export interface Submission {
+  path: Record<string, string>;
+  body: unknown;
+  context: Context;
+  traceparent?: string;
+  idempotency_key?: string;
+  rerun?: string;
+}
+
+export interface Executed {
+  reply: ReplyData;
+  replayed?: boolean;
+}
+
+/** A conflict with another transaction, which a rerun from a fresh read resolves. A unique violation may be one too. */
+const RERUNS: Record<string, number> = { "40001": 3, "40P01": 3, "23505": 1 };
+const WAITERS_MAX = 4096;
+
+export async function execute<Db>(
+  database: Database<Db>,
+  operation: Operation<Db>,
+  submission: Submission,
+): Promise<Executed> {
+  const { name, route, options, handle } = operation;
+  const request = JSON.stringify({ operation: name, route, recorded: options.recorded ?? true, ...submission });
+  const run = async (db: Db, body: unknown, path: unknown): Promise<Executed | Rollback<Executed>> => {
+    const claim: { seed: string } | Executed = await call(database, db, "claim_request", request);
+    if ("reply" in claim) return new Rollback(claim);
+    const { effects, finish } = recorder(operation, claim.seed, submission.context);
+    const reply = toReply(await handle({ ...effects, db } as never, body as never, path as never));
+    await call(database, db, "apply", JSON.stringify({ effects: [finish()], reply }));
+    return { reply };
+  };
+  for (let reruns = 0; ; reruns++) {
+    // Parsed for each run, since a handler may change what it gets.
+    const [path, body] = [options.path?.safeParse(submission.path), operation.body.safeParse(submission.body)];
+    if (path?.error) throw new Problem(400, `the path is invalid: ${explain(path.error)}`, fieldErrors(path.error));
+    if (body.error) throw Problem.invalid(fieldErrors(body.error));
+    try {
+      return await transact(database, TIMEOUT_MS, (db) => run(db, body.data, path ? path.data : submission.path));
+    } catch (error) {
+      if (reruns >= (RERUNS[serverError(error)?.code ?? ""] ?? 0)) throw error;
+    }
+  }
+}
+
+/** The seconds of `wait` in a `Prefer` header, at most 60. The first one counts, and a malformed one is ignored. */
+export function waitSeconds(header: string): number | undefined {
+  for (const preference of header.match(/(?:"(?:\\.|[^"\\])*"?|[^,"])+/g) ?? []) {
+    const value = /^\s*wait\s*=([^;]*)/i.exec(preference)?.[1]?.trim();
+    if (value !== undefined) return Math.min(Number(/^"?(\d+)"?$/.exec(value)?.[1]), 60) || undefined;
+  }
+  return undefined;
+}
+
+/** Reads the outcome at growing intervals until there is one or `signal` aborts. It holds no connection in between. */
+export async function awaitOutcome<Db>(
+  database: Database<Db>,
+  { options: { outcome }, waiters }: Operation<Db>,
+  { key, context, signal }: { key: string; context: Context; signal: AbortSignal },
+): Promise<ReplyData | undefined> {
+  if (!outcome || waiters.count >= WAITERS_MAX) return undefined;
+  const read = () =>
+    signal.aborted
+      ? undefined
+      : transact(database, TIMEOUT_MS, async (db) => new Rollback(await outcome({ db, context }, key)));
+  const aborted = new Promise<undefined>((resolve) => signal.addEventListener("abort", () => resolve(undefined)));
+  waiters.count++;
+  try {
+    for (let pause = 20; !signal.aborted; pause = Math.min(pause * 1.5, 250)) {
+      // The reads take turns in a few lanes, so that they leave connections for the handlers that they wait for.
+      const turn = Promise.resolve(waiters.lanes.shift()).then(read);
+      waiters.lanes.push(turn.catch(() => undefined));
+      const result = await Promise.race([turn, aborted]);
+      if (result !== undefined && result !== null) return toReply(result);
+      await Promise.race([sleep(pause), aborted]);
+    }
+    return undefined;
+  } finally {
+    waiters.count--;
+  }
+}

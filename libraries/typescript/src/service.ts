@@ -1,0 +1,154 @@
+// The service, on which an application declares its parts.
+
+import type { z } from "zod";
+
+import { call } from "./database.ts";
+import { recorder, type Context, type Publishing, type Tx } from "./effects.ts";
+import type { AnyEvent, Data } from "./event.ts";
+import type { Flow } from "./flow.ts";
+import { main, type Address } from "./main.ts";
+import type { OperationOptions } from "./operation.ts";
+import { Registry, type ServiceOptions } from "./registry.ts";
+import { parseRoute, pathOf, type PathOf, type Route } from "./route.ts";
+import { Saga, type SagaOptions } from "./saga.ts";
+import type { Call, CallOptions, Delivery, PublishOptions, SubscriberOptions } from "./subscriber.ts";
+import { traced } from "./trace.ts";
+
+export interface CronOptions<Declared extends AnyEvent> extends PublishOptions<Declared> {
+  /** An IANA time zone; UTC. */
+  timeZone?: string;
+}
+
+/** Publishes from transactions that the application opens itself. */
+export interface Publisher<Db, Declared extends AnyEvent> {
+  /** Runs `work`, and adds its events to the open transaction `db`. They are published if you commit that. */
+  within<Result>(db: Db, work: (tx: Tx<Db, Declared>) => Result | Promise<Result>, context?: Context): Promise<Result>;
+}
+
+/** A service. The names of its parts are stored with their work, so a renamed part is a new one. */
+export class Service<Db> {
+  /** @internal */
+  readonly registry: Registry<Db>;
+
+  constructor(name: string, options: ServiceOptions<Db>) {
+    this.registry = new Registry(name, options);
+  }
+
+  /** Handles an event. Its writes through `tx.db` and its events are committed once, however often the event is delivered. */
+  subscriber<Consumed extends AnyEvent, Declared extends AnyEvent = never>(
+    name: string,
+    event: Consumed,
+    options: SubscriberOptions<Db, Declared>,
+    handle: (tx: Delivery<Db, NoInfer<Declared>>, event: Data<Consumed>) => unknown,
+  ): void {
+    const { registry } = this;
+    registry.checkDatabase(`the subscriber ${name}`);
+    const emitter = registry.emitter("subscriber", name, options, handle, event);
+    registry.subscribers.set(name, { ...emitter, event, mode: "claim", options, handle });
+  }
+
+  /** Calls another system, outside any transaction. The call may repeat; the events of its first success are published once. */
+  call<Consumed extends AnyEvent, Declared extends AnyEvent = never>(
+    name: string,
+    event: Consumed,
+    options: CallOptions<Declared>,
+    handle: (call: Call<NoInfer<Declared>>, event: Data<Consumed>) => unknown,
+  ): void {
+    const emitter = this.registry.emitter("call", name, options, handle, event);
+    this.registry.subscribers.set(name, { ...emitter, event, mode: "reply", options, handle });
+  }
+
+  /**
+   * Handles a request in one transaction. One that is repeated with its `Idempotency-Key` gets the first response. The handler
+   * returns a `Reply`, a plain value or nothing, or throws a `Problem`. Without a body, pass `z.undefined()`.
+   */
+  operation<Text extends Route, Body extends z.ZodType, Declared extends AnyEvent = never, Path = PathOf<Text>>(
+    route: Text,
+    body: Body,
+    options: OperationOptions<Db, Declared, Path>,
+    handle: (tx: Tx<Db, NoInfer<Declared>>, body: z.output<Body>, path: NoInfer<Path>) => unknown,
+  ): void {
+    const { registry } = this;
+    const pattern = parseRoute(route);
+    const shape = (of: typeof pattern) => `${of.method} ${pathOf(of, () => "{}")}`;
+    const twin = [...registry.operations.values()].find((other) => shape(other.pattern) === shape(pattern));
+    if (twin) throw new TypeError(`${route} is the route of the operation ${twin.name} already`);
+    if (typeof body?.safeParse !== "function") {
+      throw new TypeError(
+        `${route} needs the Zod type of its body, such as an event's .schema, or z.undefined() for none`,
+      );
+    }
+    registry.checkDatabase(route);
+    const name = options.name ?? (route.toLowerCase().match(/[a-z0-9]+/g) ?? []).join("-");
+    const emitter = registry.emitter("operation", name, options, handle);
+    const waiters = { count: 0, lanes: [Promise.resolve(), Promise.resolve()] };
+    registry.operations.set(name, { ...emitter, route, pattern, body, options, handle, waiters });
+  }
+
+  /** Declares a saga. `state` must parse `{}`, which gives the state before the first step. Add the steps with `on`. */
+  saga<State extends object>(
+    name: string,
+    state: z.ZodType<State>,
+    options: SagaOptions<NoInfer<State>> = {},
+  ): Saga<State> {
+    const registry = this.registry as Registry<unknown>;
+    registry.checkName("saga", name);
+    if (registry.sagas.has(name)) throw new TypeError(`${registry.service} has a saga named ${name} already`);
+    const saga = new Saga(registry, name, state, options);
+    registry.sagas.set(name, saga.definition);
+    return saga;
+  }
+
+  /** Publishes on a schedule such as `"0 18 * * MON-FRI"`, once for each run. Put `due` in the key, so that each run is a flow. */
+  cron<Declared extends AnyEvent = never>(
+    name: string,
+    schedule: string,
+    options: CronOptions<Declared>,
+    run: (effects: Publishing<NoInfer<Declared>>, due: Date) => undefined | void,
+  ): void {
+    const emitter = this.registry.emitter("cron schedule", name, options, run);
+    this.registry.crons.set(name, { ...emitter, schedule, timeZone: options.timeZone ?? "UTC", run });
+  }
+
+  /** Declares code that publishes from its own transactions, such as an existing route or an import job. */
+  publisher<Declared extends AnyEvent>(name: string, publishes: readonly Declared[]): Publisher<Db, Declared> {
+    const { registry } = this;
+    const within: Publisher<Db, AnyEvent>["within"] = (db, work, context = {}) =>
+      traced("request", name, {}, async (traceparent) => {
+        const [database, request] = [registry.database(), { operation: name, recorded: false, context, traceparent }];
+        const { seed } = await call<Db, { seed: string }>(database, db, "claim_request", JSON.stringify(request));
+        const { effects, finish } = recorder(emitter, seed, context);
+        const result = await work({ ...effects, db });
+        await call(database, db, "apply", JSON.stringify({ effects: [finish()] }));
+        return result;
+      });
+    registry.checkDatabase(`the publisher ${name}`);
+    const emitter = registry.emitter("publisher", name, { publishes }, within);
+    registry.publishers.push(emitter);
+    return { within } as Publisher<Db, Declared>;
+  }
+
+  /** Declares an event of this service that nothing publishes yet. */
+  event(event: AnyEvent): void {
+    this.registry.checkOwn([event], "event()");
+    this.registry.drafts.push(event);
+  }
+
+  /** Declares a flow, with which `meshctl flows stuck` and the observer name the step that is late. */
+  flow(flow: Flow): void {
+    this.registry.flows.push(flow);
+  }
+
+  /**
+   * Describes the service or applies its `schema` if `meshctl` asks for that, and exits. Otherwise it serves on `MESH_LISTEN`
+   * until SIGTERM. An application that has mounted the service passes its own `listen`.
+   */
+  main(listen?: (address: Address) => unknown): Promise<void> {
+    return main(this.registry, listen);
+  }
+}
+
+/** Begins a service, under its name in `mesh.toml`. */
+export function service<Db = never>(name: string, options: ServiceOptions<Db> = {}): Service<Db> {
+  return new Service(name, options);
+}

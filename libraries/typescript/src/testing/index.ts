@@ -1,0 +1,5 @@
+// The test kit. It needs no particular test runner.
+
+export { TestBed, type BedOptions, type BedResponse } from "./bed.ts";
+export type { Published } from "./published.ts";
+export { SagaTest } from "./saga.ts";

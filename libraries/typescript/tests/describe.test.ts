@@ -1,0 +1,141 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { z } from "zod";
+
+import { describe } from "../src/describe.ts";
+import { event, join, personal, service } from "../src/index.ts";
+import { personalFields } from "../src/schema.ts";
+import { recorded } from "./harness.ts";
+
+const id = z.object({ id: z.string() });
+const PlacedV1 = event("placed", id, { key: "id", entry: true });
+const Placed = event("placed", id.extend({ phone: personal(z.string()) }), {
+  key: "id",
+  major: 2,
+  entry: true,
+  undoneBy: "undone",
+});
+const Both = Placed.from(PlacedV1, { upcast: (old) => ({ ...old, phone: "" }), downcast: (placed) => placed });
+const Paid = event("bank.paid", id, { key: "id" });
+const nothing = () => undefined;
+
+await test("the description has every part, with full types and no empty keys", () => {
+  const { mesh } = recorded();
+  mesh.subscriber(
+    "list",
+    Both,
+    { batch: 8, backoff: 1500, timeout: "120s", readModel: "orders", reset: async () => 0 },
+    nothing,
+  );
+  mesh.operation("POST /orders/{id}/place", Placed.schema, { publishes: [Both], onlyPublishes: true }, nothing);
+  mesh
+    .saga("order", z.object({ parts: join(), name: personal(z.string()).optional() }))
+    .on(Paid, { key: "id" }, nothing);
+  mesh.cron("daily", "@daily", {}, nothing);
+  mesh.publisher("import", [PlacedV1]);
+  mesh.flow({ name: "order", entry: Placed, ends: [Paid], steps: [{ after: Placed, expect: [Paid], within: "1m" }] });
+
+  const string = { type: "string" };
+  const object = { $schema: "https://json-schema.org/draft/2020-12/schema", type: "object" };
+  const first = { ...object, properties: { id: string }, required: ["id"] };
+  const second = { ...object, properties: { id: string, phone: string }, required: ["id", "phone"] };
+  const [v1, v2] = ["shop.placed.v1", "shop.placed.v2"];
+  const policy = { mode: "claim", batch: 8, backoff: "1500ms", timeout: "2m", read_model: "orders", reset: true };
+  const step = {
+    name: "order-on-paid",
+    event: "bank.paid.v1",
+    older_majors: [],
+    reads: first,
+    publishes: [],
+    key: "id",
+  };
+  const operation = {
+    name: "post-orders-id-place",
+    route: "POST /orders/{id}/place",
+    recorded: true,
+    only_publishes: true,
+  };
+  const expected = { after: "shop.placed", expect: ["bank.paid"], within_seconds: 60, owner: "bank" };
+  assert.deepEqual(describe(mesh.registry), {
+    protocol: 1,
+    service: "shop",
+    events: [
+      { type: v1, revision: 1, key: "id", outcome: ["entry"], personal: [], schema: first },
+      {
+        type: v2,
+        revision: 1,
+        key: "id",
+        outcome: ["entry", "effect"],
+        undone_by: "shop.undone",
+        personal: ["phone"],
+        schema: second,
+      },
+    ],
+    subscribers: [{ name: "list", event: v2, older_majors: [1], reads: second, publishes: [], ...policy }],
+    sagas: [{ name: "order", version: 1, personal: ["name"], steps: [step] }],
+    operations: [{ ...operation, publishes: [v1, v2], personal: ["phone"] }],
+    crons: [{ name: "daily", schedule: "@daily", time_zone: "UTC", publishes: [] }],
+    publishers: { import: [v1] },
+    flows: [{ name: "order", entry: "shop.placed", terminal: ["bank.paid"], steps: [expected] }],
+  });
+});
+
+await test("a field stays personal however its type is wrapped, and no other becomes so", () => {
+  const text = z.string();
+  const type = z.object({
+    a: personal(text).min(1).describe("A.").optional(),
+    b: personal(text).nullable(),
+    c: z.array(personal(text)),
+    d: z.array(z.object({ e: personal(text).default("") })),
+    f: personal(text.meta({ id: "Named" })),
+    g: personal(text).transform((value) => value.length),
+    properties: personal(text),
+    plain: text,
+  });
+  assert.deepEqual(personalFields(type), ["a", "b", "c", "e", "f", "g", "properties"]);
+});
+
+await test("a mistake in a declaration is named, with its remedy", () => {
+  type Mesh = ReturnType<typeof recorded>["mesh"];
+  const mistakes: [(mesh: Mesh) => unknown, RegExp][] = [
+    [() => event("OrderPlaced", id, { key: "id" }), /"OrderPlaced" is no event name/],
+    [() => event("shop.placed.v2", id, { key: "id" }), /the version goes into `major`/],
+    [() => event("placed", id, { key: "order_id" as never }), /`key` must be one of its fields: id/],
+    [() => PlacedV1.from(Placed, { upcast: (old) => old }), /placed.v2 is no older version of placed.v1/],
+    [() => service("shop").subscriber("a", Paid, {}, nothing), /give the service shop the option `db`/],
+    [
+      (mesh) => mesh.subscriber("a", undefined as never, {}, nothing),
+      /the subscriber a names something that is not the result of event/,
+    ],
+    [(mesh) => mesh.subscriber("a", Paid, { publishes: [Paid] }, nothing), /cannot publish bank.paid/],
+    [(mesh) => mesh.subscriber("a", Paid, { timeout: "5 min" as never }, nothing), /"5 min" is no duration/],
+    [(mesh) => mesh.subscriber("a", Placed, {}, nothing), /a consumes placed, which shop does not publish/],
+    [
+      (mesh) => [mesh.call("a", Paid, {}, nothing), mesh.cron("a", "@daily", {}, nothing)],
+      /has the name of another call/,
+    ],
+    [(mesh) => mesh.operation("GET /orders" as never, id, {}, nothing), /serve a GET from your web framework/],
+    [(mesh) => mesh.operation("POST /orders/:id", id, {}, nothing), /like "POST \/orders\/\{id\}\/cancel"/],
+    [
+      (mesh) => ["a", "b"].map((name) => mesh.operation(`PUT /x/{${name}}`, id, {}, nothing)),
+      /route of the operation put-x-a/,
+    ],
+    [(mesh) => mesh.saga("a", id), /the saga a has no initial state.*id: /],
+    [
+      (mesh) => mesh.saga("a", z.object({}), { key: "order_id" }).on(Paid, {}, nothing),
+      /by `order_id`, which bank.paid lacks/,
+    ],
+    [(mesh) => mesh.event(event("a", id.extend({ at: z.date() }), { key: "id" })), /shop.a.v1: .*z.iso.datetime/],
+    [
+      (mesh) => mesh.event(event("a", z.object({ id: personal(z.string()) }), { key: "id" })),
+      /`id` cannot be personal/,
+    ],
+    [(mesh) => mesh.publisher("a", [PlacedV1, event("placed", id, { key: "id" })]), /shop.placed.v1 is declared twice/],
+    [(mesh) => mesh.publisher("a", [Placed, Both]), /both with and without its downcast/],
+  ];
+  for (const [declare, message] of mistakes) {
+    const { mesh } = recorded();
+    assert.throws(() => [declare(mesh), describe(mesh.registry)], message);
+  }
+});

@@ -1,0 +1,64 @@
+// Drives a service as the sidecar or a client would, on a database that only records its statements.
+
+import { route } from "../src/http/node.ts";
+import { service, type Database, type Service } from "../src/index.ts";
+
+export const SEED = "6ba7b810-9dad-11d1-80b4-00c04fd430c8";
+
+export function postgresError(code: string, message = `error ${code}`): Error {
+  return Object.assign(new Error(message), { severity: "ERROR", code });
+}
+
+/** A service whose `log` has each transaction's steps, and whose `answers` replace those of the functions of `mesh`. */
+export function recorded() {
+  const [log, errors] = [[] as unknown[], [] as unknown[]];
+  const answers: Record<string, (argument: never) => unknown> = {
+    claim_all: (tickets: string[]) => tickets.map((ticket) => (ticket === "duplicate" ? null : { seed: SEED })),
+    claim_request: () => ({ seed: SEED }),
+    apply: () => ({ commit: true }),
+  };
+  const db: Database<"db"> = {
+    async transaction(work) {
+      answers.begin?.(undefined as never);
+      try {
+        const result = await work("db");
+        log.push("commit");
+        return result;
+      } catch (error) {
+        log.push("rollback");
+        throw error;
+      }
+    },
+    async query(_, text, [value = "null"]) {
+      const [name, argument] = [/mesh\.(\w+)/.exec(text)?.[1] ?? "other", JSON.parse(value) as never];
+      if (name !== "other") log.push({ [name]: argument });
+      return [{ result: JSON.stringify(answers[name]?.(argument) ?? null) }];
+    },
+    close: async () => undefined,
+  };
+  return { mesh: service("shop", { db, log: (_, error) => errors.push(error) }), log, errors, answers };
+}
+
+export async function send<Db>(mesh: Service<Db>, line: string, body: unknown, headers: Record<string, string> = {}) {
+  const [method = "", url = ""] = line.split(" ");
+  const message = {
+    headers: { "content-type": "application/json", ...headers },
+    socket: { remoteAddress: "127.0.0.1" },
+  };
+  const bytes = Buffer.isBuffer(body) ? body : Buffer.from(JSON.stringify(body) ?? "");
+  const response = await route(mesh.registry, method, url)?.({ message, raw: message, body: [bytes] });
+  if (!response) throw new Error(`no route for ${line}`);
+  return {
+    ...response,
+    body: response.headers["content-type"]?.includes("json") ? JSON.parse(response.body ?? "") : response.body,
+  };
+}
+
+export function posted(type: string, data: unknown, attributes: object = {}) {
+  return { id: SEED, type, subject: "k", attempt: 1, delivery: "ticket", data, ...attributes };
+}
+
+/** Numbers below a bound, from a fixed seed. */
+export function random(seed: number): (bound: number) => number {
+  return (bound) => (seed = (seed * 48_271) % 2_147_483_647) % bound;
+}

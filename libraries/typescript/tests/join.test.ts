@@ -1,0 +1,55 @@
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+
+import { z } from "zod";
+
+import { join, Reject } from "../src/index.ts";
+import { toJson } from "../src/json.ts";
+
+interface Case {
+  name: string;
+  of: [string, ...string[]] | null;
+  calls: {
+    call: "start" | "done" | "refused" | "cancel" | "compensate";
+    parts?: string[];
+    part?: string;
+    decision?: object;
+  }[];
+  stored: object;
+}
+
+const NOTHING = { ask: [], completed: false, failed: false, undo: [], unknown: [] };
+
+for (const { name, of, calls, stored } of JSON.parse(
+  readFileSync(new URL("../../join-cases.json", import.meta.url), "utf8"),
+) as Case[]) {
+  await test(name, () => {
+    const type = of ? join(of) : join();
+    let value = type.parse(undefined);
+    for (const { call, parts, part, decision } of calls) {
+      const run = () => value[call]((parts ?? part) as never);
+      if (decision) assert.deepEqual(run(), { ...NOTHING, ...decision });
+      else assert.throws(run, Reject);
+      value = type.parse(toJson(value));
+    }
+    assert.deepEqual(toJson(value), stored);
+  });
+}
+
+await test("parts may be numbers or objects, which are equal by value", () => {
+  assert.deepEqual(join(z.int()).parse(undefined).start([10, 9, 10]).ask, [9, 10]);
+  const shares = join(z.object({ seller: z.string(), cents: z.int() })).parse(undefined);
+  shares.start([{ seller: "ada", cents: 5 }]);
+  assert.equal(shares.done({ cents: 6, seller: "ada" }).unknown.length, 1);
+  assert.ok(shares.done({ cents: 5, seller: "ada" }).completed);
+});
+
+await test("a join takes 1,000 parts and no more", () => {
+  const start = (length: number) =>
+    join(z.int())
+      .parse(undefined)
+      .start(Array.from({ length }, (_, index) => index));
+  assert.equal(start(1000).ask.length, 1000);
+  assert.throws(() => start(1001), /1001 parts, and the limit is 1000/);
+});

@@ -1,0 +1,127 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { z } from "zod";
+
+import { event, Problem, Reply } from "../src/index.ts";
+import { postgresError, recorded, send } from "./harness.ts";
+
+const Order = z.object({ id: z.string(), lines: z.array(z.object({ count: z.int() })).optional() });
+const Placed = event("placed", Order, { key: "id" });
+const TRACE = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+
+await test("a request is claimed as it came, and its reply is stored with its effects", async () => {
+  const { mesh, log } = recorded();
+  const options = {
+    name: "place",
+    publishes: [Placed],
+    context: ({ path }: { path: { shop?: string } }) => ({ tenant: path.shop }),
+  };
+  mesh.operation("PUT /shops/{shop}", Order, options, (tx, order, { shop }) => {
+    tx.publish(Placed, order);
+    return Reply.created(`/orders/${order.id}`, { shop });
+  });
+  const response = await send(mesh, "PUT /shops/a%2Fb?x=1", Buffer.from('\uFEFF{"id": "k", "more": 1}'), {
+    "idempotency-key": '"i"',
+    traceparent: TRACE,
+  });
+  assert.deepEqual([response.status, response.headers.location, response.body], [201, "/orders/k", { shop: "a/b" }]);
+  const request = {
+    path: { shop: "a/b" },
+    body: { id: "k", more: 1 },
+    context: { tenant: "a/b" },
+    idempotency_key: '"i"',
+    traceparent: TRACE,
+  };
+  const effect = { do: "publish", type: "shop.placed.v1", revision: 1, key: "k", data: { id: "k" } };
+  assert.deepEqual(log, [
+    { claim_request: { operation: "place", route: "PUT /shops/{shop}", recorded: true, ...request } },
+    { apply: { effects: [[effect]], reply: { status: 201, location: "/orders/k", body: { shop: "a/b" } } } },
+    "commit",
+  ]);
+});
+
+await test("a bad request gets a problem that says what and where, and begins no transaction", async () => {
+  const { mesh, log } = recorded();
+  mesh.operation("POST /orders/{number}", Order, { path: z.object({ number: z.coerce.number() }) }, () => 0);
+  const cases: [string, unknown, Record<string, string>, number, RegExp][] = [
+    ["1", { id: "k", lines: [{ count: 1.5 }] }, {}, 422, /^lines\[0\]\.count: /],
+    ["1", undefined, {}, 422, /^body: /],
+    ["1", Buffer.from("{"), {}, 400, /not JSON/],
+    ["1", Buffer.from([0x22, 0xff, 0x22]), {}, 400, /UTF-8/],
+    ["1", { id: "k" }, { "content-type": "text/plain" }, 415, /application\/json/],
+    ["1", { id: "k".repeat(262_144) }, {}, 413, /262144 bytes/],
+    ["x", { id: "k" }, {}, 400, /the path is invalid: number: /],
+    ["%ff", { id: "k" }, {}, 400, /percent-encoded/],
+  ];
+  for (const [number, body, headers, status, detail] of cases) {
+    const response = await send(mesh, `POST /orders/${number}`, body, headers);
+    assert.deepEqual([response.status, response.headers["content-type"]], [status, "application/problem+json"]);
+    assert.match(response.body.detail, detail);
+  }
+  assert.deepEqual(log, []);
+});
+
+await test("a value that cannot be a key is the client's mistake", async () => {
+  const { mesh } = recorded();
+  mesh.operation("POST /orders", Order, { publishes: [Placed] }, (tx, order) => tx.publish(Placed, order));
+  const { status, body } = await send(mesh, "POST /orders", { id: "two words" });
+  assert.deepEqual([status, body.errors[0].field], [422, "id"]);
+});
+
+await test("a problem rolls back, an error's text stays in the log, and a lost race is rerun", async () => {
+  const { mesh, log, errors } = recorded();
+  const failures = [Problem.conflict("taken"), new Error("a secret"), postgresError("40P01"), postgresError("40001")];
+  mesh.operation("POST /orders", z.undefined(), {}, () =>
+    failures.length > 0 ? Promise.reject(failures.shift()) : undefined,
+  );
+  const conflict = { type: "urn:mesh:problem:conflict", title: "Conflict", status: 409, detail: "taken" };
+  assert.deepEqual((await send(mesh, "POST /orders", undefined)).body, conflict);
+  assert.equal((await send(mesh, "POST /orders", undefined)).body.detail, "the request failed inside the service");
+  assert.equal((await send(mesh, "POST /orders", undefined)).status, 204);
+  assert.deepEqual(
+    log.filter((entry) => typeof entry === "string"),
+    [...Array(4).fill("rollback"), "commit"],
+  );
+  assert.match(String(errors), /^Error: a secret$/);
+});
+
+await test("a stored reply runs no handler, and can wait for the outcome", async () => {
+  const { mesh, log, answers, errors } = recorded();
+  answers.claim_request = () => ({ reply: { status: 202, body: "begun", awaiting: "k" }, replayed: true });
+  let read: (key: string) => unknown = () => undefined;
+  mesh.operation("POST /orders", z.undefined(), { outcome: async (_, key) => read(key) }, () => assert.fail());
+  const wait = async (prefer: string) => {
+    const { body, headers } = await send(mesh, "POST /orders", undefined, { prefer });
+    assert.equal(headers["idempotency-replayed"], "true");
+    return [body, headers["preference-applied"]];
+  };
+  assert.deepEqual(await wait("wait=1"), ["begun", undefined]);
+  let reads = 0;
+  read = (key) => (++reads === 3 ? `ended ${key}` : undefined);
+  assert.deepEqual(await wait(""), ["begun", undefined]);
+  assert.deepEqual(await wait("wait=99"), ["ended k", "wait=60"]);
+  read = () => JSON.parse("");
+  assert.deepEqual([await wait("wait=60"), errors.length], [["begun", undefined], 1]);
+  read = () => mesh.registry.stopping.abort();
+  assert.deepEqual(await wait("wait=60"), ["begun", undefined]);
+  assert.ok(!log.includes("commit"));
+});
+
+await test("a fixed segment wins over a parameter, whichever is declared first", async () => {
+  const { mesh } = recorded();
+  for (const route of ["POST /orders/{id}", "POST /orders/all"] as const)
+    mesh.operation(route, z.undefined(), {}, () => route);
+  assert.equal((await send(mesh, "POST /orders/all", undefined)).body, "POST /orders/all");
+  assert.equal((await send(mesh, "POST /orders/7", undefined)).body, "POST /orders/{id}");
+  await assert.rejects(send(mesh, "POST /orders/", undefined), /no route/);
+});
+
+await test("a publisher adds its events to the application's transaction", async () => {
+  const { mesh, log } = recorded();
+  await mesh.publisher("import", [Placed]).within("db", (tx) => tx.publish(Placed, { id: "k" }), { tenant: "acme" });
+  assert.deepEqual(log, [
+    { claim_request: { operation: "import", recorded: false, context: { tenant: "acme" } } },
+    { apply: { effects: [[{ do: "publish", type: "shop.placed.v1", revision: 1, key: "k", data: { id: "k" } }]] } },
+  ]);
+});

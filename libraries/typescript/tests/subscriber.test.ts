@@ -1,0 +1,183 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { z } from "zod";
+
+import { event, Reject, RetryAfter, type Effects } from "../src/index.ts";
+import { posted, postgresError, recorded, send } from "./harness.ts";
+
+const id = z.object({ id: z.string() });
+const Asked = event("desk.asked", id, { key: "id" });
+const Done = event("done", id.extend({ note: z.string().nullable(), count: z.int().default(1) }), { key: "id" });
+const Kilos = event("weighed", id.extend({ kilos: z.int() }), { key: "id", revision: 3 });
+const Grams = event("weighed", id.extend({ grams: z.int() }), { key: "id", major: 2 }).from(Kilos, {
+  upcast: ({ id, kilos }) => ({ id, grams: kilos * 1000 }),
+  downcast: ({ id, grams }) => ({ id, kilos: grams / 1000 }),
+});
+const [PATH, ASKED] = ["POST /mesh/subscribers/work", posted("desk.asked.v1", { id: "k" })];
+const fail = (error: unknown) => () => {
+  throw error;
+};
+
+await test("a batch is one claim, the new deliveries in turn, one apply and one commit", async () => {
+  const { mesh, log } = recorded();
+  mesh.subscriber("work", Asked, { publishes: [Done, Grams] }, async (tx, { id }) => {
+    log.push(`begin ${id} for ${tx.context.tenant}`);
+    await new Promise(setImmediate);
+    log.push(`end ${id}`);
+    if (id === "a") return tx.publish(Done, Object.assign({ id, note: null }, { secret: 1 }));
+    tx.cancelScheduled(Done, id);
+    tx.setContext("region", "eu");
+    tx.schedule(Grams, { id, grams: 2000 }, "1.5m");
+  });
+  const events = [
+    ["a", "t1"],
+    ["b", "duplicate"],
+    ["c", "t3"],
+  ].map(([id, delivery]) => posted("desk.asked.v1", { id }, { delivery, ctxtenant: `${id}-inc` }));
+  assert.equal((await send(mesh, PATH, events)).status, 200);
+  const older = [{ type: "shop.weighed.v1", revision: 3, data: { id: "c", kilos: 2 } }];
+  const scheduled = {
+    type: "shop.weighed.v2",
+    revision: 1,
+    key: "c",
+    data: { id: "c", grams: 2000 },
+    older,
+    context: { region: "eu" },
+  };
+  const effects = [
+    [{ do: "publish", type: "shop.done.v1", revision: 1, key: "a", data: { id: "a", count: 1 } }],
+    [],
+    [
+      { do: "cancel", event: "shop.done", key: "c" },
+      { do: "schedule", ...scheduled, delay_ms: 90_000 },
+    ],
+  ];
+  const handled = ["begin a for a-inc", "end a", "begin c for c-inc", "end c"];
+  assert.deepEqual(log, [{ claim_all: ["t1", "duplicate", "t3"] }, ...handled, { apply: { effects } }, "commit"]);
+});
+
+await test("a body is upcast, and a missing nullable field is null", async () => {
+  const { mesh } = recorded();
+  const seen: unknown[] = [];
+  mesh.subscriber("weigh", Grams, {}, (_, body) => seen.push(body));
+  mesh.subscriber("work", Done, {}, (_, body) => seen.push(body));
+  await send(mesh, "POST /mesh/subscribers/weigh", posted("shop.weighed.v1", { id: "k", kilos: 3 }));
+  await send(mesh, PATH, posted("shop.done.v1", { id: "k", later: true }));
+  assert.deepEqual(seen, [
+    { id: "k", grams: 3000 },
+    { id: "k", note: null, count: 1 },
+  ]);
+  const { status, body } = await send(mesh, PATH, posted("shop.done.v1", {}));
+  assert.equal(status, 422);
+  assert.match(body, /^the body of shop.done.v1 does not fit its type: id: [^;]*undefined$/);
+});
+
+await test("an id is the UUIDv5 of the seed and the label", async () => {
+  const { mesh, log } = recorded();
+  mesh.subscriber("work", Asked, {}, ({ deriveId }) => log.push(deriveId("www.example.com")));
+  await send(mesh, PATH, ASKED);
+  // The example of RFC 9562, whose namespace is the harness's seed.
+  assert.equal(log[1], "2ed6657d-e927-568b-95e1-2665a8aea6a2");
+});
+
+await test("each failure rolls back, with the status that the sidecar expects", async () => {
+  const wrapped = new Error("Failed query, with the parameter Ada", {
+    cause: postgresError("23514", "a check failed"),
+  });
+  const ofPrisma = {
+    code: "P2010",
+    meta: { driverAdapterError: { cause: { originalCode: "57P01", originalMessage: "terminated" } } },
+  };
+  const cases: [(tx: Effects<typeof Done>) => unknown, string | undefined, unknown, number, RegExp][] = [
+    [fail(new Reject("no")), undefined, undefined, 422, /^no$/],
+    [fail(new RetryAfter("1500ms")), undefined, undefined, 429, /asked to wait/],
+    [fail(Object.assign(new Error("the gateway"), { code: "EPIPE" })), undefined, undefined, 500, /^the gateway$/],
+    [fail(wrapped), undefined, undefined, 500, /^a check failed$/],
+    [
+      fail(Object.assign(new Error("Ada", { cause: new Error("closed") }), { params: [] })),
+      undefined,
+      undefined,
+      500,
+      /^closed$/,
+    ],
+    [fail(ofPrisma), undefined, undefined, 503, /does not answer: terminated/],
+    [fail(new Error("not queryable")), "other", new Error("closed"), 503, /does not answer: not queryable/],
+    [
+      (tx) => tx.publish(Done, { id: 7 as never, note: "" }),
+      undefined,
+      undefined,
+      422,
+      /the new shop.done.v1 does not fit its type: id:/,
+    ],
+    [(tx) => tx.publish(Done, { id: "a b", note: "" }), undefined, undefined, 422, /the key `id` must be/],
+    [
+      (tx) => tx.publish(Kilos as never, {} as never),
+      undefined,
+      undefined,
+      422,
+      /work published shop.weighed.v1: add it/,
+    ],
+    [() => 0, "apply", postgresError("25P02"), 500, /the handler caught a database error/],
+    [() => 0, "apply", postgresError("22023", "too large"), 422, /^too large$/],
+    [() => 0, "claim_all", postgresError("3F000"), 500, /meshctl relay SERVICE migrate/],
+    [() => 0, "begin", new Error("ECONNREFUSED"), 503, /does not answer/],
+  ];
+  for (const [handle, failing, error, status, reason] of cases) {
+    const { mesh, log, answers } = recorded();
+    if (failing) answers[failing] = fail(error);
+    mesh.subscriber("work", Asked, { publishes: [Done] }, handle);
+    const response = await send(mesh, PATH, ASKED);
+    assert.match(response.body, reason);
+    assert.deepEqual([response.status, response.headers["retry-after"]], [status, { 429: "2", 503: "1" }[status]]);
+    assert.ok(!log.includes("commit"));
+  }
+});
+
+await test("a rehearsal rolls back, and passes on its answer", async () => {
+  const { mesh, log, answers } = recorded();
+  answers.apply = () => ({ commit: false, answer: { events: [] } });
+  mesh.subscriber("work", Asked, {}, () => 0);
+  const { status, body } = await send(mesh, PATH, ASKED);
+  assert.deepEqual([status, body, log.at(-1)], [200, { events: [] }, "rollback"]);
+});
+
+await test("publishing after the handler has returned is an error, and no silent loss", async () => {
+  const { mesh } = recorded();
+  let kept: Effects<typeof Done> | undefined;
+  mesh.subscriber("work", Asked, { publishes: [Done] }, (tx) => void (kept = tx));
+  await send(mesh, PATH, ASKED);
+  assert.throws(() => kept?.publish(Done, { id: "k", note: "" }), /an `await` is missing/);
+});
+
+await test("a call and a cron schedule answer with their effects, without a transaction", async () => {
+  const { mesh, log } = recorded();
+  mesh.call("work", Asked, { publishes: [Done] }, (call, { id }) =>
+    call.publish(Done, { id, note: call.idempotencyKey }),
+  );
+  mesh.cron("daily", "@daily", { publishes: [Done] }, (effects, due) =>
+    effects.publish(Done, { id: "k", note: due.toISOString() }),
+  );
+  const answer = (note: string) => ({
+    effects: [{ do: "publish", type: "shop.done.v1", revision: 1, key: "k", data: { id: "k", note, count: 1 } }],
+  });
+  assert.deepEqual((await send(mesh, PATH, ASKED, { "webhook-id": "w1" })).body, answer("w1"));
+  assert.deepEqual(
+    (await send(mesh, "POST /mesh/crons/daily", { due: "2027-01-04T18:00:00Z" })).body,
+    answer("2027-01-04T18:00:00.000Z"),
+  );
+  assert.deepEqual(log, []);
+});
+
+await test("a reset runs each hook of its read model once", async () => {
+  const { mesh, log } = recorded();
+  const hook = (name: string) => async () => log.push(name);
+  const shared = hook("shared");
+  for (const [name, reset] of Object.entries({ a: shared, b: shared, c: hook("own") })) {
+    mesh.subscriber(name, Asked, { readModel: "list", reset }, () => 0);
+  }
+  mesh.subscriber("d", Asked, { reset: hook("other") }, () => 0);
+  await send(mesh, "POST /mesh/resets/list", { delivery: "t" });
+  assert.deepEqual(log, [{ claim_all: ["t"] }, "shared", "own", { apply: { effects: [[]] } }, "commit"]);
+  assert.equal((await send(mesh, "POST /mesh/resets/a", { delivery: "t" })).status, 404);
+});
