@@ -55,6 +55,10 @@ class Rollback(Exception):
         self.result = result
 
 
+class Unavailable(Exception):
+    """An adapter could not connect, and its driver has no error of its own for that."""
+
+
 def database_url() -> str:
     """`MESH_DATABASE_URL`. Without it, as for `meshctl sync` and in tests, a URL whose host explains the failure."""
     return os.environ.get("MESH_DATABASE_URL") or "postgresql:///none?host=/MESH_DATABASE_URL-is-not-set"
@@ -125,4 +129,4 @@ def is_outage(error: BaseException) -> bool:
     if code := sqlstate(error):
         return code.startswith(_OUTAGES)
     classes = (f"{base.__module__}.{base.__name__}" for it in _causes(error) for base in type(it).__mro__)
-    return not _NO_CONNECTION.isdisjoint(classes)
+    return isinstance(error, Unavailable) or not _NO_CONNECTION.isdisjoint(classes)

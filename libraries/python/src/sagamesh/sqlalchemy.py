@@ -5,7 +5,7 @@ inside a handler. Its `rollback()` ends that transaction, and fails the delivery
 """
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 from typing import Any, TypeAlias
 
 from sqlalchemy import URL, Engine, create_engine, func, make_url, select
@@ -13,7 +13,7 @@ from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, async_sessionmaker
 from sqlalchemy.orm import Session, sessionmaker
 
 from . import _effects
-from ._database import Database, database_url, transaction_ended
+from ._database import Database, Unavailable, database_url, transaction_ended
 from ._effects import Publishes
 from ._errors import DeclarationError
 
@@ -70,7 +70,12 @@ class AsyncSQLAlchemy(Database[AsyncSession]):
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[AsyncSession]:
-        async with self.sessions.kw["bind"].begin() as connection, self.sessions(**_joining(connection)) as db:
+        try:
+            connection = await self.sessions.kw["bind"].connect()
+        except OSError as error:
+            # asyncpg passes on the socket's error.
+            raise Unavailable from error
+        async with aclosing(connection), connection.begin(), self.sessions(**_joining(connection)) as db:
             yield db
 
     async def select(self, db: AsyncSession, function: str, *arguments: str) -> str:
