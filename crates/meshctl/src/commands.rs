@@ -22,6 +22,8 @@ pub mod scaffold;
 pub(crate) mod secrets;
 #[cfg_attr(not(feature = "shop"), path = "commands/no_shop.rs")]
 pub(crate) mod shop;
+#[cfg_attr(not(feature = "shop"), path = "commands/no_shop_contracts.rs")]
+pub(crate) mod shop_contracts;
 pub mod streams;
 pub(crate) mod subscribers;
 pub mod sync;

@@ -50,7 +50,7 @@ pub mod contracts {
     pub mod check {
         pub use crate::commands::contracts::check::*;
         #[cfg(feature = "shop")]
-        pub use crate::commands::shop::contracts::check as code;
+        pub use crate::commands::shop_contracts::check as code;
     }
 }
 

@@ -8,6 +8,7 @@ mod demo_body;
 mod demo_headers;
 mod environment;
 mod file;
+pub(crate) mod language;
 pub mod nats;
 pub mod permissions;
 pub mod programs;
@@ -68,6 +69,10 @@ pub struct Service {
     pub relay: bool,
     /// The file with the subscribers to which `meshctl relay` posts events.
     pub subscribers: Option<PathBuf>,
+    /// The command that writes the description of a program on a library. `sync` then generates `subscribers`.
+    pub describe: Option<Vec<String>>,
+    /// The module that `sync` generates, with the types of the events that are published outside `directory`.
+    pub types: Option<PathBuf>,
     /// The working directory of its commands.
     pub directory: PathBuf,
     /// The command that installs its dependencies and builds it, unless Cargo does.
@@ -133,8 +138,12 @@ impl Project {
         let path = folder.join(FILE);
         let unreadable = |error: std::io::Error| Failure::usage(format!("cannot read {}: {error}", path.display()));
         let bytes = std::fs::read(&path).map_err(unreadable)?;
-        file::parse(&bytes, &folder.canonicalize().map_err(unreadable)?)
-            .map_err(|mistake| Failure::usage(format!("{}:{mistake}", path.display())))
+        Self::parse(&bytes, &folder.canonicalize().map_err(unreadable)?, &path)
+    }
+
+    /// The project that the file `path` with these contents makes of `root`.
+    pub(crate) fn parse(bytes: &[u8], root: &Path, path: &Path) -> anyhow::Result<Self> {
+        file::parse(bytes, root).map_err(|mistake| Failure::usage(format!("{}:{mistake}", path.display())))
     }
 
     /// The service of this name.
@@ -150,6 +159,11 @@ impl Project {
 
     pub(crate) fn service_names(&self) -> impl Iterator<Item = &str> {
         self.services.iter().map(|service| service.name.as_str())
+    }
+
+    /// The services that are built on the library for TypeScript or Python.
+    pub(crate) fn library_services(&self) -> impl Iterator<Item = &Service> {
+        self.services.iter().filter(|service| service.describe.is_some())
     }
 
     /// The project without these services.

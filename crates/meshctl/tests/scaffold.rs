@@ -2,6 +2,8 @@
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 mod browser;
+#[path = "scaffold/languages.rs"]
+mod languages;
 #[path = "scaffold/tutorial.rs"]
 mod tutorial;
 
@@ -40,8 +42,10 @@ impl Project {
         let output = output.current_dir(parent).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let project = Self(parent.join(name));
-        project.check_dependencies();
-        project.share_dependencies();
+        if project.0.join("Cargo.toml").exists() {
+            project.check_dependencies();
+            project.share_dependencies();
+        }
         project
     }
 

@@ -128,7 +128,7 @@ impl Verb {
                 let written = as_written(&files, &[&own[..], &others[..]].concat(), project)?;
                 let mut findings = [check::among(&own, others), written].concat();
                 if folders.dir.is_empty() {
-                    findings.extend(super::shop::check_contracts(&own)?);
+                    findings.extend(super::shop_contracts::check_sources(&own)?);
                 }
                 let report = Report::new(&own, waiver::apply(findings, &files, clock::now())?);
                 format.print(&report)?;

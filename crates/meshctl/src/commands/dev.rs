@@ -1,13 +1,16 @@
 //! `dev`: runs a complete mesh on this machine, in the foreground or detached.
 
+mod database;
 mod detach;
 mod family;
 mod home;
 pub mod mesh;
 mod observer;
 pub(crate) mod ports;
+mod reload;
 pub(crate) mod replica;
 pub mod servers;
+mod sources;
 pub(crate) mod table;
 
 use std::path::{Path, PathBuf};
@@ -23,9 +26,11 @@ pub(crate) use crate::base::signals::Signals;
 use crate::client::state_dir::StateDir;
 use crate::client::target::RunRecord;
 use crate::commands::streams::Folders;
+use crate::commands::sync;
 use crate::project::Project;
 use mesh::{DevMesh, Options};
 use observer::DevObserver;
+use reload::Reloader;
 use table::Table;
 
 /// An effectively infinite timeout, for waiting until a process exits.
@@ -71,6 +76,11 @@ pub struct Dev {
 enum Verb {
     /// Stop the run, and wait until all its processes have exited
     Stop,
+    /// Start a throwaway PostgreSQL with a service's tables, print {"url": ...}, and stop when standard input closes
+    Database {
+        /// The service
+        service: String,
+    },
 }
 
 impl Dev {
@@ -94,14 +104,15 @@ impl Dev {
     /// # Errors
     /// When a process does not start or cannot be restarted.
     pub async fn run(self, state_dir: Option<PathBuf>, format: Format) -> anyhow::Result<Outcome> {
-        let state = match &state_dir {
-            Some(directory) => StateDir::new(directory),
-            None => StateDir::new(&StateDir::default_path()?),
-        };
-        match self.verb {
-            Some(Verb::Stop) => detach::stop(&state).await,
-            None if self.detach => detach::start(&self, &state, state_dir.is_some(), format).await,
-            None => self.supervise(&state, state_dir, format).await,
+        let state = || state_dir.clone().map_or_else(StateDir::default_path, Ok).map(|path| StateDir::new(&path));
+        match &self.verb {
+            Some(Verb::Database { service }) => {
+                let project = Project::find(self.project_dir.as_deref())?.ok_or_else(sync::no_project)?;
+                database::run(project, service).await
+            }
+            Some(Verb::Stop) => detach::stop(&state()?).await,
+            None if self.detach => detach::start(&self, &state()?, state_dir.is_some(), format).await,
+            None => self.supervise(&state()?, state_dir, format).await,
         }
     }
 
@@ -118,8 +129,12 @@ impl Dev {
             let _ = std::fs::remove_dir_all(state.logs());
         }
         let options = self.options(data, state.logs());
-        let mesh = tokio::select! {
-            mesh = DevMesh::start_project(&project, &options) => mesh?,
+        let start = async {
+            let reloader = Reloader::synced(&project, &options).await?;
+            anyhow::Ok((reloader, DevMesh::start_project(&project, &options).await?))
+        };
+        let (reloader, mesh) = tokio::select! {
+            started = start => started?,
             () = signals.end() => return Ok(Outcome::Yes),
         };
         let mut observer = if with_observer { Some(DevObserver::start(&mesh).await?) } else { None };
@@ -137,6 +152,7 @@ impl Dev {
             () = signals.end() => Ok(()),
             () = end => Ok(()),
             kept = mesh.keep_alive(|| lock.publish_run(&record())) => kept,
+            never = reloader.watch(&mesh, || lock.publish_run(&record())) => match never {},
             Some(error) = OptionFuture::from(observer.as_mut().map(|observer| observer.server.failed())) => Err(error),
         };
         say("stopping");

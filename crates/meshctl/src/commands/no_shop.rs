@@ -1,12 +1,10 @@
-//! Replaces `shop` in a build without that feature: it has no commands, no demo and no event types.
+//! Replaces `shop` in a build without that feature: it has no commands and no demo.
 
 use super::demo_run::DemoRun;
 use super::dev::mesh::DevMesh;
-use super::graph::Finding;
 use crate::base::outcome::Outcome;
 use crate::base::output::Format;
 use crate::client::selection::Selection;
-use crate::project::contracts::folder::ContractFolder;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Verb {}
@@ -19,8 +17,4 @@ impl Verb {
 
 pub(super) async fn run_demo(_: &DevMesh) -> anyhow::Result<DemoRun<String>> {
     anyhow::bail!("this meshctl was built without the shop")
-}
-
-pub(super) fn check_contracts(_: &[ContractFolder]) -> anyhow::Result<Vec<Finding>> {
-    Ok(Vec::new())
 }

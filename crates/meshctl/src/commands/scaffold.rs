@@ -3,17 +3,19 @@
 //! Both create files and add lines to existing ones. They never overwrite, and write only after checking every file for
 //! conflicts.
 
-mod app;
 mod changes;
 mod event;
 mod foreign;
 mod init;
+mod library;
+mod lookup;
 mod manifest;
 mod name;
 mod saga;
 mod service;
 mod source_file;
 mod subscriber;
+mod workspace;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
@@ -41,7 +43,7 @@ enum Part {
     Service(service::NewService),
     /// Add an event that a service may publish
     Event(event::NewEvent),
-    /// Add a subscriber, with a table and a conformance test
+    /// Add a subscriber, with a test
     Subscriber(subscriber::NewSubscriber),
     /// Add a saga that waits for several events, with a deadline, compensation and a test
     Saga(saga::NewSaga),
@@ -80,7 +82,7 @@ fn fill(template: &str, values: &[(&str, &str)]) -> String {
 /// The text of a file in `templates/`.
 macro_rules! template {
     ($path:expr) => {
-        include_str!(concat!("../../../templates/", $path))
+        include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/templates/", $path))
     };
 }
 use template;

@@ -1,6 +1,5 @@
-//! The commands for the example shop, and its parts of `demo` and `contracts check`. Built with the feature `shop` only.
+//! The commands for the example shop, and its part of `demo`. Built with the feature `shop` only.
 
-pub(crate) mod contracts;
 mod demo;
 pub mod load;
 pub mod order;
@@ -10,7 +9,6 @@ use clap::Subcommand;
 use crate::base::outcome::Outcome;
 use crate::base::output::Format;
 use crate::client::selection::Selection;
-pub(super) use contracts::check_sources as check_contracts;
 pub(super) use demo::run as run_demo;
 
 #[derive(Debug, Subcommand)]

@@ -7,6 +7,7 @@ mod catalogue;
 mod describe;
 mod flows;
 mod helm;
+mod library;
 mod names;
 mod nats;
 mod needs;
@@ -15,9 +16,12 @@ mod release;
 mod removal;
 pub(crate) mod sample;
 mod schemas;
-pub(crate) mod sidecar;
+mod sidecar;
+pub(crate) mod types;
 
 use std::fmt;
+use std::fs::{File, TryLockError};
+use std::time::Duration;
 
 use clap::Args;
 use contracts::description::ServiceDescription;
@@ -28,8 +32,12 @@ use crate::base::output::{Format, say};
 use crate::client::selection::Selection;
 use crate::commands::contracts::check;
 use crate::project::contracts::folder::ContractFolder;
-use crate::project::{self, Project, programs};
+use crate::project::{self, Project, Service, programs};
+use library::Described;
 use plan::{Change, Plan};
+
+/// How often a sync checks whether another one of its project has ended.
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The arguments of `sync`.
 #[derive(Debug, Clone, Default, Args)]
@@ -47,6 +55,9 @@ pub struct SyncFiles {
     /// Remove the files of a service that mesh.toml no longer lists, including its released schemas; may be repeated
     #[arg(long, value_name = "SERVICE", conflicts_with = "check")]
     remove: Vec<String>,
+    /// Whether some services are not asked, and keep their files.
+    #[arg(skip)]
+    is_partial: bool,
 }
 
 /// The files that differ from the code.
@@ -75,15 +86,51 @@ impl SyncFiles {
     pub(crate) async fn of(&self, project: &Project) -> anyhow::Result<Report> {
         let launches =
             if self.no_build { programs::find(project).await? } else { programs::build_binaries(project).await? };
-        self.with(project, &[describe::all(&launches).await?, sidecar::describe_all(project)?].concat())
+        let _lock = lock(project).await;
+        let others = [describe::all(&launches).await?, sidecar::describe_all(project)?].concat();
+        self.with_libraries(project, others, project.library_services().collect()).await
+    }
+
+    /// Syncs only these services on a library, for `dev`.
+    pub(crate) async fn of_libraries(project: &Project, asked: Vec<&Service>, build: bool) -> anyhow::Result<Report> {
+        let _lock = lock(project).await;
+        let options = Self { no_build: !build, is_partial: true, ..Self::default() };
+        options.with_libraries(project, Vec::new(), asked).await
+    }
+
+    async fn with_libraries(
+        &self,
+        project: &Project,
+        others: Vec<ServiceDescription>,
+        asked: Vec<&Service>,
+    ) -> anyhow::Result<Report> {
+        let described = library::describe_all(project, &others, asked, !self.no_build, self.check).await?;
+        self.with_described(project, others, described)
+    }
+
+    fn with_described(
+        &self,
+        project: &Project,
+        mut services: Vec<ServiceDescription>,
+        described: Vec<Described>,
+    ) -> anyhow::Result<Report> {
+        let mut plan = Plan::new(&project.root);
+        for Described { service, file, text } in described {
+            plan.set_text(file, text)?;
+            services.push(service);
+        }
+        self.complete(plan, project, &services)
     }
 
     /// Like [`Self::of`], with the services' descriptions already collected.
     pub(crate) fn with(&self, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<Report> {
+        self.complete(Plan::new(&project.root), project, services)
+    }
+
+    fn complete(&self, mut plan: Plan, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<Report> {
         if let Some(mistake) = services.iter().flat_map(|service| &service.mistakes).next() {
             anyhow::bail!("{mistake}");
         }
-        let mut plan = Plan::new(&project.root);
         for event in &self.redraft {
             schemas::redraft(&mut plan, project, services, event)?;
         }
@@ -96,9 +143,15 @@ impl SyncFiles {
         needs::plan(&mut plan, project, services, &schemas, &mut entries)?;
         catalogue::plan(&mut plan, project, services, &entries, &schemas)?;
         flows::plan(&mut plan, project, services, self.check)?;
+        if !self.is_partial {
+            names::check_personal(&plan, project, services)?;
+        }
         notes.extend(names::check(&plan, project, services, &entries)?);
         nats::plan(&mut plan, project, services, &entries)?;
         sidecar::plan(&mut plan, project, &entries, &schemas)?;
+        for (path, text) in types::modules(&plan, project, services)? {
+            plan.set_text(path, text)?;
+        }
         helm::plan(&mut plan, project, services, &schemas, self.check)?;
         let leftovers = removal::leftovers(&plan, project)?;
         let report = Report { written: !self.check, changes: plan.changes(), leftovers };
@@ -111,6 +164,17 @@ impl SyncFiles {
     }
 }
 
+/// Waits for any other sync of the project, such as one of `dev`. Returns `None` on a file system without locks.
+async fn lock(project: &Project) -> Option<File> {
+    let folder = File::open(&project.root).ok()?;
+    loop {
+        match folder.try_lock() {
+            Err(TryLockError::WouldBlock) => tokio::time::sleep(LOCK_POLL_INTERVAL).await,
+            locked => return locked.ok().map(|()| folder),
+        }
+    }
+}
+
 pub(crate) fn no_project() -> anyhow::Error {
     let file = project::FILE;
     Failure::usage(format!("there is no {file} here or above: name the project with --project, or run `meshctl init`"))
@@ -119,10 +183,14 @@ pub(crate) fn no_project() -> anyhow::Error {
 /// A schema is cheapest to correct before it is deployed, so the rules of `contracts check` are applied to new ones at once.
 fn warn_of_broken_rules(project: &Project, report: &Report) {
     let Ok(folder) = ContractFolder::read(&project.contracts) else { return };
-    for finding in check::all(&[folder]) {
-        if finding.rule == "house-rule" && report.changes.iter().any(|change| change.path.ends_with(&finding.subject)) {
-            say(format_args!("warning: `meshctl contracts check` will refuse {}: {}", finding.subject, finding.detail));
-        }
+    let mut findings = check::all(&[folder]);
+    findings.retain(|finding| {
+        finding.rule == "house-rule" && report.changes.iter().any(|change| change.path.ends_with(&finding.subject))
+    });
+    for of_file in findings.chunk_by(|one, next| one.subject == next.subject) {
+        let more = if of_file.len() > 1 { format!(" (and {} more)", of_file.len() - 1) } else { String::new() };
+        let (file, detail) = (&of_file[0].subject, &of_file[0].detail);
+        say(format_args!("warning: `meshctl contracts check` will refuse {file}: {detail}{more}"));
     }
 }
 

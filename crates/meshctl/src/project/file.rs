@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use toml::Spanned;
 
 use super::environment::SET_FOR_EACH_SERVICE;
+use super::language::Language;
 use super::{Program, Project, Service};
 use crate::base::{names, text};
 use crate::project::permissions::OPERATOR;
@@ -44,6 +45,8 @@ struct ServiceTable {
     build: Option<Spanned<Vec<String>>>,
     directory: Option<Spanned<PathBuf>>,
     subscribers: Option<Spanned<PathBuf>>,
+    describe: Option<Spanned<Vec<String>>>,
+    types: Option<Spanned<PathBuf>>,
     port: Option<std::num::NonZeroU16>,
     database: Option<bool>,
     relay: Option<Spanned<bool>>,
@@ -169,14 +172,46 @@ fn project(file: File, root: &Path) -> Result<Project, Located> {
             format!("there is no service `{name}`: add [services.{name}], or name another"),
         ));
     }
+    let mut checked: Vec<Service> = Vec::new();
+    for (name, table) in services {
+        let (span, new) = (name.span(), service(name, table, root)?);
+        if let Some(problem) = checked.iter().find_map(|other| shared_output(other, &new)) {
+            return Err((span, problem));
+        }
+        checked.push(new);
+    }
     Ok(Project {
         root: root.to_owned(),
         name: project.name.into_inner(),
         contracts: root.join(project.contracts.unwrap_or_else(|| "contracts".into())),
         nats: root.join(project.nats.unwrap_or_else(|| "nats".into())),
-        services: services.into_iter().map(|(name, table)| service(name, table, root)).collect::<Result<_, _>>()?,
+        services: checked,
         demo,
     })
+}
+
+/// The problem, if `sync` would write one file with two contents.
+fn shared_output(other: &Service, new: &Service) -> Option<String> {
+    let name = &other.name;
+    if other.describe.as_ref().or(new.describe.as_ref()).is_some() && other.subscribers == new.subscribers {
+        return Some(format!("{name} has the same `subscribers`, which is generated: give each service its own"));
+    }
+    (new.types.is_some() && other.types == new.types && other.directory != new.directory)
+        .then(|| format!("{name} has the same `types` and another `directory`: give each directory its own"))
+}
+
+/// Checks the keys of a program on a library.
+fn check_library(table: &ServiceTable) -> Result<(), Located> {
+    if let Some(describe) = table.describe.as_ref().filter(|_| table.subscribers.is_none()) {
+        return Err((describe.span(), "`describe` needs `subscribers`, the file that it generates".to_owned()));
+    }
+    match &table.types {
+        Some(types) if table.describe.is_none() => Err((types.span(), "`types` goes with `describe`".to_owned())),
+        Some(types) if Language::of_file(types.get_ref()).is_none() => {
+            Err((types.span(), "`types` names a file that ends in .ts or .py".to_owned()))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn service(name: Spanned<String>, table: ServiceTable, root: &Path) -> Result<Service, Located> {
@@ -196,6 +231,7 @@ fn service(name: Spanned<String>, table: ServiceTable, root: &Path) -> Result<Se
     if let Some(file) = table.subscribers.as_ref().filter(|_| table.database == Some(false)) {
         return Err((file.span(), "`subscribers` needs a database, for the sidecar's inbox and outbox".to_owned()));
     }
+    check_library(&table)?;
     let directory = table.directory.map_or_else(|| root.to_owned(), |directory| root.join(directory.get_ref()));
     let program = match (table.bin, table.command, table.migrate) {
         (Some(bin), Some(_), _) => Err((bin.span(), "a service has `bin` or `command`: remove one".to_owned()))?,
@@ -221,6 +257,8 @@ fn service(name: Spanned<String>, table: ServiceTable, root: &Path) -> Result<Se
         database,
         relay: relay.is_some() || table.subscribers.is_some(),
         subscribers: table.subscribers.map(|file| directory.join(file.get_ref())),
+        describe: table.describe.map(command).transpose()?,
+        types: table.types.map(|file| directory.join(file.get_ref())),
         directory,
         build: table.build.map(command).transpose()?,
         env: variables(table.env)?,

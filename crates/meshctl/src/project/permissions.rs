@@ -25,7 +25,8 @@ pub fn users(services: &[ServiceEntry], stream: &str, buckets: &[String]) -> Use
     let service = |entry: &ServiceEntry| {
         let names = || services.iter().map(|entry| entry.service.as_str());
         let is_own = |bucket: &&String| bucket_owner(bucket, names()) == Some(entry.service.as_str());
-        service(entry, stream, buckets.iter().filter(is_own))
+        let roles = Roles { publishes: !entry.facts.is_empty(), consumes: !entry.reactions.is_empty() };
+        service(&entry.service, roles, stream, buckets.iter().filter(is_own))
     };
     let mut users: Vec<User> = services.iter().map(service).collect();
     users.sort_by(|a, b| a.name.cmp(&b.name));
@@ -100,17 +101,33 @@ pub fn observer(stream: &str) -> User {
     user(OBSERVER, publish, vec![inbox, "mesh.ops.*".to_owned(), replay::erasure::subject(OBSERVER)])
 }
 
-fn service<'a>(entry: &ServiceEntry, stream: &str, buckets: impl Iterator<Item = &'a String>) -> User {
-    let name = &entry.service;
+/// A service's uses of events, from which its permissions follow.
+#[derive(Clone, Copy)]
+struct Roles {
+    publishes: bool,
+    consumes: bool,
+}
+
+/// Adds to a service's user what it would need for its first event and its first subscriber.
+pub(crate) fn extend_to_every_role(user: &mut User, stream: &str) {
+    let Permissions { publish, subscribe, .. } =
+        service(&user.name, Roles { publishes: true, consumes: true }, stream, [].iter()).permissions;
+    for (own, mut needed) in [(&mut user.permissions.publish, publish), (&mut user.permissions.subscribe, subscribe)] {
+        needed.allow.retain(|subject| !own.allow.contains(subject));
+        own.allow.extend(needed.allow);
+    }
+}
+
+fn service<'a>(name: &str, roles: Roles, stream: &str, buckets: impl Iterator<Item = &'a String>) -> User {
+    let Roles { publishes, consumes } = roles;
     let buckets: Vec<String> = buckets.flat_map(|bucket| of_bucket(bucket)).collect();
-    let publishes = !entry.facts.is_empty();
     // A subscriber without a bucket has its inbox in a database, and so also an outbox, which is relayed even if unused.
-    let has_outbox = publishes || (!entry.reactions.is_empty() && buckets.is_empty());
+    let has_outbox = publishes || (consumes && buckets.is_empty());
     let mut publish = Vec::new();
     if publishes {
         publish.push(format!("evt.{name}.>"));
     }
-    if !entry.facts.is_empty() || !entry.reactions.is_empty() {
+    if publishes || consumes {
         // The relay uses the stream's creation time to detect a replaced stream. The janitor uses its maximum age to know how
         // long a handled event can be redelivered.
         publish.push(format!("$JS.API.STREAM.INFO.{stream}"));
@@ -119,7 +136,7 @@ fn service<'a>(entry: &ServiceEntry, stream: &str, buckets: impl Iterator<Item =
         publish.push(format!("$JS.API.STREAM.MSG.GET.{stream}"));
     }
     publish.extend(buckets);
-    if !entry.reactions.is_empty() {
+    if consumes {
         publish.push(format!("$JS.API.CONSUMER.INFO.{stream}.{name}"));
         publish.push(format!("$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}"));
         // A stopping replica unpins itself, so that the next one need not wait on a consumer that serves one client at a time.
@@ -137,7 +154,7 @@ fn service<'a>(entry: &ServiceEntry, stream: &str, buckets: impl Iterator<Item =
         publish.push(format!("mesh.wake.{name}"));
         subscribe.push(format!("mesh.wake.{name}"));
     }
-    if !entry.reactions.is_empty() {
+    if consumes {
         publish.push(format!("mesh.replicas.{name}"));
         subscribe.push(format!("mesh.replicas.{name}"));
     }

@@ -1,5 +1,6 @@
 //! Builds and locates the programs of a project's services: Cargo binaries, or those named by `command`.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -53,7 +54,7 @@ impl Launch {
 
 impl CommandLine {
     /// A command of `mesh.toml`. A path to its program is relative to the service's directory.
-    fn of(service: &Service, words: &[String]) -> Self {
+    pub(crate) fn of(service: &Service, words: &[String]) -> Self {
         let program = if words[0].contains('/') { service.directory.join(&words[0]) } else { words[0].clone().into() };
         Self { program, arguments: words[1..].to_vec() }
     }
@@ -64,8 +65,16 @@ impl CommandLine {
 /// # Errors
 /// When the build fails; a usage error when the workspace has no such binary.
 pub async fn build(project: &Project) -> anyhow::Result<Vec<Launch>> {
-    for service in &project.services {
-        let Some(words) = &service.build else { continue };
+    build_commands(&Vec::from_iter(&project.services)).await?;
+    build_binaries(project).await
+}
+
+/// Runs the services' `build` commands. Those that share a directory and a command are built once.
+pub(crate) async fn build_commands(services: &[&Service]) -> anyhow::Result<()> {
+    let mut built = BTreeSet::new();
+    for service in services {
+        let is_new = |words: &&Vec<String>| built.insert((service.directory.clone(), (*words).clone()));
+        let Some(words) = service.build.as_ref().filter(is_new) else { continue };
         let (name, CommandLine { program, arguments }) = (&service.name, CommandLine::of(service, words));
         say(format_args!("building {name}"));
         let mut command = Command::new(program);
@@ -75,7 +84,7 @@ pub async fn build(project: &Project) -> anyhow::Result<Vec<Launch>> {
         let status = status.with_context(|| format!("cannot run {} in {}", words[0], service.directory.display()))?;
         anyhow::ensure!(status.success(), "{name} does not build ({status})");
     }
-    build_binaries(project).await
+    Ok(())
 }
 
 /// Like [`build`], for the Cargo binaries only. The other programs may need what `sync` has yet to generate.

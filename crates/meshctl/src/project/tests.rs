@@ -53,6 +53,13 @@ fn an_error_in_mesh_toml_names_its_line_and_remedy() {
             "database = false\nrelay = true",
             "mesh.toml:10: `relay` goes with `command` and a database",
         ),
+        ("database = false", "describe = ['a']", "mesh.toml:9: `describe` needs `subscribers`"),
+        ("database = false", "types = 'a.ts'", "mesh.toml:9: `types` goes with `describe`"),
+        (
+            "database = false",
+            "describe = ['a']\nsubscribers = 's'\ntypes = 'a.js'",
+            "mesh.toml:11: `types` names a file",
+        ),
         ("port = 8081", "relay = true", "mesh.toml:5: `relay` goes with `command`"),
         ("AUDIT_FILE", "MESH_NATS_URL", "mesh.toml:10: meshctl sets MESH_NATS_URL for each service"),
         ("name = \"travel\"", "", "mesh.toml:1: missing key `name`"),

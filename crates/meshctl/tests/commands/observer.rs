@@ -7,5 +7,5 @@ mod outages;
 mod parts;
 mod proxy;
 mod read_model;
-mod rig;
+pub(crate) mod rig;
 mod shop;

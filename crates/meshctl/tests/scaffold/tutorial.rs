@@ -1,9 +1,9 @@
-//! Follows `docs/tutorial.md`, from the page itself. A code block's language says what the reader does with it:
+//! Follows the tutorial in each language, from the page itself. A code block's language says what the reader does with it:
 //!
 //! - `sh`: runs each line, which has to succeed.
 //! - `console`: repeats the command until it prints the lines below it.
 //! - `text`: reloads the address that is named above it, until the page has these lines.
-//! - `diff`, `rust`, `sql`: changes, or adds to, the file that is named above it.
+//! - any other: changes, adds to, or after the word "Replace" replaces, the file that is named above it.
 
 use std::fs;
 use std::path::Path;
@@ -11,6 +11,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
+use tempfile::TempDir;
 use testkit::wait;
 
 use super::{Project, Run, checkout};
@@ -20,6 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 struct Block<'a> {
     /// The last code span before the block: a file or an address.
     subject: &'a str,
+    replaces: bool,
     language: &'a str,
     code: &'a str,
 }
@@ -32,8 +34,30 @@ struct Reader<'a> {
 }
 
 #[tokio::test]
-async fn the_tutorial_works_as_written() {
-    let page = fs::read_to_string(checkout().join("docs/tutorial.md")).unwrap();
+async fn the_tutorial_in_rust_works_as_written() {
+    let (_parent, project, last) = follow("tutorial.md").await;
+    project.replace("services/hotels/src/rooms.rs", "more.div_ceil(2)", "more / 2");
+    has_lines(&project.run(101, &last), "a_party_of_five_is_booked_and_released ... FAILED\nbook-hotel … rooms")
+        .unwrap();
+}
+
+#[tokio::test]
+async fn the_tutorial_in_typescript_works_as_written() {
+    let (_parent, project, last) = follow("tutorial-typescript.md").await;
+    project.replace("hotels.ts", "Math.ceil", "Math.floor");
+    has_lines(&project.run(1, &last), "rooms").unwrap();
+}
+
+#[tokio::test]
+async fn the_tutorial_in_python_works_as_written() {
+    let (_parent, project, last) = follow("tutorial-python.md").await;
+    project.replace("services/hotels.py", "(trip.guests + 1)", "trip.guests");
+    has_lines(&project.run(1, &last), "rooms").unwrap();
+}
+
+/// Returns the project, and the page's last command.
+async fn follow(page: &str) -> (TempDir, Project, String) {
+    let page = fs::read_to_string(checkout().join("docs").join(page)).unwrap();
     let blocks = blocks(page.split_once("\n## ").unwrap().1);
     let (init, folder) = blocks[0].code.trim().split_once("\ncd ").unwrap();
     let parent = tempfile::tempdir().unwrap();
@@ -43,23 +67,23 @@ async fn the_tutorial_works_as_written() {
     for block in &blocks[1..] {
         reader.follow(block).await;
     }
-
-    project.replace("services/hotels/src/rooms.rs", "more.div_ceil(2)", "more / 2");
-    let failed = project.run(101, blocks.last().unwrap().code);
-    has_lines(&failed, "a_party_of_five_is_booked_and_released ... FAILED\nbook-hotel … rooms").unwrap();
+    drop(reader);
+    (parent, project, blocks.last().unwrap().code.to_owned())
 }
 
 fn blocks(page: &str) -> Vec<Block<'_>> {
     let parts: Vec<&str> = page.split("```").collect();
     let blocks = parts.chunks_exact(2).map(|pair| {
         let (language, code) = pair[1].split_once('\n').unwrap();
-        Block { subject: pair[0].rsplit('`').nth(1).unwrap_or_default(), language, code }
+        let mut before = pair[0].rsplit('`').skip(1);
+        let (subject, verb) = (before.next().unwrap_or_default(), before.next().unwrap_or_default());
+        Block { subject, replaces: verb.ends_with("Replace "), language, code }
     });
     blocks.collect()
 }
 
 impl Reader<'_> {
-    async fn follow(&mut self, &Block { subject, language, code }: &Block<'_>) {
+    async fn follow(&mut self, &Block { subject, replaces, language, code }: &Block<'_>) {
         match language {
             "sh" => code.lines().for_each(|line| self.enter(line)),
             "console" => {
@@ -79,7 +103,9 @@ impl Reader<'_> {
             }
             _ => {
                 let path = self.project.0.join(subject);
-                fs::write(&path, fs::read_to_string(&path).unwrap_or_default() + code).unwrap();
+                let before = if replaces { String::new() } else { fs::read_to_string(&path).unwrap_or_default() };
+                fs::create_dir_all(path.parent().unwrap()).unwrap();
+                fs::write(&path, before + code).unwrap();
             }
         }
     }

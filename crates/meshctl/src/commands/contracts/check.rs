@@ -1,7 +1,7 @@
 //! Checks whether contracts may be released. Does no I/O.
 
 mod house;
-mod keywords;
+pub(crate) mod keywords;
 pub(crate) mod references;
 mod samples;
 pub(crate) mod unsynced;

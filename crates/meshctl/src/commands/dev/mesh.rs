@@ -11,7 +11,7 @@ use testkit::{ChildProcess, Nats, Postgres};
 use super::home::Home;
 use super::ports::Port;
 use super::replica::{Plan, Replica, probes};
-use super::servers::{nats_users, postgres_name};
+use super::servers::{create_database, nats_users};
 use crate::base::output::say;
 use crate::client::broker::Broker;
 use crate::client::shop::demo_data;
@@ -86,6 +86,10 @@ impl DevMesh {
         if users.iter().all(|user| user.name != OBSERVER) {
             users.push(permissions::observer(submission.declaration.stream_name()));
         }
+        // A reload cannot change permissions, and may bring a service its first event or subscriber.
+        for user in users.iter_mut().filter(|user| project.library_services().any(|it| it.name == user.name)) {
+            permissions::extend_to_every_role(user, submission.declaration.stream_name());
+        }
         let (nats, postgres) = tokio::try_join!(
             Nats::start(nats_options.users(nats_users(&users)).accounts(accounts::of_users(&users)).tokens()),
             Postgres::start(postgres_options),
@@ -100,7 +104,7 @@ impl DevMesh {
         Ok(mesh)
     }
 
-    async fn declare(&self, submission: &Submission) -> anyhow::Result<()> {
+    pub(super) async fn declare(&self, submission: &Submission) -> anyhow::Result<()> {
         let operator = Broker::connect(&self.target(), OPERATOR).await?;
         // The server belongs to this run, so take ownership even if the data was saved under another project name.
         let (installed, take_over) = (store::read(&operator).await?, true);
@@ -152,11 +156,7 @@ impl DevMesh {
             logs: self.home.logs().to_owned(),
         };
         if plan.launch.service.database {
-            let role = postgres_name(&name);
-            self.postgres.create_role_database(&role, &role).await?;
-            // The migration tools of ORMs create a shadow database, as `prisma migrate dev` does.
-            self.postgres.execute(&format!("alter role \"{role}\" createdb")).await?;
-            plan.database_url = Some(self.postgres.url_for(&role, &role));
+            plan.database_url = Some(create_database(&self.postgres, &name).await?);
             plan.migrate().await?;
         }
         Ok(plan)
@@ -187,10 +187,14 @@ impl DevMesh {
         Target::of_run(self.record(), "the mesh of this run")
     }
 
+    /// A service's programs and sidecars.
+    pub(super) fn replicas_of<'a>(&'a self, service: &'a str) -> impl Iterator<Item = &'a Replica> {
+        self.replicas.iter().filter(move |replica| replica.service() == service)
+    }
+
     /// Suspends all processes of a service until the value is dropped. They keep their connections.
     pub fn hold(&self, service: &str) -> Suspended {
-        let replicas = self.replicas.iter().filter(|replica| replica.service() == service);
-        let processes: Vec<_> = replicas.map(Replica::process).collect();
+        let processes: Vec<_> = self.replicas_of(service).map(Replica::process).collect();
         processes.iter().for_each(|process| process.stop());
         Suspended(processes)
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use testkit::{ChildProcess, Program, wait};
+use tokio::sync::MutexGuard;
 use tokio::time::Instant;
 
 use super::ports::Port;
@@ -66,6 +67,8 @@ pub(crate) struct Replica {
     plan: Plan,
     port: Port,
     process: Mutex<Arc<ChildProcess>>,
+    /// Held while a reload replaces the process, whose exit is then no crash.
+    replacing: tokio::sync::Mutex<()>,
 }
 
 impl Plan {
@@ -95,7 +98,7 @@ impl Plan {
         self.migrate_own().await
     }
 
-    async fn migrate_own(&self) -> anyhow::Result<()> {
+    pub(super) async fn migrate_own(&self) -> anyhow::Result<()> {
         let Some(migrate) = &self.launch.migrate else { return Ok(()) };
         let service = &self.launch.service.name;
         let child = ChildProcess::spawn(self.program(&format!("{service}-migrate"), migrate))?;
@@ -116,7 +119,7 @@ impl Plan {
     /// Starts the replica without waiting for it.
     pub(crate) fn begin(self, port: Port) -> anyhow::Result<Replica> {
         let process = Mutex::new(Arc::new(self.spawn(port.address())?));
-        Ok(Replica { plan: self, port, process })
+        Ok(Replica { plan: self, port, process, replacing: tokio::sync::Mutex::default() })
     }
 
     fn spawn(&self, address: SocketAddr) -> anyhow::Result<ChildProcess> {
@@ -155,6 +158,10 @@ impl Replica {
     /// The name of the replica's service.
     pub(crate) fn service(&self) -> &str {
         &self.plan.launch.service.name
+    }
+
+    pub(super) fn plan(&self) -> &Plan {
+        &self.plan
     }
 
     /// Whether it is known to be built on the runtime: a Cargo binary of the project, or a sidecar.
@@ -204,12 +211,32 @@ impl Replica {
             let since = Instant::now();
             let process = self.process();
             let status = process.wait_exit(super::FOR_EVER).await?;
+            if self.unless_replaced(&process).await.is_none() {
+                continue;
+            }
             say(format_args!("{} ended with {status}, starting it again:\n{}", process.name(), self.recent_log()));
             pause = if since.elapsed() > STABLE_AFTER { RESTART_PAUSE } else { (pause * 2).min(RESTART_PAUSE_MAX) };
             tokio::time::sleep(pause).await;
-            self.restart()?;
-            changed()?;
+            let Some(_replacing) = self.unless_replaced(&process).await else { continue };
+            match self.restart() {
+                // The next change of its files may bring the program back.
+                Err(error) if self.plan.launch.service.describe.is_some() => say(format_args!("{error:#}")),
+                restarted => restarted.and_then(|()| changed())?,
+            }
         }
+    }
+
+    /// Waits for a reload. Returns the lock if `process` is then still the current one.
+    async fn unless_replaced(&self, process: &Arc<ChildProcess>) -> Option<MutexGuard<'_, ()>> {
+        let replacing = self.replacing.lock().await;
+        Arc::ptr_eq(process, &self.process()).then_some(replacing)
+    }
+
+    /// Stops the process. It is not restarted automatically until the lock is dropped.
+    pub(super) async fn stop_to_replace(&self) -> MutexGuard<'_, ()> {
+        let replacing = self.replacing.lock().await;
+        self.stop().await;
+        replacing
     }
 
     /// Replaces an exited process with a new one.

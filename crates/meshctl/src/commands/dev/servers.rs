@@ -1,6 +1,6 @@
-//! Derives the NATS users and PostgreSQL names for a run's private servers.
+//! Derives the NATS users and the databases for a run's private servers.
 
-use testkit::NatsUser;
+use testkit::{NatsUser, Postgres};
 
 use crate::project::nats::User;
 
@@ -16,6 +16,15 @@ fn nats_user(user: &User) -> NatsUser {
         .subscribe(permissions.subscribe.allow.iter().cloned())
         .inbox_prefix(&user.inbox_prefix);
     if permissions.allow_responses { nats_user.allow_responses() } else { nats_user }
+}
+
+/// Creates a service's role and database, and returns the URL.
+pub(super) async fn create_database(postgres: &Postgres, service: &str) -> anyhow::Result<String> {
+    let role = postgres_name(service);
+    postgres.create_role_database(&role, &role).await?;
+    // The migration tools of ORMs create a shadow database, as `prisma migrate dev` does.
+    postgres.execute(&format!("alter role \"{role}\" createdb")).await?;
+    Ok(postgres.url_for(&role, &role))
 }
 
 /// The name of a service's PostgreSQL role and database: the service's name, unless PostgreSQL reserves it. Service names have

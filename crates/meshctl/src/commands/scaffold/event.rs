@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use contracts::catalogue::FactEntry;
 use serde_json::Value;
 
 use super::changes::Changes;
+use super::library::Code;
+use super::lookup::{published, schema};
 use super::name::{self, Name};
 use super::source_file::read;
 use super::{fill, source_file, template};
-use crate::base::json::read_json;
 use crate::base::outcome::Failure;
 use crate::project::Project;
 
@@ -33,14 +33,18 @@ pub(super) struct NewEvent {
 impl NewEvent {
     pub(super) fn changes(&self, project: &Project) -> anyhow::Result<Changes> {
         let Self { name, service, .. } = self;
+        let (mut changes, camel) = (Changes::new(&project.root), name.camel());
+        let (other, key) = (self.other_schema(project)?, self.key.as_deref());
+        if let Some(code) = Code::of(project, service)? {
+            return code.add_event(&mut changes, name, &other, key).map(|()| changes);
+        }
         let main = source_file::of_service(project, service)?;
         if !project.service(service)?.database {
             return Err(Failure::usage(format!(
                 "{service} has no database, so it cannot publish: name another service"
             )));
         }
-        let (mut changes, camel) = (Changes::new(&project.root), name.camel());
-        let path = add(&mut changes, project, name, service, &self.key_field(project)?)?;
+        let path = add(&mut changes, project, name, service, &Key::like(&other, key))?;
         changes.edit(main, |text| source_file::add_call(text, service, &format!(".event::<events::{camel}>()")))?;
         changes.next = format!(
             "Next: add its fields in {}, list it in the `publishes![]` of what publishes it, and run `meshctl sync`.",
@@ -49,13 +53,12 @@ impl NewEvent {
         Ok(changes)
     }
 
-    /// Chooses the key field. The events of a flow share a key, so the default is that of an existing event, preferably of the
-    /// same service.
-    fn key_field(&self, project: &Project) -> anyhow::Result<Key> {
+    /// The schema of an existing event, preferably of the same service. The events of a flow share a key, so its key is the
+    /// default.
+    fn other_schema(&self, project: &Project) -> anyhow::Result<Value> {
         let mut events = published(project)?;
         events.sort_by_key(|event| event.event_type.domain != self.service);
-        let other: Value = events.first().and_then(|event| schema(project, event).ok()).unwrap_or_default();
-        Ok(Key::like(&other, self.key.as_deref()))
+        Ok(events.first().and_then(|event| schema(project, event).ok()).unwrap_or_default())
     }
 }
 
@@ -130,18 +133,4 @@ pub(super) fn exports(project: &Project, camel: &str) -> anyhow::Result<bool> {
     let text = read(&project.root.join(EVENTS))?;
     let code = text.lines().filter(|line| !line.trim_start().starts_with("//"));
     Ok(code.flat_map(|line| line.split(|character: char| !character.is_alphanumeric())).any(|word| word == camel))
-}
-
-/// Every major version of every event in the project's catalogue.
-pub(super) fn published(project: &Project) -> anyhow::Result<Vec<FactEntry>> {
-    Ok(project.catalogue()?.services.into_iter().flat_map(|entry| entry.facts).collect())
-}
-
-/// The folder with an event's schemas and samples.
-pub(super) fn folder(project: &Project, event: &FactEntry) -> PathBuf {
-    project.contracts.join(format!("schemas/{}/v{}", event.event_type.qualified_name(), event.event_type.major))
-}
-
-pub(super) fn schema(project: &Project, event: &FactEntry) -> anyhow::Result<Value> {
-    read_json(&folder(project, event).join(format!("r{}.schema.json", event.revision)))
 }

@@ -7,17 +7,22 @@ use clap::Args;
 use contracts::description::ServiceDescription;
 
 use super::changes::{Changes, refuse_existing};
-use super::manifest::{self, Origin};
+use super::library::{self, Package};
+use super::manifest::Origin;
 use super::name::Name;
-use super::service::{self, NewService};
-use super::{app, fill, template};
+use super::service::{self, LanguageFlag, NewService};
+use super::{fill, template, workspace};
 use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::Format;
-use crate::commands::sync::SyncFiles;
+use crate::commands::sync::{self, SyncFiles};
+use crate::project::language::Language;
 use crate::project::{self, Project};
 
 /// The folders that `sync` writes.
 const GENERATED: [&str; 3] = ["contracts", "nats", "helm/values"];
+
+/// The services of the example.
+const EXAMPLE: [&str; 3] = ["flights", "hotels", "trips"];
 
 /// Files that are copied from `templates/travel/` as they are.
 macro_rules! travel {
@@ -30,7 +35,11 @@ pub struct Init {
     /// The folder, which also names the project
     #[arg(value_name = "DIR")]
     folder: PathBuf,
-    /// The mesh's sources: a checkout, or a git URL with an optional #REVISION [default: what this program was installed from]
+    /// The language of its services. Any but Rust needs no Cargo
+    #[arg(long, value_enum, default_value = "rust")]
+    language: LanguageFlag,
+    /// The mesh's libraries: a checkout, a git URL with an optional #REVISION, or for TypeScript and Python a folder with a
+    /// release's packages [default: what this program was installed from]
     #[arg(long, value_name = "PATH_OR_GIT_URL")]
     mesh: Option<String>,
     /// Start with one service of this name instead of the example
@@ -39,37 +48,58 @@ pub struct Init {
     /// Create that service without a database
     #[arg(long, requires = "service")]
     no_database: bool,
+    /// Only write the code, and install nothing; run `meshctl sync` later
+    #[arg(long)]
+    no_sync: bool,
 }
 
 /// Creates a project in the working directory, when `new service` runs outside one.
 pub(super) fn around(service: &NewService) -> anyhow::Result<Changes> {
     let (here, NewService { name, mesh, no_database, .. }) = (Path::new("."), service.clone());
-    let Some(templates) = service.templates()? else {
-        return Init { folder: here.to_owned(), mesh, service: Some(name), no_database }.changes(here);
+    let Some(language) = service.language(None)? else {
+        let (folder, language) = (here.to_owned(), LanguageFlag::Rust);
+        return Init { folder, language, mesh, service: Some(name), no_database, no_sync: false }.changes();
     };
-    let root = here.canonicalize()?;
+    let (mut changes, _) = empty_project(&here.canonicalize()?)?;
+    let project = changes.project()?;
+    service.on_library(&mut changes, &project, language).map(|()| changes)
+}
+
+/// Adds the files that a project has in any language. Returns its name too.
+fn empty_project(root: &Path) -> anyhow::Result<(Changes, String)> {
+    let (mut changes, name) = (Changes::new(root), project_name(root)?);
     refuse_existing(GENERATED.map(|generated| root.join(generated)))?;
-    let mut changes = Changes::new(&root);
-    let table =
-        app::create(&mut changes, (&root, &root.join("contracts")), name.snake(), templates, service.consumed(None)?)?;
-    changes
-        .create(project::FILE, fill(template!("project/mesh.toml.in"), &[("project", &project_name(&root)?)]) + &table);
-    if root.join(".gitignore").exists() {
-        changes.edit(".gitignore", |text| Ok(format!("{}\n/keys/\n", text.trim_end())))?;
-    } else {
-        changes.create(".gitignore", "/keys/\n");
-    }
-    Ok(changes)
+    changes.create(project::FILE, fill(template!("project/mesh.toml.in"), &[("project", &name)]));
+    changes.add_lines(".gitignore", "/keys/")?;
+    changes.add_lines(".gitattributes", template!("project/gitattributes.in"))?;
+    Ok((changes, name))
+}
+
+/// Installs a package's dependencies and asks its programs. [`Init::run`] is not async, so this has a runtime of its own.
+fn sync_blocking(project: &Project) -> anyhow::Result<sync::Report> {
+    let sync = || {
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(SyncFiles::default().of(project))
+    };
+    let synced =
+        std::thread::scope(|scope| scope.spawn(sync).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    synced.with_context(|| {
+        format!("the code is written, and not yet declared: run `meshctl sync` in {}", project.root.display())
+    })
 }
 
 impl Init {
-    /// Creates the project. Nothing is built.
+    /// Creates the project. In Rust, nothing is built.
     ///
     /// # Errors
-    /// A usage error when a file already exists, or the mesh's sources cannot be found.
+    /// A usage error when a file already exists, or the mesh's libraries cannot be found; any error of `sync`.
     pub fn run(self, format: Format) -> anyhow::Result<Outcome> {
-        let mut report = self.changes(&self.folder)?.write()?;
-        report.synced = Some(SyncFiles::default().with(&Project::load(&report.root)?, &self.descriptions()?)?);
+        let mut report = self.changes()?.write()?;
+        let project = Project::load(&report.root)?;
+        report.synced = match self.language {
+            _ if self.no_sync => None,
+            LanguageFlag::Rust => Some(SyncFiles::default().with(&project, &self.descriptions()?)?),
+            _ => Some(sync_blocking(&project)?),
+        };
         format.print(&report)?;
         Ok(Outcome::Yes)
     }
@@ -87,50 +117,73 @@ impl Init {
         Ok(vec![service])
     }
 
-    pub(super) fn changes(&self, folder: &Path) -> anyhow::Result<Changes> {
-        let root = folder.canonicalize().or_else(|_| std::path::absolute(folder))?;
-        let project = project_name(&root)?;
-        let origin = Origin::choose(self.mesh.as_deref())?;
-        refuse_existing(GENERATED.map(|generated| root.join(generated)))?;
-        let mut changes = Changes::new(&root);
-        let (about, services) = match &self.service {
-            None => example(&mut changes, &project),
-            Some(name) => {
-                service::create(&mut changes, &project, name, !self.no_database, &[]);
-                changes.create("events/src/lib.rs", template!("project/events.rs.in"));
-                changes.next = service::next(name);
-                ("", service::table(name, !self.no_database))
-            }
-        };
-        if folder != Path::new(".") {
-            changes.next = changes.next.replacen('\n', &format!("\n  cd {}\n", folder.display()), 1);
-        }
+    fn changes(&self) -> anyhow::Result<Changes> {
+        let (folder, language) = (&self.folder, self.language.library(self.no_database)?);
+        let (mut changes, project) = empty_project(&folder.canonicalize().or_else(|_| std::path::absolute(folder))?)?;
         let first = self.service.as_ref().map_or("trips", Name::snake);
+        let (services, parts, test) = match language {
+            None => (self.in_rust(&mut changes, &project, first)?, template!("project/README.parts.in"), "cargo test"),
+            Some(language) => (
+                self.on_library(&mut changes, &project, first, language)?,
+                library::template(language, "new/README.parts.in")?,
+                library::test_command(language),
+            ),
+        };
+        changes.edit(project::FILE, |text| Ok(text.to_owned() + &services))?;
+        // The parts of the README that depend on the language: the user's files, and a tour of the example.
+        let (files, tour) = parts.split_once("\n\n").unwrap_or_default();
+        let about = if self.service.is_none() { template!("travel/about.md.in") } else { "" };
         // Kubernetes names cannot contain underscores.
         let namespace = project.replace('_', "-");
         let values = [
-            ("project", &*project),
-            ("namespace", &namespace),
-            ("service", first),
             ("about", about),
-            ("rust", env!("CARGO_PKG_RUST_VERSION")),
+            ("tour", tour.trim_end()),
+            ("files", files),
+            ("test", &format!("{test:<17}")),
+            ("project", &project),
+            ("namespace", &namespace),
         ];
-        changes.create(project::FILE, fill(template!("project/mesh.toml.in"), &values) + &services);
         changes.create("README.md", fill(template!("project/README.md.in"), &values));
-        changes.create("Dockerfile", fill(template!("project/Dockerfile.in"), &values));
-        changes.create("events/Cargo.toml", fill(template!("project/events.Cargo.toml.in"), &values));
-        changes.create("Cargo.toml", manifest::of(&project, &origin));
-        changes.create("Cargo.lock", manifest::LOCK);
-        changes.create("rustfmt.toml", include_str!("../../../../../rustfmt.toml"));
-        changes.create(".cargo/config.toml", template!("project/config.toml.in"));
-        changes.create(".gitignore", "/target/\n/keys/\n");
-        changes.create(".dockerignore", ".git\nkeys\ntarget\n");
+        changes.next = self.service.as_ref().map_or_else(|| format!("Next:\n  meshctl demo\n  {test}"), service::next);
+        if folder != Path::new(".") {
+            changes.next = changes.next.replacen('\n', &format!("\n  cd {}\n", folder.display()), 1);
+        }
         Ok(changes)
+    }
+
+    /// Adds the code, and returns the services' tables in `mesh.toml`.
+    fn in_rust(&self, changes: &mut Changes, project: &str, first: &str) -> anyhow::Result<String> {
+        workspace::create(changes, project, first, &Origin::choose(self.mesh.as_deref())?)?;
+        let Some(name) = &self.service else {
+            example(changes, project);
+            return Ok(template!("travel/mesh.toml.in").to_owned());
+        };
+        service::create(changes, project, name, !self.no_database, &[]);
+        Ok(service::table(name, !self.no_database))
+    }
+
+    /// Like [`Self::in_rust`], for one package in the project's own folder.
+    fn on_library(
+        &self,
+        changes: &mut Changes,
+        project: &str,
+        first: &str,
+        language: Language,
+    ) -> anyhow::Result<String> {
+        let package = Package { language, directory: Path::new("") };
+        package.create(changes, project, first, self.mesh.as_deref())?;
+        if self.service.is_some() {
+            return package.add_service(changes, first);
+        }
+        package.copy(changes, "travel", &[("project", project)]);
+        EXAMPLE.iter().try_fold(template!("travel/mesh.toml.in").to_owned(), |tables, name| {
+            Ok(tables.replace(&format!("[services.{name}]\n"), &package.table(name)?))
+        })
     }
 }
 
-/// Adds the travel booking example. Returns its parts of the README and of `mesh.toml`.
-fn example(changes: &mut Changes, project: &str) -> (&'static str, String) {
+/// Adds the travel booking example in Rust.
+fn example(changes: &mut Changes, project: &str) {
     for (path, text) in travel![
         "events/src/lib.rs",
         "flows/sold_out.jsonl",
@@ -152,11 +205,9 @@ fn example(changes: &mut Changes, project: &str) -> (&'static str, String) {
         changes.create(path, text);
     }
     changes.create("services/trips/migrations/.gitkeep", "");
-    for name in ["flights", "hotels", "trips"] {
+    for name in EXAMPLE {
         service::package(changes, project, name, true, &[]);
     }
-    "Next:\n  meshctl demo\n  cargo test".clone_into(&mut changes.next);
-    (template!("travel/about.md.in"), template!("travel/mesh.toml.in").to_owned())
 }
 
 /// Derives from the folder's name a project name that is valid as a Cargo package, a Docker image and a Kubernetes namespace.

@@ -8,8 +8,10 @@ use heck::ToSnakeCase;
 
 use super::changes::Changes;
 use super::event::{self, Key};
+use super::library::Code;
+use super::lookup::Source;
 use super::name::Name;
-use super::subscriber::{Consumed, Source, string_literal};
+use super::subscriber::{Consumed, string_literal};
 use super::{fill, source_file, template};
 use crate::base::outcome::Failure;
 use crate::commands::sync::sample;
@@ -45,7 +47,7 @@ pub(super) struct NewSaga {
 impl NewSaga {
     pub(super) fn changes(&self, project: &Project) -> anyhow::Result<Changes> {
         let Self { name, service, .. } = self;
-        let (main, module, camel) = (source_file::of_service(project, service)?, name.snake(), name.camel());
+        let (mut changes, module, camel) = (Changes::new(&project.root), name.snake(), name.camel());
         if !project.service(service)?.database {
             return Err(Failure::usage(format!("{service} has no database for a saga's state: name another service")));
         }
@@ -55,8 +57,13 @@ impl NewSaga {
         if self.join.len() > PARTS_MAX {
             return Err(Failure::usage(format!("--join takes at most {PARTS_MAX} events: add the others by hand")));
         }
-        let mut changes = Changes::new(&project.root);
-        let consumed = self.consumed(&mut changes, project)?;
+        let sources = self.sources(project)?;
+        if let Some(code) = Code::of(project, service)? {
+            return code.add_saga(&mut changes, name, &sources, self.join.len()).map(|()| changes);
+        }
+        let main = source_file::of_service(project, service)?;
+        let consumed = sources.iter().map(|source| source.consumed(&mut changes, project));
+        let consumed = consumed.collect::<anyhow::Result<Vec<_>>>()?;
         let (start, (parts, failures)) = (&consumed[0], consumed[1..].split_at(self.join.len()));
         let key = Key::like(&start.schema, None);
         let own = ["Expired", "Completed", "Cancelled"].map(|ending| format!("{camel}{ending}"));
@@ -76,20 +83,17 @@ impl NewSaga {
     }
 
     /// Finds the events of `--on`, `--join` and `--cancel-on`, in that order.
-    fn consumed(&self, changes: &mut Changes, project: &Project) -> anyhow::Result<Vec<Consumed>> {
-        let (mut consumed, mut seen) = (Vec::new(), HashSet::new());
+    fn sources(&self, project: &Project) -> anyhow::Result<Vec<Source>> {
+        let (mut sources, mut seen) = (Vec::new(), HashSet::new());
         for on in [&self.on].into_iter().chain(&self.join).chain(&self.cancel_on) {
-            let mut find = |from| Source { on: on.trim().to_owned(), from, key: None }.consumed(changes, project);
-            let event = match find(None) {
-                Err(_) if self.from.is_some() => find(self.from.clone())?,
-                found => found?,
-            };
-            if !seen.insert(event.camel.clone()) {
+            let own = Source { on: on.trim().to_owned(), from: None, key: None };
+            let source = if own.find(project).is_ok() { own } else { Source { from: self.from.clone(), ..own } };
+            if !seen.insert(source.find(project)?.0.qualified_name()) {
                 return Err(Failure::usage(format!("`{on}` is named twice: a saga has one step for each event")));
             }
-            consumed.push(event);
+            sources.push(source);
         }
-        Ok(consumed)
+        Ok(sources)
     }
 
     /// The event that asks to undo a part.

@@ -1,16 +1,18 @@
 //! `new service`: generates a service's package and adds it to `mesh.toml`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use clap::Args;
+use anyhow::Context;
+use clap::{Args, ValueEnum};
 
-use super::app::{self, Consumed, Language, Templates};
 use super::changes::{Changes, refuse_existing};
+use super::library::{self, Code, Package};
+use super::lookup::Source;
+use super::manifest::Origin;
 use super::name::Name;
-use super::source_file::read;
-use super::subscriber::Source;
-use super::{fill, template};
+use super::{fill, template, workspace};
 use crate::base::outcome::Failure;
+use crate::project::language::Language;
 use crate::project::permissions::{OBSERVER, OPERATOR};
 use crate::project::{FILE, Project};
 
@@ -21,6 +23,27 @@ const RESERVED_BY_YAML: [&str; 7] = ["n", "no", "null", "off", "on", "y", "yes"]
 /// Dependencies that the generated code does not use yet. They are omitted if the workspace lacks them.
 const OPTIONAL: [&str; 2] = ["anyhow", "axum"];
 
+/// The values of `--language`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum LanguageFlag {
+    Rust,
+    #[value(name = "typescript")]
+    TypeScript,
+    Python,
+}
+
+impl LanguageFlag {
+    /// `None` for Rust. Refuses a service without a database in any other language.
+    pub(super) fn library(self, no_database: bool) -> anyhow::Result<Option<Language>> {
+        match self {
+            Self::Rust => Ok(None),
+            _ if no_database => Err(Failure::usage("--no-database is for Rust: a sidecar always needs a database")),
+            Self::TypeScript => Ok(Some(Language::TypeScript)),
+            Self::Python => Ok(Some(Language::Python)),
+        }
+    }
+}
+
 #[derive(Debug, Clone, Args)]
 pub(super) struct NewService {
     /// The service's name; also the domain of its events, its NATS user and its durable consumer
@@ -29,18 +52,21 @@ pub(super) struct NewService {
     /// Store its state in NATS key-value buckets; such a service cannot publish
     #[arg(long)]
     pub(super) no_database: bool,
-    /// Outside a project: the mesh's sources, as for `init`
+    /// For a new package or Cargo workspace: where the mesh's libraries are, as for `init`
     #[arg(long, value_name = "PATH_OR_GIT_URL")]
     pub(super) mesh: Option<String>,
-    /// The program's language. Any but Rust gets a sidecar, and needs no Cargo
-    #[arg(long, value_enum, default_value = "rust")]
-    language: Language,
-    /// For TypeScript and Python: the event that its first subscriber consumes [default: one that a request to it publishes]
+    /// The program's language. Any but Rust gets a sidecar, and needs no Cargo [default: the project's]
+    #[arg(long, value_enum)]
+    language: Option<LanguageFlag>,
+    /// For TypeScript and Python: the event that its first subscriber consumes
     #[arg(long, value_name = "EVENT")]
     on: Option<String>,
     /// For another project's event: that project's folder, or its contracts folder
     #[arg(long, value_name = "DIR", requires = "on")]
     from: Option<PathBuf>,
+    /// For another project's event whose contracts are not available: the name of its key field
+    #[arg(long, value_name = "FIELD", requires = "on", conflicts_with = "from")]
+    key: Option<String>,
 }
 
 pub(super) fn parse_name(text: &str) -> Result<Name, String> {
@@ -57,28 +83,24 @@ pub(super) fn parse_name(text: &str) -> Result<Name, String> {
 }
 
 impl NewService {
-    /// The templates of a language other than Rust. Refuses flags that do not go with the language.
-    pub(super) fn templates(&self) -> anyhow::Result<Option<&'static Templates>> {
-        match self.language.templates() {
+    /// `None` for Rust. Refuses flags that do not go with the language.
+    pub(super) fn language(&self, project: Option<&Project>) -> anyhow::Result<Option<Language>> {
+        let without_rust = project.filter(|project| !project.root.join("Cargo.toml").is_file());
+        let default = match without_rust.and_then(library::root_language) {
+            None => LanguageFlag::Rust,
+            Some(Language::TypeScript) => LanguageFlag::TypeScript,
+            Some(Language::Python) => LanguageFlag::Python,
+        };
+        match self.language.unwrap_or(default).library(self.no_database)? {
             None if self.on.is_some() => {
                 Err(Failure::usage("--on goes with --language; in Rust, use `meshctl new subscriber`"))
             }
-            Some(_) if self.no_database || self.mesh.is_some() => Err(Failure::usage(
-                "--mesh and --no-database are for Rust: a sidecar needs no sources, and always a database",
-            )),
-            templates => Ok(templates),
+            language => Ok(language),
         }
-    }
-
-    pub(super) fn consumed(&self, project: Option<&Project>) -> anyhow::Result<Option<Consumed>> {
-        self.on.clone().map(|on| Source { on, from: self.from.clone(), key: None }.untyped(project)).transpose()
     }
 
     pub(super) fn changes(&self, project: &Project) -> anyhow::Result<Changes> {
-        let (name, templates) = (self.name.snake(), self.templates()?);
-        if self.mesh.is_some() {
-            return Err(Failure::usage("this project's Cargo.toml names the mesh already: leave --mesh out"));
-        }
+        let (name, language) = (self.name.snake(), self.language(Some(project))?);
         if project.service(name).is_ok() {
             return Err(Failure::usage(format!("{FILE} has a service `{name}` already: choose another name")));
         }
@@ -90,29 +112,69 @@ impl NewService {
         let catalogue = project.contracts.join("catalogue").join(format!("{name}.json"));
         refuse_existing([project.root.join("services").join(name), catalogue])?;
         let mut changes = Changes::new(&project.root);
-        let table = if let Some(templates) = templates {
-            app::create(
-                &mut changes,
-                (&project.root, &project.contracts),
-                name,
-                templates,
-                self.consumed(Some(project))?,
-            )?
-        } else {
-            create(&mut changes, &project.name, &self.name, !self.no_database, &check_workspace(project, name)?);
-            changes.next = next(&self.name);
-            table(&self.name, !self.no_database)
-        };
-        changes.edit(FILE, |text| Ok(format!("{}\n{table}", text.trim_end())))?;
+        match language {
+            Some(language) => self.on_library(&mut changes, project, language)?,
+            None => self.in_rust(&mut changes, project)?,
+        }
         Ok(changes)
     }
+
+    fn in_rust(&self, changes: &mut Changes, project: &Project) -> anyhow::Result<()> {
+        let name = self.name.snake();
+        if project.root.join("Cargo.toml").is_file() {
+            self.refuse_mesh("Cargo.toml")?;
+        } else {
+            workspace::create(changes, &project.name, name, &Origin::choose(self.mesh.as_deref())?)?;
+        }
+        let omitted = check_workspace(changes, project, name)?;
+        create(changes, &project.name, &self.name, !self.no_database, &omitted);
+        changes.next = next(&self.name);
+        add_table(changes, &table(&self.name, !self.no_database))
+    }
+
+    /// Adds the service to the project's own package if that has its language. Otherwise it gets a package, with a small flow.
+    pub(super) fn on_library(
+        &self,
+        changes: &mut Changes,
+        project: &Project,
+        language: Language,
+    ) -> anyhow::Result<()> {
+        let (name, joins) = (self.name.snake(), library::root_language(project) == Some(language));
+        // Cargo takes every folder of `services/` for a package.
+        let directory = if joins { PathBuf::new() } else { Path::new("apps").join(name) };
+        let package = Package { language, directory: &directory };
+        if joins {
+            self.refuse_mesh("package")?;
+        } else {
+            refuse_existing([project.root.join(&directory)])?;
+            package.create(changes, &project.name, name, self.mesh.as_deref())?;
+        }
+        let table = package.add_service(changes, name)?;
+        add_table(changes, &table)?;
+        changes.next = next(&self.name);
+        let source = self.on.clone().map(|on| Source { on, from: self.from.clone(), key: self.key.clone() });
+        if joins && source.is_none() {
+            return Ok(());
+        }
+        let project = changes.project()?;
+        Code::of(&project, name)?.context("the template has no `describe`")?.add_notes(changes, source.as_ref())
+    }
+
+    fn refuse_mesh(&self, manifest: &str) -> anyhow::Result<()> {
+        let refusal = || Failure::usage(format!("this project's {manifest} names the mesh already: leave --mesh out"));
+        if self.mesh.is_some() { Err(refusal()) } else { Ok(()) }
+    }
+}
+
+fn add_table(changes: &mut Changes, table: &str) -> anyhow::Result<()> {
+    changes.edit(FILE, |text| Ok(format!("{}\n{table}", text.trim_end())))
 }
 
 /// Checks that the workspace has the settings that the new package inherits; one not created by `init` may not. Returns the
 /// missing optional dependencies.
-fn check_workspace(project: &Project, service: &str) -> anyhow::Result<Vec<&'static str>> {
+fn check_workspace(changes: &Changes, project: &Project, service: &str) -> anyhow::Result<Vec<&'static str>> {
     let path = project.root.join("Cargo.toml");
-    let manifest: toml::Table = toml::from_str(read(&path)?.trim_start_matches('\u{feff}'))?;
+    let manifest: toml::Table = toml::from_str(changes.text(&path)?.trim_start_matches('\u{feff}'))?;
     let setting = |name: &str| manifest.get("workspace").and_then(|workspace| workspace.get(name));
     let (mut missing, mut omitted) = (Vec::new(), Vec::new());
     let members = setting("members").and_then(toml::Value::as_array).into_iter().flatten();

@@ -24,7 +24,7 @@ pub(super) fn read(path: &Path) -> anyhow::Result<String> {
 pub(super) fn of_service(project: &Project, name: &str) -> anyhow::Result<PathBuf> {
     if let Some(file) = &project.service(name)?.subscribers {
         return Err(Failure::usage(format!(
-            "{name} is not in Rust: add to {}, and run `meshctl sync`",
+            "{name} is on no library: add to {}, and run `meshctl sync`",
             file.display()
         )));
     }

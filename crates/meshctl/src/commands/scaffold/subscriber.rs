@@ -1,23 +1,21 @@
-//! `new subscriber`: generates a subscriber with its table and conformance test.
+//! `new subscriber`: generates a subscriber with its test, and in Rust a table.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use contracts::catalogue::FactEntry;
 use envelope::EventType;
-use heck::ToSnakeCase;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::changes::Changes;
+use super::library::Code;
+use super::lookup::{self, Source};
 use super::name::Name;
 use super::source_file::read;
 use super::{event, fill, foreign, source_file, template};
-use crate::base::json::json_files;
 use crate::base::outcome::Failure;
 use crate::commands::sync::sample;
-use crate::project::contracts::folder::ContractFolder;
-use crate::project::{FILE, Project};
+use crate::project::Project;
 
 /// Names that a subscriber's file imports or uses.
 const IMPORTED: [&str; 9] = ["Failure", "Handled", "Kv", "Ok", "Publishes", "Received", "Result", "Subscriber", "Tx"];
@@ -32,20 +30,6 @@ pub(super) struct NewSubscriber {
     service: String,
     #[command(flatten)]
     source: Source,
-}
-
-/// Where to find a consumed event.
-#[derive(Debug, Clone, Args)]
-pub(super) struct Source {
-    /// The event that it consumes: TripRequested, or trips.trip_requested
-    #[arg(long, value_name = "EVENT")]
-    pub(super) on: String,
-    /// For another project's event: that project's folder, or its contracts folder
-    #[arg(long, value_name = "DIR")]
-    pub(super) from: Option<PathBuf>,
-    /// For another project's event whose contracts are not available: the name of its key field
-    #[arg(long, value_name = "FIELD", conflicts_with = "from")]
-    pub(super) key: Option<String>,
 }
 
 /// The event that is subscribed to.
@@ -75,14 +59,17 @@ impl Consumed {
 impl NewSubscriber {
     pub(super) fn changes(&self, project: &Project) -> anyhow::Result<Changes> {
         let Self { name, service, .. } = self;
-        let main = source_file::of_service(project, service)?;
         let mut changes = Changes::new(&project.root);
-        let consumed = self.source.consumed(&mut changes, project)?;
         let (module, camel, kebab) = (name.snake(), name.camel(), name.kebab());
         let entries = project.catalogue()?.services.into_iter().filter(|entry| entry.service == *service);
         if entries.flat_map(|entry| entry.reactions).any(|reaction| reaction.subscriber == kebab) {
             return Err(Failure::usage(format!("{service} has a subscriber `{kebab}` already: choose another name")));
         }
+        if let Some(code) = Code::of(project, service)? {
+            return code.add_subscriber(&mut changes, name, &self.source).map(|()| changes);
+        }
+        let main = source_file::of_service(project, service)?;
+        let consumed = self.source.consumed(&mut changes, project)?;
         if camel == consumed.import().1 || IMPORTED.contains(&camel.as_str()) {
             return Err(Failure::usage(format!("`{camel}` is taken: name the subscriber after what it does")));
         }
@@ -148,19 +135,9 @@ pub(super) fn string_literal(body: &Value) -> String {
 }
 
 impl Source {
-    /// Finds the event, and adds a type for it when the project has none.
+    /// Finds the event, and adds a Rust type for it when the project has none.
     pub(super) fn consumed(&self, changes: &mut Changes, project: &Project) -> anyhow::Result<Consumed> {
-        let own = event::published(project)?;
-        let (event_type, schema, file) = if let Some(folder) = &self.from {
-            let (event_type, schema) = self.in_folder(folder)?;
-            (event_type, schema, None)
-        } else if let Some(found) = self.choose(own.iter().map(|event| (&event.event_type, event)))? {
-            let samples = json_files(&event::folder(project, found).join("samples")).unwrap_or_default();
-            (found.event_type.clone(), event::schema(project, found)?, samples.into_iter().next())
-        } else {
-            let (event_type, schema) = self.by_key(&own)?;
-            (event_type, schema, None)
-        };
+        let (own, (event_type, schema, file)) = (lookup::published(project)?, self.find(project)?);
         let is_own = own.iter().any(|event| event.event_type.same_event(&event_type));
         let title = schema["title"].as_str().filter(|title| is_own && event::exports(project, title).unwrap_or(false));
         let camel = match title {
@@ -168,75 +145,6 @@ impl Source {
             None => foreign_type(changes, project, &event_type, &schema)?,
         };
         Ok(Consumed { camel, sample: file.map_or_else(|| Sample::Body(sample::of(&schema)), Sample::File), schema })
-    }
-
-    /// Finds the event without adding a Rust type. Another project's comes with its schema.
-    pub(super) fn untyped(&self, project: Option<&Project>) -> anyhow::Result<(EventType, Option<Value>)> {
-        if let Some(folder) = &self.from {
-            return self.in_folder(folder).map(|(event_type, schema)| (event_type, Some(schema)));
-        }
-        let own = project.map(event::published).transpose()?.unwrap_or_default();
-        let types = || own.iter().map(|event| &event.event_type);
-        self.choose(types().map(|event_type| (event_type, (event_type.clone(), None))))?.ok_or_else(|| {
-            let (on, known) = (&self.on, listed(types()));
-            Failure::usage(format!(
-                "this project has no event `{on}`; its events are {known}. For another project's, add --from"
-            ))
-        })
-    }
-
-    /// Selects the newest major version of the event given by `--on`.
-    fn choose<'a, T>(&self, events: impl Iterator<Item = (&'a EventType, T)>) -> anyhow::Result<Option<T>> {
-        let words = |name: &str| name.split('.').map(str::to_snake_case).collect::<Vec<_>>();
-        let is_named = |event: &EventType| match self.on.matches('.').count() {
-            0 => words(&event.name) == words(&self.on),
-            1 => words(&event.qualified_name()) == words(&self.on),
-            _ => words(&event.to_string()) == words(&self.on),
-        };
-        let mut named: Vec<_> = events.filter(|(event, _)| is_named(event)).collect();
-        named.sort_by_key(|(event, _)| *event);
-        if let [(one, _), .., (other, _)] = &named[..]
-            && !one.same_event(other)
-        {
-            return Err(Failure::usage(format!(
-                "--on {} is {} or {}: name one",
-                self.on,
-                one.qualified_name(),
-                other.qualified_name()
-            )));
-        }
-        Ok(named.pop().map(|(_, found)| found))
-    }
-
-    fn in_folder(&self, folder: &Path) -> anyhow::Result<(EventType, Value)> {
-        let contracts = if folder.join(FILE).is_file() { Project::load(folder)?.contracts } else { folder.to_owned() };
-        let mut events = Vec::new();
-        for file in ContractFolder::read(&contracts)?.schemas {
-            events.push((format!("{}.v{}", file.fact, file.major).parse::<EventType>()?, file.schema));
-        }
-        let found = self.choose(events.iter().map(|event| (&event.0, event)))?;
-        found.cloned().ok_or_else(|| {
-            let known = listed(events.iter().map(|(event_type, _)| event_type));
-            Failure::usage(format!("{} has no event `{}`; its events are {known}", contracts.display(), self.on))
-        })
-    }
-
-    /// Builds a minimal schema for an event of which only the key field is known.
-    fn by_key(&self, own: &[FactEntry]) -> anyhow::Result<(EventType, Value)> {
-        let event_type = self.on.parse().or_else(|_| format!("{}.v1", self.on).parse::<EventType>());
-        let (Ok(event_type), Some(key)) = (event_type, &self.key) else {
-            return Err(Failure::usage(format!(
-                "this project has no event `{}`; its events are {}. For another project's event, add --from with that \
-                 project's folder, or write --on DOMAIN.EVENT --key FIELD",
-                self.on,
-                listed(own.iter().map(|event| &event.event_type))
-            )));
-        };
-        let field = json!({ "type": "string", "description": "The key." });
-        Ok((
-            event_type,
-            json!({ "properties": { key: field }, "required": [key], "type": "object", "x-event": { "key": key } }),
-        ))
     }
 }
 
@@ -254,12 +162,6 @@ fn foreign_type(changes: &mut Changes, project: &Project, of: &EventType, schema
         }
     }
     Err(Failure::usage(format!("{} has types with the names that {of} would get: rename one", event::EVENTS)))
-}
-
-fn listed<'a>(events: impl Iterator<Item = &'a EventType>) -> String {
-    let mut names: Vec<String> = events.map(EventType::qualified_name).collect();
-    names.dedup();
-    if names.is_empty() { "none".to_owned() } else { names.join(", ") }
 }
 
 fn last_migration(folder: &Path) -> u64 {

@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use contracts::description::ServiceDescription;
-use envelope::EventType;
 use serde_json::{Value, json};
 
 use super::plan::Plan;
 use super::schemas::Schemas;
+use super::sidecar::schemas_table;
 use crate::base::json;
 use crate::project::catalogue::FLOWS;
 use crate::project::nats::Config;
-use crate::project::subscribers::Subscribers;
 use crate::project::{Program, Project, Service};
 
 pub(super) const FOLDER: &str = "helm/values";
@@ -31,7 +30,7 @@ pub(super) fn plan(
     for service in services {
         let render = |schemas: &Schemas| -> anyhow::Result<String> {
             Ok(values(&project.name, service)
-                + &sidecar(project, &service.service, schemas)?
+                + &sidecar(plan, project, &service.service, schemas)?
                 + &provisioning(plan, project, service, services)?)
         };
         let (values, written) = (render(schemas)?, read(plan, project, &service.service)?);
@@ -75,22 +74,18 @@ fn values(project: &str, service: &ServiceDescription) -> String {
 }
 
 /// Renders the values that put the sidecar beside a program in another language; nothing for other services.
-fn sidecar(project: &Project, name: &str, schemas: &Schemas) -> anyhow::Result<String> {
+fn sidecar(plan: &Plan, project: &Project, name: &str, schemas: &Schemas) -> anyhow::Result<String> {
     let Ok(Service { subscribers: Some(file), program: Program::Command { migrate, .. }, env, .. }) =
         project.service(name)
     else {
         return Ok(String::new());
     };
-    let declared = Subscribers::read(file, name)?;
+    let declared = plan.subscribers(file, name)?;
     let mut text = declared.text.trim().to_owned();
     // The pod gets only this text, and checks the bodies that the program publishes against these schemas.
     let published: Vec<_> = declared.emitters().into_keys().filter_map(|event| schemas.get_key_value(event)).collect();
     if declared.schemas.is_empty() && !published.is_empty() {
-        let line = |(event, schema): (&EventType, &Value)| {
-            format!("\n\"{event}\" = {}", toml::Value::from(constraints(schema).to_string()))
-        };
-        text.push_str("\n\n[schemas]");
-        text.extend(published.into_iter().map(line));
+        text += &schemas_table(published);
     }
     let lines: String = text.trim().lines().map(|line| format!("    {line}").trim_end().to_owned() + "\n").collect();
     let migrate = json!(migrate.as_deref().unwrap_or_default());
@@ -113,19 +108,6 @@ fn variables(env: &BTreeMap<String, String>) -> String {
         }
     }
     if lines.is_empty() { comments } else { format!("{comments}  env:\n{lines}") }
-}
-
-/// A schema without its prose, because the size of a variable is limited.
-fn constraints(schema: &Value) -> Value {
-    let is_prose = |keyword: &str, value: &Value| {
-        keyword == "x-event" || (value.is_string() && ["$id", "$schema", "title", "description"].contains(&keyword))
-    };
-    let Some(keywords) = schema.as_object() else { return schema.clone() };
-    let inner = |(keyword, value): (&String, &Value)| match keyword.as_str() {
-        "const" => (keyword.clone(), value.clone()),
-        _ => (keyword.clone(), constraints(value)),
-    };
-    Value::Object(keywords.iter().filter(|(keyword, value)| !is_prose(keyword, value)).map(inner).collect())
 }
 
 /// Renders the release's NATS declarations from the project's files. JSON is valid YAML, so values need no further quoting.
@@ -152,7 +134,11 @@ fn provisioning(
     // A flow belongs to the service that starts it, so that no other release holds an older copy.
     let is_of =
         |flow: &Value, name: &str| flow["entry"].as_str().is_some_and(|entry| entry.starts_with(&format!("{name}.")));
-    let is_ours = |flow: &&Value| is_of(flow, name) || services.iter().all(|other| !is_of(flow, &other.service));
+    // `dev` describes only some of the services.
+    let has_values = |other: &&str| is_generated(plan, project, other).unwrap_or_default();
+    let releases: Vec<&str> =
+        services.iter().map(|other| other.service.as_str()).chain(project.service_names().filter(has_values)).collect();
+    let is_ours = |flow: &&Value| is_of(flow, name) || releases.iter().all(|other| !is_of(flow, other));
     let flows: Vec<Value> = flows.as_array().into_iter().flatten().filter(is_ours).cloned().collect();
     let contracts = [
         ("catalogue", read(&format!("catalogue/{name}.json"))?),

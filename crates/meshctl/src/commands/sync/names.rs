@@ -13,10 +13,10 @@ use crate::base::names::advice;
 use crate::base::outcome::Failure;
 use crate::commands::contracts::check::references;
 use crate::commands::contracts::waiver;
-use crate::project::Project;
 use crate::project::contracts::files::PERSONAL;
 use crate::project::contracts::folder::ContractFolder;
 use crate::project::subscribers::Subscribers;
+use crate::project::{Project, Service};
 
 /// Returns warnings about the names that cannot be checked here.
 pub(super) fn check(
@@ -25,12 +25,14 @@ pub(super) fn check(
     services: &[ServiceDescription],
     entries: &[ServiceEntry],
 ) -> anyhow::Result<Vec<String>> {
-    personal(plan, project, services)?;
     let mut warnings = Vec::new();
     for entry in entries {
-        let Some(file) = project.service(&entry.service).ok().and_then(|it| it.subscribers.as_ref()) else { continue };
-        let declared = Subscribers::read(file, &entry.service)?;
-        let at = |name: &str| format!("{}:{}", file.display(), line_of(&declared.text, name));
+        let Ok(Service { subscribers: Some(file), describe, .. }) = project.service(&entry.service) else { continue };
+        let declared = plan.subscribers(file, &entry.service)?;
+        let at = |name: &str| match describe {
+            Some(_) => format!("the code of {}", entry.service),
+            None => format!("{}:{}", file.display(), line_of(&declared.text, name)),
+        };
         let is_described = |domain: &str| services.iter().any(|service| service.service == domain);
         if let Some((name, problem)) = mistake(&declared, entries, is_described) {
             return Err(Failure::usage(format!("{}: {problem}", at(&name))));
@@ -84,7 +86,7 @@ fn line_of(text: &str, name: &str) -> usize {
     1 + text.lines().position(has_it).unwrap_or_default()
 }
 
-fn personal(plan: &Plan, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<()> {
+pub(super) fn check_personal(plan: &Plan, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<()> {
     let mut files = plan.contracts(project)?;
     // The lines are those of the file that the user has, not of the one that is planned.
     let path = project.contracts.join(PERSONAL);

@@ -13,7 +13,12 @@ use crate::base::json;
 use crate::base::outcome::Failure;
 use crate::project::Project;
 use crate::project::contracts::files::ContractFiles;
+use crate::project::contracts::folder::clean;
 use crate::project::nats::{Config, config};
+use crate::project::subscribers::Subscribers;
+
+/// The mark in the first line of a generated text file.
+pub(super) const GENERATED: &str = "Written by `meshctl sync`";
 
 /// New file contents by absolute path; `None` for a file to remove.
 #[derive(Debug)]
@@ -115,6 +120,36 @@ impl Plan {
             self.set(path, pretty(value)?);
         }
         Ok(())
+    }
+
+    /// Sets a text file. One that differs only in its byte order mark or line endings, as git may check it out, stays.
+    pub(super) fn set_text(&mut self, path: PathBuf, text: String) -> anyhow::Result<()> {
+        if !self.has_text(&path, &text)? {
+            self.set(path, text.into_bytes());
+        }
+        Ok(())
+    }
+
+    pub(super) fn has_text(&self, path: &Path, text: &str) -> anyhow::Result<bool> {
+        Ok(self.bytes(path)?.is_some_and(|bytes| clean(&bytes) == text))
+    }
+
+    /// Refuses a file that `sync` is to generate, if it exists without [`GENERATED`] in its first line: a user wrote it.
+    pub(super) fn check_generated(&self, path: &Path) -> anyhow::Result<()> {
+        let text = clean(&self.bytes(path)?.unwrap_or_default());
+        if text.trim_start().lines().next().is_none_or(|first| first.contains(GENERATED)) {
+            return Ok(());
+        }
+        let path = path.display();
+        Err(Failure::usage(format!("{path} was not written by `meshctl sync`, which would replace it: move it away")))
+    }
+
+    /// A service's `subscribers.toml`.
+    pub(super) fn subscribers(&self, path: &Path, service: &str) -> anyhow::Result<Subscribers> {
+        match self.files.get(path) {
+            Some(Some(bytes)) => Subscribers::parse(bytes, &path.to_string_lossy(), service),
+            _ => Subscribers::read(path, service),
+        }
     }
 
     pub(super) fn set(&mut self, path: PathBuf, bytes: Vec<u8>) {

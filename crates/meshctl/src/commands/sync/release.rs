@@ -14,7 +14,7 @@ use crate::project::Project;
 use crate::project::contracts::files::ContractFiles;
 use crate::project::contracts::folder::{ContractFolder, Place, SchemaFile, place};
 
-/// Applies the rules of `contracts check` to the events of the services that have a `subscribers.toml`.
+/// Applies the rules of `contracts check` to the events of the services that have a hand-written `subscribers.toml`.
 pub(super) fn check_hand_written(
     plan: &Plan,
     project: &Project,

@@ -26,6 +26,15 @@ type Lock = BTreeMap<String, String>;
 
 const LOCK: &str = "lock.json";
 
+/// How a message refers to the parts of an event's declaration.
+struct Syntax {
+    declaration: &'static str,
+    upcast: &'static str,
+}
+
+const RUST: Syntax = Syntax { declaration: "`#[event(...)]`", upcast: "`upcast(...)`" };
+const LIBRARY: Syntax = Syntax { declaration: "`event(...)`", upcast: "upcast" };
+
 pub(super) fn plan(
     plan: &mut Plan,
     project: &Project,
@@ -38,8 +47,10 @@ pub(super) fn plan(
     for event in services.iter().flat_map(|service| &service.events) {
         let event_type = &event.entry.event_type;
         if !is_hand_written(project, &event_type.domain) {
-            check_revision(plan, &root, &before, event)?;
-            schema(plan, &root, &before, event)?;
+            let is_rust = project.library_services().all(|service| service.name != event_type.domain);
+            let syntax = if is_rust { &RUST } else { &LIBRARY };
+            check_revision(plan, &root, &before, event, syntax)?;
+            schema(plan, &root, &before, event, syntax)?;
         }
         first_sample(plan, &root, &before, event)?;
         if entries.iter().any(|entry| is_published(entry, &event_type.qualified_name())) {
@@ -52,10 +63,10 @@ pub(super) fn plan(
     if lock == before { Ok(()) } else { plan.set_json(root.join(LOCK), &lock) }
 }
 
-/// Whether the schemas of a service, or of its `<domain>.<event>`, are written by hand and not generated from Rust.
+/// Whether the schemas of a service, or of its `<domain>.<event>`, are written by hand and not generated from its code.
 pub(super) fn is_hand_written(project: &Project, name: &str) -> bool {
     let service = project.service(name.split('.').next().unwrap_or_default());
-    service.is_ok_and(|service| matches!(service.program, Program::Command { .. }))
+    service.is_ok_and(|service| matches!(service.program, Program::Command { .. }) && service.describe.is_none())
 }
 
 /// Makes `<domain>.<event>` a draft again. Hand-written files stay, unless `subscribers.toml` no longer lists the event.
@@ -130,7 +141,13 @@ fn read(plan: &Plan, path: &Path) -> anyhow::Result<Option<Value>> {
 }
 
 /// Checks that a revision directly follows the released ones and is compatible with them. It cannot be corrected once locked.
-fn check_revision(plan: &Plan, root: &Path, lock: &Lock, event: &EventDescription) -> anyhow::Result<()> {
+fn check_revision(
+    plan: &Plan,
+    root: &Path,
+    lock: &Lock,
+    event: &EventDescription,
+    syntax: &Syntax,
+) -> anyhow::Result<()> {
     let FactEntry { event_type, revision, .. } = &event.entry;
     let newest = (1..u16::MAX).take_while(|revision| root_has(plan, root, event_type, *revision)).last().unwrap_or(0);
     anyhow::ensure!(
@@ -146,7 +163,7 @@ fn check_revision(plan: &Plan, root: &Path, lock: &Lock, event: &EventDescriptio
     let previous = file(event_type, revision.saturating_sub(1));
     if let Some(previous) = read(plan, &root.join(&previous))?.filter(|_| lock.contains_key(&previous)) {
         let problems = compatible::problems(&previous, &event.schema);
-        anyhow::ensure!(problems.is_empty(), "{}", incompatible(event_type, &problems));
+        anyhow::ensure!(problems.is_empty(), "{}", incompatible(event_type, &problems, syntax));
     }
     Ok(())
 }
@@ -155,7 +172,7 @@ fn root_has(plan: &Plan, root: &Path, event_type: &EventType, revision: u16) -> 
     plan.bytes(&root.join(file(event_type, revision))).is_ok_and(|bytes| bytes.is_some())
 }
 
-fn schema(plan: &mut Plan, root: &Path, lock: &Lock, event: &EventDescription) -> anyhow::Result<()> {
+fn schema(plan: &mut Plan, root: &Path, lock: &Lock, event: &EventDescription, syntax: &Syntax) -> anyhow::Result<()> {
     let FactEntry { event_type, revision, .. } = &event.entry;
     let name = file(event_type, *revision);
     let written = read(plan, &root.join(&name))?;
@@ -165,10 +182,11 @@ fn schema(plan: &mut Plan, root: &Path, lock: &Lock, event: &EventDescription) -
     let bytes = pretty(&event.schema)?;
     if lock.get(&name).is_some_and(|released| *released != hash(&bytes)) {
         let problems = written.map(|written| compatible::problems(&written, &event.schema)).unwrap_or_default();
-        anyhow::ensure!(problems.is_empty(), "{}", incompatible(event_type, &problems));
+        anyhow::ensure!(problems.is_empty(), "{}", incompatible(event_type, &problems, syntax));
         anyhow::bail!(
-            "the code of {event_type} differs from its released schema {name}: set `revision = {}` in its `#[event(...)]`. {}",
+            "the code of {event_type} differs from its released schema {name}: set `revision = {}` in its {}. {}",
             revision.saturating_add(1),
+            syntax.declaration,
             redraft_hint(event_type)
         );
     }
@@ -176,10 +194,10 @@ fn schema(plan: &mut Plan, root: &Path, lock: &Lock, event: &EventDescription) -
     Ok(())
 }
 
-fn incompatible(event_type: &EventType, problems: &[String]) -> String {
+fn incompatible(event_type: &EventType, problems: &[String], Syntax { declaration, upcast }: &Syntax) -> String {
     format!(
         "{event_type} is released, and this change would break its subscribers: {}. Undo it, or set `major = {}` with an \
-         `upcast(...)` in its `#[event(...)]`. {}",
+         {upcast} in its {declaration}. {}",
         problems.join("; "),
         event_type.major + 1,
         redraft_hint(event_type)

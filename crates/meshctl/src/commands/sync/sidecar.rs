@@ -20,18 +20,23 @@ use crate::project::{Project, Service};
 /// Marks a generated file, so that no other is removed.
 const MARK: &str = "Written by `meshctl sync`.";
 
-/// Describes the services that have a `subscribers.toml`.
+/// Describes the services that have a hand-written `subscribers.toml`.
 pub(super) fn describe_all(project: &Project) -> anyhow::Result<Vec<ServiceDescription>> {
-    let described = |Service { name, subscribers, .. }: &Service| {
-        Some(Subscribers::read(subscribers.as_ref()?, name).and_then(|declared| describe(project, name, declared)))
-    };
-    project.services.iter().filter_map(described).collect()
+    let mut described = Vec::new();
+    for service in &project.services {
+        let Service { name, subscribers: Some(file), describe: None, .. } = service else { continue };
+        let declared = Subscribers::read(file, name)?;
+        let events = declared.emitters().into_keys().map(|it| event(project, it)).collect::<anyhow::Result<_>>()?;
+        described.push(describe(name, declared, events));
+    }
+    Ok(described)
 }
 
-fn describe(project: &Project, name: &str, declared: Subscribers) -> anyhow::Result<ServiceDescription> {
+pub(super) fn describe(name: &str, declared: Subscribers, events: Vec<EventDescription>) -> ServiceDescription {
     let names =
         |events: &[EventType]| Vec::from_iter(events.iter().map(EventType::qualified_name).collect::<BTreeSet<_>>());
-    let (mut service, mut published) = (ServiceDescription::default(), BTreeSet::new());
+    let mut service = ServiceDescription::default();
+    (service.events, service.personal) = (events, declared.personal().cloned().collect());
     (service.service, service.database, service.flows) = (name.to_owned(), true, declared.flows);
     for subscriber in declared.subscribers {
         let mut described = SubscriberDescription::default();
@@ -39,14 +44,11 @@ fn describe(project: &Project, name: &str, declared: Subscribers) -> anyhow::Res
         (described.lifts, described.at_most_per_key) = (subscriber.older_majors, subscriber.at_most_per_key);
         described.publishes = Some(names(&subscriber.publishes));
         service.subscribers.push(described);
-        published.extend(subscriber.publishes);
     }
     for (name, events) in declared.publishers {
         service.actions.push(Action { name, emits: names(&events) });
-        published.extend(events);
     }
-    service.events = published.iter().map(|event_type| event(project, event_type)).collect::<anyhow::Result<_>>()?;
-    Ok(service)
+    service
 }
 
 /// Describes an event from the newest revision of its schema.
@@ -66,9 +68,23 @@ fn event(project: &Project, event_type: &EventType) -> anyhow::Result<EventDescr
     Ok(serde_json::from_value(json!({ "entry": entry, "personal": [], "schema": schema }))?)
 }
 
-/// The name of an event's file in [`SCHEMAS`] without its extension, which is a valid module name in any language.
-pub(crate) fn module(event_type: &EventType) -> String {
-    event_type.to_string().replace('.', "_")
+/// The table `[schemas]`, to append to a `subscribers.toml` that has no [`SCHEMAS`] beside it.
+pub(super) fn schemas_table<'a>(schemas: impl IntoIterator<Item = (&'a EventType, &'a Value)>) -> String {
+    let line = |(event, schema)| format!("\n\"{event}\" = {}", toml::Value::from(constraints(schema).to_string()));
+    format!("\n\n[schemas]{}", String::from_iter(schemas.into_iter().map(line)))
+}
+
+/// A schema without its prose, because the size of a variable is limited.
+fn constraints(schema: &Value) -> Value {
+    let is_prose = |keyword: &str, value: &Value| {
+        keyword == "x-event" || (value.is_string() && ["$id", "$schema", "title", "description"].contains(&keyword))
+    };
+    let Some(keywords) = schema.as_object() else { return schema.clone() };
+    let inner = |(keyword, value): (&String, &Value)| match keyword.as_str() {
+        "const" => (keyword.clone(), value.clone()),
+        _ => (keyword.clone(), constraints(value)),
+    };
+    Value::Object(keywords.iter().filter(|(keyword, value)| !is_prose(keyword, value)).map(inner).collect())
 }
 
 pub(super) fn plan(
@@ -78,7 +94,9 @@ pub(super) fn plan(
     schemas: &Schemas,
 ) -> anyhow::Result<()> {
     for entry in entries {
-        let Ok(Service { subscribers: Some(file), .. }) = project.service(&entry.service) else { continue };
+        let Ok(Service { subscribers: Some(file), describe: None, .. }) = project.service(&entry.service) else {
+            continue;
+        };
         let folder = file.with_file_name(SCHEMAS);
         let mut unused = plan.files_below(&folder)?;
         let consumed = entry.reactions.iter().flat_map(contracts::catalogue::Reaction::types);

@@ -1,8 +1,12 @@
-//! Tests services in other languages behind `meshctl relay`: the example, generated services, and a scripted program.
+//! Tests services in other languages behind `meshctl relay`: the example, services on a library, and a scripted program.
 
 mod declared;
+mod described;
+mod libraries;
+mod notes;
 mod programs;
 mod protocol;
+mod reload;
 mod scripted;
 
 use std::ffi::OsString;
@@ -33,14 +37,21 @@ struct Project {
 impl Project {
     /// An empty folder. The example's packages come from the cache.
     async fn new() -> Self {
+        let credits =
+            ["requirements.txt", "requirements-dev.txt"].map(|file| format!("examples/polyglot/apps/credits/{file}"));
+        Self::with_packages("examples/polyglot/apps/members", &credits).await
+    }
+
+    /// An empty folder, with the dependencies of an npm package and of requirements files of the checkout.
+    async fn with_packages(package: &str, requirements: &[String]) -> Self {
         let home = testkit::scratch::dir("sidecar").unwrap();
         let root = home.path().join("polyglot");
         fs::create_dir(&root).unwrap();
-        let read = |file: &str| fs::read_to_string(checkout(&format!("examples/polyglot/apps/{file}"))).unwrap();
-        let modules = install::node_packages(&read("members/package.json"), &read("members/package-lock.json")).await;
+        let read = |file: &str| fs::read_to_string(checkout(file)).unwrap();
+        let [manifest, lock] = ["package.json", "package-lock.json"].map(|file| read(&format!("{package}/{file}")));
+        let modules = install::node_packages(&manifest, &lock).await;
         symlink(modules.unwrap(), home.path().join("node_modules")).unwrap();
-        let python =
-            install::python_packages(&(read("credits/requirements.txt") + &read("credits/requirements-dev.txt"))).await;
+        let python = install::python_packages(&requirements.iter().map(|file| read(file)).collect::<String>()).await;
         let inherited = std::env::var_os("PATH").unwrap();
         // Only Node.js is put first: its folder may hold another Python.
         fs::create_dir(home.path().join("bin")).unwrap();
@@ -55,6 +66,15 @@ impl Project {
             ("MESH_WEBHOOK_SECRET", SECRET.into()),
         ];
         Self { root, variables, home }
+    }
+
+    fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.root.join(file)).unwrap()
+    }
+
+    fn write(&self, file: &str, text: &str) {
+        fs::create_dir_all(self.root.join(file).parent().unwrap()).unwrap();
+        fs::write(self.root.join(file), text).unwrap();
     }
 
     fn replace(&self, file: &str, from: &str, to: &str) {

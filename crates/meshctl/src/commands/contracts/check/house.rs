@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::keywords::{TYPES, meant};
+use super::keywords::{TYPES, is_format, meant};
 use crate::base::names::advice;
 use crate::commands::contracts::compatible::{codes_of, takes_any_text};
 use crate::commands::graph::Finding;
@@ -55,7 +55,9 @@ fn walk(path: &str, pointer: &str, schema: &Value, found: &mut Vec<(String, Stri
         (Some(branches), _) => codes(path, branches, &mut problems),
         (None, Some("integer")) => bounds(path, schema, &mut problems),
         (None, Some("number")) => problems.push(format!("{path} is a float: amounts and counts are integers")),
-        (None, Some("string")) if schema["format"] != "uuid" && !schema["pattern"].is_string() => {
+        (None, Some("string"))
+            if !schema["format"].as_str().is_some_and(is_format) && !schema["pattern"].is_string() =>
+        {
             problems.push(format!("{path} takes any text: it needs a pattern, or is an open set of codes"));
         }
         (None, Some(kind)) if !TYPES.contains(&kind) => {

@@ -19,6 +19,11 @@ pub(super) fn is_keyword(word: &str) -> bool {
     KEYWORDS.split(' ').any(|keyword| keyword == word)
 }
 
+/// Whether JSON Schema defines this format.
+pub(crate) fn is_format(word: &str) -> bool {
+    FORMATS.split(' ').any(|format| format == word)
+}
+
 /// The keyword that `word` misspells.
 pub(super) fn meant(word: &str) -> Option<&'static str> {
     nearest(word, KEYWORDS.split(' ')).filter(|_| !is_keyword(word))
@@ -26,5 +31,5 @@ pub(super) fn meant(word: &str) -> Option<&'static str> {
 
 /// The format that `word` misspells. Validators ignore a format that they do not know.
 pub(super) fn meant_format(word: &str) -> Option<&'static str> {
-    nearest(word, FORMATS.split(' ')).filter(|_| FORMATS.split(' ').all(|format| format != word))
+    nearest(word, FORMATS.split(' ')).filter(|_| !is_format(word))
 }

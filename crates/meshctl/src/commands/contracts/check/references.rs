@@ -204,7 +204,7 @@ fn subschemas(root: &Value) -> Vec<(String, &Value)> {
 }
 
 /// The names of a schema's fields, at any depth.
-fn fields(schema: &Value) -> BTreeSet<&str> {
+pub(crate) fn fields(schema: &Value) -> BTreeSet<&str> {
     subschemas(schema).into_iter().flat_map(|(_, inner)| keys(&inner["properties"])).map(String::as_str).collect()
 }
 

@@ -1,4 +1,4 @@
-//! Runs the example, and generated services, as real programs in TypeScript and Python.
+//! Runs the example, which uses no library, as real programs in TypeScript and Python.
 
 use std::fs;
 
@@ -45,13 +45,18 @@ struct Dev {
     project: Project,
 }
 
+async fn example() -> Project {
+    let project = Project::new().await;
+    let mut copy = project.command("sh");
+    copy.args(["-c", r#"tar -cC "$0" --exclude=node_modules --exclude=.venv . | tar -x"#])
+        .arg(checkout("examples/polyglot"));
+    assert_eq!(run(copy).await.code, 0);
+    project
+}
+
 impl Dev {
     async fn start() -> Self {
-        let mut project = Project::new().await;
-        let mut copy = project.command("sh");
-        copy.args(["-c", r#"tar -cC "$0" --exclude=node_modules --exclude=.venv . | tar -x"#])
-            .arg(checkout("examples/polyglot"));
-        assert_eq!(run(copy).await.code, 0);
+        let mut project = example().await;
         for line in ["sync --check", "contracts check", "graph --check"] {
             project.expect(0, line).await;
         }
@@ -203,27 +208,19 @@ fn each_program_of_the_example_has_at_most_thirty_lines_of_its_own() {
 }
 
 #[tokio::test]
-async fn generated_services_run_and_replay_in_a_project_without_rust() {
-    let project = Project::new().await;
-    for line in ["new service notes --language typescript", "new service memos --language python", "contracts check"] {
-        project.expect(0, line).await;
-    }
-    assert!(!project.root.join("Cargo.toml").exists());
+async fn the_models_of_the_example_take_any_field_name() {
+    let project = example().await;
     add_optional_fields(&project).await;
-    project.use_cached_packages();
-    let shown = project.expect(0, "demo").await.out;
-    assert!(shown.contains("2 of 2 flows finished") && shown.contains("flow.jsonl: the same"), "{shown}");
-    let mut tsc = project.command("tsc");
-    tsc.args(["--project", "apps/notes"]);
-    let checked = run(tsc).await;
-    assert_eq!(checked.code, 0, "{checked:?}");
-
-    let fields = || AWKWARD_NAMES.iter().map(|name| (*name, json!("2026-01-05")));
-    let full: Value = fields().chain([("key", json!("k")), ("inner", fields().collect())]).collect();
-    for body in [full, json!({ "key": "k", "inner": {} })] {
+    let python = async |arguments: &[&str]| {
         let mut python = project.command("python3");
-        python.args(["-W", "error", "-c", ROUND_TRIP, &body.to_string()]).current_dir(project.root.join("apps/memos"));
-        let ran = run(python).await;
+        python.args(arguments).current_dir(project.root.join("apps/credits"));
+        run(python).await
+    };
+    assert_eq!(python(&["-m", "datamodel_code_generator"]).await.code, 0);
+    let (id, fields) = (json!(Uuid::from_u128(1)), || AWKWARD_NAMES.iter().map(|name| (*name, json!("2026-01-05"))));
+    let full: Value = fields().chain([("member_id", id.clone()), ("inner", fields().collect())]).collect();
+    for body in [full, json!({ "member_id": id, "inner": {} })] {
+        let ran = python(&["-W", "error", "-c", ROUND_TRIP, &body.to_string()]).await;
         assert_eq!(serde_json::from_str::<Value>(&ran.out).ok(), Some(body), "{ran:?}");
     }
 }
@@ -231,36 +228,30 @@ async fn generated_services_run_and_replay_in_a_project_without_rust() {
 /// Names that Python, pydantic or the generated module itself uses.
 const AWKWARD_NAMES: [&str; 10] =
     ["from", "class", "date", "str", "json", "copy", "schema", "model_config", "model_dump_json", "self"];
-const ROUND_TRIP: &str = "import sys; from events.memos_note_requested_v1 import NoteRequested as Body
+const ROUND_TRIP: &str = "import sys; from events.credits_voucher_issued_v1 import VoucherIssued as Body
 print(Body.model_validate_json(sys.argv[1]).model_dump_json())";
 
-/// The demo's request has none of these fields.
 async fn add_optional_fields(project: &Project) {
-    let path = project.root.join("contracts/schemas/memos.note_requested/v1/r1.schema.json");
+    let path = project.root.join("contracts/schemas/credits.voucher_issued/v1/r1.schema.json");
     let mut schema: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
     let day = json!({ "description": "A day.", "type": "string", "format": "date", "pattern": "^[0-9-]{10}$" });
     let mut fields: Value = AWKWARD_NAMES.iter().map(|name| (*name, day.clone())).collect();
     fields["inner"] = json!({ "description": "More days.", "type": "object", "properties": fields.clone() });
-    fields["key"] = schema["properties"]["key"].take();
+    fields["member_id"] = schema["properties"]["member_id"].take();
     schema["properties"] = fields;
     fs::write(path, schema.to_string()).unwrap();
-    project.expect(0, "sync --redraft memos.note_requested").await;
+    project.expect(0, "sync --redraft credits.voucher_issued").await;
 }
 
 #[tokio::test]
 async fn sync_follows_the_subscribers_file() {
     let project = Project::new().await;
-    let read = |file: &str| fs::read_to_string(project.root.join(file)).unwrap();
-    let shop = checkout("events").display().to_string();
-    project.expect(0, &format!("new service audit --language python --on OrderCancelled --from {shop}")).await;
-    assert!(read("apps/audit/event-schemas/orders_order_cancelled_v1.json").contains("order_id"));
-    project.expect(0, &format!("contracts check --dir contracts --dir {shop}")).await;
-    project.expect(0, "new service notes --language typescript --on audit.note_taken").await;
+    let read = |file: &str| project.read(file);
+    super::notes::write(&project).await;
     for file in ["nats/consumers/notes.json", "contracts/catalogue/notes.json", "helm/values/notes.yaml"] {
-        assert!(read(file).contains("audit.note_taken"), "{file}");
+        assert!(read(file).contains("notes.note_requested"), "{file}");
     }
     assert!(read("nats/users.json").contains("evt.notes."));
-    assert!(read("apps/notes/Dockerfile").contains("RUN npm run build\n"));
 
     let env = r#"env = { REGION = "eu: 1", FILE = "{data}/notes", MESH_LOG = "debug" }"#;
     project.replace("mesh.toml", "[services.notes]\n", &format!("[services.notes]\n{env}\n"));
@@ -272,17 +263,20 @@ async fn sync_follows_the_subscribers_file() {
         assert!(values.contains(part), "{values}");
     }
 
-    project.replace("apps/notes/subscribers.toml", "audit.note_taken", "orders.order_created");
+    let copy = project.root.join("apps/notes/event-schemas/orders_order_created_v1.json");
+    project.replace("apps/notes/subscribers.toml", "event = \"notes.note_requested", "event = \"orders.order_created");
     project.expect(1, "sync --check").await;
     project.expect(0, "sync").await;
-    assert!(!read("nats/consumers/notes.json").contains("audit"));
-    assert!(!project.root.join("apps/notes/event-schemas/audit_note_taken_v1.json").exists());
+    assert!(copy.exists() && !read("nats/consumers/notes.json").contains("note_requested"));
+    project.replace("apps/notes/subscribers.toml", "orders.order_created", "orders.order_cancelled");
+    project.expect(0, "sync").await;
+    assert!(!copy.exists());
     project.replace("apps/notes/subscribers.toml", "notes.note_taken", "notes.note_lost");
     for (line, problem) in [
         ("sync", "notes.note_lost.v1 has no schema"),
         ("new service other --language python --on Nothing", "has no event `Nothing`"),
-        ("new service other --language python --no-database", "are for Rust"),
-        ("new subscriber other --service notes --on audit.note_taken", "subscribers.toml"),
+        ("new service other --language python --no-database", "is for Rust"),
+        ("new subscriber other --service notes --on notes.note_requested", "subscribers.toml"),
     ] {
         assert!(project.expect(2, line).await.err.contains(problem), "{line}");
     }

@@ -37,7 +37,7 @@ impl Scripted {
     /// `settings` are added to the subscriber's table.
     pub(super) async fn new(settings: &str) -> Self {
         let mut project = Project::new().await;
-        project.expect(0, "new service notes --language python").await;
+        super::notes::write(&project).await;
         project.replace("apps/notes/subscribers.toml", "url =", &format!("backoff = '10ms'\n{settings}\nurl ="));
         let (nats, postgres) = tokio::try_join!(
             Nats::start(NatsOptions::new().default_sync()),

@@ -1,0 +1,61 @@
+//! `dev database`: a throwaway PostgreSQL with one service's tables, for the libraries' test kits.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
+use testkit::{Postgres, PostgresOptions};
+use tokio::sync::oneshot;
+
+use super::Signals;
+use super::replica::Plan;
+use super::servers::create_database;
+use crate::base::outcome::{Failure, Outcome};
+use crate::base::output::Format;
+use crate::project::{Project, programs};
+
+/// Runs until standard input closes, which it also does when the caller crashes.
+pub(super) async fn run(mut project: Project, service: &str) -> anyhow::Result<Outcome> {
+    if !project.service(service)?.database {
+        return Err(Failure::usage(format!("{service} has no database: name another service")));
+    }
+    project.services.retain(|other| other.name == service);
+    let (mut signals, files) = (Signals::new()?, testkit::scratch::dir("database")?);
+    let serve = async {
+        let (_postgres, url) = start(&project, files.path()).await?;
+        Format::Json.print_line(&json!({ "url": url }))?;
+        input_closed().await;
+        Ok(Outcome::Yes)
+    };
+    tokio::select! {
+        served = serve => served,
+        () = signals.end() => Ok(Outcome::Yes),
+    }
+}
+
+/// Starts the server, and migrates the database of the project's only service.
+async fn start(project: &Project, files: &Path) -> anyhow::Result<(Postgres, String)> {
+    let launch = programs::find(project).await?.remove(0);
+    let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await?;
+    let url = create_database(&postgres, &launch.service.name).await?;
+    let plan = Plan {
+        env: launch.service.dev_environment(files)?,
+        launch,
+        index: 0,
+        is_relay: false,
+        database_url: Some(url.clone()),
+        // A migration does not use NATS.
+        nats_url: String::new(),
+        nats_creds: PathBuf::new(),
+        logs: files.to_owned(),
+    };
+    plan.migrate().await?;
+    Ok((postgres, url))
+}
+
+async fn input_closed() {
+    let (closed, is_closed) = oneshot::channel();
+    // The runtime would wait for a blocking task of its own, and so not end on a signal.
+    std::thread::spawn(move || closed.send(io::copy(&mut io::stdin(), &mut io::sink()).is_ok()));
+    let _ = is_closed.await;
+}

@@ -1,0 +1,171 @@
+//! Reloads the services on a library when their files change.
+//!
+//! The new code is built, described, synced and migrated while the old still runs. If any of that fails, the old code keeps
+//! running until the next change.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::Context;
+use futures_util::future::{join_all, try_join_all};
+
+use super::mesh::{DevMesh, Options};
+use super::replica::{Replica, probes};
+use super::sources::{Sources, hash_of_file};
+use crate::base::output::say;
+use crate::commands::sync::SyncFiles;
+use crate::declarations::Submission;
+use crate::project::{FILE, Project, Service};
+
+/// A change is acted on once two polls in a row agree, since an editor or git writes several files.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a reload waits for its processes, and so holds up the next one.
+const READY_WITHIN: Duration = Duration::from_secs(60);
+
+/// Hashes of the files that one service runs from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Version {
+    sources: u64,
+    types: u64,
+    subscribers: u64,
+}
+
+/// By service.
+type Versions = BTreeMap<String, Version>;
+
+/// Everything whose change is a reason to try a reload.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Files {
+    versions: Versions,
+    /// `sync --redraft` changes the lock file, and may be what a refused reload needed.
+    lock: u64,
+}
+
+pub(super) struct Reloader<'a> {
+    /// The project as the run began, without the services that it leaves out.
+    project: &'a Project,
+    options: &'a Options,
+    sources: Sources,
+    running: Versions,
+    /// The files of the last attempt, whether or not it succeeded.
+    tried: Files,
+    project_file: u64,
+}
+
+impl<'a> Reloader<'a> {
+    /// Syncs the services before their first start, because their code may have changed since the last run.
+    pub(super) async fn synced(project: &'a Project, options: &'a Options) -> anyhow::Result<Self> {
+        let mut sources = Sources::default();
+        let of_run = options.data.iter().chain([&options.logs]).filter_map(|path| path.canonicalize().ok());
+        sources.excluded.extend(project.library_services().filter_map(|service| service.types.clone()).chain(of_run));
+        // A package inside another is watched on its own.
+        sources.excluded.extend(project.services.iter().map(|service| service.directory.clone()));
+        let (tried, project_file) =
+            (Files { versions: Versions::new(), lock: 0 }, hash_of_file(&project.root.join(FILE)));
+        let mut reloader = Self { project, options, sources, running: Versions::new(), tried, project_file };
+        reloader.tried = reloader.files();
+        if !reloader.changed().is_empty() {
+            reloader.sync().await?;
+        }
+        reloader.running = reloader.tried.versions.clone();
+        Ok(reloader)
+    }
+
+    /// Reloads after each change, and calls `restarted` when there are new processes.
+    pub(super) async fn watch(mut self, mesh: &DevMesh, restarted: impl Fn() -> anyhow::Result<()>) -> Infallible {
+        if self.running.is_empty() {
+            return std::future::pending().await;
+        }
+        let mut previous = self.tried.clone();
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let project_file = hash_of_file(&self.project.root.join(FILE));
+            if std::mem::replace(&mut self.project_file, project_file) != project_file {
+                say(format_args!("{FILE} has changed: restart `meshctl dev` to apply that"));
+            }
+            let files = self.files();
+            if files == previous && files != self.tried {
+                self.tried = files.clone();
+                if let Err(error) = self.reload(mesh, &restarted).await {
+                    say(format_args!("error: {error:#}\nwaiting for the next change"));
+                }
+            }
+            previous = files;
+        }
+    }
+
+    fn files(&mut self) -> Files {
+        let (mut versions, mut directories) = (Versions::new(), BTreeMap::new());
+        for service in self.project.library_services() {
+            let sources =
+                *directories.entry(&service.directory).or_insert_with(|| self.sources.hash(&service.directory));
+            let of = |file: &Option<PathBuf>| file.as_deref().map_or(0, hash_of_file);
+            let version = Version { sources, types: of(&service.types), subscribers: of(&service.subscribers) };
+            versions.insert(service.name.clone(), version);
+        }
+        Files { versions, lock: hash_of_file(&self.project.contracts.join("schemas/lock.json")) }
+    }
+
+    /// The services that do not run from the files of this attempt.
+    fn changed(&self) -> Vec<String> {
+        let differs = |(name, version): &(&String, &Version)| self.running.get(*name) != Some(*version);
+        self.tried.versions.iter().filter(differs).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Syncs the changed services. Returns the whole project, as `mesh.toml` has it now.
+    async fn sync(&mut self) -> anyhow::Result<Project> {
+        let (project, changed) = (Project::load(&self.project.root)?, self.changed());
+        let asked: Vec<&Service> = project.library_services().filter(|it| changed.contains(&it.name)).collect();
+        let report = SyncFiles::of_libraries(&project, asked, self.options.build).await?;
+        if report.changed() > 0 {
+            say(format_args!("synced {} generated file(s)", report.changed()));
+        }
+        // The generated files belong to this attempt. A source that was saved meanwhile is left for the next.
+        let mut files = self.files();
+        for (version, tried) in files.versions.values_mut().zip(self.tried.versions.values()) {
+            version.sources = tried.sources;
+        }
+        self.tried = files;
+        Ok(project)
+    }
+
+    async fn reload(&mut self, mesh: &DevMesh, restarted: impl Fn() -> anyhow::Result<()>) -> anyhow::Result<()> {
+        if self.changed().is_empty() {
+            return Ok(());
+        }
+        let kept = || "nothing was reloaded";
+        let project = self.sync().await.with_context(kept)?;
+        let changed = self.changed();
+        let submission = Submission::of_run(&project, &self.options.declaration.dir).with_context(kept)?;
+        let programs = changed.iter().filter_map(|name| mesh.replicas_of(name).find(|it| !it.plan().is_relay));
+        try_join_all(programs.map(|program| program.plan().migrate_own())).await.with_context(kept)?;
+        mesh.declare(&submission).await.with_context(kept)?;
+
+        let mut replicas: Vec<&Replica> = Vec::new();
+        for name in &changed {
+            let version = self.tried.versions[name];
+            let before = self.running.insert(name.clone(), version);
+            let has_same_declarations = before.is_some_and(|before| before.subscribers == version.subscribers);
+            replicas.extend(mesh.replicas_of(name).filter(|it| !(it.plan().is_relay && has_same_declarations)));
+        }
+        replace(&replicas).await?;
+        restarted()?;
+        let http = probes()?;
+        let ready = tokio::time::timeout(READY_WITHIN, try_join_all(replicas.iter().map(|it| it.ready(&http)))).await;
+        ready.with_context(|| format!("{} did not get ready", changed.join(", ")))??;
+        say(format_args!("reloaded {}", changed.join(", ")));
+        Ok(())
+    }
+}
+
+/// Stops the sidecars first, so that their requests in flight are answered.
+async fn replace(replicas: &[&Replica]) -> anyhow::Result<()> {
+    let mut stopped = Vec::new();
+    for is_sidecar in [true, false] {
+        let of_kind = replicas.iter().filter(|replica| replica.plan().is_relay == is_sidecar);
+        stopped.extend(join_all(of_kind.map(|replica| replica.stop_to_replace())).await);
+    }
+    replicas.iter().try_for_each(|replica| replica.restart())
+}

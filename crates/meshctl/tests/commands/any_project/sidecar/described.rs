@@ -1,0 +1,200 @@
+//! Tests `sync` on programs that describe themselves. Each program is a shell script that copies a file.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+
+use super::Project;
+
+const SCHEMA: &str = "contracts/schemas/orders.order_placed/v1/r1.schema.json";
+const SAFE: i64 = (1 << 53) - 1;
+
+/// The table of a service whose `describe.sh` is in a directory of its name.
+fn table(service: &str, types: &str) -> String {
+    format!(
+        "[services.{service}]\ndirectory = '{service}'\ncommand = ['none']\ndescribe = ['sh', 'describe.sh']\n\
+         subscribers = 'subscribers.toml'\ntypes = '{types}'\n"
+    )
+}
+
+/// `guard` is a command that has to succeed first, as an import has to.
+fn describe(project: &Project, service: &str, guard: &str, description: &Value) {
+    project.write(&format!("{service}/describe.sh"), &format!("{guard} && cp description.json \"$MESH_DESCRIPTION\""));
+    project.write(&format!("{service}/description.json"), &description.to_string());
+}
+
+async fn shop() -> Project {
+    let project = Project::new().await;
+    project.write("mesh.toml", &format!("[project]\nname = 'shop'\n{}", table("orders", "events.ts")));
+    describe(&project, "orders", "true", &orders(&zod()));
+    project
+}
+
+fn orders(schema: &Value) -> Value {
+    let placed = "orders.order_placed.v1";
+    json!({
+        "protocol": 1, "service": "orders",
+        "events": [{ "type": placed, "revision": 1, "key": "id", "outcome": ["entry", "end"], "personal": ["email"], "schema": schema }],
+        "subscribers": [{ "name": "index", "event": placed, "attempts": 3, "reads": { "type": "object" } }],
+        "sagas": [{ "name": "order", "personal": ["phone"], "steps": [{ "name": "order-on-placed", "event": placed, "reads": { "type": "object" } }] }],
+        "operations": [{ "name": "place", "route": "POST /orders", "publishes": [placed] }],
+        "crons": [{ "name": "restock", "schedule": "0 6 * * *", "publishes": [placed] }],
+        "flows": [{ "name": "order", "entry": "orders.order_placed", "terminal": ["orders.order_placed"], "steps": [] }],
+    })
+}
+
+/// One type, as Zod writes it.
+fn zod() -> Value {
+    let count = json!({ "description": "How many.", "type": "integer", "exclusiveMinimum": 0, "maximum": SAFE });
+    let line = json!({ "description": "A line.", "type": "object", "properties": { "title": count }, "required": ["title"], "additionalProperties": false });
+    json!({
+        "$schema": "https://json-schema.org/draft/2020-12/schema", "description": "An order. */ \"\"\"", "type": "object",
+        "properties": {
+            "id": { "description": "The order.", "type": "string", "format": "uuid", "pattern": "^[0-9a-f-]{36}$" },
+            "email": { "description": "The buyer.", "anyOf": [{ "type": "string", "format": "email", "pattern": "^(?!\\.).+$" }, { "type": "null" }] },
+            "lines": { "description": "The lines.", "type": "array", "items": line },
+        },
+        "required": ["lines", "id", "email"],
+    })
+}
+
+/// The same type, as Pydantic writes it.
+fn pydantic() -> Value {
+    let count = json!({ "description": "How many.", "title": "Title", "type": "integer", "minimum": 1 });
+    json!({
+        "$defs": { "Line": { "description": "A line.", "title": "Line", "type": "object", "properties": { "title": count }, "required": ["title"] } },
+        "description": "An order. */ \"\"\"", "title": "Placed", "type": "object",
+        "properties": {
+            "id": { "description": "The order.", "title": "Id", "type": "string", "format": "uuid4" },
+            "email": { "description": "The buyer.", "default": null, "anyOf": [{ "type": "string", "format": "email" }, { "type": "null" }] },
+            "lines": { "description": "The lines.", "title": "Lines", "type": "array", "items": { "$ref": "#/$defs/Line" } },
+        },
+        "required": ["id", "lines"],
+    })
+}
+
+fn read_json(project: &Project, file: &str) -> Value {
+    project.read(file).parse().unwrap()
+}
+
+fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let of =
+        |path: PathBuf| if path.is_dir() { files(&path) } else { [(path.clone(), fs::read(path).unwrap())].into() };
+    fs::read_dir(folder).unwrap().flat_map(|entry| of(entry.unwrap().path())).collect()
+}
+
+#[tokio::test]
+async fn a_description_gives_every_file_and_the_same_schema_from_zod_and_pydantic() {
+    let project = shop().await;
+    assert_eq!(project.expect(0, "sync").await.err, "");
+    project.expect(0, "contracts check").await;
+    let schema = read_json(&project, SCHEMA);
+    let count = json!({ "description": "How many.", "type": "integer", "minimum": 1, "maximum": SAFE });
+    let line =
+        json!({ "description": "A line.", "type": "object", "properties": { "title": count }, "required": ["title"] });
+    let expected = json!({
+        "id": { "description": "The order.", "type": "string", "format": "uuid" },
+        "email": { "description": "The buyer.", "type": "string", "format": "email" },
+        "lines": { "description": "The lines.", "type": "array", "items": line },
+    });
+    assert_eq!((&schema["properties"], &schema["required"]), (&expected, &json!(["id", "lines"])));
+    assert_eq!(read_json(&project, "contracts/personal.json")["fields"], json!(["email", "phone"]));
+    let entry = read_json(&project, "contracts/catalogue/orders.json");
+    assert_eq!(crate::any_project::each(&entry["actions"], "name"), ["place", "restock"]);
+    assert_eq!(crate::any_project::each(&entry["reactions"], "subscriber"), ["index", "order-on-placed"]);
+    let declared: toml::Table = project.read("orders/subscribers.toml").parse().unwrap();
+    assert_eq!(declared["subscribers"]["index"]["url"].as_str(), Some("/mesh/subscribers/index"));
+    assert_eq!(declared["subscribers"]["index"]["attempts"].as_integer(), Some(3));
+    assert!(declared["schemas"].get("orders.order_placed.v1").is_some());
+    assert!(project.read("helm/values/orders.yaml").contains("[sagas.order.steps.order-on-placed]"));
+
+    describe(&project, "orders", "true", &orders(&pydantic()));
+    for file in ["orders/subscribers.toml", "orders/events.ts"] {
+        project.write(file, &format!("\u{feff}{}", project.read(file).replace('\n', "\r\n")));
+    }
+    project.expect(0, "sync --check").await;
+
+    let mut changed = pydantic();
+    changed["properties"]["note"] = json!({ "type": "string" });
+    describe(&project, "orders", "true", &orders(&changed));
+    assert!(project.expect(1, "sync").await.err.contains("set `revision = 2` in its `event(...)`"));
+    let warned = project.expect(0, "sync --redraft orders.order_placed").await.err;
+    assert!(warned.lines().count() == 1 && warned.contains("body.note is not described (and 1 more)"), "{warned}");
+}
+
+#[tokio::test]
+async fn a_wrong_description_is_explained_and_nothing_is_written() {
+    let project = shop().await;
+    let right = orders(&zod());
+    for (pointer, wrong, expected) in [
+        ("/protocol", json!(2), "use a meshctl and a library of one release"),
+        ("/service", json!("order"), r#"it describes the service "order""#),
+        ("/events", json!({}), "`events` is no list of objects"),
+        ("/events", json!([right["events"][0], right["events"][0]]), "two events are orders.order_placed.v1"),
+        ("/events", json!([]), "place, restock publishes orders.order_placed.v1, which is not among its events"),
+        (
+            "/events/0/type",
+            json!("bills.order_placed.v1"),
+            "the event bills.order_placed.v1: only bills may publish it",
+        ),
+        ("/events/0/key", json!("Id"), "the key `Id` is not a required field: did you mean `id`?"),
+        ("/events/0/personal/0", json!("e_mail"), "`e_mail` is personal, and is no field: did you mean `email`?"),
+        ("/events/0/schema/type", json!("array"), "its body is no object"),
+        ("/events/0/schema/properties/id", json!({ "pattern": "(" }), "the sidecar cannot check its schema"),
+        (
+            "/subscribers",
+            json!([right["subscribers"][0], right["subscribers"][0]]),
+            "two subscribers are named `index`",
+        ),
+        ("/subscribers/0/name", json!("In\ndex"), "cannot name a subscriber"),
+        ("/subscribers/0/attempts", json!(0), "subscribers.index: invalid value"),
+        ("/crons/0/schedule", json!("often"), "crons.restock: "),
+        ("/flows/0/entry", json!("orders.order_plaed"), "did you mean `orders.order_placed`?"),
+    ] {
+        let mut description = right.clone();
+        *description.pointer_mut(pointer).unwrap() = wrong;
+        describe(&project, "orders", "true", &description);
+        let before = files(&project.root);
+        let refusal = project.expect(2, "sync").await.err;
+        assert!(refusal.contains("the code of orders: ") && refusal.contains(expected), "{pointer}: {refusal}");
+        assert_eq!(files(&project.root), before, "{pointer}");
+    }
+    for (guard, expected) in
+        [("echo no such module >&2; false", "no such module"), ("exit 0", "it wrote no description")]
+    {
+        describe(&project, "orders", guard, &right);
+        assert!(project.expect(1, "sync").await.err.contains(expected), "{guard}");
+    }
+    describe(&project, "orders", "true", &right);
+    for file in ["orders/subscribers.toml", "orders/events.ts"] {
+        project.write(file, "mine");
+        assert!(project.expect(2, "sync").await.err.contains("was not written by `meshctl sync`"), "{file}");
+        assert_eq!(project.read(file), "mine");
+        project.write(file, "");
+    }
+}
+
+#[tokio::test]
+async fn two_packages_that_import_each_others_events_are_synced_in_one_go() {
+    let project = shop().await;
+    project.write("mesh.toml", &(project.read("mesh.toml") + &table("bills", "generated/events.py")));
+    let schema = json!({ "type": "object", "properties": { "id": { "type": "integer" } }, "required": ["id"] });
+    let event = |name: &str| json!({ "type": format!("bills.{name}"), "key": "id", "schema": schema });
+    let mut bills = json!({ "protocol": 1, "service": "bills", "events": [event("bill_sent.v1")] });
+    describe(&project, "bills", "grep -q 'class OrderPlaced(' generated/events.py", &bills);
+    assert!(project.expect(1, "sync --check").await.err.contains("is out of date: run `meshctl sync`"));
+    assert!(!project.root.join("bills/generated").exists());
+    project.expect(0, "sync").await;
+    project.expect(0, "sync --check").await;
+    assert!(!project.read("orders/events.ts").contains("OrderPlaced"), "a package declares its own events");
+    assert!(project.read("bills/generated/events.py").contains("email: str | None = Field(default=None"));
+
+    bills["events"] = json!([event("bill_sent.v1"), event("bill_sent.v2"), event("field.v1")]);
+    describe(&project, "bills", "true", &bills);
+    describe(&project, "orders", "grep -q 'const BillSentV2 ' events.ts", &orders(&zod()));
+    project.expect(0, "sync").await;
+    let types = project.read("orders/events.ts");
+    assert!(types.contains("const BillSent ") && types.contains("const BillsField "), "{types}");
+}

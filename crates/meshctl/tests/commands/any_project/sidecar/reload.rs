@@ -1,0 +1,126 @@
+//! Tests `dev` and `dev database` on a program that describes itself, written with Python's standard library.
+
+use std::fs;
+use std::process::Stdio;
+
+use serde_json::{Value, json};
+use sqlx::PgPool;
+use testkit::{ChildProcess, wait};
+use tokio::io::{AsyncBufReadExt, BufReader};
+
+use super::{PATIENCE, Project, execute, until};
+
+const PROJECT: &str = "[project]\nname = 'clock'\n[services.clock]\ncommand = ['python3', 'clock.py']\n\
+                       describe = ['python3', 'clock.py']\nmigrate = ['python3', 'clock.py', 'migrate']\n\
+                       subscribers = 'subscribers.toml'\n";
+
+/// Answers a GET with `ANSWER`, and a delivery with no events.
+const PROGRAM: &str = r#"
+import http.server, json, os, sys
+ANSWER = "first"
+DECLARED = {}
+if "MESH_DESCRIPTION" in os.environ:
+    json.dump({"protocol": 1, "service": "clock", **DECLARED}, open(os.environ["MESH_DESCRIPTION"], "w"))
+    sys.exit()
+if sys.argv[1:]:
+    open("migrated.txt", "w").write(ANSWER)
+    sys.exit()
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self, body=ANSWER):
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(body.encode())
+    def do_POST(self):
+        self.rfile.read(int(self.headers["content-length"]))
+        self.do_GET("")
+host, port = os.environ["MESH_LISTEN"].split(":")
+http.server.ThreadingHTTPServer((host, int(port)), Handler).serve_forever()
+"#;
+
+async fn clock() -> Project {
+    let project = Project::new().await;
+    project.write("mesh.toml", PROJECT);
+    project.write("clock.py", PROGRAM);
+    project
+}
+
+struct Dev {
+    process: ChildProcess,
+    project: Project,
+}
+
+impl Dev {
+    async fn until_logged(&self, text: &str, times: usize) {
+        let logged = wait::until(text, PATIENCE, || async {
+            let log = self.process.log_tail(500);
+            assert!(self.process.is_running(), "{log}");
+            if log.matches(text).count() >= times { Ok(()) } else { Err(log) }
+        });
+        logged.await.unwrap();
+    }
+
+    /// The program (0) or the sidecar (1), as `dev.json` has it.
+    fn recorded(&self, index: usize) -> Value {
+        let record = fs::read_to_string(self.project.home.path().join("state/dev.json")).unwrap();
+        record.parse::<Value>().unwrap()["services"]["clock"][index].take()
+    }
+
+    async fn answer(&self) -> String {
+        let http = reqwest::Client::builder().no_proxy().build().unwrap();
+        http.get(self.recorded(0)["http_url"].as_str().unwrap()).send().await.unwrap().text().await.unwrap()
+    }
+}
+
+#[tokio::test]
+async fn dev_reloads_changed_code_and_outlives_broken_code() {
+    let mut project = clock().await;
+    project.variables.push(("MESH_STATE_DIR", project.home.path().join("state").into()));
+    let dev = Dev { process: ChildProcess::spawn(project.program("dev --without observer")).unwrap(), project };
+    dev.until_logged("list the flows", 1).await;
+    let sidecar = dev.recorded(1)["pid"].take();
+
+    dev.project.replace("clock.py", "\"first\"", "\"second");
+    dev.until_logged("SyntaxError", 1).await;
+    assert_eq!(dev.answer().await, "first");
+
+    dev.project.replace("clock.py", "\"second", "\"second\"");
+    dev.until_logged("reloaded clock", 1).await;
+    assert_eq!((&*dev.answer().await, &*dev.project.read("migrated.txt")), ("second", "second"));
+    assert_eq!(dev.recorded(1)["pid"], sidecar, "its declarations are the same");
+    assert!(!dev.process.log_tail(500).contains("starting it again"), "a reload is no crash");
+
+    dev.project.replace("clock.py", "host, port =", "sys.exit('no port')\nhost, port =");
+    dev.until_logged("no port", 2).await;
+
+    // The first event and the first subscriber of a service need a consumer, and permissions that it did not have.
+    let schema = json!({ "type": "object", "properties": { "id": { "type": "string" } }, "required": ["id"] });
+    let declared = json!({
+        "events": [{ "type": "clock.ticked.v1", "key": "id", "schema": schema }],
+        "subscribers": [{ "name": "listen", "event": "clock.ticked.v1", "mode": "reply" }],
+        "publishers": { "tick": ["clock.ticked.v1"] },
+    });
+    dev.project.write("clock.py", &PROGRAM.replace("DECLARED = {}", &format!("DECLARED = {declared}")));
+    dev.until_logged("reloaded clock", 2).await;
+    let pool = PgPool::connect(dev.recorded(0)["database_url"].as_str().unwrap()).await.unwrap();
+    execute(&pool, r#"select mesh.publish('clock.ticked.v1', 'a', '{"id": "a"}'::jsonb, emitter => 'tick')"#).await;
+    until(&pool, "select count(*) from mesh.inbox", 1).await;
+    dev.project.expect(0, "sync --check").await;
+    assert!(dev.process.shutdown(PATIENCE).await.success());
+}
+
+#[tokio::test]
+async fn dev_database_is_migrated_and_ends_with_its_input() {
+    let project = clock().await;
+    assert!(project.expect(2, "dev database clocks").await.err.contains("its services are clock"));
+    let mut command = project.command(super::MESHCTL);
+    command.args(["dev", "database", "clock"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = command.spawn().unwrap();
+    let line = BufReader::new(child.stdout.take().unwrap()).lines().next_line().await.unwrap().unwrap();
+    let url = line.parse::<Value>().unwrap()["url"].as_str().unwrap().to_owned();
+    until(&PgPool::connect(&url).await.unwrap(), "select count(*) from mesh.outbox", 0).await;
+    assert_eq!(project.read("migrated.txt"), "first");
+
+    drop(child.stdin.take());
+    assert!(tokio::time::timeout(PATIENCE, child.wait()).await.unwrap().unwrap().success());
+    assert!(<sqlx::PgConnection as sqlx::Connection>::connect(&url).await.is_err());
+}

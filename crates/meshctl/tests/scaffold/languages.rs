@@ -1,0 +1,63 @@
+//! Grows one project from TypeScript to all three languages, with the packages really installed.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::{Project, checkout, expect_exit};
+
+/// Names that Python, Pydantic or a generated module uses, or that are no identifiers.
+const AWKWARD_NAMES: [&str; 12] =
+    ["from", "from_", "class", "date", "str", "json", "schema", "model_config", "self", "_id", "Field", "a-b"];
+
+#[test]
+fn services_in_three_languages_consume_each_others_events() {
+    let parent = tempfile::tempdir().unwrap();
+    let project = Project::init(parent.path(), "travel", "--language typescript");
+    assert!(!project.0.join("Cargo.toml").exists());
+    project.run(0, "meshctl new service audit --language python --on TripConfirmed");
+    project.run(0, "meshctl new service notes --language python");
+    project.run(0, "meshctl new subscriber count-notes --service trips --on audit.note_taken");
+    let demo = project.run(0, "meshctl demo");
+    assert!(demo.contains("3 of 3 flows finished") && demo.contains("take-note, because of TripConfirmed"), "{demo}");
+    project.run(0, "meshctl sync --check");
+    project.run(0, "meshctl contracts check");
+
+    another_projects_event_keeps_its_field_names(&project);
+
+    project.run(0, "meshctl new service cars --language rust --no-sync");
+    project.share_dependencies();
+    project.run(0, "meshctl new subscriber book-car --service cars --on TripRequested --no-sync");
+    project.run(0, "meshctl new event CarBooked --service cars");
+    assert!(project.read("generated/events.ts").contains("export const CarBooked"));
+    assert!(project.read("apps/audit/generated/events.py").contains("class CarBooked("));
+}
+
+/// Reads a body with the types that are generated for Zod and for Pydantic, and writes it again.
+fn another_projects_event_keeps_its_field_names(project: &Project) {
+    let day = json!({ "description": "A */ \"\"\" day \\", "type": "string", "format": "date" });
+    let mut fields: Value = AWKWARD_NAMES.iter().map(|name| (*name, day.clone())).collect();
+    fields["lines"] = json!({ "type": "array", "items": { "type": "object", "properties": fields.clone() } });
+    let shop = checkout().join("events/schemas/orders.order_cancelled/v1/r1.schema.json");
+    let mut schema: Value = fs::read_to_string(shop).unwrap().parse().unwrap();
+    schema["properties"].as_object_mut().unwrap().append(fields.as_object_mut().unwrap());
+    let folder = project.0.join("../shop/schemas/orders.order_cancelled/v1");
+    fs::create_dir_all(&folder).unwrap();
+    fs::write(folder.join("r1.schema.json"), schema.to_string()).unwrap();
+    project.run(0, "meshctl new subscriber forget --service trips --on OrderCancelled --from ../shop --no-sync");
+    project.run(0, "meshctl new subscriber forget --service audit --on OrderCancelled --from ../shop");
+
+    let mut body: Value = AWKWARD_NAMES.iter().zip(10..).map(|(name, day)| (*name, format!("2026-01-{day}"))).collect();
+    body["lines"] = json!([body.clone(), {}]);
+    (body["order_id"], body["reason"]) = (json!(uuid::Uuid::from_u128(1)), json!("a_later_code"));
+    let zod = "const { OrderCancelled } = await import('./generated/events.ts');
+               console.log(JSON.stringify(OrderCancelled.schema.parse(JSON.parse(process.argv[1]))))";
+    let pydantic = "import sys; from generated.events import OrderCancelled as Body\n\
+                    print(Body.model_validate_json(sys.argv[1]).model_dump_json(exclude_none=True))";
+    let (mut node, mut python) = (project.command("node"), project.command("sh"));
+    node.args(["--import", "tsx", "--input-type=module", "--eval", zod]);
+    python.args(["-c", r#"cd apps/audit && .venv/bin/python -W error -c "$0" "$1""#, pydantic]);
+    for mut reader in [node, python] {
+        assert_eq!(expect_exit(0, reader.arg(body.to_string())).parse::<Value>().unwrap(), body);
+    }
+}
