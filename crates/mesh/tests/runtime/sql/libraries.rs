@@ -39,7 +39,7 @@ async fn tickets(db: &mut PgConnection, events: &[u128], more: Value) -> Value {
     events.iter().map(ticket).collect()
 }
 
-fn publish(data: Value) -> Value {
+fn publish(data: &Value) -> Value {
     json!({ "do": "publish", "type": TYPE, "key": "k", "data": data })
 }
 
@@ -49,7 +49,7 @@ async fn a_batch_derives_the_ids_of_single_deliveries_and_numbers_a_shared_key_i
     let mut tx = database.pool().begin().await.unwrap();
     let list = tickets(&mut tx, &[8, 7, 8], json!({})).await;
     assert_eq!(call(&mut tx, CLAIM, list).await.unwrap()[2], Value::Null, "the second copy is a duplicate");
-    let event = publish(json!({}));
+    let event = publish(&json!({}));
     call(&mut tx, APPLY, json!({ "effects": [[event, event], [event], []] })).await.unwrap();
     tx.commit().await.unwrap();
     let select = sqlx::query_as("select event_id, key_version from mesh.outbox order by seq");
@@ -83,23 +83,23 @@ async fn an_effect_that_does_not_fit_its_delivery_is_rejected() {
                      values ('probe.answered.v1', '{note}', '{"fields": [{"name": "n", "type": "integer"}]}')"#;
     execute(database.pool(), declare).await;
     let with = |name: &str, value: Value| {
-        let mut effect = publish(json!({}));
+        let mut effect = publish(&json!({}));
         effect[name] = value;
         effect
     };
     let lost =
         json!({ "id": ids::derive(Uuid::from_u128(7), "probe/note", 0), "type": TYPE, "key": "k", "body": "{}" });
     for (events, more, effect, cause) in [
-        (&[7, 8][..], json!({}), publish(json!({ "n": "1" })), "body.n must be of type integer"),
-        (&[7], json!({}), publish(json!({ "n": "\u{0}" })), "NUL"),
+        (&[7, 8][..], json!({}), publish(&json!({ "n": "1" })), "body.n must be of type integer"),
+        (&[7], json!({}), publish(&json!({ "n": "\u{0}" })), "NUL"),
         (&[7, 8], json!({}), with("type", json!("probe.opened.v1")), "is not in `publishes`"),
         (&[7], json!({}), with("older", json!([{ "type": TYPE, "data": {} }])), "is no older major version"),
         (&[7], json!({}), with("context", json!({ "Tenant": "a" })), "bad context name"),
         (&[7], json!({}), with("do", json!("schedule")), "`schedule` with a `delay_ms`"),
-        (&[7], json!({ "server": "1" }), publish(json!({})), "has not claimed"),
-        (&[7], json!({ "rebuild": 1 }), publish(json!({})), "has not claimed"),
-        (&[7], json!({ "redo": { "events": [] } }), publish(json!({})), "the delivery publishes"),
-        (&[7], json!({ "redo": { "events": [lost] } }), publish(json!({ "n": 2 })), "has not published again"),
+        (&[7], json!({ "server": "1" }), publish(&json!({})), "has not claimed"),
+        (&[7], json!({ "rebuild": 1 }), publish(&json!({})), "has not claimed"),
+        (&[7], json!({ "redo": { "events": [] } }), publish(&json!({})), "the delivery publishes"),
+        (&[7], json!({ "redo": { "events": [lost] } }), publish(&json!({ "n": 2 })), "has not published again"),
     ] {
         let mut tx = database.pool().begin().await.unwrap();
         let list = tickets(&mut tx, events, more).await;
