@@ -3,7 +3,7 @@
 import { messageOf, Reject, RetryAfter } from "./errors.ts";
 import { isObject } from "./json.ts";
 
-/** What the library needs of a driver or an ORM. `Db` is its transaction, which handlers get as `tx.db`. */
+/** An adapter for a driver or an ORM. `Db` is its transaction, which handlers get as `tx.db`. */
 export interface Database<Db> {
   /** Begins as READ COMMITTED, and commits unless `work` rejects. `timeoutMs` is for an ORM with a limit of its own. */
   transaction<Result>(work: (db: Db) => Promise<Result>, timeoutMs: number): Promise<Result>;
@@ -30,7 +30,7 @@ export function reasonOf(error: unknown): string {
   return serverError(error)?.message ?? messageOf(isDrizzles ? error.cause : error);
 }
 
-/** The database is away, which is no fault of the delivery. */
+/** The database is unavailable, which is no fault of the delivery. */
 export class Outage extends RetryAfter {
   constructor(cause: unknown) {
     super("1s", `the database does not answer: ${reasonOf(cause)}`, { cause });

@@ -1,4 +1,4 @@
-// What a handler publishes, schedules and cancels. It stays in memory until the handler has returned.
+// Effects: the events that a handler publishes, schedules and cancels. They stay in memory until the handler has returned.
 
 import { createHash } from "node:crypto";
 
@@ -36,7 +36,7 @@ export interface Envelope {
   readonly [attribute: string]: unknown;
 }
 
-/** What every handler can do. `Declared` is the union of its `publishes`. */
+/** The means that every handler has. `Declared` is the union of its `publishes`. */
 export interface Publishing<Declared extends AnyEvent = never> {
   /** Checks the body, and publishes the event if and when the handler's work is committed. */
   publish<E extends AnyEvent>(event: IfDeclared<E, Declared>, data: Input<E>): void;
@@ -47,7 +47,7 @@ export interface Publishing<Declared extends AnyEvent = never> {
   readonly "~publishes"?: (name: Declared["name"]) => void;
 }
 
-/** What a handler can do that is committed with its claim. */
+/** The effects that are committed with a handler's claim. */
 export interface Effects<Declared extends AnyEvent = never> extends Publishing<Declared> {
   /** Publishes the event after a delay, or at a time. */
   schedule<E extends AnyEvent>(event: IfDeclared<E, Declared>, data: Input<E>, when: Duration | Date): void;

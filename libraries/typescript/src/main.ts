@@ -57,10 +57,9 @@ export async function migrate<Db>(registry: Registry<Db>): Promise<void> {
 
 /** Serves until SIGTERM or SIGINT, and then finishes the requests in flight. */
 async function serve<Db>(registry: Registry<Db>, { host, port }: Address): Promise<void> {
-  const { stopping } = registry;
   const answer = async (request: IncomingMessage, response: ServerResponse) => {
     const found = await route(registry, request.method ?? "", request.url ?? "")?.(requestOf(request));
-    if (stopping.signal.aborted) response.setHeader("connection", "close");
+    if (registry.isStopping) response.setHeader("connection", "close");
     send(response, found ?? json(404, Problem.notFound(`${registry.service} has no such operation`)));
   };
   const server = createServer((request, response) => {
@@ -68,7 +67,7 @@ async function serve<Db>(registry: Registry<Db>, { host, port }: Address): Promi
   });
   await once(server.listen(port, host), "listening");
   await Promise.race([once(process, "SIGTERM"), once(process, "SIGINT")]);
-  stopping.abort();
+  registry.stop();
   await once(server.close(), "close");
 }
 

@@ -42,8 +42,8 @@ export interface Operation<Db> extends Emitter {
   readonly body: z.ZodType;
   readonly options: OperationOptions<Db, AnyEvent, unknown>;
   readonly handle: (tx: never, body: never, path: never) => unknown;
-  /** The requests that wait for an outcome. */
-  readonly waiters: { count: number; lanes: Promise<unknown>[] };
+  /** The last read of an outcome in each lane. */
+  readonly lanes: Promise<unknown>[];
 }
 
 /** A request as `mesh.claim_request` takes it. */
@@ -63,7 +63,6 @@ export interface Executed {
 
 /** A conflict with another transaction, which a rerun from a fresh read resolves. A unique violation may be one too. */
 const RERUNS: Record<string, number> = { "40001": 3, "40P01": 3, "23505": 1 };
-const WAITERS_MAX = 4096;
 
 export async function execute<Db>(
   database: Database<Db>,
@@ -105,27 +104,22 @@ export function waitSeconds(header: string): number | undefined {
 /** Reads the outcome at growing intervals until there is one or `signal` aborts. It holds no connection in between. */
 export async function awaitOutcome<Db>(
   database: Database<Db>,
-  { options: { outcome }, waiters }: Operation<Db>,
+  { options: { outcome }, lanes }: Operation<Db>,
   { key, context, signal }: { key: string; context: Context; signal: AbortSignal },
 ): Promise<ReplyData | undefined> {
-  if (!outcome || waiters.count >= WAITERS_MAX) return undefined;
+  if (!outcome) return undefined;
   const read = () =>
     signal.aborted
       ? undefined
       : transact(database, TIMEOUT_MS, async (db) => new Rollback(await outcome({ db, context }, key)));
   const aborted = new Promise<undefined>((resolve) => signal.addEventListener("abort", () => resolve(undefined)));
-  waiters.count++;
-  try {
-    for (let pause = 20; !signal.aborted; pause = Math.min(pause * 1.5, 250)) {
-      // The reads take turns in a few lanes, so that they leave connections for the handlers that they wait for.
-      const turn = Promise.resolve(waiters.lanes.shift()).then(read);
-      waiters.lanes.push(turn.catch(() => undefined));
-      const result = await Promise.race([turn, aborted]);
-      if (result !== undefined && result !== null) return toReply(result);
-      await Promise.race([sleep(pause), aborted]);
-    }
-    return undefined;
-  } finally {
-    waiters.count--;
+  for (let pause = 20; !signal.aborted; pause = Math.min(pause * 1.5, 250)) {
+    // The reads take turns in a few lanes, so that they leave connections for the handlers that they wait for.
+    const turn = Promise.resolve(lanes.shift()).then(read);
+    lanes.push(turn.catch(() => undefined));
+    const result = await Promise.race([turn, aborted]);
+    if (result !== undefined && result !== null) return toReply(result);
+    await Promise.race([sleep(pause), aborted]);
   }
+  return undefined;
 }

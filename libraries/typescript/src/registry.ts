@@ -34,8 +34,9 @@ export class Registry<Db> {
   readonly publishers: Emitter[] = [];
   readonly drafts: AnyEvent[] = [];
   readonly flows: Flow[] = [];
-  /** Aborts at the shutdown, which ends the waits for outcomes. */
-  readonly stopping = new AbortController();
+  /** The requests that wait for an outcome. */
+  readonly waits = new Set<AbortController>();
+  isStopping = false;
   /** The adapter in use, once there is one. */
   connected: Database<Db> | undefined;
   readonly #kinds = new Map<string, string>();
@@ -58,6 +59,12 @@ export class Registry<Db> {
     if (typeof db !== "function") throw new TypeError(`the service ${this.service} has no option \`db\``);
     if (!url) throw new Error(`MESH_DATABASE_URL is not set: start ${this.service} with \`meshctl dev\`, or set it`);
     return (this.connected = db(url));
+  }
+
+  /** Gives the waiting requests their first replies, so that they do not delay the shutdown. */
+  stop(): void {
+    this.isStopping = true;
+    for (const wait of this.waits) wait.abort();
   }
 
   log(what: string, error: unknown): void {

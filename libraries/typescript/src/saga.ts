@@ -39,7 +39,7 @@ export interface StepOptions<Consumed extends AnyEvent, Declared extends AnyEven
   name?: string;
 }
 
-/** What a step can do besides changing the state. */
+/** The effects of a step, besides its change of the state. */
 export interface StepEffects<Declared extends AnyEvent = never> extends Effects<Declared> {
   readonly envelope: Envelope;
   /** Counts the step in the metric of compensations, under this label. */

@@ -81,8 +81,8 @@ export class Service<Db> {
     registry.checkDatabase(route);
     const name = options.name ?? (route.toLowerCase().match(/[a-z0-9]+/g) ?? []).join("-");
     const emitter = registry.emitter("operation", name, options, handle);
-    const waiters = { count: 0, lanes: [Promise.resolve(), Promise.resolve()] };
-    registry.operations.set(name, { ...emitter, route, pattern, body, options, handle, waiters });
+    const lanes = [Promise.resolve(), Promise.resolve()];
+    registry.operations.set(name, { ...emitter, route, pattern, body, options, handle, lanes });
   }
 
   /** Declares a saga. `state` must parse `{}`, which gives the state before the first step. Add the steps with `on`. */

@@ -103,7 +103,7 @@ await test("a stored reply runs no handler, and can wait for the outcome", async
   assert.deepEqual(await wait("wait=99"), ["ended k", "wait=60"]);
   read = () => JSON.parse("");
   assert.deepEqual([await wait("wait=60"), errors.length], [["begun", undefined], 1]);
-  read = () => mesh.registry.stopping.abort();
+  read = () => mesh.registry.stop();
   assert.deepEqual(await wait("wait=60"), ["begun", undefined]);
   assert.ok(!log.includes("commit"));
 });

@@ -17,10 +17,11 @@ interface Client extends Transaction {
 type Interactive = <Result>(work: (db: never) => Promise<Result>, options: object) => Promise<Result>;
 
 /** Prisma's client within a transaction, with the models and extensions of `PrismaClient`. */
-export type PrismaTransaction<PrismaClient> = Omit<
-  PrismaClient,
-  "$connect" | "$disconnect" | "$on" | "$use" | "$extends"
->;
+export type PrismaTransaction<PrismaClient extends Client> = PrismaClient["$transaction"] extends (
+  work: (db: infer Db) => never,
+) => unknown
+  ? Db
+  : never;
 
 /** Takes a `PrismaClient` for PostgreSQL. `tx.db` is its interactive transaction. */
 export function prisma<PrismaClient extends Client>(client: PrismaClient): Database<PrismaTransaction<PrismaClient>> {

@@ -9,6 +9,7 @@ import { traced } from "../trace.ts";
 import { header, json, parseJson, readBody, type Request, type Response } from "./message.ts";
 
 const BODY_BYTES_MAX = 256 * 1024;
+const WAITS_MAX = 4096;
 
 export function render({ reply, replayed }: Executed, headers: Record<string, string> = {}): Response {
   return json(reply.status, reply.body, {
@@ -54,17 +55,18 @@ async function outcomeOf<Db>(
   context: Context,
   seconds: number,
 ) {
+  if (registry.isStopping || registry.waits.size >= WAITS_MAX) return undefined;
   const waiting = new AbortController();
   const timer = setTimeout(() => waiting.abort(), seconds * 1000);
+  registry.waits.add(waiting);
   try {
-    const signal = AbortSignal.any([waiting.signal, registry.stopping.signal]);
-    return await awaitOutcome(registry.database(), operation, { key, context, signal });
+    return await awaitOutcome(registry.database(), operation, { key, context, signal: waiting.signal });
   } catch (error) {
     registry.log(`the outcome of ${operation.route} failed:`, error);
     return undefined;
   } finally {
     clearTimeout(timer);
-    waiting.abort();
+    registry.waits.delete(waiting);
   }
 }
 

@@ -41,7 +41,9 @@ export function plugin<Db>(service: Service<Db>, { only }: MountOptions = {}): F
       );
     }
     if (only === "sidecar") return;
-    app.addHook("preClose", async () => registry.stopping.abort());
+    // Tests close one application and build the next on the same service.
+    registry.isStopping = false;
+    app.addHook("preClose", async () => registry.stop());
     for (const operation of registry.operations.values()) {
       app.route({
         method: operation.pattern.method,

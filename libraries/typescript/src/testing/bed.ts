@@ -43,7 +43,8 @@ export class TestBed<Db> {
   }
 
   /** Starts the database, with the `mesh` schema and the service's `migrate`. End with `stop`, or declare it with `await using`. */
-  static async start<Db>({ registry }: Service<Db>, options: BedOptions<NoInfer<Db>> = {}): Promise<TestBed<Db>> {
+  static async start<Db>(service: Service<Db>, options: BedOptions<NoInfer<Db>> = {}): Promise<TestBed<Db>> {
+    const { registry } = service;
     const connect = options.db ?? registry.options.db;
     if (typeof connect !== "function") {
       throw new TypeError(

@@ -50,7 +50,7 @@ export function nameOf({ type }: Version): string {
   return type.split(".")[1] ?? type;
 }
 
-/** What handlers have published, scheduled and cancelled. */
+/** The events that handlers have published, scheduled and cancelled. */
 export class Published {
   readonly #service: string;
   /** The effects in order, as the protocol has them. */
