@@ -1,5 +1,7 @@
 //! Runs eslint and tsc on the observer's script and browser tests and on the benchmark's orchestrator applications, oxlint
-//! and tsc on the TypeScript example, and ruff and mypy on the Python examples.
+//! and tsc on the TypeScript example, ruff and mypy on the Python examples, and all but oxlint on the libraries.
+//!
+//! The templates are checked where a test generates projects from them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,8 +21,12 @@ const CHECKS: [(&str, &[&str]); 2] = [("eslint/bin/eslint.js", &["--max-warnings
 /// The folder with the settings of ruff and mypy, and the packages that its code imports.
 const PYTHON: &str = "examples/rentals";
 const PYTHON_IMPORTS: &str = "examples/rentals/receipts/requirements.txt";
-const PYTHON_TOOLS: &str = "ast-serialize==0.13.1\nlibrt==0.17.0\nmypy==2.5.0\nmypy-extensions==1.2.0\npathspec==1.1.1\n\
-                            ruff==0.17.8\ntyping-extensions==4.16.0\n";
+
+/// The folder that pins ruff, mypy, and eslint for TypeScript.
+const LINT: &str = "libraries/lint";
+const TYPESCRIPT_LIBRARY: &str = "libraries/typescript";
+const PYTHON_LIBRARY: &str = "libraries/python";
+const BENCH_ON_LIBRARY: &str = "bench/sidecar/library.ts";
 
 /// The programs behind a sidecar, whose types are generated first. The benchmark's subscriber runs on the first one's server.
 const TYPESCRIPT_APP: &str = "examples/polyglot/apps/members";
@@ -40,25 +46,31 @@ pub(crate) fn check() -> anyhow::Result<()> {
         fs::remove_dir_all(&copies).with_context(|| format!("cannot remove {}", copies.display()))?;
     }
     let (tree, runtime) = (Tree::read()?, tokio::runtime::Builder::new_current_thread().build()?);
-    for package in PACKAGES.into_iter().chain([TYPESCRIPT_APP, PYTHON_APP]) {
+    for package in PACKAGES.into_iter().chain([TYPESCRIPT_APP, PYTHON_APP, LINT, TYPESCRIPT_LIBRARY]) {
         copy(&tree, package, &copies)?;
     }
     fs::copy(tree::root().join(BENCH_SUBSCRIBER), copies.join(TYPESCRIPT_APP).join("note.ts"))?;
     python(&runtime, &copies)?;
-    javascript(&runtime, &tree, &copies)
+    javascript(&runtime, &tree, &copies)?;
+    typescript_library(&runtime, &tree, &copies)
 }
 
 fn python(runtime: &Runtime, copies: &Path) -> anyhow::Result<()> {
     let read = |file: &str| fs::read_to_string(tree::root().join(file)).with_context(|| format!("cannot read {file}"));
     let install = |requirements: &str| runtime.block_on(install::python_packages(requirements));
-    let (tools, app) = (install(PYTHON_TOOLS)?, copies.join(PYTHON_APP));
+    let (tools, app) = (install(&read(&format!("{LINT}/requirements.txt"))?)?, copies.join(PYTHON_APP));
     let of_app = install(
         &(read(&format!("{PYTHON_APP}/requirements.txt"))? + &read(&format!("{PYTHON_APP}/requirements-dev.txt"))?),
     )?;
     tree::run(
         Command::new("python3").args(["-m", "datamodel_code_generator"]).env("PYTHONPATH", &of_app).current_dir(&app),
     )?;
-    for (folder, imports) in [(tree::root().join(PYTHON), install(&read(PYTHON_IMPORTS)?)?), (app, of_app)] {
+    let of_library = install(&read(&format!("{PYTHON_LIBRARY}/requirements-dev.txt"))?)?;
+    for (folder, imports) in [
+        (tree::root().join(PYTHON), install(&read(PYTHON_IMPORTS)?)?),
+        (app, of_app),
+        (tree::root().join(PYTHON_LIBRARY), of_library),
+    ] {
         for arguments in [&["check"][..], &["format", "--check"]] {
             let mut ruff = Command::new(tools.join("bin/ruff"));
             tree::run(ruff.args(arguments).args(["--no-cache", "--no-respect-gitignore"]).current_dir(&folder))?;
@@ -84,8 +96,28 @@ fn javascript(runtime: &Runtime, tree: &Tree, copies: &Path) -> anyhow::Result<(
     Ok(())
 }
 
+/// Checks the library with its tests, and the benchmark's subscriber as one of those.
+fn typescript_library(runtime: &Runtime, tree: &Tree, copies: &Path) -> anyhow::Result<()> {
+    let (node, folder, lint) = (runtime.block_on(install::node())?, copies.join(TYPESCRIPT_LIBRARY), copies.join(LINT));
+    let subscriber = fs::read_to_string(tree::root().join(BENCH_ON_LIBRARY))?;
+    fs::write(folder.join("tests/bench.ts"), subscriber.replace(&format!("../../{TYPESCRIPT_LIBRARY}"), ".."))?;
+    link_dependencies(runtime, tree, TYPESCRIPT_LIBRARY, &folder)?;
+    let eslint = link_dependencies(runtime, tree, LINT, &lint)?.join("eslint/bin/eslint.js");
+    tree::run(Command::new(&node).args(["--import", "tsx", "scripts/generate.ts"]).current_dir(&folder))?;
+    tree::run(Command::new(&node).arg("node_modules/typescript/bin/tsc").current_dir(&folder))?;
+    let mut command = Command::new(&node);
+    tree::run(
+        command
+            .arg(eslint)
+            .args(["--max-warnings", "0", "--config"])
+            .arg(lint.join("eslint.config.js"))
+            .current_dir(&folder),
+    )
+}
+
 fn copy(tree: &Tree, package: &str, copies: &Path) -> anyhow::Result<()> {
-    let sources = [".js", ".json", ".py", "pyproject.toml", ".ts"].into_iter().flat_map(|ending| tree.ending(ending));
+    let sources =
+        [".js", ".json", ".prisma", ".py", "pyproject.toml", ".ts"].into_iter().flat_map(|ending| tree.ending(ending));
     for (path, text) in sources.filter(|(path, _)| Path::new(path).starts_with(package)) {
         let file = copies.join(path);
         fs::create_dir_all(file.parent().unwrap_or(copies))

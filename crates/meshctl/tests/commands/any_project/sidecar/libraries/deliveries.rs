@@ -1,0 +1,195 @@
+//! The checks of a delivery's transaction that every adapter has to pass.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use hmac::{Hmac, KeyInit, Mac};
+use serde_json::Value;
+use sha2::Sha256;
+use sqlx::{Postgres, Transaction};
+use testkit::wait;
+
+use super::probe::{Probe, Replica};
+use super::requests::{DONE_ONCE, work};
+use super::tap::Posted;
+use crate::any_project::sidecar::{PATIENCE, SECRET, execute};
+
+/// Stops a transaction at the step that ends its key, during a [`Pause`]. At `commit` and `request` it is inside its commit, which then
+/// succeeds unreported. Each statement commits alone, so that none holds two locks that the running sidecar needs.
+const TRIGGERS: [&str; 6] = [
+    "alter table probe_row add column transaction xid8 not null default pg_current_xact_id()",
+    "create function pause() returns trigger language plpgsql as $$
+     begin
+         perform pg_advisory_xact_lock_shared(42);
+         return new;
+     end $$",
+    "create trigger write before insert on probe_row
+     for each row when (new.kind = 'work' and new.key like '%@write') execute function pause()",
+    "create trigger publish before insert on mesh.outbox
+     for each row when (new.event_type ~ 'work_done' and new.partition_key like '%@publish') execute function pause()",
+    "create constraint trigger commit after insert on probe_row initially deferred
+     for each row when (new.kind = 'work' and new.key like '%@commit') execute function pause()",
+    "create constraint trigger request after insert on probe_row initially deferred
+     for each row when (new.kind = 'request' and new.key like '%@request') execute function pause()",
+];
+const PAUSED: &str = "select count(*) from pg_stat_activity where wait_event = 'advisory'";
+
+pub(super) async fn prepare(probe: &Probe) {
+    for statement in TRIGGERS {
+        execute(&probe.pool, statement).await;
+    }
+}
+
+/// Holds the lock that the triggers wait for.
+pub(super) struct Pause(Transaction<'static, Postgres>);
+
+impl Pause {
+    pub(super) async fn begin(probe: &Probe) -> Self {
+        let mut lock = probe.pool.begin().await.unwrap();
+        sqlx::query("select pg_advisory_xact_lock(42)").execute(&mut *lock).await.unwrap();
+        Self(lock)
+    }
+
+    pub(super) async fn end(self) {
+        self.0.rollback().await.unwrap();
+    }
+}
+
+fn first_delivery(replica: &Replica) -> Posted {
+    replica.tap.answered("/mesh/subscribers/do-work", r#""subject":"first""#).remove(0).0
+}
+
+pub(super) async fn a_duplicate_has_no_effect(probe: &Probe, replica: &Replica) {
+    let answer = replica.tap.send(first_delivery(replica)).await.unwrap();
+    assert!(answer.status().is_success(), "{answer:?}");
+    probe.assert_stored("first", DONE_ONCE).await;
+}
+
+/// Each handler has written a row and published an event before it fails.
+pub(super) async fn a_failure_after_a_write_leaves_nothing(probe: &Probe, replica: &Replica) {
+    for how in ["throw", "reject", "swallow", "invalid"] {
+        replica.expect(202, "/work", &[], work(how, how)).await;
+    }
+    for (key, holds) in [
+        ("throw", "reason = 'attempts_exhausted' and attempts = 2"),
+        ("reject", "reason = 'rejected' and attempts = 1 and detail ~ 'the probe refuses'"),
+        ("swallow", "state = 'dead'"),
+        ("invalid", "state = 'dead'"),
+    ] {
+        let letter = format!("from mesh.dead_letter where partition_key = '{key}'");
+        probe.until(&format!("select count(*) {letter}"), 1).await;
+        let shown = probe.value(&format!("select (reason, attempts, detail) {letter}")).await;
+        assert_eq!(probe.value(&format!("select {holds} {letter}")).await, "true", "{key}: {shown}");
+        probe.assert_stored(key, "request | work_requested").await;
+        let answers = replica.tap.answered("do-work", &format!(r#""subject":"{key}""#));
+        assert!(answers.iter().all(|(_, status)| !status.is_success()), "{answers:?}");
+    }
+}
+
+/// Publishes twelve events in one commit, of which the sixth is handled as `how` says. Returns the prefix of their keys, once the sixth
+/// has come in a list. Timing decides what the sidecar puts together, so that may take several rounds.
+async fn publish_batch(probe: &Probe, replica: &Replica, how: &str) -> String {
+    let round = std::cell::Cell::new(0);
+    let batched = wait::until("a batch", PATIENCE, || async {
+        let prefix = format!("batch-{how}-{}", round.replace(round.get() + 1));
+        let publish = "select mesh.publish('probe.batch_requested.v1', id, json_build_object('id', id, 'how', how), emitter => 'import')
+                       from (select $1 || '-' || n, case n when 6 then $2 else 'ok' end from generate_series(1, 12) n) _ (id, how)";
+        sqlx::query(publish).bind(&prefix).bind(how).execute(&probe.pool).await.unwrap();
+        let settled = format!(
+            "(select count(distinct key) from probe_row where key like '{prefix}-%')
+             + (select count(*) from mesh.dead_letter where partition_key like '{prefix}-%')"
+        );
+        probe.until(&settled, 12).await;
+        let posted = replica.tap.answered("do-batch", &format!(r#""subject":"{prefix}-6""#));
+        let is_batch =
+            |posted: &Posted| serde_json::from_str::<Vec<Value>>(&posted.body).is_ok_and(|list| list.len() > 1);
+        if posted.iter().any(|(posted, _)| is_batch(posted)) { Ok(prefix) } else { Err("it came alone") }
+    });
+    batched.await.unwrap()
+}
+
+pub(super) async fn a_bad_delivery_does_not_fail_its_batch(probe: &Probe, replica: &Replica) {
+    let prefix = publish_batch(probe, replica, "ok").await;
+    let shared =
+        format!("select count(*) = 12 and count(distinct transaction) < 12 from probe_row where key like '{prefix}-%'");
+    assert_eq!(probe.value(&shared).await, "true");
+    let (repeated, _) = replica.tap.answered("do-batch", &format!(r#""subject":"{prefix}-6""#)).remove(0);
+    assert!(replica.tap.send(repeated).await.unwrap().status().is_success());
+    probe.assert_stored(&format!("{prefix}-6"), "work | batch_requested work_done").await;
+
+    for how in ["throw", "swallow"] {
+        let prefix = publish_batch(probe, replica, how).await;
+        for n in 1..=12 {
+            let expected = if n == 6 { "| batch_requested" } else { "work | batch_requested work_done" };
+            probe.assert_stored(&format!("{prefix}-{n}"), expected).await;
+        }
+    }
+    // Each event of a batch has its own delivery as its cause.
+    let crossed = "select count(*) from mesh.outbox_sent done join mesh.outbox_sent cause using (partition_key)
+                   where done.event_type ~ 'work_done' and cause.event_type ~ 'batch_requested'
+                     and strpos(done.headers, cause.event_id::text) = 0";
+    assert_eq!(probe.value(crossed).await, "0");
+}
+
+/// The request with another body and an earlier time, signed as Standard Webhooks specifies.
+fn signed(mut posted: Posted, body: String, seconds_earlier: i64) -> Posted {
+    let header = |name| posted.headers[name].to_str().unwrap();
+    let time = header("webhook-timestamp").parse::<i64>().unwrap() - seconds_earlier;
+    let mut mac = Hmac::<Sha256>::new_from_slice(&STANDARD.decode(&SECRET["whsec_".len()..]).unwrap()).unwrap();
+    mac.update(format!("{}.{time}.{body}", header("webhook-id")).as_bytes());
+    let signature = format!("v1,{}", STANDARD.encode(mac.finalize().into_bytes()));
+    posted.headers.insert("webhook-signature", signature.parse().unwrap());
+    posted.headers.insert("webhook-timestamp", time.into());
+    Posted { body, ..posted }
+}
+
+pub(super) async fn only_signed_requests_are_served(replica: &Replica) {
+    let status = async |posted| replica.tap.send(posted).await.unwrap().status();
+    for posted in [first_delivery(replica), replica.tap.answered("/mesh/steps/", "").remove(0).0] {
+        // The spaces are lost on a program that verifies what its JSON parser has read.
+        let spaced = format!("  {}\n", posted.body);
+        assert!(status(signed(posted.clone(), spaced.clone(), 0)).await.is_success(), "{}", posted.path);
+        assert_eq!(status(Posted { body: spaced, ..posted.clone() }).await, 401, "changed, to {}", posted.path);
+        assert_eq!(status(signed(posted.clone(), posted.body.clone(), 3_600)).await, 401, "old, to {}", posted.path);
+    }
+    for path in ["subscribers/do-work", "steps/order-on-part-done", "operations/request-work", "resets/weights"] {
+        replica.expect(401, &format!("/mesh/{path}"), &[], work("unsigned", "ok")).await;
+    }
+}
+
+pub(super) async fn a_kill_at_any_step_has_one_effect(probe: &Probe, replica: &mut Replica) {
+    let (pause, key) = (Pause::begin(probe).await, [("idempotency-key", "killed")]);
+    let keys = ["killed@write", "killed@publish", "killed@commit", "killed@request"];
+    for id in &keys[..3] {
+        replica.expect(202, "/work", &[], work(id, "ok")).await;
+    }
+    let (unanswered, ()) = tokio::join!(replica.try_post("/work", &key, work(keys[3], "ok")), async {
+        probe.until(PAUSED, keys.len()).await;
+        replica.program.kill9().await;
+    });
+    assert!(unanswered.is_err(), "{unanswered:?}");
+    pause.end().await;
+    replica.program = probe.start_program(replica.address()).await;
+
+    let retried = replica.expect(202, "/work", &key, work(keys[3], "ok")).await;
+    assert_eq!(retried.header("idempotency-replayed"), "true");
+    for id in keys {
+        probe.until_stored(id, DONE_ONCE).await;
+    }
+    probe.until("select count(*) from mesh.delivery_attempt", 0).await;
+    assert_eq!(probe.value("select count(*) from mesh.dead_letter where partition_key ~ 'killed'").await, "0");
+}
+
+/// One connection is in a transaction, and the pool's others are idle.
+pub(super) async fn lost_connections_are_replaced(probe: &Probe, replica: &Replica) {
+    let mut pause = Pause::begin(probe).await;
+    replica.expect(202, "/work", &[], work("cut@publish", "ok")).await;
+    probe.until(PAUSED, 1).await;
+    let cut = "select pg_terminate_backend(pid, 10000) from pg_stat_activity
+               where usename = current_user and backend_type = 'client backend' and pid <> pg_backend_pid()";
+    sqlx::query(cut).execute(&mut *pause.0).await.unwrap();
+    pause.end().await;
+    probe.until_stored("cut@publish", DONE_ONCE).await;
+    let answers = replica.tap.answered("do-work", r#""subject":"cut@publish""#);
+    assert!(answers.iter().all(|(_, status)| status.is_success() || *status == 503), "{answers:?}");
+    assert!(replica.program.is_running());
+}

@@ -1,0 +1,175 @@
+//! The probe as a project of its own, with its servers and replicas.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use reqwest::header::HeaderMap;
+use serde_json::{Value, json};
+use sqlx::{AssertSqlSafe, PgPool};
+use testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions, Program, wait};
+use tokio::net::{TcpSocket, TcpStream};
+
+use super::Adapter;
+use super::packages::succeeds;
+use super::tap::Tap;
+use crate::any_project::sidecar::{PATIENCE, Project, until};
+
+pub(super) struct Probe {
+    pub(super) project: Project,
+    pub(super) pool: PgPool,
+    pub(super) nats: Nats,
+    pub(super) postgres: Postgres,
+    program: Program,
+}
+
+/// A program with its sidecar.
+pub(super) struct Replica {
+    pub(super) program: ChildProcess,
+    pub(super) sidecar: ChildProcess,
+    pub(super) tap: Arc<Tap>,
+    /// Bound and not listening, so that the port stays the program's across a restart.
+    port: TcpSocket,
+}
+
+/// A response of the probe's own API.
+#[derive(Debug)]
+pub(super) struct Answer {
+    pub(super) status: u16,
+    pub(super) headers: HeaderMap,
+    pub(super) body: Value,
+}
+
+impl Probe {
+    /// Writes the project from the probe's own description, and migrates its database. `switches` are variables of the probe.
+    pub(super) async fn new(Adapter(language, adapter): Adapter, switches: &[&str]) -> Self {
+        let (mut project, folder) = language.library().await;
+        if adapter == "prisma" {
+            succeeds(&project, &folder, "node --import tsx scripts/generate.ts").await;
+        }
+        let env = Vec::from_iter(switches.iter().map(|name| (*name, "1")).chain([("PROBE_ADAPTER", adapter)]));
+        let table = Vec::from_iter(env.iter().map(|(name, value)| format!("{name} = {value:?}"))).join(", ");
+        let command = language.probe();
+        let with = |verb| json!([command, &[verb]].concat());
+        let manifest = format!(
+            "[project]\nname = 'probe'\n\n[services.probe]\ndirectory = 'library'\nsubscribers = 'subscribers.toml'\n\
+             command = {command:?}\ndescribe = {}\nmigrate = {}\nenv = {{ {table} }}\n",
+            with("describe"),
+            with("migrate"),
+        );
+        project.write("mesh.toml", &manifest);
+        project.expect(0, "sync").await;
+
+        let (nats, postgres) = tokio::try_join!(
+            Nats::start(NatsOptions::new().default_sync()),
+            Postgres::start(PostgresOptions::new().without_fsync())
+        )
+        .unwrap();
+        postgres.create_role_database("probe", "probe").await.unwrap();
+        let url = postgres.url_for("probe", "probe");
+        project.variables.extend([("MESH_NATS_URL", nats.url().into()), ("MESH_DATABASE_URL", (&url).into())]);
+        project.expect(0, "streams apply").await;
+        project.expect(0, "relay probe migrate").await;
+
+        let program = Program::new(adapter, command[0]).args(&command[1..]).current_dir(folder);
+        let program = env.iter().fold(program, |program, (name, value)| program.env(name, value));
+        let program = project.variables.iter().fold(program, |program, (name, value)| program.env(name, value));
+        let migration = ChildProcess::spawn(program.clone().arg("migrate")).unwrap();
+        assert!(migration.wait_exit(PATIENCE).await.unwrap().success(), "{}", migration.log_tail(40));
+        Self { project, pool: PgPool::connect(&url).await.unwrap(), nats, postgres, program }
+    }
+
+    pub(super) async fn start(&self) -> Replica {
+        let port = TcpSocket::new_v4().unwrap();
+        port.set_reuseaddr(true).unwrap();
+        port.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = port.local_addr().unwrap();
+        let (program, tap) = (self.start_program(address).await, Tap::before(address).await);
+        let sidecar = self
+            .project
+            .program("relay probe --listen 127.0.0.1:0")
+            .env("MESH_LOG", "warn")
+            .env("MESH_SUBSCRIBERS", "library/subscribers.toml")
+            .env("MESH_PROGRAM_URL", format!("http://{}", tap.address));
+        let replica = Replica { program, sidecar: ChildProcess::spawn(sidecar).unwrap(), tap, port };
+        self.until("select count(*) from mesh.history where incarnation = mesh.incarnation()", 1).await;
+        replica
+    }
+
+    pub(super) async fn start_program(&self, address: SocketAddr) -> ChildProcess {
+        let program = ChildProcess::spawn(self.program.clone().env("MESH_LISTEN", address.to_string())).unwrap();
+        let listens = wait::until("the probe", PATIENCE, || async {
+            assert!(program.is_running(), "{}", program.log_tail(40));
+            TcpStream::connect(address).await
+        });
+        listens.await.unwrap();
+        program
+    }
+
+    /// The text of a query's one value; empty for null.
+    pub(super) async fn value(&self, sql: &str) -> String {
+        let query = sqlx::query_scalar::<_, Option<String>>(AssertSqlSafe(format!("select ({sql})::text")));
+        query.fetch_one(&self.pool).await.unwrap().unwrap_or_default()
+    }
+
+    pub(super) async fn until(&self, sql: &str, expected: impl ToString) {
+        until(&self.pool, sql, expected).await;
+    }
+
+    /// Waits until everything that is stored about a key is this: the kinds of its rows, and after `|` its events in order.
+    pub(super) async fn until_stored(&self, key: &str, expected: &str) {
+        self.until(&stored(key), expected).await;
+    }
+
+    /// Like [`Probe::until_stored`], without waiting.
+    pub(super) async fn assert_stored(&self, key: &str, expected: &str) {
+        assert_eq!(self.value(&stored(key)).await, expected, "{key}");
+    }
+}
+
+fn stored(key: &str) -> String {
+    format!(
+        "select concat_ws(' ',
+             (select string_agg(kind, ' ' order by kind) from probe_row where key = '{key}'), '|',
+             (select string_agg(split_part(event_type, '.', 2), ' ' order by key_version)
+              from (select event_type, key_version, partition_key from mesh.outbox
+                    union all select event_type, key_version, partition_key from mesh.outbox_sent) as event
+              where partition_key = '{key}'))"
+    )
+}
+
+impl Replica {
+    pub(super) fn address(&self) -> SocketAddr {
+        self.port.local_addr().unwrap()
+    }
+
+    pub(super) async fn try_post(&self, path: &str, headers: &[(&str, &str)], body: Value) -> reqwest::Result<Answer> {
+        let request = self.tap.http.post(format!("http://{}{path}", self.address())).json(&body).timeout(PATIENCE);
+        let response =
+            headers.iter().fold(request, |request, (name, value)| request.header(*name, *value)).send().await?;
+        let (status, headers) = (response.status().as_u16(), response.headers().clone());
+        Ok(Answer { status, headers, body: response.json().await.unwrap_or_default() })
+    }
+
+    /// Posts to an operation, and checks the status.
+    pub(super) async fn expect(&self, status: u16, path: &str, headers: &[(&str, &str)], body: Value) -> Answer {
+        let answer = self.try_post(path, headers, body.clone()).await.unwrap();
+        assert_eq!(answer.status, status, "{path} {headers:?} {body}: {answer:?}");
+        answer
+    }
+}
+
+impl Answer {
+    pub(super) fn header(&self, name: &str) -> &str {
+        self.headers.get(name).map_or("", |value| value.to_str().unwrap())
+    }
+}
+
+impl Drop for Replica {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            for process in [&self.program, &self.sidecar] {
+                eprintln!("--- the log of {}\n{}", process.name(), process.log_tail(30));
+            }
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! The checks of operations that every adapter has to pass.
+
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+
+use super::deliveries::Pause;
+use super::probe::{Probe, Replica};
+
+/// The rows and events of a key whose request and delivery have each had one effect.
+pub(super) const DONE_ONCE: &str = "request work | work_requested work_done";
+const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+
+pub(super) fn work(id: &str, how: &str) -> Value {
+    json!({ "id": id, "how": how })
+}
+
+pub(super) async fn the_outcome_has_the_trace_and_the_context_of_its_request(replica: &Replica) {
+    let traceparent = format!("00-{TRACE}-00f067aa0ba902b7-01");
+    let headers = [("prefer", "wait=60"), ("x-tenant", "acme"), ("traceparent", &traceparent)];
+    let outcome = replica.expect(200, "/work", &headers, work("first", "ok")).await;
+    assert_eq!(outcome.body, json!({ "id": "first", "note": format!("acme|{TRACE}") }));
+    assert_eq!(outcome.header("preference-applied"), "wait=60");
+}
+
+pub(super) async fn a_failed_request_leaves_nothing(probe: &Probe, replica: &Replica) {
+    for (status, how) in [(409, "refuse"), (500, "crash")] {
+        let problem = replica.expect(status, "/work", &[], work(how, how)).await;
+        assert!(problem.header("content-type").starts_with("application/problem+json"), "{problem:?}");
+        probe.assert_stored(how, "|").await;
+    }
+    let problem = replica.expect(422, "/work", &[], json!({ "id": "unfit", "how": 7 })).await;
+    assert!(problem.body.to_string().contains("how"), "{problem:?}");
+    probe.assert_stored("unfit", "|").await;
+
+    // A key is not used up by a request that has crashed.
+    let key = [("idempotency-key", "after-a-crash")];
+    replica.expect(500, "/work", &key, work("retried", "crash")).await;
+    replica.expect(202, "/work", &key, work("retried", "ok")).await;
+    probe.until_stored("retried", DONE_ONCE).await;
+}
+
+pub(super) async fn one_idempotency_key_has_one_effect(probe: &Probe, replica: &Replica) {
+    let (key, body) = (("idempotency-key", "once"), || work("once", "ok"));
+    let headers = [key];
+    let racing = join_all((0..4).map(|_| replica.try_post("/work", &headers, body()))).await;
+    let repeated = replica.expect(202, "/work", &headers, body()).await;
+    assert!(repeated.body["ticket"].is_string() && repeated.header("idempotency-replayed") == "true", "{repeated:?}");
+    let mut executed = 0;
+    // 409 answers a request while another with its key is running.
+    for answer in racing.into_iter().map(Result::unwrap).filter(|answer| answer.status != 409) {
+        assert_eq!((answer.status, &answer.body), (202, &repeated.body));
+        executed += u8::from(answer.header("idempotency-replayed").is_empty());
+    }
+    assert_eq!(executed, 1);
+
+    replica.expect(422, "/work", &headers, work("other", "ok")).await;
+    replica.expect(422, "/work", &[key, ("x-tenant", "other")], body()).await;
+    let outcome = replica.expect(200, "/work", &[key, ("prefer", "wait=60")], body()).await;
+    assert_eq!(outcome.body["id"], "once");
+    probe.assert_stored("once", DONE_ONCE).await;
+    probe.assert_stored("other", "|").await;
+}
+
+pub(super) async fn a_wait_that_runs_out_gets_the_usual_reply(probe: &Probe, replica: &Replica) {
+    let pause = Pause::begin(probe).await;
+    let reply = replica.expect(202, "/work", &[("prefer", "wait=1")], work("slow@write", "ok")).await;
+    assert_eq!((&reply.body["id"], reply.header("preference-applied")), (&json!("slow@write"), ""));
+    pause.end().await;
+    probe.until_stored("slow@write", DONE_ONCE).await;
+}

@@ -1,0 +1,148 @@
+//! The probe's saga `order`, a join of two parts with a deadline, and its cron schedule.
+
+use serde_json::{Value, json};
+use testkit::wait;
+
+use super::probe::{Probe, Replica};
+use super::{PG, PSYCOPG};
+use crate::any_project::sidecar::{PATIENCE, execute};
+use crate::observer::rig;
+
+const COMPLETED: &str = "| order_placed part_done part_done order_completed";
+pub(super) const CANCELLED: &str = "| order_placed part_done order_expired order_cancelled part_undone";
+
+fn phone(id: &str) -> String {
+    format!("0170-5550-{id}")
+}
+
+/// Places an order with a deadline of ten minutes, and finishes its part `a`.
+pub(super) async fn begin(probe: &Probe, replica: &Replica, id: &str) {
+    replica.expect(202, "/orders", &[], json!({ "id": id, "phone": phone(id), "wait_ms": 600_000 })).await;
+    finish(replica, id, "a").await;
+    probe
+        .until(&format!("select state::jsonb #> '{{parts,done}}' from mesh.saga_state where key = '{id}'"), r#"["a"]"#)
+        .await;
+    let due =
+        format!("select due_at - now() between '8 min' and '10 min' from mesh.scheduled where partition_key = '{id}'");
+    assert_eq!(probe.value(&due).await, "true");
+}
+
+async fn finish(replica: &Replica, id: &str, part: &str) {
+    replica.expect(202, &format!("/orders/{id}/parts"), &[], json!({ "part": part })).await;
+}
+
+pub(super) async fn expire(probe: &Probe, id: &str) {
+    execute(&probe.pool, &format!("update mesh.scheduled set due_at = now() where partition_key = '{id}'")).await;
+    probe.until_stored(id, CANCELLED).await;
+}
+
+pub(super) async fn a_join_completes(probe: &Probe, replica: &Replica) {
+    begin(probe, replica, "whole").await;
+    finish(replica, "whole", "b").await;
+    probe.until_stored("whole", COMPLETED).await;
+    assert_eq!(probe.value("select count(*) from mesh.scheduled").await, "0", "the end cancels the deadline");
+}
+
+/// Waits for three runs. The key of each is the second at which it was due.
+async fn each_cron_run_is_published_once(probe: &Probe) {
+    let runs = "from mesh.outbox_sent where event_type = 'probe.clock_ticked.v1'";
+    probe.until(&format!("select count(*) >= 3 {runs}"), true).await;
+    let once = "count(*) = count(distinct partition_key)";
+    let due = "bool_and(created_at - to_timestamp(partition_key::bigint) between '0' and '1 min')";
+    assert_eq!(probe.value(&format!("select ({once}, {due}) {runs}")).await, "(t,t)");
+}
+
+#[tokio::test]
+async fn a_saga_shows_in_the_tools_meets_its_deadline_and_is_erased() {
+    let probe = Probe::new(PG, &["PROBE_CRON"]).await;
+    let (replica, database) = tokio::join!(probe.start(), rig::database());
+    let (_observer, api) = rig::observe(&probe.nats.url(), None, &database, &rig::TOKENS).await;
+    for id in ["late", "other"] {
+        begin(&probe, &replica, id).await;
+    }
+    let join = json!({ "status": "open", "waiting": ["b"], "done": ["a"], "refused": [] });
+    let shown: Value = serde_json::from_str(&probe.project.expect(0, "flows show late --json").await.out).unwrap();
+    assert_eq!(shown["sagas"][0]["state"]["parts"], join, "{shown}");
+    let text = probe.project.expect(0, "flows show late").await.out;
+    assert!(text.contains("probe/order late, running: {") && !text.contains(&phone("late")), "{text}");
+    let page = format!("flows/{}", envelope::ids::flow("late"));
+    let state =
+        |flow: &Value| serde_json::from_str::<Value>(flow["sagas"][0]["state"].as_str().unwrap_or("0")).unwrap();
+    api.until(&page, |flow| state(flow) == json!({ "phone": phone("late"), "parts": join })).await;
+
+    expire(&probe, "late").await;
+    finish(&replica, "late", "b").await;
+    probe.until_stored("late", &format!("{CANCELLED} part_done part_undone")).await;
+    api.until(&page, |flow| {
+        flow["flow"]["event_count"] == 7 && flow["flow"]["open"] == false && flow["sagas"][0]["ended"] == true
+    })
+    .await;
+
+    let copies = async |id| {
+        let holds = |table| format!("exists (select from mesh.{table} t where strpos(t::text, '{}') > 0)", phone(id));
+        probe.value(&format!("select ({})", ["saga_state", "saga_step", "request"].map(holds).join(", "))).await
+    };
+    assert_eq!(copies("late").await, "(t,t,t)");
+    probe.project.expect(0, &format!("erase --value {} --yes", phone("late"))).await;
+    assert_eq!([copies("late").await, copies("other").await], ["(f,f,f)", "(t,t,t)"]);
+    probe.project.expect(1, "flows show late").await;
+    each_cron_run_is_published_once(&probe).await;
+}
+
+#[tokio::test]
+async fn two_replicas_share_sagas_requests_and_cron() {
+    let probe = Probe::new(PSYCOPG, &["PROBE_CRON"]).await;
+    let (first, second) = tokio::join!(probe.start(), probe.start());
+    let count = std::cell::Cell::new(0);
+    let shared = wait::until("steps on both replicas", PATIENCE, || async {
+        let id = format!("order-{}", count.replace(count.get() + 1));
+        let (key, order) = ([("idempotency-key", id.as_str())], json!({ "id": id, "phone": "", "wait_ms": 600_000 }));
+        for replica in [&first, &second] {
+            replica.expect(202, "/orders", &key, order.clone()).await;
+        }
+        tokio::join!(finish(&first, &id, "a"), finish(&second, &id, "b"));
+        probe.until_stored(&id, COMPLETED).await;
+        let steps = [&first, &second].map(|replica| replica.tap.answered("/mesh/steps/", "").len());
+        if steps.contains(&0) { Err(format!("{steps:?}")) } else { Ok(()) }
+    });
+    shared.await.unwrap();
+    each_cron_run_is_published_once(&probe).await;
+
+    let ids = ["w", "x", "y", "z"];
+    for id in ids {
+        begin(&probe, &first, id).await;
+    }
+    assert!(first.sidecar.shutdown(PATIENCE).await.success());
+    first.program.kill9().await;
+    for id in ids {
+        finish(&second, id, "b").await;
+        probe.until_stored(id, COMPLETED).await;
+    }
+}
+
+#[tokio::test]
+async fn a_saga_that_a_failover_lost_is_rebuilt_and_goes_on() {
+    let probe = Probe::new(PG, &[]).await;
+    let replica = probe.start().await;
+    probe.until("select count(checkpoint) from mesh.history", 1).await;
+    let standby = probe.postgres.replica().await.unwrap();
+    probe.postgres.leave_behind(&standby).await.unwrap();
+    for id in ["open", "late"] {
+        begin(&probe, &replica, id).await;
+    }
+    expire(&probe, "late").await;
+    replica.expect(202, "/parcels/parcel/weight", &[], json!({ "grams": 1_000 })).await;
+    probe.until_stored("parcel", "weight | parcel_weighed parcel_weighed").await;
+    probe.until("select count(*) from mesh.outbox", 0).await;
+    let stored = "select ((select jsonb_object_agg(key, state) from mesh.saga_state),
+                          (select array_agg(partition_key) from mesh.scheduled), (select array_agg(note) from probe_row))";
+    let before = probe.value(stored).await;
+
+    probe.postgres.fail_over(standby).await.unwrap();
+    probe.until("select count(recovered_at) from mesh.history", 1).await;
+    probe.until(stored, before).await;
+    assert_eq!(probe.value("select count(*) from mesh.dead_letter").await, "0");
+    finish(&replica, "open", "b").await;
+    probe.until_stored("open", COMPLETED).await;
+    probe.assert_stored("late", CANCELLED).await;
+}
