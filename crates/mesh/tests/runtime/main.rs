@@ -23,6 +23,7 @@ mod functions;
 mod guides;
 mod janitor;
 mod kv;
+mod library;
 mod ops;
 mod outbox;
 mod pooler;
