@@ -1,7 +1,8 @@
-//! Builds the release archive: the programs, packaged charts, completions, licence, and the sources that projects created by
-//! `meshctl init` depend on.
+//! Builds the release archive: the programs, packaged charts, completions, licence, and the sources and packed libraries that projects
+//! created by `meshctl init` depend on.
 
-mod programs;
+pub(crate) mod libraries;
+pub(crate) mod programs;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,6 +11,7 @@ use std::process::Command;
 use anyhow::Context;
 use testkit::install::{self, HelmMajor};
 
+use crate::image::PROGRAMS;
 use crate::tree::{self, with_folder};
 
 /// The installable charts; `mesh-common` is a library chart that they include.
@@ -56,7 +58,8 @@ pub(crate) fn stage(staging: &Path, debug: bool) -> anyhow::Result<String> {
     copy_sources(&prefix.join("share/event-mesh/source"))?;
     fs::copy(tree::root().join("LICENSE"), prefix.join("LICENSE")).context("cannot copy LICENSE")?;
     package_charts(&prefix.join("share/event-mesh/charts"))?;
-    programs::install(&prefix.join("bin"), debug)?;
+    libraries::pack(&prefix.join(libraries::FOLDER))?;
+    programs::install(&PROGRAMS, &prefix.join("bin"), debug)?;
     for (shell, file) in COMPLETIONS {
         let script = tree::output(Command::new(prefix.join("bin/meshctl")).args(["completions", shell]))?;
         fs::write(with_folder(prefix.join(file))?, script)?;

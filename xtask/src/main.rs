@@ -50,17 +50,19 @@ enum Task {
     Cluster(cluster::Cluster),
     /// Build the release archive: programs, charts, completions, licence and library sources
     Dist(dist::Dist),
+    /// Write the npm packages and wheels of the libraries and of `meshctl` to target/dist/packages; uploads nothing
+    Packages(release::packages::Packages),
     /// Build the manual as a site with search, in target/site; needs mdBook
     Site(site::Site),
-    /// Run the slow checks that the tests leave out: image, archive, tutorial, a chaos sample, query metadata
+    /// Run the slow checks that the tests leave out: image, archive, packages, tutorial, a chaos sample, query metadata
     PreRelease,
-    /// Run `pre-release`, then write the crates, archive, charts, site and checksums to target/dist/VERSION; uploads nothing
+    /// Run `pre-release`, then write the crates, packages, archive, charts, site and checksums to target/dist/VERSION; uploads nothing
     Release(release::Release),
     /// Install from those files with the checkout hidden, and run a new project's demo and tests
     TryRelease(release::trial::TryRelease),
     /// Record the public API or the stored data of a release, which later commits are checked against
     Released(released::Released),
-    /// Lint and type-check the observer's JavaScript
+    /// Lint and type-check the JavaScript, TypeScript and Python
     Scripts,
     /// Run clippy and the script checks
     Lint {
@@ -94,6 +96,7 @@ fn main() -> ExitCode {
         Task::Image(image) => image.run().map(|()| ExitCode::SUCCESS),
         Task::Cluster(cluster) => cluster.run().map(|()| ExitCode::SUCCESS),
         Task::Dist(dist) => dist.run().map(|()| ExitCode::SUCCESS),
+        Task::Packages(packages) => packages.run().map(|()| ExitCode::SUCCESS),
         Task::Site(site) => site.run().map(|()| ExitCode::SUCCESS),
         Task::PreRelease => pre_release::run_all().map(|()| ExitCode::SUCCESS),
         Task::Release(release) => release.run().map(|()| ExitCode::SUCCESS),

@@ -14,7 +14,7 @@ struct Check {
     inputs: &'static [&'static str],
 }
 
-const CHECKS: [Check; 6] = [
+const CHECKS: [Check; 7] = [
     Check {
         step: ("query metadata", || own(&["sqlx-prepare", "--check"])),
         inputs: &[
@@ -40,6 +40,18 @@ const CHECKS: [Check; 6] = [
             "xtask/src/dist",
         ],
     },
+    Check {
+        step: ("the packages for npm and PyPI", || own(&["packages", "--debug", "--trial"])),
+        inputs: &[
+            "crates/meshctl/templates/python/",
+            "crates/meshctl/templates/typescript/",
+            "libraries/python/pyproject.toml",
+            "libraries/typescript/package.json",
+            "libraries/typescript/tsconfig.build.json",
+            "xtask/src/dist/libraries.rs",
+            "xtask/src/release/packages",
+        ],
+    },
     Check { step: ("lints of the orchestrators in Rust", orchestrators), inputs: &["bench/orchestrators/rust/"] },
     Check {
         step: ("a new project and the tutorial", || test("scaffold")),
@@ -49,7 +61,7 @@ const CHECKS: [Check; 6] = [
             "crates/meshctl/src/commands/sync",
             "crates/meshctl/templates/",
             "crates/meshctl/tests/scaffold",
-            "docs/tutorial.md",
+            "docs/tutorial",
         ],
     },
     Check { step: ("a sample of the chaos suite", || test("sample")), inputs: &["tests/chaos/"] },

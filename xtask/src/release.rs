@@ -1,7 +1,9 @@
-//! Writes every file of a release: crates, archive, charts, site and checksums. It uploads nothing.
+//! Writes every file of a release: crates, packages for npm and PyPI, archive, charts, site and checksums. It uploads nothing.
 
 mod crates;
+mod hidden;
 mod manifests;
+pub(crate) mod packages;
 pub(crate) mod trial;
 
 use std::fs;
@@ -40,6 +42,7 @@ impl Release {
 
         let archive = dist::stage(staging, self.debug)?;
         pack(&archive)?;
+        packages::write(&staging.join(&archive), &out)?;
         let manual = format!("event-mesh-{VERSION}-site");
         site::build(&staging.join(archive).join("bin/meshctl"), &staging.join(&manual))?;
         pack(&manual)?;

@@ -23,19 +23,16 @@ const GUIDE: &str = "docs/guides/sidecar.md";
 pub(super) async fn build_image(state: &Path) -> anyhow::Result<()> {
     let project = state.join(NAMESPACE);
     fs::create_dir(&project)?;
-    let new = ["new", "service", "notes", "--language", "typescript"];
+    let new = ["new", "service", "notes", "--language", "typescript", "--mesh"];
     // Without this file, the service would join the checkout's project.
     fs::write(project.join("mesh.toml"), format!("[project]\nname = {NAMESPACE:?}\n"))?;
-    tree::output(Command::new(state.join("bin/meshctl")).args(new).current_dir(&project))?;
-    let pinned = |file| fs::read_to_string(tree::root().join("examples/polyglot/apps/members").join(file));
-    let packages = install::node_packages(&pinned("package.json")?, &pinned("package-lock.json")?).await?;
+    tree::output(Command::new(state.join("bin/meshctl")).args(new).arg(tree::root()).current_dir(&project))?;
     let (image, node) = (Image::new(state, "notes")?, install::node().await?.canonicalize()?);
     image.add_installed(&node)?;
-    for (from, to) in [(project.join("apps/notes"), "app"), (packages, "app/node_modules")] {
-        tree::run(Command::new("cp").arg("-R").arg(from).arg(image.place(to)?))?;
-    }
+    // `new service` has installed the dependencies there.
+    tree::run(Command::new("cp").arg("-R").arg(project.join("apps/notes")).arg(image.place("app")?))?;
     let path = format!("PATH={}", node.parent().context("Node.js is in no folder")?.display());
-    let config = json!({ "Cmd": ["node", "--import", "tsx", "main.ts"], "WorkingDir": "/app", "Env": [path], "User": "65532:65532" });
+    let config = json!({ "Cmd": ["node", "--import", "tsx", "notes.ts"], "WorkingDir": "/app", "Env": [path], "User": "65532:65532" });
     image.pack(&[format!("{REGISTRY}/{NAMESPACE}/notes:{TEAM_TAG}")], &config)
 }
 
@@ -50,7 +47,7 @@ pub(super) async fn run(shell: &Shell) -> anyhow::Result<()> {
     shell.passed("sidecar: program and sidecar run in one pod, and none failed or restarted");
 
     let unsigned = "curl -sS --output /dev/null --write-out '%{http_code}' -H 'Content-Type: application/cloudevents+json' \
-                    -d '{}' http://notes.notebook.svc:3000/events/take-note";
+                    -d '{}' http://notes.notebook.svc:3000/mesh/subscribers/take-note";
     shell.until(unsigned, |status| status == "401").await?;
     shell.run(r#"curl -sS --fail-with-body -H 'Content-Type: application/json' -d '{"key": "1"}' http://notes.notebook.svc:3000/notes"#).await?;
     until_taken(shell, 1).await?;

@@ -5,18 +5,17 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 
-use crate::image::PROGRAMS;
 use crate::tree;
 
 /// Builds the programs and puts them into `bin`, without debugging information.
-pub(super) fn install(bin: &Path, debug: bool) -> anyhow::Result<()> {
+pub(crate) fn install(programs: &[&str], bin: &Path, debug: bool) -> anyhow::Result<()> {
     // A debug build shares its dependencies with other builds, so they still contain paths in Cargo's home.
     let hidden = if debug { vec![(tree::root(), "")] } else { local_folders()? };
-    let built = if debug { build_debug()? } else { build_release(&hidden)? };
+    let built = if debug { build_debug(programs)? } else { build_release(programs, &hidden)? };
     std::fs::create_dir_all(bin)?;
-    for program in PROGRAMS {
+    for program in programs {
         let packed = bin.join(program);
-        tree::output(Command::new("strip").arg("--strip-debug").arg("-o").arg(&packed).arg(built.join(program)))?;
+        strip(&built.join(program), &packed)?;
         let content = std::fs::read(&packed)?;
         let text = String::from_utf8_lossy(&content);
         for (folder, _) in &hidden {
@@ -27,21 +26,25 @@ pub(super) fn install(bin: &Path, debug: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn build_debug() -> anyhow::Result<PathBuf> {
+pub(crate) fn strip(program: &Path, to: &Path) -> anyhow::Result<()> {
+    tree::output(Command::new("strip").arg("--strip-debug").arg("-o").arg(to).arg(program)).map(drop)
+}
+
+fn build_debug(programs: &[&str]) -> anyhow::Result<PathBuf> {
     let mut build = tree::cargo(&["build", "--locked", "--workspace", "--features", "meshctl/workspace"]);
-    tree::run(build.args(PROGRAMS.iter().flat_map(|program| ["--bin", program])))?;
+    tree::run(build.args(programs.iter().flat_map(|program| ["--bin", program])))?;
     Ok(tree::target().join("debug"))
 }
 
 /// Builds in a separate target directory, so that these flags do not invalidate the cache of `cargo build --release`.
-fn build_release(hidden: &[(PathBuf, &str)]) -> anyhow::Result<PathBuf> {
+fn build_release(programs: &[&str], hidden: &[(PathBuf, &str)]) -> anyhow::Result<PathBuf> {
     let target = tree::target().join("dist-build");
     let flags = |flag: &str, separator: &str| {
         let each = hidden.iter().map(|(folder, name)| format!("{flag}={}={name}", folder.display()));
         each.collect::<Vec<_>>().join(separator)
     };
     let mut build = tree::cargo(&["build", "--locked", "--release", "--target-dir"]);
-    build.arg(&target).args(PROGRAMS.iter().flat_map(|program| ["--package", program]));
+    build.arg(&target).args(programs.iter().flat_map(|program| ["--package", program]));
     build.env("CARGO_ENCODED_RUSTFLAGS", flags("--remap-path-prefix", "\x1f"));
     build.env("CFLAGS", format!("'{}'", flags("-ffile-prefix-map", "' '"))).env("CC_SHELL_ESCAPED_FLAGS", "1");
     tree::run(build.env("CARGO_PROFILE_RELEASE_DEBUG", "false"))?;

@@ -22,7 +22,6 @@ const EMBEDDED: [(&str, &[&str]); 6] = [
             "events/needs",
             "events/personal.json",
             "events/schemas",
-            "examples/polyglot/apps",
             "mesh.toml",
             "nats",
             "rustfmt.toml",

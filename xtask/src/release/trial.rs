@@ -12,14 +12,17 @@ use anyhow::{Context, ensure};
 use serde_json::json;
 
 use super::manifests::{self, FAMILY};
-use super::{CHECKSUMS, VERSION, emptied};
+use super::packages::trial::{self as without_rust, Registry};
+use super::{CHECKSUMS, VERSION, emptied, hidden};
 use crate::tree;
+
+const INSTALL: [&str; 3] = ["install", "--locked", "--debug"];
 
 /// Arguments of `cargo xtask try-release`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TryRelease {
     /// Where to install from
-    #[arg(value_enum, default_values = ["registry", "archive", "git"])]
+    #[arg(value_enum, default_values = ["npm", "pypi", "registry", "archive", "git"])]
     sources: Vec<Source>,
     /// Keep the compiled dependencies for the next run in this folder, outside the checkout [default: a temporary one]
     #[arg(long, value_name = "DIR")]
@@ -28,6 +31,10 @@ pub(crate) struct TryRelease {
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 enum Source {
+    /// The release's npm packages, without Rust
+    Npm,
+    /// The release's wheels, without Rust
+    Pypi,
     /// The release's crates
     Registry,
     /// The release's archive
@@ -46,11 +53,22 @@ impl TryRelease {
         fs::create_dir_all(&cache)?;
         let cache = cache.canonicalize()?;
         ensure!(!cache.starts_with(tree::root()), "--cache must be outside the checkout, which the trial hides");
-        fill_registry(&cache.join("registry"), &release, &checksums)?;
         for source in &self.sources {
+            let install = match source {
+                Source::Npm | Source::Pypi => {
+                    without_rust::run(
+                        if matches!(source, Source::Npm) { Registry::Npm } else { Registry::Pypi },
+                        &release,
+                    )?;
+                    continue;
+                }
+                Source::Registry => User::install_crates,
+                Source::Archive => User::install_archive,
+                Source::Git => User::install_clone,
+            };
+            fill_registry(&cache.join("registry"), &release, &checksums)?;
             let user = User::new(&cache)?;
-            let dependency = user.install(*source, &release)?;
-            user.try_meshctl(&dependency)?;
+            user.try_meshctl(&install(&user, &release)?)?;
             println!("{source:?}: the shop's demo, and a new project's demo and tests passed");
         }
         Ok(())
@@ -101,29 +119,25 @@ impl User {
         Ok(Self { folder, prefix })
     }
 
-    /// Installs `meshctl`. Returns how a new project then has to name the runtime.
-    fn install(&self, source: Source, release: &Path) -> anyhow::Result<String> {
-        let mut install = self.command("cargo");
-        install.args(["install", "--locked", "--debug"]);
-        match source {
-            Source::Registry => {
-                tree::run(install.arg(format!("{FAMILY}-meshctl")))?;
-                Ok(format!("package = {FAMILY:?}, version = {VERSION:?}"))
-            }
-            Source::Archive => {
-                let archive =
-                    super::file_names(release)?.into_iter().find(|name| name.contains(std::env::consts::ARCH));
-                unpack(&release.join(archive.context("the release has no archive for this machine")?), &self.prefix)?;
-                Ok(format!("path = {:?}", self.prefix.join("share/event-mesh/source/crates/mesh")))
-            }
-            Source::Git => {
-                let clone = self.folder.join("mesh.git");
-                tree::run(Command::new("git").args(["clone", "--quiet", "--bare"]).arg(tree::root()).arg(&clone))?;
-                let url = format!("file://{}", clone.display());
-                tree::run(install.args(["--git", &url, "meshctl"]))?;
-                Ok(format!("git = {url:?}, rev = "))
-            }
-        }
+    /// This and the next two install `meshctl`, and return how a new project then has to name the runtime.
+    fn install_crates(&self, _release: &Path) -> anyhow::Result<String> {
+        tree::run(self.command("cargo").args(INSTALL).arg(format!("{FAMILY}-meshctl")))?;
+        Ok(format!("package = {FAMILY:?}, version = {VERSION:?}"))
+    }
+
+    fn install_archive(&self, release: &Path) -> anyhow::Result<String> {
+        let is_archive = |name: &String| name.contains(std::env::consts::ARCH) && name.ends_with(".tar.gz");
+        let archive = super::file_names(release)?.into_iter().find(is_archive);
+        unpack(&release.join(archive.context("the release has no archive for this machine")?), &self.prefix)?;
+        Ok(format!("path = {:?}", self.prefix.join("share/event-mesh/source/crates/mesh")))
+    }
+
+    fn install_clone(&self, _release: &Path) -> anyhow::Result<String> {
+        let clone = self.folder.join("mesh.git");
+        tree::run(Command::new("git").args(["clone", "--quiet", "--bare"]).arg(tree::root()).arg(&clone))?;
+        let url = format!("file://{}", clone.display());
+        tree::run(self.command("cargo").args(INSTALL).args(["--git", &url, "meshctl"]))?;
+        Ok(format!("git = {url:?}, rev = "))
     }
 
     fn try_meshctl(&self, dependency: &str) -> anyhow::Result<()> {
@@ -136,20 +150,8 @@ impl User {
         tree::run(self.command("cargo").arg("test").env("MESHCTL", &meshctl).current_dir(&project))
     }
 
-    /// A command in a mount namespace of its own, without the checkout and the settings of its builds.
     fn command(&self, program: impl AsRef<OsStr>) -> Command {
-        let mut command = Command::new("unshare");
-        if !rustix::process::geteuid().is_root() {
-            command.args(["--map-current-user", "--keep-caps"]);
-        }
-        command
-            .args(["--mount", "sh", "-c", r#"mount -t tmpfs none "$0" && exec "$@""#])
-            .arg(tree::root())
-            .arg(program);
-        let is_setting = |name: &str| ["CARGO", "RUSTC_", "SQLX_"].iter().any(|prefix| name.starts_with(prefix));
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_setting)) {
-            command.env_remove(name);
-        }
+        let mut command = hidden::command(program);
         command.env("CARGO_HOME", &self.prefix).current_dir(&self.folder);
         command
     }
