@@ -40,8 +40,8 @@ async fn record_sidecars(checkout: &Path, folder: &Path) -> Result<()> {
     output(&mut meshctl_in(&meshctl, &project, "sync")).await?;
     fs::write(files.path().join(GRAPH), output(&mut meshctl_in(&meshctl, &project, "graph --json")).await?)?;
     let mut tar = snapshot::pack(&folder.join(SIDECARS), files.path());
-    // The lock files name the registry that they were made with.
-    tar.args(["--exclude=package-lock.json", PROJECT, GRAPH]);
+    // The lock files name the registry that they were made with, and `sync` installs the packages again.
+    tar.args(["--exclude=package-lock.json", "--exclude=.venv", PROJECT, GRAPH]);
     output(&mut tar.into()).await.map(drop)
 }
 

@@ -131,7 +131,10 @@ impl Dev {
         let options = self.options(data, state.logs());
         let start = async {
             let reloader = Reloader::synced(&project, &options).await?;
-            anyhow::Ok((reloader, DevMesh::start_project(&project, &options).await?))
+            // The sync has built the services on a library.
+            let mut rest = project.clone();
+            rest.services.iter_mut().filter(|it| it.describe.is_some()).for_each(|it| it.build = None);
+            anyhow::Ok((reloader, DevMesh::start_project(&rest, &options).await?))
         };
         let (reloader, mesh) = tokio::select! {
             started = start => started?,

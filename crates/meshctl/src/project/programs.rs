@@ -1,6 +1,5 @@
 //! Builds and locates the programs of a project's services: Cargo binaries, or those named by `command`.
 
-use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -71,18 +70,18 @@ pub async fn build(project: &Project) -> anyhow::Result<Vec<Launch>> {
 
 /// Runs the services' `build` commands. Those that share a directory and a command are built once.
 pub(crate) async fn build_commands(services: &[&Service]) -> anyhow::Result<()> {
-    let mut built = BTreeSet::new();
     for service in services {
-        let is_new = |words: &&Vec<String>| built.insert((service.directory.clone(), (*words).clone()));
-        let Some(words) = service.build.as_ref().filter(is_new) else { continue };
-        let (name, CommandLine { program, arguments }) = (&service.name, CommandLine::of(service, words));
+        let sharing = services.iter().filter(|it| (&it.directory, &it.build) == (&service.directory, &service.build));
+        let names = Vec::from_iter(sharing.map(|it| it.name.as_str()));
+        let Some(words) = service.build.as_ref().filter(|_| names[0] == service.name) else { continue };
+        let (name, CommandLine { program, arguments }) = (names.join(", "), CommandLine::of(service, words));
         say(format_args!("building {name}"));
         let mut command = Command::new(program);
         command.args(arguments).current_dir(&service.directory).stdin(Stdio::null()).kill_on_drop(true);
         // Standard output is for this program's own report.
         let status = command.stdout(std::io::stderr()).status().await;
         let status = status.with_context(|| format!("cannot run {} in {}", words[0], service.directory.display()))?;
-        anyhow::ensure!(status.success(), "{name} does not build ({status})");
+        anyhow::ensure!(status.success(), "the build of {name} failed ({status})");
     }
     Ok(())
 }

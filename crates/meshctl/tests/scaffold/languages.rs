@@ -18,6 +18,9 @@ fn services_in_three_languages_consume_each_others_events() {
     project.run(0, "meshctl new service audit --language python --on TripConfirmed");
     project.run(0, "meshctl new service notes --language python");
     project.run(0, "meshctl new subscriber count-notes --service trips --on audit.note_taken");
+    // The trip now waits for the Python service.
+    project.replace("trips.ts", "steps: [", "steps: [{ after: TripConfirmed, expect: [AuditNoteTaken] },");
+    project.run(0, "meshctl sync");
     let demo = project.run(0, "meshctl demo");
     assert!(demo.contains("3 of 3 flows finished") && demo.contains("take-note, because of TripConfirmed"), "{demo}");
     project.run(0, "meshctl sync --check");

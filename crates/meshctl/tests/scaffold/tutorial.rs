@@ -16,7 +16,8 @@ use testkit::wait;
 
 use super::{Project, Run, checkout};
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// Only a failing test reaches it; a reload starts nine programs.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 struct Block<'a> {
     /// The last code span before the block: a file or an address.

@@ -138,6 +138,9 @@ impl<'a> Reloader<'a> {
         let kept = || "nothing was reloaded";
         let project = self.sync().await.with_context(kept)?;
         let changed = self.changed();
+        if changed.is_empty() {
+            return Ok(());
+        }
         let submission = Submission::of_run(&project, &self.options.declaration.dir).with_context(kept)?;
         let programs = changed.iter().filter_map(|name| mesh.replicas_of(name).find(|it| !it.plan().is_relay));
         try_join_all(programs.map(|program| program.plan().migrate_own())).await.with_context(kept)?;

@@ -19,6 +19,7 @@ use tokio::process::Command;
 
 use super::plan::Plan;
 use super::types;
+use crate::base::outcome::first_of;
 use crate::project::programs::{self, CommandLine};
 use crate::project::{Project, Service};
 pub(super) use description::{Described, parse};
@@ -48,17 +49,34 @@ pub(super) async fn describe_all<'a>(
             asked.extend(project.library_services().filter(has_stale_types));
             trial.write(stale)?;
         } else if let Some(path) = stale.keys().next().filter(|_| asked.is_empty()) {
-            let described = answers.into_values().collect::<anyhow::Result<_>>();
-            return described.with_context(|| format!("{} is out of date: run `meshctl sync`", path.display()));
+            return all_or_errors(project, answers)
+                .with_context(|| format!("{} is out of date: run `meshctl sync`", path.display()));
         }
         if asked.is_empty() {
-            return answers.into_values().collect();
+            return all_or_errors(project, answers);
         }
         for package in packages(std::mem::take(&mut asked)) {
             answers.extend(ask_package(&package, build).await);
         }
     }
     anyhow::bail!("the generated types change with every description: an event's schema must not vary from run to run")
+}
+
+/// Reports one error of each package, since one may only lack the events of another, and its services share their code.
+fn all_or_errors(
+    project: &Project,
+    answers: BTreeMap<&str, anyhow::Result<Described>>,
+) -> anyhow::Result<Vec<Described>> {
+    let (mut described, mut errors) = (Vec::new(), BTreeMap::new());
+    for (service, answer) in answers {
+        match answer {
+            Ok(answer) => described.push(answer),
+            Err(error) => {
+                errors.entry(&project.service(service)?.directory).or_insert(error);
+            }
+        }
+    }
+    first_of(errors.into_values().collect()).map(|()| described)
 }
 
 fn stale_types(project: &Project, known: &[ServiceDescription]) -> anyhow::Result<BTreeMap<PathBuf, String>> {

@@ -93,7 +93,9 @@ fn outside(
     }
     let described = services.iter().flat_map(|service| &service.events);
     schemas.extend(described.map(|event| (event.entry.event_type.clone(), event.schema.clone())));
-    schemas.retain(|event_type, _| !is_of_package(project, directory, event_type));
+    // A library refuses an event without its key, which would hide the check that names the mistake in its schema.
+    let has_key = |it: &Value| it["required"].as_array().is_some_and(|names| names.contains(&it["x-event"]["key"]));
+    schemas.retain(|event_type, schema| has_key(schema) && !is_of_package(project, directory, event_type));
     Ok(schemas)
 }
 

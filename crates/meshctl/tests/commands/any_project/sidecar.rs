@@ -3,6 +3,7 @@
 mod declared;
 mod described;
 mod libraries;
+mod new;
 mod notes;
 mod programs;
 mod protocol;

@@ -79,7 +79,7 @@ fn read_json(project: &Project, file: &str) -> Value {
     project.read(file).parse().unwrap()
 }
 
-fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+pub(super) fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let of =
         |path: PathBuf| if path.is_dir() { files(&path) } else { [(path.clone(), fs::read(path).unwrap())].into() };
     fs::read_dir(folder).unwrap().flat_map(|entry| of(entry.unwrap().path())).collect()

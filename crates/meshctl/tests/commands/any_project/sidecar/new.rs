@@ -1,0 +1,66 @@
+//! Tests `init` and `new` in TypeScript and Python, without installing anything. The program `scaffold` runs what they write.
+
+use super::Project;
+use super::described::files;
+use crate::any_project::travel::{checkout, run};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+#[tokio::test]
+async fn a_package_gets_its_library_from_a_release_or_from_git_and_never_by_name() {
+    let project = Project::new().await;
+    let wheel = format!("sagamesh-{VERSION}-py3-none-any.whl");
+    project.write(&format!("release/{wheel}"), "packed");
+    project.expect(0, "init a --language python --mesh release --no-sync").await;
+    assert_eq!(project.read(&format!("a/vendor/{wheel}")), "packed");
+    assert_eq!(project.read("a/requirements.txt").lines().next(), Some(&*format!("./vendor/{wheel}")));
+    assert!(project.read("a/.gitattributes").contains("/generated/** linguist-generated"));
+    project.expect(2, "init b --language typescript --mesh release --no-sync").await;
+    assert!(!project.root.join("b").exists());
+
+    project.write("mesh/libraries/typescript/package.json", r#"{ "name": "sagamesh", "devDependencies": {} }"#);
+    project.write("mesh/libraries/typescript/src/index.ts", "first");
+    let mut git = project.command("sh");
+    let commit = "git add . && git -c user.name=test -c user.email=test@example.org commit -m test";
+    let script =
+        format!("git init && {commit} && git tag first && echo later > libraries/typescript/src/index.ts && {commit}");
+    git.args(["-c", &script]).current_dir(project.root.join("mesh"));
+    assert_eq!(run(git).await.code, 0);
+    let url = format!("file://{}/mesh#first", project.root.display());
+    project.expect(0, &format!("init b --language typescript --mesh {url} --no-sync")).await;
+    assert_eq!(project.read("b/vendor/sagamesh/src/index.ts"), "first");
+    assert!(!project.read("b/vendor/sagamesh/package.json").contains("devDependencies"));
+    assert!(project.read("b/package.json").contains(r#""sagamesh": "file:vendor/sagamesh""#));
+}
+
+#[tokio::test]
+async fn new_keeps_how_a_file_is_saved_and_changes_nothing_when_it_refuses() {
+    for (language, file, call) in
+        [("typescript", "cars.ts", "if (isMain("), ("python", "services/cars.py", "if __name__")]
+    {
+        let project = Project::new().await;
+        let mesh = checkout("").display().to_string();
+        project.expect(0, &format!("init . --language {language} --service trips --mesh {mesh} --no-sync")).await;
+        project.expect(0, "new service cars --no-sync").await;
+        project.write(file, &format!("\u{feff}{}", project.read(file).replace('\n', "\r\n")));
+        project.expect(0, "new event CarBooked --service cars --no-sync").await;
+        project.expect(0, "new subscriber note --service cars --on rooms.car_booked --key code --no-sync").await;
+        let code = project.read(file);
+        assert!(code.starts_with('\u{feff}') && !code.replace("\r\n", "").contains('\n'), "{code:?}");
+        let (before, after) = code.split_once(call).unwrap();
+        assert!(before.contains("CarBooked as RoomsCarBooked") && !after.contains("subscriber"), "{code}");
+
+        let before = files(&project.root);
+        for (line, problem) in [
+            ("event car-booked --service trips", "has a `CarBooked` already"),
+            ("event Field --service cars", "has a meaning in the generated code"),
+            ("event Moved --service cars --key a-b", "cannot name a key"),
+            ("subscriber other --service cars --on Nothing", "has no event `Nothing`"),
+            ("service bikes --no-database", "is for Rust"),
+            ("service bikes --mesh .", "names the mesh already"),
+        ] {
+            let refusal = project.expect(2, &format!("new {line} --no-sync")).await.err;
+            assert!(refusal.contains(problem) && files(&project.root) == before, "{language}, {line}: {refusal}");
+        }
+    }
+}
