@@ -53,7 +53,7 @@ impl Launch {
 
 impl CommandLine {
     /// A command of `mesh.toml`. A path to its program is relative to the service's directory.
-    fn of(service: &Service, words: &[String]) -> Self {
+    pub(crate) fn of(service: &Service, words: &[String]) -> Self {
         let program = if words[0].contains('/') { service.directory.join(&words[0]) } else { words[0].clone().into() };
         Self { program, arguments: words[1..].to_vec() }
     }
@@ -64,18 +64,26 @@ impl CommandLine {
 /// # Errors
 /// When the build fails; a usage error when the workspace has no such binary.
 pub async fn build(project: &Project) -> anyhow::Result<Vec<Launch>> {
-    for service in &project.services {
-        let Some(words) = &service.build else { continue };
-        let (name, CommandLine { program, arguments }) = (&service.name, CommandLine::of(service, words));
+    build_commands(&Vec::from_iter(&project.services)).await?;
+    build_binaries(project).await
+}
+
+/// Runs the services' `build` commands. Those that share a directory and a command are built once.
+pub(crate) async fn build_commands(services: &[&Service]) -> anyhow::Result<()> {
+    for service in services {
+        let sharing = services.iter().filter(|it| (&it.directory, &it.build) == (&service.directory, &service.build));
+        let names = Vec::from_iter(sharing.map(|it| it.name.as_str()));
+        let Some(words) = service.build.as_ref().filter(|_| names[0] == service.name) else { continue };
+        let (name, CommandLine { program, arguments }) = (names.join(", "), CommandLine::of(service, words));
         say(format_args!("building {name}"));
         let mut command = Command::new(program);
         command.args(arguments).current_dir(&service.directory).stdin(Stdio::null()).kill_on_drop(true);
         // Standard output is for this program's own report.
         let status = command.stdout(std::io::stderr()).status().await;
         let status = status.with_context(|| format!("cannot run {} in {}", words[0], service.directory.display()))?;
-        anyhow::ensure!(status.success(), "{name} does not build ({status})");
+        anyhow::ensure!(status.success(), "the build of {name} failed ({status})");
     }
-    build_binaries(project).await
+    Ok(())
 }
 
 /// Like [`build`], for the Cargo binaries only. The other programs may need what `sync` has yet to generate.
