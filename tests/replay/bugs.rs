@@ -58,3 +58,15 @@ fn a_mutated_run_with_a_dead_letter_fails_and_shows_its_duplicates_and_its_crash
     // Three subscribers get the one event.
     assert_eq!((count(" gets "), count(" is killed ")), (6, 1), "{failed}");
 }
+
+#[test]
+fn a_build_that_publishes_the_same_events_and_writes_other_rows_shows_against_another() {
+    let (released, file) = (Project::shop(), flow("out_of_stock"));
+    let against = ["replay", &file, "--against", &released.path("")];
+    let printed = Project::with_bug("lost-amount").expect(1, &against);
+    assert!(printed.contains("the same; flows: 1") && printed.contains("1 of 1"), "{printed}");
+    assert!(printed.contains("writes other rows in payments") && printed.contains(r#""amount":1,"#), "{printed}");
+    // The other services write times too, which differ in every run.
+    assert_eq!(printed.matches("writes other rows").count(), 1, "{printed}");
+    assert!(released.expect(2, &against).contains("would run the same programs"));
+}

@@ -35,6 +35,7 @@ async fn main() -> ExitCode {
         }
         "wrong-refund" => charges(payments).subscribe(WrongRefund).subscribe(RefundCancelledOrder),
         "forgotten-refund" => charges(payments).subscribe(ForgottenRefund).subscribe(RefundCancelledOrder),
+        "lost-amount" => charges(payments).subscribe(LostAmount).subscribe(RefundCancelledOrder),
         "removed-refund" => charges(payments).subscribe(RefundCancelledOrder),
         // Without `RefundFailedOrder`, which makes up for the bug whenever inventory gets the cancellation first.
         "no-tombstone" => charges(payments).subscribe(NoTombstone),
@@ -122,6 +123,15 @@ async fn deferred_refund(tx: &mut Tx, received: Received<InventoryFailed>) -> Re
         }
         _ => RefundFailedOrder.handle(tx, received).await,
     }
+}
+
+/// The bug: loses the amount of a refunded payment, which no event shows.
+#[subscriber("refund-failed-order")]
+async fn lost_amount(tx: &mut Tx, received: Received<InventoryFailed>) -> Result<Handled, Failure> {
+    let update = sqlx::query("update payment set amount = 1 where order_id = $1").bind(received.event.order_id);
+    let handled = RefundFailedOrder.handle(tx, received).await?;
+    update.execute(&mut **tx).await?;
+    Ok(handled)
 }
 
 /// The bug: fails without the row that `OrderCreated` writes.

@@ -1,8 +1,10 @@
 //! `replay`: runs captured flows again in a private sandbox, against the code in the working tree.
 
+mod against;
 pub(super) mod contracts;
 pub(super) mod judge;
 mod report;
+pub(super) mod rows;
 pub(super) mod sandbox;
 pub(super) mod source;
 pub(super) mod stepped;
@@ -20,8 +22,9 @@ use crate::base::output::{Format, Progress};
 use crate::client::selection::Selection;
 use crate::commands::capture::output::Output;
 use crate::commands::dev::Signals;
-use crate::project::Project;
 use crate::project::catalogue::Catalogue;
+use crate::project::{Program, Project, programs};
+use against::Comparison;
 pub(crate) use report::Report;
 use report::{FailedRun, FileReport, Run};
 use sandbox::{Load, Servers};
@@ -69,6 +72,9 @@ pub struct Replay {
     /// Print only the summary of the differences, as Markdown for a pull request
     #[arg(long, conflicts_with_all = ["dry", "mutate", "keep"])]
     markdown: bool,
+    /// Also compare the rows that each flow writes with those of the project in this folder, such as another checkout
+    #[arg(long, value_name = "FOLDER", conflicts_with_all = ["dry", "mutate", "update", "markdown"])]
+    against: Option<PathBuf>,
     /// Use the services' existing binaries instead of building them
     #[arg(long)]
     no_build: bool,
@@ -165,14 +171,45 @@ impl Replay {
         if self.dry {
             return Ok((Report::dry(files.into_iter().map(|(report, _)| report).collect()), None));
         }
-        let mut servers = Servers::start(&running, !self.no_build, &self.load).await.map_err(did_not_start)?;
+        let sources = Vec::from_iter(files.iter().map(|(_, source)| source));
+        let (mut servers, rows) =
+            self.start(&running, &sources, &self.options(&catalogue, 0)).await.map_err(did_not_start)?;
         let (mut reports, mut last) = (Vec::new(), None);
         for (mut report, source) in files {
             drop(last.take());
             last = self.replay_file(&mut servers, &catalogue, &source, &mut report).await?;
             reports.push(report);
         }
-        Ok((Report::new(reports), last.filter(|_| self.keep).map(|mesh| (mesh, servers))))
+        Ok((Report::new(reports).with_rows(rows), last.filter(|_| self.keep).map(|mesh| (mesh, servers))))
+    }
+
+    /// Starts the servers. With `--against`, compares the rows first.
+    async fn start(
+        &self,
+        running: &Project,
+        sources: &[&Source],
+        options: &Options,
+    ) -> anyhow::Result<(Servers, Option<Comparison>)> {
+        let Some(folder) = &self.against else {
+            return Ok((Servers::start(running, !self.no_build, &self.load).await?, None));
+        };
+        let other = self.running(&Project::load(folder)?)?;
+        if other.root == running.root || (self.no_build && share_binaries(running, &other).await?) {
+            return Err(Failure::usage(format!("--against {} would run the same programs", folder.display())));
+        }
+        // The other project is done before this one is built, since the two may share a target directory.
+        let (mut servers, mut theirs) = (Servers::start(&other, !self.no_build, &self.load).await?, Vec::new());
+        for source in sources {
+            let first = against::written(&mut servers, source, options).await?;
+            theirs.push([first, against::written(&mut servers, source, options).await?]);
+        }
+        drop(servers);
+        let mut servers = Servers::start(running, !self.no_build, &self.load).await?;
+        let mut comparison = Comparison::new(folder.clone());
+        for (source, theirs) in sources.iter().zip(&theirs) {
+            comparison.add(theirs, &against::written(&mut servers, source, options).await?);
+        }
+        Ok((servers, Some(comparison)))
     }
 
     /// The project reduced to the services that `--service` selects.
@@ -232,6 +269,13 @@ impl Replay {
         let mutations = (!self.mutate.is_empty()).then_some(Mutations { duplicate, reorder, crash, seed });
         Options { actions: actions(catalogue), mutations }
     }
+}
+
+/// Whether two projects find a Cargo binary at the same path.
+async fn share_binaries(one: &Project, other: &Project) -> anyhow::Result<bool> {
+    let (ours, theirs) = (programs::find(one).await?, programs::find(other).await?);
+    let mut binaries = ours.iter().filter(|launch| matches!(launch.service.program, Program::Cargo(_)));
+    Ok(binaries.any(|binary| theirs.iter().any(|it| it.serve == binary.serve)))
 }
 
 /// The operations and timers of all services, as `<service>/<name>`.

@@ -7,6 +7,7 @@ use replay::{Capture, FlowReport};
 use serde::Serialize;
 use uuid::Uuid;
 
+use super::against::Comparison;
 use super::contracts::Findings;
 use super::source::Source;
 use super::summary::Summary;
@@ -23,6 +24,9 @@ pub(crate) struct Report {
     pub(crate) passed: bool,
     files: Vec<FileReport>,
     pub(super) summary: Summary,
+    /// With `--against`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rows: Option<Comparison>,
     /// The sandbox, with `--keep`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) sandbox: Option<RunningSandbox>,
@@ -95,7 +99,11 @@ pub(super) struct FailedRun {
 impl Report {
     pub(super) fn new(files: Vec<FileReport>) -> Self {
         let summary = files.iter().map(|file| &file.summary).fold(Summary::default(), Summary::merge);
-        Self { passed: files.iter().all(|file| file.passed), files, summary, sandbox: None }
+        Self { passed: files.iter().all(|file| file.passed), files, summary, rows: None, sandbox: None }
+    }
+
+    pub(super) fn with_rows(self, rows: Option<Comparison>) -> Self {
+        Self { passed: self.passed && rows.iter().all(|it| it.differences.is_empty()), rows, ..self }
     }
 
     /// Replaces the file's name in the report, for a file whose real path is useless to the reader.
@@ -168,6 +176,7 @@ impl fmt::Display for Report {
         if self.summary.flows > 1 && self.summary.differing > 0 {
             write!(f, "\n{}", self.summary)?;
         }
+        self.rows.iter().try_for_each(|rows| write!(f, "{rows}"))?;
         let Some(RunningSandbox { state_dir, record }) = &self.sandbox else { return Ok(()) };
         writeln!(f, "\nThe sandbox stays up until Ctrl-C. Its services answer requests, and consume nothing more.")?;
         for (name, replica) in record.services.iter().filter_map(|(name, replicas)| Some((name, replicas.first()?))) {

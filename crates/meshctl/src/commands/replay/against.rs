@@ -1,0 +1,128 @@
+//! `replay --against`: compares what each flow writes to the services' tables with what it writes in another build.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::path::PathBuf;
+
+use replay::{Options, Sandbox};
+use serde::Serialize;
+use sqlx::{Connection, PgConnection};
+use uuid::Uuid;
+
+use super::rows::{Reader, Rows, Unstable};
+use super::sandbox::Servers;
+use super::source::Source;
+use crate::base::output::Escaped;
+
+/// The most flows, and rows of each build, that the text shows. JSON has all.
+const SHOWN_MAX: usize = 5;
+
+/// Follows the name of a table, for the rows that a flow has removed from it.
+const REMOVED: &str = " (replaced or deleted)";
+
+/// What each flow of a file wrote, by service.
+pub(super) type Written = Vec<(Uuid, BTreeMap<String, Rows>)>;
+
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Comparison {
+    /// The folder of the other build.
+    pub(super) against: PathBuf,
+    flows: usize,
+    pub(super) differences: Vec<Difference>,
+    /// The values in which two runs of the other build differ, as `<service>: <table>/<column>`.
+    not_compared: BTreeSet<String>,
+}
+
+/// The rows that only one of the builds wrote for a flow.
+#[derive(Debug, Serialize)]
+pub(super) struct Difference {
+    flow_id: Uuid,
+    service: String,
+    other: Vec<String>,
+    this: Vec<String>,
+}
+
+/// Replays a file in a fresh mesh.
+pub(super) async fn written(servers: &mut Servers, source: &Source, options: &Options) -> anyhow::Result<Written> {
+    let (mut mesh, mut databases, mut written) = (servers.open().await?, Vec::new(), Written::new());
+    for (service, url) in mesh.services().keys().filter_map(|it| Some((it.clone(), servers.superuser_url(it)?))) {
+        let mut connection = PgConnection::connect(&url).await?;
+        let reader = Reader::new(&mut connection).await?;
+        let rows = reader.read(&mut connection).await?;
+        databases.push((service, connection, reader, rows));
+    }
+    for part in source.parts()? {
+        for flow in &part?.flows {
+            replay::run(&mut mesh, flow, options).await.map_err(|error| anyhow::anyhow!("{error}"))?;
+            let mut changes = BTreeMap::new();
+            for (service, connection, reader, before) in &mut databases {
+                let after = reader.read(connection).await?;
+                let mut rows = after.without(before, &Unstable::default());
+                for (table, row) in before.without(&after, &Unstable::default()).iter() {
+                    rows.add(&format!("{table}{REMOVED}"), row.clone());
+                }
+                changes.insert(service.clone(), rows);
+                *before = after;
+            }
+            written.push((flow.id, changes));
+        }
+    }
+    Ok(written)
+}
+
+impl Comparison {
+    pub(super) fn new(against: PathBuf) -> Self {
+        Self { against, ..Self::default() }
+    }
+
+    /// Adds a file. The other build has run it twice, which shows the values that differ anyway.
+    pub(super) fn add(&mut self, [other, again]: &[Written; 2], this: &Written) {
+        let (mut unstable, none) = (BTreeMap::<&String, Unstable>::new(), Rows::default());
+        for ((_, one), (_, again)) in other.iter().zip(again) {
+            for ((service, one), again) in one.iter().zip(again.values()) {
+                unstable.entry(service).or_default().learn(one, again);
+            }
+        }
+        for ((flow_id, other), (_, this)) in other.iter().zip(this) {
+            self.flows += 1;
+            for service in BTreeSet::from_iter(other.keys().chain(this.keys())) {
+                let ([old, new], unstable) =
+                    ([other, this].map(|it| it.get(service).unwrap_or(&none)), unstable.entry(service).or_default());
+                if !old.equals(new, unstable) {
+                    let (other, this) = (old.without(new, unstable).lines(), new.without(old, unstable).lines());
+                    self.differences.push(Difference { flow_id: *flow_id, service: service.clone(), other, this });
+                }
+            }
+        }
+        for (service, unstable) in unstable {
+            let names = unstable.names().map(|name| name.replace(REMOVED, ""));
+            self.not_compared.extend(names.map(|name| format!("{service}: {name}")));
+        }
+    }
+}
+
+impl fmt::Display for Comparison {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for Difference { flow_id, service, other, this } in self.differences.iter().take(SHOWN_MAX) {
+            writeln!(f, "\nflow {flow_id} writes other rows in {}", Escaped(service))?;
+            for (mark, rows) in [('-', other), ('+', this)] {
+                rows.iter().take(SHOWN_MAX).try_for_each(|row| writeln!(f, "  {mark} {}", Escaped(row)))?;
+                if rows.len() > SHOWN_MAX {
+                    writeln!(f, "  {mark} and {} more, which --json lists", rows.len() - SHOWN_MAX)?;
+                }
+            }
+        }
+        let differing = BTreeSet::from_iter(self.differences.iter().map(|it| it.flow_id)).len();
+        writeln!(
+            f,
+            "\nflows that write other rows than in {}: {differing} of {}",
+            Escaped(self.against.display()),
+            self.flows
+        )?;
+        if !self.not_compared.is_empty() {
+            let names = Vec::from_iter(self.not_compared.iter().map(String::as_str)).join(", ");
+            writeln!(f, "not compared, as they differ from run to run: {}", Escaped(names))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,169 @@
+//! The rows of a service's tables as JSON, and their comparison without the values that differ in every run.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use envelope::json::Json;
+use sqlx::{AssertSqlSafe, PgConnection, SqlSafeStr, SqlStr};
+
+/// The query that reads the service's own tables and its sagas. Generated columns follow from the others.
+const SELECT_ALL: &str = r"
+    select coalesce(string_agg(format('select %L, to_jsonb(t.*)::text from (select %s from %1$s) t', name, columns), ' union all '),
+                    'select null::text, null::text where false')
+    from (select c.oid::regclass::text as name, string_agg(quote_ident(attname), ', ') as columns
+          from pg_class c
+          join pg_namespace n on n.oid = relnamespace
+          join pg_attribute on attrelid = c.oid and attnum > 0 and not attisdropped and attgenerated = ''
+          where relkind in ('r', 'p') and not relispartition and relname <> '_sqlx_migrations'
+            and nspname <> 'information_schema' and nspname not like 'pg\_%'
+            and (nspname <> 'mesh' or relname = 'saga_state' and attname in ('saga', 'key', 'state'))
+          group by c.oid) as tables";
+
+/// Reads the tables of one database.
+pub(crate) struct Reader(SqlStr);
+
+/// Rows by their table. Events can be compared with them, under a name of their own.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Rows(BTreeMap<String, Vec<Json>>);
+
+/// The values that two runs of the same code do not agree on, such as times and random ids, by table and path.
+#[derive(Debug, Default)]
+pub(crate) struct Unstable(BTreeMap<String, BTreeSet<String>>);
+
+impl Reader {
+    pub(crate) async fn new(connection: &mut PgConnection) -> sqlx::Result<Self> {
+        let select: String = sqlx::query_scalar(SELECT_ALL).fetch_one(connection).await?;
+        Ok(Self(AssertSqlSafe(select).into_sql_str()))
+    }
+
+    pub(crate) async fn read(&self, connection: &mut PgConnection) -> anyhow::Result<Rows> {
+        let mut rows = Rows::default();
+        for (table, row) in sqlx::query_as::<_, (String, String)>(self.0.clone()).fetch_all(connection).await? {
+            rows.add(&table, Json::parse(row.as_bytes())?);
+        }
+        Ok(rows)
+    }
+}
+
+impl Rows {
+    pub(crate) fn add(&mut self, table: &str, row: Json) {
+        self.0.entry(table.to_owned()).or_default().push(row);
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &Json)> {
+        self.0.iter().flat_map(|(table, rows)| rows.iter().map(move |row| (table.as_str(), row)))
+    }
+
+    /// Each row as text, after its table.
+    pub(crate) fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::from_iter(self.iter().map(|(table, row)| format!("{table} {row}")));
+        lines.sort();
+        lines
+    }
+
+    pub(crate) fn equals(&self, other: &Self, unstable: &Unstable) -> bool {
+        self.iter().count() == other.iter().count() && self.without(other, unstable).0.is_empty()
+    }
+
+    /// The rows that `other` lacks. Equal rows count one by one.
+    pub(crate) fn without(&self, other: &Self, unstable: &Unstable) -> Self {
+        let (mut counts, mut rest) = (HashMap::<_, usize>::new(), Self::default());
+        other.iter().for_each(|(table, row)| *counts.entry((table, unstable.stable(table, row))).or_default() += 1);
+        for (table, row) in self.iter() {
+            match counts.get_mut(&(table, unstable.stable(table, row))) {
+                Some(count @ 1..) => *count -= 1,
+                _ => rest.add(table, row.clone()),
+            }
+        }
+        rest
+    }
+}
+
+impl Unstable {
+    /// Notes where the results of two runs of the same code differ.
+    pub(crate) fn learn(&mut self, one: &Rows, other: &Rows) {
+        let [one, other] = [one, other].map(|rows| {
+            let mut values = BTreeMap::<(&str, String), Vec<String>>::new();
+            for (table, row) in rows.iter() {
+                leaves(row).into_iter().for_each(|(path, it)| values.entry((table, path)).or_default().push(text(&it)));
+            }
+            values.values_mut().for_each(|values| values.sort());
+            values
+        });
+        for place @ (table, path) in one.keys().chain(other.keys()) {
+            let path = match (one.get(place), other.get(place)) {
+                (Some(one), Some(other)) if one == other => continue,
+                (Some(_), Some(_)) => path.as_str(),
+                // The name of a field differs, as in a map by id.
+                _ => path.rsplit_once('/').map(|(above, _)| above).filter(|it| !it.is_empty()).unwrap_or(path),
+            };
+            self.0.entry((*table).to_owned()).or_default().insert(path.to_owned());
+        }
+    }
+
+    /// The places, as `<table>/<column>`.
+    pub(crate) fn names(&self) -> impl Iterator<Item = String> {
+        self.0.iter().flat_map(|(table, paths)| paths.iter().map(move |path| format!("{table}{path}")))
+    }
+
+    /// The values of a row that count. Of an unstable one it still counts whether it is null.
+    fn stable(&self, table: &str, row: &Json) -> BTreeSet<(String, String)> {
+        let value = |(path, value): (String, Json)| {
+            let covers =
+                |it: &&String| path.strip_prefix(*it).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+            match self.0.get(table).into_iter().flatten().find(covers) {
+                Some(unstable) if value != Json::Null => (unstable.clone(), String::new()),
+                _ => (path, text(&value)),
+            }
+        };
+        leaves(row).into_iter().map(value).collect()
+    }
+}
+
+/// The values in a JSON value that hold no further ones, by paths such as `/lines/0/sku`.
+pub(crate) fn leaves(json: &Json) -> BTreeMap<String, Json> {
+    let children: Vec<(String, &Json)> = match json {
+        Json::Array(items) => items.iter().enumerate().map(|(index, item)| (index.to_string(), item)).collect(),
+        other => other.fields().iter().map(|(name, value)| (name.clone(), value)).collect(),
+    };
+    if children.is_empty() {
+        return [(String::new(), json.clone())].into();
+    }
+    let below = |(name, child): (String, &Json)| {
+        leaves(child).into_iter().map(move |(path, it)| (format!("/{name}{path}"), it))
+    };
+    children.into_iter().flat_map(below).collect()
+}
+
+/// A value as text, in which `1.50` equals `1.5`.
+fn text(value: &Json) -> String {
+    match value {
+        Json::Number(it) if it.contains('.') && !it.contains(['e', 'E']) => {
+            it.trim_end_matches('0').trim_end_matches('.').to_owned()
+        }
+        other => other.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rows(rows: &[&str]) -> Rows {
+        Rows([("t".to_owned(), rows.iter().map(|row| Json::parse(row.as_bytes()).unwrap()).collect())].into())
+    }
+
+    #[test]
+    fn only_values_that_two_runs_agree_on_are_compared() {
+        let run = |at: u32, n: &str| {
+            rows(&[&format!(r#"{{"at": {at}, "n": {n}, "by": {{"k{at}": 1}}}}"#), r#"{"at": null}"#])
+        };
+        let mut unstable = Unstable::default();
+        assert!(!run(1, "1.5").equals(&run(3, "1.5"), &unstable));
+        unstable.learn(&run(1, "1.5"), &run(2, "1.5"));
+        assert_eq!(Vec::from_iter(unstable.names()), ["t/at", "t/by"]);
+        assert!(run(1, "1.5").equals(&run(3, "1.50"), &unstable));
+        assert!(!run(1, "1.5").equals(&run(3, "15"), &unstable));
+        assert!(!rows(&[r#"{"at": null}"#]).equals(&rows(&[r#"{"at": 1}"#]), &unstable));
+        assert_eq!(rows(&["1", "1", "2"]).without(&rows(&["1", "2"]), &unstable).lines(), ["t 1"]);
+    }
+}
