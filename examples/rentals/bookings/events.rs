@@ -1,5 +1,7 @@
 //! Declares the events that the application publishes, and its subscribers.
 
+mod requests;
+
 use mesh::prelude::*;
 use rentals::{BookingCancelled, BookingConfirmed, BookingExpired, BookingRequested, CardCharged, CardDeclined};
 use uuid::Uuid;
@@ -10,6 +12,7 @@ pub(crate) fn service() -> Service {
         .subscribe(ConfirmCharged)
         .subscribe(CancelDeclined)
         .subscribe(CancelExpired)
+        .replay(requests::Requests)
         .flow(rentals::booking())
 }
 
