@@ -78,11 +78,12 @@ fn finds(project: &Project, capture: &str, problem: &str, steps: usize) -> Value
 fn the_demo_passes_in_as_many_orders_as_a_brute_force_enumeration_has() {
     let mut cancelled = BTreeSet::new();
     enumerate(&Histories::default(), &["created", "cancel request"], &mut cancelled);
-    let report = with_ledger_check(Project::shop()).json(0, &["explore"]);
+    let report = with_ledger_check(Project::shop()).json(0, &["explore", "--races", "--strict"]);
     let flows = report["flows"].as_array().unwrap();
     assert!(flows.iter().all(|flow| flow["ended_by"].is_null() && flow["cut_short"] == json!([])), "{report:#}");
     // Without a cancellation, only inventory has a choice: which of its first two events comes first.
     assert_eq!(flows.iter().map(|flow| flow["orders"].clone()).collect::<Value>(), json!([2, 2, 2, cancelled.len()]));
+    assert!(["inventory", "orders", "payments"].iter().all(|it| report["races"]["pairs"][it] != 0), "{report:#}");
 }
 
 #[tokio::test]
@@ -159,7 +160,9 @@ fn a_wrong_or_misplaced_check_is_refused_by_name() {
 }
 
 #[test]
-fn a_budget_that_ends_the_search_is_stated() {
+fn a_budget_that_ends_the_search_is_stated_first_and_fails_a_strict_run() {
     let printed = Project::shop().expect(0, &["explore", &flow("deadline"), "--budget", "20"]);
-    assert!(printed.contains("NOT ALL: --budget ended the search"), "{printed}");
+    assert!(printed.starts_with("NOT ALL: --budget ended the search\n"), "{printed}");
+    assert!(!printed.contains("which is all"), "{printed}");
+    Project::shop().expect(1, &["explore", &flow("deadline"), "--budget", "20", "--strict"]);
 }

@@ -225,8 +225,8 @@ fn the_example_works_unchanged(travel: &Project) {
     // `init` builds nothing: it uses `templates/travel/described.json`, the recorded `describe` output of its services.
     travel.run(0, "meshctl sync --check --no-build");
     travel.run(0, "meshctl contracts check");
-    let explored = travel.run(0, "meshctl explore --no-build");
-    assert_eq!(explored.matches("which is all; failed: 0;").count(), 2, "{explored}");
+    let explored = travel.run(0, "meshctl explore --races --no-build");
+    assert_eq!(explored.matches("which is all; failed: 0;").count(), 3, "{explored}");
 }
 
 /// A second major version with an upcast, which needs `serde_json`.

@@ -34,4 +34,5 @@ fn three_services_are_asked_in_turn_and_compensated_in_reverse() {
         "domain_registered mailboxes_created site_refused mailboxes_deleted domain_released signup_failed",
     ];
     assert_eq!(Vec::from_iter(answers), expected);
+    meshctl("explore --races --strict --no-build");
 }

@@ -1,25 +1,34 @@
 //! `explore`: runs every distinct interleaving of a flow's steps in a replay's sandbox, and checks how each ends.
 //!
-//! [`search`] walks the interleavings that [`steps`] allows. The [`explorer`] remembers what each step did in each state of its
-//! service, and has the [`runner`] run a new one, on a [`database`] that is rewound to that state.
+//! [`search`] walks the interleavings that [`steps`] allows, with the [`explorer`] as its system. The [`executor`] remembers what each
+//! step did on the rows of its service, and has the [`runner`] run a new one, on a [`database`] that is rewound to those rows.
+//! [`races`] then overlaps the steps that were found.
 
+mod calls;
 mod checks;
 mod database;
+mod effects;
+mod events;
+mod executor;
 mod explorer;
+mod flow;
 mod interleaving;
+mod races;
 mod report;
 mod runner;
 mod search;
+mod settings;
+mod stalls;
 mod steps;
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use replay::{Capture, Flow, Header};
+use replay::{Capture, Flow, Header, Services};
 
 use crate::base::clock;
 use crate::base::outcome::{Failure, Outcome};
-use crate::base::output::{Format, Progress, say};
+use crate::base::output::{Format, say};
 use crate::client::selection::Selection;
 use crate::commands::capture::output::Output;
 use crate::commands::demo;
@@ -27,23 +36,20 @@ use crate::commands::dev::Signals;
 use crate::commands::replay::contracts::{Contracts, Findings};
 use crate::commands::replay::sandbox::{Load, Servers};
 use crate::commands::replay::source::read_whole;
-use crate::commands::replay::{actions, did_not_start, failed, judge};
+use crate::commands::replay::{did_not_start, failed};
 use crate::project::Project;
 use checks::Checks;
-use explorer::Explorer;
-use report::{FlowReport, Report};
+use explorer::Limits;
+use flow::{Exploration, Explored};
+use report::Report;
 use runner::Runner;
-use steps::Steps;
 
 /// The exit codes section of `explore --help`.
 pub(crate) const EXIT_CODES: &str = "Exit codes:
-  0  no order that was run failed
-  1  an order failed
+  0  nothing that was run failed
+  1  an order or a race failed, the captured ending is out of reach, or --strict and something was cut short
   2  a file or the command line cannot be used
   3  the sandbox did not start, or a service in it ended";
-
-/// The length of the progress bar.
-const PERMILLE: u32 = 1_000;
 
 /// The arguments of `explore`.
 #[derive(Debug, Clone, Args)]
@@ -51,6 +57,12 @@ pub(crate) struct Explore {
     /// Captures [default: the flows of the demo requests in mesh.toml]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
+    /// Also overlap the transactions of the flows with each other, and with those of a copy of each
+    #[arg(long)]
+    races: bool,
+    /// Fail if anything was cut short
+    #[arg(long)]
+    strict: bool,
     /// The file in which the first failure is saved, as a capture
     #[arg(short, long, value_name = "FILE", default_value = "failed_order.jsonl")]
     output: PathBuf,
@@ -84,11 +96,12 @@ impl Explore {
     }
 
     async fn explore(&self, project: &Project) -> anyhow::Result<Report> {
-        let checks = Checks::read(project)?;
+        let mut checks = Checks::read(project)?;
         self.load.iter().try_for_each(|load| load.check(project))?;
         // An output that cannot be written is refused before the search, not after it.
         Output::new(&self.output, true)?;
         let captures = self.captures(project, &checks).await?;
+        captures.iter().flat_map(|(_, capture)| &capture.flows).for_each(|flow| checks.calls.add(flow));
         let must_build = !self.no_build && !self.files.is_empty();
         let mut servers = Servers::start(project, must_build, &self.load).await.map_err(did_not_start)?;
         let mut runner = Runner::open(&mut servers).await.map_err(did_not_start)?;
@@ -96,27 +109,49 @@ impl Explore {
             return Err(Failure::usage("explore needs a service with a database, and with the runtime or a sidecar"));
         }
         checks.prepare(&mut runner).await?;
-        let left_out = project.services.iter().map(|it| it.name.clone()).filter(|it| !runner.services.contains_key(it));
-        let mut report = Report {
-            passed: true,
-            flows: Vec::new(),
-            left_out: left_out.collect(),
-            checks: checks.files(),
-            not_run: checks.not_run.clone(),
-            saved: None,
-        };
+        let (mut flows, mut saved) = (Vec::new(), None);
+        let limits = Limits { budget: self.budget, rounds: self.rounds };
         for (file, capture) in &captures {
-            for flow in &capture.flows {
-                let explored = self.explore_flow(&mut runner, &checks, flow).await;
-                let (explored, failure) = explored.map_err(|error| broke_down(file, error))?;
-                report.passed &= explored.problems.is_empty();
-                report.flows.push(explored);
-                if let Some(failure) = failure.filter(|it| report.saved.is_none() && !it.events.is_empty()) {
-                    report.saved = Some(self.save(&failure, capture, &runner)?);
+            for (number, flow) in capture.flows.iter().enumerate() {
+                let mut exploration = Exploration { runner: &mut runner, checks: &checks, limits };
+                let explored = exploration.explore(flow, &capture.flows[..number]).await;
+                let explored = explored.map_err(|error| broke_down(file, error))?;
+                if let Some(failure) = explored.failure.as_ref().filter(|it| saved.is_none() && !it.events.is_empty()) {
+                    saved = Some(self.save(failure, capture, &runner)?);
                 }
+                flows.push(explored);
             }
         }
-        Ok(report)
+        let races = match self.races {
+            true => Some(
+                races::race(&mut runner, &flows, self.budget).await.map_err(|it| broke_down("--races".as_ref(), it))?,
+            ),
+            false => None,
+        };
+        let left_out = project.services.iter().map(|it| it.name.clone()).filter(|it| !runner.services.contains_key(it));
+        let report = Report { races, saved, left_out: left_out.collect(), ..Report::default() };
+        Ok(self.conclude(report, flows, &checks, &runner.services))
+    }
+
+    /// Adds the flows to the report, with what none of them reached, and decides whether it passes.
+    fn conclude(&self, mut report: Report, flows: Vec<Explored>, checks: &Checks, services: &Services) -> Report {
+        for (service, description) in services {
+            let subscribers = description.iter().flat_map(|it| &it.subscribers);
+            report.subscribers_not_reached.extend(subscribers.map(|(name, _)| format!("{service}/{name}")));
+        }
+        let declared = checks.catalogue.services.iter().flat_map(|entry| &entry.facts);
+        report.events_not_reached.extend(declared.map(|event| event.event_type.qualified_name()));
+        for Explored { report: flow, reached, .. } in flows {
+            report.subscribers_not_reached.retain(|name| !reached.subscribers.contains(name));
+            report.events_not_reached.retain(|name| !reached.events.contains(name));
+            report.cut_short.extend(flow.gaps());
+            report.flows.push(flow);
+        }
+        report.cut_short.extend(report.races.iter().flat_map(|races| races.cut_short.clone()));
+        let passed = report.flows.iter().all(|flow| flow.problems.is_empty())
+            && report.races.iter().all(|races| races.failed.is_empty())
+            && (report.cut_short.is_empty() || !self.strict);
+        Report { passed, checks: checks.files(), not_run: checks.not_run.clone(), ..report }
     }
 
     async fn captures(&self, project: &Project, checks: &Checks) -> anyhow::Result<Vec<(PathBuf, Capture)>> {
@@ -135,40 +170,10 @@ impl Explore {
         self.files.iter().map(read).collect()
     }
 
-    /// Searches the interleavings of one flow. Also returns the shortest one that fails.
-    async fn explore_flow(
-        &self,
-        runner: &mut Runner,
-        checks: &Checks,
-        flow: &Flow,
-    ) -> anyhow::Result<(FlowReport, Option<Flow>)> {
-        let steps = Steps::new(flow, &runner.services, &actions(&checks.catalogue), self.rounds);
-        let mut explorer = Explorer::new(runner, checks, flow, steps, self.budget).await?;
-        let (start, mut bar) = (explorer.start(), Progress::new("exploring", PERMILLE.into()));
-        let searched =
-            search::search(&mut explorer, start, &mut |done| bar.at((done * f64::from(PERMILLE)) as u64)).await?;
-        let (path, problems) = searched.failure.unwrap_or_default();
-        let interleaving = explorer.interleaving(&path)?;
-        let failure = (!problems.is_empty()).then(|| interleaving.to_capture(flow));
-        let report = FlowReport {
-            flow_id: flow.id,
-            captured_state: judge::state(flow, &checks.catalogue),
-            orders: searched.interleavings.all,
-            failed_orders: searched.interleavings.failed,
-            ended_by: searched.ended_by,
-            cut_short: explorer.cut_short,
-            steps_run: runner.steps_run,
-            not_redone: runner.not_redone.clone(),
-            problems,
-            timeline: interleaving.timeline,
-        };
-        Ok((report, failure))
-    }
-
     fn save(&self, failure: &Flow, source: &Capture, runner: &Runner) -> anyhow::Result<PathBuf> {
         let header = Header {
             time: clock::now(),
-            selection: "the shortest order that fails".to_owned(),
+            selection: "an order that fails".to_owned(),
             builds: runner
                 .services
                 .iter()

@@ -95,6 +95,6 @@ async fn a_subscription_is_billed_shown_with_masked_state_and_replayed() {
     dev.meshctl(&format!("capture {id} {invoice} -o {file}")).unwrap();
     assert!(!fs::read_to_string(&file).unwrap().contains(EMAIL));
     dev.meshctl(&format!("replay {file} --no-build")).unwrap();
-    let explored = dev.meshctl(&format!("explore {file} --no-build --output {file}.failed")).unwrap();
-    assert_eq!(explored.matches("which is all; failed: 0;").count(), 2, "{explored}");
+    let explored = dev.meshctl(&format!("explore {file} --races --no-build --output {file}.failed")).unwrap();
+    assert_eq!(explored.matches("; failed: 0;").count(), 3, "{explored}");
 }

@@ -4,7 +4,9 @@
 #[path = "../../bank/mock.rs"]
 mod bank;
 mod dev;
+mod explore;
 #[path = "../../services/checkout/src/order.rs"]
 mod order;
 mod project;
+mod races;
 mod saga;

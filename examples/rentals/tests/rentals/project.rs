@@ -135,6 +135,7 @@ async fn the_tools_see_every_service_and_the_one_in_python_survives_kills() {
     let (file, requests) = (dev.home.join("flow.jsonl"), dev.gateway.account(waiting).requests);
     dev.run(&format!("capture {waiting} --output {}", file.display())).await;
     dev.run(&format!("replay {} --no-build --service cards --service receipts", file.display())).await;
+    dev.run(&format!("explore {0} --races --no-build --output {0}.failed", file.display())).await;
     assert_eq!(dev.gateway.account(waiting).requests, requests, "a replay makes no call");
     assert!(dev.process.shutdown(PATIENCE).await.success());
 }

@@ -103,15 +103,12 @@ fn semantic(build: &str) -> String {
     }
 }
 
-/// Answers one endpoint's requests in turn, so that a flood of them delays no other endpoint.
-async fn answer_all<S: DeadLetterStore>(
-    route: Route,
-    mut requests: Requests,
-    control: &Arc<Control<S>>,
-    client: &Client,
-) {
+/// Answers one endpoint's requests in turn, so that a flood of them delays no other endpoint. Only the steps of a replay run two at a
+/// time, which `meshctl explore --races` overlaps.
+async fn answer_all<S: DeadLetterStore>(route: Route, requests: Requests, control: &Arc<Control<S>>, client: &Client) {
     let lifecycle = &control.lifecycle;
-    while let Some(Some(request)) = lifecycle.soft().run_until_cancelled(requests.next()).await {
+    let at_once = if matches!(route, Route::Endpoint(Endpoint::Replay)) { 2 } else { 1 };
+    let answer = |request: Request| async move {
         let (control, body) = (Arc::clone(control), request.message.payload.clone());
         // This future is dropped with its client, and a transaction must not be dropped half-way.
         let answering = async move {
@@ -124,7 +121,8 @@ async fn answer_all<S: DeadLetterStore>(
         let answered = lifecycle.spawn("control request", answering).await;
         let answer = answered.unwrap_or_else(|error| Err(Refused::failed(&error)));
         respond(&request, answer.and_then(|answer| bounded(route, answer, client))).await;
-    }
+    };
+    requests.take_until(lifecycle.soft().cancelled()).for_each_concurrent(at_once, answer).await;
 }
 
 /// Truncates a reply to fit `max_payload`. Capture and replay replies must be exact, so they fail instead.

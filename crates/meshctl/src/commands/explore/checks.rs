@@ -9,14 +9,18 @@ use replay::{Flow, Services, StoredEvent};
 use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, Column, Connection, PgConnection, Row};
 
+use super::calls::Calls;
 use super::database::{Database, Snapshot};
+use super::effects::Effects;
 use super::runner::Runner;
+use super::settings::Settings;
 use crate::base::json::entries;
 use crate::base::outcome::Failure;
 use crate::base::text;
 use crate::commands::replay::judge;
 use crate::project::Project;
 use crate::project::catalogue::Catalogue;
+use crate::project::contracts::folder::ContractFolder;
 
 const FOLDER: &str = "checks";
 
@@ -26,6 +30,8 @@ const INSERT_EVENTS: &str = "insert into flow_event select * from unnest($1, $2,
 
 pub(super) struct Checks {
     pub(super) catalogue: Catalogue,
+    pub(super) calls: Calls,
+    effects: Effects,
     queries: Vec<Query>,
     /// The files in the folder that do not end in `.sql`.
     pub(super) not_run: Vec<String>,
@@ -66,7 +72,10 @@ impl Checks {
             }
             queries.push(Query { service, file, sql });
         }
-        Ok(Self { catalogue: project.catalogue()?, queries, not_run })
+        let catalogue = project.catalogue()?;
+        let Settings { calls, repeatable } = Settings::read(project, &catalogue)?;
+        let effects = Effects::new(&catalogue, key_fields(project)?, repeatable);
+        Ok(Self { catalogue, calls: Calls::new(calls), effects, queries, not_run })
     }
 
     /// The files of the queries.
@@ -76,6 +85,7 @@ impl Checks {
 
     /// Prepares the databases, and runs each query once, so that a mistake in it shows before the search.
     pub(super) async fn prepare(&self, runner: &mut Runner) -> anyhow::Result<()> {
+        self.calls.refuse_unknown(&runner.services)?;
         for database in runner.databases.values_mut() {
             sqlx::raw_sql(CREATE_EVENTS).execute(&mut database.connection).await?;
         }
@@ -88,11 +98,12 @@ impl Checks {
         Ok(())
     }
 
-    /// A terminal event that was published more than once, as by a join that fires twice.
-    pub(super) fn repeated_end(&self, flow: &Flow) -> Option<String> {
+    /// The terminal events, effects and undos that were published too often, as by a join that fires twice.
+    pub(super) fn miscounted(&self, captured: &Flow, flow: &Flow, ends: &[String]) -> Vec<String> {
         let counts = counts(flow);
-        let end = judge::ends(flow, &self.catalogue).into_iter().find(|end| counts[end] > 1)?;
-        Some(format!("it ended {} times with {}", counts[&end], display_name(&end)))
+        let repeated = ends.iter().filter(|end| counts[*end] > 1);
+        let repeated = repeated.map(|end| format!("it ended {} times with {}", counts[end], display_name(end)));
+        repeated.chain(self.effects.in_excess(captured, flow)).collect()
     }
 
     /// Checks that the flow has one end and no open step, and that a cancelled one has undone its effects.
@@ -105,8 +116,11 @@ impl Checks {
             for effect in counts(flow).keys() {
                 let Some(undo) = self.catalogue.event(effect).and_then(|it| it.undone_by.as_ref()) else { continue };
                 let can_undo = undo.split_once('.').is_some_and(|(service, _)| running.contains_key(service));
-                if can_undo && !timeline.is_undone(effect, undo) {
-                    problems.push(format!("{} is not undone by {}", display_name(effect), display_name(undo)));
+                let mut keys = self.effects.keys_not_undone(flow, effect, undo);
+                if can_undo && !(keys.is_empty() && timeline.is_undone(effect, undo)) {
+                    keys.retain(|key| *key != flow.events[0].metadata().key);
+                    let keys = if keys.is_empty() { String::new() } else { format!(" for {}", keys.join(" and ")) };
+                    problems.push(format!("{} is not undone by {}{keys}", display_name(effect), display_name(undo)));
                 }
             }
         }
@@ -148,6 +162,16 @@ impl Query {
             rows => Ok(rows?.first().map(|row| format!("{} returns {}", self.file, describe(row)))),
         }
     }
+}
+
+/// The field that is the key of each event with a schema.
+fn key_fields(project: &Project) -> anyhow::Result<BTreeMap<String, String>> {
+    let has_schemas = project.contracts.join("schemas").is_dir();
+    let files = if has_schemas { ContractFolder::read(&project.contracts)?.schemas } else { Vec::new() };
+    Ok(files
+        .iter()
+        .filter_map(|it| Some((it.fact.clone(), it.schema["x-event"]["key"].as_str()?.to_owned())))
+        .collect())
 }
 
 /// The files in a folder and its subfolders, without hidden ones such as `.gitkeep` and those of editors.

@@ -1,12 +1,14 @@
 //! Saves and restores the database of a service in the sandbox, and takes the events that the service commits.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use anyhow::Context;
 use envelope::{RawMessage, Timestamp, headers};
 use replay::StoredEvent;
 use sqlx::{AssertSqlSafe, Connection, PgConnection, SqlSafeStr, SqlStr};
 use time::OffsetDateTime;
+use uuid::Uuid;
 
 /// Diverts committed events from the outbox: the stream cannot be rewound, and would take the events of a second interleaving for
 /// duplicates. This connection bypasses triggers and foreign keys, so that it can put any rows back.
@@ -29,6 +31,7 @@ const TABLES: &str = r"
                          then 'case when %1$I between %2$L and now() then %2$L else %1$I end' else '%I' end,
                     attname, now()), ', ')
                 when relname = 'saga_state' then 'saga, key, state::jsonb'
+                when relname = 'key_version' then 'partition_key, version'
            end as compared
     from pg_class c
     join pg_namespace n on n.oid = relnamespace
@@ -47,10 +50,20 @@ const SEQUENCES: &str = "
 
 const EVENTS: &str = "
     with published as (delete from mesh.diverted returning *)
-    select false as is_scheduled, subject, headers, payload, occurred_at, key_version, '' as event, null as due_at, seq from published
+    select false as is_scheduled, subject, headers, payload, occurred_at, key_version, '' as event, null as due_at, seq,
+           null::float8 as due_in
+    from published
     union all
-    select true, subjects[1], headers[1], payloads[1], now(), 1, event, due_at, id from mesh.scheduled
+    select true, subjects[1], headers[1], payloads[1], now(), 1, event, due_at, id,
+           greatest(0, least(1e12, extract(epoch from due_at) - extract(epoch from now())))::float8
+    from mesh.scheduled
     order by event, due_at, seq";
+
+/// Removes the runtime's records of a delivery.
+const FORGET: &str = "
+    with claim as (delete from mesh.inbox where event_id = $1 and subscriber = $2),
+         call as (delete from mesh.call where event_id = $1 and subscriber = $2)
+    delete from mesh.saga_step where event_id = $1 and subscriber = $2";
 
 #[derive(sqlx::FromRow)]
 struct Table {
@@ -69,6 +82,8 @@ struct EventRow {
     payload: Vec<u8>,
     occurred_at: OffsetDateTime,
     key_version: i64,
+    /// In seconds.
+    due_in: Option<f64>,
 }
 
 /// A database at one moment.
@@ -79,15 +94,26 @@ pub(super) struct Snapshot {
     sequences: String,
     /// Equal for snapshots that differ only in times from the clock.
     pub(super) digest: String,
+    /// The number of rows in the inbox.
+    pub(super) claims: i64,
+}
+
+impl Snapshot {
+    /// Whether the service's own tables or its sagas hold this text.
+    pub(super) fn contains(&self, text: &str, database: &Database) -> bool {
+        database.tables.iter().zip(&self.rows).any(|(table, rows)| table.compared.is_some() && rows.contains(text))
+    }
 }
 
 /// The events in a database after a step.
 #[derive(Default)]
-pub(super) struct Events {
+pub(super) struct Outbox {
     /// Those that the step published, in order.
     pub(super) published: Vec<StoredEvent>,
     /// All that wait, by type and then by due time.
     pub(super) scheduled: Vec<StoredEvent>,
+    /// How long it is until the first of those is due.
+    pub(super) next_due_in: Option<Duration>,
 }
 
 /// The superuser's connection to a service's database.
@@ -112,7 +138,7 @@ impl Database {
         let compared: Vec<String> =
             tables.iter().filter_map(|it| Some(sorted(it.compared.as_ref()?, &it.name))).collect();
         let select = format!(
-            "select array[{}], ({SEQUENCES}), md5(array[{}]::text[]::text)",
+            "select array[{}], ({SEQUENCES}), md5(array[{}]::text[]::text), (select count(*) from mesh.inbox)",
             rows.join(", "),
             compared.join(", ")
         );
@@ -125,12 +151,12 @@ impl Database {
 
     /// Takes a snapshot. This has to follow every change, because [`Database::restore`] relies on it.
     pub(super) async fn save(&mut self) -> sqlx::Result<Snapshot> {
-        let (rows, sequences, digest): (Vec<String>, _, _) =
+        let (rows, sequences, digest, claims): (Vec<String>, _, _, _) =
             sqlx::query_as(self.select_all.clone()).fetch_one(&mut self.connection).await?;
         let shared = |(index, rows): (usize, String)| {
             self.current.rows.get(index).filter(|known| ***known == rows).cloned().unwrap_or_else(|| rows.into())
         };
-        self.current = Snapshot { rows: rows.into_iter().enumerate().map(shared).collect(), sequences, digest };
+        self.current = Snapshot { rows: rows.into_iter().enumerate().map(shared).collect(), sequences, digest, claims };
         Ok(self.current.clone())
     }
 
@@ -162,22 +188,35 @@ impl Database {
     }
 
     /// Takes the snapshot from which a flow starts, once its state is imported. The saga states that other flows left between its
-    /// steps are dropped, since they fit the captured interleaving only.
+    /// steps are dropped, since they fit the captured interleaving only. So are the results of calls, which each step brings.
     pub(super) async fn save_start(&mut self) -> sqlx::Result<Snapshot> {
-        if self.tables.iter().any(|table| table.name == "mesh.saga_step") {
-            sqlx::raw_sql("delete from mesh.saga_step").execute(&mut self.connection).await?;
+        for table in self.tables.iter().filter(|table| ["mesh.saga_step", "mesh.call"].contains(&table.name.as_str())) {
+            sqlx::raw_sql(AssertSqlSafe(format!("delete from {}", table.name))).execute(&mut self.connection).await?;
         }
         self.save().await
     }
 
-    /// The first of the service's own tables that differs from a snapshot.
-    pub(super) fn changed_since(&self, snapshot: &Snapshot) -> Option<&str> {
-        let mut tables = self.tables.iter().zip(snapshot.rows.iter().zip(&self.current.rows));
-        tables.find(|(table, (old, new))| table.compared.is_some() && old != new).map(|(table, _)| table.name.as_str())
+    /// A snapshot in which a delivery has not been made, though its effects are there.
+    pub(super) async fn without(
+        &mut self,
+        snapshot: &Snapshot,
+        event: Uuid,
+        subscriber: &str,
+    ) -> anyhow::Result<Snapshot> {
+        self.restore(snapshot).await?;
+        sqlx::query(FORGET).bind(event).bind(subscriber).execute(&mut self.connection).await?;
+        Ok(self.save().await?)
     }
 
-    pub(super) async fn take_events(&mut self) -> anyhow::Result<Events> {
-        let mut events = Events::default();
+    /// The tables that differ from a snapshot, without those whose rows follow from the steps that were taken.
+    pub(super) fn changed_since(&self, snapshot: &Snapshot) -> Vec<String> {
+        let tables = self.tables.iter().zip(snapshot.rows.iter().zip(&self.current.rows));
+        let changed = tables.filter(|(table, (old, new))| table.compared.is_some() && old != new);
+        changed.map(|(table, _)| table.name.clone()).collect()
+    }
+
+    pub(super) async fn take_events(&mut self) -> anyhow::Result<Outbox> {
+        let mut events = Outbox::default();
         for row in sqlx::query_as::<_, EventRow>(EVENTS).fetch_all(&mut self.connection).await? {
             let (mut all, time): (Vec<_>, _) =
                 (serde_json::from_str(&row.headers)?, Timestamp::from_offset(row.occurred_at));
@@ -185,6 +224,7 @@ impl Database {
             all.push((headers::CE_SEQUENCE.to_owned(), format!("{:020}", row.key_version)));
             let event =
                 StoredEvent::new(RawMessage { subject: row.subject, headers: all, body: row.payload }, 1, time)?;
+            events.next_due_in = events.next_due_in.into_iter().chain(row.due_in.map(Duration::from_secs_f64)).min();
             if row.is_scheduled { &mut events.scheduled } else { &mut events.published }.push(event);
         }
         Ok(events)

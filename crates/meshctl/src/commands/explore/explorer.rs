@@ -1,224 +1,302 @@
-//! One flow as a [`System`] for the search. Its state is one state of each service.
-//!
-//! The result of a step depends only on the state of its own service. So it runs once for each such state, however many interleavings pass
-//! through that.
+//! One flow as a [`System`] for the search. Its state is one state of each service, and the deliveries that are not made yet.
 
-use std::collections::{BTreeSet, HashMap};
+mod ends;
+mod plans;
 
-use replay::{Delivery, Flow};
+use std::collections::{BTreeMap, HashMap};
+use std::rc::Rc;
+
+use replay::Flow;
 
 use super::checks::Checks;
-use super::database::Snapshot;
+use super::events::Ids;
+use super::executor::{Executor, Outcome};
 use super::interleaving::Interleaving;
-use super::runner::{Ran, Refusal, Runner, name_of, substitute_call};
-use super::search::{System, Taken};
+use super::runner::{Runner, Snapshots};
+use super::search::{Choice, Kind, System, Taken, Verdict};
 use super::steps::{Action, History, Step, Steps};
+use crate::commands::replay::actions;
+pub(super) use ends::Reached;
+pub(super) use plans::{Plan, Planned, Plans};
 
-/// A state of one service.
-struct ServiceState {
-    history: History,
-    snapshot: Snapshot,
-    /// The deliveries of the events that it has published.
-    queues: Vec<Vec<Step>>,
-    /// The failure of its last step. It then takes no further one.
-    problem: Option<String>,
-    /// Whether a duplicate of each of its deliveries was found to have no effect here.
-    ignores_duplicates: bool,
+/// The bounds of a search.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Limits {
+    /// The most steps to run.
+    pub(super) budget: u64,
+    /// How often the scheduled events of one type and key fire in an interleaving.
+    pub(super) rounds: usize,
 }
 
-/// The result of a step.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct State {
+    services: Vec<usize>,
+    /// Sorted.
+    pending: Vec<Step>,
+}
+
+/// A state of one service.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+struct ServiceState {
+    content: usize,
+    history: History,
+    /// The failure of its last step. It then takes no further one.
+    problem: Option<String>,
+}
+
+/// One outcome of a step, from one state of its service.
 struct Transition {
     /// The service's next state.
     to: usize,
     published: Vec<usize>,
-    delivery: Option<Delivery>,
+    /// The deliveries of those.
+    deliveries: Vec<Step>,
+    /// None where the step's outside call keeps failing.
+    outcome: Option<Rc<Outcome>>,
 }
 
+/// A failing path in terms that another explorer of the flow can follow: each step with the events that it left.
+pub(super) type Trace = Vec<(Choice<Step>, Vec<usize>)>;
+
 pub(super) struct Explorer<'a> {
-    runner: &'a mut Runner,
+    executor: Executor<'a>,
     checks: &'a Checks,
     captured: &'a Flow,
-    steps: Steps,
-    /// The most steps to run.
     budget: u64,
     /// The states of all services, beginning with the first of each.
     states: Vec<ServiceState>,
-    /// The states without a problem, by their history and the digest of their database.
-    known: HashMap<(History, String), usize>,
-    transitions: HashMap<(usize, Action), Result<Transition, Refusal>>,
-    /// Why some interleavings were not followed to their end.
-    pub(super) cut_short: BTreeSet<String>,
+    numbers: HashMap<ServiceState, usize>,
+    transitions: BTreeMap<(usize, Step), Vec<Transition>>,
+    /// Whether no scheduled event falls due and no further request comes, which shows where the flow stalls.
+    is_undisturbed: bool,
+    verdicts: HashMap<State, Verdict>,
+    pub(super) reached: Reached,
 }
 
 impl<'a> Explorer<'a> {
-    pub(super) async fn new(
+    /// `start` has the databases with the flow's state.
+    pub(super) fn new(
         runner: &'a mut Runner,
         checks: &'a Checks,
-        captured: &'a Flow,
-        steps: Steps,
-        budget: u64,
-    ) -> anyhow::Result<Self> {
-        let (mut snapshots, services) = (runner.begin(captured).await?, steps.services.clone());
-        let (states, known, transitions, cut_short) = Default::default();
-        let mut explorer = Self { runner, checks, captured, steps, budget, states, known, transitions, cut_short };
-        for service in services {
-            explorer.add_state(History::default(), snapshots.remove(&service).unwrap_or_default(), None);
-        }
-        Ok(explorer)
+        (captured, start): (&'a Flow, &Snapshots),
+        Limits { budget, rounds }: Limits,
+        ids: Ids,
+    ) -> Self {
+        let steps = Steps::new(captured, &runner.services, &actions(&checks.catalogue), rounds, ids);
+        let start = Vec::from_iter(steps.services.iter().map(|it| start.get(it).cloned().unwrap_or_default()));
+        let states = (0..start.len()).map(|content| ServiceState { content, ..ServiceState::default() }).collect();
+        let executor = Executor::new(runner, (&checks.calls, captured), steps, start);
+        let (numbers, transitions, is_undisturbed, verdicts, reached) = Default::default();
+        Self { executor, checks, captured, budget, states, numbers, transitions, is_undisturbed, verdicts, reached }
     }
 
-    pub(super) fn start(&self) -> Vec<usize> {
-        (0..self.steps.services.len()).collect()
+    pub(super) fn start(&self) -> State {
+        State { services: (0..self.executor.steps.services.len()).collect(), pending: Vec::new() }
+    }
+
+    /// From now on only the first request and the deliveries are steps, and only a stall is a problem.
+    pub(super) fn leave_undisturbed(&mut self) {
+        self.is_undisturbed = true;
+        self.verdicts.clear();
     }
 
     /// Writes down a path that the search has taken.
-    pub(super) fn interleaving(&self, path: &[Step]) -> anyhow::Result<Interleaving> {
+    pub(super) fn interleaving(&self, path: &[Choice<Step>]) -> Interleaving {
         let (mut interleaving, mut state) = (Interleaving::new(self.captured), self.start());
-        for &step in path {
-            if let Ok(Transition { to, published, delivery }) = &self.transitions[&(state[step.service], step.action)] {
-                interleaving.add(&self.steps, step, published, delivery.as_ref())?;
-                state[step.service] = *to;
+        let steps = &self.executor.steps;
+        for (&(step, _), transition) in path.iter().zip(self.along(path)) {
+            interleaving.add(steps, step, &transition.published, transition.outcome.as_deref());
+            state = state.after(step, transition);
+        }
+        state.pending.iter().for_each(|step| interleaving.add_pending(steps, *step));
+        interleaving
+    }
+
+    pub(super) fn trace(&self, path: &[Choice<Step>]) -> Trace {
+        path.iter().copied().zip(self.along(path).into_iter().map(|it| self.events_left(it))).collect()
+    }
+
+    /// Takes the steps of another explorer's path. Returns its own path and the problems at its end, unless it comes to differ.
+    pub(super) async fn follow(&mut self, trace: &Trace) -> anyhow::Result<Option<(Vec<Choice<Step>>, Vec<String>)>> {
+        let (mut state, mut path, mut own) = (self.start(), Vec::new(), HashMap::new());
+        for ((step, number), events) in trace {
+            let mut step = *step;
+            if let Action::Deliver { event, .. } | Action::Fire { event } = &mut step.action {
+                let Some(same) = own.get(event) else { return Ok(None) };
+                *event = *same;
+            }
+            if !self.steps(&state).contains(&step) || matches!(self.take(&state, step).await?, Taken::OverBudget) {
+                return Ok(None);
+            }
+            let Some(transition) = self.transitions[&(state.services[step.service], step)].get(*number) else {
+                return Ok(None);
+            };
+            own.extend(events.iter().copied().zip(self.events_left(transition)));
+            state = state.after(step, transition);
+            path.push((step, *number));
+        }
+        let mut has_ended = true;
+        if self.failed_steps(&state).is_empty() {
+            for step in self.steps(&state) {
+                has_ended &= matches!(self.take(&state, step).await?, Taken::To(outcomes) if outcomes.is_empty());
             }
         }
-        let deliveries = state.iter().flat_map(|state| &self.states[*state].queues).flatten();
-        deliveries.filter(|step| !path.contains(step)).for_each(|step| interleaving.add_pending(&self.steps, *step));
-        Ok(interleaving)
+        let problems = if has_ended { self.check(&state, &path).await?.problems } else { Vec::new() };
+        Ok((!problems.is_empty()).then_some((path, problems)))
     }
 
-    fn add_state(&mut self, history: History, snapshot: Snapshot, problem: Option<String>) -> usize {
-        let queues = self.steps.queues(&history);
-        self.states.push(ServiceState { history, snapshot, queues, problem, ignores_duplicates: false });
-        self.states.len() - 1
-    }
-
-    /// Runs a step on the real service.
-    async fn run(&mut self, from: usize, step: Step) -> anyhow::Result<Result<Transition, Refusal>> {
-        let (snapshot, taker, events) =
-            (&self.states[from].snapshot, self.steps.taker(step), self.steps.events_of(step));
-        let ran = if matches!(step.action, Action::Deliver { .. }) {
-            self.runner.deliver(snapshot, taker, &events[0], substitute_call(self.captured, taker, &events[0])).await?
-        } else {
-            self.runner.redo(snapshot, events).await?
-        };
-        let Ran { snapshot, events, delivery, error } = match ran {
-            Ok(ran) => ran,
-            Err(refusal) => return Ok(Err(refusal)),
-        };
-        let published: Vec<usize> = events.published.into_iter().map(|event| self.steps.add_event(event)).collect();
-        let mut history = self.states[from].history.clone();
-        history.done.insert(step.action);
-        history.published.extend(&published);
-        history.scheduled = events.scheduled.into_iter().map(|event| self.steps.add_event(event)).collect();
-        let identity = (history.clone(), snapshot.digest.clone());
-        let to = match (error, self.known.get(&identity)) {
-            (Some(error), _) => self.add_state(history, snapshot, Some(self.problem(step, &error))),
-            (None, Some(known)) => *known,
-            (None, None) => {
-                let problem = self.duplicate(&snapshot, step).await?;
-                self.known.extend(problem.is_none().then_some((identity, self.states.len())));
-                self.add_state(history, snapshot, problem)
-            }
-        };
-        Ok(Ok(Transition { to, published, delivery }))
-    }
-
-    /// Repeats a delivery. A duplicate without an effect leaves the state as it is, so the interleavings after it need no search.
-    async fn duplicate(&mut self, snapshot: &Snapshot, step: Step) -> anyhow::Result<Option<String>> {
-        let Action::Deliver { event, .. } = step.action else { return Ok(None) };
-        let effect = self.runner.duplicate(snapshot, self.steps.taker(step), &self.steps.events[event]).await?;
-        Ok(effect.map(|effect| self.problem(step, &effect)))
-    }
-
-    /// Repeats each delivery after the flow's end.
-    async fn late_duplicates(&mut self, state: &[usize]) -> anyhow::Result<Option<String>> {
-        for (service, &number) in state.iter().enumerate() {
-            let ServiceState { history, snapshot, ignores_duplicates: false, .. } = &self.states[number] else {
-                continue;
-            };
-            let snapshot = snapshot.clone();
-            for action in history.done.clone() {
-                if let Some(problem) = self.duplicate(&snapshot, Step { action, service }).await? {
-                    return Ok(Some(problem));
+    /// Takes the usual steps until only deadlines are left, and returns the databases.
+    pub(super) async fn run_once(&mut self) -> anyhow::Result<Snapshots> {
+        let mut state = self.start();
+        'steps: loop {
+            for step in self.steps(&state).into_iter().filter(|step| !matches!(step.action, Action::Fire { .. })) {
+                if let Taken::To(mut outcomes) = self.take(&state, step).await?
+                    && !outcomes.is_empty()
+                {
+                    state = outcomes.swap_remove(0).0;
+                    continue 'steps;
                 }
             }
-            self.states[number].ignores_duplicates = true;
+            let snapshot = |state: &usize| self.executor.contents[self.states[*state].content].snapshot.clone();
+            return Ok(self.executor.steps.services.iter().cloned().zip(state.services.iter().map(snapshot)).collect());
         }
-        Ok(None)
     }
 
-    fn problem(&self, step: Step, error: &str) -> String {
-        let (service, name) = self.steps.taker(step);
-        format!("{service}/{name} fails on {}: {error}", name_of(&self.steps.events_of(step)[0]))
+    fn along(&self, path: &[Choice<Step>]) -> Vec<&Transition> {
+        let mut states = self.start().services;
+        let transition = |&(step, number): &Choice<Step>| {
+            let transition = &self.transitions[&(states[step.service], step)][number];
+            states[step.service] = transition.to;
+            transition
+        };
+        path.iter().map(transition).collect()
     }
 
-    /// The steps that were tried in a state and did not happen.
-    fn refusals(&self, state: &Vec<usize>) -> impl Iterator<Item = (Step, &Refusal)> {
-        let refusal =
-            |step: Step| Some((step, self.transitions.get(&(state[step.service], step.action))?.as_ref().err()?));
-        System::steps(self, state).into_iter().filter_map(refusal)
+    fn events_left(&self, transition: &Transition) -> Vec<usize> {
+        [&transition.published[..], &self.states[transition.to].history.scheduled].concat()
     }
 
-    /// The reasons why a flow that takes no further step here would go on in production.
-    fn unfinished(&self, state: &Vec<usize>) -> Vec<String> {
-        let calls =
-            self.refusals(state).filter(|(_, refusal)| matches!(refusal, Refusal::NoCallResult)).map(|(step, _)| {
-                let (service, name) = self.steps.taker(step);
-                format!("the capture has no result of the outside call of {service}/{name}")
+    fn failed_steps(&self, state: &State) -> Vec<String> {
+        state.services.iter().filter_map(|state| self.states[*state].problem.clone()).collect()
+    }
+
+    fn number_of(&mut self, state: ServiceState) -> usize {
+        *self.numbers.entry(state).or_insert_with_key(|state| {
+            self.states.push(state.clone());
+            self.states.len() - 1
+        })
+    }
+
+    fn transition(&mut self, from: usize, step: Step, outcome: &Rc<Outcome>) -> anyhow::Result<Transition> {
+        let (mut history, events) = (self.states[from].history.clone(), &mut self.executor.steps.events);
+        let published = if outcome.keeps_ids || matches!(step.action, Action::Input(_)) {
+            outcome.published.iter().map(|event| events.add(event.clone())).collect()
+        } else {
+            events.add_shared(&outcome.published, &history.published)?
+        };
+        history.done.extend((!outcome.task.is_delivery).then_some(step.action));
+        history.published.extend(published.iter().map(|event| events.gist(*event)));
+        history.scheduled.clone_from(&self.executor.contents[outcome.to].scheduled);
+        self.reached.add(outcome);
+        let to = self.number_of(ServiceState { content: outcome.to, history, problem: outcome.problem.clone() });
+        let deliveries = self.executor.steps.deliveries(&published);
+        Ok(Transition { to, published, deliveries, outcome: Some(outcome.clone()) })
+    }
+
+    /// The transitions of a step. None if it would have to run, and the budget is spent.
+    async fn transitions(&mut self, from: usize, step: Step) -> anyhow::Result<Option<Vec<Transition>>> {
+        let state = self.states[from].clone();
+        let outcomes = match self.executor.known(state.content, step) {
+            _ if state.problem.is_some() => return Ok(Some(Vec::new())),
+            Some(outcomes) => outcomes,
+            None if self.executor.runner.steps_run >= self.budget => return Ok(None),
+            None => self.executor.run(state.content, step).await?,
+        };
+        let transitions = outcomes.all.iter().map(|outcome| self.transition(from, step, outcome));
+        let mut transitions = transitions.collect::<anyhow::Result<Vec<_>>>()?;
+        // Two failing calls leave open what each of them does.
+        if outcomes.calls_outside && (state.history.failing.is_empty() || transitions.is_empty()) {
+            let mut state = state;
+            state.history.failing.push(step);
+            state.history.failing.sort_unstable();
+            self.reached.lacks_result.extend(transitions.is_empty().then(|| self.taker(step)));
+            transitions.push(Transition {
+                to: self.number_of(state),
+                published: vec![],
+                deliveries: vec![],
+                outcome: None,
             });
-        let waiting = state.iter().flat_map(|state| &self.states[*state].history.scheduled);
-        calls.chain(waiting.map(|it| format!("{} recurs beyond --rounds", name_of(&self.steps.events[*it])))).collect()
+        }
+        Ok(Some(transitions))
+    }
+
+    /// `<service>/<name>`.
+    fn taker(&self, step: Step) -> String {
+        let (service, name) = self.executor.steps.taker(step);
+        format!("{service}/{name}")
+    }
+}
+
+impl State {
+    fn after(&self, step: Step, transition: &Transition) -> Self {
+        let mut next = self.clone();
+        next.services[step.service] = transition.to;
+        next.pending.retain(|pending| *pending != step || transition.outcome.is_none());
+        next.pending.extend(&transition.deliveries);
+        next.pending.sort_unstable();
+        next
     }
 }
 
 impl System for Explorer<'_> {
-    type State = Vec<usize>;
+    type State = State;
     type Step = Step;
 
-    fn service_of(step: Step) -> usize {
-        step.service
+    fn kind_of(Step { action, service }: Step) -> Kind {
+        match action {
+            Action::Fire { .. } => (service, 0),
+            Action::Input(input) => (service, 1 + 2 * input),
+            Action::Deliver { subscriber, .. } => (service, 2 + 2 * subscriber),
+        }
     }
 
-    fn steps(&self, state: &Vec<usize>) -> Vec<Step> {
-        let services = || state.iter().map(|state| &self.states[*state]);
-        let histories: Vec<&History> = services().map(|it| &it.history).collect();
-        let mut steps = self.steps.possible(&histories, services().flat_map(|it| &it.queues));
-        steps.retain(|step| self.states[state[step.service]].problem.is_none());
+    fn steps(&self, state: &State) -> Vec<Step> {
+        let histories = Vec::from_iter(state.services.iter().map(|state| &self.states[*state].history));
+        let mut steps = self.executor.steps.possible(&histories, &state.pending);
+        steps.retain(|step| !self.is_undisturbed || matches!(step.action, Action::Deliver { .. } | Action::Input(0)));
         steps
     }
 
-    async fn take(&mut self, state: &Vec<usize>, step: Step) -> anyhow::Result<Taken<Vec<usize>>> {
-        let key = (state[step.service], step.action);
+    async fn take(&mut self, state: &State, step: Step) -> anyhow::Result<Taken<State>> {
+        let key = (state.services[step.service], step);
         if !self.transitions.contains_key(&key) {
-            if self.runner.steps_run >= self.budget {
+            let Some(transitions) = Box::pin(self.transitions(key.0, step)).await? else {
                 return Ok(Taken::OverBudget);
-            }
-            let transition = Box::pin(self.run(key.0, step)).await?;
-            self.transitions.insert(key, transition);
+            };
+            self.transitions.insert(key, transitions);
         }
-        let Ok(Transition { to, .. }) = self.transitions[&key] else { return Ok(Taken::Refused) };
-        let mut next = state.clone();
-        next[step.service] = to;
-        Ok(Taken::To(next, self.states[to].problem.clone()))
+        let outcome = |it: &Transition| (state.after(step, it), self.states[it.to].problem.clone());
+        Ok(Taken::To(self.transitions[&key].iter().map(outcome).collect()))
     }
 
-    async fn check(&mut self, state: &Vec<usize>, path: &[Step]) -> anyhow::Result<Vec<String>> {
-        let mut problems: Vec<String> = state.iter().filter_map(|state| self.states[*state].problem.clone()).collect();
-        if let Some((step, Refusal::Declined(why))) = self.refusals(state).next().filter(|_| path.is_empty()) {
-            problems.push(self.problem(step, why));
+    async fn check(&mut self, state: &State, path: &[Choice<Step>]) -> anyhow::Result<Verdict> {
+        if !self.verdicts.contains_key(state) {
+            let verdict = Box::pin(self.judge(state, path)).await?;
+            self.verdicts.insert(state.clone(), verdict);
         }
-        if !problems.is_empty() {
-            return Ok(problems);
-        }
-        let (flow, unfinished) = (self.interleaving(path)?.flow, self.unfinished(state));
-        problems.extend(self.checks.repeated_end(&flow));
-        problems.extend(Box::pin(self.late_duplicates(state)).await?);
-        if unfinished.is_empty() {
-            problems.extend(self.checks.declared(self.captured, &flow, &self.runner.services));
-            for ((service, database), state) in self.runner.databases.iter_mut().zip(state) {
-                problems.extend(self.checks.queries(service, database, &self.states[*state].snapshot, &flow).await?);
+        Ok(self.verdicts[state].clone())
+    }
+
+    fn needed(&self, path: &[Choice<Step>]) -> Vec<Choice<Step>> {
+        let mut needed: Vec<Choice<Step>> = Vec::new();
+        for (&(step, number), transition) in path.iter().zip(self.along(path)).rev() {
+            let depends = |(later, _): &Choice<Step>| {
+                later.service == step.service || self.executor.steps.follows(*later, step, &transition.published)
+            };
+            if needed.is_empty() || needed.iter().any(depends) {
+                needed.insert(0, (step, number));
             }
         }
-        self.cut_short.extend(unfinished);
-        Ok(problems)
+        needed
     }
 }

@@ -1,6 +1,6 @@
 //! The report that `explore` prints.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
@@ -11,11 +11,22 @@ use uuid::Uuid;
 use super::interleaving::Line;
 use crate::base::output::{Escaped, table};
 
-#[derive(Debug, Serialize)]
+/// The rows of one result of a race that the text shows.
+const ROWS_MAX: usize = 12;
+
+#[derive(Debug, Default, Serialize)]
 pub(super) struct Report {
-    /// Whether no interleaving failed; determines the exit code.
+    /// Whether nothing failed, and with `--strict` nothing was cut short; determines the exit code.
     pub(super) passed: bool,
+    /// All that was cut short, in any flow or race.
+    pub(super) cut_short: BTreeSet<String>,
     pub(super) flows: Vec<FlowReport>,
+    /// With `--races`.
+    pub(super) races: Option<Races>,
+    /// The subscribers that ran in no order of any flow, as `<service>/<name>`.
+    pub(super) subscribers_not_reached: BTreeSet<String>,
+    /// The declared events that none published, as `<domain>.<event>`.
+    pub(super) events_not_reached: BTreeSet<String>,
     /// The services whose handlers did not run, because they cannot be rewound.
     pub(super) left_out: Vec<String>,
     /// The files of the project's checks.
@@ -29,34 +40,120 @@ pub(super) struct Report {
 #[derive(Debug, Serialize)]
 pub(super) struct FlowReport {
     pub(super) flow_id: Uuid,
+    /// The key of its first event.
+    pub(super) key: String,
     /// How the captured interleaving ended. None if no declaration covers the flow.
     pub(super) captured_state: Option<String>,
+    /// How it began, if its captured state alone did not lead to its captured ending.
+    pub(super) began: Option<&'static str>,
     pub(super) orders: u64,
     pub(super) failed_orders: u64,
-    /// The steps that ran on the services. Interleavings share those that start from the same state.
+    pub(super) endings: Vec<Ending>,
+    /// For each subscriber with an outside call, what stays open in some order while that keeps failing.
+    pub(super) left_open: BTreeMap<String, BTreeSet<String>>,
+    /// The steps that ran on the services. Interleavings share those that start from the same rows.
     pub(super) steps_run: u64,
-    /// The limit that ended the search. None if `orders` are all.
+    /// The limit that ended the search.
     pub(super) ended_by: Option<String>,
     /// Why some interleavings were not followed to their end.
     pub(super) cut_short: BTreeSet<String>,
     /// The publishers that did not run. Their captured events came in every interleaving, which they might have refused.
     pub(super) not_redone: BTreeSet<String>,
-    /// The problems of the shortest interleaving that fails.
+    /// The problems of the interleaving in `timeline`, and that of a captured ending which is out of reach.
     pub(super) problems: Vec<String>,
-    /// The steps of that interleaving.
+    /// The steps of an interleaving that fails.
     pub(super) timeline: Vec<Line>,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Ending {
+    pub(super) ending: String,
+    pub(super) orders: u64,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Races {
+    /// The pairs of steps that were overlapped, by service.
+    pub(super) pairs: BTreeMap<String, u64>,
+    /// The pairs in which one flow kept the other from getting to its step.
+    pub(super) pairs_out_of_reach: u64,
+    pub(super) steps_run: u64,
+    /// Why some pairs were not overlapped.
+    pub(super) cut_short: BTreeSet<String>,
+    /// One for each two handlers.
+    pub(super) failed: Vec<Race>,
+}
+
+/// Two steps whose overlap goes wrong.
+#[derive(Debug, Serialize)]
+pub(super) struct Race {
+    pub(super) service: String,
+    pub(super) fault: Fault,
+    /// The one that was held, and the one that ran meanwhile.
+    pub(super) steps: [RacingStep; 2],
+    /// Where the first was held.
+    pub(super) held: String,
+    /// How many further copies of the flow had come before.
+    pub(super) after_copies: u64,
+    /// The rows and events in which the results differ; of a deadlock, the rows that the steps write.
+    pub(super) rows: Vec<RaceRows>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Fault {
+    LostUpdate,
+    WriteSkew,
+    Deadlock,
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub(super) struct RacingStep {
+    /// The subscriber, operation or timer.
+    pub(super) name: String,
+    /// The event that it consumes or is to publish, with its key.
+    pub(super) event: String,
+    pub(super) flow: String,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct RaceRows {
+    /// How the steps ran.
+    pub(super) order: &'static str,
+    pub(super) rows: Vec<String>,
+}
+
+impl FlowReport {
+    /// Why its orders are not all.
+    pub(super) fn gaps(&self) -> Vec<String> {
+        self.ended_by.iter().map(|limit| format!("{limit} ended the search")).chain(self.cut_short.clone()).collect()
+    }
+}
+
+fn joined<'a>(texts: impl IntoIterator<Item = &'a String>, between: &str) -> Escaped<String> {
+    Escaped(Vec::from_iter(texts.into_iter().map(String::as_str)).join(between))
+}
+
+fn extent<'a>(gaps: impl IntoIterator<Item = &'a String>) -> &'static str {
+    if gaps.into_iter().next().is_none() { "which is all" } else { "NOT ALL" }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.flows.iter().try_for_each(|flow| writeln!(f, "{flow}"))?;
-        if !self.left_out.is_empty() {
-            writeln!(f, "left out, for lack of a database or of the runtime: {}", self.left_out.join(", "))?;
+        if !self.cut_short.is_empty() {
+            writeln!(f, "NOT ALL: {}\n", joined(&self.cut_short, "; "))?;
         }
-        for (label, files) in [("checks", &self.checks), ("not run, as they do not end in .sql", &self.not_run)] {
-            if !files.is_empty() {
-                writeln!(f, "{label}: {}", Escaped(files.join(", ")))?;
-            }
+        self.flows.iter().try_for_each(|flow| writeln!(f, "{flow}"))?;
+        self.races.iter().try_for_each(|races| writeln!(f, "{races}"))?;
+        let lists = [
+            ("subscribers that no order reached", Vec::from_iter(&self.subscribers_not_reached)),
+            ("declared events that no order reached", Vec::from_iter(&self.events_not_reached)),
+            ("left out, for lack of a database or of the runtime", Vec::from_iter(&self.left_out)),
+            ("checks", Vec::from_iter(&self.checks)),
+            ("not run, as they do not end in .sql", Vec::from_iter(&self.not_run)),
+        ];
+        for (label, names) in lists.into_iter().filter(|(_, names)| !names.is_empty()) {
+            writeln!(f, "{label}: {}", joined(names, ", "))?;
         }
         self.saved
             .iter()
@@ -70,25 +167,78 @@ impl fmt::Display for FlowReport {
             Some(state) => writeln!(f, "flow {}, captured as {}", self.flow_id, Escaped(state))?,
             None => writeln!(f, "flow {}: flows.json does not declare it, so its end is not checked", self.flow_id)?,
         }
-        let [orders, failed, steps] = [self.orders, self.failed_orders, self.steps_run].map(HumanCount);
-        let extent = self
-            .ended_by
-            .as_ref()
-            .map_or("which is all".to_owned(), |limit| format!("NOT ALL: {limit} ended the search"));
-        writeln!(f, "  distinct orders: {orders}, {extent}; failed: {failed}; steps run: {steps}")?;
-        self.cut_short.iter().try_for_each(|why| writeln!(f, "  some orders stop early: {}", Escaped(why)))?;
+        let ([orders, failed, steps], gaps) =
+            ([self.orders, self.failed_orders, self.steps_run].map(HumanCount), self.gaps());
+        let is_only_ending = self.failed_orders == 0 && !self.problems.is_empty();
+        let failed =
+            if is_only_ending { "the captured ending is out of reach".to_owned() } else { format!("failed: {failed}") };
+        writeln!(f, "  distinct orders: {orders}, {}; {failed}; steps run: {steps}", extent(&gaps))?;
+        let width = orders.to_string().len();
+        for Ending { ending, orders } in &self.endings {
+            writeln!(f, "    {:>width$}  {}", HumanCount(*orders).to_string(), Escaped(ending))?;
+        }
+        gaps.iter().try_for_each(|why| writeln!(f, "  cut short: {}", Escaped(why)))?;
+        self.began
+            .iter()
+            .try_for_each(|how| writeln!(f, "  it ran {how}, as it does not end as captured otherwise"))?;
         self.not_redone
             .iter()
             .try_for_each(|name| writeln!(f, "  {} did not run: its events are the captured ones", Escaped(name)))?;
-        if self.problems.is_empty() {
-            return Ok(());
+        for (caller, open) in &self.left_open {
+            let nothing = if open.is_empty() { " nothing that is declared" } else { "" };
+            writeln!(f, "  while the call of {} keeps failing, this can stay open:{nothing}", Escaped(caller))?;
+            open.iter().try_for_each(|open| writeln!(f, "    {}", Escaped(open)))?;
         }
-        let lines = self
-            .timeline
+        if !self.timeline.is_empty() {
+            let numbered = self.timeline.iter().zip(1..);
+            let lines =
+                numbered.map(|(line, number)| [format!("{number:>2}.")].into_iter().chain(line.cells(&self.key)));
+            writeln!(f, "\n  an order that fails, for the key {}:\n{}", Escaped(&self.key), table("  ", lines))?;
+        }
+        self.problems.iter().try_for_each(|problem| writeln!(f, "  ! {}", Escaped(problem)))
+    }
+}
+
+impl fmt::Display for Races {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [pairs, steps] = [self.pairs.values().sum(), self.steps_run].map(HumanCount);
+        let (extent, failed) = (extent(&self.cut_short), self.failed.len());
+        writeln!(f, "races\n  pairs of steps: {pairs}, {extent}; failed: {failed}; steps run: {steps}")?;
+        for (service, count) in &self.pairs {
+            writeln!(f, "    {:>1$}  {2}", HumanCount(*count).to_string(), pairs.to_string().len(), Escaped(service))?;
+        }
+        if self.pairs_out_of_reach > 0 {
+            writeln!(f, "  pairs in which one flow keeps the other from its step: {}", self.pairs_out_of_reach)?;
+        }
+        self.cut_short.iter().try_for_each(|why| writeln!(f, "  cut short: {}", Escaped(why)))?;
+        self.failed.iter().try_for_each(|race| write!(f, "\n{race}"))
+    }
+}
+
+impl fmt::Display for Race {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (fault, meanwhile) = match self.fault {
+            Fault::LostUpdate => {
+                ("a lost update", "waits for its lock, and the result is that of neither serial order")
+            }
+            Fault::WriteSkew => ("a write skew", "runs to its end, and the result is that of neither serial order"),
+            Fault::Deadlock => ("a deadlock", "takes a lock that 1 needs, and waits for one that 1 has"),
+        };
+        let copies = format!(", after {} further copies of the flow", HumanCount(self.after_copies));
+        writeln!(f, "  ! {fault} in {}{}", Escaped(&self.service), if self.after_copies > 0 { &copies } else { "" })?;
+        let steps = self
+            .steps
             .iter()
             .zip(1..)
-            .map(|(line, number)| [format!("{number:>2}.")].into_iter().chain(line.cells()));
-        writeln!(f, "\n  the shortest order that fails:\n{}", table("  ", lines))?;
-        self.problems.iter().try_for_each(|problem| writeln!(f, "  ! {}", Escaped(problem)))
+            .map(|(it, n)| [format!("{n}."), it.name.clone(), it.event.clone(), it.flow.clone()]);
+        writeln!(f, "{}    1 is held {}; 2 {meanwhile}", table("    ", steps), self.held)?;
+        for RaceRows { order, rows } in &self.rows {
+            writeln!(f, "    {order}:{}", if rows.is_empty() { " none of these" } else { "" })?;
+            rows.iter().take(ROWS_MAX).try_for_each(|row| writeln!(f, "      {}", Escaped(row)))?;
+            if rows.len() > ROWS_MAX {
+                writeln!(f, "      and {} more, which --json lists", rows.len() - ROWS_MAX)?;
+            }
+        }
+        Ok(())
     }
 }

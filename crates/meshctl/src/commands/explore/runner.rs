@@ -3,15 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
-use flows::display_name;
 use replay::protocol::{NO_CALL_RESULT, REFUSED, Reply, Request};
 use replay::state::Sections;
 use replay::{Delivery, Flow, Sandbox, Services, StoredEvent};
 use serde_json::{Value, json};
 
-use super::database::{Database, Events, Snapshot};
+use super::database::{Database, Outbox, Snapshot};
+use super::events::name_of;
 use crate::commands::replay::sandbox::Servers;
 use crate::commands::replay::stepped::SteppedMesh;
+
+/// A snapshot of each service's database.
+pub(super) type Snapshots = BTreeMap<String, Snapshot>;
 
 /// A sandbox whose services can be rewound.
 pub(super) struct Runner {
@@ -25,11 +28,28 @@ pub(super) struct Runner {
     pub(super) not_redone: BTreeSet<String>,
 }
 
+/// All that a service needs to take a step.
+#[derive(Debug, Clone)]
+pub(super) struct Task {
+    pub(super) service: String,
+    /// The subscriber, operation or timer.
+    pub(super) name: String,
+    pub(super) is_delivery: bool,
+    /// The event to deliver, or those to publish again. Never empty.
+    pub(super) events: Vec<StoredEvent>,
+    /// The result that its outside call gets.
+    pub(super) call: Option<Value>,
+    /// The record of its request, unless the service has that already.
+    pub(super) record: Option<Value>,
+}
+
 /// The effects of a step.
 #[derive(Default)]
 pub(super) struct Ran {
     pub(super) snapshot: Snapshot,
-    pub(super) events: Events,
+    pub(super) events: Outbox,
+    /// The tables that it changed.
+    pub(super) changed: Vec<String>,
     pub(super) delivery: Option<Delivery>,
     /// Why the step failed.
     pub(super) error: Option<String>,
@@ -40,8 +60,33 @@ pub(super) struct Ran {
 pub(super) enum Refusal {
     /// A request was turned down, or a request or a timer published nothing.
     Declined(String),
-    /// The subscriber calls another system, and the capture has no result of it.
+    /// The subscriber calls another system, and was given no result.
     NoCallResult,
+}
+
+impl Task {
+    /// The result of its call, as a capture holds it.
+    pub(super) fn captured_call(&self) -> Option<Value> {
+        let (event, result) = (self.events[0].occurrence(), self.call.as_ref()?);
+        Some(json!({ "mesh.event": event, "mesh.subscriber": self.name, "mesh.result": result }))
+    }
+
+    /// The request that has to precede [`Task::request`].
+    pub(super) fn import(&self) -> Option<Request> {
+        let mut state = Sections::default();
+        state.calls.extend(self.captured_call());
+        state.requests.extend(self.record.clone());
+        state.into_state().map(Request::Import)
+    }
+
+    /// The request for one attempt.
+    pub(super) fn request(&self, again: bool) -> Request {
+        let event = Box::new(self.events[0].clone());
+        match self.is_delivery {
+            true => Request::Deliver { event, subscriber: self.name.clone(), again, once: true },
+            false => Request::Redo(event),
+        }
+    }
 }
 
 impl Runner {
@@ -60,39 +105,54 @@ impl Runner {
         Ok(Self { mesh, services, databases, steps_run: 0, not_redone: BTreeSet::new() })
     }
 
-    /// Imports a flow's state into fresh databases, and returns their snapshots by service.
-    pub(super) async fn begin(&mut self, flow: &Flow) -> anyhow::Result<BTreeMap<String, Snapshot>> {
-        self.steps_run = 0;
-        self.not_redone.clear();
-        for database in self.databases.values_mut() {
-            database.reset().await?;
+    pub(super) fn database(&mut self, service: &str) -> anyhow::Result<&mut Database> {
+        self.databases.get_mut(service).context("the service has no database")
+    }
+
+    /// Imports a flow's state into the databases as `base` has them, or else into fresh ones.
+    pub(super) async fn begin(&mut self, flow: &Flow, base: &Snapshots) -> anyhow::Result<Snapshots> {
+        for (name, database) in &mut self.databases {
+            match base.get(name) {
+                Some(snapshot) => database.restore(snapshot).await?,
+                None => database.reset().await?,
+            }
         }
         replay::import(&mut self.mesh, flow).await?;
-        let mut snapshots = BTreeMap::new();
+        let mut snapshots = Snapshots::new();
         for (name, database) in &mut self.databases {
             snapshots.insert(name.clone(), database.save_start().await?);
         }
         Ok(snapshots)
     }
 
-    /// Redoes the request, timer tick or scheduled publication of `events`. If nothing can redo it, they are published as they are.
-    pub(super) async fn redo(
-        &mut self,
-        from: &Snapshot,
-        events: &[StoredEvent],
-    ) -> anyhow::Result<Result<Ran, Refusal>> {
-        let first = &events[0];
-        let (reply, mut ran) = match self.services.contains_key(first.service()) {
-            true => self.run(first.service(), from, [Request::Redo(Box::new(first.clone()))]).await?,
+    /// Makes one attempt of a step.
+    pub(super) async fn run(&mut self, from: &Snapshot, task: &Task) -> anyhow::Result<Result<Ran, Refusal>> {
+        if !task.is_delivery {
+            return self.redo(from, task).await;
+        }
+        let (reply, ran) = self.send(from, task, false).await?;
+        let Reply::Delivered(delivery) = reply else { anyhow::bail!("{} cannot be stepped: {reply:?}", task.service) };
+        if delivery.error.as_ref().is_some_and(|error| error.contains(NO_CALL_RESULT)) {
+            return Ok(Err(Refusal::NoCallResult));
+        }
+        let error =
+            delivery.ending.is_failure().then(|| delivery.error.clone().unwrap_or_else(|| delivery.to_string()));
+        Ok(Ok(Ran { delivery: Some(delivery), error, ..ran }))
+    }
+
+    /// Redoes a request, a timer tick or a scheduled publication. If nothing can redo it, its events are published as they are.
+    async fn redo(&mut self, from: &Snapshot, task: &Task) -> anyhow::Result<Result<Ran, Refusal>> {
+        let (reply, mut ran) = match self.services.contains_key(&task.service) {
+            true => self.send(from, task, false).await?,
             false => (Reply::Unknown, Ran::default()),
         };
         match reply {
             Reply::Failed(why) if why.starts_with(REFUSED) => return Ok(Err(Refusal::Declined(why))),
             // A scheduled event whose cause has left the stream waits in no table.
-            Reply::Failed(why) if !first.is_scheduled() => ran.error = Some(why),
+            Reply::Failed(why) if !task.events[0].is_scheduled() => ran.error = Some(why),
             Reply::Failed(_) | Reply::Unknown => {
-                self.not_redone.insert(format!("{}/{}", first.service(), first.emitter()));
-                ran.events.published = events.to_vec();
+                self.not_redone.insert(format!("{}/{}", task.service, task.name));
+                ran.events.published.clone_from(&task.events);
             }
             _ if ran.events.published.is_empty() => {
                 return Ok(Err(Refusal::Declined("it published nothing".to_owned())));
@@ -102,76 +162,23 @@ impl Runner {
         Ok(Ok(ran))
     }
 
-    /// Makes one attempt of a delivery. `call` is the result that its outside call gets.
-    pub(super) async fn deliver(
-        &mut self,
-        from: &Snapshot,
-        (service, subscriber): (&str, &str),
-        event: &StoredEvent,
-        call: Option<Value>,
-    ) -> anyhow::Result<Result<Ran, Refusal>> {
-        let mut state = Sections::default();
-        state.calls.extend(call);
-        let requests = state.into_state().map(Request::Import).into_iter().chain([delivery(subscriber, event, false)]);
-        let (reply, ran) = self.run(service, from, requests).await?;
-        let Reply::Delivered(delivery) = reply else { anyhow::bail!("{service} cannot be stepped: {reply:?}") };
-        if delivery.error.as_ref().is_some_and(|error| error.contains(NO_CALL_RESULT)) {
-            return Ok(Err(Refusal::NoCallResult));
-        }
-        let error =
-            delivery.ending.is_failure().then(|| delivery.error.clone().unwrap_or_else(|| delivery.to_string()));
-        Ok(Ok(Ran { delivery: Some(delivery), error, ..ran }))
-    }
-
     /// Delivers an event a second time. Returns the effect of that, which should be none.
-    pub(super) async fn duplicate(
-        &mut self,
-        from: &Snapshot,
-        (service, subscriber): (&str, &str),
-        event: &StoredEvent,
-    ) -> anyhow::Result<Option<String>> {
-        let (_, ran) = self.run(service, from, [delivery(subscriber, event, true)]).await?;
+    pub(super) async fn duplicate(&mut self, from: &Snapshot, task: &Task) -> anyhow::Result<Option<String>> {
+        let (_, ran) = self.send(from, task, true).await?;
         let published = ran.events.published.first().map(|event| format!("a duplicate publishes {}", name_of(event)));
-        let changed = self.databases[service].changed_since(from);
-        Ok(published.or(changed.map(|table| format!("a duplicate changes the table {table}"))))
+        Ok(published.or(ran.changed.first().map(|table| format!("a duplicate changes the table {table}"))))
     }
 
-    /// Sends requests to a service that is rewound to `from`. Returns the last reply.
-    async fn run(
-        &mut self,
-        service: &str,
-        from: &Snapshot,
-        requests: impl IntoIterator<Item = Request>,
-    ) -> anyhow::Result<(Reply, Ran)> {
+    /// Sends a task to a service that is rewound to `from`.
+    async fn send(&mut self, from: &Snapshot, task: &Task, again: bool) -> anyhow::Result<(Reply, Ran)> {
         self.steps_run += 1;
-        let database = self.databases.get_mut(service).context("the service has no database")?;
-        database.restore(from).await?;
-        let mut reply = Reply::Done;
-        for request in requests {
-            reply = self.mesh.ask(service, request).await?;
+        self.database(&task.service)?.restore(from).await?;
+        if let Some(import) = task.import() {
+            self.mesh.send(&task.service, import).await?;
         }
-        Ok((reply, Ran { events: database.take_events().await?, snapshot: database.save().await?, ..Ran::default() }))
+        let reply = self.mesh.send(&task.service, task.request(again)).await?;
+        let database = self.database(&task.service)?;
+        let (events, snapshot) = (database.take_events().await?, database.save().await?);
+        Ok((reply, Ran { events, snapshot, changed: database.changed_since(from), ..Ran::default() }))
     }
-}
-
-fn delivery(subscriber: &str, event: &StoredEvent, again: bool) -> Request {
-    Request::Deliver { event: Box::new(event.clone()), subscriber: subscriber.to_owned(), again, once: true }
-}
-
-/// The result for an outside call that the captured interleaving did not make: the subscriber's first captured one.
-pub(super) fn substitute_call(flow: &Flow, (service, subscriber): (&str, &str), event: &StoredEvent) -> Option<Value> {
-    let calls = flow.sections(service).calls;
-    let call_for = |event: &StoredEvent| {
-        calls
-            .iter()
-            .find(|call| call["mesh.subscriber"] == subscriber && call["mesh.event"] == json!(event.occurrence()))
-    };
-    let mut call = flow.events.iter().find_map(call_for).filter(|_| call_for(event).is_none())?.clone();
-    call["mesh.event"] = json!(event.occurrence());
-    Some(call)
-}
-
-/// An event's name for people, such as `OrderCreated`.
-pub(super) fn name_of(event: &StoredEvent) -> String {
-    display_name(&event.metadata().event_type.qualified_name())
 }

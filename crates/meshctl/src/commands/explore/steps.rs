@@ -3,14 +3,13 @@
 //! A subscriber gets the events of a key in the order in which they were published. Between two subscribers no order holds, even in
 //! one service: a pause, a rate limit, a parked retry or a dead letter holds back only one of them.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
-use envelope::{Metadata, headers};
+use envelope::Metadata;
 use replay::{Flow, Services, StoredEvent};
 use uuid::Uuid;
 
-/// The headers that differ between two runs of one step.
-const INCIDENTAL: [&str; 3] = [headers::CE_TIME, headers::CE_TRACEPARENT, headers::CE_TRACESTATE];
+use super::events::{Events, Ids};
 
 /// One transaction. Its numbers are positions in the lists of [`Steps`]. They follow the order of discovery, so a search does not
 /// depend on the events' ids.
@@ -35,13 +34,17 @@ pub(super) enum Action {
     },
 }
 
-/// The steps and events of one service, regardless of their order.
+/// What the further steps and the checks depend on, of all that one service has done.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct History {
+    /// Its steps other than deliveries.
     pub(super) done: BTreeSet<Action>,
+    /// The [gists](Events::gist) of its events.
     pub(super) published: BTreeSet<usize>,
     /// The events that wait. Those of one type are in the order of their due times.
     pub(super) scheduled: Vec<usize>,
+    /// The deliveries whose outside calls keep failing. Each holds back its subscriber's later events of that key.
+    pub(super) failing: Vec<Step>,
 }
 
 struct Subscriber {
@@ -66,23 +69,23 @@ pub(super) struct Steps {
     pub(super) services: Vec<String>,
     subscribers: Vec<Subscriber>,
     inputs: Vec<Input>,
-    /// Every event that any interleaving has published or scheduled. One id can have another content in another interleaving.
-    pub(super) events: Vec<StoredEvent>,
-    by_content: HashMap<Vec<u8>, usize>,
+    pub(super) events: Events,
     /// How often the scheduled events of one type and key fire in an interleaving.
     rounds: usize,
 }
 
 impl Steps {
-    pub(super) fn new(flow: &Flow, running: &Services, actions: &BTreeSet<String>, rounds: usize) -> Self {
-        let mut steps = Self { rounds, ..Self::default() };
+    pub(super) fn new(flow: &Flow, running: &Services, actions: &BTreeSet<String>, rounds: usize, ids: Ids) -> Self {
+        let inputs = replay::inputs(flow, running, actions);
+        let fixed = inputs.iter().flatten().map(StoredEvent::occurrence).collect();
+        let mut steps = Self { rounds, events: Events::new(flow, &fixed, ids), ..Self::default() };
         for (name, description) in running {
             let service = steps.add_service(name);
             let subscribers = description.iter().flat_map(|it| it.subscribers.clone());
             steps.subscribers.extend(subscribers.map(|(name, reads)| Subscriber { service, name, reads }));
         }
         let mut last_request = None;
-        for (index, events) in replay::inputs(flow, running, actions).into_iter().enumerate() {
+        for (index, events) in inputs.into_iter().enumerate() {
             let step = Step { action: Action::Input(index), service: steps.add_service(events[0].service()) };
             let cause = flow.cause_of(&events[0]).map(StoredEvent::occurrence);
             let after = if cause.is_none() { last_request.replace(step) } else { None };
@@ -98,20 +101,10 @@ impl Steps {
         })
     }
 
-    /// The number of an event, which is the same for equal events.
-    pub(super) fn add_event(&mut self, event: StoredEvent) -> usize {
-        let headers = event.raw().headers.iter().filter(|(name, _)| !INCIDENTAL.contains(&name.as_str()));
-        let headers: String = headers.flat_map(|(name, value)| [name, ":", value, "\n"]).collect();
-        *self.by_content.entry([headers.as_bytes(), &event.raw().body].concat()).or_insert_with(|| {
-            self.events.push(event);
-            self.events.len() - 1
-        })
-    }
-
     /// The event that a step delivers, or those that it is to publish. Never empty.
     pub(super) fn events_of(&self, step: Step) -> &[StoredEvent] {
         match step.action {
-            Action::Deliver { event, .. } | Action::Fire { event } => &self.events[event..=event],
+            Action::Deliver { event, .. } | Action::Fire { event } => std::slice::from_ref(&self.events[event]),
             Action::Input(input) => &self.inputs[input].events,
         }
     }
@@ -125,38 +118,33 @@ impl Steps {
         (&self.services[step.service], name)
     }
 
-    /// The deliveries of the events that a service has published, with one queue for each subscriber and key.
-    pub(super) fn queues(&self, history: &History) -> Vec<Vec<Step>> {
-        let mut published = Vec::from_iter(history.published.iter().copied());
-        published.sort_by_key(|event| self.metadata(*event).sequence);
-        let (mut queues, mut queued) = (BTreeMap::<_, Vec<Step>>::new(), BTreeSet::new());
-        for event in published {
+    /// The deliveries of the events that a step has published.
+    pub(super) fn deliveries(&self, published: &[usize]) -> Vec<Step> {
+        let (mut deliveries, mut queued) = (Vec::new(), BTreeSet::new());
+        for &event in published {
             let (metadata, event_type) = (self.metadata(event), self.metadata(event).event_type.to_string());
             for (subscriber, Subscriber { service, reads, .. }) in self.subscribers.iter().enumerate() {
                 // Dual-published versions are one delivery.
                 if reads.contains(&event_type) && queued.insert((subscriber, metadata.occurrence())) {
-                    let step = Step { action: Action::Deliver { event, subscriber }, service: *service };
-                    queues.entry((subscriber, &metadata.key)).or_default().push(step);
+                    deliveries.push(Step { action: Action::Deliver { event, subscriber }, service: *service });
                 }
             }
         }
-        queues.into_values().collect()
+        deliveries
     }
 
-    /// The steps that can come next, given the history of each service and all [queues](Steps::queues).
-    pub(super) fn possible<'a>(
-        &self,
-        histories: &[&History],
-        queues: impl Iterator<Item = &'a Vec<Step>>,
-    ) -> Vec<Step> {
+    /// The steps that can come next, given the history of each service and the deliveries that are not made yet.
+    pub(super) fn possible(&self, histories: &[&History], pending: &[Step]) -> Vec<Step> {
         let is_done = |step: Step| histories[step.service].done.contains(&step.action);
         let is_published = |occurrence: Uuid| {
             histories.iter().flat_map(|it| &it.published).any(|event| self.events[*event].occurrence() == occurrence)
         };
         let is_next =
             |it: &&Input| !is_done(it.step) && it.after.is_none_or(is_done) && it.cause.is_none_or(is_published);
-        let mut steps: Vec<Step> =
-            queues.filter_map(|queue| queue.iter().copied().find(|step| !is_done(*step))).collect();
+        let is_first = |step: &Step| {
+            !histories[step.service].failing.contains(step) && !pending.iter().any(|it| self.holds_back(*it, *step))
+        };
+        let mut steps: Vec<Step> = pending.iter().copied().filter(is_first).collect();
         steps.extend(self.inputs.iter().filter(is_next).map(|input| input.step));
         for (service, history) in histories.iter().enumerate() {
             let due = history.scheduled.iter().copied().filter(|event| self.can_fire(*event, history));
@@ -164,6 +152,30 @@ impl Steps {
         }
         steps.sort_unstable();
         steps
+    }
+
+    /// Whether `step` can only come after `earlier`, a step of another service that has published these events.
+    pub(super) fn follows(&self, step: Step, earlier: Step, published: &[usize]) -> bool {
+        match step.action {
+            Action::Deliver { event, .. } => published.contains(&event),
+            Action::Input(input) => {
+                let Input { cause, after, .. } = &self.inputs[input];
+                *after == Some(earlier) || published.iter().any(|it| Some(self.events[*it].occurrence()) == *cause)
+            }
+            Action::Fire { .. } => false,
+        }
+    }
+
+    /// Whether two deliveries are in one queue, in this order.
+    fn holds_back(&self, first: Step, second: Step) -> bool {
+        let (Action::Deliver { event, subscriber }, Action::Deliver { event: later, subscriber: its_subscriber }) =
+            (first.action, second.action)
+        else {
+            return false;
+        };
+        subscriber == its_subscriber
+            && self.metadata(event).key == self.metadata(later).key
+            && (self.metadata(event).sequence, event) < (self.metadata(later).sequence, later)
     }
 
     /// Any step may be delayed for any time, so a scheduled event waits only for earlier ones of its own type and key.
@@ -183,50 +195,35 @@ impl Steps {
 mod tests {
     use replay::protocol::Description;
 
+    use super::super::events::sample;
     use super::*;
 
-    #[derive(serde::Serialize, serde::Deserialize)]
-    struct Due {
-        key: String,
-    }
-
-    impl envelope::Event for Due {
-        const DOMAIN: &'static str = "plans";
-        const NAME: &'static str = "due";
-        const MAJOR: u16 = 1;
-        const REVISION: u16 = 1;
-
-        fn key(&self) -> String {
-            self.key.clone()
-        }
-    }
-
     /// The next actions of a service with one subscriber. Events 0 and 1 share a key, and event 2 has another.
-    fn possible(history: &History, rounds: usize) -> Vec<Action> {
+    fn possible(history: &History, undelivered: &[usize], rounds: usize) -> Vec<Action> {
         let description =
             Description { subscribers: vec![("renew".into(), vec!["plans.due.v1".into()])], ..Description::default() };
-        let mut steps =
-            Steps::new(&Flow::default(), &[("plans".into(), Some(description))].into(), &BTreeSet::new(), rounds);
+        let services = [("plans".into(), Some(description))].into();
+        let mut steps = Steps::new(&Flow::default(), &services, &BTreeSet::new(), rounds, Ids::Shared);
         for (key, id) in ["a", "a", "b"].into_iter().zip(1..) {
-            let raw = mesh::testing::message(&Due { key: key.into() }, Uuid::from_u128(id)).unwrap();
-            steps.add_event(StoredEvent::new(raw, 1, crate::base::clock::now()).unwrap());
+            steps.events.add(sample(id, "plans.due", key, "{}"));
         }
-        steps.possible(&[history], steps.queues(history).iter()).iter().map(|step| step.action).collect()
+        steps.possible(&[history], &steps.deliveries(undelivered)).iter().map(|step| step.action).collect()
     }
 
     #[test]
-    fn a_subscriber_gets_the_events_of_a_key_in_order() {
+    fn a_subscriber_gets_the_events_of_a_key_in_order_and_none_behind_a_failing_call() {
         let deliver = |event| Action::Deliver { event, subscriber: 0 };
-        let history = History { published: [0, 1, 2].into(), ..History::default() };
-        assert_eq!(possible(&history, 1), [0, 2].map(deliver));
-        assert_eq!(possible(&History { done: [deliver(0)].into(), ..history }, 1), [1, 2].map(deliver));
+        assert_eq!(possible(&History::default(), &[0, 1, 2], 1), [0, 2].map(deliver));
+        assert_eq!(possible(&History::default(), &[1, 2], 1), [1, 2].map(deliver));
+        let history = History { failing: vec![Step { action: deliver(0), service: 0 }], ..History::default() };
+        assert_eq!(possible(&history, &[0, 1, 2], 1), [deliver(2)]);
     }
 
     #[test]
     fn the_scheduled_events_of_a_key_fire_by_due_time_and_for_some_rounds() {
         let fire = |event| Action::Fire { event };
-        assert_eq!(possible(&History { scheduled: vec![1, 0, 2], ..History::default() }, 1), [1, 2].map(fire));
+        assert_eq!(possible(&History { scheduled: vec![1, 0, 2], ..History::default() }, &[], 1), [1, 2].map(fire));
         let history = History { scheduled: vec![0], done: [fire(1)].into(), ..History::default() };
-        assert_eq!((possible(&history, 1), possible(&history, 2)), (vec![], vec![fire(0)]));
+        assert_eq!((possible(&history, &[], 1), possible(&history, &[], 2)), (vec![], vec![fire(0)]));
     }
 }

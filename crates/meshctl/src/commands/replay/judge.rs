@@ -22,7 +22,7 @@ fn names(events: &[String], word: &str) -> String {
     events.iter().map(|event| spoken(event)).collect::<Vec<_>>().join(word)
 }
 
-fn owed(step: &Expected) -> String {
+pub(crate) fn owed(step: &Expected) -> String {
     format!("{} owes {}, because of {}", step.owner, names(&step.expect, " or "), names(&step.because_of, " and "))
 }
 

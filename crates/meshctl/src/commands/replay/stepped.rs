@@ -86,6 +86,18 @@ impl SteppedMesh {
         ready.await.map_err(|late| anyhow::anyhow!("{late}:\n{}", replica.recent_log()))?
     }
 
+    /// As [`Sandbox::ask`], but two requests can be under way at once.
+    pub(crate) async fn send(&self, service: &str, request: Request) -> anyhow::Result<Reply> {
+        let replica = self.replica(service)?;
+        let process = replica.process();
+        tokio::select! {
+            reply = self.request(service, &request) => reply.with_context(|| format!("{service} does not answer")),
+            Ok(status) = process.wait_exit(STEP_WITHIN) => {
+                anyhow::bail!("{service} ended with {status}:\n{}", replica.recent_log())
+            }
+        }
+    }
+
     async fn request(&self, service: &str, request: &Request) -> anyhow::Result<Reply> {
         let body = async_nats::Request::new().payload(serde_json::to_vec(request)?.into()).timeout(Some(STEP_WITHIN));
         let reply = self.operator.client.send_request(Endpoint::Replay.subject(service), body).await?;
@@ -130,14 +142,7 @@ impl Sandbox for SteppedMesh {
     }
 
     async fn ask(&mut self, service: &str, request: Request) -> anyhow::Result<Reply> {
-        let replica = self.replica(service)?;
-        let process = replica.process();
-        tokio::select! {
-            reply = self.request(service, &request) => reply.with_context(|| format!("{service} does not answer")),
-            Ok(status) = process.wait_exit(STEP_WITHIN) => {
-                anyhow::bail!("{service} ended with {status}:\n{}", replica.recent_log())
-            }
-        }
+        self.send(service, request).await
     }
 
     async fn ask_and_kill(&mut self, service: &str, request: Request, after: Duration) -> anyhow::Result<()> {

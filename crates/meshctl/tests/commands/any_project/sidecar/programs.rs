@@ -179,8 +179,15 @@ async fn the_tools_show_and_replay(dev: Dev, flow: Uuid) {
     dev.project.expect(0, &format!("capture {flow} --output flow.jsonl")).await;
     assert!(dev.process.shutdown(PATIENCE).await.success());
 
-    let explored = dev.project.expect(0, "explore flow.jsonl --no-build").await.out;
+    let explored = dev.project.expect(0, "explore flow.jsonl --races --strict --no-build").await.out;
     assert!(explored.contains("which is all; failed: 0;") && !explored.contains("left out"), "{explored}");
+    // Each credit is raised by the sum of the earlier ones, which two transactions do not see of each other.
+    let skew = "create function bonus() returns trigger language plpgsql
+                    as 'begin new.cents = new.cents + (select coalesce(sum(cents), 0) from credit); return new; end';
+                create trigger bonus before insert on credit for each row execute function bonus()";
+    fs::write(dev.project.root.join("skew.sql"), skew).unwrap();
+    let raced = dev.project.expect(1, "explore flow.jsonl --races --load credits=skew.sql --no-build").await.out;
+    assert!(raced.contains("a write skew in credits") && raced.contains(r#""cents":1000"#), "{raced}");
 
     // The last step differs, so the replay has run all three subscribers.
     dev.project.replace(
