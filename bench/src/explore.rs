@@ -10,6 +10,48 @@ use crate::shop::Shop;
 /// An order with a cancellation.
 const CANCELLED: &str = "../tests/flows/cancelled_in_flight.jsonl";
 
+/// An order of two sellers with a cancellation, and its project.
+const MARKETPLACE: [&str; 3] =
+    ["../examples/marketplace/flows/cancelled.jsonl", "--project", "../examples/marketplace"];
+
+/// The arguments of the marketplace's exploration.
+#[derive(Debug, Clone, Copy, PartialEq, Args)]
+pub(crate) struct Marketplace {
+    /// Use the services' existing binaries
+    #[arg(long)]
+    no_build: bool,
+}
+
+impl Marketplace {
+    /// `meshctl` builds the services for debugging, as it does for any project.
+    pub(crate) fn measure(self, report: &mut Report, runs: usize) -> anyhow::Result<()> {
+        let unoptimised = if cfg!(debug_assertions) { "the services and of meshctl" } else { "the services" };
+        report.section(&format!(
+            "Explore the marketplace: two sellers and a cancellation, debug builds of {unoptimised}"
+        ));
+        let run = |words: &[&str]| meshctl(None, &[words, &MARKETPLACE].concat());
+        run(if self.no_build { &["replay", "--no-build"] } else { &["replay"] })?;
+        let [mut replay, mut explore, mut races] =
+            ["one replay, s", "exploration, s", "exploration and races, s"].map(Series::new);
+        let [mut orders, mut steps, mut pairs] =
+            ["distinct orders", "steps run", "pairs of steps raced"].map(Series::new);
+        for _ in 0..runs {
+            replay.push(run(&["replay", "--no-build"])?.seconds);
+            let explored = run(&["explore", "--no-build", "--strict"])?;
+            let raced = run(&["explore", "--no-build", "--strict", "--races"])?;
+            explore.push(explored.seconds);
+            races.push(raced.seconds);
+            orders.push(explored.report["flows"][0]["orders"].as_f64().context("no count of orders")?);
+            steps.push(explored.report["flows"][0]["steps_run"].as_f64().context("no count of steps")?);
+            pairs.push(raced.report["races"]["pairs"]["sellers"].as_f64().context("no count of pairs")?);
+        }
+        [&replay, &explore, &races, &orders, &steps, &pairs].into_iter().for_each(|series| report.series(series));
+        report.ratio("exploration / one replay", &explore, &replay, Goal::Under(15.0));
+        report.ratio("exploration and races / one replay", &races, &replay, Goal::Under(30.0));
+        Ok(())
+    }
+}
+
 /// How much there is to replay.
 #[derive(Debug, Clone, Copy, PartialEq, Args)]
 pub(crate) struct Size {

@@ -128,6 +128,8 @@ enum Benchmark {
     Replay(replay::Size),
     /// An exploration, and a replay of 1,000 flows, each against one replay
     Explore(explore::Size),
+    /// The exploration and the races of the marketplace, each against one replay
+    ExploreMarketplace(explore::Marketplace),
     /// The observer with a million flows
     Observer(observer::Size),
     /// Relay, consumer and scheduling with a million pending scheduled events against none
@@ -206,6 +208,7 @@ impl Benchmark {
             Self::Replicas => replicas::measure(report, runs).await,
             Self::Stream => ceiling::of_one_stream(report, runs, rows).await,
             Self::Explore(size) => size.measure(report, runs).await,
+            Self::ExploreMarketplace(marketplace) => marketplace.measure(report, runs),
             Self::Replay(size) => size.measure(report, runs).await,
             Self::Observer(size) => size.measure(report, runs).await,
             Self::SagaState(size) => saga_state::measure(report, runs, size).await,
