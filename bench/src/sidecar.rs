@@ -1,5 +1,7 @@
-//! Compares a TypeScript subscriber behind the sidecar with the Rust subscriber of `consume`. Both update a row and publish an event.
+//! Compares a TypeScript subscriber behind the sidecar, with the library and without, with the Rust subscriber of `consume`. Each
+//! updates a row and publishes an event.
 
+use std::cell::OnceCell;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -15,7 +17,11 @@ use crate::memory;
 use crate::report::{Goal, Report, Series};
 use crate::rig::{Rig, Sync};
 
-const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/polyglot/apps/members");
+const CHECKOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+const EXAMPLE: &str = "examples/polyglot/apps/members";
+const ON_LIBRARY: &str = "bench/sidecar/library.ts";
+const SUBSCRIBER: &str =
+    "protocol = 1\n[subscribers.note]\nevent = 'bench.happened.v1'\npublishes = ['bench.noted.v1']\n";
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, PartialEq, Args)]
@@ -26,6 +32,12 @@ pub(crate) struct Size {
     /// The `meshctl` to run as the sidecar [default: this program, which is larger]
     #[arg(long)]
     meshctl: Option<PathBuf>,
+    /// The most deliveries in a batch of the library
+    #[arg(long, default_value_t = 64)]
+    batch: usize,
+    /// The `concurrency` of the subscriber with batches
+    #[arg(long, default_value_t = 4)]
+    batches: usize,
 }
 
 /// [`Note`] with a commit for each event, as a program has.
@@ -41,19 +53,33 @@ impl Subscriber for NoteAlone {
     }
 }
 
-pub(crate) async fn measure(report: &mut Report, runs: usize, Size { events, meshctl }: Size) -> anyhow::Result<()> {
+const NAMES: [&str; 6] = [
+    "Rust, shared transactions",
+    "Rust, a transaction each",
+    "TypeScript library, batches",
+    "TypeScript library, a transaction each",
+    "TypeScript by hand, one statement",
+    "TypeScript by hand, a transaction",
+];
+
+pub(crate) async fn measure(report: &mut Report, runs: usize, size: Size) -> anyhow::Result<()> {
+    let Size { events, meshctl, batch, batches } = size;
     let meshctl = meshctl.map_or_else(std::env::current_exe, Ok)?;
     let (rig, folder) = (Rig::start(Sync::Always).await?, tempfile::tempdir()?);
     consume::prepare(&rig, events).await?;
-    let (_program, address) = start_program(&rig, folder.path()).await?;
-    let names = [
-        "Rust, shared transactions",
-        "Rust, a transaction each",
-        "TypeScript, one statement",
-        "TypeScript, a transaction",
-    ];
+    let (_on_library, library) = start_on_library(&rig, &folder.path().join("library")).await?;
+    let (_by_hand, by_hand) = start_by_hand(&rig, &folder.path().join("by-hand")).await?;
+    let sidecars = [
+        (library, format!("url = '/mesh/subscribers/note'\nbatch = {batch}\nconcurrency = {batches}")),
+        (library, "url = '/mesh/subscribers/note'\nconcurrency = 128".to_owned()),
+        (by_hand, "url = '/events/statement'\nconcurrency = 128".to_owned()),
+        (by_hand, "url = '/events/transaction'\nconcurrency = 128".to_owned()),
+    ]
+    .map(|(program, settings)| {
+        relay(&meshctl, &rig, format!("{SUBSCRIBER}{settings}")).env("MESH_PROGRAM_URL", format!("http://{program}"))
+    });
     let (mut rates, mut peak) =
-        (names.map(|name| Series::new(format!("{name}, events/s"))), Series::new("peak memory of the sidecar, MiB"));
+        (NAMES.map(|name| Series::new(format!("{name}, events/s"))), Series::new("peak memory of the sidecar, MiB"));
     for run in 0..=runs {
         eprintln!("sidecar run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
         let (mut measured, mut highest) = (Vec::new(), 0.0_f64);
@@ -61,12 +87,10 @@ pub(crate) async fn measure(report: &mut Report, runs: usize, Size { events, mes
             forget(&rig).await?;
             measured.push(consume::service_rate(&rig, service, Note::NAME, events, 0).await?.0);
         }
-        for route in ["statement", "transaction"] {
+        for sidecar in &sidecars {
             forget(&rig).await?;
-            let start = async { start_sidecar(&meshctl, &rig, address, route) };
-            let (sidecar, rate, _) = consume::rate_of(&rig, start, Note::NAME, events, 0).await?;
-            highest = highest.max(memory::peak_of(sidecar.pid())?);
-            sidecar.shutdown(PATIENCE).await;
+            let (rate, memory) = rate_behind(&rig, sidecar.clone(), events).await?;
+            highest = highest.max(memory);
             measured.push(rate);
         }
         if run > 0 {
@@ -75,17 +99,35 @@ pub(crate) async fn measure(report: &mut Report, runs: usize, Size { events, mes
         }
     }
     report.section("Sidecar: a subscriber in TypeScript against the same one in Rust");
-    for (typescript, rust) in [(2, 0), (3, 0), (2, 1), (3, 1)] {
-        report.ratio(
-            &format!("{} / {}", names[typescript], names[rust]),
-            &rates[typescript],
-            &rates[rust],
-            Goal::AtLeast(0.5),
-        );
+    for (typescript, rust, goal) in [(2, 0, 0.6), (4, 0, 0.5), (3, 1, 0.5), (4, 1, 0.5), (5, 1, 0.5)] {
+        let name = format!("{} / {}", NAMES[typescript], NAMES[rust]);
+        report.ratio(&name, &rates[typescript], &rates[rust], Goal::AtLeast(goal));
     }
     report.value(&peak, Goal::AtMost(64.0));
     rates.iter().for_each(|series| report.series(series));
     Ok(())
+}
+
+/// Events per second, and the sidecar's peak memory. Fails if the sidecar ends, since nothing would then consume the rest.
+async fn rate_behind(rig: &Rig, program: Program, events: usize) -> anyhow::Result<(f64, f64)> {
+    let started = OnceCell::new();
+    let start =
+        async { ChildProcess::spawn(program).map(|sidecar| started.get_or_init(|| sidecar)).map_err(Into::into) };
+    let ended = async {
+        loop {
+            match started.get() {
+                Some(sidecar) if !sidecar.is_running() => return sidecar.log_tail(20),
+                _ => tokio::time::sleep(Duration::from_secs(1)).await,
+            }
+        }
+    };
+    let (sidecar, rate, _) = tokio::select! {
+        measured = consume::rate_of(rig, start, Note::NAME, events, 0) => measured?,
+        log = ended => anyhow::bail!("the sidecar has ended:\n{log}"),
+    };
+    let memory = memory::peak_of(sidecar.pid())?;
+    sidecar.shutdown(PATIENCE).await;
+    Ok((rate, memory))
 }
 
 /// Lets the same events be handled again.
@@ -93,16 +135,33 @@ async fn forget(rig: &Rig) -> sqlx::Result<()> {
     sqlx::raw_sql("truncate mesh.inbox, mesh.outbox").execute(&rig.pool).await.map(drop)
 }
 
-async fn start_program(rig: &Rig, folder: &Path) -> anyhow::Result<(ChildProcess, SocketAddr)> {
-    let read = |file| fs::read_to_string(Path::new(EXAMPLE).join(file));
-    let packages = install::node_packages(&read("package.json")?, &read("package-lock.json")?).await?;
-    std::os::unix::fs::symlink(packages, folder.join("node_modules"))?;
-    for file in ["package.json", "app.ts"] {
-        fs::write(folder.join(file), read(file)?)?;
-    }
+async fn start_on_library(rig: &Rig, folder: &Path) -> anyhow::Result<(ChildProcess, SocketAddr)> {
+    link_packages("libraries/typescript", folder).await?;
+    let mut copy = std::process::Command::new("cp");
+    copy.args(["-R", "--parents", "libraries/typescript/src", ON_LIBRARY]).arg(folder).current_dir(CHECKOUT);
+    anyhow::ensure!(copy.status()?.success(), "cannot copy the library");
+    start_program(rig, folder, ON_LIBRARY).await
+}
+
+async fn start_by_hand(rig: &Rig, folder: &Path) -> anyhow::Result<(ChildProcess, SocketAddr)> {
+    link_packages(EXAMPLE, folder).await?;
+    fs::copy(Path::new(CHECKOUT).join(EXAMPLE).join("app.ts"), folder.join("app.ts"))?;
     fs::write(folder.join("note.ts"), include_str!("../sidecar/note.ts"))?;
+    start_program(rig, folder, "note.ts").await
+}
+
+/// Creates `folder`, with the manifest and the dependencies of a package of the checkout.
+async fn link_packages(package: &str, folder: &Path) -> anyhow::Result<()> {
+    let read = |file| fs::read_to_string(Path::new(CHECKOUT).join(package).join(file));
+    let packages = install::node_packages(&read("package.json")?, &read("package-lock.json")?).await?;
+    fs::create_dir(folder)?;
+    fs::write(folder.join("package.json"), read("package.json")?)?;
+    Ok(std::os::unix::fs::symlink(packages, folder.join("node_modules"))?)
+}
+
+async fn start_program(rig: &Rig, folder: &Path, file: &str) -> anyhow::Result<(ChildProcess, SocketAddr)> {
     let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
-    let node = Program::new("note", install::node().await?).args(["--import", "tsx", "note.ts"]).current_dir(folder);
+    let node = Program::new("note", install::node().await?).args(["--import", "tsx", file]).current_dir(folder);
     let program =
         ChildProcess::spawn(node.env("MESH_LISTEN", address.to_string()).env("MESH_DATABASE_URL", rig.database_url()))?;
     let listens = wait::until("the program", PATIENCE, || tokio::net::TcpStream::connect(address)).await;
@@ -110,23 +169,19 @@ async fn start_program(rig: &Rig, folder: &Path) -> anyhow::Result<(ChildProcess
     Ok((program, address))
 }
 
-fn start_sidecar(meshctl: &Path, rig: &Rig, program: SocketAddr, route: &str) -> anyhow::Result<ChildProcess> {
-    let subscribers = format!(
-        "[subscribers.note]\nevent = 'bench.happened.v1'\nurl = 'http://{program}/events/{route}'\n\
-         publishes = ['bench.noted.v1']\nconcurrency = 128"
-    );
-    start_relay(meshctl, rig, subscribers)
+/// Starts `meshctl relay` with this `subscribers.toml`.
+pub(crate) fn start_relay(meshctl: &Path, rig: &Rig, subscribers: String) -> anyhow::Result<ChildProcess> {
+    Ok(ChildProcess::spawn(relay(meshctl, rig, subscribers))?)
 }
 
-/// Starts `meshctl relay` with this `subscribers.toml`. Like the Rust service, it neither relays nor logs each delivery.
-pub(crate) fn start_relay(meshctl: &Path, rig: &Rig, subscribers: String) -> anyhow::Result<ChildProcess> {
-    let sidecar = Program::new("sidecar", meshctl)
+/// Like the Rust service, it neither relays nor logs each delivery.
+fn relay(meshctl: &Path, rig: &Rig, subscribers: String) -> Program {
+    Program::new("sidecar", meshctl)
         .args(["relay", "bench"])
         .env("MESH_SUBSCRIBERS_TOML", subscribers)
         .env("MESH_DATABASE_URL", rig.database_url())
         .env("MESH_NATS_URL", rig.nats.url())
         .env("MESH_LISTEN", "127.0.0.1:0")
         .env("MESH_RELAY", "off")
-        .env("MESH_LOG", "warn");
-    Ok(ChildProcess::spawn(sidecar)?)
+        .env("MESH_LOG", "warn")
 }
