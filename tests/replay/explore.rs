@@ -166,3 +166,18 @@ fn a_budget_that_ends_the_search_is_stated_first_and_fails_a_strict_run() {
     assert!(!printed.contains("which is all"), "{printed}");
     Project::shop().expect(1, &["explore", &flow("deadline"), "--budget", "20", "--strict"]);
 }
+
+/// The capture has no record of its request, which orders redoes only with the key that it derives itself.
+#[test]
+fn two_requests_that_lose_an_update_are_found_in_a_copy_of_an_unrecorded_one() {
+    let project = Project::shop();
+    let count = "create table placed (n integer); insert into placed values (0);
+                 create function count_order() returns trigger language plpgsql
+                     as 'declare seen integer = (select n from placed); begin update placed set n = seen + 1; return new; end';
+                 create trigger count_order before insert on orders for each row execute function count_order()";
+    let load = format!("orders={}", project.write("count.sql", count));
+    let report = project.json(1, &["explore", &flow("unknown_account"), "--races", "--load", &load]);
+    let [race] = &report["races"]["failed"].as_array().unwrap()[..] else { unreachable!("{report:#}") };
+    assert_eq!((&race["fault"], &report["cut_short"]), (&json!("lost_update"), &json!([])), "{report:#}");
+    assert_eq!(each(&race["steps"], "name"), ["place-order", "place-order"]);
+}

@@ -94,9 +94,11 @@ impl Racer<'_> {
             Finding::Passed => {}
             // A copy keeps the values that may be shared, and a column may have to be unique in one of them.
             Finding::FailsInTurn(why) if pair.rival == Rival::Copy && after_copies == 0 => {
-                self.report
-                    .cut_short
-                    .insert(format!("{names} fails for a copy also without an overlap, so give a second flow: {why}"));
+                let note =
+                    format!("a copy fails in {names} even without an overlap, so only a second flow can race there");
+                if !self.report.cut_short.iter().any(|known| known.starts_with(&note)) {
+                    self.report.cut_short.insert(format!("{note}: {why}"));
+                }
             }
             Finding::FailsInTurn(_) => {}
             Finding::NotConcurrent => {

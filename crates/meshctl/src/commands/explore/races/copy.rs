@@ -43,8 +43,9 @@ impl<'a> Renaming<'a> {
     pub(super) fn of_flow(flow: &'a Flow, number: u32) -> Self {
         let roots = flow.events.iter().map(|event| ids::millis(event.occurrence())).collect();
         let mut renaming = Self { number, roots, ..Self::none(flow) };
-        if let Some(key) = flow.events.first().map(|event| &event.metadata().key) {
-            let new = key.parse().map_or_else(|_| next_key(key, number), |id| new_id(id, "copy", number).to_string());
+        if let Some((first, key)) = flow.events.first().map(|event| (event, &event.metadata().key)) {
+            let of_id = |id| derived_key(first, id, number).unwrap_or_else(|| new_id(id, "copy", number)).to_string();
+            let new = key.parse().map_or_else(|_| next_key(key, number), of_id);
             renaming.words.insert(ids::flow(key).to_string(), ids::flow(&new).to_string());
             renaming.words.insert(key.clone(), new);
         }
@@ -156,6 +157,15 @@ impl<'a> Renaming<'a> {
             Some((Hyphenated::LENGTH, new_id(id, "copy", self.number).to_string()))
         })
     }
+}
+
+/// The key that the copy's request derives, if the label is named after the key's field, as `order` is after `order_id`. A service's
+/// own `Replay` may redo a request only with that key. Any other is learnt once the request has run.
+fn derived_key(first: &StoredEvent, key: Uuid, number: u32) -> Option<Uuid> {
+    let (body, emitter) = (Json::parse(&first.raw().body).ok()?, &first.metadata().emitter);
+    let mut labels = body.fields().iter().flat_map(|(name, _)| [name.as_str(), name.trim_end_matches("_id")]);
+    let label = labels.find(|label| ids::derive_named(first.occurrence(), emitter, label) == key)?;
+    Some(ids::derive_named(new_id(first.occurrence(), "copy", number), emitter, label))
 }
 
 /// An id of the same version, since a service may insist on that.
