@@ -37,7 +37,7 @@ pub(crate) struct Cron {
     source: Source,
 }
 
-/// What makes a run's events.
+/// The maker of a run's events.
 enum Source {
     Typed {
         major: u16,
@@ -53,7 +53,7 @@ enum Source {
 /// Checks a cron pattern and its time zone.
 ///
 /// # Errors
-/// What is wrong with either.
+/// The fault in either.
 pub fn check_schedule(pattern: &str, time_zone: &str) -> Result<(), String> {
     Schedule::parse(pattern, time_zone).map(drop)
 }

@@ -29,7 +29,7 @@ use crate::handler::saga::remote::{self as saga, ReadState, RemoteSaga, Stepped,
 use crate::handler::subscriber::{Handled, Policy};
 use crate::handler::tx::Tx;
 
-/// The status with which a library says that its database is away.
+/// The status with which a library says that its database is unavailable.
 const UNAVAILABLE: u16 = 503;
 
 struct OfLibrary {

@@ -68,7 +68,7 @@ pub(crate) enum Effect {
     Cancel { event: String, key: String },
 }
 
-/// What one subscriber or schedule may publish.
+/// The events that one subscriber or schedule may publish.
 #[derive(Clone, Copy)]
 pub(crate) struct Allowed<'a> {
     pub(crate) publishes: &'a [EventType],

@@ -23,7 +23,7 @@ pub(crate) const EVENTS: &str = "application/cloudevents-batch+json";
 /// The media type of every other request.
 pub(crate) const JSON: &str = "application/vnd.mesh+json";
 
-/// What a program on a library declares.
+/// The declarations of a program on a library.
 pub struct Library {
     /// The way to the program.
     pub program: Arc<dyn Program>,
@@ -36,7 +36,7 @@ pub struct Library {
     pub crons: Vec<RemoteCron>,
 }
 
-/// What a library does with a subscriber's events.
+/// The way in which a library handles a subscriber's events.
 #[derive(Debug, Clone, Copy)]
 pub enum Role {
     /// It claims them in its own transaction.

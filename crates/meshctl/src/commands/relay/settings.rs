@@ -18,7 +18,7 @@ use crate::project::subscribers::{
 
 const SECRET_VARIABLE: &str = "MESH_WEBHOOK_SECRET";
 
-/// What the sidecar runs.
+/// The parts of a service that the sidecar runs.
 #[derive(Default)]
 pub(super) struct Sidecar {
     /// Those that no library serves. `None` without declarations, so that the program consumes for itself.
@@ -28,7 +28,7 @@ pub(super) struct Sidecar {
     pub(super) library: Option<Library>,
 }
 
-/// What all requests to the program share.
+/// The settings that all requests to the program share.
 struct Sender {
     program: Option<Url>,
     signer: Option<Signer>,

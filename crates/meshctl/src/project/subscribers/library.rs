@@ -28,7 +28,7 @@ pub(crate) struct Saga {
     pub(crate) personal: Vec<String>,
 }
 
-/// What makes a subscriber a step.
+/// The declarations that make a subscriber a saga's step.
 #[derive(Debug)]
 pub(crate) struct Step {
     pub(crate) saga: String,

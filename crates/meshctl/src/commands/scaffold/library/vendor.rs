@@ -5,12 +5,11 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
-use anyhow::Context;
+use include_dir::{Dir, include_dir};
 use serde_json::value::RawValue;
 
-use crate::base::json::{entries, read_bytes};
+use crate::base::json::read_bytes;
 use crate::base::outcome::Failure;
 use crate::commands::scaffold::changes::Changes;
 use crate::commands::scaffold::manifest::Origin;
@@ -20,6 +19,13 @@ use crate::project::language::Language;
 const IN_RELEASE: &str = "share/sagamesh";
 /// The copy of the library's sources.
 const SOURCES: &str = "vendor/sagamesh";
+
+// The sources are compiled in, so that a `meshctl` needs no other file, however it was installed.
+static TYPESCRIPT: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../libraries/typescript/src");
+const PACKAGE_JSON: &str = include_str!("../../../../../../libraries/typescript/package.json");
+static PYTHON: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../libraries/python/src");
+const PYPROJECT: &str = include_str!("../../../../../../libraries/python/pyproject.toml");
+const PYTHON_README: &str = include_str!("../../../../../../libraries/python/README.md");
 
 /// Returns the copy's path in the package. `mesh` is the flag `--mesh`.
 pub(super) fn add(
@@ -37,21 +43,11 @@ pub(super) fn add(
         changes.create_binary(package.join("vendor").join(packed), read_bytes(&file)?);
         return Ok(format!("vendor/{packed}"));
     }
-    let clone = tempfile::tempdir()?;
-    let checkout = match Origin::choose(mesh)? {
-        Origin::Folder(folder) => Some(folder),
-        Origin::Git { url, revision } => Some(fetch(&url, revision.as_deref(), clone.path())?),
-        Origin::Registry { .. } => None,
-    };
-    let sources = checkout.map(|checkout| checkout.join("libraries").join(language.name()));
-    let Some(sources) = sources.filter(|sources| sources.join("src").is_dir()) else {
-        return Err(Failure::usage(format!(
-            "the library {packed} is not here: name its folder, a checkout or a git URL with --mesh"
-        )));
-    };
-    for part in ["src", "package.json", "pyproject.toml", "README.md", "LICENSE"] {
-        copy(changes, &sources.join(part), &package.join(SOURCES).join(part))?;
+    // A checkout or a git URL names the crates of a Rust service. The library has to fit the sidecar, which is this program.
+    if let Some(folder) = mesh.filter(|_| Origin::choose(mesh).is_err()) {
+        return Err(Failure::usage(format!("--mesh {folder} has no {packed}: name its folder, or leave the flag out")));
     }
+    copy_sources(changes, language, &package.join(SOURCES))?;
     Ok(SOURCES.to_owned())
 }
 
@@ -60,34 +56,32 @@ fn release_folder() -> Option<PathBuf> {
     Some(program.ancestors().nth(2)?.join(IN_RELEASE))
 }
 
-fn fetch(url: &str, revision: Option<&str>, folder: &Path) -> anyhow::Result<PathBuf> {
-    let (clone, checkout) =
-        (["clone", "--no-checkout", "--", url, "."], ["checkout", revision.unwrap_or("HEAD"), "--"]);
-    for arguments in [&clone[..], &checkout] {
-        let output = Command::new("git").args(arguments).current_dir(folder).stdin(Stdio::null()).output();
-        let output = output.context("cannot run git")?;
-        let printed = String::from_utf8_lossy(&output.stderr);
-        anyhow::ensure!(output.status.success(), "cannot fetch the library with git: {}", printed.trim_end());
+fn copy_sources(changes: &mut Changes, language: Language, to: &Path) -> anyhow::Result<()> {
+    let sources = match language {
+        Language::TypeScript => {
+            // npm would install the tools with which the library itself is tested.
+            let mut manifest: BTreeMap<String, Box<RawValue>> = serde_json::from_str(PACKAGE_JSON)?;
+            manifest.retain(|key, _| key != "devDependencies" && key != "scripts");
+            changes.create_binary(to.join("package.json"), serde_json::to_vec_pretty(&manifest)?);
+            &TYPESCRIPT
+        }
+        Language::Python => {
+            changes.create_binary(to.join("pyproject.toml"), PYPROJECT.into());
+            changes.create_binary(to.join("README.md"), PYTHON_README.into());
+            &PYTHON
+        }
+    };
+    let mut entries = Vec::from_iter(sources.entries());
+    while let Some(entry) = entries.pop() {
+        // Tools may have left these in the checkout that this program was built in.
+        let name = entry.path().file_name().unwrap_or_default().to_string_lossy();
+        if name.starts_with('.') || name == "__pycache__" || name.ends_with(".egg-info") {
+            continue;
+        }
+        entries.extend(entry.children());
+        if let Some(file) = entry.as_file() {
+            changes.create_binary(to.join("src").join(file.path()), file.contents().to_vec());
+        }
     }
-    Ok(folder.to_owned())
-}
-
-fn copy(changes: &mut Changes, from: &Path, to: &Path) -> anyhow::Result<()> {
-    let name = from.file_name().unwrap_or_default().to_string_lossy();
-    if name.starts_with('.') || name == "__pycache__" || name.ends_with(".egg-info") || !from.exists() {
-        return Ok(());
-    }
-    if from.is_dir() {
-        let mut inner = entries(from)?.into_iter();
-        return inner.try_for_each(|path| copy(changes, &path, &to.join(path.file_name().unwrap_or_default())));
-    }
-    let mut bytes = read_bytes(from)?;
-    if name == "package.json" {
-        // npm would install the tools with which the library itself is tested.
-        let mut manifest: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(&bytes)?;
-        manifest.retain(|key, _| key != "devDependencies" && key != "scripts");
-        bytes = serde_json::to_vec_pretty(&manifest)?;
-    }
-    changes.create_binary(to, bytes);
     Ok(())
 }

@@ -2,12 +2,12 @@
 
 use super::Project;
 use super::described::files;
-use crate::any_project::travel::{checkout, run};
+use crate::any_project::travel::checkout;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 #[tokio::test]
-async fn a_package_gets_its_library_from_a_release_or_from_git_and_never_by_name() {
+async fn a_package_gets_its_library_from_a_release_or_from_meshctl_and_never_by_name() {
     let project = Project::new().await;
     let wheel = format!("sagamesh-{VERSION}-py3-none-any.whl");
     project.write(&format!("release/{wheel}"), "packed");
@@ -18,17 +18,9 @@ async fn a_package_gets_its_library_from_a_release_or_from_git_and_never_by_name
     project.expect(2, "init b --language typescript --mesh release --no-sync").await;
     assert!(!project.root.join("b").exists());
 
-    project.write("mesh/libraries/typescript/package.json", r#"{ "name": "sagamesh", "devDependencies": {} }"#);
-    project.write("mesh/libraries/typescript/src/index.ts", "first");
-    let mut git = project.command("sh");
-    let commit = "git add . && git -c user.name=test -c user.email=test@example.org commit -m test";
-    let script =
-        format!("git init && {commit} && git tag first && echo later > libraries/typescript/src/index.ts && {commit}");
-    git.args(["-c", &script]).current_dir(project.root.join("mesh"));
-    assert_eq!(run(git).await.code, 0);
-    let url = format!("file://{}/mesh#first", project.root.display());
-    project.expect(0, &format!("init b --language typescript --mesh {url} --no-sync")).await;
-    assert_eq!(project.read("b/vendor/sagamesh/src/index.ts"), "first");
+    project.expect(0, "init b --language typescript --no-sync").await;
+    let index = std::fs::read_to_string(checkout("libraries/typescript/src/index.ts")).unwrap();
+    assert_eq!(project.read("b/vendor/sagamesh/src/index.ts"), index);
     assert!(!project.read("b/vendor/sagamesh/package.json").contains("devDependencies"));
     assert!(project.read("b/package.json").contains(r#""sagamesh": "file:vendor/sagamesh""#));
 }
