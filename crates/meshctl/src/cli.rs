@@ -62,7 +62,7 @@ enum Verb {
     /// Replay captured flows in a private sandbox, and show the first difference
     #[command(after_help = crate::commands::replay::EXIT_CODES)]
     Replay(Replay),
-    /// Run every distinct order of a flow's steps on the real handlers, and show the shortest one that fails
+    /// Run every distinct order of a flow's steps on the real handlers, and race flows against each other
     #[command(after_help = crate::commands::explore::EXIT_CODES)]
     Explore(Explore),
     /// Draw or check the graph of events, publishers and subscribers

@@ -9,6 +9,7 @@ pub(super) mod sandbox;
 pub(super) mod source;
 pub(super) mod stepped;
 mod summary;
+mod written;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -31,6 +32,7 @@ use sandbox::{Load, Servers};
 use source::Source;
 use stepped::SteppedMesh;
 use summary::Markdown;
+use written::written;
 
 /// The exit codes section of `replay --help`.
 pub const EXIT_CODES: &str = "Exit codes:
@@ -200,14 +202,14 @@ impl Replay {
         // The other project is done before this one is built, since the two may share a target directory.
         let (mut servers, mut theirs) = (Servers::start(&other, !self.no_build, &self.load).await?, Vec::new());
         for source in sources {
-            let first = against::written(&mut servers, source, options).await?;
-            theirs.push([first, against::written(&mut servers, source, options).await?]);
+            let first = written(&mut servers, source, options).await?;
+            theirs.push([first, written(&mut servers, source, options).await?]);
         }
         drop(servers);
         let mut servers = Servers::start(running, !self.no_build, &self.load).await?;
         let mut comparison = Comparison::new(folder.clone());
         for (source, theirs) in sources.iter().zip(&theirs) {
-            comparison.add(theirs, &against::written(&mut servers, source, options).await?);
+            comparison.add(theirs, &written(&mut servers, source, options).await?);
         }
         Ok((servers, Some(comparison)))
     }

@@ -24,7 +24,7 @@ use copy::Renaming;
 use heat::{Finding, Heat};
 use pairs::{Pair, Rival};
 
-/// What is known of a service's database.
+/// A service's tables, and their values that differ in every run.
 struct Tables {
     reader: Reader,
     unstable: Unstable,

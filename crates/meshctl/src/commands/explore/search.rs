@@ -70,7 +70,7 @@ pub(super) struct Searched<Step> {
     pub(super) interleavings: Interleavings,
     /// The limit that ended the search early.
     pub(super) ended_by: Option<String>,
-    /// The shortest path that showed a problem, and its problems.
+    /// The plainest path that showed a problem, and its problems.
     pub(super) failure: Option<(Vec<Choice<Step>>, Vec<String>)>,
 }
 

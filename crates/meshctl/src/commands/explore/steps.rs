@@ -34,7 +34,7 @@ pub(super) enum Action {
     },
 }
 
-/// What the further steps and the checks depend on, of all that one service has done.
+/// The part of one service's past that the further steps and the checks depend on.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct History {
     /// Its steps other than deliveries.

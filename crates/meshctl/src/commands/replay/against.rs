@@ -4,23 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
-use replay::{Options, Sandbox};
 use serde::Serialize;
-use sqlx::{Connection, PgConnection};
 use uuid::Uuid;
 
-use super::rows::{Reader, Rows, Unstable};
-use super::sandbox::Servers;
-use super::source::Source;
+use super::rows::{Rows, Unstable};
 use crate::base::output::Escaped;
 
 /// The most flows, and rows of each build, that the text shows. JSON has all.
 const SHOWN_MAX: usize = 5;
 
 /// Follows the name of a table, for the rows that a flow has removed from it.
-const REMOVED: &str = " (replaced or deleted)";
+pub(super) const REMOVED: &str = " (replaced or deleted)";
 
-/// What each flow of a file wrote, by service.
+/// The rows that each flow of a file wrote, by service.
 pub(super) type Written = Vec<(Uuid, BTreeMap<String, Rows>)>;
 
 #[derive(Debug, Default, Serialize)]
@@ -40,34 +36,6 @@ pub(super) struct Difference {
     service: String,
     other: Vec<String>,
     this: Vec<String>,
-}
-
-/// Replays a file in a fresh mesh.
-pub(super) async fn written(servers: &mut Servers, source: &Source, options: &Options) -> anyhow::Result<Written> {
-    let (mut mesh, mut databases, mut written) = (servers.open().await?, Vec::new(), Written::new());
-    for (service, url) in mesh.services().keys().filter_map(|it| Some((it.clone(), servers.superuser_url(it)?))) {
-        let mut connection = PgConnection::connect(&url).await?;
-        let reader = Reader::new(&mut connection).await?;
-        let rows = reader.read(&mut connection).await?;
-        databases.push((service, connection, reader, rows));
-    }
-    for part in source.parts()? {
-        for flow in &part?.flows {
-            replay::run(&mut mesh, flow, options).await.map_err(|error| anyhow::anyhow!("{error}"))?;
-            let mut changes = BTreeMap::new();
-            for (service, connection, reader, before) in &mut databases {
-                let after = reader.read(connection).await?;
-                let mut rows = after.without(before, &Unstable::default());
-                for (table, row) in before.without(&after, &Unstable::default()).iter() {
-                    rows.add(&format!("{table}{REMOVED}"), row.clone());
-                }
-                changes.insert(service.clone(), rows);
-                *before = after;
-            }
-            written.push((flow.id, changes));
-        }
-    }
-    Ok(written)
 }
 
 impl Comparison {

@@ -13,7 +13,7 @@ use crate::commands::explore::stalls;
 use crate::commands::explore::steps::Step;
 use crate::commands::replay::judge;
 
-/// What any interleaving of a flow got to.
+/// The endings, events and subscribers that any interleaving of a flow got to.
 #[derive(Debug, Default)]
 pub(crate) struct Reached {
     /// The endings in words, by the numbers that verdicts have.

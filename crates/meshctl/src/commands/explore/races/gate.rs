@@ -68,7 +68,7 @@ const WAITING: &str = "
     select (select count(*) from waiting),
            exists (select from waiting a, waiting b where a.pid = any (b.blockers) and b.pid = any (a.blockers))";
 
-/// Where the first transaction is held.
+/// The place at which the first transaction is held.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Point {
     Commit,
@@ -76,7 +76,7 @@ pub(super) enum Point {
     Access(i32),
 }
 
-/// What the second step did while the first was held.
+/// The progress of the second step while the first was held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Meanwhile {
     /// The first ended without getting to the point.
@@ -113,12 +113,9 @@ pub(super) async fn overlap(
         _ => run(second.as_mut(), &mut gate, 2, BEGINS_WITHIN).await?,
     };
     gate.rollback().await?;
-    for mut step in [first.as_mut(), second.as_mut()] {
-        // PostgreSQL ends a deadlock after a second, and a program may hide that by trying again.
-        while tokio::time::timeout(20 * POLL, step.as_mut()).await.is_err() {
-            if waiting(connection).await?.1 {
-                meanwhile = Meanwhile::Deadlocked;
-            }
+    for step in [first.as_mut(), second.as_mut()] {
+        if ends_after_deadlock(step, connection).await? {
+            meanwhile = Meanwhile::Deadlocked;
         }
     }
     let [first, second] = [first, second].map(|step| step.take_output().unwrap_or(Ok(Reply::Unknown)));
@@ -141,6 +138,18 @@ async fn run<F: Future>(
         }
     }
     Ok(Meanwhile::Ended)
+}
+
+/// Lets a step run to its end. PostgreSQL ends a deadlock after a second, and a program may hide that by trying again.
+async fn ends_after_deadlock<F: Future>(
+    mut step: Pin<&mut MaybeDone<F>>,
+    connection: &mut PgConnection,
+) -> sqlx::Result<bool> {
+    let mut has_deadlocked = false;
+    while tokio::time::timeout(20 * POLL, step.as_mut()).await.is_err() {
+        has_deadlocked |= waiting(connection).await?.1;
+    }
+    Ok(has_deadlocked)
 }
 
 async fn waiting(connection: &mut PgConnection) -> sqlx::Result<(i64, bool)> {
