@@ -65,10 +65,11 @@ async fn a_service_sends_heartbeats_and_reports_dead_letters_at_once() {
     let behind = next_matching(&mut events, "a parked delivery", |event| event["event"] == "ParkedOutOfOrder").await;
     assert_eq!(behind["behind"], dead["event_id"]);
 
-    // All but the failing delivery are settled or dead-lettered. Dead letters are counted every few seconds.
+    // All but the failing delivery are settled or dead-lettered. Dead letters and the outbox are counted every few seconds.
     let handler = |beat: &Value| beat["handlers"][0].clone();
     let beat = next_matching(&mut beats, "the failing delivery", |beat| {
-        handler(beat)["dead"] == 1 && handler(beat)["retrying_count"] == 1 && handler(beat)["watermark"].is_u64()
+        let is_counted = handler(beat)["dead"] == 1 && beat["outbox"]["unsent"] == 0;
+        is_counted && handler(beat)["retrying_count"] == 1 && handler(beat)["watermark"].is_u64()
     })
     .await;
     let failing = &handler(&beat)["retrying"][0];
@@ -78,10 +79,7 @@ async fn a_service_sends_heartbeats_and_reports_dead_letters_at_once() {
     let (watermark, place) = (handler(&beat)["watermark"].as_u64().unwrap(), failing["sequence"].as_u64().unwrap());
     assert!(watermark < place, "{watermark} is past {place}, which is not settled");
     assert!(beat["unacknowledged"].as_u64().unwrap() >= 1);
-    assert_eq!(
-        (&beat["database"]["ok"], &beat["nats"]["ok"], &beat["outbox"]["unsent"]),
-        (&json!(true), &json!(true), &json!(0))
-    );
+    assert_eq!((&beat["database"]["ok"], &beat["nats"]["ok"]), (&json!(true), &json!(true)));
     // The service and the server it compares with share this machine's clock.
     assert!(beat["clock_offset_ms"].as_i64().unwrap().abs() < 2_000, "{beat}");
     let next = next_matching(&mut beats, "the next one", |_| true).await;

@@ -174,7 +174,9 @@ async fn a_failing_event_changes_owner_with_its_attempts_and_ahead_of_its_key() 
     world.until_count("select count(*) from effect", (2 * KEYS).into()).await;
     assert_one_effect_each(&world, (2 * KEYS).into()).await;
     assert_in_order(&world).await;
-    assert!(fixed.entries().iter().all(|entry| entry.attempt == if entry.n < KEYS { 2 } else { 1 }));
+    let mut miscounted = fixed.entries();
+    miscounted.retain(|entry| entry.attempt != if entry.n < KEYS { 2 } else { 1 });
+    assert!(miscounted.is_empty(), "{miscounted:?}, after {:?}", failing.entries());
     new.stop().await.unwrap();
 }
 

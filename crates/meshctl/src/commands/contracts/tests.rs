@@ -375,7 +375,8 @@ fn house_rules_apply_at_every_nesting_level() {
     assert_eq!(of(&|s| s["properties"]["weight"].as_object_mut().unwrap().remove("minimum").map(drop).unwrap()), 1);
     assert_eq!(of(&|s| s["properties"]["parts"]["items"]["properties"]["sku"]["description"] = json!("x")), 1);
     assert_eq!(of(&|s| s["properties"]["parts"]["items"]["enum"] = json!(["a"])), 1);
-    assert_eq!(of(&|s| s["properties"]["parcel_id"]["format"] = json!("uri")), 1);
+    assert_eq!(of(&|s| s["properties"]["parcel_id"]["format"] = json!("uri")), 0);
+    assert_eq!(of(&|s| s["properties"]["parcel_id"]["format"] = json!("barcode")), 1);
     assert_eq!(of(&|s| s["properties"]["class"]["anyOf"][0]["const"] = json!("Express!")), 1);
     assert_eq!(of(&|s| s["properties"]["class"]["anyOf"][1]["enum"] = json!(["slow"])), 1, "closed");
     assert_eq!(of(&|s| s["properties"]["weight"]["type"] = json!(["integer", "null"])), 1, "required, and null");
