@@ -10,7 +10,7 @@ const Noted = event("bench.noted", z.object({ id: z.guid() }), { key: "id" });
 
 const mesh = service("bench", { db: postgres });
 
-mesh.subscriber("note", Happened, { publishes: [Noted], batch: 64 }, async (tx, { id }) => {
+mesh.subscriber("note", Happened, { publishes: [Noted], batch: 256 }, async (tx, { id }) => {
   // With a name, the statement is prepared once on each connection, as Rust's is.
   await tx.db.query({ name: "note", text: "update account set balance = balance + 1 where id = $1" }, [id]);
   tx.publish(Noted, { id });
