@@ -120,7 +120,7 @@ fn keys(folder: &ContractFolder) -> Vec<Finding> {
                  another event",
                 older.major
             );
-            findings.push(Finding::error("key-moved", format!("{}.v{}", newer.fact, newer.major), detail));
+            findings.push(Finding::error("key-moved", newer.type_name(), detail));
         }
     }
     findings
@@ -129,7 +129,7 @@ fn keys(folder: &ContractFolder) -> Vec<Finding> {
 /// Checks that a schema agrees with its path. Each finding comes with its JSON Pointer.
 fn identity(file: &SchemaFile) -> Vec<(String, Finding)> {
     let id = format!("urn:mesh:schema:{}:{}:{}", file.fact, file.major, file.revision);
-    let event_type = format!("{}.v{}", file.fact, file.major);
+    let event_type = file.type_name();
     let publisher = file.fact.split('.').next().unwrap_or_default();
     let mut findings = Vec::new();
     let mut add = |name: &str, detail| {

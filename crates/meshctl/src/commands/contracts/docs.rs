@@ -65,7 +65,7 @@ pub(super) fn asyncapi(title: &str, folders: &[ContractFolder]) -> Value {
     for folder in folders {
         let declared: Vec<_> = folder.catalogue.services.iter().flat_map(|entry| &entry.facts).collect();
         for file in folder.facts().into_iter().filter_map(|(event, major)| folder.newest(event, major)) {
-            let event_type = format!("{}.v{}", file.fact, file.major).parse().ok();
+            let event_type = file.type_name().parse().ok();
             let is_published =
                 |event_type: &_| declared.is_empty() || declared.iter().any(|it| it.event_type == *event_type);
             schemas.extend(event_type.filter(is_published).map(|event_type| (event_type, &file.schema)));
@@ -78,7 +78,7 @@ fn describe(file: &SchemaFile, graph: &Graph, folders: &[ContractFolder]) -> Eve
     let node: Option<&FactNode> = graph.fact(&file.fact);
     let name =
         |publisher: &crate::commands::graph::model::Publisher| format!("{}/{}", publisher.service, publisher.name);
-    let event_type = format!("{}.v{}", file.fact, file.major);
+    let event_type = file.type_name();
     let mut members = Vec::new();
     let needs = folders.iter().flat_map(|folder| &folder.needs).filter(|(_, of, _)| *of == event_type);
     let needs: Vec<(&str, &Value)> = needs.map(|(service, _, need)| (service.as_str(), need)).collect();

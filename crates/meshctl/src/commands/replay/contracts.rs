@@ -40,7 +40,7 @@ impl Contracts {
             for file in ContractFolder::read(&project.contracts)?.schemas {
                 let schema = jsonschema::options().should_validate_formats(true).build(&file.schema);
                 let schema = schema.map_err(|error| Failure::usage(format!("{}: {error}", file.name)))?;
-                schemas.insert(format!("{}.v{}", file.fact, file.major), schema);
+                schemas.insert(file.type_name(), schema);
             }
         }
         let mut listed = BTreeSet::new();

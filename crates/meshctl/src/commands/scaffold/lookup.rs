@@ -68,7 +68,7 @@ impl Source {
         let contracts = if folder.join(FILE).is_file() { Project::load(folder)?.contracts } else { folder.to_owned() };
         let mut events = Vec::new();
         for file in ContractFolder::read(&contracts)?.schemas {
-            events.push((format!("{}.v{}", file.fact, file.major).parse::<EventType>()?, file.schema));
+            events.push((file.type_name().parse::<EventType>()?, file.schema));
         }
         let found = self.choose(events.iter().map(|event| (&event.0, event)))?;
         found.cloned().ok_or_else(|| {

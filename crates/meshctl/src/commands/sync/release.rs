@@ -72,7 +72,7 @@ fn can_be_corrected(folder: &ContractFolder, finding: &Finding) -> bool {
         "sample-invalid" if finding.subject.ends_with(&format!("/{}", sample::FIRST)) => false,
         "key-moved" => {
             let mut files = folder.schemas.iter().filter(|file| !folder.locked.contains_key(&file.name));
-            files.any(|file| file.revision == 1 && format!("{}.v{}", file.fact, file.major) == finding.subject)
+            files.any(|file| file.revision == 1 && file.type_name() == finding.subject)
         }
         _ => !folder.locked.contains_key(&finding.subject),
     }

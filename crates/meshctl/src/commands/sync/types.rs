@@ -88,8 +88,7 @@ fn outside(
     files.files.retain(|name, _| name.starts_with("schemas/"));
     // Later revisions come last.
     for file in ContractFolder::of(&files)?.schemas {
-        schemas
-            .extend(format!("{}.v{}", file.fact, file.major).parse().ok().map(|event_type| (event_type, file.schema)));
+        schemas.extend(file.type_name().parse().ok().map(|event_type| (event_type, file.schema)));
     }
     let described = services.iter().flat_map(|service| &service.events);
     schemas.extend(described.map(|event| (event.entry.event_type.clone(), event.schema.clone())));

@@ -51,6 +51,13 @@ pub struct SchemaFile {
     pub schema: Value,
 }
 
+impl SchemaFile {
+    /// `<domain>.<event>.v<major>`.
+    pub(crate) fn type_name(&self) -> String {
+        format!("{}.v{}", self.fact, self.major)
+    }
+}
+
 /// One body as a publisher sends it.
 #[derive(Debug, Clone)]
 pub struct SampleFile {
