@@ -26,6 +26,9 @@ pub struct Announcement {
     pub(crate) is_available: bool,
     /// The buckets that it owns, or whose last handlers are still running there.
     pub(crate) held: Buckets,
+    /// The buckets that it has released since its previous announcement, which a newcomer may not have received.
+    #[serde(default)]
+    pub(crate) released: Buckets,
     /// For each bucket, the stream sequence up to which its events are settled.
     pub(crate) settled: Vec<u64>,
     /// For each bucket, the stream sequence up to which its events may have been running in a replica that died. Zero once the
@@ -74,7 +77,7 @@ impl Group {
 
     /// Records an announcement. Returns the buckets that another replica speaks for: those that it holds or has just released.
     pub(crate) fn receive(&mut self, from: &Announcement) -> Buckets {
-        let Announcement { replica, is_available, held, .. } = *from;
+        let Announcement { replica, is_available, held, released, .. } = *from;
         if replica == self.replica {
             self.is_beat_echoed |= from.beat == self.beat;
             return Buckets::NONE;
@@ -86,7 +89,8 @@ impl Group {
         if !is_available && held.is_empty() {
             self.peers.remove(&replica);
         }
-        held | before.map_or(Buckets::NONE, |peer| peer.held)
+        // An older build does not say what it has released.
+        held | released | before.map_or(Buckets::NONE, |peer| peer.held)
     }
 
     /// Advances the clock, and removes the replicas that have fallen silent. Returns the buckets that they held.

@@ -24,6 +24,8 @@ pub struct Share<M> {
     owned: Buckets,
     /// Buckets that it no longer owns, and whose last handlers are still running.
     releasing: Buckets,
+    /// The buckets that it held at its latest announcement.
+    announced: Buckets,
     asking: Asking<M>,
     /// Messages of owned buckets that are not live yet, by stream sequence.
     fenced: BTreeMap<u64, M>,
@@ -74,6 +76,7 @@ impl<M: Message> Share<M> {
             role: Role::first(are_others_pulling, now),
             owned: Buckets::NONE,
             releasing: Buckets::NONE,
+            announced: Buckets::NONE,
             asking: Asking::Nothing(None),
             fenced: BTreeMap::new(),
             attempted: Vec::new(),
@@ -222,9 +225,11 @@ impl<M: Message> Share<M> {
             settled[bucket] = settled[bucket].min(sequence.saturating_sub(1));
         }
         self.progress.add_attempted(&self.attempted);
+        let held = self.owned | self.releasing;
         Announcement {
             is_available: matches!(self.role, Role::Joining(_) | Role::Working),
-            held: self.owned | self.releasing,
+            held,
+            released: std::mem::replace(&mut self.announced, held) - held,
             settled,
             interrupted: self.progress.interrupted().to_vec(),
             attempted: std::mem::take(&mut self.attempted),
@@ -321,5 +326,34 @@ impl<M: Message> Share<M> {
     /// The number of the latest delivery that has arrived.
     pub fn latest_number(&self) -> u64 {
         self.sequencer.latest()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lanes::tests::Numbered;
+
+    fn update(share: &mut Share<Numbered>, now: Instant) -> Announcement {
+        let health = Health { can_work: true, is_cut_off: false, is_database_new: false };
+        share.update(&mut Lanes::default(), std::iter::empty(), health, now).announcement.unwrap()
+    }
+
+    /// A newcomer does not listen first if it looks at the consumer between two pull requests of the holder.
+    #[test]
+    fn a_handover_costs_no_attempt_if_the_newcomer_has_no_earlier_announcement() {
+        let (begun, position) = (Instant::now(), |sequence| ConsumerPosition { number: sequence, sequence });
+        let mut holder = Share::new(Uuid::nil(), position(0), false, begun);
+        update(&mut holder, begun);
+        let now = begun + BEAT_EVERY;
+        assert_eq!(update(&mut holder, now).held, Buckets::ALL);
+
+        let mut newcomer = Share::new(Uuid::max(), position(80), false, now);
+        holder.receive(&update(&mut newcomer, now));
+        let answer = update(&mut holder, now);
+        assert_eq!(answer.held.len(), 32);
+        newcomer.receive(&answer);
+        let may_have_run = |bucket: &usize| newcomer.progress.may_have_run(Position { bucket: *bucket, sequence: 80 });
+        assert_eq!(Buckets::ALL.iter().filter(may_have_run).count(), 0);
     }
 }
