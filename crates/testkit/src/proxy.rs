@@ -28,12 +28,16 @@ use tokio::task::JoinHandle;
 
 use crate::error::{Error, Result};
 use crate::port::Port;
+use crate::wait;
 
 mod faults;
 mod link;
 
 pub use faults::Direction;
 use faults::{Faults, Lane};
+
+/// How long the port may stay open after the proxy has closed its socket.
+const CLOSE_LIMIT: Duration = Duration::from_secs(10);
 
 /// A proxy on 127.0.0.1 in front of one server, run by tasks of the current runtime and controlled by the test.
 ///
@@ -145,8 +149,13 @@ impl Proxy {
         let accepting = self.accepting.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(task) = accepting {
             task.abort();
-            // The socket is closed when the task is gone.
             let _ = task.await;
+            // The task has closed its socket, but a child that another thread has just forked holds it open until its exec.
+            let closed = wait::until("the port to close", CLOSE_LIMIT, || async {
+                if TcpStream::connect(self.address()).await.is_err() { Ok(()) } else { Err("it still accepts") }
+            });
+            // If the port stays open, `heal` reports that.
+            let _ = closed.await;
         }
     }
 

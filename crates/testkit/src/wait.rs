@@ -124,7 +124,8 @@ mod tests {
         assert_eq!(error.last_seen, "polled once");
     }
 
-    #[tokio::test]
+    /// The clock is paused, because a stall could otherwise use up the limit before the second poll.
+    #[tokio::test(start_paused = true)]
     async fn a_poll_that_hangs_does_not_hang_the_wait() {
         let polls = Cell::new(0);
         let error = until("an answer", Duration::from_millis(50), || {

@@ -48,7 +48,7 @@ impl Postgres {
         Ok(PostgresReplica(Postgres { server, launcher, password: self.password.clone() }))
     }
 
-    /// Waits until the replica has replayed everything committed so far, then stops replication.
+    /// Waits until the replica has replayed everything committed so far, then stops it, so that it gets no later commit.
     ///
     /// # Errors
     /// [`Error::Database`], or [`Error::NotReady`] when it does not catch up.
@@ -57,9 +57,7 @@ impl Postgres {
         let position = sqlx::query_scalar("select pg_current_wal_flush_lsn()::text").fetch_one(&mut primary).await;
         let position: String = position.map_err(Error::database("ask for the position in the log"))?;
         replica.until(&format!("select pg_last_wal_replay_lsn() >= '{position}'")).await?;
-        replica.execute("alter system set primary_conninfo = ''").await?;
-        replica.execute("select pg_reload_conf()").await?;
-        replica.until("select not exists (select from pg_stat_wal_receiver where status = 'streaming')").await
+        replica.detach().await
     }
 
     /// Kills this server, gives its address to the replica, and promotes that. What the replica did not get is lost.
@@ -69,12 +67,20 @@ impl Postgres {
     pub async fn fail_over(&self, PostgresReplica(replica): PostgresReplica) -> Result<()> {
         self.kill9().await;
         data::remove_remains(&self.data_directory());
-        replica.execute("alter system set primary_conninfo = ''").await?;
-        replica.stop().await?;
+        if replica.process().is_running() {
+            replica.detach().await?;
+        }
         replace_data(&self.launcher, &replica.data_directory()).await?;
         let server = self.launcher.launch().await?;
         *self.server.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(server);
         self.execute("select pg_promote()").await
+    }
+
+    /// Stops a replica, which follows no primary at its next start. A reload of the setting is not enough: it takes effect some
+    /// time later, and `pg_stat_wal_receiver` shows no streaming while the receiver is still connecting or already stopping.
+    async fn detach(&self) -> Result<()> {
+        self.execute("alter system set primary_conninfo = ''").await?;
+        self.stop().await
     }
 
     async fn until(&self, condition: &str) -> Result<()> {

@@ -103,8 +103,9 @@ async fn users_do(options: NatsOptions, of_responder: NatsIdentity) -> String {
     assert!(async_nats::connect(nats.url()).await.is_err(), "a stranger was admitted");
 
     let mut jetstream = jetstream::new(nats.connect("orders").await.unwrap());
-    jetstream.set_timeout(Duration::from_millis(500));
     jetstream.publish("evt.orders.a", "{}".into()).await.unwrap().await.unwrap();
+    // A forbidden publish gets no answer, so only a timeout ends it.
+    jetstream.set_timeout(Duration::from_millis(500));
     assert!(jetstream.publish("evt.payments.a", "{}".into()).await.unwrap().await.is_err());
 
     let responder = nats.connect("responder").await.unwrap();

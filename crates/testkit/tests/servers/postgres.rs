@@ -193,3 +193,18 @@ async fn the_server_that_is_found_for_tls_speaks_it() {
     let encrypted = sqlx::query_scalar::<_, bool>("select ssl from pg_stat_ssl where pid = pg_backend_pid()");
     assert!(encrypted.fetch_one(&mut connection).await.unwrap());
 }
+
+#[tokio::test]
+async fn a_replica_that_is_left_behind_lacks_the_next_commit() {
+    let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
+    let superuser = || async { PgConnection::connect(&postgres.url("postgres")).await.unwrap() };
+    postgres.execute("create table note as select 'kept' as text").await.unwrap();
+    let (replica, mut primary) = (postgres.replica().await.unwrap(), superuser().await);
+    postgres.leave_behind(&replica).await.unwrap();
+    sqlx::query("insert into note values ('lost')").execute(&mut primary).await.unwrap();
+
+    postgres.fail_over(replica).await.unwrap();
+
+    let notes = sqlx::query_scalar::<_, String>("select text from note").fetch_all(&mut superuser().await).await;
+    assert_eq!(notes.unwrap(), ["kept"]);
+}

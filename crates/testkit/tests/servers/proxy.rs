@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use testkit::{Direction, Proxy, wait};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
 
 const LIMIT: Duration = Duration::from_secs(10);
 /// Long enough to see that something does not happen.
@@ -34,8 +35,8 @@ async fn ping(stream: &mut TcpStream) -> std::io::Result<Duration> {
     Ok(start.elapsed())
 }
 
-async fn receives(stream: &mut TcpStream) -> bool {
-    tokio::time::timeout(SILENCE, stream.read_exact(&mut [0; 4])).await.is_ok()
+async fn receives(stream: &mut TcpStream, within: Duration) -> bool {
+    timeout(within, stream.read_exact(&mut [0; 4])).await.is_ok()
 }
 
 #[tokio::test]
@@ -70,17 +71,21 @@ async fn a_delay_is_added_to_its_direction_and_not_to_each_chunk_in_turn() {
     proxy.delay(Direction::ToClient, Duration::from_millis(100));
     assert!(ping(&mut stream).await.unwrap() >= Duration::from_millis(200));
 
-    // Ten writes in a row are under way together.
+    // Fifty writes in a row are under way together. In turn they would take five seconds.
     let start = Instant::now();
-    for _ in 0..10 {
+    for _ in 0..50 {
         stream.write_all(b"ping").await.unwrap();
         tokio::task::yield_now().await;
     }
-    stream.read_exact(&mut [0; 40]).await.unwrap();
-    assert!(start.elapsed() < Duration::from_millis(1000), "{:?}", start.elapsed());
+    stream.read_exact(&mut [0; 200]).await.unwrap();
+    assert!(start.elapsed() < Duration::from_secs(3), "{:?}", start.elapsed());
 
+    // A delay that outlasted the healing would exceed the limit.
+    for direction in Direction::BOTH {
+        proxy.delay(direction, 2 * LIMIT);
+    }
     proxy.heal().await.unwrap();
-    assert!(ping(&mut stream).await.unwrap() < Duration::from_millis(100));
+    timeout(LIMIT, ping(&mut stream)).await.unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -91,14 +96,19 @@ async fn a_black_hole_swallows_one_direction_until_it_is_healed() {
     proxy.blackhole(Direction::ToClient);
 
     stream.write_all(b"ping").await.unwrap();
-    assert!(!receives(&mut stream).await);
-    assert_eq!(proxy.passed_bytes(Direction::ToServer), 8, "the request arrived all the same");
+    wait::until("the request to arrive all the same", LIMIT, || async {
+        let passed = proxy.passed_bytes(Direction::ToServer);
+        if passed == 8 { Ok(()) } else { Err(passed) }
+    })
+    .await
+    .unwrap();
+    assert!(!receives(&mut stream, SILENCE).await);
     let mut second = TcpStream::connect(proxy.address()).await.unwrap();
     second.write_all(b"ping").await.unwrap();
-    assert!(!receives(&mut second).await, "a new connection receives nothing either");
+    assert!(!receives(&mut second, SILENCE).await, "a new connection receives nothing either");
 
     proxy.heal().await.unwrap();
-    assert!(receives(&mut stream).await && receives(&mut second).await, "what was held back arrives");
+    assert!(receives(&mut stream, LIMIT).await && receives(&mut second, LIMIT).await, "what was held back arrives");
 
     // Held back and then reset is lost.
     proxy.blackhole(Direction::ToServer);
@@ -165,8 +175,12 @@ async fn a_throttled_direction_takes_its_time() {
     stream.read_exact(&mut [0; 3_000]).await.unwrap();
     // 15 steps of 200 bytes, of which the last need not be waited out.
     assert!(start.elapsed() >= Duration::from_millis(14 * 20), "{:?}", start.elapsed());
+
+    // A throttle that outlasted the healing would take a minute, at one byte a step.
+    proxy.throttle(Direction::ToServer, 1);
     proxy.heal().await.unwrap();
-    assert!(ping(&mut stream).await.unwrap() < Duration::from_millis(100));
+    stream.write_all(&[0; 3_000]).await.unwrap();
+    timeout(LIMIT, stream.read_exact(&mut [0; 3_000])).await.unwrap().unwrap();
 }
 
 #[tokio::test]
