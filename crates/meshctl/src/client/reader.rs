@@ -248,13 +248,16 @@ impl StreamPosition {
     /// because the clocks of a cluster's leaders differ.
     async fn resume(self, broker: &Broker, stream: &str) -> Result<DeliverPolicy, RequestError> {
         let Self { sequence, stored_at } = self;
-        let is_same_stream = sequence == 0
-            || match broker.api(&format!("STREAM.MSG.GET.{stream}"), &json!({ "seq": sequence })).await {
+        let is_same_stream = sequence == 0 || {
+            // The end is read first. Between the two requests, a restored stream may grow past the sequence.
+            let last = broker.stream_info(stream).await?.state.last_seq;
+            match broker.api(&format!("STREAM.MSG.GET.{stream}"), &json!({ "seq": sequence })).await {
                 Ok(found) => Timestamp::deserialize(&found["message"]["time"]).is_ok_and(|time| time == stored_at),
-                // The message has expired, unless the stream ends before its sequence.
-                Err(error) if error.is_no_message() => broker.stream_info(stream).await?.state.last_seq >= sequence,
+                // The message has expired, unless the stream ended before its sequence.
+                Err(error) if error.is_no_message() => last >= sequence,
                 Err(error) => return Err(error),
-            };
+            }
+        };
         Ok(if is_same_stream {
             DeliverPolicy::ByStartSequence { start_sequence: sequence + 1 }
         } else {
