@@ -1,14 +1,16 @@
 //! The command line of `streams`: the subcommand, and the owner that it runs as.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use tokio::time::{Instant, sleep};
 
 use super::patience::WaitOptions;
 use super::{Folders, Verb, install};
 use crate::base::outcome::{Failure, Outcome};
-use crate::base::output::Format;
+use crate::base::output::{Format, say};
 use crate::client::broker::Broker;
 use crate::client::target::Target;
 use crate::declarations::{Installed, Submission, store};
@@ -16,6 +18,10 @@ use crate::project::Project;
 use crate::project::contracts::files::ContractFiles;
 use crate::project::nats::Declaration;
 use crate::project::permissions::{self, OPERATOR};
+
+/// How long a service's release waits for the stream of declarations, and how often it looks.
+const DECLARATIONS_WITHIN: Duration = Duration::from_secs(15);
+const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// A subcommand with the flags that all of them share.
 #[derive(Debug, Clone, Args)]
@@ -68,6 +74,9 @@ impl Streams {
         format: Format,
     ) -> anyhow::Result<Outcome> {
         let (broker, submission, installed) = self.owner.open(folders, target, project).await?;
+        if self.owner.for_service.is_some() && matches!(self.verb, Verb::Apply(_)) {
+            wait_for_declarations(&broker).await;
+        }
         let report = match self.verb {
             Verb::Apply(_) => install::install(&broker, &submission, &installed, self.owner.take_over).await?,
             _ => install::compare(&broker, &submission, &installed, self.owner.take_over).await?,
@@ -130,4 +139,17 @@ async fn join(broker: &Broker, declaration: &mut Declaration) -> anyhow::Result<
     // Side streams belong to the platform, and a deploy user may not read them.
     declaration.side_streams.clear();
     Ok(())
+}
+
+/// Waits for the stream of declarations, which the platform's release creates last and a deploy user may not create. The wait
+/// is limited, because a mesh can run without that stream.
+async fn wait_for_declarations(broker: &Broker) {
+    let is_missing = async || broker.stream_info(store::STREAM).await.is_err_and(|error| error.is_not_found());
+    let deadline = Instant::now() + DECLARATIONS_WITHIN;
+    if is_missing().await {
+        say(format_args!("waiting: there is no stream {} yet", store::STREAM));
+        while is_missing().await && Instant::now() < deadline {
+            sleep(LOOK_EVERY).await;
+        }
+    }
 }

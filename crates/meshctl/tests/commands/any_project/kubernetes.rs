@@ -114,6 +114,15 @@ async fn each_release_installs_only_its_own_consumer_and_contracts() {
     let changed = mesh.service("trips", "provisioning.contracts.personal.fields={traveller,passport}");
     let log = mesh.desk.job(0, job(&changed, true)).await;
     assert!(log.contains(": installed") && !log.contains("warning"), "{log}");
+
+    // The platform's job creates the stream of declarations last, so a service's job can find only the others.
+    let operator = mesh.connect("keys/operator.nk", "operator").await.unwrap();
+    operator.api("STREAM.DELETE.DECLARATIONS", &json!({})).await.unwrap();
+    let between = mesh.desk.start(job(&hotels, true), "streams");
+    logged(&between, "waiting: there is no stream DECLARATIONS yet", 1).await;
+    mesh.provision().await;
+    let log = ended(0, &between).await;
+    assert!(log.contains(": installed") && !log.contains("warning"), "{log}");
 }
 
 #[tokio::test]
