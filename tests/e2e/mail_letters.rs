@@ -29,12 +29,12 @@ fn a_redrive_sends_each_refused_mail_once() -> Result<()> {
         let workload = Workload::prepare(&shop).await?;
         let mut placed = workload.place_many(&shop, 6, 3).await?;
         shop.end(&placed).await?;
-        shop.mailed().await?;
+        shop.quiet().await?;
         let sent = shop.mails()?.taken()?.len();
         shop.mails()?.refuse(Some(REFUSED))?;
         placed.extend(workload.place_many(&shop, 12, 4).await?);
         shop.end(&placed).await?;
-        shop.mailed().await?;
+        shop.quiet().await?;
         let letters = shop.mail_letters().await?.len();
         ensure!(letters >= 12, "{letters} dead letters for 12 orders");
         ensure!(shop.mails()?.taken()?.len() == sent, "the server accepted mails that it should have refused");
@@ -71,7 +71,7 @@ fn discarded_mails_are_not_sent_but_can_still_be_redriven() -> Result<()> {
         shop.mails()?.refuse(Some(REFUSED))?;
         let placed = workload.place_many(&shop, 2, 2).await?;
         shop.end(&placed).await?;
-        shop.mailed().await?;
+        shop.quiet().await?;
         let letters = shop.mail_letters().await?;
         let discard = ["dead", "discard", "--service", "notifications", "--yes", "--because", "test orders"];
         ensure!(meshctl(&shop, &discard).await? == Outcome::Yes);

@@ -8,7 +8,7 @@ use anyhow::{Result, bail, ensure};
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::kills::{DEAD_LETTER, wait_for_death};
+use crate::kills::{DEAD_LETTER, HIT_LIMIT, wait_for_death};
 use crate::terminations::replace;
 use crate::{run, shop};
 
@@ -117,6 +117,8 @@ async fn kill_before_recording(shop: &Shop, workload: &Workload) -> Result<Vec<P
     let payments = shop.replica(Service::Payments);
     payments.down().await?;
     let placed = workload.place_many(shop, 8, 4).await?;
+    // The consumer also looks idle while the orders' events are still in the outbox.
+    shop.servers().until_none(Service::Orders, "unsent events", "select count(*) from mesh.outbox", HIT_LIMIT).await?;
     // The service now knows every order's customer, so each further delivery sends a mail.
     shop.mailed().await?;
     replica.restart_with([("MESH_FAILPOINT", format!("{SENT}=1:kill"))]).await?;

@@ -46,6 +46,8 @@ fn an_upgrade_a_rollback_and_an_upgrade_again_lose_and_repeat_nothing() -> Resul
             Ok(())
         };
         shop.under_load(&workload, rollouts).await?;
+        // An order ends before its cancellation is published.
+        shop.quiet().await?;
 
         // The newer release's data has survived the rollback to the older one.
         let noted = shop.servers().count(Service::Orders, "select count(*) from orders where cancelled_by is not null");

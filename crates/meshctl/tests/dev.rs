@@ -184,8 +184,13 @@ async fn a_detached_run_serves_orders_survives_a_crash_and_stops_cleanly() {
     let order = bench.json(&["order", "--wait"]);
     assert_eq!(order["status"], "confirmed");
     let order_id = order["order_id"].as_str().unwrap();
-    let timeline = bench.expect(0, &["flows", "show", order_id]);
-    assert!(timeline.contains("finished with OrderConfirmed"), "{timeline}");
+    // `--wait` reads the order's row, which is committed before the relay publishes its event.
+    wait::until("OrderConfirmed in the stream", GONE_WITHIN, || async {
+        let timeline = bench.expect(0, &["flows", "show", order_id]);
+        if timeline.contains("finished with OrderConfirmed") { Ok(()) } else { Err(timeline) }
+    })
+    .await
+    .unwrap();
     a_plain_client_reads_the_events(&record, order_id).await;
     let flow = bench.json(&["flows", "show", order_id]);
     assert_eq!(flow["facts"].as_array().unwrap().len(), 4, "{flow}");

@@ -107,8 +107,13 @@ async fn a_persistent_conflict_is_returned_to_the_client() {
 #[tokio::test]
 async fn an_ambiguous_commit_is_resolved_by_the_idempotency_key() {
     let shop = Shop::open().await;
-    let response = shop.add("/tallies/doomed", "k-1").send().await.unwrap();
-    assert_eq!(response.status(), StatusCode::CREATED);
+    // A terminated session reports its error before it frees the key, so the rerun may rightly answer 409. Without a rerun, the
+    // answer would be 503.
+    let status = wait::until("the key to be free", PATIENCE, || async {
+        let status = shop.add("/tallies/doomed", "k-1").send().await.unwrap().status();
+        if status == StatusCode::CONFLICT { Err(status) } else { Ok(status) }
+    });
+    assert_eq!(status.await.unwrap(), StatusCode::CREATED);
     assert_eq!((shop.value("doomed").await, shop.published().await), (1, 1));
 }
 

@@ -7,11 +7,12 @@ use mesh::config::Config;
 use mesh::testing::{Running, message};
 use serde_json::json;
 use sqlx::PgPool;
+use testkit::wait;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::probe::{AnswerOpened, Opened, service};
-use crate::world::{World, durable, elapse, execute, stream};
+use crate::world::{PATIENCE, World, durable, elapse, execute, metrics, stream};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -170,23 +171,25 @@ async fn dropping_a_busy_partition_is_retried_and_blocks_no_writer() {
     sqlx::query("lock table only mesh.outbox_sent in access share mode").execute(&mut *reader).await.unwrap();
     let running = Running::start(service(), config(&world)).await.unwrap();
     let begun = Instant::now();
-    let mut longest = Duration::ZERO;
     while begun.elapsed() < Duration::from_secs(6) {
-        let asked = Instant::now();
-        execute(world.pool(), sent(0)).await;
-        longest = longest.max(asked.elapsed());
+        // The janitor's lock timeout is 50 ms. Without it the writer would wait for the reader, and exceed its own.
+        execute(world.pool(), format!("set local lock_timeout = '1s'; {}", sent(0))).await;
         elapse(Duration::from_millis(5)).await;
     }
-    // The lock timeout is 50 ms, plus slack for a slow machine. Without it the writer would wait for the reader.
-    assert!(longest < Duration::from_millis(1_000), "{longest:?}");
     let old = "select count(*) from mesh.outbox_sent where sent_at < now() - interval '14 days'";
     assert_eq!(world.count(old).await, 1, "the reader is still there");
     reader.commit().await.unwrap();
     world.until_count(old, 0).await;
-    let metrics = reqwest::get(format!("http://{}/metrics", running.address())).await.unwrap().text().await.unwrap();
-    let counted = |start: &str| metrics.lines().any(|line| line.starts_with(start));
-    assert!(counted("janitor_failures_total{reason=\"held\"}"), "{metrics}");
-    assert!(counted("janitor_partitions_removed_total{table=\"outbox_sent\"}"), "{metrics}");
+    // The janitor counts a drop only after its commit.
+    for series in ["janitor_failures_total{reason=\"held\"}", "janitor_partitions_removed_total{table=\"outbox_sent\"}"]
+    {
+        wait::until(series, PATIENCE, || async {
+            let text = metrics(&running).await;
+            if text.lines().any(|line| line.starts_with(series)) { Ok(()) } else { Err(text) }
+        })
+        .await
+        .unwrap();
+    }
     running.stop().await.unwrap();
 }
 

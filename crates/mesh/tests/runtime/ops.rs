@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_nats::Subscriber;
 use futures_util::StreamExt;
-use mesh::testing::Running;
+use mesh::testing::{Running, message};
 use mesh::{Backoff, OpsEvent};
 use serde_json::{Value, json};
 use testkit::wait;
@@ -68,14 +68,13 @@ async fn a_service_sends_heartbeats_and_reports_dead_letters_at_once() {
     // All but the failing delivery are settled or dead-lettered. Dead letters and the outbox are counted every few seconds.
     let handler = |beat: &Value| beat["handlers"][0].clone();
     let beat = next_matching(&mut beats, "the failing delivery", |beat| {
-        let is_counted = handler(beat)["dead"] == 1 && beat["outbox"]["unsent"] == 0;
+        let is_counted = handler(beat)["dead"] == 1 && handler(beat)["parked"] == 1 && beat["outbox"]["unsent"] == 0;
         is_counted && handler(beat)["retrying_count"] == 1 && handler(beat)["watermark"].is_u64()
     })
     .await;
     let failing = &handler(&beat)["retrying"][0];
     assert_eq!((&failing["error"], &failing["attempts_max"]), (&json!("locked"), &json!(1_000)));
     assert!(failing["attempt"].as_u64().unwrap() >= 1 && failing["next_at"].is_string(), "{failing}");
-    assert_eq!(handler(&beat)["parked"], 1);
     let (watermark, place) = (handler(&beat)["watermark"].as_u64().unwrap(), failing["sequence"].as_u64().unwrap());
     assert!(watermark < place, "{watermark} is past {place}, which is not settled");
     assert!(beat["unacknowledged"].as_u64().unwrap() >= 1);
@@ -127,7 +126,11 @@ async fn a_watermark_holds_for_all_replicas() {
     };
     let one = world.run(service().subscribe(failing())).await;
     let other: Running = world.run(service().subscribe(failing())).await;
-    publish_one_failing_and_twenty_good(&one).await;
+    // The failing event must be the stream's first message, and the relays keep no order between keys.
+    world.publish(&message(&opened(1, 2), Uuid::from_u128(7)).unwrap(), "failing").await;
+    for key in 2..22 {
+        one.publish(&[opened(key, 1)]).await.unwrap();
+    }
     world.until_count("select count(*) from effect", 20).await;
     let mut seen = std::collections::BTreeSet::new();
     while seen.len() < 2 {
@@ -141,12 +144,4 @@ async fn a_watermark_holds_for_all_replicas() {
     }
     one.stop().await.unwrap();
     other.stop().await.unwrap();
-}
-
-/// Publishes one event that fails, then twenty that succeed.
-async fn publish_one_failing_and_twenty_good(running: &Running) {
-    running.publish(&[opened(1, 2)]).await.unwrap();
-    for key in 2..22 {
-        running.publish(&[opened(key, 1)]).await.unwrap();
-    }
 }

@@ -56,7 +56,7 @@ async fn a_service_works_behind_a_pooler_that_refuses_its_start_up_parameters() 
 /// Longer than a service waits for a silent connection, or for its other connections after it has lost one.
 const BEYOND_SILENCE: Duration = Duration::from_secs(15);
 
-/// A service whose pooler has two connections to the server.
+/// A service whose pooler has few connections to the server.
 struct Pooled {
     world: World,
     running: Running,
@@ -67,10 +67,10 @@ struct Pooled {
 }
 
 impl Pooled {
-    async fn start(settings: &str, subscriber: AnswerOpened) -> Self {
+    async fn start(pool_size: u32, settings: &str, subscriber: AnswerOpened) -> Self {
         let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
         let world = World::on(&postgres).await;
-        let settings = format!("default_pool_size = 2\n{settings}");
+        let settings = format!("default_pool_size = {pool_size}\n{settings}");
         let pooler = Pooler::in_transaction_mode(&postgres, SERVICE, &settings).await.unwrap();
         let proxy = Proxy::start(pooler.address()).await.unwrap();
         let mut config = config(&proxy.through(&pooler.through(&world.database_url)), &world.nats.url());
@@ -99,7 +99,7 @@ impl Pooled {
 /// A handler and another replica occupy the pooler's connections for longer than the service waits for a silent server.
 async fn stays_busy(settings: &str) {
     let subscriber = AnswerOpened::script(|_| Act::Lock).policy(|policy| policy.timeout = Duration::from_secs(30));
-    let pooled = Pooled::start(settings, subscriber.clone()).await;
+    let pooled = Pooled::start(2, settings, subscriber.clone()).await;
     let mut holder = pooled.world.pool().begin().await.unwrap();
     sqlx::query(LOCK).execute(&mut *holder).await.unwrap();
     pooled.running.publish(&[Opened { id: Uuid::from_u128(1), n: 1 }]).await.unwrap();
@@ -128,7 +128,9 @@ async fn a_pooler_wait_timeout_aborts_no_transaction() {
 
 #[tokio::test]
 async fn silent_pooler_connections_are_replaced_without_aborting_others() {
-    let pooled = Pooled::start("", AnswerOpened::always()).await;
+    // A connection that falls silent inside a transaction keeps its server connection. The service's gauges and its heartbeat
+    // may each be in one, and the other replica takes a third.
+    let pooled = Pooled::start(4, "", AnswerOpened::always()).await;
     let other = pooled.other_replica().await;
 
     pooled.proxy.forget();

@@ -134,6 +134,8 @@ fn style(template: &str) -> ProgressStyle {
 
 #[cfg(test)]
 mod tests {
+    use testkit::wait;
+
     use super::*;
 
     #[test]
@@ -146,12 +148,16 @@ mod tests {
         assert_eq!(Format::Json.single(&"\u{1b}[1A".to_owned()).unwrap(), r#""\u001b[1A""#);
     }
 
-    #[test]
-    fn a_pipe_is_closed_when_its_reader_is_dropped() {
+    #[tokio::test]
+    async fn a_pipe_is_closed_when_its_reader_is_dropped() {
         let (reader, writer) = io::pipe().unwrap();
         assert!(!is_closed(&writer), "an idle reader is still open");
         drop(reader);
-        assert!(is_closed(&writer));
+        // A child that another test has just forked holds the reader until its exec.
+        let closed = wait::until("the pipe to be closed", Duration::from_secs(10), || async {
+            is_closed(&writer).then_some(()).ok_or("it is open")
+        });
+        closed.await.unwrap();
         assert!(!is_closed(&tempfile::tempfile().unwrap()));
     }
 }

@@ -6,7 +6,9 @@ use std::process::Command;
 fn the_standalone_binary_runs_the_demo_in_an_empty_folder() {
     let (bin, empty) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let program = bin.path().join("meshctl");
-    std::fs::copy(env!("CARGO_BIN_EXE_meshctl"), &program).unwrap();
+    // A file that is open for writing cannot be run. If this process wrote the copy, a child that another test is just
+    // starting could still hold it open.
+    assert!(Command::new("cp").arg(env!("CARGO_BIN_EXE_meshctl")).arg(&program).status().unwrap().success());
 
     let output = Command::new(program).arg("demo").current_dir(&empty).env("CARGO", "false").output().unwrap();
 

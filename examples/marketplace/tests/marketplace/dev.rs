@@ -37,10 +37,15 @@ impl Dev {
 
     /// Repeats a command until it prints all of `expected`, and returns its result.
     pub(crate) async fn until_printed(&self, line: &str, expected: &[&str]) -> Result<String, String> {
+        self.until(line, |printed| expected.iter().all(|text| printed.contains(text))).await
+    }
+
+    /// Repeats a command until `is_ready` accepts its output, and returns its result.
+    pub(crate) async fn until(&self, line: &str, is_ready: impl Fn(&str) -> bool) -> Result<String, String> {
         let printed = wait::until(line, PATIENCE, || async {
             let result = self.meshctl(line);
             let (Ok(printed) | Err(printed)) = result.clone();
-            if expected.iter().all(|text| printed.contains(text)) { Ok(result) } else { Err(printed) }
+            if is_ready(&printed) { Ok(result) } else { Err(printed) }
         });
         printed.await.unwrap()
     }

@@ -32,8 +32,8 @@ async fn one_of_three_reversals_is_a_dead_letter(dev: &Dev) -> String {
     let order = dev.order(&["ada", "bob", "frozen", "closed"]).await;
     let (show, part) = (format!("flows show {order}"), format!("2 of 3 answered, open: {order}/frozen"));
     let open = ["PayoutReversed of payouts", &part, "the bank declined to debit frozen"];
-    let shown = dev.until_printed(&show, &open).await.unwrap();
-    assert!(shown.contains("OrderCancelled, not finished"), "{shown}");
+    // The checkout cancels the order while the payouts are reversed, so either may come first.
+    dev.until_printed(&show, &[&open[..], &["OrderCancelled, not finished"]].concat()).await.unwrap();
     dev.until_printed("flows stuck", &open).await.unwrap_err();
 
     dev.request(Method::POST, "bank", "/accounts/frozen/repair", json!({})).await;
@@ -46,8 +46,10 @@ async fn one_of_three_payouts_is_retried(dev: &Dev) -> String {
     let order = dev.order(&["ada", "bob", "offline"]).await;
     let (show, part) = (format!("flows show {order}"), format!("2 of 3 answered, open: {order}/offline"));
     let open = ["PayoutSent or PayoutDeclined of payouts", &part, "503 Service Unavailable"];
-    let shown = dev.until_printed(&show, &open).await.unwrap();
-    assert!(!shown.contains("of checkout"), "{shown}");
+    // The checkout is rightly named too, until it has handled the two payouts that were sent.
+    let names_only_payouts =
+        |shown: &str| open.iter().all(|text| shown.contains(text)) && !shown.contains("of checkout");
+    dev.until(&show, names_only_payouts).await.unwrap();
     let (Ok(stuck) | Err(stuck)) = dev.until_printed("flows stuck --open", &open).await;
     assert!(!stuck.contains("checkout"), "{stuck}");
 

@@ -12,6 +12,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use uuid::Uuid;
 
+use crate::world::PATIENCE;
+
 /// A verdict that makes the server hang up instead of replying to the content.
 const HANG_UP: &str = "";
 
@@ -43,15 +45,15 @@ async fn answer(connection: TcpStream, verdict: &str, mut may: watch::Receiver<b
     Ok(())
 }
 
-/// A sender whose server gives these verdicts, one per session, and then repeats the last.
-async fn post(verdicts: &'static [&'static str], may: watch::Receiver<bool>) -> Post {
+/// A sender whose server gives these verdicts, one per session, and then repeats the last. It waits `data_timeout` for each.
+async fn post(verdicts: &'static [&'static str], may: watch::Receiver<bool>, data_timeout: Duration) -> Post {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let post = Post::new(Settings {
         transport: Transport::Smtp(format!("smtp://{}", listener.local_addr().unwrap())),
         from: "shop@shop.example".to_owned(),
         customer_domain: "customers.example".to_owned(),
-        smtp_timeout: Duration::from_millis(500),
-        smtp_data_timeout: Duration::from_millis(500),
+        smtp_timeout: PATIENCE,
+        smtp_data_timeout: data_timeout,
     });
     tokio::spawn(async move {
         for verdict in verdicts.iter().chain(std::iter::repeat(verdicts.last().unwrap())) {
@@ -73,7 +75,7 @@ async fn send(post: &Post, event: u128) -> Result<(), Failure> {
 #[tokio::test]
 async fn a_stalled_server_is_an_outage_and_its_late_reply_is_ignored() {
     let (may, may_answer) = watch::channel(false);
-    let post = post(&["250 taken", "554 refused"], may_answer).await;
+    let post = post(&["250 taken", "554 refused"], may_answer, Duration::from_millis(500)).await;
     let first = send(&post, 1).await;
     assert!(matches!(first, Err(Failure::Outage(_))), "{first:?}");
     may.send_replace(true);
@@ -89,7 +91,7 @@ async fn a_stalled_server_is_an_outage_and_its_late_reply_is_ignored() {
 #[tokio::test]
 async fn a_server_that_hangs_up_on_a_mail_once_more_uses_up_attempts() {
     let (_may, may_answer) = watch::channel(true);
-    let post = post(&[HANG_UP, HANG_UP, HANG_UP, HANG_UP, "250 taken", HANG_UP], may_answer).await;
+    let post = post(&[HANG_UP, HANG_UP, HANG_UP, HANG_UP, "250 taken", HANG_UP], may_answer, PATIENCE).await;
     let first = send(&post, 1).await;
     assert!(matches!(first, Err(Failure::Outage(_))), "{first:?}");
     for _ in 0..2 {

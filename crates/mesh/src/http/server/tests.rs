@@ -123,5 +123,13 @@ async fn half_a_request_does_not_keep_its_connection() {
     // Tokio's paused clock advances to the next timer whenever all tasks are idle.
     let mut answer = Vec::new();
     let closed = tokio::time::timeout(2 * HEAD_WAIT_MAX, connection.read_to_end(&mut answer)).await;
-    assert_eq!((closed.unwrap().unwrap(), answer), (0, Vec::new()));
+    let closed = closed.unwrap_or_else(|_| {
+        // A child that another test has just forked holds the server's socket open until its exec, and the paused clock does
+        // not wait for that. A blocking read does, and it stops the server, which must have closed the socket by now.
+        let mut connection = connection.into_std()?;
+        connection.set_nonblocking(false)?;
+        connection.set_read_timeout(Some(Duration::from_secs(10)))?;
+        std::io::Read::read_to_end(&mut connection, &mut answer)
+    });
+    assert_eq!((closed.unwrap(), answer), (0, Vec::new()));
 }

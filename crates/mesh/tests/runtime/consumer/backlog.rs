@@ -12,6 +12,7 @@ use testkit::wait;
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::replicas::assert_in_order;
 use crate::context::TENANT;
 use crate::dead_letters::asking::Operator;
 use crate::probe::{Act, AnswerOpened, Answered, LOCK, Opened, SERVICE, service};
@@ -22,8 +23,6 @@ const CALM: u32 = 0;
 const CALM_HANDLED: &str = "select count(*) from effect where n = 0";
 const EFFECTS: &str = "select count(*) from effect";
 const LEFT: &str = "select count(*) from mesh.dead_letter";
-const OVERTAKEN: &str =
-    "select count(*) from (select n, lag(n) over (partition by key order by position) from effect) e where n <= lag";
 
 async fn world() -> World {
     let mut ordered = durable();
@@ -83,7 +82,7 @@ const BOTH_TYPES: &str = "case when n % 3 = 0 then 'answered' else 'opened' end"
 async fn assert_all_in_order(world: &World, events: i64) {
     world.until_count(EFFECTS, events).await;
     world.until_count(LEFT, 0).await;
-    assert_eq!(world.count(OVERTAKEN).await, 0);
+    assert_in_order(world).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -27,6 +27,8 @@ async fn duplicates_on_the_stream_have_one_effect_with_two_replicas() {
     assert_eq!(world.count("select count(*) from effect").await, 50);
     assert_eq!(world.count("select count(distinct event_id) from effect").await, 50);
     assert_eq!(world.count("select count(*) from mesh.inbox").await, 50);
+    // The relay moves a row some time after the stream has stored its event.
+    world.until_published().await;
     assert_eq!(world.count("select count(*) from mesh.outbox_sent").await, 50);
     assert_eq!(world.count("select count(*) from mesh.delivery_attempt").await, 0);
     assert_eq!(subscriber.entries().len(), 50, "the handler ran once for each event");

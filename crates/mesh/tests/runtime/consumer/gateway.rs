@@ -31,7 +31,11 @@ impl Subscriber for CallGateway {
     const NAME: &'static str = "call-gateway";
 
     fn policy(&self) -> Policy {
-        Policy { timeout: Duration::from_secs(1), ..Policy::default() }
+        // Only the second probe, which hangs, gets a short timeout. A delivery that exceeded it would use an attempt.
+        match self.gateway.probes.load(Ordering::Relaxed) {
+            1 => Policy { timeout: Duration::from_secs(1), ..Policy::default() },
+            _ => Policy::default(),
+        }
     }
 
     async fn handle(&self, _: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {

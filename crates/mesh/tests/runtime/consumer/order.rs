@@ -17,14 +17,20 @@ fn opened(key: u128, n: u32) -> Opened {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn later_events_of_a_key_wait_for_a_failing_one_and_other_keys_continue() {
     let world = World::start().await;
-    let subscriber = AnswerOpened::script(|received| {
-        let failing = received.event.id == Uuid::from_u128(1) && received.event.n == 2 && received.attempt < 3;
-        if failing { Act::Fail("not yet") } else { Act::Answer }
+    let is_fixed = Arc::new(AtomicBool::new(false));
+    let fixed = Arc::clone(&is_fixed);
+    let subscriber = AnswerOpened::script(move |received| {
+        let may_succeed = received.attempt >= 3 && fixed.load(Ordering::Relaxed);
+        if received.event == opened(1, 2) && !may_succeed { Act::Fail("not yet") } else { Act::Answer }
     })
+    .policy(|policy| policy.attempts_max = 100)
     .waiting(Duration::from_millis(300));
     let running = world.run(service().subscribe(subscriber.clone())).await;
     let events: Vec<Opened> = (1..=5).flat_map(|n| [1, 2, 3].map(|key| opened(key, n))).collect();
     running.publish(&events).await.unwrap();
+    // The other keys finish while the second event of key 1 still fails.
+    world.until_count("select count(*) from effect", 11).await;
+    is_fixed.store(true, Ordering::Relaxed);
     world.until_count("select count(*) from effect", 15).await;
 
     let entries = subscriber.entries();
@@ -35,14 +41,12 @@ async fn later_events_of_a_key_wait_for_a_failing_one_and_other_keys_continue() 
         attempts.dedup();
         attempts
     };
-    assert_eq!(attempts_of_key(1), [(1, 1), (2, 1), (2, 2), (2, 3), (3, 1), (4, 1), (5, 1)]);
+    let last = entries.iter().map(|entry| entry.attempt).max().unwrap();
+    let tries = Vec::from_iter((1..=last).map(|attempt| (2, attempt)));
+    assert_eq!(attempts_of_key(1), [vec![(1, 1)], tries, vec![(3, 1), (4, 1), (5, 1)]].concat());
     for key in [2, 3] {
         assert_eq!(attempts_of_key(key), [(1, 1), (2, 1), (3, 1), (4, 1), (5, 1)]);
     }
-    let position = |key: u128, n: u32| {
-        entries.iter().rposition(|entry| entry.key == Uuid::from_u128(key) && entry.n == n).unwrap()
-    };
-    assert!(position(2, 5) < position(1, 2) && position(3, 5) < position(1, 2), "the others did not wait");
     assert_eq!(world.count("select count(*) from mesh.delivery_attempt").await, 0);
     running.stop().await.unwrap();
 }

@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::durable::until_trouble;
 use super::faults::until_entered;
+use super::replicas::assert_in_order;
 use crate::probe::{Act, AnswerOpened, Opened, service};
 use crate::world::{World, durable, stream};
 
@@ -19,7 +20,8 @@ async fn a_standby_takes_over_from_the_pinned_replica_in_key_order() {
     let mut pinned = durable();
     pinned["priority_policy"] = json!("pinned_client");
     pinned["priority_groups"] = json!(["one"]);
-    pinned["priority_timeout"] = json!(3_000_000_000_u64);
+    // Order needs a pin that outlasts the drain. This one also outlasts the test's patience, so each stop has to release it.
+    pinned["priority_timeout"] = json!(300_000_000_000_u64);
     let world = World::declared(&stream(), &pinned).await;
     let writer = world.writer().await;
     let events: Vec<Opened> =
@@ -28,7 +30,6 @@ async fn a_standby_takes_over_from_the_pinned_replica_in_key_order() {
     let slow = || AnswerOpened::script(|_| Act::Linger(Duration::from_millis(5)));
     let mut subscriber = slow();
     let mut running = world.run(service().subscribe(subscriber.clone())).await;
-    let mut entries = Vec::new();
     for round in events.chunks(700) {
         // The load follows the standby's start, so that it lasts until the stop on a machine of any speed.
         let (first, load) = round.split_at(100);
@@ -42,15 +43,11 @@ async fn a_standby_takes_over_from_the_pinned_replica_in_key_order() {
         until_entered(&subscriber, entered + 100).await;
         assert!(next.entries().is_empty(), "only one replica receives events");
         running.stop().await.unwrap();
-        entries.extend(subscriber.entries());
         (subscriber, running) = (next, standby);
     }
     world.until_count("select count(*) from effect", i64::from(EVENTS)).await;
-    entries.extend(subscriber.entries());
-    for key in (1..=KEYS).map(Uuid::from_u128) {
-        let order: Vec<u32> = entries.iter().filter(|entry| entry.key == key).map(|entry| entry.n).collect();
-        assert!(order.is_sorted() && order.len() == 21, "{key}: {order:?}");
-    }
+    // The commits show the order, and the handler's runs do not: a batch is rerun if it waits for a key that the writer has locked.
+    assert_in_order(&world).await;
     running.stop().await.unwrap();
     writer.stop().await.unwrap();
 }

@@ -64,7 +64,8 @@ async fn under_load<T>(world: &World, faults: impl Future<Output = T>) -> (i64, 
     (published, kept)
 }
 
-async fn assert_in_order(world: &World) {
+/// Asserts that the effects of each key were committed in order, and none twice.
+pub(super) async fn assert_in_order(world: &World) {
     let overtaken = "select count(*) from (select n, lag(n) over (partition by key order by position) from effect) e
                      where n <= lag";
     assert_eq!(world.count(overtaken).await, 0);

@@ -38,7 +38,9 @@ async fn messages_waiting_for_slow_handlers_are_not_redelivered() {
     let consumer: PullConsumer = stream.get_consumer(SERVICE).await.unwrap();
     let delivered = consumer.cached_info().delivered;
     assert_eq!(delivered.consumer_sequence, delivered.stream_sequence, "deliveries, and messages that were delivered");
-    assert_eq!(subscriber.entries().len(), EVENTS as usize, "the handler ran once for each event");
+    // A batch that has waited too long for a lock is rerun as the same attempt. A redelivery would be a second one.
+    assert!(subscriber.entries().iter().all(|entry| entry.attempt == 1), "{:?}", subscriber.runs());
+    assert_eq!(world.count("select count(distinct n) from effect").await, i64::from(EVENTS));
     running.stop().await.unwrap();
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::Fault;
@@ -162,14 +163,17 @@ async fn an_operation_is_rate_limited_and_can_be_stopped(store: Store<'_>) {
     fault.fix();
     let mut request = Operator::order(&operator.preview("redrive", json!({})).await, 1);
     request["rate_per_second"] = json!(1);
+    let begun = Instant::now();
     operator.ask("dead.redrive", request).await;
     subscriber.until(2).await;
     let stopped = operator.ask("operation.stop", json!({ "operation_id": Uuid::from_u128(1), "who": "kim" })).await;
     assert_eq!((&stopped["state"], &stopped["stop_reason"]), (&json!("stopped"), &json!("stopped by kim")));
+    let at_stop = subscriber.runs().len();
+    assert!(at_stop as u64 <= 1 + begun.elapsed().as_secs(), "{at_stop} in {:?}: one each second", begun.elapsed());
     elapse(Duration::from_millis(2_500)).await;
     let done = subscriber.runs().len();
-    assert!((2..=3).contains(&done), "{done} of 6: one each second, plus the one in flight at the stop");
-    assert_eq!(store.left().await, 6 - done);
+    assert!(done <= at_stop + 1, "{done} of 6 after {at_stop}: only the one in flight runs after the stop");
+    store.until_left(6 - done).await;
     running.stop().await;
 }
 

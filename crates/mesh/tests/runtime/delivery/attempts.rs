@@ -166,6 +166,8 @@ async fn a_hanging_handler_holds_one_connection_and_is_not_started_again() {
         let Verdict::Retry(Retry { cause, .. }) = verdict else { panic!("{verdict:?}") };
         assert_eq!(cause, if redelivered { RetryCause::Running } else { RetryCause::Failure });
     }
+    // The timeout includes connecting and claiming, so it can pass before the handler starts.
+    subscriber.until(1).await;
     assert_eq!(subscriber.entries().len(), 1, "the first run has not ended");
     assert_eq!(count(database.pool(), "select attempts::bigint from mesh.delivery_attempt").await, 1);
     let held = "select count(*) from pg_stat_activity where datname = current_database()

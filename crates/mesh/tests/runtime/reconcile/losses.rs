@@ -138,7 +138,11 @@ async fn purged_events_are_republished_unless_they_had_expired() {
     // After a restart, the server does not deduplicate them.
     world.nats.restart().await.unwrap();
     let answer = compare(&world).await;
-    assert_eq!(answer["lost"], json!(before.len() - 15), "{answer}");
+    // The comparison after the start or the reconnect may have found the loss before the requested one.
+    assert_eq!(answer["republished_total"], json!(before.len() - 15), "{answer}");
+    assert_eq!(answer["lost"], answer["republished"], "{answer}");
+    // A comparison only returns events to the outbox, and until they are published the stream has no last message to read up to.
+    world.until_published().await;
     let young = ids(&before[15..]);
     assert_eq!(ids(&until_stored(&world, &young).await), young);
     running.stop().await.unwrap();

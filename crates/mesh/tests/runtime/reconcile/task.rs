@@ -18,9 +18,11 @@ async fn the_lease_holder_runs_every_comparison_and_hands_over_on_shutdown() {
     let second = world.run(service()).await;
     first.publish(&facts(0..20)).await.unwrap();
     world.until_published().await;
-    for _ in 0..4 {
+    for round in 0..4 {
         let answer = compare(&world).await;
-        assert_eq!((&answer["checked"], &answer["cause"]), (&json!(20), &json!("request")), "{answer}");
+        assert_eq!(answer["checked"], 20, "{answer}");
+        // The holder's first comparison also satisfies a request that arrives just before it begins.
+        assert!(answer["cause"] == "request" || (round == 0 && answer["cause"] == "start"), "{answer}");
     }
     let epochs = "select epoch from mesh.task_lease where task = 'reconcile'";
     assert_eq!(world.count(epochs).await, 1, "the task stays where it is");

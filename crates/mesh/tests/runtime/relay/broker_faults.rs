@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use mesh::clock::{Clock, System};
 use mesh::testing::Running;
 use testkit::{Direction, Proxy, wait};
 use tokio::time::Instant;
@@ -18,7 +19,7 @@ fn events(rounds: std::ops::Range<u32>) -> Vec<Opened> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backlog_is_published_within_two_seconds_of_a_nats_outage_ending() {
+async fn after_a_nats_outage_publishing_resumes_within_two_seconds_and_the_backlog_follows_at_once() {
     let world = World::start().await;
     let running = world.run(service()).await;
     running.publish(&events(0..20)).await.unwrap();
@@ -32,9 +33,14 @@ async fn a_backlog_is_published_within_two_seconds_of_a_nats_outage_ending() {
         elapse(Duration::from_millis(100)).await;
     }
     world.nats.restart().await.unwrap();
-    let back = Instant::now();
+    let back = System.now().as_offset();
     world.until_published().await;
-    assert!(back.elapsed() < Duration::from_secs(2), "published {:?} after the return", back.elapsed());
+    // The times are the stream's, because the relay moves a row out of the outbox some time after its event is stored.
+    let stream = world.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
+    let stored_at = async |sequence: u32| stream.get_raw_message(sequence.into()).await.unwrap().time;
+    let (first, last) = (stored_at(21).await, stored_at(n).await);
+    assert!(first - back < Duration::from_secs(2), "publishing resumed {} after the return", first - back);
+    assert!(last - first < Duration::from_secs(2), "the backlog took {}", last - first);
     let stored = world.stored().await;
     assert_eq!(ids_once(&stored).len(), n as usize);
     assert_ordered(&stored);

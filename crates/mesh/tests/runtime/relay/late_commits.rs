@@ -73,6 +73,7 @@ async fn rollbacks_and_unrelated_idle_transactions_do_not_block_the_relay() {
         .execute(&mut *reader)
         .await
         .unwrap();
+    let mut delays = Vec::new();
     for n in 1..=20_u128 {
         let mut rolled_back = world.pool().begin().await.unwrap();
         insert(&mut rolled_back, Uuid::from_u128(1_000 + n)).await;
@@ -80,8 +81,11 @@ async fn rollbacks_and_unrelated_idle_transactions_do_not_block_the_relay() {
         let published = Instant::now();
         running.publish(&[Opened { id: Uuid::from_u128(n), n: 1 }]).await.unwrap();
         world.until_published().await;
-        assert!(published.elapsed() < Duration::from_secs(1), "event {n} after {:?}", published.elapsed());
+        delays.push(published.elapsed());
     }
+    // A relay that waited for a gap would delay every round, and a stall of the machine delays one.
+    delays.sort();
+    assert!(delays[delays.len() / 2] < Duration::from_secs(1), "{delays:?}");
     assert_eq!(ids_once(&world.stored().await).len(), 20);
     writer.rollback().await.unwrap();
     reader.rollback().await.unwrap();

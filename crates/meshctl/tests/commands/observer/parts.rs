@@ -3,10 +3,9 @@
 use mesh::config::Config;
 use mesh::testing::{Running, migrate};
 use serde_json::{Value, json};
-use testkit::wait;
 use uuid::Uuid;
 
-use crate::observer::rig::{Api, Bare, CUSTOMER, Event, PATIENCE, each, meshctl, project};
+use crate::observer::rig::{Bare, CUSTOMER, Event, each, meshctl, project};
 
 const KEY: &str = "basket";
 
@@ -45,14 +44,6 @@ async fn printed(mesh: &Bare, arguments: &[&str]) -> String {
     String::from_utf8(mesh.command(&mesh.nats.url(), arguments).output().await.unwrap().stdout).unwrap()
 }
 
-async fn until_metrics(api: &Api, lines: &[&str]) {
-    let found = wait::until("the metrics", PATIENCE, || async {
-        let metrics = api.text("/metrics").await;
-        if lines.iter().all(|line| metrics.contains(line)) { Ok(()) } else { Err(metrics) }
-    });
-    found.await.unwrap();
-}
-
 #[tokio::test]
 async fn one_dead_letter_among_fifty_parts_is_named_and_outlasts_the_end_of_its_flow() {
     let (mesh, service) = (mesh().await, || orders::service(orders::Settings::default()));
@@ -68,7 +59,7 @@ async fn one_dead_letter_among_fifty_parts_is_named_and_outlasts_the_end_of_its_
     let mut parts = Vec::from_iter((1..=50).map(|part| asked(part, &entry)));
     parts[6].body = json!({});
     let answers = (1..=50).filter(|part| *part != 7).map(answer);
-    mesh.publish([entry].into_iter().chain(parts).chain(answers)).await;
+    api.has_read(mesh.publish([entry].into_iter().chain(parts).chain(answers)).await).await;
     let flow = api.until("flows/basket", |flow| flow["why"][0]["cause"] == "dead_letter").await;
     let progress =
         |step: &Value| json!([step["answered"], step["total"], each(step["open"].as_array().unwrap(), "key")]);
@@ -83,7 +74,7 @@ async fn one_dead_letter_among_fifty_parts_is_named_and_outlasts_the_end_of_its_
         r#"observer_overdue_parts{kind="order",service="orders"} 50"#,
         r#"_answered{kind="order",service="orders"} 49"#,
     ];
-    until_metrics(&api, &parts).await;
+    api.until_text("/metrics", &parts).await;
     let (shown, stuck) = tokio::join!(printed(&mesh, &["flows", "show", KEY]), printed(&mesh, &["flows", "stuck"]));
     assert!(
         shown.contains(&format!("OrderCancelled of orders for {} (49 of 50 answered): dead letter", key(7))),
@@ -93,20 +84,18 @@ async fn one_dead_letter_among_fifty_parts_is_named_and_outlasts_the_end_of_its_
 
     // The events now say that all is done.
     mesh.publish([answer(7), Event::new(KEY, "orders.order_confirmed", 0)]).await;
-    until_metrics(
-        &api,
-        &[r#"observer_blocked_flows{kind="order",state="cancelled",cause="dead_letter",service="orders"} 1"#],
-    )
-    .await;
+    let blocked = r#"observer_blocked_flows{kind="order",state="cancelled",cause="dead_letter",service="orders"} 1"#;
+    api.until_text("/metrics", &[blocked]).await;
     assert_eq!(each(&api.flows("cause=dead_letter").await, "key"), [KEY]);
-    assert!(api.text("/flows/basket").await.contains("1 dead letter: not all"));
+    api.until_text("/flows/basket", &["1 dead letter: not all"]).await;
     let shown = printed(&mesh, &["flows", "show", KEY]).await;
     let headline = shown.lines().next().unwrap();
     assert!(headline.contains("OrderConfirmed, not finished") && headline.ends_with("1 dead letter"), "{shown}");
     let stuck = meshctl(&mut mesh.command(&mesh.nats.url(), &["flows", "stuck"]), &[1]).await;
     assert_eq!((&stuck["groups"][0]["cause"], &stuck["groups"][0]["keys"]), (&json!("dead_letter"), &json!([KEY])));
 
-    let id = &api.get("flows/basket").await["failed"][0]["id"];
+    let flow = api.until("flows/basket", |flow| !flow["failed"][0].is_null()).await;
+    let id = &flow["failed"][0]["id"];
     let (_, preview) =
         api.post("dead/preview", &json!({ "service": "orders", "action": "discard", "ids": [id] })).await;
     api.post("dead/discard", &json!({ "service": "orders", "token": preview["token"], "reason": "a test" })).await;

@@ -17,14 +17,15 @@ fn count(summary: &Value, state: &str) -> u64 {
 async fn lists_counts_and_look_ups_agree_with_what_was_published() {
     let mesh = Bare::start().await;
     let (_process, api) = mesh.observe(&[]).await;
-    // The shop's steps are late after 30 seconds, and its flows are stuck after 120.
+    // The shop's steps are late after 30 seconds, and its flows are stuck after 120. The flows age while the test runs, so
+    // their starts are far apart.
     for number in 0..7 {
-        mesh.publish(Event::completed(&format!("done-{number}"), 600 + 10 * number)).await;
+        mesh.publish(Event::completed(&format!("done-{number}"), 600 + 100 * number)).await;
     }
     let mut about_stock = Event::new("done-0", "inventory.inventory_released", 600);
     about_stock.metadata.key = "MUG-BLUE".to_owned();
     about_stock.body = json!({ "note": "\u{0}" });
-    let stuck = Event::created("stuck", 635);
+    let stuck = Event::created("stuck", 990);
     mesh.publish([stuck.clone(), Event::created("late", 31), about_stock]).await;
     mesh.nats.admin().await.unwrap().request("evt.orders.no_envelope.v1.0", "junk".into()).await.unwrap();
     api.has_read(mesh.publish([Event::new("orphan", "payments.payment_processed", 1)]).await).await;
@@ -34,7 +35,7 @@ async fn lists_counts_and_look_ups_agree_with_what_was_published() {
     assert_eq!(keys(&api, "limit=1&state=late&state=stuck").await, ["late", "stuck"]);
     assert_eq!(keys(&api, "type=InventoryReleased").await, ["done-0"]);
     assert_eq!(keys(&api, "kind=order&since=5m").await, ["late"]);
-    assert_eq!(keys(&api, "limit=2&until=632s").await, all[6..]);
+    assert_eq!(keys(&api, "limit=2&until=980s").await, all[6..]);
     assert_eq!(api.get("flows?limit=1&type=orders.order_confirmed").await["total"], 7);
     for (query, matched, key) in [
         ("stuck", "flow", "stuck"),

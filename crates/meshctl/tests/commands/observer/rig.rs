@@ -85,6 +85,15 @@ impl Api {
         found.await.map_err(|late| late.to_string()).unwrap()
     }
 
+    /// Waits until a page has all these texts. A flow's page leaves out what a service does not report within a second.
+    pub(crate) async fn until_text(&self, path: &str, texts: &[&str]) -> String {
+        let found = wait::until(path, PATIENCE, || async {
+            let page = self.text(path).await;
+            if texts.iter().all(|text| page.contains(text)) { Ok(page) } else { Err(page) }
+        });
+        found.await.unwrap()
+    }
+
     pub(crate) async fn has_read(&self, sequence: u64) -> Value {
         self.until("status", |status| status["state"] == "live" && status["sequence"] == sequence).await
     }

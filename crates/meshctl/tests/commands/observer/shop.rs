@@ -166,11 +166,14 @@ async fn the_observer_survives_a_kill_a_broker_restart_and_a_recreated_stream() 
 }
 
 async fn a_flow_is_shown_and_captured(api: &Api, order: &str) {
-    let flow = api.get(&format!("flows/{order}")).await;
+    // The reply leaves out the deliveries of a service that takes over a second to list them.
+    let is_delivered = |flow: &Value| {
+        let created = flow["events"].as_array().unwrap().iter().find(|it| it["name"] == "OrderCreated").unwrap();
+        created["deliveries"].as_array().unwrap().iter().any(|it| it["subscriber"] == "charge-customer")
+    };
+    let flow = api.until(&format!("flows/{order}"), is_delivered).await;
     let event = |name: &str| flow["events"].as_array().unwrap().iter().find(|it| it["name"] == name).unwrap();
     assert_eq!(event("PaymentProcessed")["caused_by"], event("OrderCreated")["id"]);
-    let deliveries = event("OrderCreated")["deliveries"].as_array().unwrap();
-    assert!(each(deliveries, "subscriber").contains(&"charge-customer".to_owned()), "{flow}");
 
     let capture = api.viewer().text(&format!("/api/v1/flows/{order}/capture")).await;
     let body: Value = serde_json::from_str(event("OrderCreated")["body"].as_str().unwrap()).unwrap();
@@ -188,18 +191,15 @@ async fn a_handler_that_skips_shows_in_the_metrics(shop: &Shop, api: &Api, charg
     again.metadata.correlation_id = Uuid::from_u128(1);
     again.publish(&shop.connect("orders").await).await;
     let line = r#"observer_overdue_flows{kind="order",state="stuck",cause="nothing_emitted",service="payments"} 1"#;
-    let metrics = wait::until(line, PATIENCE, || async {
-        let metrics = api.text("/metrics").await;
-        if metrics.contains(line) { Ok(metrics) } else { Err(metrics) }
-    });
-    let metrics = metrics.await.unwrap();
+    let metrics = api.until_text("/metrics", &[line]).await;
     assert!(
         metrics.contains("\nobserver_live 1\n") && metrics.contains(r#"observer_flows{kind="order",state="stuck"} 1"#)
     );
     let flow = again.metadata.correlation_id.to_string();
-    let printed = shop.run(&["flows", "show", &flow], &[0]).await;
-    let shown = api.get(&format!("flows/{flow}")).await;
-    assert_eq!(each(shown["why"].as_array().unwrap(), "cause"), each(printed["why"].as_array().unwrap(), "cause"));
+    let causes = |flow: &Value| each(flow["why"].as_array().unwrap(), "cause");
+    let printed = causes(&shop.run(&["flows", "show", &flow], &[0]).await);
+    // The observer's cause is `unknown` when the service takes over a second to answer.
+    api.until(&format!("flows/{flow}"), |shown| causes(shown) == printed).await;
 }
 
 async fn a_dead_letter_is_redriven_and_discarded(shop: &Shop, api: &Api) {
@@ -244,7 +244,7 @@ async fn a_pause_is_the_cause_of_a_flow_until_it_is_resumed(shop: &Shop, api: &A
     Event::created(&order, 121).publish(&shop.connect("orders").await).await;
     api.until("flows?cause=paused", |list| list["flows"][0]["key"] == order).await;
     assert_eq!(shop.run(&["flows", "show", &order], &[0]).await["why"][0]["cause"], "paused");
-    assert!(api.text(&format!("/flows/{order}")).await.contains("charge-customer is paused by"));
+    api.until_text(&format!("/flows/{order}"), &["charge-customer is paused by"]).await;
     let html = api.text(page).await;
     assert!(html.contains("&lt;b&gt;audit") && html.contains(">Resume<"), "{html}");
 

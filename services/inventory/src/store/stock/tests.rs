@@ -86,7 +86,8 @@ async fn locked_stock_makes_others_wait() {
     let mut first = impatient(&database).await;
     assert!(lock(&mut first, &cup).await.unwrap().is_some());
     assert_eq!(violation(lock_demanded(&mut *impatient(&database).await, &one).await).0, "55P03");
-    drop(first);
+    // A drop only queues the rollback, which may then come after the next transaction's lock timeout.
+    first.rollback().await.unwrap();
     let mut first = impatient(&database).await;
     assert_eq!(lock_demanded(&mut first, &one).await.unwrap().len(), 1);
     assert_eq!(violation(lock(&mut *impatient(&database).await, &cup).await).0, "55P03");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use envelope::Event;
-use mesh::testing::Running;
+use mesh::testing::{Running, TestBed};
 use mesh::{Failure, Handled, Received, Subscriber, Tx};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -90,12 +90,14 @@ async fn a_filter_selects_all_matches_and_not_only_one_page() {
 #[tokio::test]
 async fn a_redriven_handler_that_times_out_is_counted_and_not_rerun() {
     let world = World::start().await;
-    let subscriber = AnswerOpened::script(|received| match received.attempt {
-        1 => Act::Reject,
-        _ => Act::FailAfter(Duration::from_secs(1)),
-    })
-    .policy(|policy| policy.timeout = Duration::from_millis(300));
-    let running = run_until_dead_lettered(&world, &subscriber, &[opened(1, 1)], 1).await;
+    // The first attempt has the usual timeout. If it timed out, it would be retried instead of rejected.
+    let rejecting = AnswerOpened::script(|_| Act::Reject);
+    let bed = TestBed::new(service().subscribe(rejecting.clone()), world.pool().clone());
+    bed.deliver(&opened(1, 1)).await.unwrap();
+    let subscriber = rejecting
+        .then(|_| Act::FailAfter(Duration::from_secs(1)))
+        .policy(|policy| policy.timeout = Duration::from_millis(300));
+    let running = world.run(service().subscribe(subscriber.clone())).await;
     let ended = Operator::of(&world).await.redrive(json!({}), 1).await;
     assert_eq!((&ended["state"], &ended["outcomes"]), (&json!("finished"), &json!({ "failed": 1 })), "{ended}");
     assert_eq!(subscriber.entries().len(), 2);

@@ -57,7 +57,8 @@ async fn a_panic_and_a_deferred_constraint_fail_only_their_own_dead_letters() {
     let world = World::start().await;
     let subscriber = AnswerOpened::script(|received| match (received.attempt, received.event.n) {
         (1, _) => Act::Reject,
-        (_, 1) => Act::Panic,
+        // This panic skips the hook, whose backtrace can take longer than the two seconds of a rehearsal.
+        (_, 1) => std::panic::resume_unwind(Box::new("as scripted")),
         _ => Act::Answer,
     });
     execute(world.pool(), "alter table effect add unique (n) deferrable initially deferred").await;

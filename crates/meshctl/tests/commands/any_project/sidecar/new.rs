@@ -49,7 +49,7 @@ async fn new_keeps_how_a_file_is_saved_and_changes_nothing_when_it_refuses() {
             ("event Moved --service cars --key a-b", "cannot name a key"),
             ("subscriber other --service cars --on Nothing", "has no event `Nothing`"),
             ("service bikes --no-database", "is for Rust"),
-            ("service bikes --mesh .", "names the mesh already"),
+            ("service bikes --mesh .", "names Sagamesh already"),
         ] {
             let refusal = project.expect(2, &format!("new {line} --no-sync")).await.err;
             assert!(refusal.contains(problem) && files(&project.root) == before, "{language}, {line}: {refusal}");

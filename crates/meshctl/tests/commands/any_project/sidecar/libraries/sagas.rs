@@ -83,6 +83,8 @@ async fn a_saga_shows_in_the_tools_meets_its_deadline_and_is_erased() {
         probe.value(&format!("select ({})", ["saga_state", "saga_step", "request"].map(holds).join(", "))).await
     };
     assert_eq!(copies("late").await, "(t,t,t)");
+    // A published event stays in the outbox until the relay moves it, and `erase` refuses it there as unfinished work.
+    probe.until("select count(*) from mesh.outbox where partition_key = 'late'", 0).await;
     probe.project.expect(0, &format!("erase --value {} --yes", phone("late"))).await;
     assert_eq!([copies("late").await, copies("other").await], ["(f,f,f)", "(t,t,t)"]);
     probe.project.expect(1, "flows show late").await;
