@@ -1,7 +1,7 @@
 apiVersion: v2
 name: mesh-common
-description: Names, security, identities, probes and guards that the charts of the event mesh share
+description: Names, security, identities, probes and guards that the charts of Sagamesh share
 type: library
-version: 0.1.2
-appVersion: 0.1.2
+version: 0.2.0
+appVersion: 0.2.0
 kubeVersion: ">=1.29.0-0"

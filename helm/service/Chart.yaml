@@ -1,11 +1,11 @@
 apiVersion: v2
 name: service
-description: One service of the event mesh, ours or a team's, with its relay, migrations, scaling and alerts
+description: One service of Sagamesh, ours or a team's, with its relay, migrations, scaling and alerts
 type: application
-version: 0.1.2
-appVersion: 0.1.2
+version: 0.2.0
+appVersion: 0.2.0
 kubeVersion: ">=1.29.0-0"
 dependencies:
   - name: mesh-common
-    version: 0.1.2
+    version: 0.2.0
     repository: file://../mesh-common

@@ -51,9 +51,10 @@ impl Dist {
 pub(crate) fn stage(staging: &Path, debug: bool) -> anyhow::Result<String> {
     let (processor, system) = (std::env::consts::ARCH, std::env::consts::OS);
     let suffix = if debug { "-debug" } else { "" };
-    let name = format!("event-mesh-{}-{processor}-{system}{suffix}", env!("CARGO_PKG_VERSION"));
+    let name = format!("sagamesh-{}-{processor}-{system}{suffix}", env!("CARGO_PKG_VERSION"));
     let prefix = staging.join(&name);
 
+    // Projects name their runtime by a path below `share/event-mesh`, so that folder keeps its name.
     // Run the quick steps first, so that they fail before the long build.
     copy_sources(&prefix.join("share/event-mesh/source"))?;
     fs::copy(tree::root().join("LICENSE"), prefix.join("LICENSE")).context("cannot copy LICENSE")?;

@@ -4,6 +4,7 @@ mod bench;
 mod chaos;
 mod ci;
 mod cluster;
+mod cross;
 mod dist;
 mod image;
 mod pre_release;
@@ -48,13 +49,15 @@ enum Task {
     Image(image::Image),
     /// Run the commands of docs/install.md on a real one-node Kubernetes, in namespaces of its own
     Cluster(cluster::Cluster),
+    /// Build `meshctl`, the runtime and a new project with its tests for macOS and Linux on ARM; needs micromamba or conda
+    Cross,
     /// Build the release archive: programs, charts, completions, licence and library sources
     Dist(dist::Dist),
     /// Write the npm packages and wheels of the libraries and of `meshctl` to target/dist/packages; uploads nothing
     Packages(release::packages::Packages),
     /// Build the manual as a site with search, in target/site; needs mdBook
     Site(site::Site),
-    /// Run the slow checks that the tests leave out: image, archive, packages, tutorial, a chaos sample, query metadata
+    /// Run the slow checks that the tests leave out: image, archive, packages, tutorial, a chaos sample, query metadata, `cross`
     PreRelease,
     /// Run `pre-release`, then write the crates, packages, archive, charts, site and checksums to target/dist/VERSION; uploads nothing
     Release(release::Release),
@@ -95,6 +98,7 @@ fn main() -> ExitCode {
         Task::Bench(bench) => bench.run().map(|()| ExitCode::SUCCESS),
         Task::Image(image) => image.run().map(|()| ExitCode::SUCCESS),
         Task::Cluster(cluster) => cluster.run().map(|()| ExitCode::SUCCESS),
+        Task::Cross => cross::run().map(|()| ExitCode::SUCCESS),
         Task::Dist(dist) => dist.run().map(|()| ExitCode::SUCCESS),
         Task::Packages(packages) => packages.run().map(|()| ExitCode::SUCCESS),
         Task::Site(site) => site.run().map(|()| ExitCode::SUCCESS),

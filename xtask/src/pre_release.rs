@@ -14,7 +14,7 @@ struct Check {
     inputs: &'static [&'static str],
 }
 
-const CHECKS: [Check; 7] = [
+const CHECKS: [Check; 8] = [
     Check {
         step: ("query metadata", || own(&["sqlx-prepare", "--check"])),
         inputs: &[
@@ -65,6 +65,8 @@ const CHECKS: [Check; 7] = [
         ],
     },
     Check { step: ("a sample of the chaos suite", || test("sample")), inputs: &["tests/chaos/"] },
+    // No change selects it, since it compiles every dependency twice more with a toolchain of its own.
+    Check { step: ("builds for macOS and Linux on ARM", || own(&["cross"])), inputs: &[] },
 ];
 
 /// Runs every check, until one fails.
@@ -81,7 +83,7 @@ pub(crate) fn run_touched(since: Option<&str>) -> anyhow::Result<()> {
     let changed = git(&["diff", "--name-only", "--no-renames", "-z", &base, "--"])?;
     let (touched, others): (Vec<_>, Vec<_>) = CHECKS.iter().partition(|check| check.is_touched(changed.split('\0')));
     for Check { step: (title, _), .. } in others {
-        println!("== not run, as its inputs are those of {base}: {title}");
+        println!("== not run, as no change since {base} selects it: {title}");
     }
     steps::run(touched.into_iter().map(|check| &check.step))
 }

@@ -32,7 +32,7 @@ impl Release {
         let pack = |name: &str| dist::pack(staging, name, &out, self.debug);
 
         // `cargo publish` takes sources and no `.crate` file, so the release has both.
-        let sources = format!("event-mesh-{VERSION}-crates");
+        let sources = format!("sagamesh-{VERSION}-crates");
         crates::stage(&staging.join(&sources))?;
         for file in crates::package(&staging.join(&sources), &staging.join("target"))? {
             fs::copy(&file, out.join(file.file_name().unwrap_or_default()))?;
@@ -43,7 +43,7 @@ impl Release {
         let archive = dist::stage(staging, self.debug)?;
         pack(&archive)?;
         packages::write(&staging.join(&archive), &out)?;
-        let manual = format!("event-mesh-{VERSION}-site");
+        let manual = format!("sagamesh-{VERSION}-site");
         site::build(&staging.join(archive).join("bin/meshctl"), &staging.join(&manual))?;
         pack(&manual)?;
 

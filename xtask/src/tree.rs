@@ -26,11 +26,16 @@ pub(crate) fn cargo(arguments: &[&str]) -> Command {
     command.args(arguments).current_dir(root());
     // Remove the variables that `cargo run` sets for our own package. Build scripts that watch them, such as ring's, would see
     // a change, and nearly everything would be rebuilt.
-    let ours = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(ours)) {
+    remove_variables(&mut command, &["CARGO_PKG_", "CARGO_MANIFEST_"]);
+    command
+}
+
+/// Keeps a command from inheriting the variables whose names begin with one of `prefixes`.
+pub(crate) fn remove_variables(command: &mut Command, prefixes: &[&str]) {
+    let is_listed = |name: &str| prefixes.iter().any(|prefix| name.starts_with(prefix));
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_listed)) {
         command.env_remove(name);
     }
-    command
 }
 
 /// The standard output of a command that has to succeed.

@@ -24,7 +24,7 @@ use crate::commands::scaffold::{Init, New};
 use crate::commands::sync::SyncFiles;
 use crate::commands::{contracts, dead, flows, nats, outbox, pod, secrets, shop, streams, subscribers};
 
-/// Create, run and operate event-driven services on PostgreSQL and NATS JetStream
+/// Sagamesh: create, run and operate event-driven services on PostgreSQL and NATS JetStream
 #[derive(Debug, Parser)]
 #[command(name = "meshctl", version, about, after_help = EXIT_CODES, max_term_width = 100)]
 pub struct Cli {

@@ -63,16 +63,23 @@ fn claim(number: u16) -> Option<UdpSocket> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::time::Duration;
 
-    #[test]
-    fn a_reserved_port_is_not_given_twice_even_while_nothing_listens() {
+    use super::*;
+    use crate::wait;
+
+    #[tokio::test]
+    async fn a_reserved_port_is_not_given_twice_even_while_nothing_listens() {
         let first = Port::reserve().unwrap();
         assert!(Port::claim(first.number()).is_none());
         assert_ne!(Port::reserve().unwrap().number(), first.number());
         let number = first.number();
         drop(first);
-        assert_eq!(Port::claim(number).unwrap().number(), number);
+        // A child that another test has just forked holds the claim until its exec.
+        let freed = wait::until("the port to be free", Duration::from_secs(10), || async {
+            Port::claim(number).ok_or("it is claimed")
+        });
+        assert_eq!(freed.await.unwrap().number(), number);
     }
 
     #[test]

@@ -38,6 +38,7 @@ pub(crate) mod tree;
 
 pub use program::Program;
 use reaper::Reaper;
+pub use tree::{family, is_alive};
 
 /// Waits for a line that confirms registration with the guard, then execs the program under the same pid. If the parent dies
 /// first, the pipe closes and the program never runs.
@@ -127,12 +128,12 @@ impl ChildProcess {
 
     /// Sends SIGTERM to this process's children but not to the process itself: to a container's first process, for instance.
     pub fn term_children(&self) {
-        tree::signal_children(self.pid, Signal::TERM);
+        tree::signal_children(self.pid(), Signal::TERM);
     }
 
     /// The pids of this process's children.
     pub(crate) fn children(&self) -> impl Iterator<Item = String> {
-        tree::children(self.pid).into_iter().map(|child| child.as_raw_nonzero().to_string())
+        tree::children(self.pid()).into_iter().map(|child| child.to_string())
     }
 
     /// Sends SIGHUP, on which many servers read their configuration again.
@@ -157,7 +158,7 @@ impl ChildProcess {
 
     /// Whether all threads have stopped, after [`stop`](ChildProcess::stop) or after the process stopped itself.
     pub fn is_stopped(&self) -> bool {
-        tree::is_stopped(self.pid)
+        tree::is_stopped(self.pid())
     }
 
     /// Sends SIGCONT.

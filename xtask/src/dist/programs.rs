@@ -27,7 +27,7 @@ pub(crate) fn install(programs: &[&str], bin: &Path, debug: bool) -> anyhow::Res
 }
 
 pub(crate) fn strip(program: &Path, to: &Path) -> anyhow::Result<()> {
-    tree::output(Command::new("strip").arg("--strip-debug").arg("-o").arg(to).arg(program)).map(drop)
+    tree::output(Command::new("strip").arg("-S").arg("-o").arg(to).arg(program)).map(drop)
 }
 
 fn build_debug(programs: &[&str]) -> anyhow::Result<PathBuf> {
@@ -59,7 +59,7 @@ fn local_folders() -> anyhow::Result<Vec<(PathBuf, &'static str)>> {
     Ok(vec![
         (Path::new(sysroot.trim()).join("lib/rustlib"), "rustlib"),
         (cargo_home.join("registry"), "registry"),
-        (tree::root(), "event-mesh"),
+        (tree::root(), "sagamesh"),
         (tree::target(), "target"),
     ])
 }

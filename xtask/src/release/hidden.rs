@@ -12,9 +12,6 @@ pub(super) fn command(program: impl AsRef<OsStr>) -> Command {
         command.args(["--map-current-user", "--keep-caps"]);
     }
     command.args(["--mount", "sh", "-c", r#"mount -t tmpfs none "$0" && exec "$@""#]).arg(tree::root()).arg(program);
-    let is_setting = |name: &str| ["CARGO", "MESH", "RUSTC_", "SQLX_"].iter().any(|prefix| name.starts_with(prefix));
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_setting)) {
-        command.env_remove(name);
-    }
+    tree::remove_variables(&mut command, &["CARGO", "MESH", "RUSTC_", "SQLX_"]);
     command
 }

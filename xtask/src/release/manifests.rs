@@ -16,6 +16,8 @@ use crate::tree;
 pub(super) const FAMILY: &str = "sagamesh";
 /// Dependencies and features that only let this workspace's builds share compiled code.
 const WORKSPACE_ONLY: [&str; 2] = ["shared-features", "workspace"];
+/// Features for our own tests and tools. With `prepare-queries`, a build even needs a database.
+const UNDOCUMENTED: [&str; 3] = ["broken", "failpoints", "prepare-queries"];
 
 /// The manifests of `meshctl` and of all our packages that it depends on.
 pub(super) struct Manifests {
@@ -49,6 +51,28 @@ impl Manifests {
         root["workspace"]["package"]["publish"] = true.into();
         Ok(Self { workspace: root, members })
     }
+
+    /// The registry names of the packages, each after those that it depends on.
+    pub(super) fn publishing_order(&self) -> Vec<String> {
+        let mut order = Vec::new();
+        self.members.values().for_each(|manifest| self.add_after_dependencies(manifest, &mut order));
+        order
+    }
+
+    fn add_after_dependencies(&self, manifest: &Table, order: &mut Vec<String>) {
+        let name = manifest["package"]["name"].as_str().unwrap_or_default().to_owned();
+        if order.contains(&name) {
+            return;
+        }
+        let shared = &self.workspace["workspace"]["dependencies"];
+        for dependency in manifest["dependencies"].as_table().into_iter().flat_map(Table::keys) {
+            if let Some(ours) = shared.get(dependency).and_then(|entry| self.members.get(entry.get("path")?.as_str()?))
+            {
+                self.add_after_dependencies(ours, order);
+            }
+        }
+        order.push(name);
+    }
 }
 
 pub(super) fn read(folder: &str) -> anyhow::Result<Table> {
@@ -72,6 +96,8 @@ fn member(folder: &str) -> anyhow::Result<Table> {
     for section in ["dependencies", "features"] {
         table(&mut manifest, section)?.retain(|name, _| !WORKSPACE_ONLY.contains(&name));
     }
+    let features = table(&mut manifest, "features")?.keys();
+    let documented: Vec<_> = features.filter(|name| !UNDOCUMENTED.contains(&name.as_str())).cloned().collect();
     let package = table(&mut manifest, "package")?;
     let name = package["name"].as_str().unwrap_or_default().to_owned();
     package["name"] = registry_name(folder).into();
@@ -79,6 +105,11 @@ fn member(folder: &str) -> anyhow::Result<Table> {
         // By default, Cargo leaves out hidden files such as `.sqlx`.
         include = ["**"]
         keywords = ["saga", "outbox", "nats", "postgres", "event-driven"]
+        categories = ["asynchronous", "database", "network-programming"]
+        // By default, docs.rs leaves out what is behind a feature, and also builds for Windows.
+        [metadata.docs.rs]
+        features = documented
+        targets = ["x86_64-unknown-linux-gnu"]
     });
     let library = name.replace('-', "_");
     table(&mut manifest, "lib")?.extend(toml! {

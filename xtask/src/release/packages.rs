@@ -19,7 +19,7 @@ use trial::Registry;
 
 /// The name of `meshctl` in both registries, as in Cargo's.
 const NAME: &str = "sagamesh-meshctl";
-const SUMMARY: &str = "meshctl: creates, runs and operates an event mesh";
+const SUMMARY: &str = "The command line of Sagamesh: creates, runs and operates event-driven services";
 const README: &str = include_str!("packages/README.md.in");
 const WHEEL_TOOLS: &str = "packaging==26.4\nwheel==0.48.0\n";
 

@@ -2,7 +2,6 @@
 
 mod database;
 mod detach;
-mod family;
 mod home;
 pub mod mesh;
 mod observer;

@@ -1,4 +1,4 @@
-//! Locates the sources of the mesh's libraries for this copy of `meshctl`.
+//! Locates the sources of Sagamesh's libraries for this copy of `meshctl`.
 //!
 //! Unless `meshctl` came from a registry, a new project depends on them by git revision or by path. They are located at
 //! run time, because the binary contains no path from the build machine.
@@ -49,7 +49,7 @@ pub fn installed() -> anyhow::Result<Source> {
     let program = std::env::current_exe().and_then(fs::canonicalize).context("cannot find this program's own file")?;
     find(&program, std::env::current_dir().ok().as_deref()).ok_or_else(|| {
         Failure::usage(format!(
-            "{} is not in a release archive, an installation by cargo or a checkout, so the mesh's libraries cannot be \
+            "{} is not in a release archive, an installation by cargo or a checkout, so Sagamesh's libraries cannot be \
              found: name them with --mesh PATH_OR_GIT_URL",
             program.display()
         ))

@@ -28,7 +28,7 @@ type Who = Extension<Caller>;
 
 #[derive(OpenApi)]
 #[openapi(
-    info(title = "Observer", description = "The flows, services and dead letters of a mesh."),
+    info(title = "Sagamesh observer", description = "The flows, services and dead letters of a mesh."),
     paths(
         status, summary, flows, flow, capture, lookup, graph, services, dead, dead_letter, preview, redrive, discard,
         operation, subscriber, set_paused, live::live

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::debian::Apt;
-use super::{Version, cache, entries, open_to_all, path_search, release};
+use super::{Version, cache, entries, open_to_all, origin, path_search, release};
 use crate::error::{Error, Result};
 use crate::process::Program;
 
@@ -101,7 +101,9 @@ impl Packaged {
         let places = ["usr/bin", "usr/sbin"].map(|place| unpacked.path().join(place).join(self.program));
         let program = places.iter().find(|place| place.is_file());
         let program = program.ok_or_else(|| self.unavailable("the package has no such program"))?;
-        fs::copy(program, into.join(self.program)).map_err(Error::io(format!("copy {}", program.display())))?;
+        // Another process makes the copy. A child that another thread forks would inherit our descriptor, and a file that is open
+        // for writing cannot be run.
+        origin::run(Command::new("cp").arg(program).arg(into)).map_err(|why| self.unavailable(&why))?;
         let libraries = into.join("lib");
         fs::create_dir(&libraries).map_err(Error::io("make a directory for libraries"))?;
         let homes = entries(&unpacked.path().join("usr/lib")).into_iter().filter(|home| home.is_dir());
@@ -130,17 +132,14 @@ impl Packaged {
 
 #[cfg(test)]
 mod tests {
-    use std::fs::Permissions;
-    use std::os::unix::fs::PermissionsExt;
-
     use super::*;
+    use crate::install::path_search::tests::write_program;
 
     #[test]
     fn a_program_that_is_too_old_is_refused_with_its_version_and_the_remedy() {
         let directory = tempfile::tempdir().unwrap();
         let program = directory.path().join("promtool");
-        fs::write(&program, "#!/bin/sh\necho 'promtool, version 2.42.1+ds (branch: debian/sid)'\n").unwrap();
-        fs::set_permissions(&program, Permissions::from_mode(0o755)).unwrap();
+        write_program(&program, "promtool, version 2.42.1+ds (branch: debian/sid)");
         let tool = Tool { program, libraries: PathBuf::new() };
         let wanted = |oldest| Packaged {
             package: "prometheus",

@@ -70,11 +70,12 @@ pub(super) fn postgres_with_tls(oldest: Version) -> Found {
     })
 }
 
-/// Looks on the `PATH`, then where Debian and Red Hat keep the programs that they do not put there.
+/// Looks on the `PATH`, then where Debian, Red Hat and Homebrew keep the programs that they do not put there.
 fn postgres_unless(oldest: Version, flaw: impl Fn(&Path, Version) -> Option<String>) -> Found {
     let mut candidates = on_path("postgres");
     candidates.extend(versioned(Path::new("/usr/lib/postgresql"), "", "bin/postgres"));
     candidates.extend(versioned(Path::new("/usr"), "pgsql-", "bin/postgres"));
+    candidates.extend(versioned(Path::new("/opt/homebrew/opt"), "postgresql@", "bin/postgres"));
     first_usable(candidates, oldest, |postgres, version| {
         if postgres.with_file_name("initdb").exists() {
             flaw(postgres, version)
@@ -139,15 +140,20 @@ fn first_usable_by(
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::fs;
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
 
-    fn program(path: &Path, answer: &str) {
+    /// Writes a program that prints `answer`.
+    pub(crate) fn write_program(path: &Path, answer: &str) {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, format!("#!/bin/sh\necho '{answer}'\n")).unwrap();
+        let script = format!("#!/bin/sh\necho '{answer}'\n");
+        // A shell writes the script. A child that another test forks would inherit our descriptor, and a file that is open for
+        // writing cannot be run.
+        let written = Command::new("sh").args(["-c", r#"printf %s "$0" >"$1""#, &script]).arg(path).status();
+        assert!(written.unwrap().success());
         fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
@@ -155,8 +161,8 @@ mod tests {
     fn skips_an_old_program_and_reports_why() {
         let dir = tempfile::tempdir().unwrap();
         let (old, new) = (dir.path().join("old"), dir.path().join("new"));
-        program(&old, "nats-server: v2.9.25");
-        program(&new, "nats-server: v2.15.1");
+        write_program(&old, "nats-server: v2.9.25");
+        write_program(&new, "nats-server: v2.15.1");
         let oldest = Version::new(2, 14, 0);
 
         let found = first_usable(vec![old.clone(), new.clone()], oldest, |_, _| None);
@@ -172,7 +178,7 @@ mod tests {
     fn takes_the_newest_of_several_installations_by_number() {
         let dir = tempfile::tempdir().unwrap();
         for version in ["9", "15", "18", "common"] {
-            program(&dir.path().join(version).join("bin/postgres"), "postgres");
+            write_program(&dir.path().join(version).join("bin/postgres"), "postgres");
         }
         let found = versioned(dir.path(), "", "bin/postgres");
         let expected: Vec<PathBuf> =

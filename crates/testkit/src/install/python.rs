@@ -5,6 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
 use std::process::Command;
 
+use super::pypi::INSTALL_PIP;
 use super::{blocking, cache};
 use crate::error::{Error, Result};
 
@@ -35,9 +36,8 @@ pub async fn python_packages(requirements: &str) -> Result<PathBuf> {
 }
 
 fn run(what: &str, command: &mut Command) -> Result<Vec<u8>> {
-    let unavailable = |why: &str| {
-        Error::Unavailable(format!("cannot {what} ({why}): run `sudo apt-get install -y python3-pip` and try again"))
-    };
+    let unavailable =
+        |why: &str| Error::Unavailable(format!("cannot {what} ({why}): run `{INSTALL_PIP}` and try again"));
     let Ok(output) = command.output() else { return Err(unavailable("python3 is missing")) };
     if output.status.success() {
         return Ok(output.stdout);

@@ -122,6 +122,8 @@ impl Launcher {
             .arg(self.disk.as_ref().map_or(self.home.path(), SmallDisk::directory).join(DATA))
             .log_to(self.home.path().join("postgres.log"))
             .current_dir("/")
+            // On macOS, a server without a locale refuses to start. The log that is searched below is then in English, too.
+            .env("LC_ALL", "C")
             .run_as(self.account.clone())
             .end_with_quit();
         for setting in settings {

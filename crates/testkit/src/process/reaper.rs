@@ -9,6 +9,9 @@ use tokio::sync::watch;
 
 use crate::guard;
 
+/// How long the reaper pauses before it asks again about a stopped child.
+const STOPPED_PAUSE: Duration = Duration::from_millis(10);
+
 /// Waits for one child on a thread, and publishes its exit status.
 #[derive(Debug)]
 pub(super) struct Reaper {
@@ -34,9 +37,14 @@ impl Reaper {
 
     fn run(&self, mut child: Child) {
         // Wait without reaping, then reap under the lock: until then the pid still belongs to the child.
-        while let Err(rustix::io::Errno::INTR) =
-            rustix::process::waitid(WaitId::Pid(self.pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)
-        {}
+        loop {
+            match rustix::process::waitid(WaitId::Pid(self.pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT) {
+                Err(rustix::io::Errno::INTR) => {}
+                // macOS also reports a child that has only stopped, and goes on reporting it.
+                Ok(Some(status)) if status.stopped() || status.continued() => std::thread::park_timeout(STOPPED_PAUSE),
+                _ => break,
+            }
+        }
         let mut status = self.lock();
         let _ = rustix::process::kill_process_group(self.pid, Signal::KILL);
         // `wait` fails only if the child was reaped elsewhere; then there is no status to report.

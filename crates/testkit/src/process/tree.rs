@@ -1,24 +1,34 @@
-//! Finds and signals the children of another process, through `/proc`.
-
-use std::fs;
-use std::path::Path;
+//! Finds and signals the children of another process.
 
 use rustix::process::{Pid, Signal};
+use sysinfo::{ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System};
 
 use super::{ChildProcess, KILL_GRACE};
 use crate::wait;
 
-/// A process of the machine as `/proc` shows it.
-struct Entry {
-    state: char,
-    parent: i32,
+/// Returns a process and all its descendants.
+pub fn family(pid: u32) -> Vec<u32> {
+    let all = snapshot(ProcessesToUpdate::All);
+    let mut family = vec![pid];
+    let mut next = 0;
+    while let Some(&ancestor) = family.get(next) {
+        family.extend(children_in(&all, ancestor));
+        next += 1;
+    }
+    family
+}
+
+/// Whether a process exists and is not a zombie.
+pub fn is_alive(pid: u32) -> bool {
+    status(sysinfo::Pid::from_u32(pid))
+        .is_some_and(|status| !matches!(status, ProcessStatus::Zombie | ProcessStatus::Dead))
 }
 
 /// Kills a server together with the processes that it has made, and returns when all of them are gone.
 pub(crate) async fn kill_with_children(server: &ChildProcess) {
     // A stopped server neither forks nor reaps, so its children's pids cannot be reused.
     server.stop();
-    let children = signal_children(server.pid, Signal::KILL);
+    let children = signal_children(server.pid(), Signal::KILL);
     server.kill9().await;
     let gone = wait::until("its children to be gone", KILL_GRACE, || async {
         let alive = children.iter().filter(|child| is_alive(**child)).count();
@@ -29,40 +39,65 @@ pub(crate) async fn kill_with_children(server: &ChildProcess) {
 }
 
 /// Signals the children of a process, and returns their pids.
-pub(super) fn signal_children(parent: Pid, signal: Signal) -> Vec<Pid> {
+pub(super) fn signal_children(parent: u32, signal: Signal) -> Vec<u32> {
     let children = children(parent);
-    for child in &children {
+    for child in children.iter().filter_map(|child| Pid::from_raw(child.cast_signed())) {
         // It may have ended meanwhile.
-        let _ = rustix::process::kill_process(*child, signal);
+        let _ = rustix::process::kill_process(child, signal);
     }
     children
 }
 
-pub(super) fn children(parent: Pid) -> Vec<Pid> {
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let numbers = processes.filter_map(|process| process.file_name().to_str()?.parse().ok().and_then(Pid::from_raw));
-    numbers.filter(|number| entry(*number).is_some_and(|entry| entry.parent == parent.as_raw_nonzero().get())).collect()
-}
-
-/// Whether a process exists and is not a zombie.
-fn is_alive(number: Pid) -> bool {
-    entry(number).is_some_and(|entry| entry.state != 'Z')
+pub(super) fn children(parent: u32) -> Vec<u32> {
+    children_in(&snapshot(ProcessesToUpdate::All), parent).collect()
 }
 
 /// Whether every thread of a process has stopped: the signal reaches one of them first, and the others go on for a moment.
-pub(super) fn is_stopped(number: Pid) -> bool {
-    let threads = fs::read_dir(format!("/proc/{}/task", number.as_raw_nonzero())).into_iter().flatten().flatten();
-    let states: Vec<_> = threads.map(|thread| read(&thread.path().join("stat")).map(|entry| entry.state)).collect();
-    !states.is_empty() && states.iter().all(|state| *state == Some('T'))
+pub(super) fn is_stopped(pid: u32) -> bool {
+    let (pid, mut system) = (sysinfo::Pid::from_u32(pid), System::new());
+    let with_threads = ProcessRefreshKind::nothing().with_tasks();
+    system.refresh_processes_specifics(ProcessesToUpdate::Some(&[pid]), true, with_threads);
+    // Only Linux lists the threads.
+    let threads = system.process(pid).and_then(|process| process.tasks()).into_iter().flatten().copied();
+    threads.chain([pid]).all(|thread| status(thread) == Some(ProcessStatus::Stop))
 }
 
-fn entry(number: Pid) -> Option<Entry> {
-    read(Path::new(&format!("/proc/{}/stat", number.as_raw_nonzero())))
+fn children_in(all: &System, parent: u32) -> impl Iterator<Item = u32> {
+    let parent = Some(sysinfo::Pid::from_u32(parent));
+    all.processes().values().filter(move |process| process.parent() == parent).map(|process| process.pid().as_u32())
 }
 
-fn read(stat: &Path) -> Option<Entry> {
-    let stat = fs::read_to_string(stat).ok()?;
-    // The name before it may hold anything, parentheses and spaces included.
-    let mut fields = stat.rsplit_once(") ")?.1.split(' ');
-    Some(Entry { state: fields.next()?.chars().next()?, parent: fields.next()?.parse().ok()? })
+fn status(pid: sysinfo::Pid) -> Option<ProcessStatus> {
+    snapshot(ProcessesToUpdate::Some(&[pid])).process(pid).map(sysinfo::Process::status)
+}
+
+/// The parents and states of processes. Threads are left out, since Linux would list each as a child of its process.
+fn snapshot(processes: ProcessesToUpdate<'_>) -> System {
+    let mut system = System::new();
+    system.refresh_processes_specifics(processes, true, ProcessRefreshKind::nothing().without_tasks());
+    system
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader};
+    use std::process::{Command, Stdio};
+
+    use super::*;
+
+    #[test]
+    fn a_family_has_the_grandchildren_and_a_reaped_process_is_not_alive() {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", "sleep 60 & echo $!; wait"]).stdin(Stdio::null()).stdout(Stdio::piped());
+        let mut child = shell.spawn().unwrap();
+        let line = BufReader::new(child.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+        let grandchild: u32 = line.parse().unwrap();
+
+        assert_eq!(family(child.id()), [child.id(), grandchild]);
+        assert!(family(std::process::id()).contains(&grandchild) && is_alive(grandchild));
+
+        assert_eq!(signal_children(child.id(), Signal::KILL), [grandchild]);
+        child.wait().unwrap();
+        assert!(!is_alive(child.id()) && !is_alive(grandchild));
+    }
 }

@@ -2,6 +2,8 @@ use serde_json::Value;
 
 use super::*;
 
+mod publishing;
+
 #[test]
 fn packages_are_renamed_and_their_targets_are_not() {
     let workspace = testkit::scratch::dir("crates").unwrap();
@@ -12,6 +14,8 @@ fn packages_are_renamed_and_their_targets_are_not() {
     let named = |name: &str| packages.iter().find(|package| package["name"] == name).expect(name);
 
     assert_eq!(named("sagamesh")["targets"][0]["name"], "mesh");
+    let documented = named("sagamesh")["metadata"]["docs"]["rs"]["features"].as_array().unwrap();
+    assert!(documented.contains(&"testing".into()) && !documented.contains(&"prepare-queries".into()));
     assert_eq!(named("sagamesh-contracts-derive")["targets"][0]["name"], "contracts_derive");
     let programs = named("sagamesh-meshctl")["targets"].as_array().unwrap().iter().filter(|it| it["kind"][0] == "bin");
     assert_eq!(programs.map(|program| &program["name"]).collect::<Vec<_>>(), ["meshctl"]);
@@ -19,6 +23,14 @@ fn packages_are_renamed_and_their_targets_are_not() {
     for ours in dependencies.filter(|dependency| dependency["path"].is_string()) {
         assert_eq!(ours["req"], format!("={VERSION}"), "{ours}");
         assert_eq!(named(ours["name"].as_str().unwrap())["publish"], Value::Null, "null allows any registry");
+    }
+
+    let order = Manifests::renamed().unwrap().publishing_order();
+    assert_eq!(order.len(), packages.len());
+    for (place, name) in order.iter().enumerate() {
+        for ours in named(name)["dependencies"].as_array().unwrap().iter().filter(|it| it["path"].is_string()) {
+            assert!(order[..place].iter().any(|earlier| ours["name"] == **earlier), "{name} comes before {ours}");
+        }
     }
 }
 

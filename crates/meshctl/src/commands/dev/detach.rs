@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::Context;
 use rustix::process::{Pid, Signal, kill_process};
-use testkit::wait;
+use testkit::{process, wait};
 use tokio::process::{Child, Command};
 
 use super::table::Table;
-use super::{Dev, Signals, family};
+use super::{Dev, Signals};
 use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::{Format, say};
 use crate::client::state_dir::StateDir;
@@ -105,10 +105,10 @@ pub(super) async fn stop(state: &StateDir) -> anyhow::Result<Outcome> {
         return Ok(Outcome::Yes);
     };
     // List the processes before signalling: orphans cannot be found once their parent has exited.
-    let family = family::of(record.pid);
+    let family = process::family(record.pid);
     end(Some(record.pid))?;
     let gone = wait::until("the end of the run", STOPPED_WITHIN, || async {
-        let left: Vec<String> = family.iter().filter(|pid| family::lives(**pid)).map(u32::to_string).collect();
+        let left: Vec<String> = family.iter().filter(|pid| process::is_alive(**pid)).map(u32::to_string).collect();
         if left.is_empty() { Ok(()) } else { Err(format!("processes {}", left.join(", "))) }
     });
     gone.await?;

@@ -38,7 +38,7 @@ pub struct Init {
     /// The language of its services. Any but Rust needs no Cargo
     #[arg(long, value_enum, default_value = "rust")]
     language: LanguageFlag,
-    /// The mesh's libraries: a checkout, a git URL with an optional #REVISION, or for TypeScript and Python a folder with a
+    /// Sagamesh's libraries: a checkout, a git URL with an optional #REVISION, or for TypeScript and Python a folder with a
     /// release's packages [default: what this program was installed from]
     #[arg(long, value_name = "PATH_OR_GIT_URL")]
     mesh: Option<String>,
@@ -91,7 +91,7 @@ impl Init {
     /// Creates the project. In Rust, nothing is built.
     ///
     /// # Errors
-    /// A usage error when a file already exists, or the mesh's libraries cannot be found; any error of `sync`.
+    /// A usage error when a file already exists, or Sagamesh's libraries cannot be found; any error of `sync`.
     pub fn run(self, format: Format) -> anyhow::Result<Outcome> {
         let mut report = self.changes()?.write()?;
         let project = Project::load(&report.root)?;

@@ -55,7 +55,7 @@ impl Origin {
         let folder = folder.filter(|folder| folder.join("crates/mesh/Cargo.toml").is_file());
         folder.map(Self::Folder).ok_or_else(|| {
             Failure::usage(format!(
-                "--mesh {chosen} has no crates/mesh: name a checkout of the mesh, or a git URL with its scheme, such as \
+                "--mesh {chosen} has no crates/mesh: name a checkout of Sagamesh, or a git URL with its scheme, such as \
                  ssh://git@example.org/mesh.git#REVISION"
             ))
         })

@@ -52,7 +52,7 @@ pub(super) struct NewService {
     /// Store its state in NATS key-value buckets; such a service cannot publish
     #[arg(long)]
     pub(super) no_database: bool,
-    /// For a new package or Cargo workspace: where the mesh's libraries are, as for `init`
+    /// For a new package or Cargo workspace: where Sagamesh's libraries are, as for `init`
     #[arg(long, value_name = "PATH_OR_GIT_URL")]
     pub(super) mesh: Option<String>,
     /// The program's language. Any but Rust gets a sidecar, and needs no Cargo [default: the project's]
@@ -161,7 +161,7 @@ impl NewService {
     }
 
     fn refuse_mesh(&self, manifest: &str) -> anyhow::Result<()> {
-        let refusal = || Failure::usage(format!("this project's {manifest} names the mesh already: leave --mesh out"));
+        let refusal = || Failure::usage(format!("this project's {manifest} names Sagamesh already: leave --mesh out"));
         if self.mesh.is_some() { Err(refusal()) } else { Ok(()) }
     }
 }

@@ -82,7 +82,7 @@ fn write_missing<const N: usize>(
 
 /// Generates a CA and a server certificate. The CA's key is discarded, so it can sign nothing else.
 fn for_clients(namespace: &str) -> Result<[String; 3], rcgen::Error> {
-    let mut authority = parameters("event mesh NATS authority", Vec::new())?;
+    let mut authority = parameters("Sagamesh NATS authority", Vec::new())?;
     authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     authority.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     let signing = KeyPair::generate()?;
