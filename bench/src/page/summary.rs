@@ -14,11 +14,24 @@ const HEADLINES: [(&str, &str, &str); 6] = [
     (
         "Consumer",
         "textbook consumer, one worker, messages/s",
-        "The same without the mesh, with a commit for each event",
+        "The same without Sagamesh, with a commit for each event",
     ),
     ("Latency with sync always", "p50, ms", "From commit to stream at 200 events/s, p50, ms"),
     ("Latency with sync always", "p99, ms", "The same, p99"),
 ];
+
+/// Benchmarks that time a headline rate again, to have both sides of a ratio from one run, and how those figures' names begin.
+const REPEATED: [(&str, &str); 3] =
+    [("Polling", "relay, "), ("Scheduled", "relay, "), ("Scheduled", "BatchSubscriber, ")];
+
+/// Leaves the ratios of those benchmarks, so that the manual has each rate once.
+pub(super) fn drop_repeated_rates(benchmarks: &mut BTreeMap<String, Section>) {
+    for (benchmark, name) in REPEATED {
+        if let Some(section) = benchmarks.get_mut(benchmark) {
+            section.figures.retain(|figure| !figure.name.starts_with(name));
+        }
+    }
+}
 
 /// The system and the measure of a figure named `system: measure`.
 fn cell(figure: &Figure) -> Option<(&str, &str)> {

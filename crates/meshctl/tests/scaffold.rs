@@ -188,6 +188,7 @@ async fn a_new_project_runs_grows_and_is_joined_by_a_second_one() {
         record(&travel, parent.path()).await;
     }
     the_example_works_unchanged(&travel);
+    explore_says_what_the_readme_shows(&travel);
     grow(&travel);
 
     let run = Run::start(&travel, &parent.path().join("state"));
@@ -231,6 +232,19 @@ fn the_example_works_unchanged(travel: &Project) {
     travel.run(0, "meshctl contracts check");
     let explored = travel.run(0, "meshctl explore --races --no-build");
     assert_eq!(explored.matches("which is all; failed: 0;").count(), 3, "{explored}");
+}
+
+fn explore_says_what_the_readme_shows(travel: &Project) {
+    let readme = fs::read_to_string(checkout().join("README.md")).unwrap();
+    let (saga, right) = ("services/trips/src/trip.rs", r#"decision.undoes("hotel")"#);
+    let wrong = format!("decision.failed && {right}");
+    let shown = readme.split_once(&wrong).unwrap().1.split("```").nth(1).unwrap().strip_prefix("text\n").unwrap();
+    travel.replace(saga, right, &wrong);
+    let report = travel.run(1, "meshctl explore");
+    for part in shown.split("  …\n") {
+        assert!(report.contains(part), "the README shows\n{part}\nand the report is\n{report}");
+    }
+    travel.replace(saga, &wrong, right);
 }
 
 /// A second major version with an upcast, which needs `serde_json`.
