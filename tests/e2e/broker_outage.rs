@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use acceptance::shop::{End, Service, Shop, order_request};
 use anyhow::{Context, Result, ensure};
-use testkit::wait;
+use async_nats::jetstream;
+use mesh::clock::{Clock, System};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use uuid::Uuid;
 
@@ -27,6 +28,7 @@ fn a_broker_outage_only_delays_events() -> Result<()> {
         shop.ends(before, End::Confirmed).await?;
         shop.quiet().await?;
         let pids = shop.pids().await?;
+        let last_before = stream(&shop).await?.cached_info().state.last_sequence;
 
         shop.nats().kill9().await;
         let orders = order_for(&shop, OUTAGE, customer, &mug).await?;
@@ -34,19 +36,21 @@ fn a_broker_outage_only_delays_events() -> Result<()> {
         let waiting = shop.servers().unsent(Service::Orders).await?;
         ensure!(waiting.len() == orders.len(), "{} events are unsent for {} orders", waiting.len(), orders.len());
         shop.nats().restart().await?;
-        wait::until("publishing to resume", RESUMES_WITHIN, || async {
-            let unsent = shop.servers().unsent(Service::Orders).await.map_err(|error| format!("{error:#}"))?;
-            let left = unsent.intersection(&waiting).count();
-            if left < waiting.len() { Ok(()) } else { Err(format!("{left} wait")) }
-        })
-        .await?;
+        let back = System.now().as_offset();
 
         for order in orders {
             shop.ends(order, End::Confirmed).await?;
         }
+        // The time is the stream's, because the relay moves a row out of the outbox some time after its event is stored.
+        let took = stream(&shop).await?.get_raw_message(last_before + 1).await?.time - back;
+        ensure!(took < RESUMES_WITHIN, "publishing resumed {took} after the return");
         ensure!(shop.pids().await? == pids, "a service was restarted");
         shop.finish().await
     })
+}
+
+async fn stream(shop: &Shop) -> Result<jetstream::stream::Stream> {
+    Ok(jetstream::new(shop.nats().admin().await?).get_stream(mesh::STREAM).await?)
 }
 
 /// Places an order at every tick. Each must be accepted at the first attempt.

@@ -226,7 +226,7 @@ impl Servers {
         self.execute(service, old).await
     }
 
-    /// The relays of a service that currently hold leases: owner, label, and number of bucket groups.
+    /// The relays of a service that currently hold leases, ordered by owner: owner, label, and number of bucket groups.
     ///
     /// # Errors
     /// When its database does not answer.
@@ -235,7 +235,7 @@ impl Servers {
         let held = sqlx::query_as(
             "select l.owner, coalesce(max(r.label), ''), count(*)
              from mesh.outbox_lease l left join mesh.outbox_relay r on r.owner = l.owner
-             where l.owner is not null and l.expires_at > clock_timestamp() group by l.owner",
+             where l.owner is not null and l.expires_at > clock_timestamp() group by l.owner order by l.owner",
         )
         .fetch_all(&mut session)
         .await?;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mesh::clock::{Clock, System};
 use mesh::testing::{Running, message};
 use sqlx::{AssertSqlSafe, PgConnection};
 use testkit::wait;
@@ -47,9 +48,12 @@ async fn a_late_commit_is_published_within_a_second() {
     // s for a gap.
     elapse(Duration::from_secs(5)).await;
     late.commit().await.unwrap();
-    let committed = Instant::now();
+    let committed = System.now().as_offset();
     world.until_count("select count(*) from mesh.outbox_sent", 199).await;
-    assert!(committed.elapsed() < Duration::from_secs(1), "published after {:?}", committed.elapsed());
+    // The time is the stream's, because the relay moves a row out of the outbox some time after its event is stored.
+    let stream = world.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
+    let took = stream.get_raw_message(199).await.unwrap().time - committed;
+    assert!(took < Duration::from_secs(1), "published after {took}");
     let lowest: i64 = sqlx::query_scalar("select seq from mesh.outbox_sent where stream_sequence = 199")
         .fetch_one(world.pool())
         .await
