@@ -57,7 +57,8 @@ impl Servers {
         let started = start.await?;
         wait::until(&format!("{service}-{replica} to connect to server {home}"), CONNECT_LIMIT, || async {
             let now = connections(node, service).await.map_err(|error| format!("{error:#}"))?;
-            let is_new = |name: &String| name.ends_with(ACKS) && !before.contains_key(name);
+            // A new connection for acknowledgements is not enough: another replica tries every server if its own is slow.
+            let is_new = |name: &String| !before.contains_key(name) && now.contains_key(&format!("{name}{ACKS}"));
             if now.keys().any(is_new) { Ok(()) } else { Err(format!("{now:?}")) }
         })
         .await?;
