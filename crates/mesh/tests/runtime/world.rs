@@ -135,6 +135,12 @@ impl World {
         stored
     }
 
+    /// When the stream stored this message. The outbox cannot tell, because the relay moves a row some time after that.
+    pub(crate) async fn stored_at(&self, sequence: u64) -> time::OffsetDateTime {
+        let stream = self.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
+        stream.get_raw_message(sequence).await.unwrap().time
+    }
+
     /// Publishes a message unchanged. `id` is its `Nats-Msg-Id`, so the server does not deduplicate different copies.
     pub(crate) async fn publish(&self, raw: &RawMessage, id: &str) {
         publish(&self.jetstream().await, raw, id).await;

@@ -35,10 +35,7 @@ async fn after_a_nats_outage_publishing_resumes_within_two_seconds_and_the_backl
     world.nats.restart().await.unwrap();
     let back = System.now().as_offset();
     world.until_published().await;
-    // The times are the stream's, because the relay moves a row out of the outbox some time after its event is stored.
-    let stream = world.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
-    let stored_at = async |sequence: u32| stream.get_raw_message(sequence.into()).await.unwrap().time;
-    let (first, last) = (stored_at(21).await, stored_at(n).await);
+    let (first, last) = (world.stored_at(21).await, world.stored_at(n.into()).await);
     assert!(first - back < Duration::from_secs(2), "publishing resumed {} after the return", first - back);
     assert!(last - first < Duration::from_secs(2), "the backlog took {}", last - first);
     let stored = world.stored().await;

@@ -50,9 +50,7 @@ async fn a_late_commit_is_published_within_a_second() {
     late.commit().await.unwrap();
     let committed = System.now().as_offset();
     world.until_count("select count(*) from mesh.outbox_sent", 199).await;
-    // The time is the stream's, because the relay moves a row out of the outbox some time after its event is stored.
-    let stream = world.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
-    let took = stream.get_raw_message(199).await.unwrap().time - committed;
+    let took = world.stored_at(199).await - committed;
     assert!(took < Duration::from_secs(1), "published after {took}");
     let lowest: i64 = sqlx::query_scalar("select seq from mesh.outbox_sent where stream_sequence = 199")
         .fetch_one(world.pool())
