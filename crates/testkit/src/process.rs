@@ -47,6 +47,8 @@ const GATE: &str = r#"read -r _ && exec "$@" </dev/null"#;
 const QUIT_GRACE: Duration = Duration::from_secs(3);
 /// How long the kernel may take to end a killed process.
 const KILL_GRACE: Duration = Duration::from_secs(5);
+/// The variables that a program gets even with a cleared environment. A patient test needs patient services.
+const ALWAYS_INHERITED: [&str; 2] = ["PATH", "TESTKIT_PATIENT"];
 /// How many lines of output an error shows.
 const ERROR_LINES: usize = 20;
 
@@ -247,7 +249,7 @@ fn command(program: &Program, output: &File) -> io::Result<Command> {
     command.args(["-c", GATE, &program.name]).arg(path).args(&program.args);
     if program.clear_env {
         command.env_clear();
-        command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        command.envs(ALWAYS_INHERITED.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
     }
     command.envs(program.env.iter().map(|(name, value)| (name, value)));
     if let Some(directory) = &program.directory {

@@ -13,6 +13,7 @@ pub(crate) mod lifecycle;
 pub(crate) mod links;
 pub mod metrics;
 pub(crate) mod ops;
+pub(crate) mod patience;
 pub(crate) mod surge;
 pub mod telemetry;
 pub(crate) mod text_file;

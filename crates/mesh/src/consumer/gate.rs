@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::base::clock::{SharedClock, jittered};
+use crate::base::patience;
 use crate::delivery::{ErasedSubscriber, Inbox, Outage, Registry};
 
 /// The interval between probes. Jitter shortens it by up to half, so a replica probes once or twice per second.
@@ -87,7 +88,7 @@ async fn probe_all<I: Inbox>(inbox: &I, registry: &Registry<I::Context>) -> Resu
 async fn answers<Context: 'static>(subscriber: Arc<dyn ErasedSubscriber<Context>>) -> Result<(), Outage> {
     let (name, timeout) = (subscriber.name(), subscriber.policy().timeout);
     let mut task = tokio::spawn(async move { subscriber.probe().await });
-    match tokio::time::timeout(timeout, &mut task).await {
+    match tokio::time::timeout(patience::limit(timeout), &mut task).await {
         Ok(Ok(answer)) => answer,
         Ok(Err(error)) => Err(Outage(format!("{name}: {error}"))),
         Err(_) => {

@@ -11,6 +11,7 @@ use tokio::sync::Semaphore;
 
 use super::registry::{Declaration, ErasedSubscriber, Prepared, PreparedCall, Registry, received};
 use super::{Incoming, Outage};
+use crate::base::patience::HandlerTimeout;
 use crate::handler::call::{Call, CallSubscriber};
 use crate::handler::failure::{Failure, OrReject};
 use crate::handler::fairness::Fairness;
@@ -79,8 +80,9 @@ impl<S: CallSubscriber> PreparedCall for PendingCall<S> {
         Box::pin(async move {
             let subscriber = &self.calling.subscriber;
             let timeout = subscriber.policy().timeout;
-            let output = tokio::time::timeout(timeout, subscriber.call(call, &self.received)).await;
-            let output = output.map_err(|_| anyhow!("the call took longer than {timeout:?}"))??;
+            let limit = HandlerTimeout::new(timeout);
+            let output = limit.wait_for(limit.attach(subscriber.call(call, &self.received))).await;
+            let output = output.ok_or_else(|| anyhow!("the call took longer than {timeout:?}"))??;
             let json = serde_json::to_string(&output);
             json.map_err(|error| anyhow!("the result of the call cannot be written as JSON: {error}")).or_reject()
         })

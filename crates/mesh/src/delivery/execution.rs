@@ -8,6 +8,7 @@ use tokio::task::{JoinError, JoinHandle};
 use super::{Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming};
 use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
+use crate::base::patience::HandlerTimeout;
 use crate::handler::failure::Failure;
 use crate::handler::saga::remote::StateChanged;
 
@@ -69,11 +70,12 @@ pub(crate) async fn isolated(
     timeout: Duration,
     work: impl Future<Output = Ended> + Send + 'static,
 ) -> Ended {
-    let mut task = tokio::spawn(tracing::Instrument::in_current_span(work));
-    match tokio::time::timeout(timeout, &mut task).await {
-        Ok(Ok(ended)) => ended,
-        Ok(Err(error)) => Ended::Failed(Failure::Retry(panicked(error))),
-        Err(_) => {
+    let limit = HandlerTimeout::new(timeout);
+    let mut task = tokio::spawn(tracing::Instrument::in_current_span(limit.attach(work)));
+    match limit.wait_for(&mut task).await {
+        Some(Ok(ended)) => ended,
+        Some(Err(error)) => Ended::Failed(Failure::Retry(panicked(error))),
+        None => {
             abort_late(task);
             Ended::Failed(Failure::Retry(anyhow::anyhow!("{what} took longer than {timeout:?}")))
         }

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::{Delivery, Ended, ErasedSubscriber, Inbox, Incoming, Outage};
+use crate::base::patience;
 use crate::handler::failure::Postponed;
 use crate::handler::rate::Rate;
 
@@ -211,6 +212,6 @@ impl<I: Inbox> Delivery<I> {
 
 /// Gives up waiting for the store after [`STORE_TIMEOUT`].
 pub(super) async fn bounded<T>(request: impl Future<Output = Result<T, Outage>>) -> Result<T, Outage> {
-    let answer = tokio::time::timeout(STORE_TIMEOUT, request).await;
+    let answer = tokio::time::timeout(patience::limit(STORE_TIMEOUT), request).await;
     answer.unwrap_or_else(|_| Err(Outage(format!("the inbox did not answer within {STORE_TIMEOUT:?}"))))
 }

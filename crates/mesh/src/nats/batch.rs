@@ -8,6 +8,7 @@ use async_nats::{Client, Request, client::RequestErrorKind};
 use bytes::Bytes;
 
 use super::{ACK_TIMEOUT, Broker, Connection, Since, passes};
+use crate::base::patience;
 
 /// A message that can be stored together with others.
 pub(crate) trait Message {
@@ -85,7 +86,7 @@ pub(crate) async fn complete<M: Message>(broker: &Broker, staged: Staged, messag
         Ok(headers) => headers,
         Err(error) => return BatchEnd::Refused(error),
     };
-    let request = Request::new().headers(headers).payload(last.payload()).timeout(Some(ACK_TIMEOUT));
+    let request = Request::new().headers(headers).payload(last.payload()).timeout(Some(patience::limit(ACK_TIMEOUT)));
     let answer = client.send_request(last.subject().to_owned(), request);
     M::hit_before_ack();
     let events = broker.events();

@@ -27,6 +27,7 @@ use tokio::sync::{Mutex, watch};
 use crate::base::clock::SharedClock;
 use crate::base::config::{NatsTls, ProcessConfig, without_secret};
 use crate::base::context::ServiceContext;
+use crate::base::patience;
 
 pub(crate) use acks::AckConnection;
 pub(crate) use answer::{passes, server_error};
@@ -88,7 +89,7 @@ impl BrokerOptions {
             .custom_inbox_prefix(format!("_INBOX_{}", context.name))
             .ping_interval(Duration::from_secs(5))
             .connection_timeout(Duration::from_secs(5))
-            .request_timeout(Some(ACK_TIMEOUT)))
+            .request_timeout(Some(patience::limit(ACK_TIMEOUT))))
     }
 }
 
@@ -281,7 +282,7 @@ async fn open(
         .await
         .map_err(|source| BrokerError::Connect { url: without_secret(&options.url), source })?;
     let jetstream = ContextBuilder::new()
-        .timeout(ACK_TIMEOUT)
+        .timeout(patience::limit(ACK_TIMEOUT))
         .api_prefix(api.prefix())
         .max_ack_inflight(ACKS_IN_FLIGHT_MAX)
         .build(client.clone());

@@ -21,6 +21,7 @@ use crate::base::context::ServiceContext;
 use crate::base::errors::{Refused, describe};
 use crate::base::lifecycle::{Check, Lifecycle};
 use crate::base::links::SENTINEL_EVERY;
+use crate::base::patience;
 
 /// Connections of the relay: one reads, two move, one keeps the leases.
 const RELAY_CONNECTIONS: u32 = 4;
@@ -100,8 +101,8 @@ impl Pools {
             own => own.as_ref().unwrap_or(url).connect_options(&relay_name).options(KEEPALIVES).options(RELAY_PLANS),
         };
         Ok(Self {
-            work: pool(work, config.database_connections_max, WORK_ACQUIRE_TIMEOUT, &examiner),
-            relay: pool(relay, RELAY_CONNECTIONS, RELAY_ACQUIRE_TIMEOUT, &examiner),
+            work: pool(work, config.database_connections_max, patience::limit(WORK_ACQUIRE_TIMEOUT), &examiner),
+            relay: pool(relay, RELAY_CONNECTIONS, patience::limit(RELAY_ACQUIRE_TIMEOUT), &examiner),
             examiner,
         })
     }

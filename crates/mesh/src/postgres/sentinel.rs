@@ -25,6 +25,7 @@ use crate::base::clock::jittered;
 use crate::base::config::DatabaseUrl;
 use crate::base::context::{GRACE, ServiceContext};
 use crate::base::links::SENTINEL_EVERY;
+use crate::base::patience;
 
 /// How long an answer may take.
 const SILENCE_MAX: Duration = Duration::from_secs(8);
@@ -216,7 +217,7 @@ impl Sentinel {
     async fn ask(&self, connection: &mut PgConnection, is_pooled: bool) -> Result<(), Loss> {
         let deadline = Instant::now() + QUEUE_MAX;
         let mut probe = pin!(self.examiner.examine(connection));
-        let answer = match timeout(SILENCE_MAX, &mut probe).await {
+        let answer = match timeout(patience::limit(SILENCE_MAX), &mut probe).await {
             Ok(answer) => answer,
             Err(_) if is_pooled => tokio::select! {
                 answer = &mut probe => answer,

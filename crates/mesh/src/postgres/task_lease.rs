@@ -10,6 +10,7 @@ use sqlx::PgPool;
 use uuid::Uuid;
 
 use crate::base::lease;
+use crate::base::patience;
 
 /// How long a lease lasts without renewal: the longest wait for the work of a replica that was killed.
 const LEASE: Duration = Duration::from_secs(10);
@@ -58,7 +59,7 @@ pub(crate) async fn hold(pool: &PgPool, task: Task, owner: Uuid) -> sqlx::Result
         "#,
         task.name(),
         owner,
-        LEASE.as_secs_f64(),
+        patience::limit(LEASE).as_secs_f64(),
     )
     .fetch_optional(pool)
     .await?;

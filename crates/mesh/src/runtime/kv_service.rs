@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use super::description::{Declarations, describe};
 use super::startup;
 use crate::base::clock::SharedClock;
+use crate::base::patience;
 use crate::delivery::Registry;
 use crate::handler::kv::Kv;
 use crate::handler::subscriber::Subscriber;
@@ -77,7 +78,7 @@ impl KvService {
 
     /// The longest timeout of any subscriber.
     pub(super) fn execution_max(&self) -> Duration {
-        self.registry.iter().map(|subscriber| subscriber.policy().timeout).max().unwrap_or_default()
+        self.registry.iter().map(|subscriber| patience::limit(subscriber.policy().timeout)).max().unwrap_or_default()
     }
 }
 

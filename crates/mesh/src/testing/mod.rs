@@ -33,6 +33,8 @@ use crate::runtime::startup::{self, Process, Role};
 use crate::store::postgres::SqlInbox;
 use crate::{Failure, http};
 
+#[doc(hidden)]
+pub use crate::base::patience::HandlerTimeout;
 pub use conformance::{ConformanceError, Declared, Rule, conformance};
 pub use exploring::explore;
 pub use kv::RunningKv;

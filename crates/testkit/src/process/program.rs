@@ -55,7 +55,7 @@ impl Program {
         self
     }
 
-    /// Gives the program only the variables set by [`env`](Program::env), and `PATH`.
+    /// Gives the program only the variables set by [`env`](Program::env), `PATH` and `TESTKIT_PATIENT`.
     pub fn clear_env(mut self) -> Program {
         self.clear_env = true;
         self

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::base::lifecycle::{Check, Lifecycle};
+use crate::base::patience;
 use crate::delivery::{ErasedSubscriber, Outage, Registry};
 
 const PROBE_EVERY: Duration = Duration::from_secs(2);
@@ -21,7 +22,7 @@ pub(crate) fn watch<Context: 'static>(registry: &Registry<Context>, lifecycle: &
 
 async fn probe<Context: 'static>(subscriber: Arc<dyn ErasedSubscriber<Context>>, lifecycle: Lifecycle) {
     loop {
-        let answer = tokio::time::timeout(ANSWER_WITHIN, subscriber.probe()).await;
+        let answer = tokio::time::timeout(patience::limit(ANSWER_WITHIN), subscriber.probe()).await;
         let pause = match answer.unwrap_or_else(|_| Err(Outage("the program accepts no connection".to_owned()))) {
             Ok(()) => {
                 lifecycle.readiness().holds(Check::Program);

@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 use super::{ClosedConnection, Post, RemoteSubscriber};
+use crate::base::patience;
 use crate::handler::failure::{Failure, OrReject};
 
 /// The media type of one event. None of these three is `application/json`, so that an application's body parser leaves the
@@ -135,7 +136,7 @@ impl Endpoint {
         body: String,
         trace: Option<TraceContext>,
     ) -> Result<Answer, Failure> {
-        let deadline = Instant::now() + self.timeout;
+        let deadline = Instant::now() + patience::limit(self.timeout);
         let post = |is_resend| Post { key, event: body.clone(), trace: trace.clone(), is_resend };
         let requests = async {
             let answer = self.program.ask(&self.path, media_type, post(false)).await;

@@ -8,6 +8,7 @@ use tokio::time::{Instant, timeout};
 use crate::base::context::ServiceContext;
 use crate::base::history::Standing;
 use crate::base::metrics;
+use crate::base::patience;
 use crate::outbox::handover::Handover;
 use crate::postgres::sessions::{Begin, Session, Sessions};
 
@@ -116,7 +117,7 @@ pub(crate) async fn admit_request(context: &ServiceContext) -> sqlx::Result<()> 
     let mut standing = context.history.standing();
     if standing == Standing::Unverified {
         let verdict = context.history.until(|standing| standing != Standing::Unverified);
-        standing = timeout(VERIFICATION_TIMEOUT, verdict).await.unwrap_or(standing);
+        standing = timeout(patience::limit(VERIFICATION_TIMEOUT), verdict).await.unwrap_or(standing);
     }
     if standing.admits_requests() { Ok(()) } else { Err(standing.refusal()) }
 }

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::base::context::ServiceContext;
+use crate::base::patience;
 use crate::outbox::BUCKET_GROUPS;
 
 /// How long a lease lasts without renewal. The other relays check when it expires, so a killed relay's groups are
@@ -55,8 +56,8 @@ pub(super) async fn renew(
 ) -> sqlx::Result<Renewal> {
     let owner = context.instance;
     // Take the time before the first statement, so that the lease in the database can only end later.
-    let deadline = Instant::now() + LEASE - MARGIN;
-    let seconds = LEASE.as_secs_f64();
+    let deadline = Instant::now() + patience::limit(LEASE) - MARGIN;
+    let seconds = patience::limit(LEASE).as_secs_f64();
     announce(pool, owner, label, seconds).await?;
     let longest = 2.0 * seconds;
     let mut leases = extend(pool, owner, seconds).await?;

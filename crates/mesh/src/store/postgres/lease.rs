@@ -7,7 +7,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::SqlInbox;
 use crate::base::lease;
+use crate::base::patience;
 
+const LEASE: Duration = Duration::from_secs(4);
 const RENEW_EVERY: Duration = Duration::from_secs(1);
 
 /// Runs `work` to its end, unless another replica has the lease. Cancels `stop` when the lease is lost or the work has ended.
@@ -40,11 +42,14 @@ pub(crate) async fn hold_during(
 /// Takes or renews the lease. One with more than twice its length left was written before the clock was set back.
 async fn hold(inbox: &SqlInbox, subscriber: &str) -> sqlx::Result<bool> {
     let hold = sqlx::query!(
-        "insert into mesh.subscriber as s (name, owner, expires_at) values ($1, $2, clock_timestamp() + interval '4 s')
+        "insert into mesh.subscriber as s (name, owner, expires_at)
+         values ($1, $2, clock_timestamp() + make_interval(secs => $3))
          on conflict (name) do update set owner = $2, expires_at = excluded.expires_at
-         where s.owner = $2 or s.expires_at not between clock_timestamp() and clock_timestamp() + interval '8 s'",
+         where s.owner = $2
+            or s.expires_at not between clock_timestamp() and clock_timestamp() + 2 * make_interval(secs => $3)",
         subscriber,
         inbox.context.instance,
+        patience::limit(LEASE).as_secs_f64(),
     );
     Ok(inbox.context.links.bound(hold.execute(&inbox.pool)).await?.rows_affected() == 1)
 }

@@ -22,6 +22,7 @@ use super::dead_letter::record::LoadedLetter;
 use super::dead_letter::{Letter, held_order, preview};
 use super::inbox::Step;
 use super::remote::ticket::{self, Purpose};
+use crate::base::patience;
 use crate::delivery::batch::SHARED_MAX;
 use crate::delivery::dead_letter::plan::Plan;
 use crate::delivery::remote::ProgramCommits;
@@ -71,13 +72,13 @@ impl SqlInbox {
             let Some(loaded) = LoadedLetter::peek(tx, id).await? else { continue };
             let Some(subscriber) = registry.named(&loaded.subscriber) else { continue };
             let ran = AssertUnwindSafe(self.rehearse_one(tx, id, &loaded, subscriber, None)).catch_unwind();
-            let ran = match tokio::time::timeout(HANDLER_TIMEOUT, ran).await {
+            let ran = match tokio::time::timeout(patience::limit(HANDLER_TIMEOUT), ran).await {
                 Ok(Ok(ran)) => ran,
                 Ok(Err(_)) => Err(anyhow!("the handler panicked").into()),
                 Err(_) => Err(too_slow()),
             };
             letters.push(rehearsed(id, loaded, ran));
-            if begun.elapsed() > 2 * SHARED_MAX {
+            if begun.elapsed() > patience::limit(2 * SHARED_MAX) {
                 break;
             }
             // After a part that was kept, this undoes nothing.
@@ -93,7 +94,7 @@ impl SqlInbox {
             let Some(subscriber) = registry.named(&loaded.subscriber) else { continue };
             let ran = self.rehearse_in_library(id, &loaded, subscriber).await;
             letters.push(rehearsed(id, loaded, ran));
-            if begun.elapsed() > 2 * SHARED_MAX {
+            if begun.elapsed() > patience::limit(2 * SHARED_MAX) {
                 break;
             }
         }
@@ -177,7 +178,7 @@ fn rehearsed(id: i64, loaded: LoadedLetter, ran: Result<Ran, Failure>) -> Rehear
 }
 
 async fn within_limit<T>(request: impl Future<Output = T>) -> Result<T, Failure> {
-    tokio::time::timeout(HANDLER_TIMEOUT, request).await.map_err(|_| too_slow())
+    tokio::time::timeout(patience::limit(HANDLER_TIMEOUT), request).await.map_err(|_| too_slow())
 }
 
 fn too_slow() -> Failure {

@@ -17,6 +17,8 @@ use sqlx::postgres::PgConnectOptions;
 use parameters::Parameters;
 use tls::Tls;
 
+use crate::base::patience;
+
 /// A PostgreSQL URL. Its `Debug` output shows where the database is and hides the rest.
 #[derive(Clone)]
 pub struct DatabaseUrl {
@@ -46,7 +48,7 @@ impl DatabaseUrl {
     pub fn connect_options(&self, application_name: &str) -> PgConnectOptions {
         self.plain_options(application_name)
             .extra_float_digits(2)
-            .options([("idle_in_transaction_session_timeout", IDLE_IN_TRANSACTION.as_millis())])
+            .options([("idle_in_transaction_session_timeout", patience::limit(IDLE_IN_TRANSACTION).as_millis())])
             // For single statements. Transactions set the level explicitly, which also works through a pooler.
             .options([("default_transaction_isolation", "read committed")])
     }

@@ -7,6 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::job::{Job, Member, State};
 use super::redriver::KvRedriver;
+use crate::base::patience;
 use crate::nats::bucket::{KvError, StoredEntry};
 use crate::store::operation::OperationError;
 use crate::store::redrive::jobs::{Jobs, LEASE, RENEW_EVERY, wait_to_try_again};
@@ -40,7 +41,7 @@ impl Jobs for KvRedriver {
         self.local().foreign.retain(|id| running.iter().any(|job| job.value.operation_id == *id));
         for job in running {
             let is_foreign = job.value.owner.is_some() && !self.owns(&job.value);
-            if is_foreign && self.local().foreign.at(job.value.operation_id, job.revision) < LEASE {
+            if is_foreign && self.local().foreign.at(job.value.operation_id, job.revision) < patience::limit(LEASE) {
                 continue;
             }
             match self.jobs.write(&job, job.value.owned_by(Some(self.engine.context().instance))).await {

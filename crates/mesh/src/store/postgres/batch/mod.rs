@@ -15,6 +15,7 @@ use tracing::Instrument;
 use super::SqlInbox;
 use super::claims::{self, Claimant};
 use crate::base::failpoints;
+use crate::base::patience::{self, HandlerTimeout};
 use crate::delivery::batch::SHARED_MAX;
 use crate::delivery::{BatchError, Unit, Verdict};
 use crate::handler::failure::Failure;
@@ -150,7 +151,7 @@ async fn run_all(tx: &mut Tx, units: &[Unit], claimed: &[bool], undo: Undo) -> R
     }
     let mut all = vec![None; units.len()];
     for part in parts(units, claimed) {
-        if begun.elapsed() > SHARED_MAX {
+        if begun.elapsed() > patience::limit(SHARED_MAX) {
             break;
         }
         let about = part.units.clone();
@@ -186,7 +187,8 @@ pub(crate) async fn run(tx: &mut Tx, part: Part, units: &[Unit], undo: Undo) -> 
     // A handler that times out is abandoned, and the transaction ends with it: the other deliveries wait only for a statement
     // that it has begun. No other part of the transaction is ever cancelled.
     let timeout = first.subscriber.policy().timeout;
-    let Ok(handled) = tokio::time::timeout(timeout, handled.instrument(first.span.clone())).await else {
+    let limit = HandlerTimeout::new(timeout);
+    let Some(handled) = limit.wait_for(limit.attach(handled.instrument(first.span.clone()))).await else {
         return Err(Broken::TimedOut(timeout));
     };
     match (undo, accept_part(tx, handled, undo).await?) {

@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::claim::{Item, Letter};
 use super::redrive::Redriver;
+use crate::base::patience;
 use crate::store::redrive::jobs::{Jobs, LEASE};
 use crate::store::redrive::{End, Outcome};
 
@@ -47,7 +48,7 @@ impl Jobs for Redriver {
             returning operation_id, rate_per_second
             "#,
             self.engine.context().instance,
-            LEASE.as_secs_f64(),
+            patience::limit(LEASE).as_secs_f64(),
         )
         .fetch_optional(&self.pool)
         .await
@@ -65,7 +66,7 @@ impl Jobs for Redriver {
             "#,
             job.operation_id,
             self.engine.context().instance,
-            LEASE.as_secs_f64(),
+            patience::limit(LEASE).as_secs_f64(),
         );
         Ok(renew.execute(&self.pool).await?.rows_affected() == 1)
     }

@@ -7,6 +7,7 @@ use replay::StoredEvent;
 use serde::Serialize;
 use uuid::Uuid;
 
+use crate::base::patience;
 use crate::base::telemetry::trace;
 use crate::delivery::Execution;
 use crate::handler::failure::Failure;
@@ -89,7 +90,7 @@ pub(in crate::store::postgres) fn encode(
         subscriber: name,
         emitter: format!("{name}@{}", inbox.context.build),
         publishes: subscriber.publishes.iter().map(ToString::to_string).collect(),
-        timeout_ms: subscriber.policy.timeout.as_millis(),
+        timeout_ms: patience::limit(subscriber.policy.timeout).as_millis(),
         server,
         attempt: *attempt,
         letter: *letter,
