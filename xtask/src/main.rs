@@ -1,24 +1,29 @@
 //! Repository tooling: checks, generated files, images and releases.
 
 mod bench;
+mod changes;
 mod chaos;
 mod ci;
 mod cluster;
 mod cross;
 mod dist;
 mod image;
+mod markdown;
 mod pre_release;
 mod release;
 mod released;
 mod schemas;
+mod scripts;
 mod simulate;
 mod site;
 mod sqlx_prepare;
 mod steps;
+mod suite;
 mod tidy;
 mod tree;
 
 use std::process::ExitCode;
+use std::time::Instant;
 
 use clap::{Parser, Subcommand};
 use shared_features as _;
@@ -33,7 +38,11 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Check dependencies, module layers, sizes, words, SQL and documents; a test does the same
+    /// Run the tests that `cargo test` leaves out: clusters, failovers, rollouts, poolers, the other adapters, the browser, the charts
+    System,
+    /// Measure the times that the manual promises, one at a time, and fail if one is missed; needs an idle machine
+    Promises,
+    /// Check dependencies, module layers, sizes, words, SQL, documents and the time limits of tests
     Tidy(tidy::Tidy),
     /// Generate the sqlx metadata for offline builds from the migrations
     SqlxPrepare(sqlx_prepare::SqlxPrepare),
@@ -57,7 +66,7 @@ enum Task {
     Packages(release::packages::Packages),
     /// Build the manual as a site with search, in target/site; needs mdBook
     Site(site::Site),
-    /// Run the slow checks that the tests leave out: image, archive, packages, tutorial, a chaos sample, query metadata, `cross`
+    /// Run the slow checks that the tests leave out: image, archive, packages, tutorial, a chaos sample, query metadata, `promises`, `cross`
     PreRelease,
     /// Run `pre-release`, then write the crates, packages, archive, charts, site and checksums to target/dist/VERSION; uploads nothing
     Release(release::Release),
@@ -78,7 +87,8 @@ enum Task {
         /// Leave out clippy for the whole workspace, because the build runs it
         #[arg(long)]
         build_lints: bool,
-        /// Run the pre-release checks whose inputs changed after this commit [default: the last one three hours before HEAD]
+        /// The commit that the change is based on. It selects the pre-release checks [default: the last one three hours before HEAD],
+        /// and leaves out the system tests if only Markdown changed [default: where the branch left its upstream]
         #[arg(long, env = "CI_SINCE", value_name = "COMMIT")]
         since: Option<String>,
     },
@@ -87,9 +97,16 @@ enum Task {
 #[cfg(test)]
 mod tests;
 
+fn system() -> anyhow::Result<bool> {
+    let begun = Instant::now();
+    Ok(suite::system()?.conclude(begun.elapsed()))
+}
+
 fn main() -> ExitCode {
     let exit_code = |passed| if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     let ended = match Cli::parse().task {
+        Task::System => system().map(exit_code),
+        Task::Promises => pre_release::promises().map(|()| ExitCode::SUCCESS),
         Task::Tidy(tidy) => tidy.run().map(|()| ExitCode::SUCCESS),
         Task::SqlxPrepare(prepare) => prepare.run().map(|()| ExitCode::SUCCESS),
         Task::Schemas(schemas) => schemas.run().map(|()| ExitCode::SUCCESS),
@@ -106,7 +123,7 @@ fn main() -> ExitCode {
         Task::Release(release) => release.run().map(|()| ExitCode::SUCCESS),
         Task::TryRelease(trial) => trial.run().map(|()| ExitCode::SUCCESS),
         Task::Released(released) => released.run().map(|()| ExitCode::SUCCESS),
-        Task::Scripts => ci::scripts::check().map(|()| ExitCode::SUCCESS),
+        Task::Scripts => scripts::check().map(|()| ExitCode::SUCCESS),
         Task::Lint { build_lints } => ci::lint(build_lints).map(|()| ExitCode::SUCCESS),
         Task::Ci { build_lints, since } => ci::run(build_lints, since.as_deref()).map(exit_code),
     };

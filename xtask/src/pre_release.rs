@@ -1,12 +1,14 @@
-//! The slow checks of packaging, which `cargo test` leaves out. A release runs all of them, and CI those whose inputs have changed.
+//! The slow checks of packaging and of times, which the tests leave out. A release runs all of them, and CI those whose inputs have changed.
 
-use std::process::Command;
-
+use crate::changes::{self, git};
 use crate::steps::{self, Step, clippy, own};
 use crate::tree;
 
 /// Without a base commit, the newest commits are those made within this many seconds before `HEAD`.
 const NEWEST_WITHIN: u64 = 3 * 3_600;
+
+/// The test programs that these checks run, and neither tier of tests.
+pub(crate) const TEST_PROGRAMS: [&str; 2] = ["scaffold", "sample"];
 
 struct Check {
     step: Step,
@@ -14,7 +16,7 @@ struct Check {
     inputs: &'static [&'static str],
 }
 
-const CHECKS: [Check; 8] = [
+const CHECKS: [Check; 9] = [
     Check {
         step: ("query metadata", || own(&["sqlx-prepare", "--check"])),
         inputs: &[
@@ -65,6 +67,8 @@ const CHECKS: [Check; 8] = [
         ],
     },
     Check { step: ("a sample of the chaos suite", || test("sample")), inputs: &["tests/chaos/"] },
+    // No change selects it, since it needs a machine that does nothing else.
+    Check { step: ("the promised times", promises), inputs: &[] },
     // No change selects it, since it compiles every dependency twice more with a toolchain of its own.
     Check { step: ("builds for macOS and Linux on ARM", || own(&["cross"])), inputs: &[] },
 ];
@@ -80,8 +84,9 @@ pub(crate) fn run_touched(since: Option<&str>) -> anyhow::Result<()> {
         println!("\n== the history does not show what has changed, so every pre-release check runs");
         return run_all();
     };
-    let changed = git(&["diff", "--name-only", "--no-renames", "-z", &base, "--"])?;
-    let (touched, others): (Vec<_>, Vec<_>) = CHECKS.iter().partition(|check| check.is_touched(changed.split('\0')));
+    let changed = changes::since(&tree::root(), &base)?;
+    let (touched, others): (Vec<_>, Vec<_>) =
+        CHECKS.iter().partition(|check| check.is_touched(changed.iter().map(String::as_str)));
     for Check { step: (title, _), .. } in others {
         println!("== not run, as no change since {base} selects it: {title}");
     }
@@ -104,8 +109,9 @@ fn before_the_newest_commits() -> anyhow::Result<Option<String>> {
         .map(str::to_owned))
 }
 
-fn git(arguments: &[&str]) -> anyhow::Result<String> {
-    tree::output(Command::new("git").args(arguments).current_dir(tree::root()))
+/// Runs the benchmark of promised times. It takes the build of the tests, so an optimised one is only faster.
+pub(crate) fn promises() -> anyhow::Result<()> {
+    tree::run(&mut tree::cargo(&["test", "--workspace", "--locked", "--bench", "promises"]))
 }
 
 /// Runs a test program that has `test = false` in its manifest. Its tests keep both cores busy.

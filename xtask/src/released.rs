@@ -44,7 +44,7 @@ impl Released {
                     "subscriptions",
                 ]))?;
                 // The upgrade test provides the load and the servers, and tests the new recording at once.
-                let mut test = tree::cargo(&["test", "--workspace", "--test", "e2e", "upgrade::"]);
+                let mut test = tree::cargo(&["test", "--workspace", "--test", "system_e2e", "upgrade::"]);
                 tree::run(test.env("RECORD_RELEASE", &release.folder))
             }
         }

@@ -9,6 +9,7 @@ mod manifest;
 mod metadata;
 mod rust;
 mod sql;
+mod timing;
 mod transactions;
 mod variables;
 mod vocabulary;
@@ -17,6 +18,7 @@ mod words;
 use std::fmt;
 use std::panic::resume_unwind;
 
+use crate::suite::tiers::SystemPrograms;
 use crate::tree::Tree;
 use budget::Ratchet;
 use metadata::Graph;
@@ -69,6 +71,7 @@ impl Tidy {
 
 fn check(tree: &Tree, graph: &Graph) -> anyhow::Result<Vec<Finding>> {
     let ratchet = Ratchet::read(tree)?;
+    let system = SystemPrograms::read()?;
     let rules: [&(dyn Fn() -> Vec<Finding> + Sync); _] = [
         &|| arrows::check(graph),
         &|| manifest::check(tree, graph),
@@ -80,6 +83,7 @@ fn check(tree: &Tree, graph: &Graph) -> anyhow::Result<Vec<Finding>> {
         &|| vocabulary::check(tree),
         &|| sql::check(tree),
         &|| transactions::check(tree),
+        &|| timing::check(tree, &system),
         &|| documents::check(tree),
         &|| variables::check(tree),
     ];
@@ -88,17 +92,4 @@ fn check(tree: &Tree, graph: &Graph) -> anyhow::Result<Vec<Finding>> {
         let running = rules.map(|rule| scope.spawn(rule));
         running.into_iter().flat_map(|rule| rule.join().unwrap_or_else(|panic| resume_unwind(panic))).collect()
     }))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Makes `cargo test` enforce the tidy rules.
-    #[test]
-    fn the_repository_is_tidy() {
-        let findings = check(&Tree::read().unwrap(), &Graph::read().unwrap()).unwrap();
-        let list: Vec<String> = findings.iter().map(Finding::to_string).collect();
-        assert!(list.is_empty(), "\n{}", list.join("\n"));
-    }
 }

@@ -77,7 +77,7 @@ fn copy_package(tracked: &[String], folder: &str, package: &Path) -> anyhow::Res
         }
         let Some(file) = path.strip_prefix(&format!("{folder}/")) else { continue };
         let is_template = file.starts_with("templates/");
-        if !is_template && tree::is_test(file) {
+        if !is_template && (tree::is_test(file) || file.starts_with("benches/")) {
             continue;
         }
         copy(path, package.join(file))?;

@@ -92,7 +92,7 @@ pub(super) fn registry_name(folder: &str) -> String {
 /// A package's manifest under its new name. It has no tests, since they need the whole repository.
 fn member(folder: &str) -> anyhow::Result<Table> {
     let mut manifest = read(folder)?;
-    manifest.remove("dev-dependencies");
+    manifest.retain(|section, _| !["bench", "dev-dependencies", "test"].contains(&section));
     for section in ["dependencies", "features"] {
         table(&mut manifest, section)?.retain(|name, _| !WORKSPACE_ONLY.contains(&name));
     }

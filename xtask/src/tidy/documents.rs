@@ -1,14 +1,12 @@
 //! Checks the docs: links resolve, quoted code is current, and each guarantee names a test that exists.
 
-mod markdown;
-
 use std::collections::BTreeMap;
 
 use pulldown_cmark::HeadingLevel::{H2, H3};
 
 use super::Finding;
+use crate::markdown::Page;
 use crate::tree::{Tree, beside};
-use markdown::Page;
 
 /// The document whose numbered invariants each name a test.
 const ARCHITECTURE: &str = "ARCHITECTURE.md";

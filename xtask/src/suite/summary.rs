@@ -38,6 +38,16 @@ impl Summary {
         }
     }
 
+    /// Adds the sums of another run.
+    pub(super) fn add(&mut self, other: &Self) {
+        self.programs += other.programs;
+        self.passed += other.passed;
+        self.failed += other.failed;
+        self.ignored += other.ignored;
+        self.measured += other.measured;
+        self.filtered_out += other.filtered_out;
+    }
+
     /// Whether the result lines show that every test ran and passed.
     pub(super) fn is_complete(&self) -> bool {
         self.passed > 0 && self.failed == 0 && self.ignored == 0

@@ -5,24 +5,24 @@ use std::ops::Range;
 use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd};
 
 /// A part of a page and the line, from 1, on which it begins.
-pub(super) type Located<T> = (usize, T);
+pub(crate) type Located<T> = (usize, T);
 
 /// A parsed page.
 #[derive(Debug, Default)]
-pub(super) struct Page {
+pub(crate) struct Page {
     /// The targets of links, images and link definitions.
-    pub(super) links: Vec<Located<String>>,
+    pub(crate) links: Vec<Located<String>>,
     /// The code spans of the form `path/file.rs::name`, as file and name.
-    pub(super) test_references: Vec<Located<(String, String)>>,
-    pub(super) headings: Vec<Located<(HeadingLevel, String)>>,
+    pub(crate) test_references: Vec<Located<(String, String)>>,
+    pub(crate) headings: Vec<Located<(HeadingLevel, String)>>,
     /// The rows of all tables, each with the text of its table's header.
-    pub(super) rows: Vec<Located<String>>,
+    pub(crate) rows: Vec<Located<String>>,
     /// Each comment `<!-- from: path -->`, as the path and the code block that follows it, if one does.
-    pub(super) quotes: Vec<Located<(String, Option<String>)>>,
+    pub(crate) quotes: Vec<Located<(String, Option<String>)>>,
 }
 
 impl Page {
-    pub(super) fn parse(source: &str) -> Self {
+    pub(crate) fn parse(source: &str) -> Self {
         let breaks: Vec<usize> = source.match_indices('\n').map(|(offset, _)| offset).collect();
         let line_of = |span: &Range<usize>| breaks.partition_point(|offset| *offset < span.start) + 1;
         let parser = Parser::new_ext(source, Options::ENABLE_TABLES);
@@ -54,12 +54,12 @@ impl Page {
     }
 
     /// Whether one of these lines names a test.
-    pub(super) fn names_a_test(&self, lines: Range<usize>) -> bool {
+    pub(crate) fn names_a_test(&self, lines: Range<usize>) -> bool {
         self.test_references.iter().any(|(line, _)| lines.contains(line))
     }
 
     /// The fragments that links can point at: the headings, as GitHub spells them.
-    pub(super) fn anchors(&self) -> Vec<String> {
+    pub(crate) fn anchors(&self) -> Vec<String> {
         let slug = |heading: &str| -> String {
             let kept = heading.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
             kept.flat_map(char::to_lowercase).map(|c| if c == ' ' { '-' } else { c }).collect()
