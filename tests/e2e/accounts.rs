@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::erasure::meshctl;
-use crate::{in_shared_shop, run, shop};
+use crate::{run, shop};
 
 async fn accounts_check(shop: &Shop) -> Result<Value> {
     let ran = meshctl(shop, "doctor").await?;
@@ -16,10 +16,11 @@ async fn accounts_check(shop: &Shop) -> Result<Value> {
 #[test]
 fn sagas_buckets_and_control_endpoints_work_across_accounts_in_a_cluster() -> Result<()> {
     run(async {
-        let shop = shop("accounts").separate_accounts().clustered().replicas(2).mailing(1).start().await?;
+        let shop = shop("accounts").separate_accounts().spread().replicas(3).mailing(1).start().await?;
         let workload = Workload::prepare(&shop).await?;
-        // The other replica takes over the keys, which needs most of a service's imports.
-        let (placed, _) = tokio::try_join!(workload.place_many(&shop, 32, 32), shop.replica(Service::Payments).term())?;
+        delivered_once(&shop, &workload).await.context("replicas on three servers get one delivery for each event")?;
+        // The other replicas take over the keys, which needs most of a service's imports.
+        let (placed, _) = tokio::try_join!(workload.place_many(&shop, 12, 12), shop.replica(Service::Payments).term())?;
         shop.end(&placed).await?;
         shop.ready().await?;
         ensure!(shop.dead_letters(Service::Payments, &serde_json::json!({})).await?.is_empty());
@@ -31,26 +32,25 @@ fn sagas_buckets_and_control_endpoints_work_across_accounts_in_a_cluster() -> Re
 }
 
 /// Through an account's import, the deliveries of a cluster reach a replica out of the order of their numbers.
-#[test]
-fn replicas_on_three_servers_get_one_delivery_for_each_event() -> Result<()> {
-    run(async {
-        let shop = shop("spread").separate_accounts().spread().replicas(3).start().await?;
-        shop.buckets_shared().await?;
-        Workload::prepare(&shop).await?.place_many(&shop, 40, 8).await?;
-        shop.quiet().await?;
-        let durables = shop.deliveries(&shop.stream().await?).await?;
-        let once = durables.iter().filter(|durable| durable.events >= 40 && durable.delivered == durable.events);
-        ensure!(once.count() == Service::ALL.len(), "{durables:?}");
-        shop.finish().await
-    })
+async fn delivered_once(shop: &Shop, workload: &Workload) -> Result<()> {
+    shop.buckets_shared().await?;
+    workload.place_many(shop, 40, 8).await?;
+    shop.quiet().await?;
+    let durables = shop.deliveries(&shop.stream().await?).await?;
+    for service in Service::ALL {
+        let own = durables.iter().find(|durable| durable.service == service.name());
+        ensure!(own.is_some_and(|own| own.events >= 40 && own.delivered == own.events), "{service}: {durables:?}");
+    }
+    Ok(())
 }
 
 #[test]
 fn doctor_points_a_shared_account_to_the_upgrade() -> Result<()> {
-    in_shared_shop(async |shop| {
-        shop.end(&Workload::prepare(shop).await?.place_each(shop).await?).await?;
-        let check = accounts_check(shop).await?;
+    run(async {
+        let shop = shop("doctor").start().await?;
+        let check = accounts_check(&shop).await?;
         ensure!(check["state"] == "warning" && check["remedy"].to_string().contains("UPGRADING.md"), "{check}");
+        shop.forget_logs();
         Ok(())
     })
 }

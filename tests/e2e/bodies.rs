@@ -2,7 +2,8 @@
 //! verifies its effect in the databases, the stream and the ledger.
 //!
 //! `corpus/` has a folder for each operation, with one raw body per file. Add any body that fails. Every run sends the whole
-//! corpus plus newly generated bodies. `PROPTEST_CASES=5000 cargo test -p acceptance --test e2e bodies` runs more cases.
+//! corpus plus newly generated bodies. `PROPTEST_CASES=5000 cargo test --workspace --test system_e2e bodies`
+//! runs more cases.
 
 use std::path::Path;
 
@@ -16,9 +17,7 @@ use proptest::test_runner::TestRunner;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::bad_requests::is_problem;
-use crate::idempotency::smoke_test;
-use crate::in_shared_shop;
+use crate::{run, shop};
 
 const CORPUS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/corpus");
 
@@ -35,9 +34,11 @@ struct Operation {
 
 #[test]
 fn every_body_is_rejected_with_a_reason_or_carried_out() -> Result<()> {
-    in_shared_shop(async |shop| {
-        tokio::try_join!(orders(shop), accounts(shop), stock(shop))?;
-        smoke_test(shop).await
+    run(async {
+        let shop = shop("bodies").start().await?;
+        tokio::try_join!(orders(&shop), accounts(&shop), stock(&shop))?;
+        shop.smoke_test().await?;
+        shop.finish().await
     })
 }
 
@@ -178,7 +179,7 @@ impl Operation {
 /// Checks that the response is a client error with a problem document.
 fn is_refusal(reply: &Reply) -> Result<()> {
     ensure!((400..500).contains(&reply.status), "it was answered {}: {}", reply.status, reply.text);
-    is_problem(reply)
+    reply.ensure_problem()
 }
 
 /// Generates bodies shaped like a valid one, the same with fragments spliced in, and arbitrary bytes.

@@ -10,15 +10,16 @@ use futures_util::StreamExt;
 use futures_util::future::{try_join_all, try_join3};
 use serde_json::Value;
 use testkit::wait;
+use uuid::Uuid;
 
-use crate::replicas::{ACK_WAIT, holders, shared, taken_over};
-use crate::{run, shop};
+use crate::{ACK_WAIT, run, shop};
 
 /// The clock skew: more than any lease, and more than the one-hour deadline of an order.
 const HOURS: i64 = 2;
 const HOUR: i64 = 3_600;
-/// Three times as long as a relay may take to renew its leases.
-const RENEWED_LIMIT: Duration = Duration::from_secs(30);
+/// The number of bucket groups per service.
+const GROUPS: usize = 16;
+const LIMIT: Duration = Duration::from_secs(90);
 
 #[test]
 fn clock_skew_and_jumps_lose_no_lease_and_cancel_no_order() -> Result<()> {
@@ -32,7 +33,7 @@ fn clock_skew_and_jumps_lose_no_lease_and_cancel_no_order() -> Result<()> {
             // The killed process's leases expire in seconds, not in hours.
             try_join_all(Service::ALL.map(|service| taken_over(&shop, service))).await.map(drop)
         };
-        shop.under_load(&workload, faults).await?;
+        shop.under_light_load(&workload, faults).await?;
         is_cancelled_in_time(&shop).await.context("an order past its deadline")?;
         shop.finish().await
     })
@@ -81,7 +82,7 @@ async fn wait_for_renewal(shop: &Shop, service: Service) -> Result<()> {
     const LAST: &str = "select (extract(epoch from max(expires_at)) * 1000)::bigint from mesh.outbox_lease";
     const FIRST: &str = "select (extract(epoch from min(expires_at)) * 1000)::bigint from mesh.outbox_lease";
     let last = shop.servers().count(service, LAST).await?;
-    wait::until(&format!("every lease of {service} to be renewed"), RENEWED_LIMIT, || async {
+    wait::until(&format!("every lease of {service} to be renewed"), LIMIT, || async {
         let first = shop.servers().count(service, FIRST).await.map_err(|error| format!("{error:#}"))?;
         if first > last { Ok(()) } else { Err(format!("one runs out {} ms earlier than the last did", last - first)) }
     })
@@ -102,4 +103,43 @@ async fn is_cancelled_in_time(shop: &Shop) -> Result<()> {
     shop.wait_published(order, "orders.order_cancelled.v1").await?;
     try_join_all(shop.replicas(Service::Inventory).iter().map(Replica::thaw)).await?;
     shop.ends(order, End::Cancelled("deadline")).await
+}
+
+/// The lease holders of a service: owner, label, and number of groups.
+async fn holders(shop: &Shop, service: Service) -> Result<Vec<(Uuid, String, usize)>> {
+    let rows = shop.servers().leases(service).await?;
+    Ok(rows.into_iter().map(|(owner, label, groups)| (owner, label, usize::try_from(groups).unwrap_or(0))).collect())
+}
+
+/// Waits until both replicas of a service hold half of the groups each.
+async fn shared(shop: &Shop, service: Service) -> Result<()> {
+    wait::until(&format!("the replicas of {service} to share"), LIMIT, || async {
+        let holders = holders(shop, service).await.map_err(|error| format!("{error:#}"))?;
+        let halves = holders.len() == 2 && holders.iter().all(|(_, _, groups)| *groups == GROUPS / 2);
+        if halves { Ok(()) } else { Err(format!("{holders:?}")) }
+    })
+    .await?;
+    Ok(())
+}
+
+/// Kills the first replica. Checks that its leases end within seconds, and that its groups are taken over and finally rebalanced.
+async fn taken_over(shop: &Shop, service: Service) -> Result<()> {
+    let replica = shop.replica(service);
+    let pid = format!(" pid {}", replica.process().await?.pid());
+    let before = holders(shop, service).await?;
+    let dead = before.iter().find(|(_, label, _)| label.ends_with(&pid)).map(|(owner, _, groups)| (*owner, *groups));
+    let Some((dead, groups)) = dead.filter(|(_, groups)| *groups == GROUPS / 2) else {
+        anyhow::bail!("{} does not hold half of the groups: {before:?}", replica.name());
+    };
+    replica.kill9().await?;
+    let left = "select (extract(epoch from max(expires_at) - clock_timestamp()) * 1000)::bigint from mesh.outbox_lease";
+    let left = shop.servers().count(service, left).await?;
+    ensure!(left < 60_000, "a lease of {service} lasts another {left} ms");
+    wait::until(&format!("the {groups} groups of the killed {service} to be taken over"), LIMIT, || async {
+        let holders = holders(shop, service).await.map_err(|error| format!("{error:#}"))?;
+        let held: usize = holders.iter().filter(|(owner, _, _)| *owner != dead).map(|(_, _, groups)| groups).sum();
+        if held == GROUPS { Ok(()) } else { Err(format!("{holders:?}")) }
+    })
+    .await?;
+    shared(shop, service).await
 }

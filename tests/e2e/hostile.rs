@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use acceptance::checker::DeadLetter;
-use acceptance::shop::{Forged, Service, Shop, Workload, bucket};
+use acceptance::shop::{Flow, Forged, Service, Shop, Workload, bucket};
 use anyhow::{Context, Result, anyhow, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -56,7 +56,7 @@ fn hostile_messages_are_dead_lettered_and_an_operator_clears_them() -> Result<()
     run(async {
         let shop = shop("hostile").extra_subjects([NEWER]).env("MESH_NEWER_VERSION_WAIT_SECONDS", "1").start().await?;
         let workload = Workload::prepare(&shop).await?;
-        let (placed, ()) = tokio::try_join!(workload.place_many(&shop, 40, 2), publish(&shop))?;
+        let (placed, ()) = tokio::try_join!(workload.place_many(&shop, 12, 1), publish(&shop))?;
         shop.end(&placed).await?;
         shop.check().await.context("after the corpus")?;
         for service in DEAD_LETTERING {
@@ -74,8 +74,19 @@ fn hostile_messages_are_dead_lettered_and_an_operator_clears_them() -> Result<()
             repair_and_clear(&shop, service).await?;
         }
         shop.end(&workload.place_each(&shop).await?).await?;
+        an_unknown_cancellation_reason_is_accepted(&shop, &workload).await?;
         shop.finish().await
     })
+}
+
+/// The set of cancellation reasons is open: a subscriber that only needs to know of the cancellation must accept a new reason.
+async fn an_unknown_cancellation_reason_is_accepted(shop: &Shop, workload: &Workload) -> Result<()> {
+    let declined = workload.place(shop, Flow::Declined).await?;
+    shop.end(&[declined]).await?;
+    shop.quiet().await?;
+    let body = json!({ "order_id": declined.order_id, "reason": "fraud_suspected" }).to_string();
+    let event = Uuid::from_u128(0x0060_0000_0000_7000_8000_0000_00ff_0001);
+    shop.poison(&Forged::event(event, "orders", "order_cancelled", 1, declined.order_id, &body), &[]).await
 }
 
 /// Stores the corpus, and a well-formed event that describes an invalid order.

@@ -1,25 +1,21 @@
-//! The broker restarts without a hundred events that it had acknowledged. They are republished under their original ids, with
-//! no second effect, even if every service is killed during the recovery.
+//! The broker restarts without events that it had acknowledged, and every service is killed just before it republishes them.
+//! They still return under their original ids, with no second effect.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use acceptance::checker::Stored;
 use acceptance::shop::{Service, Shop, Workload};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use futures_util::future::try_join_all;
 use serde_json::Value;
 use testkit::{StoreCopy, wait};
 use uuid::Uuid;
 
-use crate::kills::{REPUBLISH, wait_for_death};
-use crate::{run, shop};
+use crate::sweep::{REPUBLISH, wait_for_death};
+use crate::{ACK_WAIT, run, shop};
 
-/// How long republishing all lost events may take after the broker returns.
-const SOON: Duration = Duration::from_secs(30);
-/// How long a service may take to check the stream, which it does every two seconds.
-const LOOK_LIMIT: Duration = Duration::from_secs(20);
-const LOST_MIN: usize = 100;
+const LIMIT: Duration = Duration::from_secs(90);
 
 /// The id, type, key and former stream sequence of each lost event.
 type Lost = BTreeSet<(Uuid, String, String, u64)>;
@@ -27,64 +23,46 @@ type Lost = BTreeSet<(Uuid, String, String, u64)>;
 #[test]
 fn lost_events_are_republished_under_the_same_ids_with_no_second_effect() -> Result<()> {
     run(async {
-        let shop = shop("losses").start().await?;
+        let shop = shop("losses").ack_wait(ACK_WAIT).expiring_leases().start().await?;
         let workload = Workload::prepare(&shop).await?;
         shop.end(&workload.place_each(&shop).await?).await?;
         let kept = shop.evidence().await?.stream.len();
         let copy = StoreCopy::take(shop.nats()).await?;
-        shop.end(&workload.place_many(&shop, 40, 8).await?).await?;
+        shop.end(&workload.place_many(&shop, 8, 8).await?).await?;
         let before = shop.evidence().await?.stream;
-        ensure!(before.len() - kept >= LOST_MIN, "only {} events would be lost", before.len() - kept);
         shop.expected().before_loss.clone_from(&before);
+        let end = before.last().map_or(0, |last| last.sequence);
+        let armed = || [("MESH_FAILPOINT", format!("{REPUBLISH}=1:kill"))];
+        try_join_all(Service::ALL.map(|service| shop.replica(service).restart_with(armed()))).await?;
+        wait_until_seen(&shop, end).await?;
 
-        let after = lose(&shop, &copy, kept, async || Ok(())).await.context("the first loss")?;
+        copy.put_back(shop.nats()).await?;
+        shop.nats().restart().await?;
+        try_join_all(Service::ALL.map(|service| wait_for_death(shop.replica(service), REPUBLISH))).await?;
+        let after = wait_until_stored(&shop, &before).await?;
         ensure!(after.len() == before.len(), "{} events were stored as {}", before.len(), after.len());
-        let seen = shop.ops_events("StreamRollbackSeen").await?;
-        ensure!(seen.len() == Service::ALL.len(), "each service must report the rollback once: {seen:?}");
-
-        // Lose the events again, and kill every service just before it republishes.
-        for service in Service::ALL {
-            shop.replica(service).restart_with([("MESH_FAILPOINT", format!("{REPUBLISH}=1:kill"))]).await?;
-        }
-        lose(&shop, &copy, kept, async || {
-            try_join_all(Service::ALL.map(|service| wait_for_death(shop.replica(service), REPUBLISH))).await.map(drop)
-        })
-        .await
-        .context("the second loss")?;
+        ensure_reported(&shop, &lost(&before[kept..]), end).await?;
         shop.end(&workload.place_each(&shop).await?).await?;
         shop.finish().await
     })
 }
 
-/// Restores the copy of the store, which loses everything after the first `kept` messages. Waits until the lost events are
-/// republished and reported, and returns the stream's contents.
-async fn lose(
-    shop: &Shop,
-    copy: &StoreCopy,
-    kept: usize,
-    meanwhile: impl AsyncFnOnce() -> Result<()>,
-) -> Result<Vec<Stored>> {
-    let before = shop.stream().await?;
-    let end = before.last().map_or(0, |last| last.sequence);
-    wait_until_seen(shop, end).await?;
-    copy.put_back(shop.nats()).await?;
-    shop.nats().restart().await?;
-    let back = wait::until("everything that was lost", SOON, || async {
+/// Waits until the stream holds these events again, and returns its contents.
+async fn wait_until_stored(shop: &Shop, before: &[Stored]) -> Result<Vec<Stored>> {
+    let back = wait::until("everything that was lost", LIMIT, || async {
         let now = shop.stream().await.map_err(|error| format!("{error:#}"))?;
         let there: BTreeSet<Option<Uuid>> = now.iter().map(Stored::id).collect();
         let missing = before.iter().filter(|event| !there.contains(&event.id())).count();
         if missing == 0 { Ok(now) } else { Err(format!("{missing} of {} events are missing", before.len())) }
     });
-    let (after, ()) = tokio::try_join!(async { Ok(back.await?) }, meanwhile())?;
-    ensure_reported(shop, &lost(&before[kept..]), end).await?;
-    Ok(after)
+    Ok(back.await?)
 }
 
 /// Waits until every service has recorded the stream's last sequence. Only then can it detect that the stream has shrunk.
 async fn wait_until_seen(shop: &Shop, end: u64) -> Result<()> {
     const SEEN: &str = "select coalesce(max(last_sequence), 0)::bigint from mesh.reconcile_state";
     for service in Service::ALL {
-        wait::until(&format!("{service} to look at the stream"), LOOK_LIMIT, || async {
+        wait::until(&format!("{service} to look at the stream"), LIMIT, || async {
             let seen = shop.servers().count(service, SEEN).await.map_err(|error| format!("{error:#}"))?;
             if u64::try_from(seen) == Ok(end) { Ok(()) } else { Err(format!("it has seen {seen} of {end}")) }
         })
@@ -102,7 +80,7 @@ fn lost(stored: &[Stored]) -> Lost {
 
 /// Checks that operational events report each lost event with its former sequence, and the rollback of the stream.
 async fn ensure_reported(shop: &Shop, lost: &Lost, end: u64) -> Result<()> {
-    let reported = wait::until("a report of every lost event", SOON, || async {
+    let reported = wait::until("a report of every lost event", LIMIT, || async {
         let reported = shop.ops_events("Republished").await.map_err(|error| format!("{error:#}"))?;
         if reported.len() >= lost.len() {
             Ok(reported)

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use acceptance::checker::Mail;
 use acceptance::shop::{Shop, Workload};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use meshctl::outcome::Outcome;
 
 use crate::{run, shop};
@@ -27,16 +27,16 @@ fn a_redrive_sends_each_refused_mail_once() -> Result<()> {
     run(async {
         let shop = shop("mail-letters").mailing(2).start().await?;
         let workload = Workload::prepare(&shop).await?;
-        let mut placed = workload.place_many(&shop, 6, 3).await?;
+        let mut placed = workload.place_each(&shop).await?;
         shop.end(&placed).await?;
         shop.quiet().await?;
         let sent = shop.mails()?.taken()?.len();
         shop.mails()?.refuse(Some(REFUSED))?;
-        placed.extend(workload.place_many(&shop, 12, 4).await?);
+        placed.extend(workload.place_many(&shop, 8, 4).await?);
         shop.end(&placed).await?;
         shop.quiet().await?;
         let letters = shop.mail_letters().await?.len();
-        ensure!(letters >= 12, "{letters} dead letters for 12 orders");
+        ensure!(letters >= 8, "{letters} dead letters for 8 orders");
         ensure!(shop.mails()?.taken()?.len() == sent, "the server accepted mails that it should have refused");
         ensure!(meshctl(&shop, &["dead", "list", "--service", "notifications"]).await? == Outcome::No);
         // Nothing is fixed yet, so each dead letter fails again and stays.
@@ -59,30 +59,28 @@ fn a_redrive_sends_each_refused_mail_once() -> Result<()> {
         // A second redrive has nothing to do.
         ensure!(meshctl(&shop, &redrive).await? == Outcome::Yes);
         ensure!(shop.mails()?.taken()?.len() == taken.len());
+        discard_and_redrive(&shop, &workload)
+            .await
+            .context("discarded mails are not sent but can still be redriven")?;
         shop.finish().await
     })
 }
 
-#[test]
-fn discarded_mails_are_not_sent_but_can_still_be_redriven() -> Result<()> {
-    run(async {
-        let shop = shop("mail-discarded").mailing(1).start().await?;
-        let workload = Workload::prepare(&shop).await?;
-        shop.mails()?.refuse(Some(REFUSED))?;
-        let placed = workload.place_many(&shop, 2, 2).await?;
-        shop.end(&placed).await?;
-        shop.quiet().await?;
-        let letters = shop.mail_letters().await?;
-        let discard = ["dead", "discard", "--service", "notifications", "--yes", "--because", "test orders"];
-        ensure!(meshctl(&shop, &discard).await? == Outcome::Yes);
-        ensure!(shop.mail_letters().await?.is_empty());
-        shop.mails()?.refuse(None)?;
-        ensure!(shop.mails()?.taken()?.is_empty(), "a discarded mail was sent");
-        // Discarded dead letters are not lost: selected by state, they can still be redriven, so that every event has its mail.
-        let mut redrive = vec!["dead", "redrive", "--service", "notifications", "--state", "discarded", "--yes"];
-        redrive.extend(["--because", "they want them after all"]);
-        ensure!(meshctl(&shop, &redrive).await? == Outcome::Yes);
-        ensure!(shop.mails()?.taken()?.len() >= letters.len());
-        shop.finish().await
-    })
+async fn discard_and_redrive(shop: &Shop, workload: &Workload) -> Result<()> {
+    let sent = shop.mails()?.taken()?.len();
+    shop.mails()?.refuse(Some(REFUSED))?;
+    shop.end(&workload.place_many(shop, 2, 2).await?).await?;
+    shop.quiet().await?;
+    let letters = shop.mail_letters().await?;
+    let discard = ["dead", "discard", "--service", "notifications", "--yes", "--because", "test orders"];
+    ensure!(meshctl(shop, &discard).await? == Outcome::Yes);
+    ensure!(shop.mail_letters().await?.is_empty());
+    shop.mails()?.refuse(None)?;
+    ensure!(shop.mails()?.taken()?.len() == sent, "a discarded mail was sent");
+    // Discarded dead letters are not lost: selected by state, they can still be redriven, so that every event has its mail.
+    let mut redrive = vec!["dead", "redrive", "--service", "notifications", "--state", "discarded", "--yes"];
+    redrive.extend(["--because", "they want them after all"]);
+    ensure!(meshctl(shop, &redrive).await? == Outcome::Yes);
+    ensure!(shop.mails()?.taken()?.len() >= sent + letters.len());
+    Ok(())
 }

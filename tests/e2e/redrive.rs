@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use testkit::wait;
 use uuid::Uuid;
 
-use crate::kills::{HIT_LIMIT, REDRIVE, wait_for_death};
-use crate::{run, shop};
+use crate::sweep::{HIT_LIMIT, REDRIVE, wait_for_death};
+use crate::{ACK_WAIT, run, shop};
 
 /// An order that was never placed. Its cancellation has an unreadable reason.
 const ORDER: Uuid = Uuid::from_u128(0x0060_0000_0000_7000_8000_0000_0000_0d0d);
@@ -17,7 +17,7 @@ const MARKED: &str = "select count(*) from mesh.inbox where no_effect = 'dead_le
 #[test]
 fn a_kill_during_a_redrive_keeps_the_dead_letter_and_has_one_effect() -> Result<()> {
     run(async {
-        let shop = shop("redrive").start().await?;
+        let shop = shop("redrive").ack_wait(ACK_WAIT).expiring_leases().start().await?;
         let workload = Workload::prepare(&shop).await?;
         let placed = workload.place_each(&shop).await?;
         let body = |reason: Value| json!({ "order_id": ORDER, "reason": reason }).to_string();
@@ -35,7 +35,6 @@ fn a_kill_during_a_redrive_keeps_the_dead_letter_and_has_one_effect() -> Result<
         wait_for_death(payments, REDRIVE).await?;
         ensure!(count(&shop, DEAD_LETTERS).await? == 1 && count(&shop, MARKED).await? == 1, "the dead letter is gone");
 
-        payments.restart_with([("MESH_FAILPOINT", String::new())]).await?;
         until(&shop, "select count(*) from mesh.operation_item where outcome = 'failed'", 1).await?;
         redrive(&shop).await?;
         until(&shop, "select count(*) from mesh.operation_item where outcome = 'redriven'", 1).await?;

@@ -1,57 +1,33 @@
 //! A database loses commits through a failover or a restore, and its service recovers automatically.
 
-use acceptance::shop::{End, Flow, Service, Shop, Workload};
+use acceptance::shop::{End, Service, Shop, Workload};
 use anyhow::{Result, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::kills::HIT_LIMIT;
 use crate::mail_letters::meshctl;
-use crate::{run, shop};
-
-/// The number of orders placed at a time, divided equally among the flows.
-const WAVE: usize = 12;
+use crate::sweep::HIT_LIMIT;
+use crate::{ACK_WAIT, run, shop};
 
 #[test]
 fn every_order_ends_once_after_failover_to_a_lagging_replica() -> Result<()> {
     run(async {
-        let shop = shop("failover").own_postgres().start().await?;
+        let shop = shop("failover").own_postgres().ack_wait(ACK_WAIT).start().await?;
         let workload = Workload::prepare(&shop).await?;
         let pids = shop.pids().await?;
         for service in Service::ALL {
+            ensure!(shop.metric(service, "database_rolled_back").await? == 0);
             let mut ended = Ok(());
-            let lag = async { ended = async { shop.end(&workload.place_many(&shop, WAVE, 4).await?).await }.await };
-            let (_, meanwhile) =
-                tokio::try_join!(shop.fail_over(service, lag), workload.place_many(&shop, 3 * WAVE, 1))?;
+            let lag = async { ended = async { shop.end(&workload.place_each(&shop).await?).await }.await };
+            shop.under_load(&workload, shop.fail_over(service, lag)).await?;
             ended?;
-            shop.end(&meanwhile).await?;
             shop.end(&workload.place_each(&shop).await?).await?;
             ensure!(shop.lost_by(service).await? >= 6, "{service} has not noticed what it lost");
+            ensure!(shop.metric(service, "database_rolled_back").await? == 1);
+            // The status that `meshctl doctor` displays.
+            let status = shop.ask(service, "status", &json!({})).await?.to_string();
+            ensure!(status.contains("the database went back in time"), "{status}");
         }
         ensure!(shop.pids().await? == pids, "a service was restarted");
-        shop.finish().await
-    })
-}
-
-#[test]
-fn a_restored_database_catches_up_without_double_charges() -> Result<()> {
-    run(async {
-        let shop = shop("restore").start().await?;
-        let workload = Workload::prepare(&shop).await?;
-        shop.end(&workload.place_many(&shop, WAVE, 4).await?).await?;
-        back_up(&shop, Service::Payments).await?;
-        shop.end(&workload.place_many(&shop, WAVE, 4).await?).await?;
-        shop.quiet().await?;
-        ensure!(shop.metric(Service::Payments, "database_rolled_back").await? == 0);
-
-        restore_backup(&shop, Service::Payments).await?;
-        shop.replica(Service::Payments).up();
-        shop.end(&[workload.place(&shop, Flow::OutOfStock).await?]).await?;
-
-        ensure!(shop.metric(Service::Payments, "database_rolled_back").await? == 1);
-        // The status that `meshctl doctor` displays.
-        let status = shop.nats().admin().await?.request("mesh.ctl.payments.status", "".into()).await?;
-        let status = String::from_utf8_lossy(&status.payload);
-        ensure!(status.contains("the database went back in time"), "{status}");
         shop.finish().await
     })
 }
@@ -94,15 +70,15 @@ fn open_orders_in_a_backup_end_as_before_instead_of_timing_out() -> Result<()> {
     run(async {
         let shop = shop("restore-orders").start().await?;
         let workload = Workload::prepare(&shop).await?;
-        shop.end(&workload.place_many(&shop, WAVE, 4).await?).await?;
+        shop.end(&workload.place_each(&shop).await?).await?;
         let (orders, payments) = (shop.replica(Service::Orders), shop.replica(Service::Payments));
         // Without payments no order ends, unless its customer cancels it.
         payments.down().await?;
-        let mut placed = workload.place_many(&shop, WAVE, 4).await?;
+        let mut placed = workload.place_each(&shop).await?;
         let open = placed.iter().filter(|order| order.end != End::Cancelled("customer")).count();
         back_up(&shop, Service::Orders).await?;
         payments.up();
-        placed.extend(workload.place_many(&shop, WAVE, 4).await?);
+        placed.extend(workload.place_each(&shop).await?);
         shop.end(&placed).await?;
         shop.quiet().await?;
 

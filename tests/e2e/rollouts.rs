@@ -1,25 +1,27 @@
-//! Rollouts under load: new releases, rotated keys and certificates, and replaced nats-servers.
+//! Rollouts under load: restarts, new releases, rotated keys and certificates, and replaced nats-servers.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use acceptance::program::ORDERS_NEXT;
-use acceptance::shop::{Flow, Service, Shop, Workload};
+use acceptance::shop::{Flow, Replica, Service, Shop, Workload};
 use anyhow::{Context, Result, ensure};
 use nkeys::KeyPair;
 use serde_json::{Value, json};
 use sqlx::{Connection, PgConnection};
 use testkit::{Nats, NatsOptions, wait};
 
-use crate::{run, shop};
+use crate::{ACK_WAIT, run, shop};
+
+const RELEASES: [&str; 3] = [ORDERS_NEXT, "orders", ORDERS_NEXT];
 
 /// How long a service may take to reconnect after a server has disconnected it.
 const RETURN_LIMIT: Duration = Duration::from_secs(60);
 
 /// How long a nats-server in lame duck mode waits before it disconnects clients. A client that leaves within `LEAVE_LIMIT` has
 /// therefore left voluntarily.
-const NATS_GRACE: &str = "60s";
-const LEAVE_LIMIT: Duration = Duration::from_secs(40);
+const NATS_GRACE: &str = "110s";
+const LEAVE_LIMIT: Duration = Duration::from_secs(90);
 
 /// Terminates a role's sessions that presented one of these certificates.
 const END_SESSIONS: &str = "select pg_terminate_backend(pid) from pg_stat_ssl join pg_stat_activity using (pid)
@@ -29,16 +31,38 @@ const END_SESSIONS: &str = "select pg_terminate_backend(pid) from pg_stat_ssl jo
 const POOLS_RENEWED: &str = "select count(distinct application_name) from pg_stat_ssl join pg_stat_activity using (pid)
      where usename = $1 and client_serial::text <> all($2)";
 
+/// Sends SIGTERM to a process, which must exit successfully within its drain time. Waits until its successor is ready.
+pub(crate) async fn replace(replica: &Replica) -> Result<()> {
+    let status = replica.term().await?;
+    ensure!(status.success(), "{} ended with {status}: {}", replica.name(), replica.log_tail(20));
+    replica.ready().await.with_context(|| format!("after {} was asked to finish", replica.name()))
+}
+
+/// Restarts a service's replicas one at a time, so that one of them is always running.
+async fn restart_in_turn(shop: &Shop, service: Service) -> Result<()> {
+    for replica in shop.replicas(service) {
+        replace(replica).await?;
+    }
+    Ok(())
+}
+
+/// The other services go through a rolling restart during each rollout.
 #[test]
 fn an_upgrade_a_rollback_and_an_upgrade_again_lose_and_repeat_nothing() -> Result<()> {
     run(async {
         let shop = shop("releases").replicas(2).start().await?;
         let workload = Workload::prepare(&shop).await?;
         let rollouts = async {
-            for release in [ORDERS_NEXT, "orders", ORDERS_NEXT] {
-                for replica in shop.replicas(Service::Orders) {
-                    replica.roll_to(release).await?;
-                }
+            for release in RELEASES {
+                let rollout = async {
+                    for replica in shop.replicas(Service::Orders) {
+                        replica.roll_to(release).await?;
+                    }
+                    Ok(())
+                };
+                let [payments, inventory] =
+                    [Service::Payments, Service::Inventory].map(|it| restart_in_turn(&shop, it));
+                tokio::try_join!(rollout, payments, inventory)?;
                 // Make each release publish a cancellation in its own revision.
                 let declined = workload.place(&shop, Flow::Declined).await?;
                 shop.end(&[declined]).await?;
@@ -48,6 +72,11 @@ fn an_upgrade_a_rollback_and_an_upgrade_again_lose_and_repeat_nothing() -> Resul
         shop.under_load(&workload, rollouts).await?;
         // An order ends before its cancellation is published.
         shop.quiet().await?;
+
+        for replica in shop.all_replicas() {
+            let ended = replica.ended();
+            ensure!(ended.len() == RELEASES.len(), "{} also ended unasked: {ended:?}", replica.name());
+        }
 
         // The newer release's data has survived the rollback to the older one.
         let noted = shop.servers().count(Service::Orders, "select count(*) from orders where cancelled_by is not null");
@@ -71,7 +100,7 @@ fn an_upgrade_a_rollback_and_an_upgrade_again_lose_and_repeat_nothing() -> Resul
 fn nats_servers_are_replaced_one_by_one_under_load() -> Result<()> {
     run(async {
         let options = NatsOptions::new().setting("lame_duck_grace_period", json!(NATS_GRACE));
-        let shop = shop("nats-roll").nats(options).clustered().start().await?;
+        let shop = shop("nats-roll").nats(options).clustered().ack_wait(ACK_WAIT).start().await?;
         let workload = Workload::prepare(&shop).await?;
         let pids = shop.pids().await?;
         let roll = async {
@@ -115,7 +144,7 @@ async fn are_gone(node: &Nats) -> Result<(), String> {
 #[test]
 fn keys_and_certificates_are_replaced_under_load_without_a_restart() -> Result<()> {
     run(async {
-        let shop = shop("rotation").secured().start().await?;
+        let shop = shop("rotation").secured().ack_wait(ACK_WAIT).start().await?;
         let workload = Workload::prepare(&shop).await?;
         let pids = shop.pids().await?;
         let rotation = async {

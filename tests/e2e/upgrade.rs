@@ -25,7 +25,7 @@ use testkit::wait;
 use uuid::Uuid;
 
 use crate::mail_letters::meshctl;
-use crate::{run, shop};
+use crate::{ACK_WAIT, run, shop};
 
 /// Names the built checkout of a release, whose folder is then written before all are checked.
 const RECORD: &str = "RECORD_RELEASE";
@@ -92,7 +92,7 @@ async fn ensure_request_is_captured(shop: &Shop, reply: &str) -> Result<()> {
 
 /// The shop before and after the upgrade. The recorded data keeps its timestamps, so it must not expire.
 fn configured(shop: ShopBuilder) -> ShopBuilder {
-    shop.mailing(1).long_lived().ack_wait(Duration::from_secs(10))
+    shop.mailing(1).long_lived().ack_wait(ACK_WAIT)
 }
 
 fn keyed_order(customer: Uuid, sku: &str) -> Request {

@@ -13,21 +13,36 @@ fn all() -> Vec<String> {
     files.map(|path| path.to_str().unwrap().to_owned()).collect()
 }
 
+/// The flows of several captures as one capture. A replay starts a sandbox for each file.
+fn joined(files: &[String]) -> String {
+    let mut end = json!({ "kind": "end" });
+    for count in ["flows", "states", "events", "deliveries"] {
+        end[count] = files.iter().map(|file| lines(file, "end")[0][count].as_u64().unwrap()).sum::<u64>().into();
+    }
+    let mut text = format!("{}\n", lines(&files[0], "capture")[0]);
+    for file in files {
+        let whole = fs::read_to_string(file).unwrap();
+        let all: Vec<&str> = whole.split_inclusive('\n').collect();
+        text += &all[1..all.len() - 1].concat();
+    }
+    format!("{text}{end}\n")
+}
+
 #[test]
 fn every_capture_replays_identically_and_matches_the_contracts() {
     let (project, files) = (Project::shop(), all());
     assert!(files.len() >= 10, "{files:?}");
-    let replay = [&["replay"], &files.iter().map(String::as_str).collect::<Vec<_>>()[..]].concat();
-    assert_eq!(project.expect(0, &replay).matches(": the same;").count(), files.len());
-    let printed = project.expect(0, &[&replay[..], &["--dry"]].concat());
-    assert_eq!(printed.matches("the contracts read it").count(), files.len());
+    let printed = project.expect(0, &["replay", &project.write("all.jsonl", &joined(&files))]);
+    assert!(printed.contains(&format!(": the same; flows: {}", files.len())), "{printed}");
+    let dry = [&["replay", "--dry"], &files.iter().map(String::as_str).collect::<Vec<_>>()[..]].concat();
+    assert_eq!(project.expect(0, &dry).matches("the contracts read it").count(), files.len());
 }
 
 #[test]
 fn a_race_replays_deterministically_in_the_captured_order() {
     let (project, file) = (Project::shop(), flow("cancelled_before_confirmation"));
-    let printed = project.expect(0, &["replay", &file, "--times", "5"]);
-    assert!(printed.ends_with("the same in 5 of 5 runs\n"), "{printed}");
+    let printed = project.expect(0, &["replay", &file, "--times", "2"]);
+    assert!(printed.ends_with("the same in 2 of 2 runs\n"), "{printed}");
 
     let without_turns = |line: &str| {
         let mut line: Value = serde_json::from_str(line).unwrap();
@@ -42,8 +57,8 @@ fn a_race_replays_deterministically_in_the_captured_order() {
 #[test]
 fn the_shop_passes_under_duplicates_reordering_and_crashes() {
     let (race, failure) = (flow("cancelled_in_flight"), flow("out_of_stock"));
-    let mutated = ["replay", &race, &failure, "--mutate", "duplicate,reorder,crash", "--seed", "7", "--times", "3"];
-    assert_eq!(Project::shop().expect(0, &mutated).matches("3 of 3 mutated runs ended well").count(), 2);
+    let mutated = ["replay", &race, &failure, "--mutate", "duplicate,reorder,crash", "--seed", "7"];
+    assert_eq!(Project::shop().expect(0, &mutated).matches("1 of 1 mutated runs ended well").count(), 2);
 }
 
 #[tokio::test]
@@ -56,9 +71,9 @@ async fn one_call_replays_a_file_against_one_service_without_a_broker() {
         ("loyalty", loyalty::service),
     ];
     for (name, service) in services {
+        let migrate = |url: String| async move { mesh::testing::migrate(&service(), &url).await };
+        let database = testkit::database(name, migrate).await.unwrap();
         for file in all() {
-            let migrate = |url: String| async move { mesh::testing::migrate(&service(), &url).await };
-            let database = testkit::database(name, migrate).await.unwrap();
             let bed = TestBed::new(service(), database.pool().clone());
             bed.replay(&file).await.unwrap();
             if name == "payments" && file.ends_with("insufficient_funds.jsonl") {

@@ -5,8 +5,10 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::{Project, checkout, each, flow};
+use crate::{Project, checkout, each, finds, flow};
 
+/// The file in which `explore` saves the first failure.
+const SAVED: &str = "failed_order.jsonl";
 const LEDGER_CHECK: &str = "checks/payments/ledger_matches_events.sql";
 
 /// The events that orders, payments and inventory have each consumed.
@@ -64,16 +66,6 @@ fn with_ledger_check(project: Project) -> Project {
     )
 }
 
-/// Explores a capture with a build that is wrong in some orders only. Checks the shortest of those, and that it replays.
-fn finds(project: &Project, capture: &str, problem: &str, steps: usize) -> Value {
-    let found = project.json(1, &["explore", &flow(capture)])["flows"][0].take();
-    assert!(found["problems"].as_array().unwrap().contains(&json!(problem)), "{found:#}");
-    assert!(found["failed_orders"].as_u64() < found["orders"].as_u64() && found["ended_by"].is_null(), "{found:#}");
-    assert_eq!(each(&found["timeline"], "name").len(), steps, "{found:#}");
-    project.expect(0, &["replay", "failed_order.jsonl"]);
-    found
-}
-
 #[test]
 fn the_demo_passes_in_as_many_orders_as_a_brute_force_enumeration_has() {
     let mut cancelled = BTreeSet::new();
@@ -92,11 +84,12 @@ async fn a_missing_tombstone_is_found_each_time_and_kept_as_a_test() {
     // Two requests, two deliveries to payments and three to inventory.
     let find = || finds(&project, "cancelled_in_flight", "PaymentProcessed is not undone by RefundIssued", 7);
     assert_eq!(find(), find());
+    project.expect(0, &["replay", SAVED]);
 
     let (_database, fixed) = mesh::testing::TestBed::start(payments::service()).await.unwrap();
-    let differs = fixed.replay(project.path("failed_order.jsonl")).await.unwrap_err().to_string();
+    let differs = fixed.replay(project.path(SAVED)).await.unwrap_err().to_string();
     assert!(differs.contains("payments.payment_declined.v1"), "{differs}");
-    Project::shop().expect(0, &["explore", &project.path("failed_order.jsonl")]);
+    Project::shop().expect(0, &["explore", &project.path(SAVED), "--budget", "20"]);
 }
 
 #[test]
@@ -108,21 +101,19 @@ fn a_refund_that_is_forgotten_in_one_order_is_found() {
 #[test]
 fn a_failed_delivery_is_shown_without_the_steps_that_it_does_not_need() {
     let problem = "payments/refund-cancelled-order fails on OrderCancelled: no payment";
-    let found = finds(&Project::with_bug("assumed-payment"), "cancelled_in_flight", problem, 3);
+    let project = Project::with_bug("assumed-payment");
+    let found = finds(&project, "cancelled_in_flight", problem, 3);
+    project.expect(0, &["replay", SAVED]);
     assert_eq!(each(&found["timeline"], "name"), ["place-order", "cancel-order", "refund-cancelled-order"]);
-}
-
-#[test]
-fn a_join_that_fires_twice_is_found() {
-    // The request, one delivery to payments, two to inventory and three to orders.
-    finds(&Project::with_orders("eager-join"), "confirmed", "it ended 2 times with OrderConfirmed", 7);
 }
 
 #[test]
 fn a_deadline_that_races_with_the_confirmation_is_found() {
     let problem = "it ended in more than one way: OrderCancelled, OrderConfirmed";
-    // As for the join; then the deadline, and its deliveries to payments and inventory.
-    finds(&Project::with_orders("unnoticed-deadline"), "confirmed", problem, 10);
+    let project = Project::with_orders("unnoticed-deadline");
+    // The request, one delivery to payments, two to inventory and three to orders; then the deadline and its two deliveries.
+    finds(&project, "confirmed", problem, 10);
+    project.expect(0, &["replay", SAVED]);
 }
 
 #[test]

@@ -236,23 +236,30 @@ async fn flows_captured_after_state_changes_replay_identically_offline() {
         }
     }
     let project = &mesh.project;
-    let report = project.json(0, &[&["replay"], &files.iter().map(String::as_str).collect::<Vec<_>>()[..]].concat());
-    for (file, replayed) in files.iter().zip(report["files"].as_array().unwrap()) {
-        let mut captured: Vec<String> =
-            each(&lines(file, "event").iter().map(|it| it["headers"].clone()).collect(), "ce-id");
-        let mut ids = each(&replayed["flows"][0]["replayed"], "id");
-        captured.sort();
-        ids.sort();
-        assert_eq!(ids, captured, "{file}");
-    }
-    let dead = &report["files"][6]["flows"][0]["replayed"][0]["deliveries"][0];
-    assert_eq!((&dead["ending"], &dead["reason"]), (&json!("dead"), &json!("attempts_exhausted")), "{dead}");
-    project.expect(0, &["replay", "all.jsonl"]);
+    all_replay_with_their_ids(project, &flows, &files);
     assert!(project.expect(1, &["replay", "expired.jsonl"]).contains("likely cause: the file lacks earlier events"));
     differences_are_summed_up_by_kind(&project.path("all.jsonl"));
     a_fix_finishes_the_flow_and_updates_the_capture(&files[6]);
     let loyalty = Project::loyalty();
     assert!(loyalty.expect(0, &["replay", &loyalty.write("tail.jsonl", &log)]).contains("events: 4"));
+}
+
+/// Replays the capture of all flows, which takes one sandbox, and compares each flow with its own capture.
+fn all_replay_with_their_ids(project: &Project, flows: &[(&str, Uuid)], files: &[String]) {
+    let report = project.json(0, &["replay", "all.jsonl"]);
+    for ((name, _), file) in flows.iter().zip(files) {
+        let headers: Value = lines(file, "event").iter().map(|it| it["headers"].clone()).collect();
+        let mut all = report["files"][0]["flows"].as_array().unwrap().iter();
+        let replayed = &all.find(|flow| flow["flow_id"] == headers[0]["ce-correlationid"]).unwrap()["replayed"];
+        let (mut captured, mut ids) = (each(&headers, "ce-id"), each(replayed, "id"));
+        captured.sort();
+        ids.sort();
+        assert_eq!(ids, captured, "{file}");
+        if *name == "unlucky" {
+            let dead = &replayed[0]["deliveries"][0];
+            assert_eq!((&dead["ending"], &dead["reason"]), (&json!("dead"), &json!("attempts_exhausted")), "{dead}");
+        }
+    }
 }
 
 fn flows_are_selected_by_filter_or_dead_letter(mesh: &Mesh, flows: &[(&str, Uuid)]) {
@@ -355,5 +362,5 @@ fn a_fix_finishes_the_flow_and_updates_the_capture(file: &str) {
     fixed.expect(0, &["replay", file, "--update"]);
     assert_eq!((lines(file, "event").len(), lines(file, "delivery").len()), (4, 0));
     fixed.expect(0, &["replay", file]);
-    Project::with_bug("superstitious").expect(1, &["replay", file]);
+    Project::with_bug("superstitious").expect(1, &["replay", file, "--service", "payments"]);
 }

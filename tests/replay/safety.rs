@@ -82,5 +82,5 @@ async fn a_kept_sandbox_can_be_inspected_and_a_kill_leaves_nothing_behind() {
         let left: Vec<&u32> = processes.iter().filter(lives).collect();
         (left.is_empty() && fs::metadata(state).is_err()).then_some(()).ok_or(format!("{left:?}"))
     };
-    wait::until("the end of the sandbox", Duration::from_secs(30), gone).await.unwrap();
+    wait::until("the end of the sandbox", Duration::from_secs(60), gone).await.unwrap();
 }

@@ -6,19 +6,23 @@ use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use futures_util::future::try_join_all;
 use testkit::{AdjustableClock, NatsOptions, PostgresOptions, Smtp};
 
 use super::logs::Logs;
 use super::mails;
 use super::migration;
-use super::replica::Environment;
+use super::replica::{Environment, Handling};
 use super::servers::{Declarations, Layout};
 use super::{Bed, Mails, Replica, Servers, Service, Shop};
 
 /// How long one request of a client may take.
 const REQUEST_LIMIT: Duration = Duration::from_secs(30);
+/// How long a process may take to exit after SIGTERM: its drain time plus a margin.
+const END_LIMIT: Duration = Duration::from_secs(40);
+/// What replaces both limits in a [lenient](ShopBuilder::lenient) shop.
+const HANG: Duration = Duration::from_secs(120);
 /// Longer than any injected fault, so that a slow test never cancels an order.
 const FLOW_DEADLINE_SECONDS: &str = "3600";
 
@@ -30,6 +34,9 @@ pub struct ShopBuilder {
     replicas: usize,
     mailing: usize,
     machine_clocks: bool,
+    request_limit: Duration,
+    end_limit: Duration,
+    expiring_leases: bool,
     layout: Layout,
     declarations: Declarations,
     environment: Vec<(String, String)>,
@@ -43,6 +50,9 @@ impl ShopBuilder {
             replicas: 1,
             mailing: 0,
             machine_clocks: false,
+            request_limit: REQUEST_LIMIT,
+            end_limit: END_LIMIT,
+            expiring_leases: false,
             layout: Layout::default(),
             declarations: Declarations::default(),
             environment: Vec::new(),
@@ -128,6 +138,22 @@ impl ShopBuilder {
         self
     }
 
+    /// Waits for a reply, and for the exit of a process, until it can only be a hang.
+    #[must_use]
+    pub fn lenient(mut self) -> ShopBuilder {
+        self.request_limit = HANG;
+        self.end_limit = HANG;
+        self
+    }
+
+    /// Expires the leases of a process that has ended before its successor starts, so that no test waits for them. Each service
+    /// must have one replica, because the database does not show whose a session is.
+    #[must_use]
+    pub fn expiring_leases(mut self) -> ShopBuilder {
+        self.expiring_leases = true;
+        self
+    }
+
     /// Runs this many processes of the notifications service, which sends mails to customers.
     #[must_use]
     pub fn mailing(mut self, replicas: usize) -> ShopBuilder {
@@ -184,6 +210,7 @@ impl ShopBuilder {
     /// # Errors
     /// When something does not start.
     pub async fn start(self) -> Result<Shop> {
+        ensure!(self.replicas == 1 || !self.expiring_leases, "the leases of a running replica would expire too");
         let logs = Logs::create(self.bed, &self.name)?;
         let servers = Servers::start(&self.layout, &self.declarations).await?;
         let [orders, payments, inventory] = Service::ALL.map(|service| self.migrate(service, &servers, &logs));
@@ -191,7 +218,7 @@ impl ShopBuilder {
         let replicas = try_join_all(Service::ALL.map(|service| self.service(service, &servers, &logs)));
         let (replicas, mails) = tokio::try_join!(replicas, self.mails(&servers, &logs))?;
         let replicas: BTreeMap<_, _> = Service::ALL.into_iter().zip(replicas).collect();
-        let http = reqwest::Client::builder().timeout(REQUEST_LIMIT).build()?;
+        let http = reqwest::Client::builder().timeout(self.request_limit).build()?;
         let (record, expected, answers) = (Mutex::default(), Mutex::default(), Mutex::default());
         let (names, turns) = (AtomicU64::new(1), Default::default());
         let shop = Shop {
@@ -242,7 +269,7 @@ impl ShopBuilder {
     ) -> Result<Vec<Replica>> {
         let mut replicas = Vec::new();
         for index in 0..count {
-            let launch = async { self.launch(service, index, environment.clone(), logs) };
+            let launch = async { self.launch(service, index, environment.clone(), servers, logs) };
             replicas.push(servers.at_home(service, index, launch).await?);
         }
         if self.layout.spread {
@@ -256,6 +283,7 @@ impl ShopBuilder {
         service: &'static str,
         index: usize,
         mut environment: Environment,
+        servers: &Servers,
         logs: &Logs,
     ) -> Result<Replica> {
         let name = format!("{service}-{index}");
@@ -264,7 +292,10 @@ impl ShopBuilder {
         environment.extend(fixed.map(|(name, value)| (name.to_owned(), value.to_owned())));
         environment.extend(self.environment.iter().cloned());
         let clock = self.machine_clocks.then(|| AdjustableClock::new(log.with_extension("clock"))).transpose()?;
-        Ok(Replica::start(service, name, PathBuf::from(self.bed.program), log, environment, clock))
+        let leased = Service::ALL.into_iter().find(|leased| self.expiring_leases && leased.name() == service);
+        let leases_in = leased.map(|service| servers.superuser_url(service));
+        let handling = Handling { machine_clock: clock, end_limit: self.end_limit, leases_in };
+        Ok(Replica::start(service, name, PathBuf::from(self.bed.program), log, environment, handling))
     }
 
     async fn migrate(&self, service: Service, servers: &Servers, logs: &Logs) -> Result<()> {

@@ -4,7 +4,7 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use reqwest::header::HeaderMap;
 use serde_json::Value;
 use testkit::wait;
@@ -90,6 +90,18 @@ impl Reply {
     #[must_use]
     pub fn may_change(&self) -> bool {
         self.status >= 500 || self.headers.contains_key("retry-after")
+    }
+
+    /// Checks that the response is an RFC 9457 problem document.
+    ///
+    /// # Errors
+    /// When it is not.
+    pub fn ensure_problem(&self) -> Result<()> {
+        ensure!(self.header("content-type") == Some("application/problem+json"), "{:?}", self.headers);
+        let problem = &self.body;
+        let complete = ["type", "title", "detail", "instance"].iter().all(|field| problem[field].is_string());
+        ensure!(complete && problem["status"] == self.status, "{problem}");
+        Ok(())
     }
 
     /// The JSON body of a successful response.

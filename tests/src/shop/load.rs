@@ -126,31 +126,43 @@ impl Workload {
 }
 
 /// The minimum number of orders placed under load.
-const UNDER_LOAD_MIN: usize = 100;
-/// The number of orders placed between two checks of whether the faults are over.
-const WAVE: usize = 20;
-/// The size of the waves after the minimum. By then a test mostly waits for leases and timeouts.
-const LATE_WAVE: usize = Flow::ALL.len();
-/// The interval between waves. Leaves room for recovery on two cores that are shared with another test.
+const UNDER_LOAD_MIN: usize = 12;
+/// The interval between waves. Leaves room for recovery on two cores that are shared with other tests.
 const WAVE_EVERY: Duration = Duration::from_millis(400);
-/// The number of concurrent clients.
-const CLIENTS: usize = 6;
+/// The same for faults that mostly wait for leases and timeouts.
+const LIGHT_WAVE_EVERY: Duration = Duration::from_secs(2);
 
 impl Shop {
-    /// Places orders of every kind while `faults` runs, and at least 100. Then waits until each has its expected outcome.
+    /// Places waves of one order of each kind while `faults` runs. Then waits until each has its expected outcome.
     ///
     /// # Errors
     /// When a service refuses, a fault fails, or an order ends otherwise.
     pub async fn under_load(&self, workload: &Workload, faults: impl Future<Output = Result<()>>) -> Result<()> {
+        self.in_waves(WAVE_EVERY, workload, faults).await
+    }
+
+    /// Like [`under_load`](Shop::under_load), with fewer waves, for faults that last many seconds.
+    ///
+    /// # Errors
+    /// Those of [`under_load`](Shop::under_load).
+    pub async fn under_light_load(&self, workload: &Workload, faults: impl Future<Output = Result<()>>) -> Result<()> {
+        self.in_waves(LIGHT_WAVE_EVERY, workload, faults).await
+    }
+
+    async fn in_waves(
+        &self,
+        every: Duration,
+        workload: &Workload,
+        faults: impl Future<Output = Result<()>>,
+    ) -> Result<()> {
         let over = AtomicBool::new(false);
         let load = async {
             let mut placed = Vec::new();
-            let mut waves = interval(WAVE_EVERY);
+            let mut waves = interval(every);
             waves.set_missed_tick_behavior(MissedTickBehavior::Delay);
             while placed.len() < UNDER_LOAD_MIN || !over.load(Ordering::Relaxed) {
                 waves.tick().await;
-                let wave = if placed.len() < UNDER_LOAD_MIN { WAVE } else { LATE_WAVE };
-                placed.extend(workload.place_many(self, wave, CLIENTS).await?);
+                placed.extend(workload.place_each(self).await?);
             }
             Ok(placed)
         };

@@ -1,5 +1,6 @@
 //! A replica of a service: one process, with a supervisor that restarts it whenever it exits.
 
+mod leases;
 mod supervisor;
 
 use std::net::SocketAddr;
@@ -20,11 +21,20 @@ use supervisor::{State, Supervisor};
 
 /// How long a process may take until it is ready, with another test on the same two cores.
 const READY_LIMIT: Duration = Duration::from_secs(60);
-/// How long a process may take to exit after SIGTERM: its drain time plus a margin.
-const END_LIMIT: Duration = Duration::from_secs(40);
 
 /// Environment variables of one process, as names and values.
 pub(super) type Environment = Vec<(String, String)>;
+
+/// How the processes of a replica are run and replaced.
+#[derive(Debug)]
+pub(super) struct Handling {
+    /// A clock that skews the whole process. Without it, only the service's injected clock can be skewed.
+    pub(super) machine_clock: Option<AdjustableClock>,
+    /// How long a process may take to exit after SIGTERM.
+    pub(super) end_limit: Duration,
+    /// The superuser URL of the database in which a process's leases are expired before its successor starts.
+    pub(super) leases_in: Option<String>,
+}
 
 /// How one process of a replica ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,14 +71,14 @@ impl Replica {
         program: PathBuf,
         log: PathBuf,
         environment: Environment,
-        machine_clock: Option<AdjustableClock>,
+        handling: Handling,
     ) -> Replica {
         let supervisor = Arc::new(Supervisor {
             name,
             program,
             log,
             environment,
-            machine_clock,
+            handling,
             wanted: watch::Sender::new(true),
             state: Mutex::new(State { release: service, ..State::default() }),
         });
@@ -138,7 +148,7 @@ impl Replica {
     async fn end(&self, process: &ChildProcess) -> Result<ExitStatus> {
         self.supervisor.state().asked = true;
         process.term();
-        Ok(process.wait_exit(END_LIMIT).await?)
+        Ok(process.wait_exit(self.supervisor.handling.end_limit).await?)
     }
 
     /// Queues one additional environment variable for each of the next processes, in order. Later processes start without any.
@@ -256,7 +266,7 @@ impl Replica {
     /// # Errors
     /// When the offset cannot be written.
     pub fn put_clock(&self, seconds_ahead: i64) -> Result<()> {
-        match &self.supervisor.machine_clock {
+        match &self.supervisor.handling.machine_clock {
             Some(clock) => Ok(clock.put(seconds_ahead)?),
             None => Ok(clock::adjust(&self.supervisor.clock_file(), seconds_ahead)?),
         }

@@ -152,6 +152,17 @@ impl Shop {
         account["balance"].as_i64().ok_or_else(|| anyhow!("no balance in {account}"))
     }
 
+    /// Checks that the shop still works, by placing one order that gets confirmed.
+    ///
+    /// # Errors
+    /// When it is refused, or ends otherwise.
+    pub async fn smoke_test(&self) -> Result<()> {
+        let customer = self.customer("EUR", 10_000).await?;
+        let mug = self.stocked(1).await?;
+        let order = self.place(customer, "EUR", &[(&mug, 1, 1_999)]).await?;
+        self.ends(order, End::Confirmed).await
+    }
+
     /// Waits until an order has ended, and checks its outcome.
     ///
     /// # Errors

@@ -7,10 +7,10 @@ use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde_json::Value;
-use testkit::{AdjustableClock, ChildProcess, Program, wait};
+use testkit::{ChildProcess, Program, wait};
 use tokio::sync::watch;
 
-use super::{Ended, Environment, READY_LIMIT};
+use super::{Ended, Environment, Handling, READY_LIMIT, leases};
 use crate::program::clock;
 
 /// How many log lines are searched for the listen address, which is logged near the start.
@@ -22,8 +22,7 @@ pub(super) struct Supervisor {
     pub(super) program: PathBuf,
     pub(super) log: PathBuf,
     pub(super) environment: Environment,
-    /// A clock that skews the whole process. Without it, only the service's injected clock can be skewed.
-    pub(super) machine_clock: Option<AdjustableClock>,
+    pub(super) handling: Handling,
     pub(super) wanted: watch::Sender<bool>,
     pub(super) state: Mutex<State>,
 }
@@ -67,6 +66,10 @@ impl Supervisor {
     pub(super) async fn supervise(self: Arc<Supervisor>) {
         let mut wanted = self.wanted.subscribe();
         while wanted.wait_for(|wanted| *wanted).await.is_ok() {
+            if let Err(error) = self.expire_leases().await {
+                self.state().failed = Some(error.to_string());
+                return;
+            }
             let additional = self.state().next.pop_front().unwrap_or_default();
             let process = match self.spawn(&additional) {
                 Ok(process) => process,
@@ -83,6 +86,12 @@ impl Supervisor {
         }
     }
 
+    async fn expire_leases(&self) -> Result<(), wait::TimedOut> {
+        let has_predecessor = !self.state().ended.is_empty();
+        let Some(url) = self.handling.leases_in.as_ref().filter(|_| has_predecessor) else { return Ok(()) };
+        wait::until("the end of the previous process's leases", READY_LIMIT, || leases::expire(url)).await
+    }
+
     pub(super) fn clock_file(&self) -> PathBuf {
         self.log.with_extension("clock")
     }
@@ -90,7 +99,7 @@ impl Supervisor {
     fn spawn(&self, additional: &Environment) -> testkit::Result<Arc<ChildProcess>> {
         let mut state = self.state();
         let program = Program::new(&self.name, &self.program).args([state.release, "serve"]).clear_env();
-        let program = match &self.machine_clock {
+        let program = match &self.handling.machine_clock {
             Some(clock) => clock.given_to(program),
             None => program.env(clock::VARIABLE, self.clock_file()),
         };

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::{Project, flow};
+use crate::project::{Project, flow};
 
 /// A project whose one service would fail any replay that got as far as starting it.
 fn project() -> Project {

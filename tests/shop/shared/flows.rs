@@ -4,10 +4,10 @@ use acceptance::shop::{End, Shop};
 use anyhow::{Result, ensure};
 use uuid::Uuid;
 
-use crate::in_shared_shop;
+use super::in_shared_shop;
 
 /// The event types of an order, in stream order and without versions. A dual-published event appears once.
-pub(crate) async fn timeline(shop: &Shop, order_id: Uuid) -> Result<Vec<String>> {
+pub(super) async fn timeline(shop: &Shop, order_id: Uuid) -> Result<Vec<String>> {
     let evidence = shop.evidence().await?;
     let of_order = evidence.stream.iter().filter(|stored| stored.flow() == Some(order_id));
     let once = of_order.filter(|stored| stored.id() == stored.occurrence());

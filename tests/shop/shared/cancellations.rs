@@ -4,8 +4,8 @@ use acceptance::shop::{End, Service, Shop};
 use anyhow::{Result, ensure};
 use uuid::Uuid;
 
-use crate::flows::timeline;
-use crate::in_shared_shop;
+use super::flows::timeline;
+use super::in_shared_shop;
 
 const PAID_IN: i64 = 10_000;
 
@@ -118,10 +118,12 @@ fn an_order_past_its_deadline_is_cancelled_and_refunded() -> Result<()> {
     in_shared_shop(async |shop| {
         let customer = shop.customer("EUR", PAID_IN).await?;
         let mug = shop.stocked(1).await?;
-        let (orders, inventory) = (shop.replica(Service::Orders), shop.replica(Service::Inventory));
-        orders.restart_with([("ORDERS_FLOW_DEADLINE_SECONDS", "2".to_owned())]).await?;
+        let inventory = shop.replica(Service::Inventory);
         inventory.freeze().await?;
         let order = shop.place(customer, "EUR", &[(&mug, 1, 1_999)]).await?;
+        shop.wait_published(order, "payments.payment_processed.v1").await?;
+        let overdue = format!("update flow_state set deadline_at = now() where order_id = '{order}'");
+        shop.servers().execute(Service::Orders, overdue).await?;
         shop.wait_published(order, "orders.order_cancelled.v1").await?;
         inventory.thaw().await?;
         shop.ends(order, End::Cancelled("deadline")).await?;
@@ -135,6 +137,6 @@ fn an_order_past_its_deadline_is_cancelled_and_refunded() -> Result<()> {
         ];
         ensure!(sorted_timeline(shop, order).await? == expected);
         ensure!(shop.balance(customer).await? == PAID_IN);
-        orders.restart_with([]).await
+        Ok(())
     })
 }

@@ -4,7 +4,7 @@ use acceptance::shop::{End, Service};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use crate::in_shared_shop;
+use super::in_shared_shop;
 
 #[test]
 fn a_dual_published_failure_is_refunded_once() -> Result<()> {

@@ -4,8 +4,7 @@ use acceptance::shop::{Method, Reply, Request, Service, Shop};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use crate::idempotency::smoke_test;
-use crate::in_shared_shop;
+use super::in_shared_shop;
 
 const CUSTOMER: &str = "c0000000-0000-7000-8000-000000000001";
 
@@ -121,20 +120,11 @@ fn not_quite_json() -> Vec<Case> {
     ]
 }
 
-/// Checks that the response is an RFC 9457 problem document.
-pub(super) fn is_problem(reply: &Reply) -> Result<()> {
-    ensure!(reply.header("content-type") == Some("application/problem+json"), "{:?}", reply.headers);
-    let problem = &reply.body;
-    let complete = ["type", "title", "detail", "instance"].iter().all(|field| problem[field].is_string());
-    ensure!(complete && problem["status"] == reply.status, "{problem}");
-    Ok(())
-}
-
 /// Checks that the response is a problem document with the expected status, and that it names the invalid field.
 fn names_fault(reply: &Reply, case: &Case) -> Result<()> {
     let (about, problem) = (case.about, &reply.body);
     ensure!(reply.status == case.status, "{about}: expected {}, was {}: {}", case.status, reply.status, reply.text);
-    is_problem(reply).context(about)?;
+    reply.ensure_problem().context(about)?;
     let Some(field) = case.field else { return Ok(()) };
     let errors = problem["errors"].as_array().map(Vec::as_slice).unwrap_or_default();
     let named = errors.iter().any(|error| error["field"] == field && error["detail"].is_string());
@@ -164,7 +154,7 @@ fn invalid_orders_are_rejected_with_a_reason_and_store_nothing() -> Result<()> {
         }
         let after = shop.servers().count(Service::Orders, "select count(*) from orders").await?;
         ensure!(before == after, "a refused order exists");
-        smoke_test(shop).await
+        shop.smoke_test().await
     })
 }
 
@@ -193,7 +183,7 @@ fn invalid_amounts_and_counts_are_rejected_and_change_nothing() -> Result<()> {
             let request = request.header("content-type", "application/json").body(format!(r#"{{"on_hand":{count}}}"#));
             names_fault(&shop.send(&request).await?, &case("a count of stock", "", 422, "on_hand"))?;
         }
-        smoke_test(shop).await
+        shop.smoke_test().await
     })
 }
 
@@ -214,7 +204,7 @@ fn unknown_resources_and_bad_parameters_get_problem_responses() -> Result<()> {
             names_fault(&reply, &case("nothing there", "", status, None))?;
         }
         refused_parameters(shop).await?;
-        smoke_test(shop).await
+        shop.smoke_test().await
     })
 }
 

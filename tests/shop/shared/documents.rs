@@ -7,9 +7,9 @@ use acceptance::shop::{End, Method, Request, Service, Shop};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-use crate::in_shared_shop;
+use super::in_shared_shop;
 
-const PAGE: &str = include_str!("../../docs/install.md");
+const PAGE: &str = include_str!("../../../docs/install.md");
 
 /// Shell stubs that print their arguments instead of running: one word per line, and an empty line after each call.
 const CALLS: &str =

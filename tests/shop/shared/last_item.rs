@@ -4,7 +4,7 @@ use acceptance::shop::End;
 use anyhow::{Result, ensure};
 use futures_util::future::try_join_all;
 
-use crate::in_shared_shop;
+use super::in_shared_shop;
 
 const BUYERS: usize = 12;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use acceptance::shop::{End, order_request};
 use anyhow::{Result, ensure};
 
-use crate::in_shared_shop;
+use super::in_shared_shop;
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const CLIENT_SPAN: &str = "00f067aa0ba902b7";
