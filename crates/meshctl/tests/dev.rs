@@ -21,8 +21,8 @@ use uuid::Uuid;
 
 use browser::{Browser, Entry};
 
-/// How long to wait for a process to disappear. Each query of a suspended service takes ten seconds.
-const GONE_WITHIN: Duration = Duration::from_secs(40);
+/// The timeout of every wait; only a failing test reaches it.
+const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A state directory to run `meshctl` on. Stops the run on drop, also when the test fails.
 struct Bench {
@@ -82,7 +82,7 @@ impl Bench {
     }
 
     async fn nothing_runs(&self) {
-        wait::until("no process of the run", GONE_WITHIN, || async {
+        wait::until("no process of the run", PATIENCE, || async {
             let left = self.processes();
             if left.is_empty() { Ok(()) } else { Err(left.join("; ")) }
         })
@@ -128,7 +128,7 @@ async fn a_stuck_flow_names_the_suspended_service(bench: &Bench) {
     signal(inventory, Signal::STOP);
     let order = bench.json(&["order"]);
     let order_id = order["order_id"].as_str().unwrap();
-    let (stuck, exit_code) = wait::until("the cause", GONE_WITHIN, || async {
+    let (stuck, exit_code) = wait::until("the cause", PATIENCE, || async {
         let output = bench.meshctl(&["flows", "stuck", "--open", "--json"]);
         let printed: Value = serde_json::from_slice(&output.stdout).unwrap();
         let down = |group: &&Value| group["service"] == "inventory" && group["cause"] == "subscriber_down";
@@ -144,7 +144,7 @@ async fn a_stuck_flow_names_the_suspended_service(bench: &Bench) {
     let flow = bench.json(&["flows", "show", order_id]);
     assert_eq!((&flow["state"], &flow["why"][0]["cause"]), (&"running".into(), &"subscriber_down".into()), "{flow}");
     signal(inventory, Signal::CONT);
-    wait::until("the end of the flow", GONE_WITHIN, || async {
+    wait::until("the end of the flow", PATIENCE, || async {
         let flow = bench.json(&["flows", "show", order_id]);
         if flow["state"] == "completed" && flow["why"] == Value::Array(Vec::new()) {
             Ok(())
@@ -185,7 +185,7 @@ async fn a_detached_run_serves_orders_survives_a_crash_and_stops_cleanly() {
     assert_eq!(order["status"], "confirmed");
     let order_id = order["order_id"].as_str().unwrap();
     // `--wait` reads the order's row, which is committed before the relay publishes its event.
-    wait::until("OrderConfirmed in the stream", GONE_WITHIN, || async {
+    wait::until("OrderConfirmed in the stream", PATIENCE, || async {
         let timeline = bench.expect(0, &["flows", "show", order_id]);
         if timeline.contains("finished with OrderConfirmed") { Ok(()) } else { Err(timeline) }
     })
@@ -231,7 +231,7 @@ async fn a_detached_run_serves_orders_survives_a_crash_and_stops_cleanly() {
 
     let before = record.services["payments"][0].pid;
     kill9(before);
-    wait::until("another process of payments", GONE_WITHIN, || async {
+    wait::until("another process of payments", PATIENCE, || async {
         let now = bench.record().services["payments"][0].pid;
         if now == before { Err("the same") } else { Ok(()) }
     })
@@ -260,14 +260,12 @@ async fn a_killed_run_leaves_no_process_and_can_be_started_again() {
     kill9(bench.record().pid);
     bench.nothing_runs().await;
     bench.expect(3, &["outbox", "status"]);
-    bench.expect(0, &["dev", "--detach", "--no-build", "--empty"]);
+    a_run_installs_a_teams_declarations_with_the_platforms(&bench);
     bench.expect(0, &["dev", "stop"]);
 }
 
 /// A team that tries out its service in the run finds its consumer and its user's credentials there.
-#[tokio::test]
-async fn a_run_installs_a_teams_declarations_with_the_platforms() {
-    let bench = Bench::new();
+fn a_run_installs_a_teams_declarations_with_the_platforms(bench: &Bench) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let [platform, team] = ["nats", "examples/loyalty/nats"].map(|part| root.join(part).to_str().unwrap().to_owned());
     let folders: [&str; 4] = ["--dir", &platform, "--dir", &team];
@@ -275,7 +273,6 @@ async fn a_run_installs_a_teams_declarations_with_the_platforms() {
     bench.expect(0, &[&["streams", "diff"][..], &folders].concat());
     let creds = bench.record().nats.operator_creds.with_file_name("loyalty.creds");
     assert!(creds.is_file(), "there is no {}", creds.display());
-    bench.expect(0, &["dev", "stop"]);
 }
 
 #[tokio::test]
@@ -325,7 +322,7 @@ async fn dead_letters_are_listed_redriven_and_discarded_from_the_cli() {
     let body = |reason: Value| json!({ "order_id": order_id, "reason": reason });
     publish_cancelled(&bench.record(), order_id, Uuid::from_u128(1), body(json!(7))).await;
     publish_cancelled(&bench.record(), order_id, Uuid::from_u128(2), body(json!("customer"))).await;
-    let kept = wait::until("dead letters", GONE_WITHIN, || async {
+    let kept = wait::until("dead letters", PATIENCE, || async {
         let page = bench.meshctl(&["dead", "list", "--service", "payments", "--json"]);
         let page: Value = serde_json::from_slice(&page.stdout).unwrap_or_default();
         match page["letters"].as_array().map(Vec::as_slice) {
@@ -362,7 +359,7 @@ async fn dead_letters_are_listed_redriven_and_discarded_from_the_cli() {
     bench.expect(2, &["dead", "discard", &name, "--yes"]);
     bench.expect(0, &["dead", "discard", &name, "--yes", "--because", "nobody placed it"]);
     // The delivery that was parked behind it is handled automatically.
-    wait::until("no dead letters", GONE_WITHIN, || async {
+    wait::until("no dead letters", PATIENCE, || async {
         let listed = bench.meshctl(&["dead", "list", "--service", "payments"]);
         if listed.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&listed.stdout).into_owned()) }
     })

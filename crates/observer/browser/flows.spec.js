@@ -180,7 +180,7 @@ test.describe("while a service is stopped", () => {
   });
 
   test("the flow turns late with its cause, and finishes when the service is back", async ({ page }) => {
-    await expect(watched.locator("#state")).toHaveText("Late", { timeout: 60_000 });
+    await expect(watched.locator("#state")).toHaveText("Late", { timeout: 120_000 });
     await expect(watched.locator("#why")).toContainText(`Subscriber down: ${project.worker} has to act`);
     await expect(watched.locator("#timeline .owed.late").last()).toContainText("overdue by");
     await page.goto("/");

@@ -18,7 +18,7 @@ const { promisify } = require("node:util");
 /** @param {string} name */
 function variable(name) {
   const value = process.env[name];
-  if (!value) throw new Error(`${name} is not set: run these tests with cargo test`);
+  if (!value) throw new Error(`${name} is not set: run these tests with cargo xtask system`);
   return value;
 }
 

@@ -76,7 +76,7 @@ test.describe("a second observer, with a login", { tag: "@shop" }, () => {
     const address = await freeAddress();
     const observer = observe(address, nats.url, ["--viewer-tokens", TOKEN]);
     try {
-      await expect(() => page.goto(`http://${address}/dead`)).toPass({ timeout: 20_000 });
+      await expect(() => page.goto(`http://${address}/dead`)).toPass({ timeout: 60_000 });
       await expect(page.getByRole("link", { name: `${project.reader}/` })).toBeVisible();
       await expect(page.getByRole("link", { name: /Redrive|Discard/ })).toHaveCount(0);
       expect((await page.goto(`http://${address}/operations/redrive?service=${project.reader}&ids=1`))?.status()).toBe(403);
@@ -116,7 +116,7 @@ test("behind a proxy with a port and a prefix, a timeline is paged, live and may
   const observer = observe(address, dev.nats.url, ["--path-prefix", prefix, "--allowed-hosts", host]);
   const events = page.locator("#events summary strong");
   try {
-    await expect(() => page.goto(`http://${host}${prefix}/`)).toPass({ timeout: 20_000 });
+    await expect(() => page.goto(`http://${host}${prefix}/`)).toPass({ timeout: 60_000 });
     await expect(freshness(page)).toHaveText("Live");
     const flow = await project.start();
     await page.getByRole("searchbox").fill(flow);

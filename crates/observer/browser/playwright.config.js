@@ -1,4 +1,4 @@
-// `cargo test` runs these tests: crates/meshctl/tests/browser/mod.rs starts a mesh, gets the browser and sets the variables.
+// `cargo xtask system` runs these tests: crates/meshctl/tests/browser/mod.rs starts a mesh, gets the browser and sets the variables.
 const { defineConfig } = require("@playwright/test");
 
 module.exports = defineConfig({
@@ -7,7 +7,7 @@ module.exports = defineConfig({
   maxFailures: 1,
   forbidOnly: true,
   reporter: "list",
-  timeout: 120_000,
-  expect: { timeout: 20_000 },
-  use: { actionTimeout: 20_000, launchOptions: { executablePath: process.env.CHROMIUM } },
+  timeout: 300_000,
+  expect: { timeout: 60_000 },
+  use: { actionTimeout: 60_000, launchOptions: { executablePath: process.env.CHROMIUM } },
 });

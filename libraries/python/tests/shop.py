@@ -90,7 +90,7 @@ def delivery(bed: Bed, subscriber: str, name: str) -> dict[str, Any]:
     [(server,)] = bed.sql("select extract(epoch from pg_postmaster_start_time())::text")
     who = {"service": "shop", "subscriber": subscriber, "emitter": f"{subscriber}@0", "publishes": ["shop.stocked.v1"]}
     what = {"id": event["id"], "occurrence": event["id"], "flow": event["id"], "key": name, "content": 0, "hops": 0}
-    return {**event, "delivery": json.dumps({**who, **what, "timeout_ms": 30_000, "server": server, "attempt": 1})}
+    return {**event, "delivery": json.dumps({**who, **what, "timeout_ms": 600_000, "server": server, "attempt": 1})}
 
 
 def committed(bed: Bed) -> tuple[int, int, int]:

@@ -110,9 +110,9 @@ def test_a_client_waits_for_the_outcome_or_gets_the_reply_in_time(start_bed: Sta
     late = order(application(mesh), "pen", prefer="wait=1", idempotency_key="k")
     assert (late.status, "preference-applied" in late.headers) == (201, False)
     bed.sql("update item set count = 3")
-    again = order(application(mesh), "pen", prefer="wait=30", idempotency_key="k")
+    again = order(application(mesh), "pen", prefer="wait=60", idempotency_key="k")
     assert (again.status, again.json) == (200, {"count": 3, "tenant": "acme"})
-    assert again.headers["preference-applied"] == "wait=30"
+    assert again.headers["preference-applied"] == "wait=60"
 
 
 def test_the_first_wait_counts_and_quoted_text_neither_hides_nor_supplies_one() -> None:

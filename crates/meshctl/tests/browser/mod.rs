@@ -54,7 +54,7 @@ impl Browser<'_> {
             publish(&record, &entry.event_type.parse().unwrap(), key, Uuid::from_u128(id), &spoiled).await;
         }
         let url = record.services[entry.reader][0].database_url.as_deref().unwrap();
-        wait::until("a dead letter to repair", Duration::from_secs(30), || async {
+        wait::until("a dead letter to repair", Duration::from_secs(120), || async {
             let mut database = sqlx::PgConnection::connect(url).await.unwrap();
             let repair = sqlx::query("update mesh.dead_letter set payload = $1 where partition_key = $2");
             let repaired = repair.bind(entry.body.to_string().into_bytes()).bind(key).execute(&mut database).await;

@@ -1,20 +1,12 @@
 //! Tests the commands on a project other than the shop: in its folder, from elsewhere, and beside a second project.
 
 mod flows;
-mod kubernetes;
-mod lifecycle;
 mod owners;
-mod pods;
 mod sidecar;
 mod travel;
 
 use serde_json::{Value, json};
-use travel::{OPERATOR, World, checkout, run};
-
-/// One field of each item of a list.
-fn each<'a>(list: &'a Value, field: &str) -> Vec<&'a str> {
-    list.as_array().unwrap().iter().map(|item| item[field].as_str().unwrap()).collect()
-}
+use travel::{OPERATOR, World, checkout, each, run};
 
 #[tokio::test]
 async fn commands_print_the_same_from_any_folder_as_in_the_project() {

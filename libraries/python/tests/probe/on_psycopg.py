@@ -1,5 +1,6 @@
 """The probe's rows in psycopg, without a web framework."""
 
+import os
 from typing import Any
 
 from psycopg import Connection
@@ -8,6 +9,9 @@ from sagamesh import Service
 from sagamesh.psycopg import Psycopg
 
 database = Psycopg()
+if os.environ.get("TESTKIT_PATIENT") == "1":
+    # A stalled machine must not fail a quick test.
+    database.pool.timeout = database.pool.reconnect_timeout = 3600
 
 
 def add(db: Connection[Any], kind: str, key: str, note: str) -> None:

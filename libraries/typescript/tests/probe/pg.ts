@@ -1,13 +1,17 @@
 // The probe on node-postgres and Express, with a body parser before the mount.
 
 import express from "express";
+import pg from "pg";
 
 import { postgres } from "../../src/adapters/pg.ts";
 import { middleware } from "../../src/mounts/express.ts";
 import { probe } from "./service.ts";
 
+// A stalled machine must not fail a quick test, so its pool waits for a connection without a limit.
+const isPatient = process.env.TESTKIT_PATIENT === "1";
+
 const mesh = probe({
-  connect: postgres,
+  connect: (url: string) => postgres(isPatient ? new pg.Pool({ connectionString: url, max: 16 }) : url),
   add: (db, kind, key, note) =>
     db.query("insert into probe_row (kind, key, note) values ($1, $2, $3)", [kind, key, note]),
   find: async (db, kind, key) =>

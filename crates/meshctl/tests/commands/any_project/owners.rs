@@ -115,16 +115,6 @@ async fn a_shop_that_installed_nothing_is_still_known_when_a_project_joins_it() 
 }
 
 #[tokio::test]
-async fn without_permission_to_store_declarations_the_project_is_used() {
-    let world = World::new(&["$JS.API.>"]).await;
-    let applied = world.expect(0, "travel", "streams apply").await;
-    assert!(applied.err.contains("the declarations are not stored"), "{}", applied.err);
-    world.expect(0, "travel", "streams diff").await;
-    world.publish("BK-1", &["trips.trip_requested"], json!({})).await;
-    assert_eq!(each(&world.json(0, "travel", "flows list").await["flows"], "kind"), ["trip"]);
-}
-
-#[tokio::test]
 async fn contracts_larger_than_a_message_are_installed_whole_and_replaced_whole() {
     let world = World::new(&OPERATOR).await;
     let schema = "travel/contracts/schemas/hotels.hotel_full/v1/r1.schema.json";

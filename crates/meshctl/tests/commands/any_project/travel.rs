@@ -154,6 +154,7 @@ impl World {
         command.args(line.split(' ')).current_dir(self.path(folder)).stdin(Stdio::null());
         // Clear the environment, so that the developer's own `dev` run is not found.
         command.env_clear().env("HOME", self.home.path());
+        command.envs(std::env::var_os("TESTKIT_PATIENT").map(|value| ("TESTKIT_PATIENT", value)));
         command
     }
 
@@ -217,6 +218,11 @@ pub(crate) async fn run(mut command: Command) -> Ran {
     let output = command.output().await.unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     Ran { code: output.status.code().unwrap(), out: text(output.stdout), err: text(output.stderr) }
+}
+
+/// One field of each item of a list.
+pub(crate) fn each<'a>(list: &'a Value, field: &str) -> Vec<&'a str> {
+    list.as_array().unwrap().iter().map(|item| item[field].as_str().unwrap()).collect()
 }
 
 /// A file or folder of this repository.

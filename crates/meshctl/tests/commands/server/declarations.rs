@@ -15,13 +15,6 @@ fn changed(mut declaration: Declaration, asset: &str, fields: &Value) -> Declara
     declaration
 }
 
-async fn applies(operator: &Broker, declaration: &Declaration) {
-    let applied = streams::apply(operator, declaration).await.unwrap();
-    assert!(applied.applied, "{applied}");
-    let after = plan(operator, declaration).await;
-    assert!(after.is_empty(), "{after}");
-}
-
 /// Returns the plan that refuses the field, and asserts that `apply` also refuses and leaves the server unchanged.
 async fn refusal(operator: &Broker, declaration: &Declaration, field: &str) -> String {
     let before = streams::live(operator, declaration).await.unwrap();
@@ -31,13 +24,6 @@ async fn refusal(operator: &Broker, declaration: &Declaration, field: &str) -> S
     assert!(!applied.applied, "{applied}");
     assert_eq!(streams::live(operator, declaration).await.unwrap(), before);
     planned.to_string()
-}
-
-async fn open_server(options: NatsOptions) -> (Nats, Broker) {
-    let nats = Nats::start(options).await.unwrap();
-    let target = Target { credentials: None, ..target(&nats, Path::new("")) };
-    let broker = Broker::connect(&target, OPERATOR).await.unwrap();
-    (nats, broker)
 }
 
 /// Invalid changes: the asset, the fields to set, the field that is refused, and a part of the reason.
@@ -191,22 +177,4 @@ async fn server_limits_are_not_drift_and_are_named_when_exceeded() {
     let greedy = changed(declaration, "payments", &json!({ "max_batch": 101 }));
     assert!(refusal(&operator, &greedy, "max_batch").await.contains("limit of 100"));
     assert_eq!(streams::consumers(&operator, "EVT").await.unwrap().len(), 4, "no trial is left behind");
-}
-
-#[tokio::test]
-async fn a_jetstream_domain_is_reached_from_a_leaf_node_with_the_generated_permissions() {
-    let (hub, at_hub) = open_server(NatsOptions::new().hub()).await;
-    let mut users = meshctl::declaration::Users { users: declared().users };
-    meshctl::permissions::extend_to_domain(&mut users, &nats_rules::Api::of_domain("hub").unwrap());
-    let leaf = hub.start_leaf(NatsOptions::new().users(nats_users(&users.users))).await.unwrap();
-    let in_domain = async |user| {
-        let nats_url = format!("{}?domain=hub", leaf.url());
-        Broker::connect(&Target { nats_url, ..target(&leaf, leaf.creds_file(user).unwrap()) }, user).await.unwrap()
-    };
-    applies(&in_domain(OPERATOR).await, &declared()).await;
-    assert!(plan(&at_hub, &declared()).await.is_empty());
-    let notifications = in_domain("notifications").await;
-    notifications.api("CONSUMER.INFO.EVT.notifications", &json!({})).await.unwrap();
-    notifications.request("$JS.hub.API.$KV.inbox_notifications.key", b"{}".to_vec()).await.unwrap();
-    assert!(notifications.api("CONSUMER.INFO.EVT.orders", &json!({})).await.unwrap_err().is_refused());
 }

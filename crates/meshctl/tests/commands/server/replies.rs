@@ -26,6 +26,7 @@ async fn a_server_reply_on_an_event_subject_has_no_event_headers() {
     let orders = client(&nats, "orders").await;
     orders.publish_with_reply("$JS.API.STREAM.INFO.EVT", FOREIGN, "".into()).await.unwrap();
     let last = json!({ "last_by_subj": FOREIGN });
-    let stored = wait::until("the server's reply", ANSWER, || operator.api("STREAM.MSG.GET.EVT", &last)).await.unwrap();
+    let stored =
+        wait::until("the server's reply", PATIENCE, || operator.api("STREAM.MSG.GET.EVT", &last)).await.unwrap();
     assert_eq!(stored["message"]["hdrs"], Value::Null);
 }

@@ -25,8 +25,8 @@ fn describe(project: &Project, service: &str, guard: &str, description: &Value) 
     project.write(&format!("{service}/description.json"), &description.to_string());
 }
 
-async fn shop() -> Project {
-    let project = Project::new().await;
+fn shop() -> Project {
+    let project = Project::new();
     project.write("mesh.toml", &format!("[project]\nname = 'shop'\n{}", table("orders", "events.ts")));
     describe(&project, "orders", "true", &orders(&zod()));
     project
@@ -87,7 +87,7 @@ pub(super) fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 #[tokio::test]
 async fn a_description_gives_every_file_and_the_same_schema_from_zod_and_pydantic() {
-    let project = shop().await;
+    let project = shop();
     assert_eq!(project.expect(0, "sync").await.err, "");
     project.expect(0, "contracts check").await;
     let schema = read_json(&project, SCHEMA);
@@ -126,7 +126,7 @@ async fn a_description_gives_every_file_and_the_same_schema_from_zod_and_pydanti
 
 #[tokio::test]
 async fn a_wrong_description_is_explained_and_nothing_is_written() {
-    let project = shop().await;
+    let project = shop();
     let right = orders(&zod());
     for (pointer, wrong, expected) in [
         ("/protocol", json!(2), "use a meshctl and a library of one release"),
@@ -178,7 +178,7 @@ async fn a_wrong_description_is_explained_and_nothing_is_written() {
 
 #[tokio::test]
 async fn two_packages_that_import_each_others_events_are_synced_in_one_go() {
-    let project = shop().await;
+    let project = shop();
     project.write("mesh.toml", &(project.read("mesh.toml") + &table("bills", "generated/events.py")));
     let schema = json!({ "type": "object", "properties": { "id": { "type": "integer" } }, "required": ["id"] });
     let event = |name: &str| json!({ "type": format!("bills.{name}"), "key": "id", "schema": schema });

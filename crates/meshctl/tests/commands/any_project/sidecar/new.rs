@@ -8,7 +8,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 #[tokio::test]
 async fn a_package_gets_its_library_from_a_release_or_from_meshctl_and_never_by_name() {
-    let project = Project::new().await;
+    let project = Project::new();
     let wheel = format!("sagamesh-{VERSION}-py3-none-any.whl");
     project.write(&format!("release/{wheel}"), "packed");
     project.expect(0, "init a --language python --mesh release --no-sync").await;
@@ -30,7 +30,7 @@ async fn new_keeps_how_a_file_is_saved_and_changes_nothing_when_it_refuses() {
     for (language, file, call) in
         [("typescript", "cars.ts", "if (isMain("), ("python", "services/cars.py", "if __name__")]
     {
-        let project = Project::new().await;
+        let project = Project::new();
         let mesh = checkout("").display().to_string();
         project.expect(0, &format!("init . --language {language} --service trips --mesh {mesh} --no-sync")).await;
         project.expect(0, "new service cars --no-sync").await;

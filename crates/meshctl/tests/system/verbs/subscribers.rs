@@ -21,7 +21,7 @@ async fn clear(tx: &mut Tx) -> Result<(), Failure> {
 
 /// Runs a command until its output contains `expected`, and returns its exit code.
 async fn until_printed(caller: &Caller, line: &str, expected: &str) -> i32 {
-    let printed = wait::until(expected, Duration::from_secs(30), || async {
+    let printed = wait::until(expected, PATIENCE, || async {
         let output = caller.command(&Vec::from_iter(line.split(' '))).output().await.unwrap();
         let text = String::from_utf8([output.stderr, output.stdout].concat()).unwrap();
         if text.contains(expected) { Ok(output.status.code().unwrap()) } else { Err(text) }

@@ -3,13 +3,14 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use envelope::Timestamp;
-use meshctl::streams::rewind::rewind;
+use meshctl::outcome::Outcome;
+use meshctl::output::Format;
+use meshctl::streams::rewind::{Rewind, rewind};
 use tokio::time::Instant;
 
 use super::*;
 
 const SUBJECT: &str = "evt.orders.order_created.v1.7";
-const PATIENCE: Duration = Duration::from_secs(60);
 
 async fn info(operator: &Broker) -> Value {
     operator.api("CONSUMER.INFO.EVT.payments", &json!({})).await.unwrap()
@@ -144,4 +145,100 @@ async fn on_a_cluster_under_traffic_the_deliveries_before_and_after_a_rewind_do_
     // Two seconds, less the time for which the last delivery was in flight.
     let quiet = after[0].2 - before[before.len() - 1].2;
     assert!(quiet > Duration::from_millis(1_200), "{quiet:?}");
+}
+
+#[tokio::test]
+async fn a_new_consumer_starts_at_its_declared_position() {
+    let mut declaration = declared();
+    let (nats, operator) = server(&declaration).await;
+    streams::apply(&operator, &declaration).await.unwrap();
+    let orders = broker(&nats, "orders").await;
+    publish_event(&orders, &operator, "evt.orders.order_created.v1.7").await;
+    let second = publish_event(&orders, &operator, "evt.orders.order_created.v1.7").await;
+    publish_event(&orders, &operator, "evt.orders.order_created.v1.7").await;
+    for (name, begins, expected, earliest) in [
+        ("from_the_beginning", json!({ "deliver_policy": "all" }), 3, Some(1)),
+        ("from_now", json!({ "deliver_policy": "new" }), 0, None),
+        ("from_a_time", json!({ "deliver_policy": "by_start_time", "opt_start_time": second }), 2, Some(2)),
+        ("from_a_place", json!({ "deliver_policy": "by_start_sequence", "opt_start_seq": 3 }), 1, Some(3)),
+    ] {
+        let mut consumer = declaration.consumers["payments"].clone();
+        consumer.extend([("name".to_owned(), json!(name)), ("durable_name".to_owned(), json!(name))]);
+        consumer.extend(begins.as_object().unwrap().clone());
+        declaration.consumers.insert(name.to_owned(), consumer);
+        assert!(streams::apply(&operator, &declaration).await.unwrap().applied);
+        assert_eq!(pending(&operator, name).await, expected, "{name}");
+        let info = operator.api(&format!("CONSUMER.INFO.EVT.{name}"), &json!({})).await.unwrap();
+        let beginning = streams::rewind::beginning(&operator, &info["config"]).await;
+        assert_eq!(beginning.as_ref().ok().copied().flatten(), earliest, "{name}: {beginning:?}");
+        // A rewind on the server agrees with that start position.
+        let result = rewind(&operator, name, earliest.unwrap_or(1)).await;
+        assert_eq!(result.map(|rewound| rewound.pending).ok(), earliest.map(|_| expected), "{name}");
+    }
+    let after = plan(&operator, &declaration).await;
+    assert!(after.is_empty(), "{after}");
+}
+
+/// A new subscriber starts at its service's position, and consumes earlier events only after a rewind.
+#[tokio::test]
+async fn a_new_subscriber_starts_at_its_services_position_unless_rewound() {
+    let mut declaration = declared();
+    let (nats, operator) = server(&declaration).await;
+    streams::apply(&operator, &declaration).await.unwrap();
+    let orders = broker(&nats, "orders").await;
+    for subject in ["evt.orders.order_created.v1.7", "evt.orders.order_confirmed.v1.7", "evt.orders.order_created.v1.7"]
+    {
+        publish_event(&orders, &operator, subject).await;
+    }
+    let payments = broker(&nats, "payments").await;
+    let stream = payments.jetstream.get_stream_no_info("EVT").await.unwrap();
+    let consumer: PullConsumer = stream.get_consumer("payments").await.unwrap();
+    let mut events = consumer.fetch().max_messages(2).messages().await.unwrap();
+    while let Some(event) = events.next().await {
+        event.unwrap().double_ack().await.unwrap();
+    }
+    let filters = declaration.consumers.get_mut("payments").unwrap()["filter_subjects"].as_array_mut().unwrap();
+    filters.push(json!("evt.orders.order_confirmed.v1.*"));
+    assert!(streams::apply(&operator, &declaration).await.unwrap().applied);
+    publish_event(&orders, &operator, "evt.orders.order_confirmed.v1.7").await;
+    assert_eq!(pending(&operator, "payments").await, 1, "events stored before the change are not delivered");
+
+    let rewound = rewind(&operator, "payments", 1).await.unwrap();
+    assert_eq!((rewound.pending, pending(&operator, "payments").await), (4, 4));
+    let mut events = consumer.fetch().max_messages(4).messages().await.unwrap();
+    let mut sequences = Vec::new();
+    while let Some(event) = events.next().await {
+        let event = event.unwrap();
+        sequences.push(event.info().unwrap().stream_sequence);
+        event.double_ack().await.unwrap();
+    }
+    assert_eq!(sequences, [1, 2, 3, 4]);
+    assert!(plan(&operator, &declaration).await.is_empty());
+}
+
+/// Unacknowledged messages are redelivered too, even when they are older than the rewind's target.
+#[tokio::test]
+async fn a_rewind_skips_no_unacknowledged_message() {
+    let declaration = declared();
+    let (nats, operator) = server(&declaration).await;
+    streams::apply(&operator, &declaration).await.unwrap();
+    let orders = broker(&nats, "orders").await;
+    let mut last = String::new();
+    for _ in 0..3 {
+        last = publish_event(&orders, &operator, "evt.orders.order_created.v1.7").await;
+    }
+    let payments = broker(&nats, "payments").await;
+    let stream = payments.jetstream.get_stream_no_info("EVT").await.unwrap();
+    let consumer: PullConsumer = stream.get_consumer("payments").await.unwrap();
+    let mut events = consumer.fetch().max_messages(3).messages().await.unwrap();
+    while let Some(event) = events.next().await {
+        let event = event.unwrap();
+        if event.info().unwrap().stream_sequence > 1 {
+            event.double_ack().await.unwrap();
+        }
+    }
+    let rewind = Rewind { service: "payments".to_owned(), to: last.parse().unwrap(), yes: true };
+    let target = target(&nats, nats.creds_file(OPERATOR).unwrap());
+    let outcome = streams::run(streams::Verb::Rewind(rewind), &target, Format::Json).await.unwrap();
+    assert_eq!((outcome, pending(&operator, "payments").await), (Outcome::Yes, 3));
 }

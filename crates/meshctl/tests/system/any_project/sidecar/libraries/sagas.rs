@@ -3,45 +3,11 @@
 use serde_json::{Value, json};
 use testkit::wait;
 
-use super::probe::{Probe, Replica};
 use super::{PG, PSYCOPG};
-use crate::any_project::sidecar::{PATIENCE, execute};
+use crate::any_project::sidecar::PATIENCE;
+use crate::any_project::sidecar::suite::orders::{CANCELLED, COMPLETED, begin, expire, finish, phone};
+use crate::any_project::sidecar::suite::probe::Probe;
 use crate::observer::rig;
-
-const COMPLETED: &str = "| order_placed part_done part_done order_completed";
-pub(super) const CANCELLED: &str = "| order_placed part_done order_expired order_cancelled part_undone";
-
-fn phone(id: &str) -> String {
-    format!("0170-5550-{id}")
-}
-
-/// Places an order with a deadline of ten minutes, and finishes its part `a`.
-pub(super) async fn begin(probe: &Probe, replica: &Replica, id: &str) {
-    replica.expect(202, "/orders", &[], json!({ "id": id, "phone": phone(id), "wait_ms": 600_000 })).await;
-    finish(replica, id, "a").await;
-    probe
-        .until(&format!("select state::jsonb #> '{{parts,done}}' from mesh.saga_state where key = '{id}'"), r#"["a"]"#)
-        .await;
-    let due =
-        format!("select due_at - now() between '8 min' and '10 min' from mesh.scheduled where partition_key = '{id}'");
-    assert_eq!(probe.value(&due).await, "true");
-}
-
-async fn finish(replica: &Replica, id: &str, part: &str) {
-    replica.expect(202, &format!("/orders/{id}/parts"), &[], json!({ "part": part })).await;
-}
-
-pub(super) async fn expire(probe: &Probe, id: &str) {
-    execute(&probe.pool, &format!("update mesh.scheduled set due_at = now() where partition_key = '{id}'")).await;
-    probe.until_stored(id, CANCELLED).await;
-}
-
-pub(super) async fn a_join_completes(probe: &Probe, replica: &Replica) {
-    begin(probe, replica, "whole").await;
-    finish(replica, "whole", "b").await;
-    probe.until_stored("whole", COMPLETED).await;
-    assert_eq!(probe.value("select count(*) from mesh.scheduled").await, "0", "the end cancels the deadline");
-}
 
 /// Waits for three runs. The key of each is the second at which it was due.
 async fn each_cron_run_is_published_once(probe: &Probe) {

@@ -46,12 +46,19 @@ struct Dev {
 }
 
 async fn example() -> Project {
-    let project = Project::new().await;
+    let project = super::with_example_packages().await;
     let mut copy = project.command("sh");
     copy.args(["-c", r#"tar -cC "$0" --exclude=node_modules --exclude=.venv . | tar -x"#])
         .arg(checkout("examples/polyglot"));
     assert_eq!(run(copy).await.code, 0);
     project
+}
+
+/// Makes the builds generate types without installing anything.
+fn use_cached_packages(project: &Project) {
+    project.replace("mesh.toml", r#""npm", "run", "build""#, r#""json2ts", "-i", "event-schemas", "-o", "events""#);
+    project.replace("mesh.toml", r#""sh", "build.sh""#, r#""python3", "-m", "datamodel_code_generator""#);
+    project.replace("mesh.toml", ".venv/bin/python", "python3");
 }
 
 impl Dev {
@@ -60,7 +67,7 @@ impl Dev {
         for line in ["sync --check", "contracts check", "graph --check"] {
             project.expect(0, line).await;
         }
-        project.use_cached_packages();
+        use_cached_packages(&project);
         // Programs and sidecars are in the middle of changing the secret.
         project.variables.push(("MESH_WEBHOOK_SECRET", format!("whsec_{} {SECRET}", "A".repeat(32)).into()));
         for (service, ..) in SERVICES {
@@ -252,7 +259,7 @@ async fn add_optional_fields(project: &Project) {
 
 #[tokio::test]
 async fn sync_follows_the_subscribers_file() {
-    let project = Project::new().await;
+    let project = Project::new();
     let read = |file: &str| project.read(file);
     super::notes::write(&project).await;
     for file in ["nats/consumers/notes.json", "contracts/catalogue/notes.json", "helm/values/notes.yaml"] {

@@ -44,7 +44,7 @@ pub(super) async fn decline(nats: &Nats, order_id: Uuid, body: Option<&str>) {
 
 /// Waits until `doctor`'s dead-letter check starts with `detail`, and returns its state and remedy.
 async fn until_reported(caller: &Caller, detail: &str) -> (String, String) {
-    let reported = wait::until(detail, Duration::from_secs(90), || async {
+    let reported = wait::until(detail, PATIENCE, || async {
         let (_, findings) = caller.run(&["doctor"]).await;
         let checks = findings["checks"].as_array().cloned().unwrap_or_default();
         let check = checks.into_iter().find(|check| check["name"] == "dead letters of orders").unwrap_or_default();

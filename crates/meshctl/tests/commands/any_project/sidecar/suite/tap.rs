@@ -11,21 +11,21 @@ use tokio::net::TcpListener;
 
 /// A request of the sidecar.
 #[derive(Debug, Clone)]
-pub(super) struct Posted {
-    pub(super) path: String,
-    pub(super) headers: HeaderMap,
-    pub(super) body: String,
+pub(crate) struct Posted {
+    pub(crate) path: String,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: String,
 }
 
-pub(super) struct Tap {
-    pub(super) address: SocketAddr,
+pub(crate) struct Tap {
+    pub(crate) address: SocketAddr,
     program: SocketAddr,
-    pub(super) http: reqwest::Client,
+    pub(crate) http: reqwest::Client,
     answered: Mutex<Vec<(Posted, StatusCode)>>,
 }
 
 impl Tap {
-    pub(super) async fn before(program: SocketAddr) -> Arc<Self> {
+    pub(crate) async fn before(program: SocketAddr) -> Arc<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         // Without reuse, a connection that breaks always means that the program has gone.
         let http = reqwest::Client::builder().no_proxy().pool_max_idle_per_host(0).build().unwrap();
@@ -36,12 +36,12 @@ impl Tap {
     }
 
     /// The answered requests whose path and body contain these texts, oldest first.
-    pub(super) fn answered(&self, path: &str, body: &str) -> Vec<(Posted, StatusCode)> {
+    pub(crate) fn answered(&self, path: &str, body: &str) -> Vec<(Posted, StatusCode)> {
         let all = self.answered.lock().unwrap();
         all.iter().filter(|(posted, _)| posted.path.contains(path) && posted.body.contains(body)).cloned().collect()
     }
 
-    pub(super) async fn send(&self, posted: Posted) -> reqwest::Result<Response> {
+    pub(crate) async fn send(&self, posted: Posted) -> reqwest::Result<Response> {
         let request = self.http.post(format!("http://{}{}", self.program, posted.path));
         let response = request.headers(end_to_end(posted.headers)).body(posted.body).send().await?;
         let (status, headers) = (response.status(), end_to_end(response.headers().clone()));

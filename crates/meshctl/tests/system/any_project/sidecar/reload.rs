@@ -37,8 +37,8 @@ host, port = os.environ["MESH_LISTEN"].split(":")
 http.server.ThreadingHTTPServer((host, int(port)), Handler).serve_forever()
 "#;
 
-async fn clock() -> Project {
-    let project = Project::new().await;
+fn clock() -> Project {
+    let project = Project::new();
     project.write("mesh.toml", PROJECT);
     project.write("clock.py", PROGRAM);
     project
@@ -73,7 +73,7 @@ impl Dev {
 
 #[tokio::test]
 async fn dev_reloads_changed_code_and_outlives_broken_code() {
-    let mut project = clock().await;
+    let mut project = clock();
     project.variables.push(("MESH_STATE_DIR", project.home.path().join("state").into()));
     let dev = Dev { process: ChildProcess::spawn(project.program("dev --without observer")).unwrap(), project };
     dev.until_logged("list the flows", 1).await;
@@ -112,7 +112,7 @@ async fn dev_reloads_changed_code_and_outlives_broken_code() {
 
 #[tokio::test]
 async fn dev_database_is_migrated_and_ends_with_its_input() {
-    let project = clock().await;
+    let project = clock();
     assert!(project.expect(2, "dev database clocks").await.err.contains("its services are clock"));
     let mut command = project.command(super::MESHCTL);
     command.args(["dev", "database", "clock"]).stdin(Stdio::piped()).stdout(Stdio::piped());

@@ -18,7 +18,7 @@ use tokio::process::Command;
 use crate::any_project::travel::{Ran, checkout, run};
 
 const MESHCTL: &str = env!("CARGO_BIN_EXE_meshctl");
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A folder with the project of `meshctl init`, and the ConfigMaps and Secrets that have been applied.
 pub(crate) struct Desk {

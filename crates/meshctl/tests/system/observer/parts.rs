@@ -25,7 +25,7 @@ fn key(part: u128) -> String {
 }
 
 fn asked(part: u128, entry: &Event) -> Event {
-    let mut event = Event::new(KEY, "payments.payment_declined", 60);
+    let mut event = Event::new(KEY, "payments.payment_declined", 32);
     (event.metadata.key, event.metadata.causation_id) = (key(part), Some(entry.metadata.id));
     let amount = json!({ "minor": 1999, "scale": 2, "currency": "EUR" });
     event.body =
@@ -35,7 +35,7 @@ fn asked(part: u128, entry: &Event) -> Event {
 
 /// It has no cause, so only its key tells its part.
 fn answer(part: u128) -> Event {
-    let mut event = Event::new(KEY, "orders.order_cancelled", 59);
+    let mut event = Event::new(KEY, "orders.order_cancelled", 31);
     (event.metadata.key, event.body) = (key(part), json!({}));
     event
 }
@@ -55,7 +55,7 @@ async fn one_dead_letter_among_fifty_parts_is_named_and_outlasts_the_end_of_its_
     let orders = Running::start(service(), config).await.unwrap();
     let (_process, api) = mesh.observe(&[]).await;
 
-    let entry = Event::created(KEY, 61);
+    let entry = Event::created(KEY, 33);
     let mut parts = Vec::from_iter((1..=50).map(|part| asked(part, &entry)));
     parts[6].body = json!({});
     let answers = (1..=50).filter(|part| *part != 7).map(answer);
@@ -107,7 +107,7 @@ async fn one_dead_letter_among_fifty_parts_is_named_and_outlasts_the_end_of_its_
 async fn a_thousand_parts_are_matched_as_they_arrive_and_in_a_database_of_the_last_release() {
     let mesh = mesh().await;
     let (process, api) = mesh.observe(&[]).await;
-    let entry = Event::created(KEY, 61);
+    let entry = Event::created(KEY, 33);
     let parts = Vec::from_iter((1..=1_000).map(|part| asked(part, &entry)));
     // Neither the first thousand messages nor the latest have the open part's neighbours.
     let answers = (1..=1_000).filter(|part| *part != 500).map(answer);

@@ -161,9 +161,9 @@ async fn the_official_libraries_read_the_first_request(world: &Scripted) {
     let headers: Value = headers.iter().map(|(name, value)| (name.as_str(), value.to_str().unwrap())).collect();
     let event: Value = serde_json::from_str(&body).unwrap();
     assert_eq!(headers["traceparent"].as_str().unwrap(), event["traceparent"]);
-    let sdk = install::python_packages(PYTHON_SDK).await.unwrap();
+    let (project, sdk) = (super::with_example_packages().await, install::python_packages(PYTHON_SDK).await.unwrap());
     for (program, flag, script) in [("node", "-e", READ_IN_NODE), ("python3", "-c", READ_IN_PYTHON)] {
-        let mut command = world.project.command(program);
+        let mut command = project.command(program);
         command.args([flag, script, &headers.to_string(), &body]).env("PYTHONPATH", &sdk);
         let ran = run(command).await;
         assert_eq!(ran.out, "notes.note_requested.v1 fine acme 1\n", "{}", ran.err);
@@ -172,15 +172,21 @@ async fn the_official_libraries_read_the_first_request(world: &Scripted) {
 
 #[tokio::test]
 async fn a_slow_huge_or_malformed_reply_costs_only_its_delivery() {
-    let mut world = Scripted::new("mode = 'reply'\nattempts = 1\ntimeout = '5s'").await;
+    let mut world = Scripted::new("mode = 'reply'\nattempts = 1\ntimeout = '2s'").await;
     world.listen();
+    // Only the reply that never ends meets the short timeout, which a healthy one could trip on a busy machine.
+    let impatient = world.sidecar();
+    world.publish(&["slow"]).await;
+    until(&world.pool, "select count(*) from mesh.dead_letter", 1).await;
+    assert!(impatient.shutdown(PATIENCE).await.success());
+    world.project.replace("apps/notes/subscribers.toml", "timeout = '2s'", "timeout = '2m'");
     let sidecar = world.sidecar();
-    world.publish(&["slow", "huge", "malformed", "moved", "null", "undeclared", "gzip", "context", "fine"]).await;
+    world.publish(&["huge", "malformed", "moved", "null", "undeclared", "gzip", "context", "fine"]).await;
     until(&world.pool, "select count(*) from mesh.dead_letter", 8).await;
     let details = [
         ("gzip", "`Content-Encoding: gzip`"),
         ("context", "`ctxTenant` needs a value, and 1 to 17 lower-case letters"),
-        ("slow", "took longer than 5s"),
+        ("slow", "took longer than 2s"),
         ("huge", "more than 1048576 bytes"),
         ("malformed", "at line 1 column 1"),
         ("moved", "redirects are not followed"),

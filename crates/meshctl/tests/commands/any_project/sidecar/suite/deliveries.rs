@@ -107,7 +107,7 @@ async fn publish_batch(probe: &Probe, replica: &Replica, how: &str) -> String {
     batched.await.unwrap()
 }
 
-pub(super) async fn a_bad_delivery_does_not_fail_its_batch(probe: &Probe, replica: &Replica) {
+pub(crate) async fn a_bad_delivery_does_not_fail_its_batch(probe: &Probe, replica: &Replica) {
     let prefix = publish_batch(probe, replica, "ok").await;
     let shared =
         format!("select count(*) = 12 and count(distinct transaction) < 12 from probe_row where key like '{prefix}-%'");
@@ -168,6 +168,8 @@ pub(super) async fn a_kill_at_any_step_has_one_effect(probe: &Probe, replica: &m
     });
     assert!(unanswered.is_err(), "{unanswered:?}");
     pause.end().await;
+    // Until the killed request has committed, its key is still in use.
+    probe.until(&format!("select count(*) from probe_row where kind = 'request' and key = '{}'", keys[3]), 1).await;
     replica.program = probe.start_program(replica.address()).await;
 
     let retried = replica.expect(202, "/work", &key, work(keys[3], "ok")).await;
@@ -184,7 +186,7 @@ pub(super) async fn lost_connections_are_replaced(probe: &Probe, replica: &Repli
     let mut pause = Pause::begin(probe).await;
     replica.expect(202, "/work", &[], work("cut@publish", "ok")).await;
     probe.until(PAUSED, 1).await;
-    let cut = "select pg_terminate_backend(pid, 10000) from pg_stat_activity
+    let cut = "select pg_terminate_backend(pid, 120000) from pg_stat_activity
                where usename = current_user and backend_type = 'client backend' and pid <> pg_backend_pid()";
     sqlx::query(cut).execute(&mut *pause.0).await.unwrap();
     pause.end().await;

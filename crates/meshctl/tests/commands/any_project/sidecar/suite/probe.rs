@@ -5,43 +5,44 @@ use std::sync::Arc;
 
 use reqwest::header::HeaderMap;
 use serde_json::{Value, json};
+use sqlx::postgres::PgPoolOptions;
 use sqlx::{AssertSqlSafe, PgPool};
 use testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions, Program, wait};
 use tokio::net::{TcpSocket, TcpStream};
 
 use super::Adapter;
-use super::packages::succeeds;
+use super::language::succeeds;
 use super::tap::Tap;
 use crate::any_project::sidecar::{PATIENCE, Project, until};
 
-pub(super) struct Probe {
-    pub(super) project: Project,
-    pub(super) pool: PgPool,
-    pub(super) nats: Nats,
-    pub(super) postgres: Postgres,
+pub(crate) struct Probe {
+    pub(crate) project: Project,
+    pub(crate) pool: PgPool,
+    pub(crate) nats: Nats,
+    pub(crate) postgres: Postgres,
     program: Program,
 }
 
 /// A program with its sidecar.
-pub(super) struct Replica {
-    pub(super) program: ChildProcess,
-    pub(super) sidecar: ChildProcess,
-    pub(super) tap: Arc<Tap>,
+pub(crate) struct Replica {
+    pub(crate) program: ChildProcess,
+    pub(crate) sidecar: ChildProcess,
+    pub(crate) tap: Arc<Tap>,
     /// Bound and not listening, so that the port stays the program's across a restart.
     port: TcpSocket,
 }
 
 /// A response of the probe's own API.
 #[derive(Debug)]
-pub(super) struct Answer {
-    pub(super) status: u16,
-    pub(super) headers: HeaderMap,
-    pub(super) body: Value,
+pub(crate) struct Answer {
+    pub(crate) status: u16,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Value,
 }
 
 impl Probe {
     /// Writes the project from the probe's own description, and migrates its database. `switches` are variables of the probe.
-    pub(super) async fn new(Adapter(language, adapter): Adapter, switches: &[&str]) -> Self {
+    pub(crate) async fn new(Adapter(language, adapter): Adapter, switches: &[&str]) -> Self {
         let (mut project, folder) = language.library().await;
         if adapter == "prisma" {
             succeeds(&project, &folder, "node --import tsx scripts/generate.ts").await;
@@ -75,10 +76,11 @@ impl Probe {
         let program = project.variables.iter().fold(program, |program, (name, value)| program.env(name, value));
         let migration = ChildProcess::spawn(program.clone().arg("migrate")).unwrap();
         assert!(migration.wait_exit(PATIENCE).await.unwrap().success(), "{}", migration.log_tail(40));
-        Self { project, pool: PgPool::connect(&url).await.unwrap(), nats, postgres, program }
+        let pool = PgPoolOptions::new().acquire_timeout(PATIENCE).connect(&url).await.unwrap();
+        Self { project, pool, nats, postgres, program }
     }
 
-    pub(super) async fn start(&self) -> Replica {
+    pub(crate) async fn start(&self) -> Replica {
         let port = TcpSocket::new_v4().unwrap();
         port.set_reuseaddr(true).unwrap();
         port.bind(([127, 0, 0, 1], 0).into()).unwrap();
@@ -95,7 +97,7 @@ impl Probe {
         replica
     }
 
-    pub(super) async fn start_program(&self, address: SocketAddr) -> ChildProcess {
+    pub(crate) async fn start_program(&self, address: SocketAddr) -> ChildProcess {
         let program = ChildProcess::spawn(self.program.clone().env("MESH_LISTEN", address.to_string())).unwrap();
         let listens = wait::until("the probe", PATIENCE, || async {
             assert!(program.is_running(), "{}", program.log_tail(40));
@@ -106,22 +108,22 @@ impl Probe {
     }
 
     /// The text of a query's one value; empty for null.
-    pub(super) async fn value(&self, sql: &str) -> String {
+    pub(crate) async fn value(&self, sql: &str) -> String {
         let query = sqlx::query_scalar::<_, Option<String>>(AssertSqlSafe(format!("select ({sql})::text")));
         query.fetch_one(&self.pool).await.unwrap().unwrap_or_default()
     }
 
-    pub(super) async fn until(&self, sql: &str, expected: impl ToString) {
+    pub(crate) async fn until(&self, sql: &str, expected: impl ToString) {
         until(&self.pool, sql, expected).await;
     }
 
     /// Waits until everything that is stored about a key is this: the kinds of its rows, and after `|` its events in order.
-    pub(super) async fn until_stored(&self, key: &str, expected: &str) {
+    pub(crate) async fn until_stored(&self, key: &str, expected: &str) {
         self.until(&stored(key), expected).await;
     }
 
     /// Like [`Probe::until_stored`], without waiting.
-    pub(super) async fn assert_stored(&self, key: &str, expected: &str) {
+    pub(crate) async fn assert_stored(&self, key: &str, expected: &str) {
         assert_eq!(self.value(&stored(key)).await, expected, "{key}");
     }
 }
@@ -138,11 +140,11 @@ fn stored(key: &str) -> String {
 }
 
 impl Replica {
-    pub(super) fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         self.port.local_addr().unwrap()
     }
 
-    pub(super) async fn try_post(&self, path: &str, headers: &[(&str, &str)], body: Value) -> reqwest::Result<Answer> {
+    pub(crate) async fn try_post(&self, path: &str, headers: &[(&str, &str)], body: Value) -> reqwest::Result<Answer> {
         let request = self.tap.http.post(format!("http://{}{path}", self.address())).json(&body).timeout(PATIENCE);
         let response =
             headers.iter().fold(request, |request, (name, value)| request.header(*name, *value)).send().await?;
@@ -151,7 +153,7 @@ impl Replica {
     }
 
     /// Posts to an operation, and checks the status.
-    pub(super) async fn expect(&self, status: u16, path: &str, headers: &[(&str, &str)], body: Value) -> Answer {
+    pub(crate) async fn expect(&self, status: u16, path: &str, headers: &[(&str, &str)], body: Value) -> Answer {
         let answer = self.try_post(path, headers, body.clone()).await.unwrap();
         assert_eq!(answer.status, status, "{path} {headers:?} {body}: {answer:?}");
         answer
@@ -159,7 +161,7 @@ impl Replica {
 }
 
 impl Answer {
-    pub(super) fn header(&self, name: &str) -> &str {
+    pub(crate) fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", |value| value.to_str().unwrap())
     }
 }

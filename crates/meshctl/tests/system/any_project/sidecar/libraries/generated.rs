@@ -5,8 +5,9 @@ use std::os::unix::fs::symlink;
 
 use testkit::install;
 
-use super::packages::{Language, add_to_python_path, empty_project, node_tests_pass, succeeds};
+use super::packages::node_tests_pass;
 use crate::any_project::sidecar::Project;
+use crate::any_project::sidecar::suite::language::{Language, add_to_python_path, empty_project, succeeds};
 use crate::any_project::travel::checkout;
 
 const ADDITIONS: [&str; 4] = [

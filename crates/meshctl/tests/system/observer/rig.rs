@@ -15,7 +15,7 @@ use testkit::{ChildProcess, Nats, NatsOptions, Program, TestDatabase, wait};
 use uuid::Uuid;
 
 pub(crate) const MESHCTL: &str = env!("CARGO_BIN_EXE_meshctl");
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 pub(crate) const VIEWER_TOKEN: &str = "the-token-of-a-viewer";
 pub(crate) const OPERATOR_TOKEN: &str = "the-token-of-an-operator";
 pub(crate) const TOKENS: [&str; 4] = ["--viewer-tokens", VIEWER_TOKEN, "--operator-tokens", OPERATOR_TOKEN];

@@ -2,8 +2,9 @@
 
 use serde_json::json;
 
-use super::probe::Probe;
-use super::{DRIZZLE, SQLALCHEMY, sagas};
+use super::{DRIZZLE, SQLALCHEMY};
+use crate::any_project::sidecar::suite::orders;
+use crate::any_project::sidecar::suite::probe::Probe;
 
 /// Captures a flow once all its events are in the stream, and checks that the unchanged code repeats it and ends well in every order.
 async fn capture(probe: &Probe, key: &str) {
@@ -36,8 +37,8 @@ async fn a_request_with_a_row_and_a_deadline_replays_and_explore_finds_a_bug_in_
 async fn a_saga_replays_and_a_change_in_its_step_shows() {
     let probe = Probe::new(DRIZZLE, &[]).await;
     let replica = probe.start().await;
-    sagas::begin(&probe, &replica, "late").await;
-    sagas::expire(&probe, "late").await;
+    orders::begin(&probe, &replica, "late").await;
+    orders::expire(&probe, "late").await;
     capture(&probe, "late").await;
 
     // The bug forgets to undo a part.

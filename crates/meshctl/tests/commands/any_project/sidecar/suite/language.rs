@@ -1,4 +1,4 @@
-//! Copies of the libraries with their pinned dependencies, and their own tests.
+//! Copies of the libraries with their pinned dependencies.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -7,13 +7,13 @@ use crate::any_project::sidecar::{MESHCTL, Project};
 use crate::any_project::travel::{checkout, run};
 
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Language {
+pub(crate) enum Language {
     TypeScript,
     Python,
 }
 
 impl Language {
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::TypeScript => "typescript",
             Self::Python => "python",
@@ -21,7 +21,7 @@ impl Language {
     }
 
     /// The command of the probe, in the library's folder.
-    pub(super) fn probe(self) -> &'static [&'static str] {
+    pub(crate) fn probe(self) -> &'static [&'static str] {
         match self {
             Self::TypeScript => &["node", "--import", "tsx", "tests/probe/main.ts"],
             Self::Python => &["python3", "tests/probe/main.py"],
@@ -29,7 +29,7 @@ impl Language {
     }
 
     /// A project whose folder `library` is a copy of the library, and that folder.
-    pub(super) async fn library(self) -> (Project, PathBuf) {
+    pub(crate) async fn library(self) -> (Project, PathBuf) {
         let mut project = empty_project().await;
         let folder = project.root.join("library");
         let mut copy = project.command("sh");
@@ -46,42 +46,23 @@ impl Language {
 }
 
 /// A folder in which the dependencies of both libraries are installed, and the libraries are not.
-pub(super) async fn empty_project() -> Project {
+pub(crate) async fn empty_project() -> Project {
     let mut project =
         Project::with_packages("libraries/typescript", &["libraries/python/requirements-dev.txt".into()]).await;
     project.variables.push(("MESHCTL", MESHCTL.into()));
     project
 }
 
-pub(super) fn add_to_python_path(project: &mut Project, folder: PathBuf) {
+pub(crate) fn add_to_python_path(project: &mut Project, folder: PathBuf) {
     let (_, path) = project.variables.iter_mut().find(|(name, _)| *name == "PYTHONPATH").unwrap();
     *path = std::env::join_paths(std::env::split_paths(path).chain([folder])).unwrap();
 }
 
 /// Runs a line of the shell as a developer would, without the secret of a deployment. Returns what it has printed.
-pub(super) async fn succeeds(project: &Project, folder: &Path, line: &str) -> String {
+pub(crate) async fn succeeds(project: &Project, folder: &Path, line: &str) -> String {
     let mut shell = project.command("sh");
     shell.args(["-c", line]).current_dir(folder).env_remove("MESH_WEBHOOK_SECRET");
     let ran = run(shell).await;
     assert_eq!(ran.code, 0, "{line}:\n{}{}", ran.out, ran.err);
     ran.out
-}
-
-/// Runs the tests that a pattern selects. Unlike pytest, Node.js also succeeds when it has found none.
-pub(super) async fn node_tests_pass(project: &Project, folder: &Path, files: &str) {
-    let report = succeeds(project, folder, &format!("node --import tsx --test --test-reporter=tap {files}")).await;
-    assert!(!report.contains("\n# pass 0\n") && report.contains("\n# skipped 0\n"), "{report}");
-}
-
-#[tokio::test]
-async fn the_typescript_library_passes_its_own_tests() {
-    let (project, folder) = Language::TypeScript.library().await;
-    succeeds(&project, &folder, "node --import tsx scripts/generate.ts").await;
-    node_tests_pass(&project, &folder, "tests/*.test.ts").await;
-}
-
-#[tokio::test]
-async fn the_python_library_passes_its_own_tests() {
-    let (project, folder) = Language::Python.library().await;
-    succeeds(&project, &folder, "python3 -m pytest --quiet").await;
 }

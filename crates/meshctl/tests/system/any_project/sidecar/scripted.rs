@@ -36,7 +36,7 @@ pub(super) struct Script {
 impl Scripted {
     /// `settings` are added to the subscriber's table.
     pub(super) async fn new(settings: &str) -> Self {
-        let mut project = Project::new().await;
+        let mut project = Project::new();
         super::notes::write(&project).await;
         project.replace("apps/notes/subscribers.toml", "url =", &format!("backoff = '10ms'\n{settings}\nurl ="));
         let (nats, postgres) = tokio::try_join!(

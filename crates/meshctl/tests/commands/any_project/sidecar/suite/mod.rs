@@ -1,0 +1,47 @@
+//! The checks that every adapter of the libraries has to pass, on the service `probe` that each library has in `tests/probe`.
+
+pub(crate) mod deliveries;
+pub(crate) mod language;
+pub(crate) mod orders;
+pub(crate) mod probe;
+mod repairs;
+mod requests;
+mod tap;
+
+use language::Language::{self, Python, TypeScript};
+use probe::{Probe, Replica};
+
+/// An ORM or a driver, with the web framework that the probe pairs it with.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Adapter(Language, &'static str);
+
+pub(crate) const PG: Adapter = Adapter(TypeScript, "pg");
+pub(crate) const PRISMA: Adapter = Adapter(TypeScript, "prisma");
+pub(crate) const DRIZZLE: Adapter = Adapter(TypeScript, "drizzle");
+pub(crate) const PSYCOPG: Adapter = Adapter(Python, "psycopg");
+pub(crate) const SQLALCHEMY: Adapter = Adapter(Python, "sqlalchemy");
+pub(crate) const DJANGO: Adapter = Adapter(Python, "django");
+
+/// A running probe whose transactions the checks can pause.
+pub(crate) async fn started(adapter: Adapter) -> (Probe, Replica) {
+    let probe = Probe::new(adapter, &[]).await;
+    let replica = probe.start().await;
+    deliveries::prepare(&probe).await;
+    (probe, replica)
+}
+
+/// Every check but that of batches, which the sidecar forms only while deliveries are fast.
+pub(crate) async fn keeps_every_guarantee(probe: &Probe, replica: &mut Replica) {
+    requests::the_outcome_has_the_trace_and_the_context_of_its_request(replica).await;
+    requests::a_failed_request_leaves_nothing(probe, replica).await;
+    requests::one_idempotency_key_has_one_effect(probe, replica).await;
+    requests::a_wait_that_runs_out_gets_the_usual_reply(probe, replica).await;
+    deliveries::a_duplicate_has_no_effect(probe, replica).await;
+    deliveries::a_failure_after_a_write_leaves_nothing(probe, replica).await;
+    orders::a_join_completes(probe, replica).await;
+    deliveries::only_signed_requests_are_served(replica).await;
+    repairs::a_rehearsal_commits_nothing_and_a_redrive_once(probe).await;
+    repairs::both_versions_are_read_and_rebuilt(probe, replica).await;
+    deliveries::a_kill_at_any_step_has_one_effect(probe, replica).await;
+    deliveries::lost_connections_are_replaced(probe, replica).await;
+}

@@ -1,0 +1,21 @@
+//! Tests the commands on a project other than the shop.
+
+mod kubernetes;
+mod lifecycle;
+mod pods;
+mod sidecar;
+#[path = "../commands/any_project/travel.rs"]
+mod travel;
+
+use serde_json::json;
+use travel::{World, each};
+
+#[tokio::test]
+async fn without_permission_to_store_declarations_the_project_is_used() {
+    let world = World::new(&["$JS.API.>"]).await;
+    let applied = world.expect(0, "travel", "streams apply").await;
+    assert!(applied.err.contains("the declarations are not stored"), "{}", applied.err);
+    world.expect(0, "travel", "streams diff").await;
+    world.publish("BK-1", &["trips.trip_requested"], json!({})).await;
+    assert_eq!(each(&world.json(0, "travel", "flows list").await["flows"], "kind"), ["trip"]);
+}

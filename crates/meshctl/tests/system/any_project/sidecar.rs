@@ -1,0 +1,22 @@
+//! Tests services in other languages behind `meshctl relay`: the example, services on a library, and a scripted program.
+
+mod declared;
+mod libraries;
+mod notes;
+mod programs;
+#[path = "../../commands/any_project/sidecar/project.rs"]
+mod project;
+mod protocol;
+mod reload;
+mod scripted;
+#[path = "../../commands/any_project/sidecar/suite/mod.rs"]
+mod suite;
+
+use project::{MESHCTL, PATIENCE, Project, SECRET, execute, until};
+
+/// An empty folder, with the packages of the example from the cache.
+async fn with_example_packages() -> Project {
+    let credits =
+        ["requirements.txt", "requirements-dev.txt"].map(|file| format!("examples/polyglot/apps/credits/{file}"));
+    Project::with_packages("examples/polyglot/apps/members", &credits).await
+}

@@ -1,0 +1,51 @@
+//! Tests the libraries for TypeScript and Python on real servers.
+//!
+//! One set of checks runs against every adapter: the ORMs here, and the plain drivers in the quick tests. What no adapter takes
+//! part in runs once, in one of the languages.
+
+mod generated;
+mod packages;
+mod replays;
+mod sagas;
+
+use super::suite::deliveries::a_bad_delivery_does_not_fail_its_batch;
+use super::suite::{self, Adapter, DJANGO, DRIZZLE, PG, PRISMA, PSYCOPG, SQLALCHEMY};
+
+async fn keeps_every_guarantee(adapter: Adapter) {
+    let (probe, mut replica) = suite::started(adapter).await;
+    // Batches come first: a sidecar that has seen slow deliveries, as the other checks cause, is slow to try one.
+    a_bad_delivery_does_not_fail_its_batch(&probe, &replica).await;
+    suite::keeps_every_guarantee(&probe, &mut replica).await;
+}
+
+#[tokio::test]
+async fn prisma_on_fastify_keeps_every_guarantee() {
+    keeps_every_guarantee(PRISMA).await;
+}
+
+#[tokio::test]
+async fn drizzle_on_express_keeps_every_guarantee() {
+    keeps_every_guarantee(DRIZZLE).await;
+}
+
+#[tokio::test]
+async fn sqlalchemy_on_fastapi_keeps_every_guarantee() {
+    keeps_every_guarantee(SQLALCHEMY).await;
+}
+
+#[tokio::test]
+async fn django_keeps_every_guarantee() {
+    keeps_every_guarantee(DJANGO).await;
+}
+
+#[tokio::test]
+async fn node_postgres_keeps_a_bad_delivery_from_failing_its_batch() {
+    let (probe, replica) = suite::started(PG).await;
+    a_bad_delivery_does_not_fail_its_batch(&probe, &replica).await;
+}
+
+#[tokio::test]
+async fn psycopg_keeps_a_bad_delivery_from_failing_its_batch() {
+    let (probe, replica) = suite::started(PSYCOPG).await;
+    a_bad_delivery_does_not_fail_its_batch(&probe, &replica).await;
+}
