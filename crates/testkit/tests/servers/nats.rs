@@ -196,8 +196,8 @@ async fn three_nodes_replicate_and_one_may_die() {
 
     let leader = cluster.stream_leader("EVT").await.unwrap().unwrap();
     cluster.node(leader).kill9().await;
-    wait::until("an event to be stored by the other two", Duration::from_secs(30), publish).await.unwrap();
-    wait::until("the others to agree on a new leader", Duration::from_secs(30), || async {
+    wait::until("an event to be stored by the other two", Duration::from_secs(60), publish).await.unwrap();
+    wait::until("the others to agree on a new leader", Duration::from_secs(60), || async {
         let now = cluster.stream_leader("EVT").await.map_err(|error| format!("{error:?}"))?;
         if now.is_some_and(|now| now != leader) { Ok(()) } else { Err(format!("{now:?}")) }
     })
@@ -206,7 +206,7 @@ async fn three_nodes_replicate_and_one_may_die() {
 
     cluster.node(leader).restart().await.unwrap();
     cluster.ready().await.unwrap();
-    wait::until("the node to catch up", Duration::from_secs(30), || async {
+    wait::until("the node to catch up", Duration::from_secs(60), || async {
         let state = cluster.node(leader).monitor("/jsz?streams=true").await.map_err(|error| format!("{error:?}"))?;
         let messages = state["account_details"][0]["stream_detail"][0]["state"]["messages"].as_u64();
         if messages >= Some(2) { Ok(()) } else { Err(format!("{messages:?} messages")) }

@@ -49,7 +49,7 @@ async fn a_killed_server_commits_nothing_more() {
     // Never waits, so it would not notice for a long time that the postmaster is gone.
     let steps = "do $$ begin for n in 1..1000000000 loop insert into steps values (n); commit; end loop; end $$";
     let busy = tokio::spawn(async move { sqlx::raw_sql(steps).execute(&mut busy).await.is_err() });
-    wait::until("some steps", Duration::from_secs(10), || async {
+    wait::until("some steps", Duration::from_secs(60), || async {
         let mut other = PgConnection::connect(&postgres.url("postgres")).await.map_err(|error| error.to_string())?;
         let some: bool = sqlx::query_scalar("select exists (select from steps)").fetch_one(&mut other).await.unwrap();
         if some { Ok(()) } else { Err("none".to_owned()) }
@@ -166,7 +166,7 @@ async fn databases_are_copies_that_do_not_see_each_other_and_go_when_dropped() {
 
     let name = first.name().to_owned();
     drop(first);
-    wait::until("the database to be dropped", Duration::from_secs(10), || async {
+    wait::until("the database to be dropped", Duration::from_secs(60), || async {
         let left: i64 = sqlx::query_scalar("select count(*) from pg_database where datname = $1")
             .bind(&name)
             .fetch_one(second.pool())

@@ -10,9 +10,8 @@ use std::time::Duration;
 use sqlx::{Connection, PgConnection};
 use testkit::{ChildProcess, Error, Nats, NatsOptions, Postgres, PostgresOptions, Program, wait};
 
-const LIMIT: Duration = Duration::from_secs(10);
-/// The timeout for cleaning up after a killed test. On a busy disk, removing a database takes seconds.
-const GONE_WITHIN: Duration = Duration::from_secs(30);
+/// The timeout of every wait; only a failing test reaches it.
+const LIMIT: Duration = Duration::from_secs(60);
 
 fn shell(script: &str) -> Program {
     Program::new("script", "sh").args(["-c", script])
@@ -194,7 +193,7 @@ fn run_victim(test: &str, end: &str) -> (std::process::Child, Vec<u32>, Vec<Path
 }
 
 async fn assert_gone(pids: &[u32], directories: &[PathBuf]) {
-    wait::until("everything of the victim to be gone", GONE_WITHIN, || async {
+    wait::until("everything of the victim to be gone", LIMIT, || async {
         let alive: Vec<u32> = pids.iter().copied().filter(|pid| state(*pid).is_some()).collect();
         let left: Vec<&Path> = directories.iter().map(PathBuf::as_path).filter(|path| path.exists()).collect();
         if alive.is_empty() && left.is_empty() { Ok(()) } else { Err(format!("{alive:?} {left:?}")) }

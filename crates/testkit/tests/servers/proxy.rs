@@ -9,7 +9,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-const LIMIT: Duration = Duration::from_secs(10);
+/// The timeout of every wait; only a failing test reaches it.
+const LIMIT: Duration = Duration::from_secs(60);
 /// Long enough to see that something does not happen.
 const SILENCE: Duration = Duration::from_millis(150);
 
@@ -71,14 +72,14 @@ async fn a_delay_is_added_to_its_direction_and_not_to_each_chunk_in_turn() {
     proxy.delay(Direction::ToClient, Duration::from_millis(100));
     assert!(ping(&mut stream).await.unwrap() >= Duration::from_millis(200));
 
-    // Fifty writes in a row are under way together. In turn they would take five seconds.
-    let start = Instant::now();
-    for _ in 0..50 {
+    // Sixty writes in a row are under way together. In turn they would take twice the limit.
+    proxy.delay(Direction::ToServer, LIMIT / 30);
+    stream.set_nodelay(true).unwrap();
+    for _ in 0..60 {
         stream.write_all(b"ping").await.unwrap();
         tokio::task::yield_now().await;
     }
-    stream.read_exact(&mut [0; 200]).await.unwrap();
-    assert!(start.elapsed() < Duration::from_secs(3), "{:?}", start.elapsed());
+    timeout(LIMIT, stream.read_exact(&mut [0; 240])).await.unwrap().unwrap();
 
     // A delay that outlasted the healing would exceed the limit.
     for direction in Direction::BOTH {
@@ -176,11 +177,11 @@ async fn a_throttled_direction_takes_its_time() {
     // 15 steps of 200 bytes, of which the last need not be waited out.
     assert!(start.elapsed() >= Duration::from_millis(14 * 20), "{:?}", start.elapsed());
 
-    // A throttle that outlasted the healing would take a minute, at one byte a step.
+    // A throttle that outlasted the healing would take three minutes, at one byte a step.
     proxy.throttle(Direction::ToServer, 1);
     proxy.heal().await.unwrap();
-    stream.write_all(&[0; 3_000]).await.unwrap();
-    timeout(LIMIT, stream.read_exact(&mut [0; 3_000])).await.unwrap().unwrap();
+    stream.write_all(&[0; 9_000]).await.unwrap();
+    timeout(LIMIT, stream.read_exact(&mut [0; 9_000])).await.unwrap().unwrap();
 }
 
 #[tokio::test]

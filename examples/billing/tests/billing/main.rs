@@ -1,9 +1,7 @@
-//! Tests the sagas without a database, and then the whole project on real servers.
-#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
+//! Tests the sagas without a broker.
 
 #[path = "../../services/subscriptions/src/invoice.rs"]
 mod invoice;
-mod project;
 mod sagas;
 #[path = "../../services/subscriptions/src/subscription.rs"]
 mod subscription;

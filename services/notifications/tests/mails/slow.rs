@@ -1,6 +1,6 @@
 //! Tests against a mail server that stalls or hangs up in the middle of a session.
 
-use std::time::Duration;
+use std::sync::Arc;
 
 use envelope::Timestamp;
 use mesh::Failure;
@@ -9,7 +9,7 @@ use notifications::mail::Post;
 use notifications::settings::{Settings, Transport};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{Notify, Semaphore};
 use uuid::Uuid;
 
 use crate::world::PATIENCE;
@@ -17,8 +17,20 @@ use crate::world::PATIENCE;
 /// A verdict that makes the server hang up instead of replying to the content.
 const HANG_UP: &str = "";
 
-/// Accepts every command, and replies to the content with `verdict` once `may` is true.
-async fn answer(connection: TcpStream, verdict: &str, mut may: watch::Receiver<bool>) -> std::io::Result<()> {
+/// Holds back the server's replies to the content of mails.
+struct Gate {
+    reached: Notify,
+    open: Semaphore,
+}
+
+impl Gate {
+    fn new(is_open: bool) -> Arc<Self> {
+        Arc::new(Self { reached: Notify::new(), open: Semaphore::new(is_open.into()) })
+    }
+}
+
+/// Accepts every command, and replies to the content with `verdict` once the gate is open.
+async fn answer(connection: TcpStream, verdict: &str, gate: Arc<Gate>) -> std::io::Result<()> {
     let (reading, mut writing) = connection.into_split();
     let mut lines = BufReader::new(reading).lines();
     writing.write_all(b"220 ready\r\n").await?;
@@ -27,7 +39,8 @@ async fn answer(connection: TcpStream, verdict: &str, mut may: watch::Receiver<b
         let reply = match line.as_str() {
             "." if is_text => {
                 is_text = false;
-                let _ = may.wait_for(|may| *may).await;
+                gate.reached.notify_one();
+                drop(gate.open.acquire().await);
                 if verdict == HANG_UP {
                     return Ok(());
                 }
@@ -45,20 +58,20 @@ async fn answer(connection: TcpStream, verdict: &str, mut may: watch::Receiver<b
     Ok(())
 }
 
-/// A sender whose server gives these verdicts, one per session, and then repeats the last. It waits `data_timeout` for each.
-async fn post(verdicts: &'static [&'static str], may: watch::Receiver<bool>, data_timeout: Duration) -> Post {
+/// A sender whose server gives these verdicts, one per session, and then repeats the last.
+async fn post(verdicts: &'static [&'static str], gate: Arc<Gate>) -> Post {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let post = Post::new(Settings {
         transport: Transport::Smtp(format!("smtp://{}", listener.local_addr().unwrap())),
         from: "shop@shop.example".to_owned(),
         customer_domain: "customers.example".to_owned(),
         smtp_timeout: PATIENCE,
-        smtp_data_timeout: data_timeout,
+        smtp_data_timeout: PATIENCE,
     });
     tokio::spawn(async move {
         for verdict in verdicts.iter().chain(std::iter::repeat(verdicts.last().unwrap())) {
             let (connection, _) = listener.accept().await.unwrap();
-            tokio::spawn(answer(connection, verdict, may.clone()));
+            tokio::spawn(answer(connection, verdict, Arc::clone(&gate)));
         }
     });
     post.unwrap()
@@ -74,11 +87,16 @@ async fn send(post: &Post, event: u128) -> Result<(), Failure> {
 /// A late reply must not be mistaken for the reply to the next mail.
 #[tokio::test]
 async fn a_stalled_server_is_an_outage_and_its_late_reply_is_ignored() {
-    let (may, may_answer) = watch::channel(false);
-    let post = post(&["250 taken", "554 refused"], may_answer, Duration::from_millis(500)).await;
-    let first = send(&post, 1).await;
+    let gate = Gate::new(false);
+    let post = post(&["250 taken", "554 refused"], Arc::clone(&gate)).await;
+    let (first, ()) = tokio::join!(send(&post, 1), async {
+        gate.reached.notified().await;
+        tokio::time::pause();
+        tokio::time::advance(PATIENCE).await;
+        tokio::time::resume();
+    });
     assert!(matches!(first, Err(Failure::Outage(_))), "{first:?}");
-    may.send_replace(true);
+    gate.open.add_permits(1);
     // Gives a transport that pools connections the time to take this one back.
     for _ in 0..100 {
         tokio::task::yield_now().await;
@@ -90,8 +108,7 @@ async fn a_stalled_server_is_an_outage_and_its_late_reply_is_ignored() {
 /// Each of these mails may have been delivered.
 #[tokio::test]
 async fn a_server_that_hangs_up_on_a_mail_once_more_uses_up_attempts() {
-    let (_may, may_answer) = watch::channel(true);
-    let post = post(&[HANG_UP, HANG_UP, HANG_UP, HANG_UP, "250 taken", HANG_UP], may_answer, PATIENCE).await;
+    let post = post(&[HANG_UP, HANG_UP, HANG_UP, HANG_UP, "250 taken", HANG_UP], Gate::new(true)).await;
     let first = send(&post, 1).await;
     assert!(matches!(first, Err(Failure::Outage(_))), "{first:?}");
     for _ in 0..2 {

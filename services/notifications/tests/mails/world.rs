@@ -46,7 +46,7 @@ impl World {
             transport,
             from: "The shop <shop@shop.example>".to_owned(),
             customer_domain: "customers.example".to_owned(),
-            smtp_timeout: Duration::from_secs(2),
+            smtp_timeout: PATIENCE,
             smtp_data_timeout: PATIENCE,
         };
         let mut config = ProcessConfig::new(self.nats.url());

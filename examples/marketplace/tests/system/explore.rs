@@ -105,7 +105,7 @@ fn a_mistake_in_the_settings_is_refused_by_name() {
 
 #[test]
 fn a_seller_who_is_paid_twice_is_found_and_the_saved_order_replays() {
-    let project = Project::new(&[FAULTY, SELLERS, PAYOUTS], "pays-twice");
+    let project = Project::new(&[FAULTY, PAYOUTS], "pays-twice");
     let printed = project.expect(1, "explore FLOWS/completed.jsonl");
     assert!(printed.contains("! PayoutSent occurs 2 times for the key "), "{printed}");
     assert!(printed.contains("its call returns true; publishes PayoutSent[…/ada]"), "{printed}");
@@ -114,7 +114,7 @@ fn a_seller_who_is_paid_twice_is_found_and_the_saved_order_replays() {
 
 #[test]
 fn a_part_that_is_released_in_place_of_another_is_found() {
-    let project = Project::new(&[FAULTY, SELLERS, PAYOUTS], "withdraws-the-first-twice");
+    let project = Project::new(&[FAULTY, SELLERS], "withdraws-the-first-twice");
     let printed = project.expect(1, "explore FLOWS/completed.jsonl");
     assert!(printed.contains("! PartReleased occurs 2 times for the key "), "{printed}");
     assert!(printed.contains("! PartAccepted is not undone by PartReleased for "), "{printed}");
