@@ -76,7 +76,7 @@ mod tests {
         let number = first.number();
         drop(first);
         // A child that another test has just forked holds the claim until its exec.
-        let freed = wait::until("the port to be free", Duration::from_secs(10), || async {
+        let freed = wait::until("the port to be free", Duration::from_secs(60), || async {
             Port::claim(number).ok_or("it is claimed")
         });
         assert_eq!(freed.await.unwrap().number(), number);

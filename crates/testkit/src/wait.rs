@@ -101,7 +101,7 @@ mod tests {
     #[tokio::test]
     async fn the_value_comes_as_soon_as_the_predicate_holds() {
         let polls = Cell::new(0);
-        let value = until("the third poll", Duration::from_secs(10), || {
+        let value = until("the third poll", Duration::from_secs(60), || {
             polls.set(polls.get() + 1);
             let poll = polls.get();
             async move { if poll == 3 { Ok(poll) } else { Err("too early") } }

@@ -120,7 +120,7 @@ async fn an_event_is_consumed_with_the_declared_permissions() {
     config.process.nats_creds = Some(nats.creds_file("loyalty").unwrap().into());
     let running = Running::start(service(), config).await.unwrap();
     publish(&nats, &paid()).await;
-    wait::until("points", Duration::from_secs(20), || async {
+    wait::until("points", Duration::from_secs(60), || async {
         match points(&database).await {
             Some(19) => Ok(()),
             other => Err(format!("{other:?}")),

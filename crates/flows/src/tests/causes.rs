@@ -1,7 +1,6 @@
 //! Tests that each open part gets its own cause, in time that grows as the parts do.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
 use super::*;
 use crate::{Delivered, Diagnoser, Evidence, questions};
@@ -63,24 +62,30 @@ fn a_failing_delivery_is_blamed_also_in_a_service_that_has_no_declared_step() {
     assert_eq!(diagnosed(&timeline, &[(3, "retrying")]), ["Done of bank: retrying: pay failed 2 times: no"]);
 }
 
+/// The nanoseconds for which this thread has had a processor. Unlike elapsed time, they do not grow with the machine's load.
+#[cfg(target_os = "linux")]
+fn processor_time() -> u64 {
+    // The kernel adds the current time slice when the thread yields.
+    std::thread::yield_now();
+    let statistics = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
+    statistics.split(' ').next().unwrap().parse().unwrap()
+}
+
+#[cfg(target_os = "linux")]
 #[test]
-fn sixteen_times_the_parts_take_about_sixteen_times_as_long() {
+fn sixteen_times_the_parts_take_about_sixteen_times_the_processor_time() {
     let steps = [JOIN, PAY, "bank.paid > shop.done", "shop.asked bank.paid > mail.sent"];
     let keys: [fn(u64) -> String; 2] = [|part| format!("o:{part}"), |_| "o".to_owned()];
     for key in keys {
         let [few, many] = [250, 4_000].map(|parts| {
             let story = wide(parts, key);
-            let run = |_| {
-                let start = Instant::now();
-                let timeline = story.timeline(&steps, &services());
-                assert!(timeline.to_string().contains(&format!("{} of {parts} answered", parts - 1)));
-                assert!(diagnosed(&timeline, &[(3, "dead")])[0].contains("dead letter"));
-                start.elapsed()
-            };
-            (0..3).map(run).min().unwrap()
+            let before = processor_time();
+            let timeline = story.timeline(&steps, &services());
+            assert!(timeline.to_string().contains(&format!("{} of {parts} answered", parts - 1)));
+            assert!(diagnosed(&timeline, &[(3, "dead")])[0].contains("dead letter"));
+            processor_time() - before
         });
-        // Quadratic time would make it 256 times as long. The margin is for a busy machine.
-        assert!(many < few * 100, "{few:?} for 250 parts, {many:?} for 4,000");
-        println!("{few:?} for 250 parts, {many:?} for 4,000");
+        // Quadratic work would make it 256 times as much.
+        assert!(many < few * 100, "{few} ns for 250 parts, {many} ns for 4,000");
     }
 }

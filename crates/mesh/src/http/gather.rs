@@ -74,7 +74,7 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_lone_request_does_not_wait_and_those_behind_it_form_groups() {
         let gathering = Gathering::new();
         let first = gathering.join(0).await.unwrap();

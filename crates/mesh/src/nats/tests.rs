@@ -9,6 +9,9 @@ use super::*;
 
 const DECLARATIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../nats");
 
+/// The timeout of every wait; only a failing test reaches it.
+const PATIENCE: Duration = Duration::from_secs(60);
+
 fn options(nats: &Nats, tls: NatsTls) -> BrokerOptions {
     BrokerOptions { url: nats.url(), credentials: None, tls }
 }
@@ -18,6 +21,18 @@ async fn broker(options: BrokerOptions) -> Arc<Broker> {
     Broker::connect(options, context).await.unwrap()
 }
 
+/// Runs `work` while the clock stands still, so that a slow server cannot make it time out. Nothing passes a
+/// [`Proxy`] meanwhile.
+async fn without_timeouts<T>(work: impl Future<Output = T>) -> T {
+    tokio::time::pause();
+    // A paused clock jumps to the next timer unless a blocking task is running.
+    let (_running, ended) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || ended.recv_timeout(PATIENCE));
+    let output = work.await;
+    tokio::time::resume();
+    output
+}
+
 #[tokio::test]
 async fn mutual_tls_needs_the_client_certificate_and_the_ca() {
     let nats = Nats::start(NatsOptions::new().mutual_tls()).await.unwrap();
@@ -25,7 +40,7 @@ async fn mutual_tls_needs_the_client_certificate_and_the_ca() {
     let ca = Some(files.authority.clone());
     let client = Some((files.certificate.clone(), files.key.clone()));
     let known = broker(options(&nats, NatsTls { ca: ca.clone(), client: client.clone() })).await;
-    wait::until("an answer over TLS", Duration::from_secs(20), || async {
+    wait::until("an answer over TLS", PATIENCE, || async {
         if known.is_alive().await { Ok(()) } else { Err("no answer") }
     })
     .await
@@ -57,7 +72,7 @@ async fn an_invalid_advertised_address_does_not_prevent_connecting() {
 
     let options = BrokerOptions { url: cluster.url(), credentials: None, tls: NatsTls::default() };
     let (broker, lifecycle) = (broker(options).await, crate::base::lifecycle::Lifecycle::new());
-    wait::until("an answer", Duration::from_secs(20), || async {
+    wait::until("an answer", PATIENCE, || async {
         crate::maintenance::upkeep::check_broker(&broker, &lifecycle).await;
         if broker.is_alive().await { Ok(()) } else { Err("no answer") }
     })
@@ -65,7 +80,7 @@ async fn an_invalid_advertised_address_does_not_prevent_connecting() {
     .unwrap();
     // Failover to the other server still works.
     cluster.node(0).kill9().await;
-    wait::until("an answer of the other", Duration::from_secs(20), || async {
+    wait::until("an answer of the other", PATIENCE, || async {
         if broker.is_alive().await { Ok(()) } else { Err("no answer") }
     })
     .await
@@ -78,8 +93,10 @@ async fn a_server_that_takes_bytes_and_answers_nothing_is_not_alive() {
     let proxy = Proxy::start(nats.address()).await.unwrap();
     let orders = broker(BrokerOptions { url: proxy.through(&nats.url()), ..options(&nats, NatsTls::default()) }).await;
     orders.events().connected().await;
-    assert!(orders.is_alive().await, "even without the stream");
+    let alive = || async { if orders.is_alive().await { Ok(()) } else { Err("no answer") } };
+    wait::until("an answer even without the stream", PATIENCE, alive).await.unwrap();
     proxy.blackhole(Direction::ToClient);
+    tokio::time::pause();
     assert!(!orders.is_alive().await);
     assert!(orders.events().is_connected(), "the client's own pings take longer to notice");
 }
@@ -91,7 +108,7 @@ async fn a_service_that_may_not_ask_about_the_stream_is_alive_and_refused_once()
     let credentials = Some(nats.creds_file("orders").unwrap().into());
     let orders = broker(BrokerOptions { credentials, ..options(&nats, NatsTls::default()) }).await;
     orders.events().connected().await;
-    assert!(orders.is_alive().await && orders.is_alive().await);
+    assert!(without_timeouts(async { orders.is_alive().await && orders.is_alive().await }).await);
     assert_eq!(orders.events().refusals(), 1);
 }
 
@@ -134,8 +151,8 @@ fn the_expiry_of_each_certificate_is_a_gauge_even_while_one_server_is_down() {
         runtime.block_on(async {
             let (broker, lifecycle) = (broker(options).await, crate::base::lifecycle::Lifecycle::new());
             let alive = || async { if broker.is_alive().await { Ok(()) } else { Err("no answer") } };
-            wait::until("an answer", Duration::from_secs(20), alive).await.unwrap();
-            crate::maintenance::upkeep::check_broker(&broker, &lifecycle).await;
+            wait::until("an answer", PATIENCE, alive).await.unwrap();
+            without_timeouts(crate::maintenance::upkeep::check_broker(&broker, &lifecycle)).await;
         });
     });
     // The default of rcgen, which makes the certificates of tests.
@@ -167,7 +184,7 @@ async fn a_client_that_cannot_be_replaced_stays_in_use() {
     orders.events().connected().await;
     std::fs::write(&file, "-----BEGIN").unwrap();
     orders.replace(0).await.unwrap_err();
-    assert!(orders.is_alive().await);
+    assert!(without_timeouts(orders.is_alive()).await);
 }
 
 /// A replaced client's disconnects are not recorded. A task that still used it would not know that the server may have lost its
@@ -193,7 +210,7 @@ async fn an_ack_connection_never_reconnects() {
     assert!(acks.acknowledge("place".into()).await && !acks.is_ending());
 
     proxy.reset();
-    wait::until("its end, and the return of the other", Duration::from_secs(20), || async {
+    wait::until("its end, and the return of the other", PATIENCE, || async {
         let is_refused = !acks.acknowledge("place".into()).await;
         let is_back = orders.events().disconnects() > 0 && orders.is_alive().await;
         if is_refused && acks.is_ending() && is_back { Ok(()) } else { Err(format!("{is_refused}, {is_back}")) }
@@ -232,7 +249,7 @@ async fn an_ack_connection_does_not_wait_for_an_unresponsive_node() {
 
     // Only the first responds, and only once the second is being tried, so sequential attempts would fail.
     let (acks, ()) = tokio::join!(AckConnection::open(&orders, "orders"), async {
-        wait::until("the second to be tried", Duration::from_secs(20), || async {
+        wait::until("the second to be tried", PATIENCE, || async {
             if second.accepted() == 1 { Ok(()) } else { Err("not yet") }
         })
         .await
@@ -259,15 +276,28 @@ async fn an_ack_connection_ends_when_its_node_is_partitioned() {
     orders.events().connected().await;
     // Another node may be quicker to answer.
     orders.connection().client.set_server_pool(cluster.node(0).url()).await.unwrap();
-    let acks = AckConnection::open(&orders, "orders").await.unwrap();
+    let acks = wait::until("a leader to answer", PATIENCE, || AckConnection::open(&orders, "orders")).await.unwrap();
 
     cluster.isolate(0);
-    wait::until("a probe that fails", Duration::from_secs(60), || async {
-        acks.probe("orders").await;
-        if acks.is_ending() { Ok(()) } else { Err("the durable answers") }
-    })
-    .await
-    .unwrap();
+    // On a busy machine, the reply to a probe may only have been late.
+    let begun = std::time::Instant::now();
+    while !acks.is_ending() {
+        assert!(begun.elapsed() < PATIENCE, "no probe has ended the connection");
+        let unanswered = wait::until("a probe that is not answered", PATIENCE, || async {
+            let mut probe = Box::pin(acks.probe("orders"));
+            match tokio::time::timeout(Duration::from_secs(1), &mut probe).await {
+                Err(_) => Ok(Some(probe)),
+                Ok(()) if acks.is_ending() => Ok(None),
+                Ok(()) => Err("the durable answers"),
+            }
+        });
+        if let Some(probe) = unanswered.await.unwrap() {
+            tokio::time::pause();
+            tokio::time::advance(patience::limit(ACK_TIMEOUT)).await;
+            tokio::time::resume();
+            probe.await;
+        }
+    }
     assert!(acks.acknowledge("place".into()).await, "the node itself would take them all");
 }
 
@@ -283,7 +313,7 @@ async fn a_revoked_user_reconnects_with_new_credentials() {
     let tls = NatsTls::default();
     let orders = broker(BrokerOptions { url: nats.url(), credentials: Some(file.clone()), tls }).await;
     let connected_as = async |user: &str| {
-        wait::until("the connection of a user", Duration::from_secs(20), || async {
+        wait::until("the connection of a user", PATIENCE, || async {
             let state = nats.monitor("/connz?auth=true").await.map_err(|error| error.to_string())?;
             let found = state["connections"].to_string().contains(user) && orders.is_alive().await;
             if found { Ok(()) } else { Err(state["connections"].to_string()) }
@@ -295,7 +325,7 @@ async fn a_revoked_user_reconnects_with_new_credentials() {
 
     let (name, accounts) = operator.revoking(&[&old]).unwrap();
     nats.reconfigure(name, accounts).await.unwrap();
-    wait::until("an end of the connection", Duration::from_secs(20), || async {
+    wait::until("an end of the connection", PATIENCE, || async {
         if orders.events().is_connected() { Err("it is there") } else { Ok(()) }
     })
     .await

@@ -154,7 +154,7 @@ mod tests {
         assert!(!is_closed(&writer), "an idle reader is still open");
         drop(reader);
         // A child that another test has just forked holds the reader until its exec.
-        let closed = wait::until("the pipe to be closed", Duration::from_secs(10), || async {
+        let closed = wait::until("the pipe to be closed", Duration::from_secs(60), || async {
             is_closed(&writer).then_some(()).ok_or("it is open")
         });
         closed.await.unwrap();

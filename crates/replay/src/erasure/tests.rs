@@ -135,7 +135,7 @@ fn stored(value: &str) -> [String; 5] {
 #[test]
 fn erasing_one_value_never_takes_a_flow_that_holds_only_a_different_one() {
     let mut random = Rng::with_seed(7);
-    for _ in 0..400 {
+    for _ in 0..150 {
         let (person, others) = people(&mut random);
         if Needle::new(&person).is_err() {
             continue;

@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     fn server(url: &str) -> anyhow::Result<Server> {
-        Server::new(url, Duration::from_secs(20), Duration::from_secs(600))
+        Server::new(url, Duration::from_secs(60), Duration::from_secs(600))
     }
 
     #[test]
@@ -234,9 +234,9 @@ mod tests {
         assert!(missing.contains("missing.pem"), "{missing}");
     }
 
-    /// Nine steps of 20 s, and ten minutes for the answer.
+    /// Nine steps of a minute, and ten minutes for the answer.
     #[test]
     fn the_session_timeout_is_the_sum_of_its_steps() {
-        assert_eq!(server("smtp://mail").unwrap().session_timeout(), Duration::from_secs(780));
+        assert_eq!(server("smtp://mail").unwrap().session_timeout(), Duration::from_secs(1_140));
     }
 }

@@ -77,7 +77,7 @@ async fn a_client_that_waits_gets_the_confirmed_order() {
     let (_database, bed, caller) = served().await;
     let waiting = tokio::spawn(caller.request("POST", "/orders").header("prefer", "wait=60").json(&draft()).send());
     let placed = || async { bed.published::<OrderCreated>().await.unwrap().pop().ok_or("none yet") };
-    let (_, created) = testkit::wait::until("the order", std::time::Duration::from_secs(30), placed).await.unwrap();
+    let (_, created) = testkit::wait::until("the order", std::time::Duration::from_secs(60), placed).await.unwrap();
     let lines = created.lines.into_iter().map(|line| StockLine { sku: line.sku, quantity: line.quantity }).collect();
     bed.deliver(&InventoryReserved { order_id: created.order_id, reservation_id: Uuid::from_u128(1), lines })
         .await

@@ -3,10 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_nats::StatusCode;
+use async_nats::{Message, Request, StatusCode};
 use serde_json::{Value, json};
-use sqlx::migrate::Migrator;
-use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, PgPool};
 use testkit::{Nats, NatsOptions, TestDatabase, wait};
 use tokio::task::JoinHandle;
@@ -22,6 +20,11 @@ use crate::handler::mesh::Mesh;
 use crate::postgres::schema;
 use crate::store::postgres::SqlInbox;
 use crate::store::postgres::dead_letter::Redriver;
+
+/// The timeout of every wait; only a failing test reaches it.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+const ERROR_CODE: &str = "Nats-Service-Error-Code";
 
 #[test]
 fn every_build_maps_to_a_semantic_version() {
@@ -55,26 +58,31 @@ async fn replica(client: &Client, pool: &PgPool) -> (Lifecycle, Uuid, JoinHandle
 }
 
 async fn shop() -> (TestDatabase, Nats) {
-    let prepare = |url: String| async move {
-        let options = url.parse::<PgConnectOptions>()?;
-        schema::migrate(&options, &Migrator::DEFAULT).await?;
-        anyhow::Ok(())
-    };
-    let database = testkit::database("control", prepare).await.unwrap();
-    (database, Nats::start(NatsOptions::new()).await.unwrap())
+    (schema::migrated().await, Nats::start(NatsOptions::new()).await.unwrap())
+}
+
+/// The body of a reply. An endpoint fails when a busy machine makes its statement time out.
+fn body(reply: &Message) -> Result<Value, String> {
+    if reply.headers.as_ref().is_some_and(|headers| headers.get(ERROR_CODE).is_some()) {
+        return Err(format!("{reply:?}"));
+    }
+    Ok(serde_json::from_slice(&reply.payload).unwrap())
 }
 
 /// Sends a request and collects the replies of all responders, until there are `expected` of them.
 async fn ask(client: &Client, subject: &str, expected: usize) -> Vec<Value> {
-    wait::until(&format!("{expected} answers"), Duration::from_secs(20), || async {
+    wait::until(&format!("{expected} answers"), PATIENCE, || async {
         let inbox = client.new_inbox();
         let mut replies = client.subscribe(inbox.clone()).await.unwrap();
         client.publish_with_reply(subject.to_owned(), inbox, "".into()).await.unwrap();
         let mut answers = Vec::new();
-        while let Ok(Some(reply)) = tokio::time::timeout(Duration::from_millis(500), replies.next()).await {
-            if reply.status != Some(StatusCode::NO_RESPONDERS) {
-                answers.push(serde_json::from_slice(&reply.payload).unwrap());
+        // Only the wait for a reply too many is short. The next request reaches a responder that had not subscribed yet.
+        let within = |answers: usize| Duration::from_millis(if answers < expected { 2_000 } else { 200 });
+        while let Ok(Some(reply)) = tokio::time::timeout(within(answers.len()), replies.next()).await {
+            if reply.status == Some(StatusCode::NO_RESPONDERS) {
+                break;
             }
+            answers.push(body(&reply)?);
         }
         if answers.len() == expected { Ok(answers) } else { Err(format!("{answers:?}")) }
     })
@@ -115,8 +123,8 @@ async fn the_outbox_endpoint_reports_pending_failing_and_dead_rows() {
          insert into mesh.outbox_dead (bucket_group, seq, event_id, subject, event_type, partition_key, key_version,
                                        headers, payload, occurred_at, created_at, attempts, error)
          values (3, 99, '{dead}', 's', 't', 'dead', 1, '[]', '', now(), now(), 10, 'too large');
-         insert into mesh.outbox_relay (owner, label, expires_at) values ('{instance}', 'shop/a', now() + interval '9 s');
-         update mesh.outbox_lease set owner = '{instance}', epoch = 7, expires_at = now() + interval '9 s'
+         insert into mesh.outbox_relay (owner, label, expires_at) values ('{instance}', 'shop/a', now() + interval '1 hour');
+         update mesh.outbox_lease set owner = '{instance}', epoch = 7, expires_at = now() + interval '1 hour'
          where bucket_group = 3;",
         waiting = Uuid::from_u128(1),
         failing = Uuid::from_u128(2),
@@ -130,7 +138,7 @@ async fn the_outbox_endpoint_reports_pending_failing_and_dead_rows() {
     let (free, held) = (&answer["groups"][0], &answer["groups"][3]);
     assert_eq!((&free["owner"], &free["expires_in_seconds"]), (&Value::Null, &Value::Null));
     assert_eq!((&held["label"], &held["epoch"]), (&json!("shop/a"), &json!(7)));
-    assert!((0.0..=9.0).contains(&held["expires_in_seconds"].as_f64().unwrap()), "{held}");
+    assert!((3_000.0..=3_600.0).contains(&held["expires_in_seconds"].as_f64().unwrap()), "{held}");
     assert!(held["oldest_pending_seconds"].as_f64().unwrap() >= 10.0, "{held}");
     let failing = &answer["backing_off"];
     assert_eq!(failing.as_array().unwrap().len(), 1);
@@ -147,10 +155,10 @@ async fn a_failed_request_gets_an_error_code() {
     let client = nats.admin().await.unwrap();
     database.pool().close().await;
     let _replica = replica(&client, database.pool()).await;
-    let refused = wait::until("an answer", Duration::from_secs(20), || async {
+    let refused = wait::until("an answer", PATIENCE, || async {
         let reply = client.request("mesh.ctl.shop.outbox", "".into()).await.map_err(|error| error.to_string())?;
         let headers = reply.headers.ok_or("no headers")?;
-        let code = headers.get("Nats-Service-Error-Code").map(ToString::to_string);
+        let code = headers.get(ERROR_CODE).map(ToString::to_string);
         code.ok_or_else(|| "no code".to_owned())
     });
     assert_eq!(refused.await.unwrap(), "500");
@@ -187,9 +195,9 @@ async fn explain_reports_the_stored_state_of_events_and_keys() {
     );
     sqlx::raw_sql(AssertSqlSafe(rows)).execute(database.pool()).await.unwrap();
     let question = json!({ "events": (1..=9).map(id).collect::<Vec<_>>(), "keys": ["k1"] });
-    let answer: Value = wait::until("an answer", Duration::from_secs(20), || async {
+    let answer: Value = wait::until("an answer", PATIENCE, || async {
         let asked = client.request("mesh.ctl.shop.explain", question.to_string().into()).await;
-        asked.map_err(|error| error.to_string()).map(|reply| serde_json::from_slice(&reply.payload).unwrap())
+        body(&asked.map_err(|error| error.to_string())?)
     })
     .await
     .unwrap();
@@ -207,6 +215,7 @@ async fn explain_reports_the_stored_state_of_events_and_keys() {
         (&json!("k1"), &json!(false), &json!("no stream"))
     );
     assert!(waiting["waiting_seconds"].as_f64().unwrap() >= 10.0);
-    let refused = client.request("mesh.ctl.shop.explain", "{".into()).await.unwrap();
-    assert!(refused.headers.unwrap().get("Nats-Service-Error-Code").is_some());
+    let malformed = Request::new().payload("{".into()).timeout(Some(PATIENCE));
+    let refused = client.send_request("mesh.ctl.shop.explain", malformed).await.unwrap();
+    assert!(refused.headers.unwrap().get(ERROR_CODE).is_some());
 }

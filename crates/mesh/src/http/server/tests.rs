@@ -88,10 +88,10 @@ async fn a_drain_answers_what_is_in_flight_and_takes_no_more() {
     gate.0.acquire().await.unwrap().forget();
     let drain = tokio::spawn({
         let lifecycle = served.lifecycle.clone();
-        async move { lifecycle.drain(Duration::from_secs(20)).await }
+        async move { lifecycle.drain(Duration::from_secs(120)).await }
     });
     served.lifecycle.soft().cancelled().await;
-    testkit::wait::until("no connection is accepted", Duration::from_secs(10), || async {
+    testkit::wait::until("no connection is accepted", Duration::from_secs(60), || async {
         match tokio::net::TcpStream::connect(served.address).await {
             Err(_) => Ok(()),
             Ok(_) => Err("accepted"),
@@ -128,7 +128,7 @@ async fn half_a_request_does_not_keep_its_connection() {
         // not wait for that. A blocking read does, and it stops the server, which must have closed the socket by now.
         let mut connection = connection.into_std()?;
         connection.set_nonblocking(false)?;
-        connection.set_read_timeout(Some(Duration::from_secs(10)))?;
+        connection.set_read_timeout(Some(Duration::from_secs(60)))?;
         std::io::Read::read_to_end(&mut connection, &mut answer)
     });
     assert_eq!((closed.unwrap(), answer), (0, Vec::new()));

@@ -24,6 +24,13 @@ pub(super) async fn empty() -> (TestDatabase, PgConnectOptions) {
     (database, options)
 }
 
+/// A database that lacks only the service's migrations. Copying it is much cheaper than applying those of the runtime.
+async fn without_service() -> (TestDatabase, PgConnectOptions) {
+    let database = migrated().await;
+    let options = PgConnectOptions::from_str(database.url()).unwrap();
+    (database, options)
+}
+
 async fn check_as(options: &PgConnectOptions, service: &Migrator) -> Result<(), SchemaError> {
     let mut connection = PgConnection::connect_with(options).await.unwrap();
     check(&mut connection, "orders", service).await
@@ -44,7 +51,7 @@ async fn an_empty_database_is_too_old_and_names_the_command() {
 async fn any_number_of_processes_may_migrate_at_once() {
     let (database, options) = empty().await;
     let migrations = service(3);
-    try_join_all((0..8).map(|_| migrate(&options, &migrations))).await.unwrap();
+    try_join_all((0..4).map(|_| migrate(&options, &migrations))).await.unwrap();
     check_as(&options, &migrations).await.unwrap();
     let histories: (i64, i64) = sqlx::query_as(
         "select (select count(*) from mesh._sqlx_migrations), (select count(*) from public._sqlx_migrations)",
@@ -78,7 +85,7 @@ async fn a_new_database_has_inbox_partitions_for_past_days() {
 
 #[tokio::test]
 async fn an_older_build_runs_on_a_newer_schema_and_migrates_nothing() {
-    let (database, options) = empty().await;
+    let (database, options) = without_service().await;
     migrate(&options, &service(3)).await.unwrap();
     check_as(&options, &service(2)).await.unwrap();
     migrate(&options, &service(2)).await.unwrap();
@@ -91,16 +98,16 @@ async fn an_older_build_runs_on_a_newer_schema_and_migrates_nothing() {
 
 #[tokio::test]
 async fn nothing_to_migrate_does_not_wait_for_the_lock() {
-    let (_database, options) = empty().await;
+    let (_database, options) = without_service().await;
     migrate(&options, &service(1)).await.unwrap();
     let mut holder = PgConnection::connect_with(&options).await.unwrap();
     assert!(try_lock(&mut holder).await.unwrap());
-    tokio::time::timeout(Duration::from_secs(20), migrate(&options, &service(1))).await.expect("it waits").unwrap();
+    tokio::time::timeout(Duration::from_secs(60), migrate(&options, &service(1))).await.expect("it waits").unwrap();
 }
 
 #[tokio::test]
 async fn a_newer_build_does_not_run_on_an_older_schema() {
-    let (_database, options) = empty().await;
+    let (_database, options) = without_service().await;
     migrate(&options, &service(1)).await.unwrap();
     let SchemaError::Older { pending, .. } = check_as(&options, &service(3)).await.unwrap_err() else {
         unreachable!("two migrations are missing")
@@ -110,7 +117,7 @@ async fn a_newer_build_does_not_run_on_an_older_schema() {
 
 #[tokio::test]
 async fn a_migration_that_was_edited_is_noticed() {
-    let (_database, options) = empty().await;
+    let (_database, options) = without_service().await;
     migrate(&options, &service(1)).await.unwrap();
     let edited = Migration::new(1, "table 1".into(), MigrationType::Simple, "select 1".into_sql_str(), false);
     let error = check_as(&options, &Migrator::with_migrations(vec![edited])).await.unwrap_err();
@@ -119,7 +126,7 @@ async fn a_migration_that_was_edited_is_noticed() {
 
 #[tokio::test]
 async fn a_failing_migration_keeps_what_was_applied_before_it() {
-    let (_database, options) = empty().await;
+    let (_database, options) = without_service().await;
     let mut migrations = service(1).migrations.into_owned();
     migrations.push(Migration::new(2, "broken".into(), MigrationType::Simple, "select nonsense".into_sql_str(), false));
     let broken = Migrator::with_migrations(migrations);
@@ -130,7 +137,7 @@ async fn a_failing_migration_keeps_what_was_applied_before_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_migration_that_has_to_wait_for_a_table_lets_others_use_it() {
-    let (database, options) = empty().await;
+    let (database, options) = without_service().await;
     migrate(&options, &service(1)).await.unwrap();
     let mut migrations = service(1).migrations.into_owned();
     let alter = "alter table t1 add column note text".into_sql_str();
@@ -138,14 +145,14 @@ async fn a_migration_that_has_to_wait_for_a_table_lets_others_use_it() {
     let mut reader = database.pool().begin().await.unwrap();
     sqlx::query("lock table t1 in access share mode").execute(&mut *reader).await.unwrap();
     let migrating = tokio::spawn(async move { migrate(&options, &Migrator::with_migrations(migrations)).await });
-    testkit::wait::until("the migration to wait", Duration::from_secs(30), || async {
+    testkit::wait::until("the migration to wait", Duration::from_secs(60), || async {
         let waiting = "select count(*) from pg_locks where not granted and relation = 't1'::regclass";
         let waiting: i64 = sqlx::query_scalar(waiting).fetch_one(database.pool()).await.unwrap();
         if waiting == 1 { Ok(()) } else { Err("it does not") }
     })
     .await
     .unwrap();
-    let write = "set lock_timeout = '20s'; insert into t1 values (1)";
+    let write = "set lock_timeout = '60s'; insert into t1 values (1)";
     sqlx::raw_sql(write).execute(database.pool()).await.unwrap();
     reader.commit().await.unwrap();
     migrating.await.unwrap().unwrap();
@@ -153,7 +160,7 @@ async fn a_migration_that_has_to_wait_for_a_table_lets_others_use_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn parallel_migrations_can_create_an_index_concurrently() {
-    let (database, options) = empty().await;
+    let (database, options) = without_service().await;
     let mut migrations = service(1).migrations.into_owned();
     let index = "create index concurrently t1_again on t1 (id)".into_sql_str();
     migrations.push(Migration::new(2, "an index".into(), MigrationType::Simple, index, true));

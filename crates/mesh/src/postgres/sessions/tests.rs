@@ -7,7 +7,7 @@ use testkit::{TestDatabase, wait};
 use super::*;
 use crate::postgres::schema;
 
-const BEGIN: Begin = Begin { general: "begin", without_timeout: "begin; set local statement_timeout = '7s'" };
+const BEGIN: Begin = Begin { general: "begin", without_timeout: "begin; set local statement_timeout = '7min'" };
 
 /// A pool of four, of which one connection is kept.
 async fn keeping(database: &TestDatabase) -> Sessions {
@@ -71,7 +71,7 @@ async fn a_kept_connection_that_was_lost_is_replaced() {
     let mut session = reused(&sessions).await;
     let backend: i32 = sqlx::query_scalar("select pg_backend_pid()").fetch_one(&mut *session).await.unwrap();
     sessions.commit_after(session, &[]).await.unwrap();
-    sqlx::query("select pg_terminate_backend($1, 20000)").bind(backend).execute(database.pool()).await.unwrap();
+    sqlx::query("select pg_terminate_backend($1, 60000)").bind(backend).execute(database.pool()).await.unwrap();
 
     let mut session = sessions.begin(BEGIN).await.unwrap();
     note(&mut session, "after").await.unwrap();
@@ -87,13 +87,13 @@ async fn a_timeout_of_the_session_is_left_as_it_is() {
         sqlx::query_scalar("show statement_timeout").fetch_one(&mut **session).await.unwrap()
     };
     let mut session = reused(&sessions).await;
-    assert_eq!(timeout(&mut session).await, "7s");
+    assert_eq!(timeout(&mut session).await, "7min");
     session.rollback().await.unwrap();
 
     let mut session = sessions.begin(BEGIN).await.unwrap();
-    sqlx::raw_sql("set statement_timeout = '9s'").execute(&mut *session).await.unwrap();
+    sqlx::raw_sql("set statement_timeout = '9min'").execute(&mut *session).await.unwrap();
     sessions.commit_after(session, &[]).await.unwrap();
-    assert_eq!(timeout(&mut sessions.begin(BEGIN).await.unwrap()).await, "9s");
+    assert_eq!(timeout(&mut sessions.begin(BEGIN).await.unwrap()).await, "9min");
 }
 
 #[tokio::test]
@@ -102,7 +102,7 @@ async fn an_idle_connection_goes_back_to_the_pool() {
     let sessions = keeping(&database).await;
     sessions.commit_after(reused(&sessions).await, &[]).await.unwrap();
     tokio::spawn(sessions.clone().keep(CancellationToken::new()));
-    wait::until("the pool to have all its connections", Duration::from_secs(20), || async {
+    wait::until("the pool to have all its connections", Duration::from_secs(60), || async {
         let (idle, size) = (sessions.pool().num_idle(), sessions.pool().size() as usize);
         if idle == size { Ok(()) } else { Err(format!("{idle} of {size}")) }
     })

@@ -46,8 +46,10 @@ pub(super) async fn check(broker: &Broker) -> Option<Check> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use async_nats::service::ServiceExt;
-    use testkit::{Nats, NatsOptions, NatsUser};
+    use testkit::{Nats, NatsOptions, NatsUser, wait};
 
     use super::*;
     use crate::client::target::{NatsTls, Target};
@@ -71,8 +73,13 @@ mod tests {
             running.push(client.service_builder().start(name, "1.0.0").await.unwrap());
             // Acts as a flush: the server reports "no responders" only after it has registered the subscriptions.
             client.request("_INBOX_operator.nobody", "".into()).await.unwrap_err();
-            let found = check(&broker).await.unwrap();
-            assert!(found.state == state && found.detail.starts_with(detail), "{found}");
+            // A check hears only the services that answer soon.
+            let found = wait::until("the service to be heard", Duration::from_secs(60), || async {
+                let found = check(&broker).await.ok_or_else(|| "no service".to_owned())?;
+                if found.state == state { Ok(found) } else { Err(found.to_string()) }
+            });
+            let found = found.await.unwrap();
+            assert!(found.detail.starts_with(detail), "{found}");
         }
     }
 }

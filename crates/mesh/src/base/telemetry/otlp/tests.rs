@@ -1,17 +1,24 @@
 //! Tests the export of spans to a collector.
 
+use std::time::Duration;
+
 use axum::Router;
 use axum::body::Bytes;
 use axum::http::HeaderMap;
 use axum::routing::post;
+use opentelemetry_sdk::error::OTelSdkResult;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry;
 
 use super::*;
 use crate::base::telemetry::environment::traces_url;
 use crate::base::telemetry::{conventions, log};
+
+/// The timeout of every wait; only a failing test reaches it.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A collector that hands on what is posted to it: content type and body.
 async fn collector() -> (String, mpsc::UnboundedReceiver<(String, Bytes)>) {
@@ -25,6 +32,13 @@ async fn collector() -> (String, mpsc::UnboundedReceiver<(String, Bytes)>) {
     let router = Router::new().route("/v1/traces", post(receive));
     tokio::spawn(async move { axum::serve(listener, router).await });
     (endpoint, posts)
+}
+
+/// What the flush has posted. Its own result does not count, because it gives up on a collector that is slow to reply.
+async fn posted<T>(flushed: JoinHandle<OTelSdkResult>, posts: &mut mpsc::UnboundedReceiver<T>) -> T {
+    let flushed = flushed.await.unwrap();
+    let post = tokio::time::timeout(PATIENCE, posts.recv()).await;
+    post.unwrap_or_else(|_| panic!("nothing was posted: {flushed:?}")).unwrap()
 }
 
 fn resource() -> Resource {
@@ -41,10 +55,9 @@ async fn spans_arrive_at_the_collector_when_the_process_ends() {
         tracing::subscriber::with_default(subscriber, || {
             tracing::info_span!("deliver", subscriber = "charge-customer").in_scope(|| {});
         });
-        provider.shutdown()
+        provider.shutdown_with_timeout(PATIENCE)
     });
-    flushed.await.unwrap().unwrap();
-    let (content_type, body) = posts.recv().await.unwrap();
+    let (content_type, body) = posted(flushed, &mut posts).await;
     assert_eq!(content_type, "application/x-protobuf");
     let text = String::from_utf8_lossy(&body);
     for expected in ["orders", "deliver", "charge-customer"] {
@@ -86,10 +99,9 @@ async fn the_span_of_a_delivery_and_that_of_a_request_follow_the_conventions() {
             conventions::request(&span, &request);
             conventions::responded(&span, axum::http::StatusCode::SERVICE_UNAVAILABLE);
         });
-        provider.shutdown()
+        provider.shutdown_with_timeout(PATIENCE)
     });
-    flushed.await.unwrap().unwrap();
-    let body = posts.recv().await.unwrap().1;
+    let body = posted(flushed, &mut posts).await.1;
     let text = String::from_utf8_lossy(&body);
     assert!(text.contains("process evt.orders.order_created.v1.{bucket}"), "{text}");
     for (key, value) in [

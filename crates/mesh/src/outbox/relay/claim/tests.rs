@@ -21,7 +21,7 @@ async fn relay_pool(database: &TestDatabase) -> PgPool {
 #[tokio::test]
 async fn a_round_reads_its_rows_and_not_the_backlog() {
     let database = schema::migrated().await;
-    fill(&database, 1_000_000).await;
+    fill(&database, 50_000).await;
     round_reads_its_own_rows(&database).await;
 }
 

@@ -101,7 +101,7 @@ async fn the_rows_of_a_key_that_was_held_are_read_when_it_is_free() {
     // The same holds for a key whose back-off ends, of which the reader is not notified.
     insert(database.pool(), 2).await;
     prove(&mut reader).await;
-    reader.blocked.failed("key 1", Instant::now(), 1.0);
+    reader.blocked.failed("key 1", Instant::now() + Duration::from_hours(1), 1.0);
     assert_eq!(claimed(&mut reader).await, [5]);
     reader.blocked.stored("key 1");
     assert_eq!(claimed(&mut reader).await, [4]);
@@ -128,10 +128,14 @@ async fn a_floor_from_before_a_server_crash_hides_no_rows() {
     // The reader's session ends shortly, with all the others.
     while reader.claim().await.is_ok() {}
     let recovered = || async { pool.acquire().await.map(drop).map_err(|error| error.to_string()) };
-    wait::until("the recovery of the server", Duration::from_secs(20), recovered).await.unwrap();
+    wait::until("the recovery of the server", Duration::from_secs(60), recovered).await.unwrap();
     // The writer that the proof was waiting for is gone.
     look(&mut reader).await;
     insert(&pool, 600).await;
     prove(&mut reader).await;
-    assert_eq!(claimed(&mut reader).await, (1..=600).collect::<Vec<_>>());
+    // They are numbered from 1 again, unless the server had the time to flush its log before the crash.
+    let stored: Vec<i64> =
+        sqlx::query_scalar("select seq from mesh.outbox order by seq").fetch_all(&pool).await.unwrap();
+    assert_eq!(stored.len(), 600);
+    assert_eq!(claimed(&mut reader).await, stored);
 }

@@ -89,7 +89,7 @@ mod tests {
 
         let counted = Mutex::new(Counted::default());
         let until = async |expected: Counts| {
-            wait::until("the counts", Duration::from_secs(20), || async {
+            wait::until("the counts", Duration::from_secs(60), || async {
                 let counts = letters.count(&mut *counted.lock().await).await.map_err(|error| error.to_string())?;
                 if counts == expected { Ok(()) } else { Err(format!("{counts:?}")) }
             })

@@ -12,7 +12,7 @@ async fn an_automatic_retry_that_is_no_longer_due_is_not_run() {
                                        headers, payload, stream_sequence, build, retry_at, discarded_at)
          select 's', gen_random_uuid(), 't', state || reason || retry_in, state, reason, '', 1, 's', '[]', '', 1, 'b',
                 now() + retry_in * interval '1 second', case when state = 'discarded' then now() end
-         from (values ('parked', 'behind', 0), ('parked', 'retrying', -5), ('parked', 'retrying', 30),
+         from (values ('parked', 'behind', 0), ('parked', 'retrying', -5), ('parked', 'retrying', 3600),
                       ('parked', 'loop', 0), ('dead', 'attempts_exhausted', 0), ('discarded', 'behind', 0)) v (state, reason, retry_in)
          returning id",
     )
