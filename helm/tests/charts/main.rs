@@ -21,7 +21,8 @@ mod secrets;
 mod server;
 mod sidecar;
 
-use std::sync::{LazyLock, OnceLock};
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 
 use charts::{Helm, Rendering, Values};
 use testkit::install::HelmMajor;
@@ -72,30 +73,38 @@ fn installed_cases() -> [(&'static str, &'static str, Values); 2] {
     ]
 }
 
-/// The cached rendering of every case, with its title.
+/// Renders a chart of the checkout, once for all tests that ask for the same.
+fn render_once(helm: &Helm, chart: &str, values: &Values) -> Rendering {
+    static RENDERED: Mutex<BTreeMap<String, Arc<OnceLock<Rendering>>>> = Mutex::new(BTreeMap::new());
+    let input = format!("{helm:?} {chart} {values:?}");
+    let rendering = Arc::clone(RENDERED.lock().unwrap().entry(input.clone()).or_default());
+    rendering.get_or_init(|| helm.template(chart, values).unwrap_or_else(|error| panic!("{input}: {error}"))).clone()
+}
+
+/// The values for the Kubernetes version in between. Tests that need no particular one share its renderings.
+fn usual(values: Values) -> Values {
+    values.kubernetes(&format!("{}.0", KUBERNETES[1]))
+}
+
+/// The rendering of every case, with its title.
 fn rendered() -> impl Iterator<Item = &'static (String, Rendering)> {
-    static RENDERED: OnceLock<Vec<(String, Rendering)>> = OnceLock::new();
-    let all = RENDERED.get_or_init(|| {
-        let render = |(chart, name, values): (&str, &str, Values)| {
-            let title = format!("{chart}, {name}");
-            let rendering = helm().template(chart, &values).unwrap_or_else(|error| panic!("{title}: {error}"));
-            (title, rendering)
-        };
+    static RENDERED: LazyLock<Vec<(String, Rendering)>> = LazyLock::new(|| {
+        let render = |(chart, name, values)| (format!("{chart}, {name}"), render_once(helm(), chart, &usual(values)));
         cases().into_iter().chain(installed_cases()).map(render).collect()
     });
-    all.iter()
+    RENDERED.iter()
 }
 
 /// Renders the chart `service` with its minimal values plus `set`.
 fn service(set: &[&str]) -> Rendering {
     let values = set.iter().fold(Values::of_a_service(), |values, value| values.set(value));
-    helm().template("service", &values).unwrap()
+    render_once(helm(), "service", &values)
 }
 
 /// Renders the chart `mesh` with its minimal values plus `set`.
 fn mesh(set: &[&str]) -> Rendering {
     let values = Values::new().set("nats.url=nats://nats:4222");
-    helm().template("mesh", &set.iter().fold(values, |values, value| values.set(value))).unwrap()
+    render_once(helm(), "mesh", &set.iter().fold(values, |values, value| values.set(value)))
 }
 
 /// The error with which Helm refuses the chart `service` with these values. Panics if it renders.

@@ -99,12 +99,15 @@ fn every_argument_is_a_command_that_exists() {
     }
 }
 
+fn with_longest_release(values: Values) -> Values {
+    values.release(&"a".repeat(53))
+}
+
 /// Names and labels have length limits, and truncation must not make them collide.
 #[test]
 fn the_longest_release_has_valid_and_distinct_names() {
-    let longest = "a".repeat(53);
     for (chart, case, values) in cases() {
-        let manifest = helm().template(chart, &values.release(&longest)).unwrap().manifest;
+        let manifest = super::render_once(helm(), chart, &with_longest_release(values)).manifest;
         let mut seen = BTreeSet::new();
         for object in manifest.objects() {
             let limit = if ["Job", "StatefulSet"].contains(&object.kind()) { 52 } else { 63 };
@@ -122,11 +125,11 @@ fn the_longest_release_has_valid_and_distinct_names() {
 #[test]
 fn two_releases_share_no_object_name() {
     for (chart, case, values) in cases() {
-        let names = |release: &str| -> BTreeSet<String> {
-            let manifest = helm().template(chart, &values.clone().release(release)).unwrap().manifest;
+        let names = |values: Values| -> BTreeSet<String> {
+            let manifest = super::render_once(helm(), chart, &values).manifest;
             manifest.objects().map(|object| format!("{object:?}")).collect()
         };
-        let (one, other) = (names("north"), names("south"));
+        let (one, other) = (names(super::usual(values.clone())), names(with_longest_release(values)));
         assert!(one.is_disjoint(&other), "{chart}, {case}: {:?}", one.intersection(&other));
     }
 }

@@ -1,13 +1,12 @@
 //! Tests the charts as they are packaged and distributed.
 
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
 use charts::{Manifest, Values, read, root};
 use serde_json::Value;
 
-use super::{cases, helm, helms};
+use super::{cases, helm, helms, render_once, usual};
 
 const CHARTS: [&str; 4] = ["mesh-common", "mesh", "service", "shop"];
 
@@ -23,8 +22,9 @@ fn a_packaged_chart_renders_like_its_folder() {
         for name in ["mesh", "service", "shop"] {
             let packed = helm.package(&root().join("helm").join(name), directory.path()).unwrap();
             for (_, case, values) in cases().into_iter().filter(|(chart, ..)| *chart == name) {
-                let of = |chart: &Path| helm.template(&chart.display().to_string(), &values).unwrap().manifest;
-                assert!(of(&packed) == of(Path::new(name)), "{name}, {case}");
+                let values = usual(values);
+                let of_package = helm.template(&packed.display().to_string(), &values).unwrap().manifest;
+                assert!(of_package == render_once(helm, name, &values).manifest, "{name}, {case}");
             }
         }
     }
@@ -73,9 +73,9 @@ fn a_chart_that_has_lost_the_declaration_is_refused() {
 #[test]
 fn updating_the_dependencies_changes_nothing() {
     let copy = copied();
-    let values = Values::new().file("helm/examples/values-shop-production.yaml");
+    let values = usual(Values::new().file("helm/examples/values-shop-production.yaml"));
     for helm in helms() {
-        let before: Manifest = helm.template("shop", &values).unwrap().manifest;
+        let before: Manifest = render_once(helm, "shop", &values).manifest;
         helm.run(&["dependency", "update", "helm/service"], copy.path()).unwrap();
         helm.run(&["dependency", "update", "helm/mesh"], copy.path()).unwrap();
         helm.run(&["dependency", "update", "helm/shop"], copy.path()).unwrap();

@@ -1,6 +1,6 @@
 //! Lints, renders and validates the charts with both Helm versions, for every supported Kubernetes version.
 
-use std::fmt::Write as _;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::process::Command;
 
@@ -8,7 +8,7 @@ use charts::Manifest;
 use serde_json::{Value, json};
 use testkit::install;
 
-use super::{KUBERNETES, RUNTIME, cases, helm, helms};
+use super::{KUBERNETES, RUNTIME, cases, helm, helms, render_once, usual};
 
 /// The validator, pinned with all its dependencies so that nothing else is installed.
 const KUBERNETES_VALIDATE: &str = "\
@@ -58,8 +58,8 @@ fn both_helms_find_nothing_to_lint() {
 #[test]
 fn both_helms_render_the_same_objects() {
     for (chart, name, values) in cases().into_iter().chain(super::installed_cases()) {
-        let values = values.kubernetes("1.33.0");
-        let [current, older] = helms().map(|helm| helm.template(chart, &values).unwrap().manifest);
+        let values = usual(values);
+        let [current, older] = helms().map(|helm| render_once(helm, chart, &values).manifest);
         let sorted = |manifest: &Manifest| {
             let mut objects: Vec<String> = manifest.objects().map(|object| object.0.to_string()).collect();
             objects.sort();
@@ -73,63 +73,62 @@ fn both_helms_render_the_same_objects() {
 #[test]
 fn rendering_twice_gives_the_same_bytes() {
     for (chart, name, values) in cases() {
-        let [once, again] = [(); 2].map(|()| helm().template(chart, &values).unwrap().text);
-        assert_eq!(once, again, "{chart}, {name}");
+        let values = usual(values);
+        let again = helm().template(chart, &values).unwrap().text;
+        assert_eq!(render_once(helm(), chart, &values).text, again, "{chart}, {name}");
     }
+}
+
+/// Runs a validator in Python on this input. Returns what it has printed.
+fn validate(requirements: &str, script: &str, input: &Value) -> String {
+    let packages = RUNTIME.block_on(install::python_packages(requirements)).unwrap();
+    let directory = charts::scratch().unwrap();
+    let file = directory.path().join("input.json");
+    fs::write(&file, input.to_string()).unwrap();
+    let mut check = Command::new("python3");
+    check.args(["-c", script]).env("PYTHONPATH", &packages).stdin(File::open(&file).unwrap());
+    let output = check.output().unwrap();
+    let report = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    report.trim().to_owned()
 }
 
 #[test]
 fn objects_are_valid_for_every_supported_kubernetes() {
-    let packages = RUNTIME.block_on(install::python_packages(KUBERNETES_VALIDATE)).unwrap();
+    let mut objects: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
     for version in KUBERNETES {
-        let mut documents = String::new();
-        for (chart, name, values) in cases() {
-            let values = values.kubernetes(&format!("{version}.0"));
-            let manifest =
-                helm().template(chart, &values).unwrap_or_else(|error| panic!("{chart}, {name}: {error}")).manifest;
+        let distinct = objects.entry(version).or_default();
+        for (chart, _, values) in cases() {
+            let manifest = render_once(helm(), chart, &values.kubernetes(&format!("{version}.0"))).manifest;
             for object in manifest.objects().filter(|object| !CUSTOM.contains(&object.kind())) {
-                writeln!(documents, "---\n{:#}", object.0).unwrap();
+                if !distinct.contains(&object.0) {
+                    distinct.push(object.0.clone());
+                }
             }
         }
-        let directory = charts::scratch().unwrap();
-        let file = directory.path().join("objects.yaml");
-        fs::write(&file, documents).unwrap();
-        let validate = ["-m", "kubernetes_validate", "--strict", "-k", version];
-        let output = Command::new("python3").args(validate).arg(&file).env("PYTHONPATH", &packages).output().unwrap();
-        let report = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "Kubernetes {version}: {report}");
+        // The one object that must be refused, so that a validator which accepts everything is noticed.
+        distinct.push(json!({ "apiVersion": "v1", "kind": "Service", "metadata": { "name": "wrong" }, "misspelt": 1 }));
     }
-}
-
-/// Validates custom resources against their operators' models. Returns the errors, or an empty string.
-fn validation_errors(resources: &[Value]) -> String {
-    let packages = RUNTIME.block_on(install::python_packages(OPERATORS)).unwrap();
-    let directory = charts::scratch().unwrap();
-    let file = directory.path().join("resources.json");
-    fs::write(&file, json!(resources).to_string()).unwrap();
-    let mut check = Command::new("python3");
-    check.args(["-c", include_str!("custom.py")]).env("PYTHONPATH", &packages).stdin(File::open(&file).unwrap());
-    let output = check.output().unwrap();
-    let report = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    let report = report.trim().to_owned();
-    assert_eq!(output.status.success(), report.is_empty(), "{report}");
-    report
+    let report = validate(KUBERNETES_VALIDATE, include_str!("builtin.py"), &json!(objects));
+    let is_planted = |line: &str| line.contains("service/wrong") && line.contains("misspelt");
+    assert!(report.lines().count() == KUBERNETES.len() && report.lines().all(is_planted), "{report}");
 }
 
 #[test]
 fn custom_resources_are_valid_for_their_operators() {
     let all = super::rendered().flat_map(|(_, rendering)| rendering.manifest.objects());
-    let mut resources: Vec<Value> =
+    let resources: Vec<Value> =
         all.filter(|object| CUSTOM.contains(&object.kind())).map(|object| object.0.clone()).collect();
     for kind in CUSTOM {
         assert!(resources.iter().any(|resource| resource["kind"] == kind), "no example has a {kind}");
     }
-    assert_eq!(validation_errors(&resources), "");
-    for resource in &mut resources {
+    // Each resource also comes with a mistake, and those must be all that the models find.
+    let mut misspelt = resources.clone();
+    for resource in &mut misspelt {
         resource["spec"]["misspelt"] = json!(1);
     }
-    let report = validation_errors(&resources);
-    assert_eq!(report.matches("spec.misspelt is not known").count(), resources.len(), "{report}");
+    let report = validate(OPERATORS, include_str!("custom.py"), &json!([&resources[..], &misspelt].concat()));
+    let is_planted = |line: &str| line.ends_with("spec.misspelt is not known");
+    assert!(report.lines().count() == resources.len() && report.lines().all(is_planted), "{report}");
 }
 
 /// A subchart must tolerate the `global` values of its parent.

@@ -9,7 +9,7 @@ use charts::{Manifest, Object, Values, read, root};
 use serde_json::{Value, json};
 use testkit::install::{self, Tool};
 
-use super::{RUNTIME, helm, mesh, service};
+use super::{RUNTIME, helm, mesh, render_once, service};
 
 const ON: &str = "metrics.prometheusRule.enabled=true";
 
@@ -28,8 +28,8 @@ fn groups(rule: &Object) -> Value {
 }
 
 fn both() -> [Value; 2] {
-    let mesh = helm().template("mesh", &super::observer::values(&[ON])).unwrap();
-    let orders = helm().template("service", &Values::of_a_service().set(ON).release("orders")).unwrap();
+    let mesh = render_once(helm(), "mesh", &super::observer::values(&[ON]));
+    let orders = render_once(helm(), "service", &Values::of_a_service().set(ON).release("orders"));
     [groups(orders.manifest.the("PrometheusRule", "orders")), groups(mesh.manifest.of("PrometheusRule")[0])]
 }
 

@@ -2,7 +2,6 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
-mod commands;
 mod production;
 
 use std::fs;

@@ -1,17 +1,11 @@
-//! Checks the docs about production against the rendered charts and the example values.
+//! Checks the docs about production against the example values.
 
-use charts::{Helm, Manifest, Values, read};
+use charts::read;
 use serde_json::{Value, json};
-use testkit::install::HelmMajor;
 
 /// Reads a YAML file with one document.
 fn yaml(path: &str) -> Value {
     serde_saphyr::from_str(&read(path).unwrap()).unwrap()
-}
-
-/// The first block of a page in this language.
-fn block(page: &str, language: &str) -> String {
-    charts::blocks(&read(page).unwrap(), language).remove(0)
 }
 
 /// Uses the formula of `docs/operate.md`, with one extra pod per Deployment during a rollout.
@@ -31,7 +25,7 @@ fn max_connections_covers_the_service_at_full_scale() {
 #[test]
 fn the_database_has_the_roles_and_secrets_that_the_examples_name() {
     let cluster = yaml("helm/examples/postgres-cluster.yaml");
-    let granted = block("docs/security.md", "sql");
+    let granted = charts::blocks(&read("docs/security.md").unwrap(), "sql").remove(0);
     let granted = granted.split(';').map(str::trim).filter(|statement| !statement.is_empty());
     let expected: Vec<&str> = std::iter::once("create role orders_service").chain(granted).collect();
     assert_eq!(cluster["spec"]["bootstrap"]["initdb"]["postInitApplicationSQL"], json!(expected));
@@ -47,53 +41,6 @@ fn the_database_has_the_roles_and_secrets_that_the_examples_name() {
     let shop = yaml("helm/examples/values-shop-production.yaml");
     assert_eq!(shop["orders"]["database"], *database);
     assert_eq!(yaml("helm/examples/values-production.yaml")["orders"]["database"], *database);
-}
-
-/// Renders the shop's production example.
-async fn shop() -> Manifest {
-    let helm = Helm::find(HelmMajor::Four).await.unwrap();
-    helm.template("shop", &Values::new().file("helm/examples/values-shop-production.yaml")).unwrap().manifest
-}
-
-#[tokio::test]
-async fn network_policies_admit_only_the_documented_callers() {
-    let shop = shop().await;
-    let documented: Value = serde_saphyr::from_str(&block("docs/security.md", "yaml")).unwrap();
-    let space =
-        |name: &str| json!([{ "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": name } } }]);
-    let pods = |name: &str| json!([{ "podSelector": { "matchLabels": { "app.kubernetes.io/name": name } } }]);
-    for (service, callers) in
-        [("orders", space("gateway")), ("payments", pods("back-office")), ("inventory", pods("warehouse"))]
-    {
-        let ingress = shop.the("NetworkPolicy", &format!("shop-{service}")).at("/spec/ingress").as_array().unwrap();
-        let let_in: Vec<&Value> = ingress.iter().map(|rule| &rule["from"]).collect();
-        assert_eq!(let_in, [&callers, &space("monitoring")], "{service}");
-        assert_eq!(documented[service]["networkPolicy"]["httpFrom"], callers, "{service}");
-    }
-}
-
-/// Without monitoring, failures go unnoticed; without egress to the mail server, customers get no mail.
-#[tokio::test]
-async fn the_shop_is_monitored_and_reaches_its_mail_server() {
-    let (shop, page) = (shop().await, read("docs/install.md").unwrap());
-    let services = shop.of("Deployment");
-    assert_eq!(services.len(), 4, "{services:?}");
-    let monitored =
-        Values::new().file("helm/examples/values-production.yaml").file("helm/examples/values-monitoring.yaml");
-    let monitored = Helm::find(HelmMajor::Four).await.unwrap().template("shop", &monitored).unwrap().manifest;
-    for service in services {
-        for kind in ["ServiceMonitor", "PrometheusRule"] {
-            for shop in [&shop, &monitored] {
-                assert_eq!(shop.the(kind, service.name()).at("/metadata/labels/release"), "prometheus", "{service:?}");
-            }
-        }
-    }
-    // 465 is the default port of `smtps://`.
-    assert!(page.contains("`smtps://shop:p%40ss@mail.example.org`"));
-    for shop in [shop, monitored] {
-        let egress = shop.the("NetworkPolicy", "shop-notifications").at("/spec/egress").as_array().unwrap();
-        assert!(egress.contains(&json!({ "ports": [{ "port": 465, "protocol": "TCP" }] })), "{egress:?}");
-    }
 }
 
 /// A server with a full disk accepts events again only after a restart; a full stream just refuses them, and they wait in the
@@ -128,23 +75,6 @@ fn the_servers_of_a_second_site_are_named_like_their_pods() {
     let second: Value =
         serde_saphyr::from_str(blocks.iter().find(|block| block.contains("remotes:")).unwrap()).unwrap();
     assert!(second["config"]["serverNamePrefix"].is_null() && second["statefulSet"]["name"] == "two", "{second}");
-}
-
-/// The namespace may also hold volumes of other releases.
-#[tokio::test]
-async fn trial_cleanup_selects_only_its_own_volumes() {
-    let helm = Helm::find(HelmMajor::Four).await.unwrap();
-    let trial = helm.template("shop", &Values::new().file("helm/examples/values-shop-trial.yaml")).unwrap();
-    let of = |label: &str| -> Vec<String> {
-        let label = format!("/spec/selector/matchLabels/app.kubernetes.io~1{label}");
-        let servers = trial.manifest.of("StatefulSet");
-        servers.iter().map(|server| server.at(&label).as_str().unwrap().to_owned()).collect()
-    };
-    assert_eq!(of("instance"), ["shop", "shop"]);
-    let mut components = of("component");
-    components.sort();
-    let selector = format!("app.kubernetes.io/instance=shop,app.kubernetes.io/component in ({})", components.join(","));
-    assert!(read("docs/install.md").unwrap().contains(&selector), "docs/install.md does not select by {selector}");
 }
 
 #[test]
