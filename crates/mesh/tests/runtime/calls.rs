@@ -1,87 +1,12 @@
 //! Calls to external systems run outside transactions, are counted and limited, and are not repeated once they have a result.
 
-use std::num::NonZeroUsize;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
-
 use mesh::testing::{TestBed, message};
-use mesh::{Backoff, Call, CallSubscriber, Failure, Handled, Policy, Received, Tx, Verdict};
-use testkit::wait;
-use tokio::sync::Semaphore;
+use mesh::{Received, Verdict};
 use uuid::Uuid;
 
-use crate::probe::{Act, AnswerOpened, Answered, Opened, service};
-use crate::world::{PATIENCE, World, database, durable, execute, stream};
-
-/// For events with this `n`, the first call fails, the second times out, and then the first `record` fails.
-const TROUBLED: u32 = 1;
-/// For events with this `n`, the call waits for a permit from the test.
-const HELD: u32 = 2;
-const REJECTED: u32 = 3;
-
-/// A call subscriber whose result is the attempt number, or the event's `n` if that is above `REJECTED`.
-#[derive(Clone)]
-pub(crate) struct Ask {
-    calls: Arc<Mutex<Vec<(Uuid, u32)>>>,
-    records: Arc<AtomicU32>,
-    gate: Arc<Semaphore>,
-    timeout: Duration,
-}
-
-impl Ask {
-    pub(crate) fn new(timeout: Duration) -> Self {
-        Self { calls: Arc::default(), records: Arc::default(), gate: Arc::new(Semaphore::new(0)), timeout }
-    }
-
-    pub(crate) fn calls(&self) -> Vec<(Uuid, u32)> {
-        self.calls.lock().unwrap().clone()
-    }
-
-    async fn until_calls(&self, expected: usize) {
-        let calls = || async { if self.calls().len() == expected { Ok(()) } else { Err(self.calls().len()) } };
-        wait::until("calls", PATIENCE, calls).await.unwrap();
-    }
-}
-
-impl CallSubscriber for Ask {
-    type Event = Opened;
-    type Output = u32;
-    const NAME: &'static str = "ask";
-
-    fn policy(&self) -> Policy {
-        let backoff = Backoff { first: Duration::from_millis(20), longest: Duration::from_millis(20) };
-        Policy { attempts_max: 6, backoff, timeout: self.timeout }
-    }
-
-    fn concurrency(&self) -> NonZeroUsize {
-        NonZeroUsize::new(3).unwrap()
-    }
-
-    async fn call(&self, call: Call, received: &Received<Opened>) -> Result<u32, Failure> {
-        self.calls.lock().unwrap().push((call.key, call.attempt));
-        match (received.event.n, call.attempt) {
-            (TROUBLED, 1) => return Err(anyhow::anyhow!("not now").into()),
-            (TROUBLED, 2) => std::future::pending().await,
-            (HELD, _) => self.gate.acquire().await?.forget(),
-            (REJECTED, _) => return Err(Failure::Reject(anyhow::anyhow!("never"))),
-            _ => {}
-        }
-        Ok(if received.event.n > REJECTED { received.event.n } else { call.attempt })
-    }
-
-    async fn record(&self, tx: &mut Tx, received: Received<Opened>, attempt: u32) -> Result<Handled, Failure> {
-        tx.publish(&Answered { id: received.event.id, n: attempt })?;
-        if received.event.n == TROUBLED && self.records.fetch_add(1, Ordering::SeqCst) == 0 {
-            return Err(anyhow::anyhow!("not yet").into());
-        }
-        Ok(Handled::Effect)
-    }
-}
-
-fn opened(key: u128, n: u32) -> Opened {
-    Opened { id: Uuid::from_u128(key), n }
-}
+use crate::fixtures::ask::{Ask, HELD, REJECTED, TROUBLED};
+use crate::probe::{Act, AnswerOpened, Answered, Opened, opened, service};
+use crate::world::{World, database, durable, execute, stream};
 
 async fn results(bed: &TestBed) -> Vec<u32> {
     bed.published::<Answered>().await.unwrap().into_iter().map(|(_, event)| event.n).collect()
@@ -89,7 +14,7 @@ async fn results(bed: &TestBed) -> Vec<u32> {
 
 #[tokio::test]
 async fn attempts_share_one_key_and_a_stored_result_is_reused() {
-    let (database, ask) = (database().await, Ask::new(Duration::from_millis(100)));
+    let (database, ask) = (database().await, Ask::new());
     let raw = message(&opened(1, TROUBLED), Uuid::from_u128(7)).unwrap();
     // Each delivery uses a new process, and is flagged as a redelivery even if no call was made.
     let bed = || TestBed::new(service().subscribe_call(ask.clone()), database.pool().clone());
@@ -105,7 +30,7 @@ async fn attempts_share_one_key_and_a_stored_result_is_reused() {
 
 #[tokio::test]
 async fn no_call_is_made_behind_a_dead_letter() {
-    let (database, ask) = (database().await, Ask::new(PATIENCE));
+    let (database, ask) = (database().await, Ask::new());
     let bed = TestBed::new(service().subscribe_call(ask.clone()), database.pool().clone());
     assert!(matches!(bed.deliver(&opened(1, REJECTED)).await.unwrap()[..], [(_, Verdict::Dead(_))]));
     assert!(matches!(bed.deliver(&opened(1, 0)).await.unwrap()[..], [(_, Verdict::Parked(_))]));
@@ -117,7 +42,7 @@ async fn the_janitor_removes_old_calls_but_not_one_that_a_redrive_may_repeat() {
     let mut expiring = stream();
     expiring["max_age"] = serde_json::json!(86_400_000_000_000_u64);
     let world = World::declared(&expiring, &durable()).await;
-    let bed = TestBed::new(service().subscribe_call(Ask::new(PATIENCE)), world.pool().clone());
+    let bed = TestBed::new(service().subscribe_call(Ask::new()), world.pool().clone());
     for event in [opened(1, REJECTED), opened(2, 0)] {
         bed.deliver(&event).await.unwrap();
     }
@@ -130,7 +55,7 @@ async fn the_janitor_removes_old_calls_but_not_one_that_a_redrive_may_repeat() {
 
 #[tokio::test]
 async fn a_late_result_is_ignored_once_the_next_attempt_has_begun() {
-    let (database, ask) = (database().await, Ask::new(PATIENCE));
+    let (database, ask) = (database().await, Ask::new());
     let raw = message(&opened(1, HELD), Uuid::from_u128(7)).unwrap();
     let beds = [(); 2].map(|()| TestBed::new(service().subscribe_call(ask.clone()), database.pool().clone()));
     let first = async {
@@ -153,7 +78,7 @@ async fn a_late_result_is_ignored_once_the_next_attempt_has_begun() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_calls_are_limited_and_hold_no_transaction_or_worker() {
-    let (world, ask) = (World::start().await, Ask::new(PATIENCE));
+    let (world, ask) = (World::start().await, Ask::new());
     let running = world.run(service().subscribe_call(ask.clone()).subscribe(AnswerOpened::always())).await;
     running.publish(&(1..=40).map(|key| opened(key, HELD)).collect::<Vec<_>>()).await.unwrap();
     // There are more slow calls than workers, yet the other subscriber makes progress.
@@ -178,7 +103,7 @@ async fn slow_calls_are_limited_and_hold_no_transaction_or_worker() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shared_transaction_that_is_rerun_repeats_no_call() {
-    let (world, ask) = (World::start().await, Ask::new(PATIENCE));
+    let (world, ask) = (World::start().await, Ask::new());
     let fails = |received: &Received<Opened>| received.event.id.as_u128().is_multiple_of(10) && received.attempt == 1;
     let neighbour = AnswerOpened::script(move |received| if fails(received) { Act::Fail("once") } else { Act::Answer });
     let running = world.run(service().subscribe(neighbour).subscribe_call(ask.clone())).await;
@@ -190,7 +115,7 @@ async fn a_shared_transaction_that_is_rerun_repeats_no_call() {
 
 #[tokio::test]
 async fn a_replay_without_a_captured_result_makes_no_call() {
-    let (database, ask) = (database().await, Ask::new(PATIENCE));
+    let (database, ask) = (database().await, Ask::new());
     let id = Uuid::from_u128(1);
     let line = serde_json::json!({
         "specversion": "1.0", "id": id, "source": "urn:mesh:probe", "type": "probe.opened.v1", "subject": id,

@@ -12,7 +12,7 @@ use sqlx::PgConnection;
 use testkit::wait;
 use uuid::Uuid;
 
-use crate::context::{Open, open};
+use crate::fixtures::tenant::{Open, open};
 use crate::probe::{Answered, Opened, SERVICE, service};
 use crate::world::{PATIENCE, Stored, World, execute};
 

@@ -1,22 +1,7 @@
-//! The consumer delivers every event once, in key order, through crashes and outages.
+//! The consumer delivers every event once, in key order.
 
-mod backlog;
-mod cluster;
-mod deferred;
 mod durable;
 mod effects;
-mod fatal;
-mod faults;
-mod gateway;
-mod isolation;
 mod late;
-mod numbered;
 mod order;
-mod pinned;
 mod poison;
-mod replicas;
-mod restored;
-mod rewind;
-mod shared;
-mod slow;
-mod stopping;

@@ -1,60 +1,17 @@
 //! Every event of a flow inherits the context of its request.
 
 use mesh::prelude::*;
-use mesh::testing::{Running, TestBed};
-use mesh::{DeadReason, Redo, Replay, StoredEvent, Verdict};
+use mesh::testing::TestBed;
+use mesh::{DeadReason, Verdict};
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::calls::Ask;
-use crate::dead_letters::asking::Operator;
+use crate::fixtures::ask::Ask;
+use crate::fixtures::operator::Operator;
+use crate::fixtures::schedules::AnswerLater;
+use crate::fixtures::tenant::{TENANT, noting, of_tenant, open};
 use crate::probe::{Answered, Opened, service};
-use crate::scheduled::AnswerLater;
-use crate::world::{PATIENCE, World, count, database, execute};
-
-pub(crate) const TENANT: ContextKey<u32> = ContextKey::new("tenant");
-
-pub(crate) fn of_tenant(tenant: u32) -> FlowContext {
-    FlowContext::new().with(TENANT, &tenant).unwrap()
-}
-
-/// Publishes `Opened` with the tenant as its `n`, so that a redo without the context fails.
-pub(crate) struct Open;
-
-impl Operation for Open {
-    const NAME: &'static str = "open";
-    const SHARES_TRANSACTIONS: bool = true;
-    type Path = ();
-    type Body = NoBody;
-
-    fn context(&self, request: &RequestHead) -> Result<FlowContext, Problem> {
-        Ok(FlowContext::new().with(TENANT, &request.header("x-tenant")?)?)
-    }
-
-    async fn execute(&self, tx: &mut Tx, (): (), _: NoBody) -> Result<Reply, Problem> {
-        tx.publish(&Opened { id: tx.derive_id("thing"), n: tx.context(TENANT)? })?;
-        Ok(Reply::no_content())
-    }
-}
-
-impl Replay for Open {
-    type State = ();
-
-    async fn redo(&self, tx: &mut Tx, _: &StoredEvent) -> anyhow::Result<Redo> {
-        self.execute(tx, (), NoBody {}).await?.restore(tx);
-        Ok(Redo::Done)
-    }
-}
-
-/// Adds a row for the tenant, and answers with the tenant.
-#[subscriber("note")]
-async fn note(tx: &mut Tx, Opened { id, .. }: Opened) -> Result<Handled, Failure> {
-    let n = tx.context(TENANT)?;
-    let insert = sqlx::query("insert into effect (event_id, key, n) values ($1, $1, $2)");
-    insert.bind(id).bind(i64::from(n)).execute(&mut **tx).await.or_reject()?;
-    tx.publish(&Answered { id, n })?;
-    Ok(Handled::Effect)
-}
+use crate::world::{World, count, database, execute};
 
 /// Answers with the sum of all rows that it can see. The test's own role is a superuser, which no policy binds.
 #[subscriber("sum")]
@@ -81,22 +38,6 @@ impl BatchSubscriber for AnswerMany {
     }
 }
 
-pub(crate) fn noting() -> Service {
-    service().post("/open", Open).replay(Open).subscribe(Note)
-}
-
-pub(crate) async fn open(running: &Running, tenant: impl ToString, key: u32) -> u16 {
-    let request = reqwest::Client::new().post(format!("http://{}/open", running.address()));
-    request
-        .header("x-tenant", tenant.to_string())
-        .header("idempotency-key", key)
-        .send()
-        .await
-        .unwrap()
-        .status()
-        .as_u16()
-}
-
 /// Waits for this many events, and checks that each has its `n` as its tenant.
 async fn assert_tenants(world: &World, events: i64) {
     world.until_count("select count(*) from mesh.outbox_sent", events).await;
@@ -110,7 +51,7 @@ async fn assert_tenants(world: &World, events: i64) {
 async fn context_passes_through_schedules_calls_batches_and_a_redrive() {
     let world = World::start().await;
     execute(world.pool(), "alter table effect add constraint fault check (n <> 10)").await;
-    let service = noting().subscribe(AnswerLater).subscribe_call(Ask::new(PATIENCE)).subscribe_batch(AnswerMany);
+    let service = noting().subscribe(AnswerLater).subscribe_call(Ask::new()).subscribe_batch(AnswerMany);
     let running = world.run(service).await;
     assert_eq!(futures_util::future::join_all((10..30).map(|tenant| open(&running, tenant, tenant))).await, [204; 20]);
     assert_eq!(

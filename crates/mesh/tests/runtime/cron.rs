@@ -2,29 +2,13 @@
 
 use std::time::Duration;
 
-use envelope::Timestamp;
-use mesh::Service;
 use mesh::testing::{Running, TestBed};
-use serde::{Deserialize, Serialize};
 
+use crate::fixtures::schedules::{Struck, striking, struck};
 use crate::probe::service;
 use crate::world::{World, database};
 
 const HOUR: Duration = Duration::from_secs(3_600);
-
-#[derive(Debug, Serialize, Deserialize, schemars::JsonSchema, contracts::Event)]
-#[event(domain = "probe", key = at)]
-struct Struck {
-    at: String,
-}
-
-fn struck(at: Timestamp) -> Struck {
-    Struck { at: at.to_string() }
-}
-
-pub(crate) fn striking(pattern: &str) -> Service {
-    service().cron("strike", pattern, "Europe/Berlin", struck)
-}
 
 /// Runs a schedule for some hours of 2027, and returns all runs in the database. Times are `MM-DDThh:mm` in UTC.
 async fn runs(pool: &sqlx::PgPool, pattern: &str, from: &str, hours: u32) -> Vec<String> {

@@ -4,7 +4,7 @@ use mesh::testing::Running;
 use mesh::{Failure, Progress, Timer, Tx};
 use testkit::{Postgres, PostgresOptions};
 
-use crate::janitor::sent;
+use crate::fixtures::rows::sent;
 use crate::probe::{AnswerOpened, Opened, SERVICE, service};
 use crate::world::{World, database, execute};
 

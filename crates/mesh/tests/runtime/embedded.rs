@@ -1,57 +1,10 @@
 //! Tests a service embedded in an application, which publishes in its own transactions.
 
-use std::time::Duration;
-
-use mesh::{OutboxError, PublishError};
-use sqlx::Acquire;
 use uuid::Uuid;
 
-use crate::probe::{AnswerOpened, Opened, service};
-use crate::relay::burst::{assert_ordered, ids_once};
-use crate::world::{World, database, elapse};
-
-fn opened(key: u128, n: u32) -> Opened {
-    Opened { id: Uuid::from_u128(key), n }
-}
-
-async fn numbers(world: &World) -> Vec<u32> {
-    let stored = world.stored().await;
-    assert_ordered(&stored);
-    ids_once(&stored);
-    stored.iter().map(|message| serde_json::from_slice::<Opened>(&message.body).unwrap().n).collect()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_committed_events_are_published_however_late_the_commit() {
-    let world = World::start().await;
-    let mesh = service().start(world.config(), world.pool()).await.unwrap();
-    let events = mesh.publisher("api");
-    let mut late = world.pool().begin().await.unwrap();
-    events.publish(&mut late, &opened(2, 9)).await.unwrap();
-
-    let mut rolled_back = world.pool().begin().await.unwrap();
-    events.publish(&mut rolled_back, &opened(1, 100)).await.unwrap();
-    rolled_back.rollback().await.unwrap();
-    let mut tx = world.pool().begin().await.unwrap();
-    events.publish(&mut tx, &opened(1, 1)).await.unwrap();
-    let refused = events.publish(&mut tx, &opened(0, 101)).await;
-    assert!(matches!(refused, Err(OutboxError::Refused(PublishError::RootKey { .. }))), "{refused:?}");
-    for (n, is_kept) in [(102, false), (2, true)] {
-        let mut savepoint = tx.begin().await.unwrap();
-        events.publish(&mut savepoint, &opened(1, n)).await.unwrap();
-        if is_kept { savepoint.commit().await.unwrap() } else { savepoint.rollback().await.unwrap() }
-    }
-    tx.commit().await.unwrap();
-    world.until_count("select count(*) from mesh.outbox_sent", 2).await;
-
-    // Long enough for the relay's floor to pass the open transaction, if the relay ignored it.
-    elapse(Duration::from_secs(2)).await;
-    late.commit().await.unwrap();
-    world.until_count("select count(*) from mesh.outbox_sent", 3).await;
-    assert_eq!(numbers(&world).await, [1, 2, 9]);
-    assert_eq!(world.stored().await[0].header("ce-emitter"), "probe/api@test");
-    mesh.shutdown().await.unwrap();
-}
+use crate::fixtures::order::numbers;
+use crate::probe::{AnswerOpened, opened, service};
+use crate::world::{World, database};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_events_of_a_key_are_in_the_order_of_their_commits() {
@@ -96,7 +49,7 @@ async fn subscribers_run_until_the_shutdown_which_leaves_the_pool_open() {
     mesh.shutdown().await.unwrap();
     stopping.await;
     publish(2).await;
-    elapse(Duration::from_millis(600)).await;
+    assert_eq!(world.count("select count(*) from mesh.outbox_relay").await, 0, "its relay has resigned");
     assert_eq!(world.count("select count(*) from mesh.outbox").await, 1, "it waits for the next start");
 }
 

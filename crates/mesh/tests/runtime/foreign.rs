@@ -6,7 +6,8 @@ use mesh::{DeadReason, Verdict};
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::dead_letters::asking::Operator;
+use crate::fixtures::foreign::from_source;
+use crate::fixtures::operator::Operator;
 use crate::probe::{Act, AnswerOpened, service};
 use crate::world::{World, execute};
 
@@ -56,18 +57,6 @@ async fn a_cloudevents_sdk_event_has_one_effect_across_content_modes() {
     assert_eq!(world.count("select count(distinct content) from mesh.inbox").await, 2);
     assert_eq!(world.stored().await[8].header("ce-correlationid"), key, "the answer is in the flow of the key");
     running.stop().await.unwrap();
-}
-
-/// An event whose id and key are the UUID `id`.
-pub(crate) fn from_source(source: &str, id: u128, n: u32) -> RawMessage {
-    let id = Uuid::from_u128(id).to_string();
-    let attributes = [("specversion", "1.0"), ("type", "probe.opened.v1"), ("source", source)];
-    let attributes = attributes.into_iter().chain([("id", id.as_str()), ("subject", id.as_str())]);
-    RawMessage {
-        subject: format!("evt.probe.opened.v1.{}", bucket(&id)),
-        headers: attributes.map(|(name, value)| (format!("ce-{name}"), value.to_owned())).collect(),
-        body: json!({ "id": id, "n": n }).to_string().into(),
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -8,11 +8,11 @@ use mesh::testing::{Running, message};
 use serde_json::json;
 use sqlx::PgPool;
 use testkit::wait;
-use tokio::time::Instant;
 use uuid::Uuid;
 
+use crate::fixtures::rows::sent;
 use crate::probe::{AnswerOpened, Opened, service};
-use crate::world::{PATIENCE, World, durable, elapse, execute, metrics, stream};
+use crate::world::{PATIENCE, World, durable, execute, metrics, stream};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -36,17 +36,6 @@ fn config(world: &World) -> Config {
 /// Creates the partitions of a past day, as they would have been created on that day.
 async fn partitions_of(pool: &PgPool, days_ago: i32) {
     sqlx::query("select mesh.ensure_partitions($1)").bind(-days_ago).execute(pool).await.unwrap();
-}
-
-/// SQL that inserts an event published `days_ago` days ago.
-pub(crate) fn sent(days_ago: i32) -> String {
-    format!(
-        "insert into mesh.outbox_sent (bucket_group, seq, event_id, subject, event_type, partition_key, key_version, headers,
-                                       payload, occurred_at, created_at, attempts, stream, stream_created, stream_sequence,
-                                       sent_at)
-         values (0, 1, gen_random_uuid(), 's', 't', 'k', 1, '[]', '', now(), now(), 0, 'EVT', now(), 1,
-                 now() - interval '{days_ago} days');"
-    )
 }
 
 /// A UUIDv7 of a flow that began `days_ago` days ago, with `low` in its low bits.
@@ -161,6 +150,12 @@ async fn a_late_duplicate_inside_the_horizon_is_still_a_duplicate() {
     running.stop().await.unwrap();
 }
 
+/// Fails with all metrics unless this series is among them.
+async fn is_counted(running: &Running, series: &str) -> Result<(), String> {
+    let text = metrics(running).await;
+    if text.lines().any(|line| line.starts_with(series)) { Ok(()) } else { Err(text) }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dropping_a_busy_partition_is_retried_and_blocks_no_writer() {
     let world = world().await;
@@ -170,26 +165,20 @@ async fn dropping_a_busy_partition_is_retried_and_blocks_no_writer() {
     let mut reader = world.pool().begin().await.unwrap();
     sqlx::query("lock table only mesh.outbox_sent in access share mode").execute(&mut *reader).await.unwrap();
     let running = Running::start(service(), config(&world)).await.unwrap();
-    let begun = Instant::now();
-    while begun.elapsed() < Duration::from_secs(6) {
-        // The janitor's lock timeout is 50 ms. Without it the writer would wait for the reader, and exceed its own.
-        execute(world.pool(), format!("set local lock_timeout = '1s'; {}", sent(0))).await;
-        elapse(Duration::from_millis(5)).await;
-    }
+    wait::until("the janitor to give way", PATIENCE, || async {
+        // Without its lock timeout the janitor would wait for the reader, and this writer for the janitor.
+        execute(world.pool(), sent(0)).await;
+        is_counted(&running, "janitor_failures_total{reason=\"held\"}").await
+    })
+    .await
+    .unwrap();
     let old = "select count(*) from mesh.outbox_sent where sent_at < now() - interval '14 days'";
     assert_eq!(world.count(old).await, 1, "the reader is still there");
     reader.commit().await.unwrap();
     world.until_count(old, 0).await;
     // The janitor counts a drop only after its commit.
-    for series in ["janitor_failures_total{reason=\"held\"}", "janitor_partitions_removed_total{table=\"outbox_sent\"}"]
-    {
-        wait::until(series, PATIENCE, || async {
-            let text = metrics(&running).await;
-            if text.lines().any(|line| line.starts_with(series)) { Ok(()) } else { Err(text) }
-        })
-        .await
-        .unwrap();
-    }
+    let removed = "janitor_partitions_removed_total{table=\"outbox_sent\"}";
+    wait::until(removed, PATIENCE, || is_counted(&running, removed)).await.unwrap();
     running.stop().await.unwrap();
 }
 

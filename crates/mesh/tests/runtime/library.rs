@@ -1,74 +1,17 @@
 //! Plays a program on a library, for races that the suite of the real libraries cannot arrange.
 
-use std::num::NonZeroUsize;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
-use envelope::{Event, EventType};
-use futures_util::future::BoxFuture;
-use mesh::remote::{Answer, Library, Mode, Post, Program, RemoteSubscriber, RepliedEvent, Role, Transport};
+use mesh::Verdict;
+use mesh::remote::Role;
 use mesh::testing::TestBed;
-use mesh::{Failure, OrReject, Policy, Service, Verdict};
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use crate::probe::{Answered, Opened, service};
+use crate::fixtures::library::on_library;
+use crate::probe::Opened;
 use crate::world::{count, database, execute};
-
-/// Answers each request with its function. An error is a rejection.
-struct Played<F>(F);
-
-impl<F, A> Program for Played<F>
-where
-    F: Fn(Value) -> A + Send + Sync,
-    A: Future<Output = sqlx::Result<Value>> + Send,
-{
-    fn ask<'a>(&'a self, _: &'a str, _: &'static str, post: Post) -> BoxFuture<'a, Result<Answer, Failure>> {
-        Box::pin(async move {
-            let body = self.0(serde_json::from_str(&post.event)?).await.map(|json| json.to_string().into_bytes());
-            Ok(Answer { status: if body.is_ok() { 200 } else { 422 }, body: body.or_reject() })
-        })
-    }
-
-    fn problem(&self, _: &str, _: &RawValue) -> Option<String> {
-        None
-    }
-}
-
-/// A library's subscriber uses its transport only to probe.
-struct Listening;
-
-impl Transport for Listening {
-    fn send(&self, _: Uuid, _: String) -> BoxFuture<'_, Result<Vec<RepliedEvent>, Failure>> {
-        Box::pin(async { Err(Failure::Reject(anyhow::anyhow!("a library's requests go to its program"))) })
-    }
-
-    fn probe(&self) -> BoxFuture<'_, anyhow::Result<()>> {
-        Box::pin(async { Ok(()) })
-    }
-}
-
-/// A service with one subscriber of `E`, which may publish [`Answered`] and has one attempt.
-pub(crate) fn on_library<E: Event, A: Future<Output = sqlx::Result<Value>> + Send>(
-    role: Role,
-    answer: impl Fn(Value) -> A + Send + Sync + 'static,
-) -> Service {
-    let subscriber = RemoteSubscriber {
-        name: "played",
-        event: Box::leak(Box::new(EventType::of::<E>())),
-        older_majors: &[],
-        publishes: vec![EventType::of::<Answered>()],
-        mode: Mode::Claim,
-        policy: Policy { attempts_max: 1, ..Policy::default() },
-        concurrency: NonZeroUsize::MIN,
-        fairness: None,
-        is_sandboxed: true,
-        transport: Box::new(Listening),
-    };
-    let (program, subscribers) = (Arc::new(Played(answer)), vec![(subscriber, role)]);
-    service().with_library(Library { program, subscribers, operations: Vec::new(), crons: Vec::new() })
-}
 
 #[tokio::test]
 async fn a_step_is_asked_again_without_an_attempt_until_the_state_that_it_got_is_still_stored() {

@@ -1,4 +1,6 @@
 //! Tests the runtime's guarantees against a real PostgreSQL and nats-server. Each test is named after its guarantee.
+//!
+//! No stall can fail these tests. Those that need real time, a restart or much load are in `tests/system`.
 
 #![expect(clippy::unwrap_used, reason = "shared helpers fail a test by panicking, as tests do")]
 #![expect(clippy::panic, reason = "some tests need a handler that panics")]
@@ -17,16 +19,16 @@ mod dead_letters;
 mod delivery;
 mod embedded;
 mod end_to_end;
-mod failover;
+#[expect(dead_code, reason = "the system tests use the rest")]
+mod fixtures;
 mod foreign;
 mod functions;
 mod guides;
 mod janitor;
 mod kv;
 mod library;
-mod ops;
 mod outbox;
-mod pooler;
+#[expect(dead_code, reason = "the system tests use the rest")]
 mod probe;
 mod rebuild;
 mod reconcile;
@@ -37,8 +39,8 @@ mod roles;
 mod sagas;
 mod scheduled;
 mod sql;
-mod stranded;
 mod timers;
 mod versions;
 mod waiting;
+#[expect(dead_code, reason = "the system tests use the rest")]
 mod world;

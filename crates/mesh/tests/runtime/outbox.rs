@@ -164,9 +164,9 @@ impl Timer for Refusals {
         tx.continue_flow(Cause { hops: envelope::HOPS_MAX, ..cause.clone() });
         let loops = tx.publish(&noted("fine", String::new()));
         assert!(matches!(loops, Err(PublishError::TooManyHops { hops }) if hops == envelope::HOPS_MAX + 1));
-        tx.set_context(crate::context::TENANT, &7)?;
+        tx.set_context(crate::fixtures::tenant::TENANT, &7)?;
         tx.continue_flow(cause);
-        assert!(tx.context(crate::context::TENANT).is_err(), "one flow's context does not pass to the next");
+        assert!(tx.context(crate::fixtures::tenant::TENANT).is_err(), "one flow's context does not pass to the next");
         assert_eq!(tx.staged_count(), 0);
         tx.publish(&noted("fine", "x".to_owned()))?;
         Ok(Progress::Idle)

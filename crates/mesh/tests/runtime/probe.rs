@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use envelope::Event;
+use mesh::testing::HandlerTimeout;
 use mesh::{Backoff, Failure, Handled, Policy, Rate, Received, Service, Subscriber, Tx};
 use serde::{Deserialize, Serialize};
 use sqlx::SqlSafeStr;
@@ -11,7 +12,7 @@ use sqlx::migrate::{Migration, MigrationType, Migrator};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use crate::world::{PATIENCE, elapse};
+use crate::world::PATIENCE;
 
 /// The name of the service, its event domain and its durable consumer.
 pub(crate) const SERVICE: &str = "probe";
@@ -75,12 +76,14 @@ pub(crate) enum Act {
     Outage,
     /// Never returns.
     Hang,
+    /// Fires its own timeout, and never returns.
+    TimeOut,
+    /// Fires its own timeout, which finds it waiting for these statements.
+    TimeOutIn(&'static str),
     /// Succeeds when the test releases it.
     Wait(watch::Receiver<bool>),
     /// Holds the transaction open for a while.
     Linger(Duration),
-    /// Holds the transaction open for a while, then fails.
-    FailAfter(Duration),
     /// Ignores a failed statement and returns success.
     SwallowError,
     /// Takes [`LOCK`], which is held until the transaction ends.
@@ -99,12 +102,22 @@ impl Act {
             Self::Panic => panic!("as scripted"),
             Self::Outage => return Err(Failure::Outage(anyhow::anyhow!("nobody answers"))),
             Self::Hang => std::future::pending().await,
+            Self::TimeOut => {
+                fire_timeout();
+                std::future::pending::<()>().await;
+            }
             Self::Wait(mut released) => drop(released.wait_for(|released| *released).await),
-            Self::Linger(time) => elapse(time).await,
-            Self::FailAfter(_) | Self::SwallowError | Self::Lock => panic!("{self:?} needs a transaction"),
+            Self::TimeOutIn(_) | Self::Linger(_) | Self::SwallowError | Self::Lock => {
+                panic!("{self:?} needs a transaction")
+            }
         }
         Ok(Handled::Effect)
     }
+}
+
+/// Ends the time of the handler that calls this.
+pub(crate) fn fire_timeout() {
+    HandlerTimeout::current().unwrap().fire();
 }
 
 /// A transaction-level advisory lock, which stands in for a contended row.
@@ -140,7 +153,7 @@ impl AnswerOpened {
 
     pub(crate) fn script(script: impl Fn(&Received<Opened>) -> Act + Send + Sync + 'static) -> Self {
         let backoff = Backoff { first: Duration::from_millis(50), longest: Duration::from_millis(200) };
-        let policy = Policy { attempts_max: 4, backoff, timeout: Duration::from_secs(10) };
+        let policy = Policy { attempts_max: 4, backoff, ..Policy::default() };
         Self { script: Arc::new(script), policy, rate_limit: None, entries: watch::Sender::default() }
     }
 
@@ -229,9 +242,9 @@ impl Subscriber for AnswerOpened {
                 sqlx::query(LOCK).execute(&mut **tx).await?;
             }
             Act::Linger(time) => hold_open(tx, time).await?,
-            Act::FailAfter(time) => {
-                hold_open(tx, time).await?;
-                return Err(anyhow::anyhow!("after a while").into());
+            Act::TimeOutIn(statements) => {
+                fire_timeout();
+                sqlx::raw_sql(statements).execute(&mut **tx).await?;
             }
             act => return act.perform().await,
         }

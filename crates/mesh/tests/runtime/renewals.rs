@@ -3,56 +3,12 @@
 use std::time::Duration;
 
 use mesh::prelude::*;
-use mesh::testing::TestBed;
 use mesh::{ParkReason, Verdict};
 use time::macros::datetime;
-use uuid::Uuid;
 
-use crate::probe::{Opened, service};
-use crate::world::{World, database};
-
-const MONTH: Duration = Duration::from_secs(30 * 86_400);
-pub(crate) const FIRST: Opened = Opened { id: Uuid::from_u128(1), n: 0 };
-
-/// Renews up to the round `last`. `due` says when a round is due; without a time it is published at once.
-pub(crate) struct Renew {
-    pub(crate) last: u32,
-    pub(crate) due: fn(u32) -> Option<Due>,
-}
-
-impl Subscriber for Renew {
-    type Event = Opened;
-    const NAME: &'static str = "renew";
-
-    async fn handle(&self, tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {
-        let next = Opened { n: received.event.n + 1, ..received.event };
-        match (self.due)(next.n) {
-            _ if next.n > self.last => return Ok(Handled::NoEffect("ended")),
-            Some(due) => tx.schedule(&next, due).await?,
-            None => tx.publish(&next)?,
-        };
-        Ok(Handled::Effect)
-    }
-}
-
-async fn begin(renew: Renew) -> (testkit::TestDatabase, TestBed) {
-    let database = database().await;
-    let bed = TestBed::new(service().subscribe(renew), database.pool().clone());
-    bed.deliver(&FIRST).await.unwrap();
-    (database, bed)
-}
-
-#[tokio::test]
-async fn a_subscription_renews_a_thousand_times() {
-    let (_database, bed) = begin(Renew { last: u32::MAX, due: |_| Some(MONTH.into()) }).await;
-    assert_eq!(bed.advance(MONTH / 2).await.unwrap(), []);
-    assert_eq!(bed.advance(MONTH * 999 + MONTH / 2).await.unwrap(), vec![("renew", Verdict::Handled); 1_000]);
-    let renewals = bed.published::<Opened>().await.unwrap();
-    for ((before, _), (next, _)) in renewals.iter().zip(&renewals[1..]) {
-        assert_eq!((next.correlation_id, next.causation_id, next.hops), (FIRST.id, Some(before.id), 1));
-        assert_eq!(next.time.as_offset() - before.time.as_offset(), MONTH);
-    }
-}
+use crate::fixtures::schedules::{FIRST, MONTH, Renew, begin};
+use crate::probe::service;
+use crate::world::World;
 
 #[tokio::test]
 async fn a_cycle_in_which_no_time_passes_is_parked_as_a_loop() {

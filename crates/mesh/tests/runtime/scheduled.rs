@@ -1,58 +1,16 @@
 //! A scheduled event is published once, on time and in its flow, unless it is cancelled.
 
-use std::time::Duration;
-
 use envelope::{Event, ids};
 use mesh::testing::{TestBed, message};
-use mesh::{Embedded, Failure, Handled, Received, Subscriber, Tx};
 use serde_json::json;
 use uuid::Uuid;
 
+use crate::fixtures::order::assert_ordered;
+use crate::fixtures::schedules::{AnswerLater, HOUR, SENT, WAITING, answered, schedule, start};
 use crate::probe::{Answered, Opened, service};
-use crate::relay::burst::{assert_ordered, ids_once};
 use crate::world::{World, count, database, execute};
 
-const SENT: &str = "select count(*) from mesh.outbox_sent";
-const WAITING: &str = "select count(*) from mesh.scheduled";
 const MAKE_DUE: &str = "update mesh.scheduled set due_at = now()";
-
-/// An hour in milliseconds. An event with this delay waits until the test makes it due.
-const HOUR: u32 = 3_600_000;
-
-/// Answers after `n` milliseconds. 0 cancels the answers of the key instead.
-pub(crate) struct AnswerLater;
-
-impl Subscriber for AnswerLater {
-    type Event = Opened;
-    const NAME: &'static str = "answer-later";
-
-    async fn handle(&self, tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {
-        let Opened { id, n } = received.event;
-        if n == 0 {
-            tx.cancel_scheduled::<Answered>(&id.to_string()).await?;
-        } else {
-            tx.schedule(&Answered { id, n }, Duration::from_millis(n.into())).await?;
-        }
-        Ok(Handled::Effect)
-    }
-}
-
-fn answered(key: u128, n: u32) -> Answered {
-    Answered { id: Uuid::from_u128(key), n }
-}
-
-async fn start(world: &World) -> Embedded {
-    service().start(world.config(), world.pool()).await.unwrap()
-}
-
-/// Commits the events, each due after its `n` milliseconds.
-async fn schedule(world: &World, mesh: &Embedded, events: impl IntoIterator<Item = Answered>) {
-    let mut tx = world.pool().begin().await.unwrap();
-    for event in events {
-        mesh.publisher("api").schedule(&mut tx, &event, Duration::from_millis(event.n.into())).await.unwrap();
-    }
-    tx.commit().await.unwrap();
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_scheduled_event_survives_a_restart_and_stays_in_its_flow() {
@@ -76,52 +34,6 @@ async fn a_scheduled_event_survives_a_restart_and_stays_in_its_flow() {
     assert_eq!(lineage, [cause.header("ce-correlationid"), cause.header("ce-id"), "1", "true"]);
     assert_ordered(&stored);
     running.stop().await.unwrap();
-}
-
-/// Makes 100 events due within a second, and returns their maximum delay in seconds.
-async fn lateness(world: &World, mesh: &Embedded, round: u32) -> f64 {
-    let numbers = round * 100..(round + 1) * 100;
-    schedule(world, mesh, numbers.map(|n| answered(u128::from(n % 10) + 1, HOUR + n * 10))).await;
-    // Set the due times only now, so that the time spent scheduling does not count.
-    let soon = "truncate due;
-                with moved as (
-                    update mesh.scheduled
-                    set due_at = due_at + (now() + interval '1 second' - (select min(due_at) from mesh.scheduled))
-                    returning event_ids[1], due_at
-                )
-                insert into due select * from moved";
-    execute(world.pool(), soon).await;
-    world.until_count(WAITING, 0).await;
-    world.until_published().await;
-    let delays = "select extract(epoch from min(occurred_at - due_at))::float8, extract(epoch from max(sent_at - due_at))::float8
-                  from mesh.outbox_sent join due using (event_id)";
-    let (least, most): (f64, f64) = sqlx::query_as(delays).fetch_one(world.pool()).await.unwrap();
-    assert!(least >= 0.0, "published {} s before its time", -least);
-    most
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replicas_publish_each_event_once_in_order_and_within_a_second() {
-    let world = World::start().await;
-    let replicas = [start(&world).await, start(&world).await, start(&world).await];
-    world.until_count("select count(distinct owner) from mesh.outbox_lease", 3).await;
-    execute(world.pool(), "create table due (event_id uuid, due_at timestamptz)").await;
-    // Retry, because other tests can occupy the cores for a second. A slow scheduler would be late every time.
-    let mut rounds = Vec::new();
-    while rounds.last().is_none_or(|late| *late >= 1.0) {
-        assert!(rounds.len() < 5, "late by {rounds:?} s");
-        rounds.push(lateness(&world, &replicas[0], u32::try_from(rounds.len()).unwrap()).await);
-    }
-
-    // Count in the outbox, because the broker would deduplicate a second copy.
-    assert_eq!(usize::try_from(world.count(SENT).await), Ok(100 * rounds.len()));
-    let stored = world.stored().await;
-    assert_ordered(&stored);
-    for key in 1..=10 {
-        let events = stored.iter().map(|message| serde_json::from_slice::<Answered>(&message.body).unwrap());
-        assert!(events.filter(|event| event.id.as_u128() == key).map(|event| event.n).is_sorted());
-    }
-    assert_eq!(ids_once(&stored).len(), 100 * rounds.len());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

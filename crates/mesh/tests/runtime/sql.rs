@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use sqlx::{Acquire, PgConnection};
 use uuid::Uuid;
 
+use crate::fixtures::order::assert_ordered;
+use crate::fixtures::schedules::AnswerLater;
 use crate::probe::{AnswerOpened, Answered, Opened, service};
-use crate::relay::burst::assert_ordered;
-use crate::scheduled::AnswerLater;
 use crate::world::{World, database, execute};
 
 const TYPE: &str = "probe.answered.v1";

@@ -3,7 +3,8 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use async_nats::jetstream::consumer::{PullConsumer, pull::OrderedConfig};
+use async_nats::jetstream::consumer::PullConsumer;
+use async_nats::jetstream::consumer::pull::OrderedConfig;
 use async_nats::{HeaderMap, HeaderValue, jetstream};
 use envelope::RawMessage;
 use futures_util::StreamExt;
@@ -19,6 +20,9 @@ use crate::probe::{SERVICE, service};
 
 /// A generous timeout, which only a failing test reaches.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+
+/// Longer than a machine stalls. It is shorter than [`PATIENCE`], so that a lost message still comes again within a test.
+pub(crate) const BEYOND_A_STALL: Duration = Duration::from_secs(60);
 
 /// A nats-server with the stream and the durable consumer, and an empty migrated database.
 pub(crate) struct World {
@@ -106,7 +110,7 @@ impl World {
     }
 
     pub(crate) async fn jetstream(&self) -> jetstream::Context {
-        jetstream::new(self.nats.admin().await.unwrap())
+        jetstream_of(&self.nats).await
     }
 
     /// Everything in the stream, in its order.
@@ -193,6 +197,11 @@ impl Stored {
     }
 }
 
+pub(crate) async fn jetstream_of(nats: &Nats) -> jetstream::Context {
+    let timeout = limit(Duration::from_secs(30));
+    jetstream::ContextBuilder::new().timeout(timeout).ack_timeout(timeout).build(nats.admin().await.unwrap())
+}
+
 /// As [`World::publish`], over a connection that many messages can share.
 pub(crate) async fn publish(jetstream: &jetstream::Context, raw: &RawMessage, id: &str) {
     let mut headers = HeaderMap::new();
@@ -232,14 +241,9 @@ pub(crate) async fn count(pool: &PgPool, sql: &'static str) -> i64 {
     sqlx::query_scalar(sql).fetch_one(pool).await.unwrap()
 }
 
-/// Waits for `time`, so that a test can assert that something did not happen.
-pub(crate) async fn elapse(time: Duration) {
-    let begun = tokio::time::Instant::now();
-    wait::until("time to pass", time + PATIENCE, || async {
-        if begun.elapsed() >= time { Ok(()) } else { Err("too early") }
-    })
-    .await
-    .unwrap();
+/// The quick tests get [`BEYOND_A_STALL`] for a limit that the runtime does not lengthen itself. The others get the `real` one.
+pub(crate) fn limit(real: Duration) -> Duration {
+    if std::env::var("TESTKIT_PATIENT").is_ok_and(|value| value == "1") { BEYOND_A_STALL } else { real }
 }
 
 async fn nats(options: NatsOptions) -> Nats {
@@ -256,14 +260,16 @@ pub(crate) async fn database() -> TestDatabase {
 pub(crate) fn config(database_url: &str, nats_url: &str) -> Config {
     let mut config = Config::new(database_url.parse().unwrap(), nats_url.to_owned());
     config.process.listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    config.process.drain = limit(config.process.drain);
     config
 }
 
 /// A durable consumer configuration that meets a service's requirements.
 pub(crate) fn durable() -> Value {
+    let ack_wait = limit(Duration::from_secs(10)).as_secs() * 1_000_000_000;
     json!({
         "name": SERVICE, "durable_name": SERVICE, "ack_policy": "explicit", "deliver_policy": "all",
-        "ack_wait": 10_000_000_000_u64, "max_deliver": -1, "max_ack_pending": 256, "filter_subject": "evt.>",
+        "ack_wait": ack_wait, "max_deliver": -1, "max_ack_pending": 256, "filter_subject": "evt.>",
     })
 }
 

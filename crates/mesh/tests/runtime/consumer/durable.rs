@@ -3,21 +3,24 @@
 use async_nats::jetstream::stream::Stream;
 use mesh::testing::Running;
 use serde_json::{Value, json};
-use testkit::wait;
 use uuid::Uuid;
 
+use crate::fixtures::readiness::until_trouble;
 use crate::probe::{AnswerOpened, Opened, SERVICE, service};
-use crate::world::{PATIENCE, World, declare_stream, durable, stream};
+use crate::world::{World, declare_stream, durable, stream};
 
-async fn start_with(change: impl FnOnce(&mut Value)) -> anyhow::Result<Running> {
+/// Replaces the durable consumer with a changed one, and starts the service.
+async fn start_with(world: &World, change: impl FnOnce(&mut Value)) -> anyhow::Result<Running> {
     let mut declared = durable();
     change(&mut declared);
-    let world = World::declared(&stream(), &declared).await;
+    world.jetstream().await.delete_consumer_from_stream(SERVICE, mesh::STREAM).await.unwrap();
+    declare_stream(&world.nats, &stream(), &declared).await;
     Running::start(service().subscribe(AnswerOpened::always()), world.config()).await
 }
 
 #[tokio::test]
 async fn a_drifted_consumer_is_refused_with_the_name_of_the_field() {
+    let world = World::start().await;
     for (field, value) in [
         ("max_deliver", json!(5)),
         ("ack_policy", json!("all")),
@@ -31,19 +34,20 @@ async fn a_drifted_consumer_is_refused_with_the_name_of_the_field() {
             }
             durable[field] = value;
         };
-        let refused = start_with(change).await.unwrap_err().to_string();
+        let refused = start_with(&world, change).await.unwrap_err().to_string();
         assert!(refused.contains("durable consumer `probe`") && refused.contains(field), "{field}: {refused}");
         assert!(refused.contains("meshctl streams diff"), "the remedy: {refused}");
     }
-    let elsewhere = start_with(|durable| durable["filter_subject"] = json!("evt.elsewhere.>")).await;
+    let elsewhere = start_with(&world, |durable| durable["filter_subject"] = json!("evt.elsewhere.>")).await;
     let refused = elsewhere.unwrap_err().to_string();
     assert!(refused.contains("no filter for all of probe.opened.v1, which `answer-opened` reads"), "{refused}");
-    start_with(|_| {}).await.unwrap().stop().await.unwrap();
+    start_with(&world, |_| {}).await.unwrap().stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_missing_consumer_is_refused_with_the_remedy() {
-    let refused = start_with(|durable| {
+    let world = World::start().await;
+    let refused = start_with(&world, |durable| {
         durable["name"] = json!("another");
         durable["durable_name"] = json!("another");
     });
@@ -59,26 +63,6 @@ async fn a_handler_that_may_outlast_its_transaction_is_refused() {
     let patient = AnswerOpened::always().policy(|policy| policy.timeout = std::time::Duration::from_secs(31));
     let refused = Running::start(service().subscribe(patient), world.config()).await.unwrap_err().to_string();
     assert!(refused.contains("subscriber `answer-opened` may take 31s"), "{refused}");
-}
-
-/// The consumer's problem according to `/readyz`; empty while it is healthy.
-async fn consumer_trouble(running: &Running) -> String {
-    let answer: Value =
-        reqwest::get(format!("http://{}/readyz", running.address())).await.unwrap().json().await.unwrap();
-    let checks = answer["checks"].as_array().unwrap();
-    let consumer = checks.iter().find(|check| check["name"] == "consumer").unwrap();
-    assert_eq!(consumer["ok"].as_bool().unwrap(), consumer["detail"].is_null());
-    consumer["detail"].as_str().unwrap_or_default().to_owned()
-}
-
-/// Waits until `/readyz` reports a consumer problem that contains `part`. An empty `part` waits until it is healthy.
-pub(super) async fn until_trouble(running: &Running, part: &str) {
-    wait::until("the expected readiness", PATIENCE, || async {
-        let trouble = consumer_trouble(running).await;
-        if trouble.contains(part) && trouble.is_empty() == part.is_empty() { Ok(()) } else { Err(trouble) }
-    })
-    .await
-    .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

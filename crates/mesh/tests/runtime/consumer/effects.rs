@@ -6,7 +6,7 @@ use mesh::{Failure, Handled, Received, Subscriber, Tx};
 use uuid::Uuid;
 
 use crate::probe::{Act, AnswerOpened, Opened, SERVICE, service};
-use crate::world::World;
+use crate::world::{World, publish};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn duplicates_on_the_stream_have_one_effect_with_two_replicas() {
@@ -17,9 +17,10 @@ async fn duplicates_on_the_stream_have_one_effect_with_two_replicas() {
     let events: Vec<_> = (1..=50_u32)
         .map(|n| message(&Opened { id: Uuid::from_u128(n.into()), n }, Uuid::from_u128(u128::from(n) << 64)).unwrap())
         .collect();
+    let jetstream = world.jetstream().await;
     for copy in 0..6 {
         for (n, event) in events.iter().enumerate() {
-            world.publish(event, &format!("{copy}-{n}")).await;
+            publish(&jetstream, event, &format!("{copy}-{n}")).await;
         }
     }
     // The answers have no subscriber here, and are acknowledged as well.

@@ -4,15 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use testkit::wait;
 use uuid::Uuid;
 
-use crate::probe::{Act, AnswerOpened, Opened, service};
-use crate::world::{PATIENCE, World};
-
-fn opened(key: u128, n: u32) -> Opened {
-    Opened { id: Uuid::from_u128(key), n }
-}
+use crate::probe::{Act, AnswerOpened, Opened, opened, service};
+use crate::world::World;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn later_events_of_a_key_wait_for_a_failing_one_and_other_keys_continue() {
@@ -23,7 +18,7 @@ async fn later_events_of_a_key_wait_for_a_failing_one_and_other_keys_continue() 
         let may_succeed = received.attempt >= 3 && fixed.load(Ordering::Relaxed);
         if received.event == opened(1, 2) && !may_succeed { Act::Fail("not yet") } else { Act::Answer }
     })
-    .policy(|policy| policy.attempts_max = 100)
+    .policy(|policy| policy.attempts_max = 1_000)
     .waiting(Duration::from_millis(300));
     let running = world.run(service().subscribe(subscriber.clone())).await;
     let events: Vec<Opened> = (1..=5).flat_map(|n| [1, 2, 3].map(|key| opened(key, n))).collect();
@@ -55,10 +50,9 @@ async fn later_events_of_a_key_wait_for_a_failing_one_and_other_keys_continue() 
 async fn a_hanging_handler_releases_its_worker_slot() {
     let world = World::start().await;
     let subscriber = AnswerOpened::script(|received| match received.event.id == Uuid::from_u128(1) {
-        true => Act::Hang,
+        true => Act::TimeOut,
         false => Act::Answer,
-    })
-    .policy(|policy| policy.timeout = Duration::from_millis(300));
+    });
     let mut config = world.config();
     config.process.concurrency = 1;
     let running = mesh::testing::Running::start(service().subscribe(subscriber.clone()), config).await.unwrap();
@@ -68,49 +62,4 @@ async fn a_hanging_handler_releases_its_worker_slot() {
     let entered = subscriber.entries().iter().filter(|entry| entry.key == Uuid::from_u128(1)).count();
     assert!(entered <= 2, "{entered}: perhaps in a batch, then alone, and not again while that run hangs");
     running.stop().await.unwrap();
-}
-
-/// Unless they are parked, the failing events fill the consumer's acknowledgement window, and all deliveries stop.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn more_failures_than_the_ack_window_block_only_their_own_keys() {
-    const FAILING: u128 = 400;
-    let world = World::start().await;
-    let is_fixed = Arc::new(AtomicBool::new(false));
-    let fixed = Arc::clone(&is_fixed);
-    let subscriber = AnswerOpened::script(move |received| {
-        let fails = received.event.id.as_u128() <= FAILING && !fixed.load(Ordering::Relaxed);
-        if fails { Act::Fail("not yet") } else { Act::Answer }
-    })
-    .policy(|policy| policy.attempts_max = 100)
-    .waiting(Duration::from_secs(30));
-    let running = world.run(service().subscribe(subscriber.clone())).await;
-    let first = (1..=FAILING).map(|key| opened(key, 1));
-    let second = (FAILING - 50..=FAILING).map(|key| opened(key, 2));
-    for events in first.chain(second).collect::<Vec<_>>().chunks(400) {
-        running.publish(events).await.unwrap();
-    }
-    running.publish(&[opened(FAILING + 1, 1)]).await.unwrap();
-    world.until_count("select count(*) from effect", 1).await;
-
-    is_fixed.store(true, Ordering::Relaxed);
-    // Skip the 30 s back-off. Repeat the update, because an event that failed before the fix may be parked after it. The
-    // parked deliveries of one subscriber run one at a time, each with its own commit.
-    wait::until("parked retries to be handled", 3 * PATIENCE, || async {
-        sqlx::query("update mesh.dead_letter set retry_at = now() where retry_at > now()")
-            .execute(world.pool())
-            .await
-            .unwrap();
-        match world.count("select count(*) from mesh.dead_letter").await {
-            0 => Ok(()),
-            kept => Err(format!("{kept} parked")),
-        }
-    })
-    .await
-    .unwrap();
-    running.stop().await.unwrap();
-    let entries = subscriber.entries();
-    for key in (1..=FAILING).map(Uuid::from_u128) {
-        let order: Vec<u32> = entries.iter().filter(|entry| entry.key == key).map(|entry| entry.n).collect();
-        assert!(order.is_sorted(), "{key}: {order:?}");
-    }
 }

@@ -1,9 +1,7 @@
 //! Tests undecodable messages among valid ones.
 
-use std::time::Duration;
-
 use envelope::{Event, RawMessage};
-use mesh::testing::{Running, message};
+use mesh::testing::message;
 use mesh::{Failure, Handled, Received, Subscriber, Tx};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -43,27 +41,6 @@ async fn poison_is_parked_with_its_bytes_and_other_events_are_handled() {
         poison.iter().map(|message| (message.subject.clone(), message.body.clone())).collect();
     assert_eq!(kept, sent);
     world.until_acknowledged(14 + 7).await;
-    running.stop().await.unwrap();
-}
-
-#[tokio::test]
-async fn an_unknown_major_version_is_parked_after_the_wait_for_a_deployment() {
-    let world = World::start().await;
-    let mut config = world.config();
-    config.process.newer_version_wait = Duration::from_secs(3);
-    let running = Running::start(service().subscribe(AnswerOpened::always()), config).await.unwrap();
-    let mut newer = raw_event(1);
-    newer.subject = newer.subject.replace(".v1.", ".v2.");
-    for (_, value) in &mut newer.headers {
-        *value = value.replace("probe.opened.v1", "probe.opened.v2").replace("probe.opened:1:0", "probe.opened:2:0");
-    }
-    world.publish(&newer, "newer").await;
-    world.publish(&raw_event(2), "known").await;
-    world.until_count("select count(*) from effect", 1).await;
-    assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 0, "it waits for a build that knows it");
-    world.until_count("select count(*) from mesh.dead_letter where reason = 'newer_version' and attempts = 0", 1).await;
-    let waited = "select extract(epoch from clock_timestamp() - parked_at)::bigint from mesh.dead_letter";
-    assert!(world.count(waited).await < 3);
     running.stop().await.unwrap();
 }
 

@@ -3,9 +3,9 @@
 use serde_json::json;
 use uuid::Uuid;
 
-use super::Fault;
-use super::asking::Operator;
-use super::store::{Store, id};
+use crate::fixtures::fault::Fault;
+use crate::fixtures::operator::Operator;
+use crate::fixtures::store::{Store, id, on_both_stores};
 use crate::world::execute;
 
 on_both_stores!(

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use super::Fault;
-use super::store::{Store, Witness};
+use crate::fixtures::fault::Fault;
+use crate::fixtures::store::{Store, Witness, on_both_stores};
 use crate::probe::{Act, AnswerOpened};
 
 on_both_stores!(

@@ -7,8 +7,8 @@ use mesh::Rate;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::Fault;
-use super::store::Store;
+use crate::fixtures::fault::Fault;
+use crate::fixtures::store::{Store, on_both_stores};
 use crate::probe::{Act, AnswerOpened};
 
 on_both_stores!(
@@ -97,7 +97,7 @@ async fn an_outage_uses_no_attempt_of_a_released_delivery(store: Store<'_>) {
     running.stop().await;
 }
 
-/// A busy machine can only make it slower, so this checks the upper bound.
+/// A busy machine can only make it slower, so this checks that the rate is not exceeded.
 async fn replicas_share_one_rate_limit(store: Store<'_>) {
     let subscriber = AnswerOpened::always().limited(Rate::per_second(10));
     let replicas = [store.run(&subscriber).await, store.run(&subscriber).await];

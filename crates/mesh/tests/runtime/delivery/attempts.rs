@@ -159,15 +159,13 @@ async fn a_successful_retry_removes_the_attempt_count() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hanging_handler_holds_one_connection_and_is_not_started_again() {
     let database = database().await;
-    let subscriber = AnswerOpened::script(|_| Act::Hang).policy(|policy| policy.timeout = Duration::from_millis(200));
+    let subscriber = AnswerOpened::script(|_| Act::TimeOut);
     let bed = bed(&database, &subscriber);
     for redelivered in [false, true, true, true, true, true, true] {
         let verdict = bed.deliver_message(raw_event(1, 1), redelivered).await[0].1.clone();
         let Verdict::Retry(Retry { cause, .. }) = verdict else { panic!("{verdict:?}") };
         assert_eq!(cause, if redelivered { RetryCause::Running } else { RetryCause::Failure });
     }
-    // The timeout includes connecting and claiming, so it can pass before the handler starts.
-    subscriber.until(1).await;
     assert_eq!(subscriber.entries().len(), 1, "the first run has not ended");
     assert_eq!(count(database.pool(), "select attempts::bigint from mesh.delivery_attempt").await, 1);
     let held = "select count(*) from pg_stat_activity where datname = current_database()

@@ -1,8 +1,5 @@
 //! Delivers the corpus of `crates/envelope` against a database: each message is handled, or dead-lettered unchanged.
 
-#[path = "../../../../envelope/tests/messages/mod.rs"]
-mod messages;
-
 use std::path::Path;
 
 use envelope::RawMessage;
@@ -14,6 +11,9 @@ use sqlx::PgPool;
 use super::bed;
 use crate::probe::AnswerOpened;
 use crate::world::database;
+
+#[path = "../../../../envelope/tests/messages/mod.rs"]
+mod messages;
 
 /// Clears the tables, so that one message does not affect the next.
 async fn forget(pool: &PgPool) {

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::{bed, raw_event};
 use crate::probe::{Act, AnswerOpened};
-use crate::world::{count, database};
+use crate::world::{count, database, execute};
 
 #[tokio::test]
 async fn an_undecodable_message_is_parked_with_its_reason_and_bytes() {
@@ -29,8 +29,9 @@ async fn an_undecodable_message_is_parked_with_its_reason_and_bytes() {
         ("malformed_headers", set("mesh-hops", "\u{0}\u{7f}")),
         ("subject_mismatch", envelope::RawMessage { subject: "evt.probe.opened.v1.63".to_owned(), ..good.clone() }),
     ];
+    let database = database().await;
     for (reason, raw) in messages {
-        let database = database().await;
+        execute(database.pool(), "delete from mesh.dead_letter; delete from mesh.inbox").await;
         let subscriber = AnswerOpened::always();
         let verdicts = bed(&database, &subscriber).deliver_message(raw.clone(), false).await;
         assert_eq!(verdicts[0].1, Verdict::Parked(ParkReason::Undecodable(reason)), "{raw:?}");
@@ -109,7 +110,7 @@ async fn a_delivery_with_a_long_back_off_is_parked_until_it_is_due() {
     assert_eq!(bed.deliver_message(raw_event(1, 2), false).await[0].1, behind);
     assert_eq!(bed.deliver_message(raw_event(2, 2), false).await[0].1, Verdict::Handled);
     let kept = "select count(*) from mesh.dead_letter
-                where reason = 'retrying' and attempts = 2 and retry_at > now() + interval '3 minutes'";
+                where reason = 'retrying' and attempts = 2 and retry_at > parked_at + interval '3 minutes'";
     assert_eq!(count(database.pool(), kept).await, 1);
 }
 

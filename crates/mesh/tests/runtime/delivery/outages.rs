@@ -55,9 +55,9 @@ async fn an_outage_uses_up_no_attempt() {
     let recognisable = [AsIs, InContext, InCustomError, AsARejection];
     let cases =
         recognisable.into_iter().flat_map(|passed_on| [(SESSION_ENDED, passed_on), (CANNOT_CONNECT_NOW, passed_on)]);
+    let database = database().await;
     // An error reduced to text cannot be classified, but the failed rollback reveals the outage.
     for (outage, passed_on) in cases.chain([(SESSION_ENDED, AsTextOnly)]) {
-        let database = database().await;
         let bed = TestBed::new(service().subscribe(Interrupted { outage, passed_on }), database.pool().clone());
         let verdict = bed.deliver_message(raw_event(1, 1), false).await[0].1.clone();
         let is_outage = matches!(verdict, Verdict::Retry(Retry { cause: RetryCause::Outage, .. }));

@@ -1,7 +1,5 @@
 //! Tests crash suspects: events whose deliveries were interrupted repeatedly, any of which may be the cause.
 
-use std::time::Duration;
-
 use mesh::{Retry, RetryCause, Verdict};
 use serde_json::{Value, json};
 use sqlx::PgPool;
@@ -34,7 +32,7 @@ async fn crash_suspects_run_one_at_a_time_while_other_deliveries_continue() {
     record_attempts(pool, 3, 3, json!([{ "attempt": 1, "error": "once" }])).await;
     let subscriber =
         AnswerOpened::script(|received| if received.event.id.as_u128() == 1 { Act::Lock } else { Act::Answer });
-    let subscriber = subscriber.policy(|policy| (policy.attempts_max, policy.timeout) = (10, Duration::from_secs(20)));
+    let subscriber = subscriber.policy(|policy| policy.attempts_max = 10);
     let bed = bed(&database, &subscriber);
     let deliver = async |key, is_redelivery| bed.deliver_message(raw_event(key, 1), is_redelivery).await[0].1.clone();
     let mut holder = pool.begin().await.unwrap();

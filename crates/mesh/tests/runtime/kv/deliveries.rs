@@ -1,15 +1,14 @@
 //! Each event has one effect, however often and to whichever replica it is delivered.
 
-use std::time::Duration;
-
 use serde_json::json;
 use testkit::wait;
+use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::probe::{always, script, service};
-use super::world::KvWorld;
+use crate::fixtures::kv::probe::{always, script, service};
+use crate::fixtures::kv::world::KvWorld;
 use crate::probe::{Act, opened};
-use crate::world::PATIENCE;
+use crate::world::{PATIENCE, until_open};
 
 fn ids(events: u128) -> impl Iterator<Item = Uuid> {
     (1..=events).map(|n| Uuid::from_u128(0xF000 + n))
@@ -43,7 +42,7 @@ async fn a_duplicate_event_has_one_effect_and_is_recorded_as_settled() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_replicas_share_the_work_and_handle_each_event_once() {
     let world = KvWorld::start().await;
-    let subscriber = script(|_| Act::Linger(Duration::from_millis(5)));
+    let subscriber = always();
     let replicas = [world.run(service(subscriber.clone())).await, world.run(service(subscriber.clone())).await];
     for (n, id) in ids(60).enumerate() {
         let event = opened(n as u128 + 1, 0);
@@ -60,34 +59,19 @@ async fn two_replicas_share_the_work_and_handle_each_event_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn inbox_writes_for_a_backlog_are_batched() {
-    let world = KvWorld::start().await;
-    for (n, id) in ids(300).enumerate() {
-        world.publish(&opened(n as u128 + 1, 0), id, &n.to_string()).await;
-    }
-    let subscriber = always();
-    let running = world.run(service(subscriber.clone())).await;
-    world.until_acknowledged().await;
-    running.stop().await.unwrap();
-    assert_eq!(subscriber.entries().len(), 300);
-    let entries = world.entries("inbox_probe").await;
-    assert!(entries.len() == 300 && entries.iter().all(|(_, entry)| entry["state"] == "settled"), "{entries:?}");
-    let mut in_batches = 0;
-    for (key, _) in &entries {
-        in_batches += u32::from(world.header("inbox_probe", key, "Nats-Batch-Id").await.is_some());
-    }
-    assert!(in_batches > 20, "{in_batches} of 300 settlements were batched");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_event_received_by_several_replicas_at_once_is_handled_once() {
     let world = KvWorld::start().await;
-    let subscriber = script(|_| Act::Linger(Duration::from_secs(1)));
+    let (release, released) = watch::channel(false);
+    let subscriber = script(move |_| Act::Wait(released.clone()));
     let replicas = [world.run(service(subscriber.clone())).await, world.run(service(subscriber.clone())).await];
     // With this many copies, each replica receives some.
     for copy in 0..40 {
         world.publish(&opened(1, 0), Uuid::from_u128(0xF1), &copy.to_string()).await;
     }
+    // Every copy is delivered while the handler still runs.
+    subscriber.until(1).await;
+    until_open(&world.jetstream().await, 40).await;
+    release.send_replace(true);
     world.until_acknowledged().await;
     assert_eq!(subscriber.entries().len(), 1);
     for replica in replicas {

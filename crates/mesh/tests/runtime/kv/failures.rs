@@ -1,14 +1,12 @@
 //! A failed delivery is dead-lettered with its full message and history, and later events of its key are parked behind it.
 
-use std::time::Duration;
-
 use base64::prelude::{BASE64_STANDARD, Engine};
 use mesh::testing::message;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::probe::{always, script, service};
-use super::world::KvWorld;
+use crate::fixtures::kv::probe::{always, script, service};
+use crate::fixtures::kv::world::KvWorld;
 use crate::probe::{Act, opened};
 
 const FIRST: Uuid = Uuid::from_u128(0xF1);
@@ -20,13 +18,14 @@ fn of(letters: &[Value], id: Uuid) -> &Value {
 #[tokio::test]
 async fn attempts_count_across_processes_and_end_in_a_complete_dead_letter() {
     let world = KvWorld::start().await;
-    let subscriber = script(|_| Act::Fail("no paper"));
+    // On a slow machine the first process may get to make every attempt.
+    let subscriber = script(|received| Act::Fail(if received.attempt < 3 { "no paper" } else { "no ink" }));
     let raw = message(&opened(1, 0), FIRST).unwrap();
     world.publish_raw(&raw, "first").await;
     let running = world.run(service(subscriber.clone())).await;
     subscriber.until(1).await;
     running.stop().await.unwrap();
-    let running = world.run(service(subscriber.then(|_| Act::Fail("no ink")))).await;
+    let running = world.run(service(subscriber.clone())).await;
     world.until_acknowledged().await;
     let attempts: Vec<_> = subscriber.entries().iter().map(|note| note.attempt).collect();
     assert!(attempts == [1, 2, 3], "the policy allows three: {attempts:?}");
@@ -116,19 +115,5 @@ async fn a_panicking_handler_is_retried_and_then_dead_lettered() {
     assert_eq!(subscriber.entries().len(), 3);
     let letters = world.letters().await;
     assert!(of(&letters, FIRST)["detail"].as_str().unwrap().contains("as scripted"), "{letters:?}");
-    running.stop().await.unwrap();
-}
-
-/// If it were dead-lettered, a redrive would repeat its effect.
-#[tokio::test]
-async fn a_last_attempt_that_succeeds_after_its_timeout_is_not_dead_lettered() {
-    let world = KvWorld::start().await;
-    let subscriber = script(|_| Act::Linger(Duration::from_secs(1)))
-        .policy(|policy| (policy.attempts_max, policy.timeout) = (1, Duration::from_millis(200)));
-    let running = world.run(service(subscriber.clone())).await;
-    world.publish(&opened(1, 1), FIRST, "first").await;
-    world.until_acknowledged().await;
-    assert_eq!((subscriber.entries().len(), world.letters().await), (1, Vec::<Value>::new()));
-    assert_eq!(world.entry(FIRST).await["state"], json!("settled"));
     running.stop().await.unwrap();
 }

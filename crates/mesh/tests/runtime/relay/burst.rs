@@ -1,31 +1,13 @@
 //! Tests the relay under a burst on healthy servers, and the wire format of its messages.
 
-use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use serde_json::json;
 use uuid::Uuid;
 
+use crate::fixtures::order::{assert_ordered, ids_once};
 use crate::probe::{AnswerOpened, Opened, service};
-use crate::world::{Stored, World, durable, stream};
-
-/// Asserts that each key's events on the stream are numbered 1, 2, 3 and so on.
-pub(crate) fn assert_ordered(stored: &[Stored]) {
-    let mut last: HashMap<&str, u64> = HashMap::new();
-    for message in stored {
-        let number: u64 = message.header("ce-sequence").parse().unwrap();
-        let last = last.entry(message.header("ce-subject")).or_default();
-        assert_eq!(number, *last + 1, "key {} at {}", message.header("ce-subject"), message.sequence);
-        *last = number;
-    }
-}
-
-/// Returns the ids on the stream, and asserts that each occurs once.
-pub(crate) fn ids_once(stored: &[Stored]) -> BTreeSet<Uuid> {
-    let ids: BTreeSet<Uuid> = stored.iter().map(Stored::id).collect();
-    assert_eq!(ids.len(), stored.len(), "an id is on the stream twice");
-    ids
-}
+use crate::world::{World, durable, stream};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_burst_is_published_once_and_in_the_order_of_each_key() {
@@ -38,8 +20,8 @@ async fn a_burst_is_published_once_and_in_the_order_of_each_key() {
     let writers = (0..8_u32).map(|task| {
         let running = Arc::clone(&running);
         tokio::spawn(async move {
-            for round in 0..10_u32 {
-                let at = u128::from(task * 10 + round) * 50;
+            for round in 0..5_u32 {
+                let at = u128::from(task * 5 + round) * 50;
                 let events: Vec<Opened> =
                     (0..50).map(|n| Opened { id: Uuid::from_u128((at + n) % KEYS + 1), n: round }).collect();
                 running.publish(&events).await.unwrap();
@@ -50,7 +32,7 @@ async fn a_burst_is_published_once_and_in_the_order_of_each_key() {
     world.until_published().await;
 
     let stored = world.stored().await;
-    assert_eq!(stored.len(), 4_000);
+    assert_eq!(stored.len(), 2_000);
     ids_once(&stored);
     assert_ordered(&stored);
     // The relay has recorded each event's actual stream sequence.
@@ -61,24 +43,6 @@ async fn a_burst_is_published_once_and_in_the_order_of_each_key() {
     let on_stream: Vec<(i64, Uuid)> = stored.iter().map(|message| (message.sequence as i64, message.id())).collect();
     assert_eq!(sent, on_stream);
     Arc::into_inner(running).unwrap().stop().await.unwrap();
-}
-
-/// A scaled-down soak test.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_outbox_does_not_grow_with_the_number_of_sent_events() {
-    let world = World::start().await;
-    let running = world.run(service()).await;
-    let mut sizes = Vec::new();
-    for round in 0..12_u32 {
-        let events: Vec<Opened> = (1..=400).map(|key| Opened { id: Uuid::from_u128(key), n: round }).collect();
-        running.publish(&events).await.unwrap();
-        world.until_published().await;
-        // Stands in for autovacuum, which would run after 2,000 dead rows, but at an unpredictable time.
-        sqlx::raw_sql("vacuum mesh.outbox").execute(world.pool()).await.unwrap();
-        sizes.push(world.count("select pg_total_relation_size('mesh.outbox')").await);
-    }
-    assert!(sizes[11] <= 2 * sizes[2], "bytes after each round: {sizes:?}");
-    running.stop().await.unwrap();
 }
 
 #[tokio::test]

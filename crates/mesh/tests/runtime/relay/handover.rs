@@ -3,8 +3,8 @@
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::burst::assert_ordered;
-use super::late_commits::insert;
+use crate::fixtures::order::assert_ordered;
+use crate::fixtures::rows::insert;
 use crate::probe::{Opened, service};
 use crate::world::World;
 

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use uuid::Uuid;
 
-use super::burst::{assert_ordered, ids_once};
+use crate::fixtures::order::{assert_ordered, ids_once};
 use crate::probe::{Opened, service};
 use crate::world::World;
 

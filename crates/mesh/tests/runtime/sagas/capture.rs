@@ -6,9 +6,9 @@ use replay::{Flow, Pseudonyms};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::events::{HotelRefused, TripExpired, TripRequested};
-use super::{Tally, added, fresh};
 use crate::capture::{ask, capture, replay_on};
+use crate::fixtures::sagas::events::{HotelRefused, TripExpired, TripRequested};
+use crate::fixtures::sagas::{Tally, added, fresh};
 use crate::probe::{SERVICE, service};
 use crate::world::{World, execute};
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use Input::{Cancel, Compensate, Done, Refused, Start};
 use mesh::prelude::*;
 use mesh::testing::TestBed;
 use mesh::{DeadReason, Verdict};
@@ -10,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use uuid::Uuid;
 
-use super::added;
-use super::events::{Added, Summed};
+use crate::fixtures::sagas::added;
+use crate::fixtures::sagas::events::{Added, Summed};
 use crate::probe::service;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -22,8 +23,6 @@ enum Input {
     Cancel,
     Compensate,
 }
-
-use Input::{Cancel, Compensate, Done, Refused, Start};
 
 /// Everything that a join has decided, with repetitions.
 #[derive(Debug, Default, PartialEq)]

@@ -6,9 +6,9 @@ use mesh::{DeadReason, Verdict};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::events::*;
-use super::trip::Trip;
-use super::{Tally, added};
+use crate::fixtures::sagas::events::*;
+use crate::fixtures::sagas::trip::Trip;
+use crate::fixtures::sagas::{Tally, added};
 use crate::probe::service;
 use crate::world::{World, count, database, durable, execute, stream};
 

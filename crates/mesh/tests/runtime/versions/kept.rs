@@ -6,7 +6,7 @@ use mesh::testing::Running;
 use serde_json::json;
 
 use super::{AnswerClosed, AnswerClosedBefore, REJECTED_MINUTES, both_versions, effects, next};
-use crate::dead_letters::asking::Operator;
+use crate::fixtures::operator::Operator;
 use crate::probe::service;
 use crate::world::World;
 

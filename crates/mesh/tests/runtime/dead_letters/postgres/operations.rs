@@ -1,4 +1,4 @@
-//! Redrives and discards of large sets, of locked dead letters, and by a later build.
+//! Redrives and discards of locked dead letters, of those with long errors, and by a later build.
 
 use std::time::Duration;
 
@@ -9,9 +9,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use uuid::Uuid;
 
-use super::{effects, run_until_dead_lettered};
-use crate::dead_letters::Fault;
-use crate::dead_letters::asking::Operator;
+use crate::fixtures::fault::{Fault, effects, run_until_dead_lettered};
+use crate::fixtures::operator::Operator;
 use crate::probe::{Act, AnswerOpened, LOCK, opened, service};
 use crate::world::{World, execute};
 
@@ -60,43 +59,14 @@ async fn dead_letters_with_long_errors_are_listed_and_shown() {
     running.stop().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_filter_selects_all_matches_and_not_only_one_page() {
-    let world = World::start().await;
-    let fault = Fault::new();
-    let broken = fault.clone();
-    let subscriber = AnswerOpened::script(move |received| match (broken.is_there(), received.event.n) {
-        (false, _) => Act::Answer,
-        (true, 1) => Act::Reject,
-        (true, _) => Act::Fail("for another reason"),
-    })
-    .policy(|policy| policy.attempts_max = 1);
-    let events: Vec<_> = (1..=500).map(|key| opened(key, if key <= 260 { 1 } else { 2 })).collect();
-    let running = run_until_dead_lettered(&world, &subscriber, &events, 500).await;
-    let operator = Operator::of(&world).await;
-    let shown = operator.preview("redrive", json!({ "reason": "rejected" })).await;
-    running.publish(&[501, 502, 503, 504, 505].map(|key| opened(key, 1))).await.unwrap();
-    world.until_count("select count(*) from mesh.dead_letter", 505).await;
-    fault.fix();
-    operator.ask("dead.redrive", Operator::order(&shown, 1)).await;
-    assert_eq!(operator.until_ended(1).await["outcomes"], json!({ "redriven": 260 }));
-    let keys: Vec<Uuid> =
-        sqlx::query_scalar("select key from effect order by key").fetch_all(world.pool()).await.unwrap();
-    assert_eq!(keys, (1..=260).map(Uuid::from_u128).collect::<Vec<_>>());
-    running.stop().await.unwrap();
-}
-
 /// The timed-out handler still locks the dead letter after losing its slot, so its failure cannot be recorded at once.
 #[tokio::test]
 async fn a_redriven_handler_that_times_out_is_counted_and_not_rerun() {
     let world = World::start().await;
-    // The first attempt has the usual timeout. If it timed out, it would be retried instead of rejected.
     let rejecting = AnswerOpened::script(|_| Act::Reject);
     let bed = TestBed::new(service().subscribe(rejecting.clone()), world.pool().clone());
     bed.deliver(&opened(1, 1)).await.unwrap();
-    let subscriber = rejecting
-        .then(|_| Act::FailAfter(Duration::from_secs(1)))
-        .policy(|policy| policy.timeout = Duration::from_millis(300));
+    let subscriber = rejecting.then(|_| Act::TimeOutIn("select pg_sleep(1); select 1 / 0"));
     let running = world.run(service().subscribe(subscriber.clone())).await;
     let ended = Operator::of(&world).await.redrive(json!({}), 1).await;
     assert_eq!((&ended["state"], &ended["outcomes"]), (&json!("finished"), &json!({ "failed": 1 })), "{ended}");

@@ -7,9 +7,8 @@ use std::time::Duration;
 use mesh::prelude::*;
 use serde_json::{Value, json};
 
-use super::run_until_dead_lettered;
-use crate::dead_letters::Fault;
-use crate::dead_letters::asking::Operator;
+use crate::fixtures::fault::{Fault, run_until_dead_lettered};
+use crate::fixtures::operator::Operator;
 use crate::probe::{Act, AnswerOpened, Answered, Opened, opened, service};
 use crate::world::{World, execute};
 

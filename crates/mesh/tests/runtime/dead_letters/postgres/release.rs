@@ -5,7 +5,7 @@ use std::sync::Arc;
 use mesh::{Failure, Handled, Received, Subscriber, Tx};
 use tokio::sync::Notify;
 
-use super::run_until_dead_lettered;
+use crate::fixtures::fault::run_until_dead_lettered;
 use crate::probe::{Act, AnswerOpened, Opened, opened, service};
 use crate::world::World;
 

@@ -1,15 +1,12 @@
 //! A released parked delivery may be the cause of a crash, or merely be in flight when another delivery causes one.
 
-use std::time::Duration;
-
 use async_nats::jetstream::AckKind;
 use async_nats::jetstream::consumer::PullConsumer;
 use futures_util::StreamExt;
 use mesh::testing::message;
 use uuid::Uuid;
 
-use super::{effects, run_until_dead_lettered};
-use crate::dead_letters::Fault;
+use crate::fixtures::fault::{Fault, effects, run_until_dead_lettered};
 use crate::probe::{Act, AnswerOpened, LOCK, SERVICE, opened, service};
 use crate::world::World;
 
@@ -38,7 +35,6 @@ async fn a_parked_crash_suspect_waits_for_other_suspects_and_blocks_nothing() {
     world.publish(&message(&opened(3, 3), id).unwrap(), "3").await;
     give_back_next(&world).await;
     let subscriber = AnswerOpened::script(|received| if received.event.n == 3 { Act::Lock } else { Act::Answer });
-    let subscriber = subscriber.policy(|policy| policy.timeout = Duration::from_secs(30));
     let running = world.run(service().subscribe(subscriber)).await;
     world.until_count("select count(*) from mesh.delivery_attempt where attempts = 4", 1).await;
 

@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::dead_letters::asking::Operator;
-use crate::dead_letters::store::{Store, id};
-use crate::kv::probe::{script, service};
-use crate::kv::world::KvWorld;
+use crate::fixtures::kv::probe::{script, service};
+use crate::fixtures::kv::world::KvWorld;
+use crate::fixtures::operator::Operator;
+use crate::fixtures::store::{Store, id};
 use crate::probe::Act;
 
 #[tokio::test]

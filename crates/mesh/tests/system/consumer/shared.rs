@@ -1,0 +1,298 @@
+//! Deliveries share a transaction: a failure rolls back only its own work, and the results are the same as without batching.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use envelope::ids;
+use mesh::testing::Running;
+use mesh::{BatchSubscriber, Failure, Handled, Policy, Received, Service, Tx};
+use testkit::wait;
+use uuid::Uuid;
+
+use crate::probe::{Act, AnswerOpened, Answered, Entry, LOCK, Opened, service};
+use crate::world::{PATIENCE, World, execute};
+
+pub(super) const EVENTS: u32 = 200;
+
+/// One event for each of many keys.
+fn facts() -> Vec<Opened> {
+    (1..=EVENTS).map(|n| Opened { id: Uuid::from_u128(n.into()), n }).collect()
+}
+
+/// The consumer batches while it measures that to be faster, so one stalled batch would end batching for the whole backlog.
+/// Slowing the first deliveries that run alone makes it return to batches. Only a batch claims with `unnest`, and a trigger
+/// would change how handlers are reset.
+const SLOWS_LONE_CLAIMS: &str = "
+    create sequence public.lone_claims;
+    alter table mesh.inbox add check (
+        case when current_query() like '%unnest%' then true
+             when nextval('public.lone_claims') > 12 then true
+             else pg_sleep(0.25)::text = '' end
+    )";
+
+/// Leaves [`EVENTS`] events in the stream, which no subscriber has handled.
+pub(super) async fn publish_backlog(world: &World) {
+    let publisher = world.run(crate::probe::service()).await;
+    publisher.publish(&facts()).await.unwrap();
+    world.until_published().await;
+    publisher.stop().await.unwrap();
+    execute(world.pool(), SLOWS_LONE_CLAIMS).await;
+}
+
+/// Publishes a backlog, then starts the service with one transaction at a time.
+pub(super) async fn run(world: &World, service: Service) -> Running {
+    publish_backlog(world).await;
+    let mut config = world.config();
+    config.process.concurrency = 1;
+    Running::start(service, config).await.unwrap()
+}
+
+/// The number of transactions that settled the events.
+async fn transactions(world: &World) -> i64 {
+    world.count("select count(distinct xmin::text) from mesh.inbox where subscriber like 'answer%'").await
+}
+
+/// The number of transactions in which the handlers wrote, counting each savepoint as one.
+async fn savepoints(world: &World) -> i64 {
+    world.count("select count(distinct xmin::text) from effect").await
+}
+
+/// Asserts that every event had one effect, and that its answer has the same id as without batching.
+async fn assert_settled(world: &World, subscriber: &str, keys: impl Iterator<Item = u32>) {
+    world.until_published().await;
+    let stored = world.stored().await;
+    let opened: Vec<_> = stored.iter().filter(|message| message.header("ce-type") == "probe.opened.v1").collect();
+    let answers: HashSet<Uuid> = stored
+        .iter()
+        .filter(|message| message.header("ce-type") == "probe.answered.v1")
+        .map(|message| message.header("ce-id").parse().unwrap())
+        .collect();
+    let keys: HashSet<String> = keys.map(|n| Uuid::from_u128(n.into()).to_string()).collect();
+    let expected: HashSet<Uuid> = opened
+        .iter()
+        .filter(|message| keys.contains(message.header("ce-subject")))
+        .map(|message| ids::derive(message.header("ce-id").parse().unwrap(), &format!("probe/{subscriber}"), 0))
+        .collect();
+    assert_eq!(expected.len(), keys.len());
+    assert_eq!(answers, expected);
+    let effects = i64::try_from(keys.len()).unwrap();
+    assert_eq!(world.count("select count(*) from effect").await, effects);
+    assert_eq!(world.count("select count(distinct event_id) from effect").await, effects);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backlog_shares_transactions() {
+    let world = World::start().await;
+    let running = run(&world, service().subscribe(AnswerOpened::always())).await;
+    world.until_count("select count(*) from effect", EVENTS.into()).await;
+    let transactions = transactions(&world).await;
+    assert!(transactions <= i64::from(EVENTS) / 3, "{transactions} transactions");
+    assert_eq!(savepoints(&world).await, transactions, "nothing failed, so no savepoint was needed");
+    assert_settled(&world, "answer-opened", 1..=EVENTS).await;
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failing_handler_rolls_back_only_its_own_work() {
+    let world = World::start().await;
+    // Of every ten events, one fails at first, one is rejected, and one swallows a statement's error.
+    let subscriber = AnswerOpened::script(|received| match (received.event.n % 10, received.attempt) {
+        (3, 1) => Act::Fail("at first"),
+        (5, _) => Act::Reject,
+        (7, _) => Act::SwallowError,
+        _ => Act::Answer,
+    });
+    let running = run(&world, service().subscribe(subscriber.clone())).await;
+    world.until_count("select count(*) from effect", i64::from(EVENTS) * 8 / 10).await;
+    world.until_count("select count(*) from mesh.dead_letter", i64::from(EVENTS) * 2 / 10).await;
+    assert_settled(&world, "answer-opened", (1..=EVENTS).filter(|n| n % 10 != 5 && n % 10 != 7)).await;
+    let first = |n: u32| subscriber.entries().iter().filter(|entry| entry.n == n && entry.attempt == 1).count();
+    assert!((1..=2).contains(&first(13)), "perhaps in a batch, then alone as the first attempt");
+    assert_eq!(subscriber.entries().iter().filter(|entry| entry.n % 10 == 1 && entry.attempt > 1).count(), 0);
+    running.stop().await.unwrap();
+}
+
+/// The rest of its batch runs once more, and from then on each handler has a savepoint.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rare_failure_reruns_its_batch_once() {
+    let world = World::start().await;
+    let subscriber = AnswerOpened::script(|received| match (received.event.n, received.attempt) {
+        (100, 1) => Act::Fail("at first"),
+        _ => Act::Answer,
+    });
+    let running = run(&world, service().subscribe(subscriber.clone())).await;
+    world.until_count("select count(*) from effect", EVENTS.into()).await;
+    assert_settled(&world, "answer-opened", 1..=EVENTS).await;
+    let entries = subscriber.entries();
+    let entered = |n: u32| entries.iter().filter(|entry| entry.n == n).count();
+    assert!((1..=EVENTS).filter(|n| *n != 100).all(|n| entered(n) <= 2), "once more, and not again");
+    assert!((1..=EVENTS).filter(|n| entered(*n) == 2).count() < EVENTS as usize / 3, "only one batch is rerun");
+    let (savepoints, transactions) = (savepoints(&world).await, transactions(&world).await);
+    assert!(savepoints > transactions, "{savepoints} where {transactions} transactions settled");
+    running.stop().await.unwrap();
+}
+
+/// A batch that waited while holding its own locks would block others, so batches sharing a few hot rows would barely move.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_locked_row_ends_the_batch_which_commits_its_earlier_work() {
+    let world = World::start().await;
+    let mut other = world.pool().begin().await.unwrap();
+    sqlx::query(LOCK).execute(&mut *other).await.unwrap();
+    // One event in the middle of the backlog needs the locked row.
+    let (begun, hot) = (AtomicU32::new(0), Arc::new(OnceLock::new()));
+    let chosen = Arc::clone(&hot);
+    let subscriber = AnswerOpened::script(move |received| {
+        if begun.fetch_add(1, Ordering::Relaxed) == EVENTS / 4 {
+            chosen.set(received.event.n).unwrap();
+        }
+        if chosen.get() == Some(&received.event.n) { Act::Lock } else { Act::Answer }
+    });
+    let running = run(&world, service().subscribe(subscriber.clone())).await;
+    let needs_it = |(_, entry): &(usize, Entry)| Some(&entry.n) == hot.get();
+    let tries = || subscriber.entries().into_iter().enumerate().filter(needs_it).map(|(place, _)| place).collect();
+    wait::until("with savepoints, then alone", PATIENCE, || async {
+        let tries: Vec<usize> = tries();
+        if tries.len() == 3 { Ok(()) } else { Err(format!("{tries:?}")) }
+    })
+    .await
+    .unwrap();
+    other.rollback().await.unwrap();
+    world.until_count("select count(*) from effect", EVENTS.into()).await;
+    assert_settled(&world, "answer-opened", 1..=EVENTS).await;
+
+    let gave_up = tries()[1];
+    let transactions: HashMap<Uuid, String> = sqlx::query_as("select event_id, xmin::text from mesh.inbox")
+        .fetch_all(world.pool())
+        .await
+        .unwrap()
+        .into_iter()
+        .collect();
+    let entries = subscriber.entries();
+    let (before, after) = entries.split_at(gave_up);
+    // If the event began its batch, the entry before it is its own first try.
+    let previous = before.iter().rfind(|entry| Some(&entry.n) != hot.get()).unwrap();
+    let batch_transaction = &transactions[&previous.event_id];
+    assert!(
+        after.iter().all(|entry| transactions[&entry.event_id] != *batch_transaction),
+        "nothing more was begun after the row"
+    );
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_panic_or_hang_ends_the_batch_and_uses_no_attempts_of_others() {
+    let world = World::start().await;
+    let subscriber = AnswerOpened::script(|received| match received.event.n {
+        20 => Act::Panic,
+        60 => Act::TimeOut,
+        _ => Act::Answer,
+    });
+    let running = run(&world, service().subscribe(subscriber.clone())).await;
+    world.until_count("select count(*) from effect", i64::from(EVENTS) - 2).await;
+    world.until_count("select count(*) from mesh.dead_letter", 1).await;
+    let entries = subscriber.entries();
+    let counted = entries.iter().filter(|entry| entry.attempt > 1).map(|entry| entry.n).collect::<HashSet<_>>();
+    assert_eq!(counted, HashSet::from([20]), "no other event used an attempt");
+    running.stop().await.unwrap();
+}
+
+/// Like a statement on a silently dead connection: nothing ends it, and the service must not wait for it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hanging_statement_blocks_only_its_batch() {
+    let world = World::start().await;
+    let hour = Duration::from_secs(3_600);
+    // The limit of a whole batch follows from the handler's timeout, and cannot be fired. A healthy handler that exceeds this one
+    // is only tried again.
+    let subscriber =
+        AnswerOpened::script(move |received| if received.event.n == 20 { Act::Linger(hour) } else { Act::Answer })
+            .policy(|policy| (policy.attempts_max, policy.timeout) = (1_000, Duration::from_secs(1)));
+    let running = run(&world, service().subscribe(subscriber)).await;
+    // Its batch, of at most sixty, waits until the transaction ends a minute later.
+    world.until_count("select (count(*) >= 140)::int::bigint from effect", 1).await;
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_statement_timeout_applies_in_a_batch() {
+    let world = World::start().await;
+    let note = "alter table effect add allowed interval default current_setting('statement_timeout')::interval";
+    sqlx::query(note).execute(world.pool()).await.unwrap();
+    let running = run(&world, service().subscribe(AnswerOpened::always())).await;
+    world.until_count("select count(*) from effect", EVENTS.into()).await;
+    assert!(transactions(&world).await < EVENTS.into());
+    assert_eq!(world.count("select count(*) from effect where allowed <> '1 minute'").await, 0);
+    running.stop().await.unwrap();
+}
+
+/// A rerun with savepoints would block the whole batch for as long again.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_is_not_rerun_after_a_statement_timeout() {
+    let world = World::start().await;
+    let stuck = "set local statement_timeout = 500; select pg_sleep(3600)";
+    let subscriber =
+        AnswerOpened::script(move |received| if received.event.n == 100 { Act::TimeOutIn(stuck) } else { Act::Answer });
+    let running = run(&world, service().subscribe(subscriber.clone())).await;
+    world.until_count("select count(*) from effect", i64::from(EVENTS) - 1).await;
+    let first = subscriber.entries().iter().filter(|entry| entry.n == 100 && entry.attempt == 1).count();
+    assert!(first <= 2, "once in a batch and once alone, not {first} times");
+    running.stop().await.unwrap();
+}
+
+/// Answers a batch of events with one statement.
+#[derive(Clone, Copy)]
+struct AnswerMany {
+    /// The number of an event that makes its batch fail unless it is alone in it.
+    fails_in_batch: Option<u32>,
+}
+
+impl BatchSubscriber for AnswerMany {
+    type Event = Opened;
+    const NAME: &'static str = "answer-many";
+
+    fn policy(&self) -> Policy {
+        Policy { attempts_max: 2, ..Policy::default() }
+    }
+
+    async fn handle(&self, tx: &mut Tx, batch: &[Received<Opened>]) -> Result<Vec<Handled>, Failure> {
+        let events: Vec<Uuid> = batch.iter().map(|received| received.metadata.id).collect();
+        let keys: Vec<Uuid> = batch.iter().map(|received| received.event.id).collect();
+        let numbers: Vec<i64> = batch.iter().map(|received| received.event.n.into()).collect();
+        sqlx::query("insert into effect (event_id, key, n) select * from unnest($1::uuid[], $2::uuid[], $3::bigint[])")
+            .bind(events)
+            .bind(keys)
+            .bind(numbers)
+            .execute(&mut **tx)
+            .await?;
+        for received in batch {
+            let Opened { id, n } = received.event;
+            tx.publish_for(&received.metadata, &Answered { id, n })?;
+        }
+        if batch.len() > 1 && batch.iter().any(|received| Some(received.event.n) == self.fails_in_batch) {
+            return Err(anyhow::anyhow!("fails in a batch").into());
+        }
+        Ok(vec![Handled::Effect; batch.len()])
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_subscriber_handles_many_events_in_one_call() {
+    let world = World::start().await;
+    let running = run(&world, service().subscribe_batch(AnswerMany { fails_in_batch: None })).await;
+    world.until_count("select count(*) from effect", EVENTS.into()).await;
+    let transactions = transactions(&world).await;
+    assert!(transactions <= i64::from(EVENTS) / 3, "{transactions} transactions");
+    assert_settled(&world, "answer-many", 1..=EVENTS).await;
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_batch_is_redelivered_one_by_one_and_uses_no_attempt() {
+    let world = World::start().await;
+    let running = run(&world, service().subscribe_batch(AnswerMany { fails_in_batch: Some(100) })).await;
+    world.until_count("select count(*) from effect", EVENTS.into()).await;
+    assert_eq!(world.count("select count(*) from mesh.delivery_attempt").await, 0);
+    assert_settled(&world, "answer-many", 1..=EVENTS).await;
+    running.stop().await.unwrap();
+}

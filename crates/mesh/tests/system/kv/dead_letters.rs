@@ -1,0 +1,6 @@
+//! Tests what only the dead letters in buckets do. The rest is in [`crate::dead_letters`].
+
+mod crashes;
+mod operations;
+mod paced;
+mod release;

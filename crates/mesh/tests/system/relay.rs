@@ -1,0 +1,9 @@
+//! The relay publishes every committed event to the stream, once, in key order.
+
+mod broker_faults;
+mod burst;
+mod crowd;
+mod database_faults;
+mod late_commits;
+mod refused;
+mod replicas;

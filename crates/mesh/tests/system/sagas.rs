@@ -1,0 +1,3 @@
+//! Tests local saga state under load.
+
+mod join;
