@@ -117,7 +117,11 @@ async fn scaling_from_one_replica_to_four_and_back_keeps_order_and_uses_no_attem
     .await;
     assert_one_effect_each(&world, events).await;
     assert_in_order(&world).await;
-    assert!(subscribers.iter().flat_map(AnswerOpened::entries).all(|entry| entry.attempt == 1));
+    for (replica, subscriber) in subscribers.iter().enumerate() {
+        let mut counted = subscriber.runs();
+        counted.retain(|(_, attempt)| *attempt > 1);
+        assert_eq!(counted, [], "events and their attempts in replica {replica}");
+    }
     replicas.remove(0).stop().await.unwrap();
 }
 
