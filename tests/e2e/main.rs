@@ -1,7 +1,7 @@
 //! End-to-end tests of the shop's guarantees under each kind of fault, with the real leases and timeouts.
 //!
-//! They hold what needs real processes or the whole shop. What one service shows is tested in `crates/mesh/tests`. Every test ends
-//! by running the checker (`acceptance::checker`) over the resulting state.
+//! They hold what needs real processes or the whole shop. What one service shows is tested in `crates/mesh/tests`.
+//! The checker (`acceptance::checker`) verifies the state that a test leaves.
 
 mod accounts;
 mod bed;

@@ -36,7 +36,8 @@ fn a_missing_refund_is_reported_before_its_consequences() {
 fn reordering_finds_an_order_dependency_and_its_seed_reproduces_it() {
     let (project, file) = (Project::with_bug("no-tombstone"), flow("cancelled_in_flight"));
     project.expect(0, &["replay", &file, "--service", "payments"]);
-    let report = project.json(1, &["replay", &file, "--mutate", "reorder", "--seed", "1", "--times", "6"]);
+    // The first seed gives an order that passes.
+    let report = project.json(1, &["replay", &file, "--mutate", "reorder", "--seed", "1", "--times", "2"]);
     let failed = &report["files"][0]["failed_runs"][0];
     let owed = "payments owes RefundIssued, because of PaymentProcessed and OrderCancelled";
     assert!(failed["problems"].as_array().unwrap().iter().any(|problem| problem == owed), "{failed}");

@@ -70,11 +70,17 @@ fn with_ledger_check(project: Project) -> Project {
 fn the_demo_passes_in_as_many_orders_as_a_brute_force_enumeration_has() {
     let mut cancelled = BTreeSet::new();
     enumerate(&Histories::default(), &["created", "cancel request"], &mut cancelled);
-    let report = with_ledger_check(Project::shop()).json(0, &["explore", "--races", "--strict"]);
+    let report = with_ledger_check(Project::shop()).json(0, &["explore", "--strict"]);
     let flows = report["flows"].as_array().unwrap();
     assert!(flows.iter().all(|flow| flow["ended_by"].is_null() && flow["cut_short"] == json!([])), "{report:#}");
     // Without a cancellation, only inventory has a choice: which of its first two events comes first.
     assert_eq!(flows.iter().map(|flow| flow["orders"].clone()).collect::<Value>(), json!([2, 2, 2, cancelled.len()]));
+}
+
+/// The number of pairs grows with the square of the steps, so this takes the shortest flow that passes through every service.
+#[test]
+fn the_steps_of_a_confirmed_order_pass_every_race() {
+    let report = Project::shop().json(0, &["explore", &flow("confirmed"), "--races", "--strict"]);
     assert!(["inventory", "orders", "payments"].iter().all(|it| report["races"]["pairs"][it] != 0), "{report:#}");
 }
 

@@ -3,8 +3,8 @@
 
 mod bugs;
 mod captures;
+mod capturing;
 mod explore;
-mod live;
 mod project;
 mod safety;
 

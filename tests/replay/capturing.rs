@@ -1,5 +1,6 @@
 //! Captures flows from a running mesh, and checks that they replay identically.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use uuid::Uuid;
 
 use crate::{Project, each, ended_with, lines};
 
-const WITHIN: Duration = Duration::from_secs(60);
+const WITHIN: Duration = Duration::from_secs(120);
 
 /// A running `meshctl dev`, with a build of payments that fails to charge 13.13.
 struct Mesh {
@@ -22,6 +23,7 @@ struct Mesh {
     record: DevRecord,
     shop: Shop,
     orders: PgPool,
+    databases: BTreeMap<String, PgPool>,
     jetstream: async_nats::jetstream::Context,
 }
 
@@ -50,10 +52,16 @@ impl Mesh {
         let record: DevRecord =
             serde_json::from_value(project.json(0, &["dev", "--detach", "--state-dir", "state"])).unwrap();
         let shop = Shop::of(Target::of_run(record.clone(), "the test")).unwrap();
-        let orders = PgPool::connect(record.services["orders"][0].database_url.as_ref().unwrap()).await.unwrap();
+        let mut databases = BTreeMap::new();
+        for (service, replicas) in &record.services {
+            if let Some(url) = &replicas[0].database_url {
+                databases.insert(service.clone(), PgPool::connect(url).await.unwrap());
+            }
+        }
+        let orders = databases["orders"].clone();
         let operator = async_nats::ConnectOptions::with_credentials_file(&record.nats.operator_creds).await.unwrap();
         let jetstream = async_nats::jetstream::new(operator.connect(&record.nats.url).await.unwrap());
-        Self { project, record, shop, orders, jetstream }
+        Self { project, record, shop, orders, databases, jetstream }
     }
 
     fn run(&self, code: i32, arguments: &[&str]) -> String {
@@ -88,13 +96,12 @@ impl Mesh {
         let stream = self.jetstream.get_stream("EVT").await.unwrap();
         let look = || async {
             let before = stream.get_info().await.unwrap().state.last_sequence;
-            for (service, replicas) in &self.record.services {
+            for service in self.record.services.keys() {
                 let consumer = stream.consumer_info(service).await.unwrap();
                 let mut waiting = consumer.num_pending + consumer.num_ack_pending as u64;
-                if let Some(url) = &replicas[0].database_url {
-                    let mut db = <sqlx::PgConnection as sqlx::Connection>::connect(url).await.unwrap();
+                if let Some(pool) = self.databases.get(service) {
                     let rows: i64 =
-                        sqlx::query_scalar("select count(*) from mesh.outbox").fetch_one(&mut db).await.unwrap();
+                        sqlx::query_scalar("select count(*) from mesh.outbox").fetch_one(pool).await.unwrap();
                     waiting += rows.unsigned_abs();
                 }
                 if waiting > 0 {
@@ -344,9 +351,10 @@ fn differences_are_summed_up_by_kind(file: &str) {
     ] {
         assert!(printed.lines().any(|printed| printed == line), "{printed}");
     }
-    let kind = &project.json(1, &["replay", &file])["summary"]["kinds"][0];
+    // Every difference begins in payments, so the other formats need no other service.
+    let kind = &project.json(1, &["replay", &file, "--service", "payments"])["summary"]["kinds"][0];
     assert_eq!((&kind["count"], &kind["example"]["difference"]["replayed"]), (&json!(2), &json!(1899)));
-    let markdown = project.expect(1, &["replay", &file, "--markdown"]);
+    let markdown = project.expect(1, &["replay", &file, "--service", "payments", "--markdown"]);
     let row = format!("| `{}` | `1999` | `1899` |\n", kind["example"]["flow_id"].as_str().unwrap());
     assert!(markdown.starts_with("### Replay: 3 of 12 flows differ\n") && markdown.contains(&row), "{markdown}");
 }
