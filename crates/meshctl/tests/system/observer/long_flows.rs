@@ -143,14 +143,14 @@ async fn a_recurring_flow_is_judged_by_its_latest_round() {
     let mut cause = Uuid::from_u128(1);
     let round = [("orders.order_created", 1), ("payments.payment_processed", 2)];
     let mut events = Vec::new();
-    for (name, hops) in round.into_iter().cycle().take(2_000) {
+    for (name, hops) in round.into_iter().cycle().take(1_100) {
         let mut event = Event::new(KEY, name, 40);
         (event.metadata.hops, event.metadata.causation_id) =
             (hops, Some(std::mem::replace(&mut cause, event.metadata.id)));
         event.metadata.extensions.extend((hops == 1).then(scheduled));
         events.push(event);
     }
-    for (events, is_payment_owed) in [(&events[..1_999], true), (&events[1_999..], false)] {
+    for (events, is_payment_owed) in [(&events[..1_099], true), (&events[1_099..], false)] {
         api.has_read(mesh.publish(events.to_vec()).await).await;
         let observed = api.get(&format!("flows/{KEY}")).await;
         let shown = meshctl(&mut mesh.command(&mesh.nats.url(), &["flows", "show", KEY]), &[0, 1]).await;

@@ -23,7 +23,7 @@ impl Language {
     /// The command of the probe, in the library's folder.
     pub(crate) fn probe(self) -> &'static [&'static str] {
         match self {
-            Self::TypeScript => &["node", "--import", "tsx", "tests/probe/main.ts"],
+            Self::TypeScript => &["node", "tests/probe/main.js"],
             Self::Python => &["python3", "tests/probe/main.py"],
         }
     }
@@ -43,6 +43,23 @@ impl Language {
         }
         (project, folder)
     }
+}
+
+/// Bundles the probe in TypeScript for one adapter. A test starts it up to fifteen times, and loading an ORM's hundreds of files
+/// takes seconds each time.
+pub(super) async fn bundle_probe(project: &Project, folder: &Path, adapter: &str) {
+    if adapter == "prisma" {
+        succeeds(project, folder, "node --import tsx scripts/generate.ts").await;
+    }
+    let others = ["pg", "prisma", "drizzle"].into_iter().filter(|other| *other != adapter);
+    let others = Vec::from_iter(others.map(|other| format!("--external:./{other}.ts"))).join(" ");
+    // The packages in CommonJS need `require`.
+    let banner = "const require = (await import('node:module')).createRequire(import.meta.url);";
+    let line = format!(
+        "esbuild tests/probe/main.ts --outfile=tests/probe/main.js --bundle --platform=node --format=esm --keep-names \
+         '--external:@prisma/*' {others} --banner:js={banner:?}"
+    );
+    succeeds(project, folder, &line).await;
 }
 
 /// A folder in which the dependencies of both libraries are installed, and the libraries are not.

@@ -11,7 +11,7 @@ use testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions, Progra
 use tokio::net::{TcpSocket, TcpStream};
 
 use super::Adapter;
-use super::language::succeeds;
+use super::language::{Language, bundle_probe};
 use super::tap::Tap;
 use crate::any_project::sidecar::{PATIENCE, Project, until};
 
@@ -44,8 +44,8 @@ impl Probe {
     /// Writes the project from the probe's own description, and migrates its database. `switches` are variables of the probe.
     pub(crate) async fn new(Adapter(language, adapter): Adapter, switches: &[&str]) -> Self {
         let (mut project, folder) = language.library().await;
-        if adapter == "prisma" {
-            succeeds(&project, &folder, "node --import tsx scripts/generate.ts").await;
+        if matches!(language, Language::TypeScript) {
+            bundle_probe(&project, &folder, adapter).await;
         }
         let env = Vec::from_iter(switches.iter().map(|name| (*name, "1")).chain([("PROBE_ADAPTER", adapter)]));
         let table = Vec::from_iter(env.iter().map(|(name, value)| format!("{name} = {value:?}"))).join(", ");
