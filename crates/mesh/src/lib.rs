@@ -154,6 +154,12 @@ pub mod dependencies {
     pub use {clap, contracts, envelope, time, tokio_util, tracing_subscriber};
 }
 
+/// For the time limits of `meshctl`. Not part of the API.
+#[doc(hidden)]
+pub mod patience {
+    pub use crate::base::patience::limit;
+}
+
 /// Support for `meshctl relay`, which delivers to programs in other languages. Not part of the API.
 #[doc(hidden)]
 pub mod remote {

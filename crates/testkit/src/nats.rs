@@ -56,6 +56,8 @@ pub use tokens::Operator;
 
 /// How long a server may take to stop.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
+/// How long the server may take to admit a client.
+const CONNECT_LIMIT: Duration = Duration::from_secs(60);
 /// The timeout for a server to reload its configuration.
 const RELOAD_LIMIT: Duration = Duration::from_secs(30);
 
@@ -169,7 +171,7 @@ impl Nats {
     /// # Errors
     /// [`Error::Unusable`] for an unknown user, [`Error::Nats`] when the server does not admit it.
     pub async fn connect(&self, user: &str) -> Result<Client> {
-        let options = self.over_tls(keys::find(&self.launcher.identities, user)?.connect_options()?);
+        let options = self.client_options(keys::find(&self.launcher.identities, user)?.connect_options()?);
         options.connect(self.url()).await.map_err(Error::nats(format!("connect to NATS as {user}")))
     }
 
@@ -181,10 +183,12 @@ impl Nats {
         if !self.launcher.identities.is_empty() {
             return self.connect(keys::ADMIN).await;
         }
-        self.over_tls(ConnectOptions::new()).connect(self.url()).await.map_err(Error::nats("connect to NATS"))
+        self.client_options(ConnectOptions::new()).connect(self.url()).await.map_err(Error::nats("connect to NATS"))
     }
 
-    fn over_tls(&self, options: ConnectOptions) -> ConnectOptions {
+    /// Adds the server's TLS settings, and a limit on connecting that a stall does not reach.
+    fn client_options(&self, options: ConnectOptions) -> ConnectOptions {
+        let options = options.connection_timeout(CONNECT_LIMIT);
         match &self.launcher.tls {
             None => options,
             Some(files) => options

@@ -10,6 +10,7 @@ use ordering::{Message, Position, Tenant};
 use tokio::time::timeout;
 
 use super::puller::Source;
+use crate::base::patience;
 use crate::delivery::{Delivery, ErasedSubscriber, Inbox, Incoming, Next, Registry};
 
 /// How long an ack or nak may wait for space in the client's buffer, which is full after a long disconnection.
@@ -174,7 +175,7 @@ impl<Context> Pending<Context> {
     /// duplicate, which is acknowledged.
     pub(super) async fn acknowledge(&self) {
         let Some(Receipt { reply, source, .. }) = &self.receipt else { return };
-        match timeout(ACK_TIMEOUT, source.acknowledge(reply.clone())).await {
+        match timeout(patience::limit(ACK_TIMEOUT), source.acknowledge(reply.clone())).await {
             Ok(true) => {}
             Ok(false) => self.hand_back(REDELIVERY_DELAY).await,
             Err(_) => tracing::debug!(event = %self.incoming.id(), "an ack was not sent: the client's buffer is full"),
@@ -191,7 +192,7 @@ impl<Context> Pending<Context> {
     /// Redelivery and the inbox make up for a lost nak, so a failure is only logged.
     pub(super) async fn hand_back(&self, delay: Duration) {
         let Some(Receipt { acker, .. }) = &self.receipt else { return };
-        match timeout(ACK_TIMEOUT, acker.ack_with(AckKind::Nak(Some(delay)))).await {
+        match timeout(patience::limit(ACK_TIMEOUT), acker.ack_with(AckKind::Nak(Some(delay)))).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::debug!(%error, event = %self.incoming.id(), "a nak was not sent"),
             Err(_) => tracing::debug!(event = %self.incoming.id(), "a nak was not sent: the client's buffer is full"),

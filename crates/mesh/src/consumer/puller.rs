@@ -21,6 +21,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::peers::Peers;
 use super::pin::Pin;
+use crate::base::patience;
 use crate::nats::{AckConnection, BrokerEvents, Connection, STREAM};
 
 /// How long a pull request waits at the server. It is short because shutdown waits for open requests to expire; the expiries
@@ -172,7 +173,7 @@ impl Puller {
                 }
                 _ => {}
             }
-            let silent_at = self.last_activity + SILENCE_MAX;
+            let silent_at = self.last_activity + patience::limit(SILENCE_MAX);
             let received = tokio::select! {
                 // Read buffered messages before acting on a disconnection or a timeout.
                 biased;
@@ -268,7 +269,7 @@ impl Puller {
     /// Drains the pull: sends no more requests, and returns the messages that still arrive for the open ones.
     pub(super) async fn finish(&mut self) -> Vec<jetstream::Message> {
         let mut rest = Vec::new();
-        let deadline = Instant::now() + FINISH_MAX;
+        let deadline = Instant::now() + patience::limit(FINISH_MAX);
         while self.outstanding > 0 {
             let Ok(Some(message)) = timeout_at(deadline, self.subscriber.next()).await else { break };
             match self.take(message) {

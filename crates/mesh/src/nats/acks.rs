@@ -19,6 +19,7 @@ use serde::de::IgnoredAny;
 use tokio::time::{sleep, timeout};
 
 use super::{ACK_TIMEOUT, Broker, CredentialsError, STREAM, answers};
+use crate::base::patience;
 
 /// Nothing can listen on port 0. `async_nats` cannot be told not to reconnect, but it can be left without a server.
 const NOWHERE: &str = "127.0.0.1:0";
@@ -57,7 +58,7 @@ impl AckConnection {
     /// # Errors
     /// When all servers fail, the error of the first one tried.
     pub(crate) async fn open(broker: &Broker, durable: &str) -> Result<Self, AckConnectionError> {
-        let pool = timeout(ACK_TIMEOUT, broker.connection().client.server_pool()).await;
+        let pool = timeout(patience::limit(ACK_TIMEOUT), broker.connection().client.server_pool()).await;
         let Ok(Ok(mut pool)) = pool else { return Err(AckConnectionError::NoServers) };
         pool.sort_by_key(|server| (server.failed_attempts, !server.did_connect));
         let attempt = |(server, turn): (Server, u32)| async move {

@@ -88,7 +88,7 @@ impl BrokerOptions {
             // Replies and pulled messages of one service are never visible to another.
             .custom_inbox_prefix(format!("_INBOX_{}", context.name))
             .ping_interval(Duration::from_secs(5))
-            .connection_timeout(Duration::from_secs(5))
+            .connection_timeout(patience::limit(Duration::from_secs(5)))
             .request_timeout(Some(patience::limit(ACK_TIMEOUT))))
     }
 }

@@ -270,6 +270,8 @@ async fn an_ack_connection_fails_if_the_consumer_does_not_respond() {
 
 #[tokio::test]
 async fn an_ack_connection_ends_when_its_node_is_partitioned() {
+    /// After this long the test fires the probe's timeout.
+    const SEEMS_UNANSWERED: Duration = Duration::from_secs(1);
     let cluster = NatsCluster::start(3, NatsOptions::new().linked()).await.unwrap();
     cluster.apply(DECLARATIONS).await.unwrap();
     let orders = broker(options(cluster.node(0), NatsTls::default())).await;
@@ -285,7 +287,7 @@ async fn an_ack_connection_ends_when_its_node_is_partitioned() {
         assert!(begun.elapsed() < PATIENCE, "no probe has ended the connection");
         let unanswered = wait::until("a probe that is not answered", PATIENCE, || async {
             let mut probe = Box::pin(acks.probe("orders"));
-            match tokio::time::timeout(Duration::from_secs(1), &mut probe).await {
+            match tokio::time::timeout(SEEMS_UNANSWERED, &mut probe).await {
                 Err(_) => Ok(Some(probe)),
                 Ok(()) if acks.is_ending() => Ok(None),
                 Ok(()) => Err("the durable answers"),

@@ -13,6 +13,7 @@ use crate::base::config::ProcessConfig;
 use crate::base::context::ServiceContext;
 use crate::base::errors::Refused;
 use crate::base::lifecycle::Check;
+use crate::base::patience;
 use crate::delivery::Registry;
 use crate::handler::kv::Kv;
 use crate::maintenance::kv_upkeep;
@@ -64,7 +65,7 @@ impl Backend for KvService {
         if strict {
             return buckets.check(broker).await.map_err(|error| Refused(error.to_string()).into());
         }
-        match tokio::time::timeout(BROKER_TIMEOUT, buckets.check(broker)).await {
+        match tokio::time::timeout(patience::limit(BROKER_TIMEOUT), buckets.check(broker)).await {
             Ok(Ok(())) => process.lifecycle.readiness().holds(Check::Buckets),
             Ok(Err(error @ (DeclaredError::Missing { .. } | DeclaredError::Drifted { .. }))) => {
                 return Err(Refused(error.to_string()).into());

@@ -21,6 +21,7 @@ use crate::base::context::ServiceContext;
 use crate::base::errors::{Refused, describe};
 use crate::base::lifecycle::{Check, Lifecycle};
 use crate::base::metrics;
+use crate::base::patience;
 use crate::base::telemetry::Telemetry;
 use crate::consumer::{self, Consumer, DurableError};
 use crate::delivery::{Delivery, Inbox, Registry, remote};
@@ -283,7 +284,7 @@ pub(super) fn spawn<S: DeadLetterStore>(
 
 /// Fails start-up if the durable consumer is missing or has drifted. An unreachable broker does not fail it.
 async fn check_consumer<C>(process: &Process, registry: &Registry<C>, broker: &Broker) -> anyhow::Result<()> {
-    if tokio::time::timeout(BROKER_TIMEOUT, broker.events().connected()).await.is_err() {
+    if tokio::time::timeout(patience::limit(BROKER_TIMEOUT), broker.events().connected()).await.is_err() {
         tracing::warn!("NATS cannot be reached yet; going on without it");
         return Ok(());
     }

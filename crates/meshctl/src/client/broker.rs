@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_nats::jetstream::{self, context::ContextBuilder};
 use async_nats::{Auth, AuthError, Client, ConnectOptions, Event, HeaderMap, Message, Request};
+use mesh::patience;
 use nats_rules::Api;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -147,8 +148,8 @@ impl Broker {
             // A server advertised without an address would block reconnects. To fail over, list the other servers in the URL.
             .ignore_discovered_servers()
             .custom_inbox_prefix(inbox_prefix(user))
-            .connection_timeout(ANSWER_WITHIN)
-            .request_timeout(Some(ANSWER_WITHIN))
+            .connection_timeout(patience::limit(ANSWER_WITHIN))
+            .request_timeout(Some(patience::limit(ANSWER_WITHIN)))
             .event_callback(move |event| {
                 match event {
                     Event::ServerError(error) => {
@@ -164,7 +165,10 @@ impl Broker {
         let client = options.connect(servers(&target.nats_url)?).await.map_err(|error| {
             Failure::unreachable(format!("cannot connect to NATS at {} ({}): {error}", target.nats_url, target.origin))
         })?;
-        let jetstream = ContextBuilder::new().timeout(ANSWER_WITHIN).api_prefix(api.prefix()).build(client.clone());
+        let jetstream = ContextBuilder::new()
+            .timeout(patience::limit(ANSWER_WITHIN))
+            .api_prefix(api.prefix())
+            .build(client.clone());
         Ok(Self { client, jetstream, mesh: target.name().to_owned(), refusals, api })
     }
 

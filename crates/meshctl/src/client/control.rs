@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_nats::{Message, StatusCode};
 use futures_util::StreamExt;
+use mesh::patience;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
@@ -95,7 +96,7 @@ pub(crate) async fn replies(broker: &Broker, subject: &str) -> Result<Vec<Messag
     let asked = broker.client.publish_with_reply(subject.to_owned(), inbox, "".into()).await;
     asked.map_err(|error| lost(error.to_string()))?;
     let mut answers = Vec::new();
-    let mut deadline = Instant::now() + ANSWER_WITHIN;
+    let mut deadline = Instant::now() + patience::limit(ANSWER_WITHIN);
     while let Ok(Some(message)) = timeout_at(deadline, replies.next()).await {
         if message.status == Some(StatusCode::NO_RESPONDERS) {
             break;

@@ -25,7 +25,7 @@ use crate::wait;
 /// How long a server may take until JetStream answers, recovery included.
 const READY_LIMIT: Duration = Duration::from_secs(60);
 /// How long a restart is retried while another process holds the port.
-const RETRY_LIMIT: Duration = Duration::from_secs(15);
+const RETRY_LIMIT: Duration = Duration::from_secs(60);
 /// How many ports the first start tries.
 const PORTS_MAX: usize = 5;
 /// The directory of the streams.

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use crate::base::config::ProcessConfig;
 use crate::base::errors::Refused;
+use crate::base::patience;
 
 /// How long the relay may take to publish the events of one step.
 const PUBLISHED_WITHIN: Duration = Duration::from_secs(20);
@@ -45,7 +46,11 @@ pub(super) async fn published(pool: &PgPool) -> anyhow::Result<()> {
         );
         let Some(row) = waiting.fetch_optional(pool).await? else { return Ok(()) };
         let why = row.last_error.unwrap_or_else(|| "its log says why".to_owned());
-        anyhow::ensure!(since.elapsed() < PUBLISHED_WITHIN, "the relay cannot publish {}: {why}", row.event_type);
+        anyhow::ensure!(
+            since.elapsed() < patience::limit(PUBLISHED_WITHIN),
+            "the relay cannot publish {}: {why}",
+            row.event_type
+        );
         tokio::time::sleep(POLL).await;
     }
 }

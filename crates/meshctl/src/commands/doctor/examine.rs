@@ -150,7 +150,7 @@ async fn sync(monitor_url: Option<&str>) -> Check {
 }
 
 async fn varz(monitor_url: &str) -> reqwest::Result<Value> {
-    let http = reqwest::Client::builder().timeout(ANSWER_WITHIN).build()?;
+    let http = reqwest::Client::builder().timeout(mesh::patience::limit(ANSWER_WITHIN)).build()?;
     http.get(format!("{}/varz", monitor_url.trim_end_matches('/'))).send().await?.error_for_status()?.json().await
 }
 

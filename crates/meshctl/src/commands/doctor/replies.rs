@@ -73,8 +73,8 @@ mod tests {
             running.push(client.service_builder().start(name, "1.0.0").await.unwrap());
             // Acts as a flush: the server reports "no responders" only after it has registered the subscriptions.
             client.request("_INBOX_operator.nobody", "".into()).await.unwrap_err();
-            // A check hears only the services that answer soon.
-            let found = wait::until("the service to be heard", Duration::from_secs(60), || async {
+            // A check finds only the services that answer soon.
+            let found = wait::until("the service to be found", Duration::from_secs(60), || async {
                 let found = check(&broker).await.ok_or_else(|| "no service".to_owned())?;
                 if found.state == state { Ok(found) } else { Err(found.to_string()) }
             });

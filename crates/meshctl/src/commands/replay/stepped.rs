@@ -119,7 +119,7 @@ impl SteppedMesh {
     /// Waits until the programs that are not stepped have acknowledged every event in the stream.
     async fn at_rest(&self) -> anyhow::Result<()> {
         for (name, _) in self.services.iter().filter(|(_, description)| description.is_none()) {
-            let acknowledged = wait::until("its acknowledgements", AT_REST_WITHIN, || async {
+            let acknowledged = wait::until("its acknowledgements", mesh::patience::limit(AT_REST_WITHIN), || async {
                 match self.consumer(name).await.map_err(|error| format!("{error:#}"))? {
                     Some(info) if info.backlog() > 0 => {
                         Err(format!("{} waiting, {} not acknowledged", info.num_pending, info.num_ack_pending))

@@ -35,7 +35,7 @@ pub(in crate::nats) fn build(node: &Launcher) -> Value {
     let users: Vec<Value> = node.identities.iter().filter_map(Identity::entry).collect();
     if !users.is_empty() {
         // In seconds. The default of two is too short for a client that competes with other tests for a core.
-        config["authorization"] = json!({ "users": users, "timeout": 20 });
+        config["authorization"] = json!({ "users": users, "timeout": 60 });
     }
     if let Some(Routes { port, peers, advertised }) = &node.routes {
         let routes: Vec<String> = peers.iter().map(|peer| format!("nats://{host}:{peer}")).collect();

@@ -34,7 +34,7 @@ async fn collector() -> (String, mpsc::UnboundedReceiver<(String, Bytes)>) {
     (endpoint, posts)
 }
 
-/// What the flush has posted. Its own result does not count, because it gives up on a collector that is slow to reply.
+/// The request that the flush has posted. Its own result does not count, because it gives up on a collector that is slow to reply.
 async fn posted<T>(flushed: JoinHandle<OTelSdkResult>, posts: &mut mpsc::UnboundedReceiver<T>) -> T {
     let flushed = flushed.await.unwrap();
     let post = tokio::time::timeout(PATIENCE, posts.recv()).await;
