@@ -1,4 +1,4 @@
-//! What every test of a running shop begins with.
+//! The runtime and the builder with which every test of a running shop begins.
 
 use std::sync::LazyLock;
 use std::time::Duration;

@@ -21,7 +21,7 @@ const LIMIT: Duration = Duration::from_secs(90);
 type Lost = BTreeSet<(Uuid, String, String, u64)>;
 
 #[test]
-fn lost_events_are_republished_under_the_same_ids_with_no_second_effect() -> Result<()> {
+fn a_kill_before_lost_events_are_republished_loses_and_repeats_nothing() -> Result<()> {
     run(async {
         let shop = shop("losses").ack_wait(ACK_WAIT).expiring_leases().start().await?;
         let workload = Workload::prepare(&shop).await?;

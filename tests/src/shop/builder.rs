@@ -21,7 +21,7 @@ use super::{Bed, Mails, Replica, Servers, Service, Shop};
 const REQUEST_LIMIT: Duration = Duration::from_secs(30);
 /// How long a process may take to exit after SIGTERM: its drain time plus a margin.
 const END_LIMIT: Duration = Duration::from_secs(40);
-/// What replaces both limits in a [lenient](ShopBuilder::lenient) shop.
+/// The limit that replaces both limits in a [lenient](ShopBuilder::lenient) shop.
 const HANG: Duration = Duration::from_secs(120);
 /// Longer than any injected fault, so that a slow test never cancels an order.
 const FLOW_DEADLINE_SECONDS: &str = "3600";

@@ -17,7 +17,7 @@ pub(crate) struct Report {
     summary: Summary,
     /// The tests that ran, each with its modules.
     ran: Vec<String>,
-    /// What went wrong, line by line. It is empty after a pass.
+    /// The failures, line by line. A pass has none.
     problems: Vec<String>,
 }
 

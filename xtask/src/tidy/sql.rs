@@ -22,7 +22,7 @@ pub(super) const SERVERS_OF_TESTS: &str = "crates/testkit/";
 
 /// The migration that passes a handler's stricter `synchronous_commit` on to a shared commit, and the test of that.
 const RAISES_DURABILITY: [&str; 2] =
-    ["migrations/mesh/0028_durability.sql", "crates/mesh/tests/runtime/consumer/isolation.rs"];
+    ["migrations/mesh/0028_durability.sql", "crates/mesh/tests/system/consumer/isolation.rs"];
 
 /// The sources whose statements have to be checked at compile time.
 pub(super) const RUNTIME: &str = "crates/mesh/src/";

@@ -1,8 +1,9 @@
 //! Finds tests that a busy machine could fail, because they bound the time that something takes.
 //!
-//! The check reads lines, so it misses a time that is stored in a variable or passed on before it is compared.
+//! The check reads lines, so it misses an elapsed time that is stored before it is compared, and a short wait in a constant.
 
 use super::Finding;
+use crate::pre_release;
 use crate::suite::tiers::{SystemPrograms, Tier};
 use crate::tree::{self, Tree};
 
@@ -18,7 +19,8 @@ const EXEMPT: [&str; 2] = ["xtask/src/tidy/timing.rs", "tests/chaos/src/"];
 pub(super) fn check(tree: &Tree, system: &SystemPrograms) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (path, text) in tree.rust().filter(|(path, _)| !EXEMPT.iter().any(|exempt| path.starts_with(exempt))) {
-        let tier = system.tier_of(path);
+        let is_pre_release = pre_release::TEST_PROGRAMS.iter().any(|name| path.contains(&format!("/tests/{name}")));
+        let is_quick = system.tier_of(path) == Tier::Quick && !is_pre_release;
         let mut is_test = tree::is_test(path);
         let mut is_clock_paused = false;
         for (index, line) in text.lines().enumerate() {
@@ -27,19 +29,20 @@ pub(super) fn check(tree: &Tree, system: &SystemPrograms) -> Vec<Finding> {
                 is_clock_paused = line.contains("start_paused");
             }
             if is_test && !is_clock_paused {
-                findings.extend(problem(line, tier).map(|problem| Finding::new(path, index + 1, problem)));
+                findings.extend(problem(line, is_quick).map(|problem| Finding::new(path, index + 1, problem)));
             }
         }
     }
     findings
 }
 
-fn problem(line: &str, tier: Tier) -> Option<&'static str> {
-    if line.contains(".elapsed() <") && !line.trim_start().starts_with("while ") {
+fn problem(line: &str, is_quick: bool) -> Option<&'static str> {
+    let bound = line.split_once(".elapsed() <").filter(|_| !line.trim_start().starts_with("while "));
+    if bound.is_some_and(|(_, limit)| !is_against_a_hang(limit)) {
         Some(
             "a test sets no upper bound on elapsed time: wait for the effect, and measure the time in `cargo xtask promises`",
         )
-    } else if tier == Tier::System {
+    } else if !is_quick {
         None
     } else if line.contains("elapse(") {
         Some("a quick test does not let time pass: expire the lease or fire the timeout, or make it a system test")
@@ -50,9 +53,20 @@ fn problem(line: &str, tier: Tier) -> Option<&'static str> {
     }
 }
 
+fn is_against_a_hang(limit: &str) -> bool {
+    limit.contains("PATIENCE") || seconds(limit).is_some_and(|seconds| seconds >= HANG_SECONDS)
+}
+
+/// `patience::limit` adds an hour in the quick tests.
 fn is_short(arguments: &str) -> bool {
-    let seconds = arguments.split_once("from_secs(").and_then(|(_, rest)| rest.split_once(')')?.0.parse::<u64>().ok());
-    arguments.contains("from_millis(") || seconds.is_some_and(|seconds| seconds < HANG_SECONDS)
+    let is_short =
+        arguments.contains("from_millis(") || seconds(arguments).is_some_and(|seconds| seconds < HANG_SECONDS);
+    is_short && !arguments.contains("limit(")
+}
+
+fn seconds(code: &str) -> Option<u64> {
+    let (_, rest) = code.split_once("from_secs(")?;
+    rest.split_once(')')?.0.parse().ok()
 }
 
 #[cfg(test)]
@@ -70,6 +84,8 @@ mod tests {
     fn no_test_has_an_upper_bound_on_elapsed_time() {
         assert_eq!(found("assert!(begun.elapsed() < LIMIT);"), [1, 1, 0]);
         assert_eq!(found("mod tests {\n    assert!(begun.elapsed() <= LIMIT);"), [1, 1, 1]);
+        assert_eq!(found("assert!(begun.elapsed() < Duration::from_secs(59));"), [1, 1, 0]);
+        assert_eq!(found("assert!(begun.elapsed() < Duration::from_secs(60));"), [0, 0, 0]);
         assert_eq!(found("assert!(begun.elapsed() >= DELAY);\nwhile begun.elapsed() < LOAD_LASTS {"), [0, 0, 0]);
     }
 

@@ -28,7 +28,7 @@ use futures_util::future::LocalBoxFuture;
 
 use probe::{Opened, opened};
 
-/// What is measured, its limit in seconds, and the scenario that measures it.
+/// A promise, its limit in seconds, and the scenario that measures it.
 type Promise = (&'static str, u64, fn() -> LocalBoxFuture<'static, Duration>);
 
 const PROMISES: &[Promise] = &[

@@ -14,8 +14,8 @@ use crate::world::{PATIENCE, World, config};
 
 pub(crate) const ANSWERS_SENT: &str = "select count(*) from mesh.outbox_sent where event_type = 'probe.answered.v1'";
 
-/// After an outage this long, every back-off has reached its longest pause.
-const OUTAGE: Duration = Duration::from_secs(10);
+/// After an outage this long, a back-off without a cap would pause for longer than any promised time.
+const OUTAGE: Duration = Duration::from_secs(60);
 
 /// Servers whose database a service reaches through a proxy.
 pub(crate) struct BehindProxy {

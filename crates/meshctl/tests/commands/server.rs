@@ -7,10 +7,8 @@ mod replies;
 #[expect(dead_code, reason = "the system tests use the rest")]
 mod rig;
 
-use std::time::Duration;
-
 use async_nats::jetstream::consumer::PullConsumer;
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use meshctl::broker::{Broker, RequestError};
 use meshctl::declaration::Declaration;
 use meshctl::permissions::OPERATOR;
@@ -193,7 +191,7 @@ async fn a_service_cannot_subscribe_to_another_services_replies() {
     // Any message for `payments` would have arrived before this reply.
     round_trip(&payments.client).await;
     for subscription in [&mut foreign_inbox, &mut events] {
-        let message = tokio::time::timeout(Duration::from_millis(1), subscription.next()).await;
-        assert!(!matches!(message, Ok(Some(_))), "{message:?}");
+        let message = subscription.next().now_or_never().flatten();
+        assert!(message.is_none(), "{message:?}");
     }
 }

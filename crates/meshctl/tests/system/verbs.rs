@@ -1,4 +1,4 @@
-//! Tests subcommands across outages, and those that hear several services within a short window.
+//! Tests subcommands across outages, and those that collect the replies of several services within a short window.
 
 #[path = "../commands/verbs/caller.rs"]
 mod caller;

@@ -90,6 +90,9 @@ async fn the_statement_timeout_is_a_minute_unless_the_session_sets_one() {
     }
 }
 
+/// After a stall the statement fails before it is abandoned, with the same verdict.
+const GIVES_UP_AFTER: Duration = Duration::from_millis(50);
+
 /// Abandons a statement that fails later.
 struct Impatient;
 
@@ -99,7 +102,7 @@ impl Subscriber for Impatient {
 
     async fn handle(&self, tx: &mut Tx, _: Received<Opened>) -> Result<Handled, Failure> {
         let slow = sqlx::raw_sql("select pg_sleep(1); select 1 / 0").execute(&mut **tx);
-        tokio::time::timeout(Duration::from_millis(50), slow).await??;
+        tokio::time::timeout(GIVES_UP_AFTER, slow).await??;
         Ok(Handled::Effect)
     }
 }

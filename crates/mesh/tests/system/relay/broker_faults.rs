@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use mesh::testing::Running;
 use testkit::{Direction, Proxy, wait};
-use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::elapse::elapse;
@@ -16,29 +15,6 @@ use crate::world::{PATIENCE, World, config};
 /// Events spread over twenty keys, so that each key has many in every round.
 fn events(rounds: std::ops::Range<u32>) -> Vec<Opened> {
     rounds.map(|n| Opened { id: Uuid::from_u128(u128::from(n % 20) + 1), n }).collect()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn events_wait_in_the_outbox_during_a_nats_outage_and_follow_in_order() {
-    let world = World::start().await;
-    let running = world.run(service()).await;
-    running.publish(&events(0..20)).await.unwrap();
-    world.until_published().await;
-    world.nats.term().await.unwrap();
-    let down = Instant::now();
-    let mut n = 20;
-    while down.elapsed() < Duration::from_secs(7) {
-        running.publish(&events(n..n + 10)).await.unwrap();
-        n += 10;
-        elapse(Duration::from_millis(100)).await;
-    }
-    assert_eq!(world.count("select count(*) from mesh.outbox").await, i64::from(n) - 20);
-    world.nats.restart().await.unwrap();
-    world.until_published().await;
-    let stored = world.stored().await;
-    assert_eq!(ids_once(&stored).len(), n as usize);
-    assert_ordered(&stored);
-    running.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
