@@ -1,4 +1,5 @@
 //! Tests the sagas without a broker.
+#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 #[path = "../../services/subscriptions/src/invoice.rs"]
 mod invoice;
