@@ -6,5 +6,6 @@
 mod any_project;
 mod installed;
 mod observer;
+mod printed;
 mod server;
 mod verbs;

@@ -14,6 +14,16 @@ mod suite;
 
 use project::{MESHCTL, PATIENCE, Project, SECRET, execute, until};
 
+/// Repeats a `meshctl` command in the project until it prints `expected`.
+async fn until_printed(project: &Project, line: &str, expected: &str) -> (i32, String) {
+    let command = || {
+        let mut command = project.command(MESHCTL);
+        command.args(line.split(' '));
+        command
+    };
+    crate::printed::until_printed(command, expected).await
+}
+
 /// An empty folder, with the packages of the example from the cache.
 async fn with_example_packages() -> Project {
     let credits =

@@ -5,7 +5,8 @@ use mesh::testing::{Running, migrate};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::observer::rig::{Bare, CUSTOMER, Event, each, meshctl, project};
+use crate::observer::rig::{Bare, CUSTOMER, Event, each, project};
+use crate::printed::{json_in, until_printed};
 
 const KEY: &str = "basket";
 
@@ -40,8 +41,8 @@ fn answer(part: u128) -> Event {
     event
 }
 
-async fn printed(mesh: &Bare, arguments: &[&str]) -> String {
-    String::from_utf8(mesh.command(&mesh.nats.url(), arguments).output().await.unwrap().stdout).unwrap()
+async fn printed(mesh: &Bare, arguments: &[&str], expected: &str) -> (i32, String) {
+    until_printed(|| mesh.command(&mesh.nats.url(), arguments), expected).await
 }
 
 #[tokio::test]
@@ -75,12 +76,9 @@ async fn one_dead_letter_among_fifty_parts_is_named_and_outlasts_the_end_of_its_
         r#"_answered{kind="order",service="orders"} 49"#,
     ];
     api.until_text("/metrics", &parts).await;
-    let (shown, stuck) = tokio::join!(printed(&mesh, &["flows", "show", KEY]), printed(&mesh, &["flows", "stuck"]));
-    assert!(
-        shown.contains(&format!("OrderCancelled of orders for {} (49 of 50 answered): dead letter", key(7))),
-        "{shown}"
-    );
-    assert!(stuck.contains(&format!("basket: 49 of 50 answered, open: {}", key(7))), "{stuck}");
+    let cause = format!("OrderCancelled of orders for {} (49 of 50 answered): dead letter", key(7));
+    printed(&mesh, &["flows", "show", KEY], &cause).await;
+    printed(&mesh, &["flows", "stuck"], &format!("basket: 49 of 50 answered, open: {}", key(7))).await;
 
     // The events now say that all is done.
     mesh.publish([answer(7), Event::new(KEY, "orders.order_confirmed", 0)]).await;
@@ -88,10 +86,12 @@ async fn one_dead_letter_among_fifty_parts_is_named_and_outlasts_the_end_of_its_
     api.until_text("/metrics", &[blocked]).await;
     assert_eq!(each(&api.flows("cause=dead_letter").await, "key"), [KEY]);
     api.until_text("/flows/basket", &["1 dead letter: not all"]).await;
-    let shown = printed(&mesh, &["flows", "show", KEY]).await;
-    let headline = shown.lines().next().unwrap();
+    let (_, shown) = printed(&mesh, &["flows", "show", KEY], "OrderConfirmed, not finished").await;
+    let headline = shown.lines().find(|line| line.starts_with("order basket: ")).unwrap();
     assert!(headline.contains("OrderConfirmed, not finished") && headline.ends_with("1 dead letter"), "{shown}");
-    let stuck = meshctl(&mut mesh.command(&mesh.nats.url(), &["flows", "stuck"]), &[1]).await;
+    let (code, stuck) = printed(&mesh, &["flows", "stuck", "--json"], r#""dead_letter""#).await;
+    assert_eq!(code, 1);
+    let stuck = json_in(&stuck);
     assert_eq!((&stuck["groups"][0]["cause"], &stuck["groups"][0]["keys"]), (&json!("dead_letter"), &json!([KEY])));
 
     let flow = api.until("flows/basket", |flow| !flow["failed"][0].is_null()).await;

@@ -197,9 +197,17 @@ async fn a_handler_that_skips_shows_in_the_metrics(shop: &Shop, api: &Api, charg
     );
     let flow = again.metadata.correlation_id.to_string();
     let causes = |flow: &Value| each(flow["why"].as_array().unwrap(), "cause");
-    let printed = causes(&shop.run(&["flows", "show", &flow], &[0]).await);
-    // The observer's cause is `unknown` when the service takes over a second to answer.
+    let printed = causes(&until_shown(shop, &flow, "nothing_emitted").await);
     api.until(&format!("flows/{flow}"), |shown| causes(shown) == printed).await;
+}
+
+/// Waits until `flows show` gives this cause first. The cause is `unknown` while a service is slow to answer.
+async fn until_shown(shop: &Shop, flow: &str, cause: &str) -> Value {
+    let shown = wait::until(cause, PATIENCE, || async {
+        let shown = shop.run(&["flows", "show", flow], &[0]).await;
+        if shown["why"][0]["cause"] == cause { Ok(shown) } else { Err(shown) }
+    });
+    shown.await.unwrap()
 }
 
 async fn a_dead_letter_is_redriven_and_discarded(shop: &Shop, api: &Api) {
@@ -243,7 +251,7 @@ async fn a_pause_is_the_cause_of_a_flow_until_it_is_resumed(shop: &Shop, api: &A
     let order = Uuid::from_u128(3).to_string();
     Event::created(&order, 121).publish(&shop.connect("orders").await).await;
     api.until("flows?cause=paused", |list| list["flows"][0]["key"] == order).await;
-    assert_eq!(shop.run(&["flows", "show", &order], &[0]).await["why"][0]["cause"], "paused");
+    until_shown(shop, &order, "paused").await;
     api.until_text(&format!("/flows/{order}"), &["charge-customer is paused by"]).await;
     let html = api.text(page).await;
     assert!(html.contains("&lt;b&gt;audit") && html.contains(">Resume<"), "{html}");

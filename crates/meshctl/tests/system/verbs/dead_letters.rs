@@ -7,6 +7,7 @@ use mesh::testing::{Running, message, migrate};
 use mesh::{Failure, Handled, PublishError, Received, Subscriber, Tx};
 
 use super::*;
+use crate::printed::until_printed;
 
 /// A subscriber that fails like a delivery whose key is held.
 struct MeetHeldKey;
@@ -72,13 +73,16 @@ async fn doctor_and_flows_list_show_dead_letters_and_diverged_ones_fail_doctor()
     decline(&nats, unreadable, Some("{}")).await;
     let (state, remedy) = until_reported(&caller, "2 parked (bad_body)").await;
     assert!(state == "warning" && remedy.contains("`meshctl dead list --service orders`"), "{state}: {remedy}");
-    let (_, listed) = caller.run(&["flows", "list"]).await;
-    let counted = |id: Uuid| {
-        let flow = listed["flows"].as_array().unwrap().iter().find(|flow| flow["flow_id"] == json!(id));
-        flow.unwrap()["dead_letters"].clone()
-    };
-    assert_eq!((counted(unreadable), counted(healthy)), (json!(2), json!(0)), "{listed}");
-    let text = String::from_utf8(caller.command(&["flows", "list"]).output().await.unwrap().stdout).unwrap();
+    let counted = wait::until("the count of each flow", PATIENCE, || async {
+        let (_, listed) = caller.run(&["flows", "list"]).await;
+        let counted = |id: Uuid| {
+            let flow = listed["flows"].as_array().unwrap().iter().find(|flow| flow["flow_id"] == json!(id));
+            flow.unwrap()["dead_letters"].clone()
+        };
+        if (counted(unreadable), counted(healthy)) == (json!(2), json!(0)) { Ok(()) } else { Err(listed) }
+    });
+    counted.await.unwrap();
+    let (_, text) = until_printed(|| caller.command(&["flows", "list"]), ", 2 dead letters").await;
     let line = text.lines().find(|line| line.contains(&unreadable.to_string())).unwrap();
     assert!(line.contains(", 2 dead letters"), "{text}");
     assert!(text.contains("payments could not be counted"), "{text}");

@@ -21,12 +21,7 @@ async fn clear(tx: &mut Tx) -> Result<(), Failure> {
 
 /// Runs a command until its output contains `expected`, and returns its exit code.
 async fn until_printed(caller: &Caller, line: &str, expected: &str) -> i32 {
-    let printed = wait::until(expected, PATIENCE, || async {
-        let output = caller.command(&Vec::from_iter(line.split(' '))).output().await.unwrap();
-        let text = String::from_utf8([output.stderr, output.stdout].concat()).unwrap();
-        if text.contains(expected) { Ok(output.status.code().unwrap()) } else { Err(text) }
-    });
-    printed.await.unwrap()
+    crate::printed::until_printed(|| caller.command(&Vec::from_iter(line.split(' '))), expected).await.0
 }
 
 #[tokio::test]

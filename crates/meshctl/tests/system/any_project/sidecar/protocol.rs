@@ -7,7 +7,7 @@ use sqlx::AssertSqlSafe;
 use testkit::{ChildProcess, install, wait};
 
 use super::scripted::Scripted;
-use super::{PATIENCE, until};
+use super::{PATIENCE, until, until_printed};
 use crate::any_project::travel::run;
 
 const NOTES: &str = "select string_agg(key || n, ' ' order by key, position) from note";
@@ -87,8 +87,8 @@ async fn the_status_and_the_claim_decide_and_a_program_that_is_down_uses_no_atte
         ("undeclared", "not in `publishes`"),
     ];
     assert_details(&world, &details).await;
-    let stuck = world.project.expect(1, "flows stuck").await.out;
-    assert!(stuck.contains("take-note") && stuck.contains("no such note"), "{stuck}");
+    let (code, stuck) = until_printed(&world.project, "flows stuck", "no such note").await;
+    assert!(code == 1 && stuck.contains("take-note"), "{code}: {stuck}");
 
     fix_and_redrive(&world).await;
     until(&world.pool, NOTES, "busy1 busy2 committed3 failing4 fine1 rejected5 rejected6 unclaimed7 undeclared8").await;

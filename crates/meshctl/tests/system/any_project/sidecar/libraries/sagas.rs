@@ -4,10 +4,11 @@ use serde_json::{Value, json};
 use testkit::wait;
 
 use super::{PG, PSYCOPG};
-use crate::any_project::sidecar::PATIENCE;
 use crate::any_project::sidecar::suite::orders::{CANCELLED, COMPLETED, begin, expire, finish, phone};
 use crate::any_project::sidecar::suite::probe::Probe;
+use crate::any_project::sidecar::{PATIENCE, until_printed};
 use crate::observer::rig;
+use crate::printed::json_in;
 
 /// Waits for three runs. The key of each is the second at which it was due.
 async fn each_cron_run_is_published_once(probe: &Probe) {
@@ -27,10 +28,10 @@ async fn a_saga_shows_in_the_tools_meets_its_deadline_and_is_erased() {
         begin(&probe, &replica, id).await;
     }
     let join = json!({ "status": "open", "waiting": ["b"], "done": ["a"], "refused": [] });
-    let shown: Value = serde_json::from_str(&probe.project.expect(0, "flows show late --json").await.out).unwrap();
+    let shown = json_in(&until_printed(&probe.project, "flows show late --json", r#""waiting""#).await.1);
     assert_eq!(shown["sagas"][0]["state"]["parts"], join, "{shown}");
-    let text = probe.project.expect(0, "flows show late").await.out;
-    assert!(text.contains("probe/order late, running: {") && !text.contains(&phone("late")), "{text}");
+    let (code, text) = until_printed(&probe.project, "flows show late", "probe/order late, running: {").await;
+    assert!(code == 0 && !text.contains(&phone("late")), "{text}");
     let page = format!("flows/{}", envelope::ids::flow("late"));
     let state =
         |flow: &Value| serde_json::from_str::<Value>(flow["sagas"][0]["state"].as_str().unwrap_or("0")).unwrap();
