@@ -46,7 +46,10 @@ async fn congest(running: &Running, proxy: &Proxy) {
     let events: Vec<_> = (100..300).map(|n| Bulky { id: Uuid::from_u128(n), text: "x".repeat(50_000) }).collect();
     let before = proxy.passed_bytes(Direction::ToServer);
     proxy.throttle(Direction::ToServer, 200_000);
-    running.publish(&events).await.unwrap();
+    // On a busy machine, one transaction for all of them would be idle for longer than the database allows.
+    for some in events.chunks(10) {
+        running.publish(some).await.unwrap();
+    }
     wait::until("the first of the large events", PATIENCE, || async {
         if proxy.passed_bytes(Direction::ToServer) - before > 100_000 { Ok(()) } else { Err("not yet") }
     })

@@ -9,6 +9,9 @@ use crate::nats::accounts;
 use crate::nats::keys::Identity;
 use crate::nats::routes::Routes;
 
+/// How long a client may take over TLS and over its login. The default of two seconds is too short on a busy machine.
+const HANDSHAKE_SECONDS: u64 = 60;
+
 /// The whole configuration as the server is given it.
 pub(in crate::nats) fn build(node: &Launcher) -> Value {
     let host = Ipv4Addr::LOCALHOST;
@@ -30,12 +33,12 @@ pub(in crate::nats) fn build(node: &Launcher) -> Value {
             "key_file": tls.server_key,
             "ca_file": tls.authority,
             "verify": true,
+            "timeout": HANDSHAKE_SECONDS,
         });
     }
     let users: Vec<Value> = node.identities.iter().filter_map(Identity::entry).collect();
     if !users.is_empty() {
-        // In seconds. The default of two is too short for a client that competes with other tests for a core.
-        config["authorization"] = json!({ "users": users, "timeout": 60 });
+        config["authorization"] = json!({ "users": users, "timeout": HANDSHAKE_SECONDS });
     }
     if let Some(Routes { port, peers, advertised }) = &node.routes {
         let routes: Vec<String> = peers.iter().map(|peer| format!("nats://{host}:{peer}")).collect();
