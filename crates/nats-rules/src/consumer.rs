@@ -54,6 +54,7 @@ pub fn consumer(config: &Config) -> Vec<Violation> {
             format!("has {ORDER} {order}, not {ACROSS_REPLICAS} or {WITHIN_REPLICA}"),
         ));
     }
+    found.extend(crate::subscribers::violations(config));
     if flag(config, "headers_only") {
         found.push(Violation::new("headers_only", "is set, so no event has a body"));
     }

@@ -7,6 +7,7 @@ mod api;
 mod bucket;
 mod consumer;
 mod credentials;
+mod subscribers;
 
 use std::fmt;
 use std::time::Duration;
@@ -17,6 +18,10 @@ pub use api::Api;
 pub use bucket::{bucket, forgets_at_restart};
 pub use consumer::{ACROSS_REPLICAS, ORDER, consumer, covers, is_ordered_across_replicas};
 pub use credentials::jwt_and_seed;
+pub use subscribers::{
+    ACROSS_SUBSCRIBERS, DECLARATIONS_AGE_MAX, DeclaredSubscriber, KEY_ORDER, KEY_ORDER_EXCEPT, KeyOrder,
+    SUBSCRIBER_PREFIX,
+};
 
 /// The reply subject with which `meshctl doctor` verifies that services may not reply to arbitrary subjects. A service expects
 /// that permission error.

@@ -30,7 +30,7 @@ pub(super) async fn park<I: Inbox>(delivery: &Delivery<I>, backlogs: &[Vec<Pendi
     for pending in backlogs.iter().flatten() {
         for (subscriber, next) in &pending.open {
             let (incoming, tenant) = (Arc::clone(&pending.incoming), pending.tenant.map(|tenant| tenant.id));
-            waiting.push(Waiting::new(&**subscriber, incoming, *next, tenant));
+            waiting.push(Waiting::new(&**subscriber, incoming, *next, tenant, &delivery.order_setting));
         }
     }
     let verdicts = match delivery.queue(&waiting).await {

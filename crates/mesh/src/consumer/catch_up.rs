@@ -9,6 +9,7 @@ use async_nats::jetstream::message::AckKind;
 use ordering::ConsumerPosition;
 use ordering::catch_up::{Consumer, Events, Source, Start};
 
+use super::declarations::Latest;
 use super::durable::{filters, verify};
 use super::message::{Pending, bucket_of};
 use crate::delivery::{Inbox, Incoming, Registry};
@@ -23,6 +24,7 @@ pub(super) struct CatchUp<I: Inbox> {
     pub(super) broker: Arc<Broker>,
     pub(super) inbox: I,
     pub(super) registry: Registry<I::Context>,
+    pub(super) declared: Latest<I::Context>,
 }
 
 pub(super) fn position(info: &SequenceInfo) -> ConsumerPosition {
@@ -85,7 +87,12 @@ impl<I: Inbox> CatchUp<I> {
     }
 
     async fn is_settled(&self, incoming: &Incoming) -> anyhow::Result<bool> {
-        for subscriber in incoming.subject_type().map(|it| self.registry.subscribed(&it)).unwrap_or_default() {
+        let Some(event_type) = incoming.subject_type() else { return Ok(true) };
+        let mut subscribers = self.registry.subscribed(&event_type);
+        // The replica that had the event may have had subscribers that this build lacks.
+        let declared = self.declared.clone().wait_for(Option::is_some).await?.clone();
+        subscribers.extend(declared.iter().flat_map(|declared| declared.absent.subscribed(&event_type)));
+        for subscriber in subscribers {
             if !self.inbox.is_concluded(incoming.id(), subscriber.name()).await? {
                 return Ok(false);
             }

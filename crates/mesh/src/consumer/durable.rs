@@ -2,9 +2,9 @@
 
 use async_nats::jetstream::consumer::{Config, PullConsumer};
 use async_nats::jetstream::context::{ConsumerInfoError, ConsumerInfoErrorKind};
-use nats_rules::covers;
+use nats_rules::{KEY_ORDER, KeyOrder, covers};
 
-use crate::delivery::Registry;
+use crate::delivery::{Inbox, Registry};
 use crate::nats::{Connection, STREAM};
 
 /// Why the durable consumer cannot be used.
@@ -27,7 +27,7 @@ pub(crate) enum DurableError {
 }
 
 /// Looks up the durable consumer and checks the settings that this build relies on.
-pub(crate) async fn verify<Context>(
+pub(super) async fn verify<Context>(
     connection: &Connection,
     name: &'static str,
     registry: &Registry<Context>,
@@ -38,6 +38,26 @@ pub(crate) async fn verify<Context>(
     let consumer: PullConsumer = stream.get_consumer(name).await.map_err(|error| lookup_failed(name, &*error))?;
     let differences = differences(&consumer.cached_info().config, registry);
     if differences.is_empty() { Ok(consumer) } else { Err(DurableError::Drifted { name, differences }) }
+}
+
+/// Like [`verify`], and refuses an order across subscribers that the service's store cannot keep.
+pub(crate) async fn verify_at_start<I: Inbox>(
+    connection: &Connection,
+    name: &'static str,
+    registry: &Registry<I::Context>,
+) -> Result<(), DurableError> {
+    let consumer = verify(connection, name, registry).await?;
+    if !I::QUEUES && KeyOrder::of(&as_json(&consumer.cached_info().config)).is_across_subscribers {
+        let why =
+            format!("its metadata has {KEY_ORDER}, which needs a database: give the service one, or remove the entry");
+        return Err(DurableError::Drifted { name, differences: vec![why] });
+    }
+    Ok(())
+}
+
+/// The configuration in the form that [`nats_rules`] reads.
+pub(super) fn as_json(config: &Config) -> nats_rules::Config {
+    serde_json::json!(config).as_object().cloned().unwrap_or_default()
 }
 
 fn lookup_failed(name: &'static str, error: &(dyn std::error::Error + Send + Sync + 'static)) -> DurableError {
@@ -61,7 +81,7 @@ pub(super) fn filters(config: &Config) -> Vec<&str> {
 
 /// Lists the fields that differ from what the runtime relies on.
 fn differences<Context>(config: &Config, registry: &Registry<Context>) -> Vec<String> {
-    let violations = serde_json::json!(config).as_object().map(nats_rules::consumer).unwrap_or_default();
+    let violations = nats_rules::consumer(&as_json(config));
     let mut found: Vec<String> = violations.into_iter().map(|violation| violation.why).collect();
     let filters = filters(config);
     let wanted =

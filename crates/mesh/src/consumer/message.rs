@@ -25,6 +25,8 @@ pub(super) struct Pending<Context> {
     pub(super) open: Vec<(Arc<dyn ErasedSubscriber<Context>>, Next)>,
     /// Whether the message has any subscriber.
     pub(super) has_subscribers: bool,
+    /// Whether the declared subscribers that this build lacks have been added to `open`.
+    has_absent: bool,
     pub(super) tenant: Option<Tenant>,
     position: Position,
     /// `None` for an event that was read from the stream, until the broker delivers it.
@@ -135,7 +137,18 @@ impl<Context> Pending<Context> {
         let running_max = subscribers.iter().filter_map(|it| it.calls_max()).min().unwrap_or(usize::MAX);
         let tenant = subscribers.iter().find_map(|it| it.tenant(&incoming)).map(|id| Tenant { id, running_max });
         let open: Vec<_> = subscribers.into_iter().map(|it| (it, Next::on_arrival(&incoming))).collect();
-        Self { has_subscribers: !open.is_empty(), incoming: Arc::new(incoming), open, tenant, position, receipt: None }
+        let (incoming, has_subscribers) = (Arc::new(incoming), !open.is_empty());
+        Self { incoming, open, has_subscribers, has_absent: false, tenant, position, receipt: None }
+    }
+
+    /// Adds the message's subscribers among `absent`, when it starts for the first time. They are not known at its arrival.
+    pub(super) fn add_absent(&mut self, absent: &Registry<Context>) {
+        if std::mem::replace(&mut self.has_absent, true) || absent.is_empty() {
+            return;
+        }
+        let subscribers = self.incoming.subject_type().map(|it| absent.subscribed(&it)).unwrap_or_default();
+        self.has_subscribers |= !subscribers.is_empty();
+        self.open.extend(subscribers.into_iter().map(|subscriber| (subscriber, Next::First)));
     }
 
     /// Whether the message may be parked with its backlog. One whose subject cannot be parsed becomes a dead letter instead.

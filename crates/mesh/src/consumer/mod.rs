@@ -10,6 +10,7 @@ mod ack_batch;
 mod backlog;
 mod batching;
 mod catch_up;
+mod declarations;
 mod durable;
 mod gate;
 mod message;
@@ -38,6 +39,7 @@ use crate::delivery::{Delivery, Inbox, Registry};
 use crate::nats::{Broker, answers};
 use ack_batch::AckBatch;
 use batching::Sharing;
+use declarations::Declarations;
 use gate::Gate;
 use message::{Arrived, Pending};
 use pin::Pin;
@@ -46,7 +48,7 @@ use pulling::{NextStep, Pull, next};
 use share::Replica;
 use workers::Workers;
 
-pub(crate) use durable::{DurableError, verify};
+pub(crate) use durable::{DurableError, verify_at_start};
 
 /// The back-off before the pull is rebuilt.
 const REBUILD: Backoff = Backoff { first: Duration::from_millis(250), longest: Duration::from_secs(4) };
@@ -69,6 +71,7 @@ pub(crate) struct Consumer<I: Inbox> {
     broker: Arc<Broker>,
     registry: Registry<I::Context>,
     delivery: Delivery<I>,
+    declarations: Declarations<I::Context>,
     readiness: Readiness,
     gate: Arc<Gate>,
     lanes: Lanes<Pending<I::Context>>,
@@ -102,6 +105,7 @@ impl<I: Inbox> Consumer<I> {
         let sharing = if shares { Sharing::new() } else { Sharing::none() };
         Self {
             name,
+            declarations: Declarations::follow(name, Arc::clone(&broker), registry.clone(), delivery.clone()),
             broker,
             registry,
             delivery,
@@ -129,7 +133,7 @@ impl<I: Inbox> Consumer<I> {
         watchdog.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let context = Arc::clone(&self.delivery.context);
         while !soft.is_cancelled() {
-            let is_verified = context.history.is_verified();
+            let (is_verified, is_declared) = (context.history.is_verified(), self.declarations.current().is_some());
             if self.acks.is_due(Instant::now(), self.lanes.waiting().map(drop).chain(self.workers.in_work().map(drop)))
             {
                 self.send_acks().await;
@@ -153,6 +157,7 @@ impl<I: Inbox> Consumer<I> {
                 () = sleep_until([retry_at, relieve_at, due, self.acks.due_at()].into_iter().flatten().min()) => {}
                 () = self.gate.opened(), if !self.gate.is_open() => {}
                 () = context.history.verified(), if !is_verified => {}
+                () = self.declarations.until_current(), if !is_declared => {}
                 () = context.links.back(), if self.is_paused => (self.is_paused, self.last_message) = (false, Instant::now()),
                 _ = progress.tick() => {
                     self.keep_alive().await;
@@ -187,6 +192,7 @@ impl<I: Inbox> Consumer<I> {
     fn take(&mut self, message: jetstream::Message, source: Source) {
         self.last_message = Instant::now();
         self.empty_pulls = 0;
+        self.declarations.note_arrival(&message.subject, self.last_message);
         let arrived = match Arrived::new(message, self.name) {
             Ok(arrived) => arrived,
             Err(error) => return tracing::error!(%error, "ignored a message that is not from the durable consumer"),
@@ -228,7 +234,9 @@ impl<I: Inbox> Consumer<I> {
         // End the pull first, or it would receive the returned messages again.
         self.finish_pull().await;
         let is_pinned = matches!(&self.pull, Pull::Open(puller) if puller.pin.is_some());
-        if !is_pinned {
+        if is_pinned {
+            self.declarations.wait_briefly().await;
+        } else {
             self.hand_back().await;
         }
         let mut progress = interval(PROGRESS_EVERY);

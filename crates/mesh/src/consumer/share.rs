@@ -86,9 +86,10 @@ impl<I: Inbox> Consumer<I> {
             (Some(replica), true) => replica.share.resume(position(&info.delivered), now),
             (None, true) => {
                 let (broker, inbox) = (Arc::clone(&self.broker), self.delivery.inbox.clone());
+                let (registry, declared) = (self.registry.clone(), self.declarations.subscribe());
                 self.replica = Some(Replica {
                     share: Share::new(context.instance, position(&info.delivered), info.num_waiting > 0, now),
-                    catch_up: Arc::new(CatchUp { name: self.name, broker, inbox, registry: self.registry.clone() }),
+                    catch_up: Arc::new(CatchUp { name: self.name, broker, inbox, registry, declared }),
                     request: None,
                     database_changes: context.history.changes(),
                     context,

@@ -166,8 +166,10 @@ async fn deliver<I: Inbox>(delivery: Delivery<I>, mut messages: Messages<I::Cont
 
 impl<I: Inbox> Consumer<I> {
     pub(super) fn start_workers(&mut self) {
+        let Some(declared) = self.declarations.current() else { return };
         while self.gate.is_open() && self.delivery.context.history.is_verified() {
-            let backlogs = self.lanes.start_parking(|pending| pending.may_queue(&self.delivery));
+            let mut backlogs = self.lanes.start_parking(|pending| pending.may_queue(&self.delivery));
+            backlogs.iter_mut().flatten().for_each(|pending| pending.add_absent(&declared.absent));
             if !backlogs.is_empty() {
                 self.workers.start_parking(self.delivery.clone(), backlogs);
             }
@@ -175,6 +177,7 @@ impl<I: Inbox> Consumer<I> {
             if messages.is_empty() {
                 return;
             }
+            messages.iter_mut().for_each(|pending| pending.add_absent(&declared.absent));
             for only_calls in messages.extract_if(.., |it| !it.open.is_empty() && it.open_calls() == it.open.len()) {
                 self.workers.start_calls(self.delivery.clone(), only_calls, Answer::Acknowledge);
             }

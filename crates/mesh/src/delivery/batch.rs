@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use envelope::HOPS_MAX;
 
+use super::absent;
 use super::execution::abort_late;
 use super::pacing::{Source, bounded};
 use super::{BatchError, Delivery, ErasedSubscriber, Inbox, Incoming, Next, Outage, Outcome, Unit, Verdict};
@@ -41,6 +42,10 @@ impl<I: Inbox> Delivery<I> {
         let mut verdicts = vec![None; units.len()];
         let (mut to_run, mut to_park) = (Vec::new(), Vec::new());
         for (index, unit) in units.into_iter().enumerate() {
+            if unit.subscriber.is_absent() {
+                to_park.push((index, (unit, absent::outcome())));
+                continue;
+            }
             match self.known_obstacle(&*unit.subscriber, &unit.incoming, Source::Broker).await {
                 Ok(Some(why)) => to_park.push((index, (unit, Outcome::Postponed(Duration::ZERO, why)))),
                 // It reserves its start when it runs alone.

@@ -2,8 +2,8 @@
 //!
 //! A durable consumer has one acknowledgement window for all replicas and subscribers of a service. A subscriber that fails on
 //! every event would fill that window with waiting messages, and the whole service would stop receiving. So beyond a process's
-//! share, a failed delivery is parked until its next attempt, and acknowledged. A delivery with a long back-off is parked too,
-//! because later events of its key would also wait in the window.
+//! share, a failed delivery is parked until its next attempt, and acknowledged. It still holds back its key for every subscriber.
+//! A delivery with a long back-off is parked too, because later events of its key would also wait in the window.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -14,7 +14,7 @@ use super::content::Content;
 use super::dead_letter::DeadLetter;
 use super::registry::Prepared;
 use super::verdict::Outage;
-use super::{Attempts, ErasedSubscriber, Incoming, Next, Outcome, Verdict, Waiting};
+use super::{Attempts, ErasedSubscriber, Incoming, Next, OrderSetting, Outcome, Verdict, Waiting};
 use crate::handler::failure::Failure;
 use crate::handler::rate::Rate;
 use crate::handler::tx::Tx;
@@ -114,6 +114,12 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
     /// Parks all of the deliveries with one commit. Returns false for each that was already settled or dead-lettered.
     fn queue(self, _: Vec<Waiting>) -> impl Future<Output = Result<Vec<bool>, Outage>> + Send {
         std::future::ready(Err(Outage("this store cannot queue a backlog".to_owned())))
+    }
+
+    /// Enforces the setting for this build's subscribers, for as long as the future is polled. Only a store that
+    /// [queues](Self::QUEUES) can.
+    fn keep_key_order(&self, _subscribers: &[&'static str], _: &OrderSetting) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
     }
 
     /// The subscriber's pause, if it has one. An operator's comes before that of a rebuild.

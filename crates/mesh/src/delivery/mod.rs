@@ -1,6 +1,7 @@
 //! Delivers one message to one subscriber and returns a verdict. No NATS types are used here: the consumer translates verdicts
 //! to acknowledgements, and tests pass their own messages.
 
+mod absent;
 pub(crate) mod attempts;
 pub(crate) mod batch;
 mod calling;
@@ -19,6 +20,7 @@ pub(crate) mod registry;
 pub(crate) mod remote;
 mod reporting;
 mod running;
+mod setting;
 mod unscoped;
 mod verdict;
 mod waiting;
@@ -47,6 +49,7 @@ pub(crate) use inbox::{BatchError, Begun, Ended, Execution, Inbox, Unit};
 pub(crate) use incoming::Incoming;
 pub(crate) use outcome::{Outcome, QUEUED};
 pub(crate) use registry::{ErasedSubscriber, Prepared, Registry};
+pub(crate) use setting::OrderSetting;
 pub(crate) use verdict::Outage;
 pub use verdict::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
 pub(crate) use waiting::Waiting;
@@ -77,6 +80,7 @@ pub(crate) struct Delivery<I> {
     /// The sequence numbers that this process has settled, for detecting gaps.
     pub(crate) order: KeyOrder,
     pub(crate) pacing: Pacing,
+    pub(crate) order_setting: OrderSetting,
 }
 
 impl<I: Inbox> Delivery<I> {
@@ -84,7 +88,8 @@ impl<I: Inbox> Delivery<I> {
         let (running, suspects) = (Executions::default(), Suspects::default());
         let (held, order) = (HeldMessages::default(), KeyOrder::default());
         let soft = CancellationToken::new();
-        Self { inbox, context, newer_version_wait, running, soft, suspects, held, order, pacing: Pacing::default() }
+        let (pacing, order_setting) = (Pacing::default(), OrderSetting::default());
+        Self { inbox, context, newer_version_wait, running, soft, suspects, held, order, pacing, order_setting }
     }
 
     /// Delivers one message to one subscriber.
@@ -104,6 +109,9 @@ impl<I: Inbox> Delivery<I> {
             Err(error) => return not_begun(self.unavailable(&error)),
         };
         let incoming = recorded.as_ref().unwrap_or(incoming);
+        if subscriber.is_absent() {
+            return not_begun(self.dead_letter(subscriber.name(), incoming, 0, &absent::outcome()).await);
+        }
         if self.is_running(incoming, subscriber.name()) {
             // A second execution would occupy another connection while it waits for the first one's claim.
             return not_begun(self.running_already());
@@ -151,9 +159,10 @@ impl<I: Inbox> Delivery<I> {
             && self.park(subscriber, incoming, attempt, "the process stopped before the next try").await
     }
 
-    /// Parks a delivery for an automatic retry. Returns false if that cannot be stored.
+    /// Parks a delivery for an automatic retry, which holds back its key as its lane would. Returns false if that cannot be
+    /// stored.
     pub(crate) async fn park(&self, subscriber: &'static str, incoming: &Incoming, attempt: u32, why: &str) -> bool {
-        let outcome = Outcome::Parked(ParkReason::Retrying(Duration::ZERO), why.to_owned());
+        let outcome = Outcome::Displaced(Duration::ZERO, why.to_owned());
         let Ok(recorded) = self.as_recorded(subscriber, incoming).await else { return false };
         self.dead_letter(subscriber, recorded.as_deref().unwrap_or(incoming), attempt, &outcome).await.is_settled()
     }
@@ -235,6 +244,10 @@ impl<I: Inbox> Delivery<I> {
                 self.postpone(&**subscriber, incoming, attempt, &Outcome::Parked(ParkReason::Behind(event), detail))
                     .await
             }
+            Ended::Queued(_) if self.order_setting.excludes(name) => {
+                let outcome = Outcome::Postponed(Duration::ZERO, QUEUED.to_owned());
+                self.postpone(&**subscriber, incoming, attempt, &outcome).await
+            }
             Ended::Queued(_) => self.postpone(&**subscriber, incoming, attempt, &Outcome::Queued).await,
             Ended::Undecodable(error) => self.undecodable(subscriber, incoming, attempt, &error).await,
             Ended::Elsewhere => self.running_already(),
@@ -269,15 +282,18 @@ impl<I: Inbox> Delivery<I> {
         let wait = policy.backoff.delay(attempt);
         let after = jittered(wait, &*self.context.clock);
         let is_last = attempt >= policy.attempts_max;
-        if is_last || !self.held.have_room(wait) {
+        let has_opted_out = self.order_setting.excludes(subscriber.name());
+        if is_last || has_opted_out || !self.held.have_room(wait) {
             // Without a transaction, wait for a timed-out handler to end: it may still settle the delivery.
             if !I::SHARES && !self.until_ended(incoming, subscriber.name()).await {
                 return self.running_already();
             }
             let outcome = if is_last {
                 Outcome::Dead(DeadReason::AttemptsExhausted, error.to_owned())
-            } else {
+            } else if has_opted_out || wait > WAIT_MAX || subscriber.is_rate_limited() {
                 Outcome::Parked(ParkReason::Retrying(after), error.to_owned())
+            } else {
+                Outcome::Displaced(after, error.to_owned())
             };
             return self.store(subscriber.name(), subscriber.tenant(incoming), incoming, attempt, &outcome).await;
         }

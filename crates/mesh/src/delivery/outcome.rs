@@ -21,6 +21,9 @@ pub(crate) enum Outcome {
     Diverged(String),
     /// The delivery waits for this long, though nothing has failed.
     Postponed(Duration, String),
+    /// The delivery is retried after this long, but cannot wait in its lane. It holds back its key for every subscriber, as the
+    /// lane would have.
+    Displaced(Duration, String),
     /// The delivery joins the queue of its key.
     Queued,
 }
@@ -59,6 +62,7 @@ impl Outcome {
             behind: self.behind(),
             retry_after: self.retry_after(),
             is_queued: matches!(self, Self::Queued),
+            holds_key: matches!(self, Self::Displaced(..)),
             tenant: None,
             raw: incoming.raw(),
             stream_sequence: incoming.stream_sequence(),
@@ -72,7 +76,9 @@ impl Outcome {
             Self::Parked(reason, detail) => (State::Parked, reason.code(), detail),
             Self::Dead(reason, detail) => (State::Dead, reason.code(), detail),
             Self::Diverged(detail) => (State::Dead, DIVERGED, detail),
-            Self::Postponed(delay, detail) => (State::Parked, ParkReason::Retrying(*delay).code(), detail),
+            Self::Postponed(delay, detail) | Self::Displaced(delay, detail) => {
+                (State::Parked, ParkReason::Retrying(*delay).code(), detail)
+            }
             Self::Queued => (State::Parked, ParkReason::Retrying(Duration::ZERO).code(), QUEUED),
         }
     }
@@ -83,7 +89,7 @@ impl Outcome {
             Self::Parked(reason, _) => Verdict::Parked(reason.clone()),
             Self::Dead(reason, _) => Verdict::Dead(*reason),
             Self::Diverged(_) => Verdict::Dead(DeadReason::Rejected),
-            Self::Postponed(delay, _) => Verdict::Parked(ParkReason::Retrying(*delay)),
+            Self::Postponed(delay, _) | Self::Displaced(delay, _) => Verdict::Parked(ParkReason::Retrying(*delay)),
             Self::Queued => Verdict::Parked(ParkReason::Retrying(Duration::ZERO)),
         }
     }
@@ -99,7 +105,9 @@ impl Outcome {
     /// The delay before the automatic retry.
     fn retry_after(&self) -> Option<Duration> {
         match self {
-            Self::Parked(ParkReason::Retrying(after), _) | Self::Postponed(after, _) => Some(*after),
+            Self::Parked(ParkReason::Retrying(after), _) | Self::Postponed(after, _) | Self::Displaced(after, _) => {
+                Some(*after)
+            }
             _ => None,
         }
     }

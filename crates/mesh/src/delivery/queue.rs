@@ -1,7 +1,7 @@
 //! Parks a backlog that fills the acknowledgement window, though nothing has failed.
 //!
-//! Other parked deliveries hold back their key for their own subscriber only. These are *queued*: they hold it back for every
-//! subscriber, as their lane did, so that a busy key keeps its order across subscribers.
+//! By default, other parked deliveries hold back their key for their own subscriber only. These are *queued*: they hold it back
+//! for every subscriber, as their lane did, so that a busy key keeps its order across subscribers.
 
 use std::time::Duration;
 

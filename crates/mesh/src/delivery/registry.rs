@@ -18,6 +18,7 @@ use crate::handler::rate::Rate;
 use crate::handler::remote::RemoteSubscriber;
 use crate::handler::remote::library::Endpoint;
 use crate::handler::saga::remote::Turn;
+use crate::handler::saga::table::Row;
 use crate::handler::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber, no_reset_hook};
 use crate::handler::tx::Tx;
 
@@ -98,6 +99,11 @@ pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
 
     /// Whether the handler is the program that this process is the sidecar of.
     fn posts_to_own_program(&self) -> bool {
+        false
+    }
+
+    /// Whether it only [stands in](super::absent) for a declared subscriber that this build lacks.
+    fn is_absent(&self) -> bool {
         false
     }
 
@@ -205,6 +211,9 @@ pub(crate) trait Prepared<Context = Tx>: Send {
     fn ask_step<'a>(&'a mut self, _: &'a PgPool, _service: &'a str) -> Option<BoxFuture<'a, Option<Turn>>> {
         None
     }
+
+    /// Makes that request about this state in place of the stored one.
+    fn suppose_state(&mut self, _: &Row) {}
 }
 
 /// A delivery to a program that calls `mesh.claim`.

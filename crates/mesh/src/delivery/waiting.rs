@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{ErasedSubscriber, Incoming, Next};
+use super::{ErasedSubscriber, Incoming, Next, OrderSetting};
 
 /// One delivery of a backlog.
 #[derive(Debug, Clone)]
@@ -12,7 +12,7 @@ pub(crate) struct Waiting {
     /// The attempts that it has used; `None` if only the store knows.
     pub(crate) attempts: Option<u32>,
     pub(crate) tenant: Option<i64>,
-    /// False if its subscriber has a rate limit, which must slow no other subscriber.
+    /// False if its subscriber must slow no other: it has a rate limit, is absent, or has opted out of the key's order.
     pub(crate) is_queued: bool,
 }
 
@@ -23,6 +23,7 @@ impl Waiting {
         incoming: Arc<Incoming>,
         next: Next,
         tenant: Option<i64>,
+        order: &OrderSetting,
     ) -> Self {
         let attempts = match next {
             Next::First => Some(0),
@@ -31,6 +32,7 @@ impl Waiting {
             Next::Counted(attempt) => Some(attempt.saturating_sub(1)),
         };
         let tenant = subscriber.tenant(&incoming).or(tenant);
-        Self { subscriber: subscriber.name(), incoming, attempts, tenant, is_queued: !subscriber.is_rate_limited() }
+        let stays_apart = subscriber.is_rate_limited() || subscriber.is_absent() || order.excludes(subscriber.name());
+        Self { subscriber: subscriber.name(), incoming, attempts, tenant, is_queued: !stays_apart }
     }
 }

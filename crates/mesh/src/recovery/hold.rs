@@ -105,6 +105,7 @@ async fn insert(
         behind: None,
         retry_after: None,
         is_queued: false,
+        holds_key: false,
         tenant: None,
         raw: incoming.raw(),
         stream_sequence: incoming.stream_sequence(),

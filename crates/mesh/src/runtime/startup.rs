@@ -50,6 +50,9 @@ pub(crate) enum Role {
 /// The context that handlers receive with store `S`.
 type HandlerContext<S> = <<S as DeadLetterStore>::Inbox as Inbox>::Context;
 
+/// The inbox of backend `B`.
+type InboxOf<B> = <<B as Backend>::Store as DeadLetterStore>::Inbox;
+
 /// The steps of a start that depend on where a service keeps its inbox.
 pub(crate) trait Backend: Sized {
     type Config;
@@ -232,7 +235,7 @@ pub(super) async fn connect<B: Backend>(
         if subscriber.rates().any(Rate::is_zero) {
             return Err(DefinitionError::ZeroRate(subscriber.name()).into());
         }
-        if subscriber.fairness().is_some() && !<B::Store as DeadLetterStore>::Inbox::QUEUES {
+        if subscriber.fairness().is_some() && !InboxOf::<B>::QUEUES {
             return Err(DefinitionError::FairnessWithoutDatabase(subscriber.name()).into());
         }
     }
@@ -242,7 +245,7 @@ pub(super) async fn connect<B: Backend>(
     let connections = service.connect(config, process).await?;
     let broker = Broker::connect(BrokerOptions::of(shared), Arc::clone(context)).await?;
     if *role != Role::Relay {
-        check_consumer(process, service.registry(), &broker).await?;
+        check_consumer::<InboxOf<B>>(process, service.registry(), &broker).await?;
     }
     service.verify(config, process, &broker, false).await?;
     Ok((connections, broker))
@@ -283,7 +286,11 @@ pub(super) fn spawn<S: DeadLetterStore>(
 }
 
 /// Fails start-up if the durable consumer is missing or has drifted. An unreachable broker does not fail it.
-async fn check_consumer<C>(process: &Process, registry: &Registry<C>, broker: &Broker) -> anyhow::Result<()> {
+async fn check_consumer<I: Inbox>(
+    process: &Process,
+    registry: &Registry<I::Context>,
+    broker: &Broker,
+) -> anyhow::Result<()> {
     if tokio::time::timeout(patience::limit(BROKER_TIMEOUT), broker.events().connected()).await.is_err() {
         tracing::warn!("NATS cannot be reached yet; going on without it");
         return Ok(());
@@ -291,8 +298,8 @@ async fn check_consumer<C>(process: &Process, registry: &Registry<C>, broker: &B
     if process.role == Role::Sandbox || registry.is_empty() {
         return Ok(());
     }
-    match consumer::verify(&broker.connection(), process.context.name, registry).await {
-        Ok(_) => Ok(()),
+    match consumer::verify_at_start::<I>(&broker.connection(), process.context.name, registry).await {
+        Ok(()) => Ok(()),
         Err(error @ (DurableError::Missing { .. } | DurableError::Drifted { .. })) => {
             Err(Refused(error.to_string()).into())
         }
@@ -312,7 +319,8 @@ pub(crate) async fn check<B: Backend>(service: &B, config: &B::Config) -> anyhow
     let options = BrokerOptions::of(B::process_config(config));
     let broker = Broker::connect_now(options, Arc::clone(&process.context)).await?;
     if !service.registry().is_empty() {
-        let verified = consumer::verify(&broker.connection(), service.name(), service.registry()).await;
+        let verified =
+            consumer::verify_at_start::<InboxOf<B>>(&broker.connection(), service.name(), service.registry()).await;
         verified.map_err(|error| Refused(error.to_string()))?;
     }
     service.verify(config, &process, &broker, true).await?;

@@ -2,6 +2,9 @@
 
 mod durable;
 mod effects;
+mod key_order;
 mod late;
+mod ledger;
 mod order;
 mod poison;
+mod rollouts;

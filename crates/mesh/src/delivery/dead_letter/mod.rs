@@ -29,6 +29,9 @@ pub(crate) struct DeadLetter<'a> {
     pub(crate) retry_after: Option<Duration>,
     /// See [`queue`](super::queue).
     pub(crate) is_queued: bool,
+    /// Whether later events of its key join the queue behind it. It stays in its subscriber's backlog, so that the retries of a
+    /// failing subscriber do not slow the queue.
+    pub(crate) holds_key: bool,
     /// See [`Fairness::tenant`](crate::Fairness::tenant).
     pub(crate) tenant: Option<i64>,
     pub(crate) raw: &'a RawMessage,

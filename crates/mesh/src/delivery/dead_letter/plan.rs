@@ -23,6 +23,8 @@ pub(crate) struct Known {
     pub(crate) remembered: bool,
     /// The inbox row shows the delivery as settled, not as dead-lettered.
     pub(crate) settled: bool,
+    /// Its subscriber keeps a key's order together with others.
+    pub(crate) keeps_key_order: bool,
 }
 
 /// The dead letters to act on, with counts of those added and excluded.
@@ -52,9 +54,10 @@ impl Known {
         self.state == "discarded"
     }
 
-    /// The subscriber and key within which order is preserved. Deliveries of a held key are ordered across subscribers.
+    /// The subscriber and key within which order is preserved. Deliveries of a held key are ordered across subscribers, as
+    /// are those of subscribers that keep a key's order together.
     fn queue(&self) -> (&str, &str) {
-        (if self.reason == DIVERGED { "" } else { &self.subscriber }, &self.key)
+        (if self.reason == DIVERGED || self.keeps_key_order { "" } else { &self.subscriber }, &self.key)
     }
 }
 
@@ -155,6 +158,7 @@ mod tests {
             picked: false,
             remembered: true,
             settled: false,
+            keeps_key_order: false,
         }
     }
 
@@ -172,6 +176,22 @@ mod tests {
         assert_eq!(redrive(&rows), Plan { members: vec![1, 3], included: 1, ..Plan::default() });
         let rows = [letter(1, "a", "rejected"), picked(letter(3, "a", "behind")), letter(4, "a", "behind")];
         assert_eq!(redrive(&rows), Plan { members: vec![1, 3, 4], included: 2, ..Plan::default() });
+    }
+
+    #[test]
+    fn a_redrive_includes_the_successors_of_the_subscribers_that_share_its_order() {
+        let of = |subscriber: &str, keeps_key_order, row| Known {
+            subscriber: subscriber.to_owned(),
+            keeps_key_order,
+            ..row
+        };
+        let rows = [
+            of("charge", true, picked(letter(1, "a", "rejected"))),
+            of("mail", false, letter(2, "a", "behind")),
+            of("refund", true, letter(3, "a", "behind")),
+        ];
+        let plan = Plan::redrive(&rows, &HashSet::from(["charge", "mail", "refund"]));
+        assert_eq!(plan, Plan { members: vec![1, 3], included: 1, ..Plan::default() });
     }
 
     #[test]

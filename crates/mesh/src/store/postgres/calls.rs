@@ -84,9 +84,7 @@ async fn count(pool: &PgPool, delivery: &Delivery<'_>, first: i32) -> sqlx::Resu
         select $1, $2, $5
         where not exists (select from mesh.inbox where event_id = $1 and subscriber = $2
                                                    and not ($4 and no_effect is not distinct from 'dead_letter'))
-          and ($4 or not exists (select from mesh.dead_letter
-                                 where subscriber = $2 and partition_key = $3 and state <> 'discarded')
-                     and not exists (select from mesh.dead_letter where partition_key = $3 and is_queued and state = 'parked'))
+          and ($4 or not exists (select from mesh.blocked($2, $3, $1)))
         on conflict (event_id, subscriber)
             do update set attempts = c.attempts + (c.result is null)::integer, called_at = now()
         returning attempts, result

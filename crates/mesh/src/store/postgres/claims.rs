@@ -22,8 +22,8 @@ pub(crate) enum Claim {
     Elsewhere,
 }
 
-/// Claims the delivery of an event to a subscriber, unless an earlier event of its key is queued, or is dead-lettered
-/// for this subscriber and not discarded.
+/// Claims the delivery of an event to a subscriber, unless an earlier event of its key is in the way. The SQL function
+/// `mesh.obstacle` decides that.
 pub(crate) async fn claim(
     connection: &mut PgConnection,
     event_id: Uuid,
@@ -35,9 +35,7 @@ pub(crate) async fn claim(
         r#"
         insert into mesh.inbox (event_id, subscriber, content)
         select $1, $2, $4
-        where not exists (
-            select from mesh.dead_letter where subscriber = $2 and partition_key = $3 and state <> 'discarded'
-        ) and not exists (select from mesh.dead_letter where partition_key = $3 and is_queued and state = 'parked')
+        where not exists (select from mesh.blocked($2, $3, $1))
           and not exists (select from mesh.rebuild where subscriber = $2 and state in ('resetting', 'feeding'))
         on conflict do nothing
         "#,
@@ -59,11 +57,8 @@ async fn why_not(connection: &mut PgConnection, event_id: Uuid, subscriber: &str
     let row = sqlx::query!(
         r#"
         select exists (select from mesh.inbox where event_id = $1 and subscriber = $2) as "settled!",
-               (select case when not (is_queued and state = 'parked') then event_id end from mesh.dead_letter
-                where subscriber = $2 and partition_key = $3 and state <> 'discarded'
-                order by id desc limit 1) as last_kept,
-               (select event_id from mesh.dead_letter where partition_key = $3 and is_queued and state = 'parked'
-                order by stream_sequence desc, id desc limit 1) as last_queued
+               behind, is_queued as "is_queued!"
+        from mesh.obstacle($2, $3, $1)
         "#,
         event_id,
         subscriber,
@@ -71,12 +66,12 @@ async fn why_not(connection: &mut PgConnection, event_id: Uuid, subscriber: &str
     )
     .fetch_one(connection)
     .await?;
-    match (row.settled, row.last_kept, row.last_queued) {
-        (true, ..) => Ok(Claim::Duplicate),
-        (false, Some(event), _) => Ok(Claim::Behind(event)),
-        (false, None, Some(event)) => Ok(Claim::Queued(event)),
+    match (row.settled, row.behind) {
+        (true, _) => Ok(Claim::Duplicate),
+        (false, Some(event)) if row.is_queued => Ok(Claim::Queued(event)),
+        (false, Some(event)) => Ok(Claim::Behind(event)),
         // The dead letter that was in the way has just been redriven or discarded, or a rebuild has just begun.
-        (false, None, None) => Ok(Claim::Elsewhere),
+        (false, None) => Ok(Claim::Elsewhere),
     }
 }
 
@@ -139,11 +134,7 @@ pub(crate) async fn claim_all(connection: &mut PgConnection, claimants: &[Claima
         select c.event_id, c.subscriber, c.content
         from unnest($1::uuid[], $2::text[], $3::text[], $4::bigint[]) with ordinality
              as c (event_id, subscriber, partition_key, content, position)
-        where not exists (select from mesh.dead_letter l
-                          where l.subscriber = c.subscriber and l.partition_key = c.partition_key
-                            and l.state <> 'discarded')
-          and not exists (select from mesh.dead_letter l
-                          where l.partition_key = c.partition_key and l.is_queued and l.state = 'parked' offset 0)
+        where not exists (select from mesh.blocked(c.subscriber, c.partition_key, c.event_id))
           and c.subscriber not in (select subscriber from mesh.rebuild where state in ('resetting', 'feeding'))
         order by c.event_id, c.subscriber, c.position
         on conflict do nothing

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use control::explain::Delivered;
+use control::explain::{Blocked, Delivered};
 use control::subscriber::Pause;
 use futures_util::FutureExt;
 use sqlx::PgPool;
@@ -13,13 +13,13 @@ use super::batch::{self};
 use super::calls::{self, Called};
 use super::claims::{self, Claim};
 use super::dead_letter::{self, Letter};
-use super::{SqlInbox, explain, held, pacing};
+use super::{SqlInbox, explain, held, key_order, pacing};
 use crate::base::failpoints;
 use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
 use crate::delivery::registry::Prepared;
 use crate::delivery::{
-    Attempts, BatchError, Begun, Ended, Execution, Inbox, Next, Outage, Outcome, Unit, Verdict, Waiting,
+    Attempts, BatchError, Begun, Ended, Execution, Inbox, Next, OrderSetting, Outage, Outcome, Unit, Verdict, Waiting,
 };
 use crate::handler::failure::Failure;
 use crate::handler::rate::Rate;
@@ -129,6 +129,10 @@ impl Inbox for SqlInbox {
 
     async fn queue(self, waiting: Vec<Waiting>) -> Result<Vec<bool>, Outage> {
         self.ask(dead_letter::queue::park_all(&self, &waiting)).await
+    }
+
+    async fn keep_key_order(&self, subscribers: &[&'static str], setting: &OrderSetting) {
+        key_order::keep(self, subscribers, setting).await;
     }
 
     async fn pause(&self, subscriber: &str) -> Result<Option<Pause>, Outage> {
@@ -252,6 +256,10 @@ pub(super) fn from_failure(failure: Failure) -> Ended {
 impl Records for SqlInbox {
     async fn explain(&self, events: &[Uuid], _: &HashSet<&'static str>) -> anyhow::Result<Vec<Delivered>> {
         Ok(explain::deliveries(&self.pool, events).await?)
+    }
+
+    async fn blocked(&self, events: &[Uuid]) -> anyhow::Result<Vec<Blocked>> {
+        Ok(explain::blocked(&self.pool, events).await?)
     }
 
     async fn set_pause(&self, subscriber: &str, pause: Option<&Pause>) -> Result<(), OperationError> {

@@ -18,6 +18,7 @@ pub(crate) mod erasure;
 pub(crate) mod explain;
 mod held;
 pub(crate) mod inbox;
+mod key_order;
 pub(crate) mod lease;
 mod pacing;
 pub(crate) mod rebuild;

@@ -59,7 +59,7 @@ impl Letter {
         }
         // A build that can decode what the previous one could not may find a different key from the stored one.
         let keys = [locked.key, incoming.key().to_owned()];
-        if let Some(event) = self.earlier(connection, subscriber, &keys, locked.stream_sequence).await? {
+        if let Some(event) = self.earlier(connection, subscriber, incoming, &keys, locked.stream_sequence).await? {
             return Ok(Claim::Behind(event));
         }
         let was_remembered = self.remove(connection).await?;
@@ -86,13 +86,14 @@ impl Letter {
         let claimed = sqlx::query!(
             r#"
             with locked as materialized (
-                select id, event_id, partition_key, state from mesh.dead_letter where id = $1 for update skip locked
+                select id, event_id, partition_key, state, stream_sequence from mesh.dead_letter where id = $1 for update skip locked
             ), claimed as (
                 update mesh.inbox set no_effect = null, settled_at = now(), content = $5
                 where event_id = $2 and subscriber = $3 and no_effect = 'dead_letter'
                   and exists (select from locked where event_id = $2 and partition_key = $4 and state = 'parked')
                   and $1 = (select id from mesh.dead_letter where subscriber = $3 and partition_key = $4 and state <> 'discarded'
                             order by stream_sequence, id limit 1)
+                  and not exists (select from locked, mesh.earlier_of_key($3, $4, $2, locked.stream_sequence))
                   and not exists (select from mesh.rebuild where subscriber = $3 and state in ('resetting', 'feeding'))
                 returning event_id
             )
@@ -142,28 +143,32 @@ impl Letter {
             .await
     }
 
-    /// Returns the event of the preceding dead letter of the same key, in stream order.
+    /// Returns the event of the subscriber's preceding dead letter of the same key, or else that of another subscriber's which
+    /// must go first.
     async fn earlier(
         &self,
         connection: &mut PgConnection,
         subscriber: &str,
+        incoming: &Incoming,
         keys: &[String],
         stream_sequence: i64,
     ) -> sqlx::Result<Option<Uuid>> {
         sqlx::query_scalar!(
             r#"
-            select event_id from mesh.dead_letter
-            where subscriber = $1 and partition_key = any ($2) and state <> 'discarded'
-              and (stream_sequence, id) < ($3, $4)
-            order by stream_sequence desc, id desc
-            limit 1
+            select coalesce((select event_id from mesh.dead_letter
+                             where subscriber = $1 and partition_key = any ($2) and state <> 'discarded'
+                               and (stream_sequence, id) < ($3, $4)
+                             order by stream_sequence desc, id desc limit 1),
+                            (select earlier_event from mesh.earlier_of_key($1, $5, $6, $3)))
             "#,
             subscriber,
             keys,
             stream_sequence,
             self.id,
+            incoming.key(),
+            incoming.id(),
         )
-        .fetch_optional(connection)
+        .fetch_one(connection)
         .await
     }
 

@@ -31,6 +31,8 @@ pub(super) struct First {
     /// As in [`Attempts`](crate::delivery::Attempts).
     pub(super) begun: i32,
     pub(super) ended: i32,
+    /// Whether its key's queue waits for it.
+    pub(super) holds_key: bool,
 }
 
 /// Where the next poll of a backlog continues its visits.
@@ -62,11 +64,12 @@ pub(super) async fn backlogs(pool: &PgPool, subscribers: &[String]) -> sqlx::Res
 /// Returns deliveries of the backlog that may run, the longest overdue first. One that fails thus moves behind the others; in
 /// stream order it would keep them waiting until its retries are exhausted. Tenants take turns.
 ///
-/// `longest_wait` bounds the back-off of every subscriber, in seconds.
+/// `subscribers` are those of this build. `longest_wait` bounds the back-off of each, in seconds.
 pub(super) async fn poll(
     pool: &PgPool,
     backlog: &str,
     cursor: &mut Cursor,
+    subscribers: &[String],
     longest_wait: f64,
 ) -> sqlx::Result<Vec<First>> {
     let mut tx = pool.begin_with(BEGIN).await?;
@@ -78,7 +81,7 @@ pub(super) async fn poll(
     ids.extend(timed(&mut tx, backlog, most).await?);
     let mut seen = std::collections::HashSet::new();
     ids.retain(|id| seen.insert(*id));
-    let free = if ids.is_empty() { Vec::new() } else { free(&mut tx, backlog, &ids).await? };
+    let free = if ids.is_empty() { Vec::new() } else { free(&mut tx, backlog, &ids, subscribers).await? };
     tx.commit().await?;
     Ok(free)
 }
@@ -180,7 +183,15 @@ async fn untimed(connection: &mut PgConnection, backlog: &str, cursor: &mut Opti
 
 /// Keeps, in their order, the due deliveries that have no predecessor and that no operation is about to run. The others lose
 /// their retry time, so that the next poll does not read them again.
-async fn free(connection: &mut PgConnection, backlog: &str, due: &[i64]) -> sqlx::Result<Vec<First>> {
+///
+/// The queue waits for a retry that holds its key, unless that retry cannot run here. It does not wait for a dead letter of another
+/// subscriber: a delivery that meets one leaves the queue, where it would hold up the subscribers that have opted out.
+async fn free(
+    connection: &mut PgConnection,
+    backlog: &str,
+    due: &[i64],
+    subscribers: &[String],
+) -> sqlx::Result<Vec<First>> {
     sqlx::query_as!(
         First,
         r#"
@@ -193,11 +204,24 @@ async fn free(connection: &mut PgConnection, backlog: &str, due: &[i64]) -> sqlx
                                else (select id from mesh.dead_letter
                                      where subscriber = d.subscriber and partition_key = d.key and state <> 'discarded'
                                      order by stream_sequence, id limit 1) end
+                   and case when d.is_queued
+                            then not exists (
+                                select from mesh.dead_letter h
+                                where h.partition_key = d.key and h.holds_key and h.state = 'parked'
+                                  and (h.stream_sequence, h.id) < (d.stream_sequence, d.id) and h.subscriber = any ($3)
+                                  and not exists (select from mesh.subscriber s
+                                                  where s.name = h.subscriber and s.paused_at is not null)
+                                  and not exists (select from mesh.rebuild r
+                                                  where r.subscriber = h.subscriber and r.state in ('resetting', 'feeding'))
+                                offset 0)
+                            else not exists (select from mesh.earlier_of_key(d.subscriber, d.key, d.event_id, d.stream_sequence))
+                       end
                    and not exists (select from mesh.operation_item i join mesh.operation o on o.operation_id = i.operation_id
                                    where i.member = d.id and i.outcome is null and o.state = 'running' and o.action = 'redrive')
                    as is_free
             from unnest($2::bigint[]) with ordinality as given (id, position)
-            cross join lateral (select id, subscriber, partition_key as key, tenant, attempts, history, is_queued, state, reason
+            cross join lateral (select id, subscriber, partition_key as key, tenant, attempts, history, is_queued, state, reason,
+                                       holds_key, event_id, stream_sequence
                                 from mesh.dead_letter where id = given.id offset 0) d
             where d.reason in ('behind', 'retrying') and d.state = 'parked'
               and case when d.is_queued then '' else d.subscriber end = $1
@@ -208,11 +232,12 @@ async fn free(connection: &mut PgConnection, backlog: &str, due: &[i64]) -> sqlx
                                   for update skip locked))
         )
         select id as "id!", subscriber as "subscriber!", key as "key!", tenant, attempts as "begun!",
-               coalesce((history -> -1 ->> 'attempt')::integer, 0) as "ended!"
+               coalesce((history -> -1 ->> 'attempt')::integer, 0) as "ended!", holds_key as "holds_key!"
         from due where is_free order by position
         "#,
         backlog,
         due,
+        subscribers,
     )
     .fetch_all(connection)
     .await
@@ -228,6 +253,22 @@ pub(super) async fn make_due(pool: &PgPool, id: i64) -> sqlx::Result<()> {
         id,
     );
     update.execute(pool).await.map(drop)
+}
+
+/// Makes the first delivery in a key's queue due, unless the retry `holder` still holds the key. Returns whether it did.
+pub(super) async fn release_queue(pool: &PgPool, holder: i64, key: &str) -> sqlx::Result<bool> {
+    let first = sqlx::query_scalar!(
+        r#"
+        select id from mesh.dead_letter
+        where partition_key = $2 and is_queued and state = 'parked'
+          and not exists (select from mesh.dead_letter where id = $1 and holds_key and state = 'parked')
+        order by stream_sequence, id limit 1
+        "#,
+        holder,
+        key,
+    );
+    let Some(first) = first.fetch_optional(pool).await? else { return Ok(false) };
+    make_due(pool, first).await.map(|()| true)
 }
 
 #[cfg(test)]

@@ -1,4 +1,7 @@
 //! Runs the parked deliveries of one key, one after the other.
+//!
+//! Where subscribers keep a key's order together, its deliveries alternate between their backlogs. The task then follows the key
+//! into the other backlogs, because a poll for each delivery would be slow.
 
 use std::time::Duration;
 
@@ -23,7 +26,7 @@ const PAGE: i64 = 32;
 /// A delivery that follows the one just settled.
 struct Follower {
     first: First,
-    /// It is due for an automatic retry in this backlog, and no job is about to run it.
+    /// It is due for an automatic retry, has not moved into or out of the queue, and no job is about to run it.
     is_free: bool,
     /// As its first attempt would find it.
     loaded: LoadedLetter,
@@ -36,8 +39,14 @@ impl Redriver {
         let (mut next, mut page, mut has_moved) = ((first, None), Vec::new().into_iter(), false);
         loop {
             let (first, loaded) = next;
-            match self.run_parked(&first, loaded).await? {
-                End::Outcome(Outcome::Redriven | Outcome::Settled) => {}
+            let end = self.run_parked(&first, loaded).await?;
+            if first.holds_key && due::release_queue(&self.pool, first.id, &key).await? {
+                self.engine.wake_retries();
+            }
+            match end {
+                End::Outcome(Outcome::Redriven) => {}
+                // Another task may be following the key, and have changed the deliveries that are loaded.
+                End::Outcome(Outcome::Settled) => page = Vec::new().into_iter(),
                 // The delivery now waits for its next retry time.
                 End::Outcome(Outcome::Failed { .. }) => return Ok(true),
                 End::Outcome(Outcome::Postponed { delay, .. }) if !delay.is_zero() => return Ok(true),
@@ -62,12 +71,24 @@ impl Redriver {
                 due::make_due(&self.pool, follower.first.id).await?;
                 return Ok(true);
             }
+            if backlog != QUEUE && backlog != follower.first.subscriber && self.makes_calls(&follower.first) {
+                // Only the replica that has a backlog's lease makes its calls, so that none is made twice at a time.
+                due::make_due(&self.pool, follower.first.id).await?;
+                self.engine.wake_retries();
+                return Ok(true);
+            }
             next = (follower.first, Some(follower.loaded));
         }
     }
 
+    fn makes_calls(&self, delivery: &First) -> bool {
+        self.engine.registry.named(&delivery.subscriber).is_some_and(|subscriber| subscriber.calls_outside())
+    }
+
     /// A follower's first attempt is not counted before it begins, like that of a delivery from the broker, which halves the
     /// commits. If it ends the process, it is the first of its key afterwards, and counted from then on.
+    ///
+    /// A call is always counted first. That step checks the order, and the claim would do so only after the call.
     async fn run_parked(&self, first: &First, loaded: Option<LoadedLetter>) -> sqlx::Result<End> {
         let delivery = &self.engine.delivery;
         let Some(subscriber) = self.engine.registry.named(&first.subscriber) else {
@@ -79,7 +100,9 @@ impl Redriver {
             Err(_) => return Ok(End::Busy),
         }
         let letter = Letter::alone(first.id);
-        if let Some(loaded) = loaded.filter(|_| first.begun == 0 && delivery.context.history.held().keys.is_empty()) {
+        let is_plain =
+            first.begun == 0 && !subscriber.calls_outside() && delivery.context.history.held().keys.is_empty();
+        if let Some(loaded) = loaded.filter(|_| is_plain) {
             return self.run_loaded(letter, &loaded).await;
         }
         let past = Attempts { begun: first.begun.unsigned_abs(), ended: first.ended.unsigned_abs() };
@@ -102,14 +125,14 @@ impl Redriver {
     }
 }
 
-/// Loads the first deliveries of a key in a backlog.
+/// Loads the first deliveries of a key in a backlog, and in those that share its order.
 async fn followers(pool: &PgPool, backlog: &str, key: &str) -> sqlx::Result<Vec<Follower>> {
     let rows = sqlx::query!(
         r#"
         select d.id as "id!", subscriber as "subscriber!", tenant, attempts as "attempts!", event_id as "event_id!",
                reason as "reason!", subject as "subject!", headers as "headers!", payload as "payload!",
                stream_sequence as "stream_sequence!", parked_at as "parked_at!",
-               coalesce((history -> -1 ->> 'attempt')::integer, 0) as "ended!",
+               coalesce((history -> -1 ->> 'attempt')::integer, 0) as "ended!", holds_key as "holds_key!",
                state = 'parked' and reason in ('behind', 'retrying') and is_queued = ($1 = '')
                and coalesce(retry_at <= now(), true)
                and not exists (select from mesh.operation_item i join mesh.operation o on o.operation_id = i.operation_id
@@ -118,8 +141,15 @@ async fn followers(pool: &PgPool, backlog: &str, key: &str) -> sqlx::Result<Vec<
         from ((select * from mesh.dead_letter where $1 = '' and partition_key = $2 and is_queued and state = 'parked'
                order by stream_sequence, id limit $3)
               union all
-              (select * from mesh.dead_letter where subscriber = $1 and partition_key = $2 and state <> 'discarded'
-               order by stream_sequence, id limit $3)) d
+              (select l.*
+               from (select $1 as name
+                     union
+                     select other.name from mesh.subscriber own, mesh.subscriber other
+                     where own.name = $1 and own.keeps_key_order and other.keeps_key_order) backlog
+               cross join lateral (select * from mesh.dead_letter
+                                   where subscriber = backlog.name and partition_key = $2 and state <> 'discarded'
+                                   order by stream_sequence, id limit $3) l
+               order by l.stream_sequence, l.id limit $3)) d
         order by stream_sequence, d.id
         "#,
         backlog,
@@ -134,6 +164,7 @@ async fn followers(pool: &PgPool, backlog: &str, key: &str) -> sqlx::Result<Vec<
             tenant: row.tenant,
             begun: row.attempts,
             ended: row.ended,
+            holds_key: row.holds_key,
         },
         is_free: row.is_free,
         loaded: LoadedLetter {

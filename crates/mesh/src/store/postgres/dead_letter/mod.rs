@@ -47,13 +47,14 @@ pub(crate) async fn insert(executor: impl PgExecutor<'_>, letter: &DeadLetter<'_
         )
         insert into mesh.dead_letter
             (subscriber, event_id, event_type, partition_key, correlation_id, state, reason, detail, attempts, history,
-             behind_event, subject, headers, payload, stream_sequence, build, retry_at, retry_delay, is_queued, tenant)
+             behind_event, subject, headers, payload, stream_sequence, build, retry_at, retry_delay, is_queued, tenant,
+             holds_key)
         select $1, event_id, $3, $4, $5, $6, $7, $8,
                -- An execution that was counted and did not begin is not in the history.
                greatest($9, (select max((entry ->> 'attempt')::integer)
                              from attempted, jsonb_array_elements(history) entry)),
                coalesce((select history from attempted), '[]'),
-               $10, $11, $12, $13, $14, $15, clock_timestamp() + make_interval(secs => $16), $16, $18, $19
+               $10, $11, $12, $13, $14, $15, clock_timestamp() + make_interval(secs => $16), $16, $18, $19, $20
         from claimed
         -- A letter may outlive its row in the inbox.
         on conflict (event_id, subscriber) do nothing
@@ -77,6 +78,7 @@ pub(crate) async fn insert(executor: impl PgExecutor<'_>, letter: &DeadLetter<'_
         Content::of(letter.raw, letter.key).0,
         letter.is_queued,
         letter.tenant,
+        letter.holds_key,
     )
     .execute(executor)
     .await?;

@@ -55,11 +55,16 @@ pub(crate) async fn known(pool: &PgPool, filter: &Filter) -> sqlx::Result<Vec<Kn
             select subscriber, partition_key from mesh.dead_letter
             where reason = 'diverged' and state = 'dead'
               and partition_key in (select partition_key from picked where reason = 'diverged')
+            union
+            select other.name, p.partition_key
+            from picked p join mesh.subscriber own on own.name = p.subscriber, mesh.subscriber other
+            where own.keeps_key_order and other.keeps_key_order
         )
         select d.id, d.subscriber, d.partition_key as key, d.state, d.reason, d.attempts,
                p.id is not null as "picked!",
                i.event_id is not null as "remembered!",
-               i.event_id is not null and i.no_effect is distinct from 'dead_letter' as "settled!"
+               i.event_id is not null and i.no_effect is distinct from 'dead_letter' as "settled!",
+               d.subscriber in (select name from mesh.subscriber where keeps_key_order) as "keeps_key_order!"
         from keys k
         join mesh.dead_letter d on d.subscriber = k.subscriber and d.partition_key = k.partition_key
         left join picked p on p.id = d.id

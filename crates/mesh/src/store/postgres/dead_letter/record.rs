@@ -88,6 +88,7 @@ impl Letter {
                        where e.subscriber = d.subscriber and e.partition_key = d.partition_key and e.state <> 'discarded'
                          and (e.stream_sequence, e.id) < (d.stream_sequence, d.id)
                        order by e.stream_sequence, e.id limit 1) is null
+                  and not exists (select from mesh.earlier_of_key(d.subscriber, d.partition_key, d.event_id, d.stream_sequence))
                   and ($4::uuid is not null
                        or d.state = 'parked' and d.reason = any ($6) and coalesce(d.retry_at <= clock_timestamp(), true))
                 for update of d skip locked
@@ -119,10 +120,12 @@ impl Letter {
         let row = sqlx::query!(
             r#"
             select d.subscriber,
-                   (select e.event_id from mesh.dead_letter e
-                    where e.subscriber = d.subscriber and e.partition_key = d.partition_key and e.state <> 'discarded'
-                      and (e.stream_sequence, e.id) < (d.stream_sequence, d.id)
-                    order by e.stream_sequence desc, e.id desc limit 1) as waits_for
+                   coalesce((select e.event_id from mesh.dead_letter e
+                             where e.subscriber = d.subscriber and e.partition_key = d.partition_key and e.state <> 'discarded'
+                               and (e.stream_sequence, e.id) < (d.stream_sequence, d.id)
+                             order by e.stream_sequence desc, e.id desc limit 1),
+                            (select earlier_event
+                             from mesh.earlier_of_key(d.subscriber, d.partition_key, d.event_id, d.stream_sequence))) as waits_for
             from mesh.dead_letter d where d.id = $1
             "#,
             self.id,
@@ -139,8 +142,8 @@ impl Letter {
     /// Records the failure in the dead letter and in its operation, which stops if the same failure keeps recurring. Returns
     /// false if the dead letter is gone or another transaction holds it.
     ///
-    /// `attempt` is the number of the execution, in case that was not counted. A queued delivery stays in the queue for as long
-    /// as its lane would have waited for the retry.
+    /// `attempt` is the number of the execution, in case that was not counted. A delivery that is queued or holds its key
+    /// stays so for as long as its lane would have waited for the retry.
     pub(super) async fn fail(self, pool: &PgPool, attempt: i32, failed: &Failed, build: &str) -> sqlx::Result<bool> {
         let recorded = sqlx::query_scalar!(
             r#"
@@ -151,6 +154,7 @@ impl Letter {
                 set state = case when d.state = 'discarded' then d.state else $2 end, reason = $3, detail = $4,
                     retry_at = clock_timestamp() + make_interval(secs => $5), retry_delay = $5,
                     attempts = greatest(d.attempts, $11), is_queued = d.is_queued and coalesce($5 <= $12, false),
+                    holds_key = d.holds_key and coalesce($5 <= $12, false),
                     history = d.history || jsonb_build_array(jsonb_build_object(
                         'attempt', greatest(d.attempts, $11), 'at', clock_timestamp(), 'error', $4::text, 'build', $6::text,
                         'operation', $7::uuid))
@@ -199,6 +203,7 @@ impl Letter {
     pub(super) async fn postpone(self, pool: &PgPool, postponed: &Postponed, attempts: u32) -> sqlx::Result<()> {
         let update = sqlx::query!("update mesh.dead_letter
              set state = 'parked', reason = 'retrying', detail = $2, attempts = $3, retry_delay = $4::float8, is_queued = false,
+                 holds_key = false,
                  retry_at = case when $4 > 0 then clock_timestamp() + make_interval(secs => $4) else retry_at end
              where id = $1 and state <> 'discarded' and reason <> 'diverged'", self.id, plain(&postponed.why), i32::try_from(attempts).unwrap_or(i32::MAX), postponed.delay.as_secs_f64(),);
         update.execute(pool).await.map(drop)

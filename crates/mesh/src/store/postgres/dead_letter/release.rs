@@ -79,7 +79,7 @@ impl Redriver {
 
     async fn poll(&self, backlog: &str) -> sqlx::Result<Vec<First>> {
         let mut cursor = self.local().cursors.remove(backlog).unwrap_or_default();
-        let letters = due::poll(&self.pool, backlog, &mut cursor, self.longest_wait()).await?;
+        let letters = due::poll(&self.pool, backlog, &mut cursor, &self.names(), self.longest_wait()).await?;
         self.local().cursors.insert(backlog.to_owned(), cursor);
         Ok(letters)
     }

@@ -99,10 +99,7 @@ async fn query(pool: &PgPool, batch: &[Lookup]) -> sqlx::Result<Vec<Answer>> {
         r#"
         select (select i.no_effect is distinct from 'dead_letter' from mesh.inbox i
                 where i.event_id = d.event_id and i.subscriber = d.subscriber and i.event_id between $4 and $5) as is_settled,
-               exists (select from mesh.dead_letter l
-                       where l.subscriber = d.subscriber and l.partition_key = d.key and l.state <> 'discarded' offset 0)
-               or exists (select from mesh.dead_letter l where l.partition_key = d.key and l.is_queued and l.state = 'parked' offset 0)
-               as "has_dead_letter!",
+               exists (select from mesh.blocked(d.subscriber, d.key, d.event_id)) as "has_dead_letter!",
                d.subscriber in (select subscriber from mesh.rebuild where state in ('resetting', 'feeding')) as "is_rebuilding!",
                extract(epoch from pg_postmaster_start_time())::text as "server!"
         from unnest($1::uuid[], $2::text[], $3::text[]) with ordinality as d (event_id, subscriber, key, position)

@@ -14,7 +14,7 @@ async fn park(pool: &PgPool, rows: &'static str) {
 }
 
 async fn due_keys(pool: &PgPool, cursor: &mut Cursor) -> Vec<String> {
-    poll(pool, "s", cursor, 60.0).await.unwrap().into_iter().map(|first| first.key).collect()
+    poll(pool, "s", cursor, &["s".to_owned()], 60.0).await.unwrap().into_iter().map(|first| first.key).collect()
 }
 
 #[tokio::test]

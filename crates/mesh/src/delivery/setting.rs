@@ -1,0 +1,40 @@
+//! The service's setting for a key's order across subscribers, on its way from the durable consumer into the store.
+//!
+//! The store enforces the order, so no delivery may start under a setting that it does not have yet.
+
+use nats_rules::KeyOrder;
+use tokio::sync::watch;
+
+/// One process's copy of the setting. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct OrderSetting {
+    /// `None` until the consumer has been read.
+    declared: watch::Sender<Option<KeyOrder>>,
+    stored: watch::Sender<KeyOrder>,
+}
+
+impl OrderSetting {
+    /// Hands the consumer's setting to the store. If it is on, this returns once the store has it.
+    pub(crate) async fn declare(&self, order: KeyOrder) {
+        self.declared.send_if_modified(|declared| declared.replace(order.clone()).as_ref() != Some(&order));
+        if order.is_across_subscribers {
+            // The sender is ours, so the channel cannot close.
+            let _ = self.stored.subscribe().wait_for(|stored| *stored == order).await;
+        }
+    }
+
+    /// The settings that the store has to take over.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Option<KeyOrder>> {
+        self.declared.subscribe()
+    }
+
+    /// Reports that the store enforces this setting.
+    pub(crate) fn mark_as_stored(&self, order: KeyOrder) {
+        self.stored.send_replace(order);
+    }
+
+    /// Whether the subscriber has opted out, so that not even its retries and its backlog may hold up the others.
+    pub(crate) fn excludes(&self, subscriber: &str) -> bool {
+        self.stored.borrow().excludes(subscriber)
+    }
+}

@@ -1,0 +1,97 @@
+//! Keeps `mesh.subscriber.keeps_key_order` equal to the service's setting. `mesh.earlier_of_key` enforces the order by it.
+//!
+//! Each replica confirms its own subscribers again and again. One that nobody confirms is in no running build, and is taken out
+//! of the order: its deliveries cannot run, and would hold back their keys for good.
+
+use std::time::Duration;
+
+use nats_rules::KeyOrder;
+use sqlx::PgPool;
+use tokio::time::{Instant, timeout};
+
+use super::SqlInbox;
+use crate::base::patience;
+use crate::delivery::{OrderSetting, Outage};
+
+const CONFIRM_EVERY: Duration = Duration::from_secs(3);
+
+/// The pause after a failure. Deliveries may be waiting for the setting.
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+
+/// How long a subscriber stays in the order without being confirmed.
+const LAPSES_AFTER: Duration = Duration::from_secs(9);
+
+/// The prompt confirmations in a row that a replica needs before it lets a subscriber lapse. Until then the database may have
+/// been away for the other replicas too.
+const CONFIRMATIONS_BEFORE_LAPSE: u32 = 3;
+
+/// Stores the setting whenever it changes, and confirms `subscribers` while it is on. Never returns.
+pub(super) async fn keep(inbox: &SqlInbox, subscribers: &[&'static str], setting: &OrderSetting) {
+    let (mut declared, mut confirmations) = (setting.subscribe(), 0);
+    loop {
+        let order = declared.borrow_and_update().clone();
+        let pause = match order {
+            None => Duration::MAX,
+            Some(order) => match store(inbox, subscribers, &order, &mut confirmations).await {
+                Ok(()) => {
+                    let pause = if order.is_across_subscribers { CONFIRM_EVERY } else { Duration::MAX };
+                    setting.mark_as_stored(order);
+                    pause
+                }
+                Err(error) => {
+                    tracing::debug!(%error, "the setting {} could not be stored yet", nats_rules::KEY_ORDER);
+                    confirmations = 0;
+                    RETRY_AFTER
+                }
+            },
+        };
+        let _ = timeout(pause, declared.changed()).await;
+    }
+}
+
+async fn store(
+    inbox: &SqlInbox,
+    subscribers: &[&'static str],
+    order: &KeyOrder,
+    confirmations: &mut u32,
+) -> Result<(), Outage> {
+    let included: Vec<&str> = subscribers.iter().copied().filter(|name| order.includes(name)).collect();
+    let began = Instant::now();
+    if !included.is_empty() {
+        inbox.ask(confirm(&inbox.pool, &included)).await?;
+    }
+    *confirmations = if began.elapsed() < CONFIRM_EVERY { confirmations.saturating_add(1) } else { 0 };
+    let lapses_after = (*confirmations >= CONFIRMATIONS_BEFORE_LAPSE).then(|| patience::limit(LAPSES_AFTER));
+    inbox.ask(take_out(&inbox.pool, order, lapses_after)).await
+}
+
+async fn confirm(pool: &PgPool, included: &[&str]) -> sqlx::Result<()> {
+    // In a fixed order, so that two replicas cannot deadlock.
+    let upsert = sqlx::query!(
+        r#"
+        insert into mesh.subscriber (name, keeps_key_order, seen_at)
+        select name, true, now() from unnest($1::text[]) as included (name) order by name
+        on conflict (name) do update set keeps_key_order = true, seen_at = excluded.seen_at
+        "#,
+        included as &[&str],
+    );
+    upsert.execute(pool).await.map(drop)
+}
+
+/// Takes out the subscribers that the setting does not include, and those that have lapsed. A confirmation far in the future
+/// was written before the clock was set back.
+async fn take_out(pool: &PgPool, order: &KeyOrder, lapses_after: Option<Duration>) -> sqlx::Result<()> {
+    let except: Vec<&str> = order.except.iter().map(String::as_str).collect();
+    let update = sqlx::query!(
+        r#"
+        update mesh.subscriber set keeps_key_order = false
+        where keeps_key_order
+          and (not $1 or name = any ($2)
+               or seen_at not between now() - make_interval(secs => $3) and now() + make_interval(secs => $3))
+        "#,
+        order.is_across_subscribers,
+        &except as &[&str],
+        lapses_after.map(|after| after.as_secs_f64()),
+    );
+    update.execute(pool).await.map(drop)
+}

@@ -1,0 +1,112 @@
+//! A declared subscriber gets every event once and in order, whichever build receives it.
+
+use async_nats::jetstream::consumer::Config;
+use mesh::{Failure, Handled, Kv, Received, Service, Subscriber};
+use serde_json::json;
+use uuid::Uuid;
+
+use super::ledger::{self, Audit, Cancel, Confirm, PARKED, expect, handled, publish};
+use crate::fixtures::kv::probe as without_database;
+use crate::fixtures::kv::world::KvWorld;
+use crate::probe::{Opened, SERVICE, opened, service};
+use crate::world::execute;
+
+fn old_build() -> Service {
+    service().subscribe(Confirm)
+}
+
+/// Adds a subscriber of a new event type, and a second one of the old type.
+fn new_build() -> Service {
+    old_build().subscribe(Cancel).subscribe(Audit)
+}
+
+fn declare(config: &mut Config, subscriber: &str, event: &str) {
+    let entry = json!({ "event": format!("probe.{event}"), "majors": [1] });
+    config.metadata.insert(format!("mesh.subscriber.{subscriber}"), entry.to_string());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_subscriber_gets_every_event_across_a_rollout_a_rollback_and_a_second_rollout() {
+    let world = ledger::start(json!({ "filter_subject": "evt.probe.opened.v1.*" })).await;
+    let old = world.run(old_build()).await;
+    publish(&world, 1, (1, 1)).await;
+    expect(&world, 1, &["confirm"], [1]).await;
+
+    ledger::reconfigure(&world.jetstream().await, |config| {
+        config.filter_subject = "evt.probe.>".to_owned();
+        declare(config, "cancel", "answered");
+        declare(config, "audit", "opened");
+    })
+    .await;
+    // The event of the new type makes the old build read the declarations at once.
+    publish(&world, 1, (2, 5)).await;
+    expect(&world, 1, &["confirm"], [1, 3, 5]).await;
+    world.until_count(PARKED, 4).await;
+
+    let new = world.run(new_build()).await;
+    expect(&world, 1, &["cancel"], [2, 4]).await;
+    expect(&world, 1, &["audit"], [3, 5]).await;
+    new.stop().await.unwrap();
+    old.stop().await.unwrap();
+
+    let rolled_back = world.run(old_build()).await;
+    publish(&world, 1, (6, 9)).await;
+    expect(&world, 1, &["confirm"], [1, 3, 5, 7, 9]).await;
+    rolled_back.stop().await.unwrap();
+
+    let new = world.run(new_build()).await;
+    publish(&world, 1, (10, 11)).await;
+    expect(&world, 1, &["cancel"], [2, 4, 6, 8, 10]).await;
+    expect(&world, 1, &["audit"], [3, 5, 7, 9, 11]).await;
+    world.until_count(PARKED, 0).await;
+    new.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_subscriber_keeps_its_place_in_the_order_until_no_replica_has_it() {
+    let world = ledger::start(json!({ "metadata": { "mesh.key_order": "across_subscribers" } })).await;
+    ledger::reconfigure(&world.jetstream().await, |config| declare(config, "cancel", "answered")).await;
+    let new = world.run(old_build().subscribe(Cancel)).await;
+    publish(&world, 1, (1, 2)).await;
+    world.until_acknowledged(2).await;
+    new.stop().await.unwrap();
+
+    let old = world.run(old_build()).await;
+    publish(&world, 1, (3, 5)).await;
+    world.until_acknowledged(5).await;
+    assert_eq!(handled(&world, 1, &["confirm", "cancel"]).await, [1, 2, 3], "a replica may still have it");
+    execute(world.pool(), "update mesh.subscriber set seen_at = '-infinity' where name = 'cancel'").await;
+    expect(&world, 1, &["confirm", "cancel"], [1, 2, 3, 5]).await;
+    assert_eq!(world.count(PARKED).await, 1);
+    old.stop().await.unwrap();
+}
+
+/// The only subscriber of an old build without a database.
+struct Ignore;
+
+impl Subscriber<Kv> for Ignore {
+    type Event = Opened;
+    const NAME: &'static str = "ignore";
+
+    async fn handle(&self, _: &mut Kv, _: Received<Opened>) -> Result<Handled, Failure> {
+        Ok(Handled::Effect)
+    }
+}
+
+#[tokio::test]
+async fn a_service_without_a_database_keeps_the_events_of_a_subscriber_that_it_lacks() {
+    let world = KvWorld::start().await;
+    ledger::reconfigure(&world.jetstream().await, |config| declare(config, "send-note", "opened")).await;
+    let old = world.run(Service::without_database(SERVICE, "test").subscribe(Ignore)).await;
+    for n in 1..=3 {
+        world.publish(&opened(1, n), Uuid::from_u128(n.into()), &n.to_string()).await;
+    }
+    world.until_acknowledged().await;
+    old.stop().await.unwrap();
+
+    let subscriber = without_database::always();
+    let new = world.run(without_database::service(subscriber.clone()).subscribe(Ignore)).await;
+    subscriber.until(3).await;
+    assert_eq!(subscriber.runs(), [(1, 1), (2, 1), (3, 1)]);
+    new.stop().await.unwrap();
+}
