@@ -29,6 +29,11 @@ pub(crate) fn is_cancelled(error: &sqlx::Error) -> bool {
     has_code(error, "57014")
 }
 
+/// True when the role lacks a privilege.
+pub(super) fn is_forbidden(error: &sqlx::Error) -> bool {
+    has_code(error, "42501")
+}
+
 /// True when the server is up but has no free connection slot.
 pub(super) fn is_full(error: &sqlx::Error) -> bool {
     has_code(error, "53300")
@@ -39,11 +44,20 @@ fn is_panic(error: &dyn sqlx::error::DatabaseError) -> bool {
     error.try_downcast_ref::<PgDatabaseError>().is_some_and(|error| error.severity() == PgSeverity::Panic)
 }
 
+/// True when PostgreSQL has refused a statement's values: too few, too many, or of another type than it was prepared for.
+///
+/// PgBouncer gives its outages the same code. Its errors name no routine of the server, and most of them end the session.
+fn is_misbound(error: &dyn sqlx::error::DatabaseError) -> bool {
+    error.try_downcast_ref::<PgDatabaseError>().is_some_and(|error| {
+        error.code() == "08P01" && error.severity() == PgSeverity::Error && error.routine().is_some()
+    })
+}
+
 /// True when the database was unreachable or shutting down, so that the error says nothing about the work itself.
 ///
 /// Covers the PostgreSQL error classes 08 (connection), 53 (resources) and 57P (operator intervention), session timeouts (25P03
 /// and 25P04, which a suspended process hits), a read-only database (25006), and connection or pool errors. Protocol errors are
-/// not outages: that is how the client reports a statement that can never be sent.
+/// not outages: that is how the client reports a statement that can never be sent. Nor are values that do not fit their statement.
 pub(crate) fn is_outage(error: &sqlx::Error) -> bool {
     match error {
         sqlx::Error::Io(_)
@@ -52,6 +66,7 @@ pub(crate) fn is_outage(error: &sqlx::Error) -> bool {
         | sqlx::Error::PoolClosed
         | sqlx::Error::WorkerCrashed => true,
         sqlx::Error::Database(database) if is_panic(database.as_ref()) => true,
+        sqlx::Error::Database(database) if is_misbound(database.as_ref()) => false,
         sqlx::Error::Database(database) => database.code().is_some_and(|code| {
             let class = ["08", "53", "57P"].iter().any(|class| code.starts_with(class));
             // 53400 is a configured limit, so it is not transient.
@@ -90,13 +105,13 @@ mod tests {
         dying.abort();
     }
 
-    /// SQL cannot raise a panic, so a stand-in sends the `ErrorResponse`. The chaos sweep provokes the real one.
-    async fn io_error(severity: &str) -> sqlx::Error {
+    /// The error that a stand-in sends as an `ErrorResponse`. Each of the `other` fields ends with a zero byte.
+    async fn reported(severity: &str, other: &str) -> sqlx::Error {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("postgres://nobody@{}/nothing?sslmode=disable", listener.local_addr().unwrap());
         let answer = async {
             let (mut connection, _) = listener.accept().await.unwrap();
-            let fields = format!("S{severity}\0V{severity}\0C58030\0Mcould not fdatasync file\0\0");
+            let fields = format!("S{severity}\0V{severity}\0{other}\0");
             connection.write_u8(b'E').await.unwrap();
             connection.write_u32(u32::try_from(fields.len()).unwrap() + 4).await.unwrap();
             connection.write_all(fields.as_bytes()).await.unwrap();
@@ -105,11 +120,27 @@ mod tests {
         tokio::join!(PgConnection::connect(&url), answer).0.unwrap_err()
     }
 
+    /// SQL cannot raise a panic. The chaos sweep provokes the real one.
     #[tokio::test]
     async fn an_io_error_is_an_outage_only_when_the_server_goes_down_with_it() {
+        let io_error = |severity| reported(severity, "C58030\0Mcould not fdatasync file\0");
         let (panic, error) = (io_error("PANIC").await, io_error("ERROR").await);
         assert!(has_code(&panic, "58030") && is_outage(&panic), "{panic:?}");
         assert!(has_code(&error, "58030") && !is_outage(&error), "{error:?}");
+    }
+
+    #[tokio::test]
+    async fn a_protocol_violation_is_an_outage_unless_the_server_refuses_one_statement() {
+        for (severity, fields, expected) in [
+            ("ERROR", "C08P01\0Mbind message supplies 1 parameters\0Rexec_bind_message\0", false),
+            ("FATAL", "C08P01\0Minvalid frontend message type 0\0RSocketBackend\0", true),
+            ("FATAL", "C08P01\0Mserver conn crashed?\0", true),
+            ("ERROR", "C08P01\0Mno more connections allowed\0", true),
+        ] {
+            let error = reported(severity, fields).await;
+            assert!(has_code(&error, "08P01"), "{error:?}");
+            assert_eq!(is_outage(&error), expected, "{error:?}");
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use mesh::testing::Running;
+use mesh::{Failure, OrReject};
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{ConnectOptions, PgConnection};
 use testkit::{Pooler, Postgres, PostgresOptions, Proxy};
@@ -52,6 +53,27 @@ async fn a_service_works_behind_a_pooler_that_refuses_its_start_up_parameters() 
     running.publish(&[Opened { id: Uuid::from_u128(1), n: 1 }]).await.unwrap();
     world.until_count("select count(*) from mesh.outbox_sent", 2).await;
     running.stop().await.unwrap();
+}
+
+/// Both errors have one code. `or_reject` rejects whatever is no outage.
+#[tokio::test]
+async fn a_poolers_own_error_is_an_outage_and_a_missing_bind_behind_it_is_none() {
+    let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
+    postgres.create_role_database(SERVICE, SERVICE).await.unwrap();
+    let settings = "default_pool_size = 1\nquery_wait_timeout = 1";
+    let pooler = Pooler::in_transaction_mode(&postgres, SERVICE, settings).await.unwrap();
+    let options: PgConnectOptions = pooler.through(&postgres.url_for(SERVICE, SERVICE)).parse().unwrap();
+    let (mut first, mut second) = (options.connect().await.unwrap(), options.connect().await.unwrap());
+    sqlx::raw_sql("begin").execute(&mut first).await.unwrap();
+
+    let queued = sqlx::raw_sql("select").execute(&mut second).await.unwrap_err();
+    let misbound = sqlx::query("select $1::int").execute(&mut first).await.unwrap_err();
+
+    for error in [&queued, &misbound] {
+        assert_eq!(error.as_database_error().unwrap().code().unwrap(), "08P01", "{error}");
+    }
+    assert!(matches!(Err::<(), _>(queued).or_reject(), Err(Failure::Retry(_))));
+    assert!(matches!(Err::<(), _>(misbound).or_reject(), Err(Failure::Reject(_))));
 }
 
 /// Longer than a service waits for a silent connection, or for its other connections after it has lost one.

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use mesh::testing::TestBed;
-use mesh::{Failure, Handled, OrReject, Received, RetryCause, Subscriber, Tx, Verdict};
+use mesh::{DeadReason, Failure, Handled, OrReject, Policy, Received, RetryCause, Subscriber, Tx, Verdict};
 use sqlx::{AssertSqlSafe, PgPool};
 
 use super::raw_event;
@@ -124,4 +124,46 @@ async fn or_reject_retries_a_statement_timeout() {
     let run = async |sql: &'static str| sqlx::raw_sql(sql).execute(database.pool()).await.or_reject();
     assert!(matches!(run("set local statement_timeout = 10; select pg_sleep(60)").await, Err(Failure::Retry(_))));
     assert!(matches!(run("select 1 / 0").await, Err(Failure::Reject(_))));
+}
+
+/// Binds values that do not fit its statement, in the way that the event's number chooses.
+struct Misbound;
+
+impl Subscriber for Misbound {
+    type Event = Opened;
+    const NAME: &'static str = "misbound";
+
+    fn policy(&self) -> Policy {
+        Policy { attempts_max: 2, ..Policy::default() }
+    }
+
+    async fn handle(&self, tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {
+        // A connection prepares a statement for the values of its first use.
+        let query = || sqlx::query("select $1::bigint");
+        query().bind(1_i64).execute(&mut **tx).await?;
+        match received.event.n {
+            1 => sqlx::query("select $1::int, $2::int").bind(1).execute(&mut **tx).await.map(drop)?,
+            2 => query().bind(1_i64).bind(2_i64).execute(&mut **tx).await.map(drop)?,
+            3 => query().bind(1_i32).execute(&mut **tx).await.map(drop)?,
+            _ => tx.defer("delete from effect where n = $1").await?,
+        }
+        Ok(Handled::Effect)
+    }
+}
+
+/// PostgreSQL reports these with the code of a connection error.
+#[tokio::test]
+async fn a_missing_extra_or_wrong_bind_uses_its_attempts_and_is_dead_lettered() {
+    let database = database().await;
+    let bed = TestBed::new(service().subscribe(Misbound), database.pool().clone());
+    for (n, error) in [(1_u32, "supplies 1 parameters"), (2, "supplies 2"), (3, "insufficient data"), (4, "supplies 0")]
+    {
+        let deliver = async |again: bool| bed.deliver_message(raw_event(n.into(), n), again).await.remove(0).1;
+        let first = deliver(false).await;
+        assert!(matches!(&first, Verdict::Retry(retry) if retry.cause == RetryCause::Failure), "{error}: {first:?}");
+        assert_eq!(deliver(true).await, Verdict::Dead(DeadReason::AttemptsExhausted), "{error}");
+        let letters = sqlx::query_scalar("select count(*) from mesh.dead_letter where strpos(detail, $1) > 0");
+        let letters: i64 = letters.bind(error).fetch_one(database.pool()).await.unwrap();
+        assert_eq!(letters, 1, "{error}");
+    }
 }
