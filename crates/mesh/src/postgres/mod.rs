@@ -1,5 +1,6 @@
 //! Connections to PostgreSQL, the classes of its errors, and schema migrations.
 
+pub(crate) mod declaring;
 pub(crate) mod errors;
 mod outage;
 pub(crate) mod pooler;

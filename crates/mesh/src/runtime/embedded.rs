@@ -19,12 +19,12 @@ use crate::base::config::Config;
 use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Lifecycle;
 use crate::base::metrics;
-use crate::handler::mesh::Mesh;
 use crate::handler::remote::RemoteSubscriber;
 use crate::handler::remote::library::Library;
 use crate::handler::tx::publisher::Publisher;
 use crate::http;
-use crate::postgres::{pools, schema};
+use crate::postgres::declaring::DeclaredEvents;
+use crate::postgres::schema;
 
 /// The subcommands that `meshctl` and the chart run, other than `serve`.
 const SUBCOMMANDS: [&str; 4] = ["describe", "migrate", "check", "relay"];
@@ -176,7 +176,7 @@ impl Service {
             // The relay must ignore the program's own migration history, which may have the default name.
             migrations.dangerous_set_table_name("mesh.no_migrations");
             let mut service = Self::new(name, build, migrations);
-            service.timers.push(Box::new(|mesh: &Mesh| drop(tokio::spawn(declare(mesh.clone(), events)))));
+            service.declared_events = Some(DeclaredEvents(events));
             let service = match subscribers {
                 Some(subscribers) => subscribers.into_iter().fold(service, Self::subscribe_remote),
                 None => service.with_external_consumer(),
@@ -187,15 +187,6 @@ impl Service {
                 Err(code) => code,
             }
         })
-    }
-}
-
-/// Stores the declarations. A failure does not stop the sidecar, whose role may predate their tables.
-async fn declare(mesh: Mesh, events: Option<serde_json::Value>) {
-    let record = || async { Ok(schema::declared::record(mesh.pool(), events.as_ref()).await?) };
-    if let Err(error) = pools::retry_during_outage(mesh.context(), record).await {
-        let error = format!("{error:#}");
-        tracing::warn!(error, "the declarations are not stored, so mesh.publish does not check events against them");
     }
 }
 

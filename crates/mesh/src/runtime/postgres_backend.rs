@@ -108,8 +108,13 @@ impl Backend for Service {
         Ok(())
     }
 
-    async fn verify(&self, config: &Config, _: &Process, broker: &Broker, _strict: bool) -> anyhow::Result<()> {
-        janitor::check(config.retention, broker).await.map_err(|error| Refused(error.to_string()).into())
+    async fn verify(&self, config: &Config, process: &Process, broker: &Broker, strict: bool) -> anyhow::Result<()> {
+        janitor::check(config.retention, broker).await.map_err(|error| Refused(error.to_string()))?;
+        // This follows the last check, so that a build which is refused leaves the declarations of the running one alone.
+        if let Some(events) = self.declared_events.as_ref().filter(|_| !strict && process.role == Role::Serve) {
+            events.store(&config.database_url, &process.context, process.lifecycle.readiness()).await;
+        }
+        Ok(())
     }
 
     fn spawn(self, config: &Config, pools: Pools, process: &Process, broker: &Arc<Broker>) -> Parts<Redriver> {
@@ -134,6 +139,7 @@ impl Backend for Service {
             lifecycle
                 .spawn_essential("schedule", scheduler::run(pools.work.clone(), Arc::clone(context), soft.clone()));
             let recovery = Recovery::new(&mesh, broker, config, self.registry.clone(), self.replay.clone())
+                .with_sagas(self.sagas.clone())
                 .with_only_publishing(self.only_publishing.clone())
                 .with_external_consumer(self.has_external_consumer);
             lifecycle.spawn_essential("recovery", recovery.run());

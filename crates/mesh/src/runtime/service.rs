@@ -28,6 +28,7 @@ use crate::handler::subscriber::{BatchSubscriber, Subscriber};
 use crate::handler::timer::{self, Timer};
 use crate::http::remote::RemoteOperations;
 use crate::http::{self, Operation};
+use crate::postgres::declaring::DeclaredEvents;
 use crate::store::postgres::SqlInbox;
 
 /// Starts a timer once the process runs.
@@ -75,6 +76,8 @@ pub struct Service {
     timer_names: Vec<&'static str>,
     pub(super) has_external_consumer: bool,
     pub(super) remote_operations: Option<RemoteOperations>,
+    /// Present in a sidecar.
+    pub(super) declared_events: Option<DeclaredEvents>,
 }
 
 impl Service {
@@ -105,6 +108,7 @@ impl Service {
             timer_names: Vec::new(),
             has_external_consumer: false,
             remote_operations: None,
+            declared_events: None,
         }
     }
 

@@ -1,12 +1,12 @@
 //! Stores a sidecar's declarations in the database, where `mesh.publish` checks events against them.
 
 use serde_json::Value;
+use sqlx::PgConnection;
 use sqlx::migrate::Migrator;
-use sqlx::{PgConnection, PgPool};
 
 /// Stores `events`, a list of rows of `mesh.declared_event`. With `None`, the service may publish anything.
-pub(crate) async fn record(pool: &PgPool, events: Option<&Value>) -> sqlx::Result<()> {
-    let Some(events) = events else { return forget(&mut *pool.acquire().await?).await };
+pub(crate) async fn record(connection: &mut PgConnection, events: Option<&Value>) -> sqlx::Result<()> {
+    let Some(events) = events else { return forget(connection).await };
     // Types and emitters are only added, because the previous build still publishes during a rollout.
     let upsert = sqlx::query!(
         r#"
@@ -20,7 +20,7 @@ pub(crate) async fn record(pool: &PgPool, events: Option<&Value>) -> sqlx::Resul
         "#,
         events.to_string()
     );
-    upsert.execute(pool).await.map(drop)
+    upsert.execute(connection).await.map(drop)
 }
 
 /// Lets the build that is being migrated to publish new events before its sidecar has started, as its own migration may.

@@ -1,10 +1,14 @@
 //! Tests that a program behind the sidecar publishes only what it has declared.
 
+use std::net::SocketAddr;
+
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
+use testkit::wait;
+use tokio::net::TcpSocket;
 
 use super::scripted::Scripted;
-use super::until;
+use super::{PATIENCE, execute, until};
 
 const REQUESTED: &str = "contracts/schemas/notes.note_requested/v1/r1.schema.json";
 const TAKEN: &str = "contracts/schemas/notes.note_taken/v1/r1.schema.json";
@@ -95,4 +99,49 @@ async fn an_undeclared_event_or_a_wrong_body_stops_in_its_own_service() {
     let _next = world.sidecar();
     until(&world.pool, "select paused_until is null from mesh.declaration", true).await;
     assert_refusal(&world, "publish('notes.of_the_next_build.v1', 'k', '{}')", "is not declared").await;
+}
+
+/// Waits until `/readyz` has this status, and `text` in its body.
+async fn until_readiness(sidecar: SocketAddr, status: u16, text: &str) {
+    let http = reqwest::Client::builder().no_proxy().build().unwrap();
+    let answered = wait::until("an answer of /readyz", PATIENCE, || async {
+        let response = http.get(format!("http://{sidecar}/readyz")).send().await.map_err(|error| error.to_string())?;
+        let (found, body) = (response.status(), response.text().await.unwrap());
+        if found == status && body.contains(text) { Ok(()) } else { Err(format!("{found} {body}")) }
+    });
+    answered.await.unwrap();
+}
+
+#[tokio::test]
+async fn a_sidecar_is_ready_once_its_declarations_are_stored_or_its_role_may_not_store_them() {
+    let mut world = Scripted::new("").await;
+    world.listen();
+    // This socket keeps the port for the sidecars, and never listens.
+    let reserved = TcpSocket::new_v4().unwrap();
+    reserved.set_reuseaddr(true).unwrap();
+    reserved.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let address = reserved.local_addr().unwrap();
+
+    execute(&world.pool, "revoke insert on mesh.declared_event from notes").await;
+    let forbidden = world.sidecar_at(address);
+    until_readiness(address, 200, "").await;
+    assert!(forbidden.log_tail(500).contains("the declarations are not stored"));
+    assert!(forbidden.shutdown(PATIENCE).await.success());
+
+    execute(&world.pool, "grant insert on mesh.declared_event to notes").await;
+    execute(&world.pool, "alter table mesh.declared_event add constraint obstacle check (false)").await;
+    world.publish(&["fine"]).await;
+    let _sidecar = world.sidecar_at(address);
+    until_readiness(address, 503, "obstacle").await;
+    assert_eq!(world.program.requests_for("fine"), 0);
+
+    execute(&world.pool, "alter table mesh.declared_event drop constraint obstacle").await;
+    until_readiness(address, 200, "").await;
+    assert_refusal(
+        &world,
+        "publish('notes.other.v1', 'k', '{}')",
+        "declares notes.note_requested.v1, notes.note_taken.v1",
+    )
+    .await;
+    until(&world.pool, "select count(*) from note", 1).await;
 }

@@ -102,10 +102,10 @@ async fn dev_reloads_changed_code_and_outlives_broken_code() {
     dev.project.write("clock.py", &PROGRAM.replace("DECLARED = {}", &format!("DECLARED = {declared}")));
     dev.until_logged("reloaded clock", 2).await;
     let pool = PgPool::connect(dev.recorded(0)["database_url"].as_str().unwrap()).await.unwrap();
-    // The new sidecar stores its declarations in the background, so it may be ready while `mesh.publish` still refuses the event.
-    until(&pool, "select count(*) from mesh.declared_event where event_type = 'clock.ticked.v1'", 1).await;
     execute(&pool, r#"select mesh.publish('clock.ticked.v1', 'a', '{"id": "a"}'::jsonb, emitter => 'tick')"#).await;
     until(&pool, "select count(*) from mesh.inbox", 1).await;
+    dev.project.replace("clock.py", "\"listen\"", "\"renamed\"");
+    dev.until_logged("clock/listen is retired", 1).await;
     dev.project.expect(0, "sync --check").await;
     assert!(dev.process.shutdown(PATIENCE).await.success());
 }

@@ -66,9 +66,13 @@ impl Scripted {
 
     /// Starts a sidecar that is in the middle of changing its secret.
     pub(super) fn sidecar(&self) -> ChildProcess {
+        self.sidecar_at(([127, 0, 0, 1], 0).into())
+    }
+
+    pub(super) fn sidecar_at(&self, address: SocketAddr) -> ChildProcess {
         let sidecar = self
             .project
-            .program("relay notes --listen 127.0.0.1:0")
+            .program(&format!("relay notes --listen {address}"))
             .env("MESH_SUBSCRIBERS", "apps/notes/subscribers.toml")
             .env("MESH_WEBHOOK_SECRET", format!("whsec_{} {SECRET}", "A".repeat(32)))
             .env("MESH_PROGRAM_URL", format!("http://{}", self.address));
