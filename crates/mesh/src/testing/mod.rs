@@ -2,6 +2,7 @@
 //! database, without NATS.
 
 mod advance;
+mod batch;
 mod conformance;
 mod exploring;
 #[cfg(feature = "testing")]

@@ -1,6 +1,7 @@
 //! Tests the verdict of one message for one subscriber, against a real database and without a broker.
 
 mod attempts;
+mod batches;
 mod corpus;
 mod kept;
 mod outages;

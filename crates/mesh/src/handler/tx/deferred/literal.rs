@@ -131,7 +131,8 @@ fn timestamp(bytes: &[u8]) -> Option<String> {
     Some(format!("{} {hour:02}:{minute:02}:{second:02}.{microsecond:06}+00", time.date()))
 }
 
-/// Converts an array with one dimension that begins at index 1, as sqlx encodes a slice.
+/// Converts an array with one dimension that begins at index 1, as sqlx encodes a slice. A null element, whose length is -1, has
+/// no exact text: under `array_nulls = off`, PostgreSQL reads `NULL` as a string.
 fn array(mut bytes: &[u8], element: &Known) -> Option<String> {
     let mut next = || bytes.try_get_u32().ok();
     let (dimensions, _has_nulls, oid, count, first_index) = (next()?, next()?, next()?, next()?, next()?);
@@ -140,13 +141,9 @@ fn array(mut bytes: &[u8], element: &Known) -> Option<String> {
     }
     let mut elements = Vec::new();
     for _ in 0..count {
-        elements.push(match bytes.try_get_i32().ok()? {
-            -1 => "NULL".to_owned(),
-            length => {
-                let text = (element.to_text)(bytes.split_off(..usize::try_from(length).ok()?)?)?;
-                format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\""))
-            }
-        });
+        let length = usize::try_from(bytes.try_get_i32().ok()?).ok()?;
+        let text = (element.to_text)(bytes.split_off(..length)?)?;
+        elements.push(format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\"")));
     }
     bytes.is_empty().then(|| format!("{{{}}}", elements.join(",")))
 }
@@ -164,6 +161,7 @@ mod tests {
         assert!(Literal::of(&"a\0b").is_none());
         assert!(Literal::of(&f64::NAN).is_none());
         assert!(Literal::of(&vec![1.0, f32::NAN]).is_none());
+        assert!(Literal::of(&vec![Some(1), None]).is_none());
         assert!(Literal::of(&time::macros::date!(-0044 - 03 - 15)).is_none());
         assert!(Literal::of(&std::time::Duration::from_secs(1)).is_none());
     }

@@ -4,6 +4,7 @@
 //! transaction, it runs at once with ordinary binding. So an error always reaches the handler that caused it.
 
 mod literal;
+mod statement;
 mod unsent;
 
 use futures_util::future::BoxFuture;
@@ -54,9 +55,12 @@ impl Tx {
     /// The outcome is that of running the statement here. It runs in order, before the handler's next use of the connection. If
     /// it fails in a shared transaction, that is rolled back, and the handler runs again and gets the error from this call.
     ///
-    /// These are held back: one `insert`, `update`, `delete`, `merge` or `with` statement, whose values are booleans, numbers,
-    /// text, bytes, UUIDs, JSON, dates, timestamps, or arrays of those. Any other statement or value works too, and runs at once.
-    /// Bind an enum as text, and cast it in the statement.
+    /// These are held back: one `insert`, `update`, `delete` or `merge`, which may begin with `with` and returns no rows. Its values
+    /// are booleans, numbers, text, bytes, UUIDs, JSON, dates, timestamps, or arrays of those without null elements. Any other
+    /// statement or value works too, and runs at once. Bind an enum as text, and cast it in the statement.
+    ///
+    /// The values of a write that is held back are part of the query's text. PostgreSQL shows them wherever it shows or logs a
+    /// query, also in the report of a deadlock. Use an ordinary statement for a secret.
     ///
     /// # Examples
     /// ```
@@ -109,7 +113,8 @@ impl Deferred<'_> {
             return Ok(());
         }
         tx.unsent.send_keeping_failure(&mut tx.inner).await;
-        let changed = sqlx::query_with(sql, arguments).execute(&mut **tx).await?.rows_affected();
+        let query = sqlx::query_with(sql, arguments).persistent(!statement::may_return_rows(sql));
+        let changed = query.execute(&mut **tx).await?.rows_affected();
         match rows {
             Some(demanded) if demanded != changed => Err(DeferError::Rows { sql, demanded, changed }),
             _ => Ok(()),

@@ -11,16 +11,11 @@ use sqlx::{AssertSqlSafe, Executor, PgConnection};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::literal::{Literal, quoted};
+use super::statement::is_plain_write;
 use crate::base::links::Links;
 
 /// The length of the query at which it is sent, which limits the memory of a handler that writes in a loop.
 const BYTES_MAX: usize = 1 << 20;
-
-/// The first words of the statements that may be held back.
-const WRITES: [&str; 5] = ["insert", "update", "delete", "merge", "with"];
-
-/// Words with which a write could leave a setting or a table to the next handler.
-const CHANGES_SESSION: [&str; 4] = ["set_config", "temp", "temporary", "pg_temp"];
 
 /// The default holds back no writes.
 #[derive(Debug, Default)]
@@ -136,38 +131,4 @@ impl Unsent {
 fn in_parentheses<'a>(items: impl Iterator<Item = &'a str>) -> String {
     let items: Vec<&str> = items.collect();
     if items.is_empty() { String::new() } else { format!("({})", items.join(",")) }
-}
-
-/// Whether the text is a single write that cannot change the session by itself. A word in a comment or a string counts too,
-/// which only makes the statement run at once.
-fn is_plain_write(sql: &str) -> bool {
-    let sql = sql.to_ascii_lowercase();
-    let words = |text| str::split(text, |character: char| !character.is_alphanumeric() && character != '_');
-    let first_line = sql.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with("--"));
-    first_line.and_then(|line| words(line).next()).is_some_and(|first| WRITES.contains(&first))
-        && !sql.trim_end().trim_end_matches(';').contains([';', '\0'])
-        && !words(&sql).any(|word| CHANGES_SESSION.contains(&word))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_single_write_that_leaves_the_session_alone_is_held_back() {
-        for (sql, is_held) in [
-            ("insert into t values ($1)", true),
-            ("\r\n  -- Why.\r\n  UPDATE t SET attempts = 1;\r\n", true),
-            ("with a as (delete from t returning n) insert into u select n from a", true),
-            ("select pg_advisory_xact_lock($1)", false),
-            ("set local role other", false),
-            ("/* insert */ set local role other", false),
-            ("insert into t values (1); set local role other", false),
-            ("insert into t values (pg_catalog.\"set_config\"('app.tenant', $1, true))", false),
-            ("with a as (select 1) select * into TEMP scratch from a", false),
-            ("", false),
-        ] {
-            assert_eq!(is_plain_write(sql), is_held, "{sql}");
-        }
-    }
 }

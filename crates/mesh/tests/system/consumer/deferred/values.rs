@@ -81,7 +81,8 @@ fn values() -> impl Strategy<Value = Values> {
     let time = (-70_000_000_000_000_000_i64..253_402_300_000_000_000)
         .prop_map(|micros| OffsetDateTime::from_unix_timestamp_nanos(i128::from(micros) * 1_000).unwrap());
     let arrays = (
-        collection::vec(option::of(text()), 0..4),
+        // A null element makes its statement run at once, so few arrays have one.
+        collection::vec(option::weighted(0.95, text()), 0..4),
         collection::vec(bytes(), 0..3),
         option::of(collection::vec(double, 0..3)),
     );

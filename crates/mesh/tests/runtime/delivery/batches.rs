@@ -1,0 +1,105 @@
+//! Tests deferred writes in the shared transaction of a test bed.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use mesh::testing::TestBed;
+use mesh::{Failure, Handled, Received, Subscriber, Tx};
+use sqlx::postgres::PgPoolOptions;
+use testkit::TestDatabase;
+
+use crate::probe::{Opened, opened, service};
+use crate::world::{PATIENCE, count, database, execute};
+
+/// Defers its statement with the event's number and an array, which has a null element in event 2.
+struct Defers {
+    sql: &'static str,
+    runs: Arc<AtomicU32>,
+}
+
+impl Subscriber for Defers {
+    type Event = Opened;
+    const NAME: &'static str = "defers";
+
+    async fn handle(&self, tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {
+        self.runs.fetch_add(1, Ordering::SeqCst);
+        let n = i32::try_from(received.event.n)?;
+        tx.defer(self.sql).bind(n).bind(vec![(n != 2).then_some("NULL")]).rows(1).await?;
+        Ok(Handled::Effect)
+    }
+}
+
+const INSERT: &str = "insert into seen (n, texts) values ($1, $2)";
+
+/// A bed with one connection, and the number of its handler's runs.
+async fn bed(sql: &'static str) -> (TestDatabase, TestBed, Arc<AtomicU32>) {
+    let database = database().await;
+    let table = "create table seen (n int check (n <> 13), texts text[], query text default current_query())";
+    execute(database.pool(), table).await;
+    let options = (*database.pool().connect_options()).clone().options([("array_nulls", "off")]);
+    let pool = PgPoolOptions::new().max_connections(1).acquire_timeout(PATIENCE).connect_lazy_with(options);
+    let runs = Arc::new(AtomicU32::new(0));
+    (database, TestBed::new(service().subscribe(Defers { sql, runs: Arc::clone(&runs) }), pool), runs)
+}
+
+/// Delivers one event for each number, and returns the labels of their verdicts.
+async fn deliver(bed: &TestBed, numbers: RangeInclusive<u32>) -> Vec<&'static str> {
+    let events: Vec<Opened> = numbers.map(|n| opened(n.into(), n)).collect();
+    bed.deliver_batch(&events).await.unwrap().iter().map(|verdicts| verdicts[0].1.label()).collect()
+}
+
+/// The events whose writes were held back.
+async fn held_back(bed: &TestBed) -> Vec<i32> {
+    let select = sqlx::query_scalar("select n from seen where query like '%execute mesh%' order by n");
+    select.fetch_all(bed.pool()).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bed_holds_the_writes_of_a_batch_back_also_after_a_failure() {
+    let (_database, bed, _) = bed(INSERT).await;
+    assert_eq!(deliver(&bed, 12..=14).await, ["handled", "retry", "handled"]);
+    assert_eq!(deliver(&bed, 15..=17).await, ["handled"; 3]);
+    assert_eq!(deliver(&bed, 18..=18).await, ["handled"]);
+
+    assert_eq!(held_back(&bed).await, [15, 16, 17, 18]);
+    assert_eq!(count(bed.pool(), "select count(distinct query) from seen where n between 15 and 17").await, 1);
+    let refused = bed.deliver_batch(&[opened(1, 1), opened(1, 2)]).await.unwrap_err().to_string();
+    assert!(refused.contains("one event of a key"), "{refused}");
+    assert_eq!(count(bed.pool(), "select count(*) from seen").await, 6);
+}
+
+#[tokio::test]
+async fn a_bed_refuses_a_batch_on_a_runtime_that_would_hold_nothing_back() {
+    let bed = TestBed::new(service(), database().await.pool().clone());
+    let refused = bed.deliver_batch(&[opened(1, 1)]).await.unwrap_err().to_string();
+    assert!(refused.contains(r#"#[tokio::test(flavor = "multi_thread")]"#), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_with_a_result_outlives_a_migration_of_its_columns() {
+    for sql in [
+        "insert into seen (n, texts) values ($1, $2) returning *",
+        "insert into seen (n, texts) values ($1, $2) returning n",
+        "with added as (insert into seen (n, texts) values ($1, $2) returning *) select * from added",
+    ] {
+        let (_database, bed, runs) = bed(sql).await;
+        assert_eq!(deliver(&bed, 3..=4).await, ["handled"; 2], "{sql}");
+        execute(bed.pool(), "alter table seen add column added int, alter column n type bigint").await;
+        assert_eq!(deliver(&bed, 5..=6).await, ["handled"; 2], "{sql}");
+
+        assert_eq!(count(bed.pool(), "select sum(n)::bigint from seen").await, 18, "{sql}");
+        assert_eq!(runs.load(Ordering::SeqCst), 4, "a batch has failed and run again: {sql}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_null_element_stays_null_with_array_nulls_off() {
+    let (_database, bed, _) = bed(INSERT).await;
+    assert_eq!(deliver(&bed, 1..=3).await, ["handled"; 3]);
+
+    let select = sqlx::query_scalar("select texts[1] from seen order by n");
+    let elements: Vec<Option<String>> = select.fetch_all(bed.pool()).await.unwrap();
+    assert_eq!(elements, [Some("NULL".to_owned()), None, Some("NULL".to_owned())]);
+    assert_eq!(held_back(&bed).await, [1, 3]);
+}
