@@ -50,7 +50,7 @@ enum Task {
     Schemas(schemas::Schemas),
     /// Inject seeded faults into the running shop, and check every guarantee
     Chaos(chaos::Chaos),
-    /// Run the ordering of replicas against a model of JetStream, with seeded faults
+    /// Run the ordering of replicas and the recovery of a database against models, with seeded faults
     Simulate(simulate::Simulate),
     /// Benchmark the mesh against hardware limits, textbook implementations and other projects
     Bench(bench::Bench),

@@ -1,4 +1,4 @@
-//! Runs the simulation of `crates/ordering`, and shows that it finds each fault whose fix is taken out.
+//! Runs the simulations of `crates/ordering`, and shows that they find each fault whose fix is taken out.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +11,10 @@ use crate::tree;
 
 const CRATE: &str = "crates/ordering";
 
-/// A fix of an ordering fault, and the code without it.
+/// The test programs that simulate the replicas and the recovery.
+const SIMULATIONS: [&str; 2] = ["simulation", "recovery"];
+
+/// A fix of a fault in ordering or recovery, and the code without it.
 struct Mutation {
     fault: &'static str,
     file: &'static str,
@@ -19,7 +22,7 @@ struct Mutation {
     broken: &'static str,
 }
 
-const MUTATIONS: [Mutation; 15] = [
+const MUTATIONS: [Mutation; 21] = [
     Mutation {
         fault: "a floor of 0 is taken to mean that nothing is unsettled",
         file: "catch_up.rs",
@@ -110,6 +113,42 @@ const MUTATIONS: [Mutation; 15] = [
         fixed: "lanes.pick_crowding(key_max, tenant_max, may_park);",
         broken: "",
     },
+    Mutation {
+        fault: "an answer that had not committed goes before a saga's step",
+        file: "recovery/plan.rs",
+        fixed: "saga.is_impure |= !is_pure;",
+        broken: "saga.is_impure = true;",
+    },
+    Mutation {
+        fault: "an answer that is being retried goes before a plain subscriber's step",
+        file: "recovery/plan.rs",
+        fixed: "missed.standing == Standing::Open",
+        broken: "missed.standing != missed.standing",
+    },
+    Mutation {
+        fault: "a step that diverges is tried only after deliveries of its own keys",
+        file: "recovery/order.rs",
+        fixed: "&& !self.handle_spare(index).await?",
+        broken: "",
+    },
+    Mutation {
+        fault: "a parked delivery that a step had waited for is not redone",
+        file: "recovery/order.rs",
+        fixed: "may_run(quiet, Reach::Paused,",
+        broken: "may_run(quiet, Reach::Doubted,",
+    },
+    Mutation {
+        fault: "a delivery that had left its key's queue holds back a step",
+        file: "recovery/order.rs",
+        fixed: "work.release(*letter).await?;",
+        broken: "",
+    },
+    Mutation {
+        fault: "steps of one key are redone in the order of the relay",
+        file: "recovery/steps.rs",
+        fixed: "if are_ordered(earlier, later) &&",
+        broken: "if false &&",
+    },
 ];
 
 /// Arguments of `cargo xtask simulate`.
@@ -118,7 +157,7 @@ pub(crate) struct Simulate {
     /// The seeds to run; a single one, such as 17..18, prints each step
     #[arg(long, default_value = "0..10000", value_name = "FIRST..END")]
     seeds: String,
-    /// Take out each fix of an ordering fault, and require the simulation to fail
+    /// Take out each fix of a fault in ordering or recovery, and require its simulation to fail
     #[arg(long)]
     mutations: bool,
 }
@@ -128,14 +167,14 @@ impl Simulate {
         let copy = tree::target().join("simulation");
         stage(&copy)?;
         if !self.mutations {
-            return tree::run(&mut self.simulation(&copy));
+            return SIMULATIONS.iter().try_for_each(|name| tree::run(&mut self.simulation(&copy, name)));
         }
         let mut survivors = 0;
         for Mutation { fault, file, fixed, broken } in MUTATIONS {
             let path = copy.join(CRATE).join("src").join(file);
             let source = fs::read_to_string(&path)?;
             fs::write(&path, source.replace(fixed, broken))?;
-            let output = self.simulation(&copy).output()?;
+            let output = self.simulation(&copy, SIMULATIONS[usize::from(file.starts_with("recovery/"))]).output()?;
             fs::write(&path, source)?;
             let printed = String::from_utf8_lossy(&output.stdout);
             let violation = printed.lines().find(|line| line.starts_with("seed "));
@@ -151,8 +190,8 @@ impl Simulate {
         Ok(())
     }
 
-    fn simulation(&self, copy: &Path) -> Command {
-        let mut cargo = tree::cargo(&["test", "--quiet", "--test", "simulation", "order_holds"]);
+    fn simulation(&self, copy: &Path, name: &str) -> Command {
+        let mut cargo = tree::cargo(&["test", "--quiet", "--test", name, "under_any_schedule"]);
         cargo.current_dir(copy).env("CARGO_TARGET_DIR", copy.join("target")).env("SIMULATION_SEEDS", &self.seeds);
         cargo
     }

@@ -13,6 +13,7 @@
 //! | [`Share`] | joins these four for one replica |
 //! | [`Lanes`] | runs one key's events one after the other, and lets tenants take turns |
 //! | [`Crowding`] | picks the backlogs to park when they fill the acknowledgement window |
+//! | [`recovery`] | orders the work that is redone after a database has lost commits; `tests/recovery` simulates it |
 //!
 //! Ownership only saves work, and needs no lease. Two replicas that both believe that they own a bucket try its events in the
 //! same order, and the inbox claim lets one of them commit each.
@@ -24,6 +25,7 @@ mod group;
 mod lanes;
 mod message;
 mod progress;
+pub mod recovery;
 mod role;
 mod sequencer;
 mod share;

@@ -3,13 +3,15 @@
 use std::collections::HashMap;
 
 use futures_util::future::try_join_all;
+use ordering::recovery::{Missed, redo};
 use time::OffsetDateTime;
 
 use super::checkpoint::Checkpoint;
 use super::redo::Redoer;
 use super::sent::Fence;
-use super::survey::{Missed, Survey};
-use super::{Recovery, RecoveryError, order, record};
+use super::subscribers::Subscribers;
+use super::survey::Survey;
+use super::{Recovery, RecoveryError, record};
 use crate::base::history::Standing;
 use crate::handler::tx::Worker;
 use crate::nats::stream::{StreamError, StreamState};
@@ -27,7 +29,8 @@ impl Recovery {
         if record.is_verified || record.incarnation != incarnation {
             return Ok(());
         }
-        let surveyor = self.surveyor();
+        let subscribers = self.subscribers().await?;
+        let surveyor = self.surveyor(&subscribers);
         let survey = match surveyor.survey(checkpoint, record.is_restart).await {
             // Earlier releases did not grant this permission to a service that publishes nothing. Such a service must not stall
             // forever.
@@ -49,7 +52,7 @@ impl Recovery {
         // A failover may have lost deliveries that are indistinguishable from those in flight. A plain restart has lost none.
         if is_rollback || !record.is_restart {
             let fence = Fence { lease, incarnation: incarnation.to_owned(), stream_created: survey.state.created };
-            let next = self.redo(survey, is_rollback, fence).await?;
+            let next = self.redo(&subscribers, survey, is_rollback, fence).await?;
             // A replica that had not yet noticed the rollback may have published more of the lost events.
             if surveyor.has_lost_after(next.last_sequence).await? {
                 return Ok(());
@@ -83,24 +86,31 @@ impl Recovery {
     }
 
     /// Redoes the lost work, and returns the new checkpoint.
-    async fn redo(&self, survey: Survey, is_rollback: bool, fence: Fence) -> Result<Checkpoint, RecoveryError> {
-        let Survey { lost, missed, is_rest_in_flight, unchecked_until, deleted, state, .. } = survey;
-        let redoer = self.redoer(Worker::Recovery, fence);
+    async fn redo(
+        &self,
+        subscribers: &Subscribers<'_>,
+        survey: Survey,
+        is_rollback: bool,
+        fence: Fence,
+    ) -> Result<Checkpoint, RecoveryError> {
+        let Survey { lost, mut missed, letters, is_rest_in_flight, unchecked_until, deleted, state, .. } = survey;
+        let redoer = self.redoer(subscribers, Worker::Recovery, fence);
         if unchecked_until.is_some() {
             self.hold_stale_keys(&redoer, &deleted).await?;
         }
         let floor = state.consumer.map_or(0, |consumer| consumer.acknowledged);
-        let mut next = Checkpoint::of(&state, &self.registry);
+        let mut next = Checkpoint::of(&state, &subscribers.registry);
         let unconfirmed = state.consumer.map(|consumer| consumer.delivered).filter(|_| !missed.is_empty());
         if self.stream.is_consumed_externally() {
             // Only the external program can redo its transactions, so their events are held until it does.
-            order::redo(lost, Vec::new(), true, &redoer).await?;
+            redo(lost, Vec::new(), true, &redoer).await?;
             return match missed.first().filter(|_| is_rollback) {
                 Some(first) => self.rewind(&redoer.fence.incarnation, &state, first).await,
                 None => Ok(Checkpoint { unconfirmed, ..next }),
             };
         }
-        let mut acknowledged = order::redo(lost, missed, is_rest_in_flight, &redoer).await?;
+        missed.extend(letters);
+        let mut acknowledged = redo(lost, missed, is_rest_in_flight, &redoer).await?;
         let open = acknowledged.split_off(acknowledged.partition_point(|missed| missed.sequence <= floor));
         // The remaining deliveries may publish, so load the held keys first.
         self.report(&record::load(&self.pool).await?).await?;

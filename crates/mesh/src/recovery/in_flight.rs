@@ -8,6 +8,7 @@ use super::checkpoint::Checkpoint;
 use super::compare::deliver_in_order;
 use super::record::{self, Record};
 use super::sent::Fence;
+use super::survey::shows_loss;
 use super::{Recovery, RecoveryError};
 use crate::handler::tx::Worker;
 use crate::nats::stream::StreamState;
@@ -21,19 +22,20 @@ impl Recovery {
         record: &Record,
         state: &StreamState,
     ) -> Result<Option<Checkpoint>, RecoveryError> {
-        let mut next = Checkpoint::of(state, &self.registry);
+        let subscribers = self.subscribers().await?;
+        let mut next = Checkpoint::of(state, &subscribers.registry);
         let last = record.checkpoint.as_ref().filter(|last| last.same_consumer(state).is_some());
         let Some((confirmed, until)) = last.and_then(|last| Some((last.acknowledged, last.unconfirmed?))) else {
             return Ok(Some(next));
         };
         next.unconfirmed = (next.acknowledged < until).then_some(until);
-        let missed = self.surveyor().missed(state, confirmed + 1, until.min(next.acknowledged)).await?;
+        let missed = self.surveyor(&subscribers).missed(state, confirmed + 1, until.min(next.acknowledged)).await?;
         let Some(first) = missed.first() else { return Ok(Some(next)) };
         let Some(lease) = task_lease::hold(&self.pool, Task::Recovery, self.context.instance).await? else {
             return Ok(None);
         };
         let incarnation = &record.incarnation;
-        if record.checkpoint.as_ref().is_some_and(|last| missed.iter().any(|missed| missed.shows_loss(last))) {
+        if record.checkpoint.as_ref().is_some_and(|last| missed.iter().any(|missed| shows_loss(missed, last))) {
             tracing::warn!(
                 deliveries = missed.len(),
                 "deliveries that seemed in flight were lost; they are redone now"
@@ -48,7 +50,7 @@ impl Recovery {
             next = self.rewind(incarnation, state, first).await?;
         } else {
             let fence = Fence { lease, incarnation: incarnation.clone(), stream_created: state.created };
-            deliver_in_order(&self.redoer(Worker::Runtime, fence), missed).await?;
+            deliver_in_order(&self.redoer(&subscribers, Worker::Runtime, fence), missed).await?;
         }
         task_lease::resign(&self.pool, Task::Recovery, self.context.instance).await?;
         Ok(Some(next))

@@ -3,18 +3,20 @@
 //! Every few seconds the service writes a checkpoint with the positions of the stream and its consumer. Everything before those
 //! positions was committed before the checkpoint, so any copy of the database that has the checkpoint has that work too. A
 //! connection to a new incarnation of the database stops all work until one replica has compared it with the stream after the
-//! checkpoint.
+//! checkpoint. [`ordering::recovery`] decides what is redone, and in which order.
 
 mod checkpoint;
 mod compare;
 mod hold;
 mod in_flight;
-mod order;
+mod letters;
 mod record;
 mod redo;
+mod rehearsal;
 mod restore;
 mod sent;
 mod stale;
+mod subscribers;
 mod survey;
 
 use std::sync::Arc;
@@ -33,6 +35,7 @@ use crate::base::metrics;
 use crate::delivery::{Delivery, Registry};
 use crate::handler::mesh::Mesh;
 use crate::handler::replayable::ErasedReplay;
+use crate::handler::saga::outline::SagaOutline;
 use crate::handler::tx::{Database, Worker};
 use crate::nats::Broker;
 use crate::nats::stream::{Consumption, Stream, StreamError};
@@ -42,6 +45,7 @@ use crate::store::postgres::SqlInbox;
 use record::Record;
 use redo::Redoer;
 use sent::Fence;
+use subscribers::Subscribers;
 use survey::Surveyor;
 
 /// The interval between checkpoints. A database restart costs one lookup for each event since the last checkpoint.
@@ -75,6 +79,7 @@ pub(crate) struct Recovery {
     lifecycle: Lifecycle,
     stream: Stream,
     registry: Registry,
+    sagas: Vec<SagaOutline>,
     replay: Option<Arc<dyn ErasedReplay>>,
     only_publishing: Vec<&'static str>,
     newer_version_wait: Duration,
@@ -100,6 +105,7 @@ impl Recovery {
             context,
             lifecycle: mesh.lifecycle().clone(),
             registry,
+            sagas: Vec::new(),
             replay,
             only_publishing: Vec::new(),
             newer_version_wait: config.process.newer_version_wait,
@@ -114,6 +120,11 @@ impl Recovery {
             self.stream.consumption = Consumption::External;
         }
         self
+    }
+
+    /// Names the sagas, whose pure steps can be rehearsed.
+    pub(crate) fn with_sagas(self, sagas: Vec<SagaOutline>) -> Self {
+        Self { sagas, ..self }
     }
 
     /// Names the HTTP endpoints that leave nothing to redo.
@@ -221,26 +232,33 @@ impl Recovery {
         Ok(())
     }
 
-    fn surveyor(&self) -> Surveyor<'_> {
+    async fn subscribers(&self) -> Result<Subscribers<'_>, StreamError> {
+        Subscribers::read(&self.stream, &self.registry, &self.sagas).await
+    }
+
+    fn surveyor<'a>(&'a self, subscribers: &'a Subscribers<'a>) -> Surveyor<'a> {
         let now = self.context.clock.now().as_offset();
         Surveyor {
             pool: &self.pool,
             stream: &self.stream,
-            registry: &self.registry,
+            subscribers,
             service: self.context.name,
             now,
             oldest: now.saturating_sub(self.sent_kept.try_into().unwrap_or(time::Duration::MAX)),
         }
     }
 
-    fn redoer(&self, worker: Worker, fence: Fence) -> Redoer<'_> {
+    fn redoer<'a>(&'a self, subscribers: &'a Subscribers<'a>, worker: Worker, fence: Fence) -> Redoer<'a> {
         let database = Database { worker, ..self.pool.clone().into() };
         let inbox = SqlInbox::new(database.clone(), Arc::clone(&self.context));
+        let delivery = Delivery::new(inbox, Arc::clone(&self.context), self.newer_version_wait).paced(true);
+        // The retry of a subscriber that has opted out of the key's order must not hold back the others.
+        delivery.order_setting.mark_as_stored(subscribers.key_order.clone());
         Redoer {
             database,
-            delivery: Delivery::new(inbox, Arc::clone(&self.context), self.newer_version_wait).paced(true),
+            delivery,
             stream: &self.stream,
-            registry: &self.registry,
+            subscribers,
             replay: self.replay.clone(),
             only_publishing: &self.only_publishing,
             fence: Arc::new(fence),

@@ -2,12 +2,12 @@
 
 use control::status::Rollback;
 use envelope::Timestamp;
+use ordering::recovery::Missed;
 use sqlx::PgPool;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::checkpoint::Checkpoint;
-use super::survey::Missed;
 use crate::base::history::Unchecked;
 
 /// The database's recovery state.

@@ -4,26 +4,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use envelope::{RawMessage, Timestamp, ids, peek};
+use envelope::ids;
 use futures_util::future::BoxFuture;
+use ordering::recovery::{Missed, Rehearsed, Step, Work};
 use replay::StoredEvent;
 use sqlx::PgPool;
+use tokio::sync::oneshot;
 use uuid::Uuid;
 
-use super::RecoveryError;
 use super::hold::{self, Cause};
-use super::order::{Step, Work};
+use super::rehearsal::{self, Rehearsal};
 use super::sent::{self, Fence};
-use super::survey::Missed;
+use super::subscribers::Subscribers;
+use super::{RecoveryError, letters};
 use crate::base::context::ServiceContext;
 use crate::delivery::execution::isolated;
 use crate::delivery::registry::PreparedCall;
-use crate::delivery::{
-    Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming, Next, Prepared, Registry, Verdict,
-};
+use crate::delivery::{Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming, Next, Prepared, Verdict};
 use crate::handler::failure::Failure;
 use crate::handler::replayable::{ErasedReplay, Redo};
 use crate::handler::saga::remote::Turn;
+use crate::handler::saga::table::{self, Row};
 use crate::handler::subscriber::Handled;
 use crate::handler::tx::{Database, ROUTE_PROBED, Tx};
 use crate::nats::stream::{Stream, StreamError};
@@ -40,16 +41,22 @@ pub(super) struct Redoer<'a> {
     pub(super) database: Database,
     pub(super) delivery: Delivery<SqlInbox>,
     pub(super) stream: &'a Stream,
-    pub(super) registry: &'a Registry,
+    pub(super) subscribers: &'a Subscribers<'a>,
     pub(super) replay: Option<Arc<dyn ErasedReplay>>,
     pub(super) only_publishing: &'a [&'static str],
     pub(super) fence: Arc<Fence>,
 }
 
 impl Work for Redoer<'_> {
+    type Error = RecoveryError;
+    type State = Row;
+
     async fn repeat(&self, step: &Step) -> Result<Result<(), String>, RecoveryError> {
-        let events = self.events(step).await?;
+        let events = self.events(&step.sequences).await?;
         let ended = match self.cause(step, &events).await? {
+            Some(cause) if cause.subscriber.is_absent() => {
+                Ended::Failed(Failure::Reject(Unrepeatable("this build does not have its subscriber").into()))
+            }
             Some(cause) => self.handle(cause, events).await,
             None => self.redo(events).await,
         };
@@ -64,8 +71,36 @@ impl Work for Redoer<'_> {
         Ok(outcome(self.handle(cause, Vec::new()).await)?.is_ok())
     }
 
+    async fn rehearse(
+        &self,
+        missed: &Missed,
+        found: Option<&Row>,
+        sequences: &[u64],
+    ) -> Result<Option<Rehearsed<Row>>, RecoveryError> {
+        let Some(Cause { subscriber, incoming, .. }) = self.delivery_of(missed).await? else { return Ok(None) };
+        let Some((saga, key)) = self.subscribers.state_of(missed.subscriber, incoming.raw()) else { return Ok(None) };
+        let found = match found {
+            Some(found) => found.clone(),
+            None => table::read(self.database.pool(), saga, &key).await?.unwrap_or_else(|| rehearsal::blank(key)),
+        };
+        let (events, timeout) = (self.events(sequences).await?, subscriber.policy().timeout);
+        let incoming = self.as_seed_of(&events, missed.subscriber, incoming);
+        let rehearsal = Rehearsal { subscriber, incoming, saga, found, events };
+        let running = self.context().links.bound(rehearsal.run(self.database.clone(), Arc::clone(self.context())));
+        let (sender, mut receiver) = oneshot::channel();
+        let ended = isolated("it", timeout, async {
+            let sent = running.await.map(|rehearsed| sender.send(rehearsed));
+            sent.map_or_else(Ended::Failed, |_| Ended::Settled(Verdict::Handled))
+        });
+        Ok(outcome(ended.await)?.ok().and_then(|_| receiver.try_recv().ok()))
+    }
+
+    async fn release(&self, letter: i64) -> Result<(), RecoveryError> {
+        Ok(letters::release(self.database.pool(), letter).await?)
+    }
+
     async fn hold(&self, step: &Step, now: &str) -> Result<(), RecoveryError> {
-        let events = self.events(step).await?;
+        let events = self.events(&step.sequences).await?;
         let cause = self.cause(step, &events).await?;
         let (database, context, fence) = (self.database.clone(), Arc::clone(self.context()), Arc::clone(&self.fence));
         let holding = hold::hold(database, context, fence, events, cause, now.to_owned());
@@ -93,12 +128,12 @@ impl Redoer<'_> {
     }
 
     fn subscriber(&self, name: &str) -> Option<Arc<dyn ErasedSubscriber>> {
-        self.registry.iter().find(|subscriber| subscriber.name() == name).cloned()
+        self.subscribers.registry.named(name).cloned()
     }
 
-    async fn events(&self, step: &Step) -> Result<Vec<StoredEvent>, RecoveryError> {
+    async fn events(&self, sequences: &[u64]) -> Result<Vec<StoredEvent>, RecoveryError> {
         let mut events = Vec::new();
-        for &sequence in &step.sequences {
+        for &sequence in sequences {
             let message = self.stream.at(sequence).await?;
             let event = StoredEvent::new(message.raw, sequence, message.stored_at);
             events.push(event.map_err(|error| StreamError::Away(format!("message {sequence} has changed: {error}")))?);
@@ -107,9 +142,16 @@ impl Redoer<'_> {
     }
 
     async fn delivery_of(&self, missed: &Missed) -> Result<Option<Cause>, RecoveryError> {
-        let message = self.stream.at(missed.sequence).await?;
-        let incoming = Arc::new(Incoming::new(message.raw, message.sequence, message.stored_at, true));
-        Ok(self.subscriber(missed.subscriber).map(|subscriber| Cause { subscriber, incoming, letter: None }))
+        let letter = missed.letter();
+        let incoming = match letter {
+            Some(id) => letters::message(self.database.pool(), id).await?,
+            None => {
+                let message = self.stream.at(missed.sequence).await?;
+                Some(Incoming::new(message.raw, message.sequence, message.stored_at, true))
+            }
+        };
+        let found = self.subscriber(missed.subscriber).zip(incoming);
+        Ok(found.map(|(subscriber, incoming)| Cause { subscriber, incoming: Arc::new(incoming), letter }))
     }
 
     async fn cause(&self, step: &Step, events: &[StoredEvent]) -> Result<Option<Cause>, RecoveryError> {
@@ -117,45 +159,26 @@ impl Redoer<'_> {
             return self.delivery_of(missed).await;
         }
         let first = events.first().filter(|first| !first.is_scheduled());
-        match first.and_then(|first| self.subscriber(first.emitter()).zip(first.metadata().causation_id)) {
-            Some((subscriber, cause)) => Ok(self.letter(subscriber, cause).await?),
-            None => Ok(None),
-        }
+        let delivery = first.and_then(|first| self.subscriber(first.emitter()).zip(first.metadata().causation_id));
+        let Some((subscriber, cause)) = delivery else { return Ok(None) };
+        let found = letters::find(self.database.pool(), subscriber.name(), cause).await?;
+        Ok(found.map(|(id, incoming)| Cause { subscriber, incoming: Arc::new(incoming), letter: Some(id) }))
     }
 
-    /// Finds the subscriber's dead letter for an event. Headers are searched too, because dead letters are stored by occurrence
-    /// id, which differs from the id of a later major version.
-    async fn letter(&self, subscriber: Arc<dyn ErasedSubscriber>, event_id: Uuid) -> sqlx::Result<Option<Cause>> {
-        let letters = sqlx::query!(
-            r#"
-            select id, subject, headers, payload, stream_sequence, parked_at from mesh.dead_letter
-            where subscriber = $1 and (event_id = $2 or strpos(headers, $2::text) > 0)
-            "#,
-            subscriber.name(),
-            event_id,
-        );
-        Ok(letters.fetch_all(self.database.pool()).await?.into_iter().find_map(|row| {
-            let raw = RawMessage {
-                subject: row.subject,
-                headers: serde_json::from_str(&row.headers).ok()?,
-                body: row.payload,
-            };
-            peek(&raw).ok().filter(|metadata| metadata.id == event_id)?;
-            let incoming =
-                Incoming::new(raw, row.stream_sequence.unsigned_abs(), Timestamp::from_offset(row.parked_at), true);
-            Some(Cause { subscriber: Arc::clone(&subscriber), incoming: Arc::new(incoming), letter: Some(row.id) })
-        }))
+    /// The delivery under the id from which `events` were derived. An earlier release may have handled it first, and derived them
+    /// from the unscoped id.
+    fn as_seed_of(&self, events: &[StoredEvent], subscriber: &str, incoming: Arc<Incoming>) -> Arc<Incoming> {
+        let emitter = format!("{}/{subscriber}", self.context().name);
+        let is_seed = |id: &Uuid| events.first().is_some_and(|it| it.occurrence() == ids::derive(*id, &emitter, 0));
+        let recorded = incoming.unscoped_id().filter(is_seed).and_then(|id| incoming.recorded_as(id));
+        recorded.map_or(incoming, Arc::new)
     }
 
     /// Handles a delivery that has to publish `events`, or nothing if there are none.
     async fn handle(&self, Cause { subscriber, incoming, letter }: Cause, events: Vec<StoredEvent>) -> Ended {
         let (inbox, fence, timeout) =
             (self.delivery.inbox.clone(), Arc::clone(&self.fence), subscriber.policy().timeout);
-        // An earlier release may have handled it first, and derived the events from the unscoped id.
-        let emitter = format!("{}/{}", self.context().name, subscriber.name());
-        let is_seed = |id: &Uuid| events.first().is_some_and(|it| it.occurrence() == ids::derive(*id, &emitter, 0));
-        let recorded = incoming.unscoped_id().filter(is_seed).and_then(|id| incoming.recorded_as(id));
-        let incoming = recorded.map_or(incoming, Arc::new);
+        let incoming = self.as_seed_of(&events, subscriber.name(), incoming);
         let execution = Execution { name: subscriber.name(), incoming, attempt: 2, letter: letter.map(Letter::alone) };
         let database = self.database.clone();
         isolated("it", timeout, async move {

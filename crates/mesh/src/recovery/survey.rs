@@ -4,14 +4,16 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
 
 use futures_util::future::try_join_all;
+use ordering::recovery::{Lost, Missed, Standing};
 use replay::StoredEvent;
 use sqlx::PgPool;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::RecoveryError;
 use super::checkpoint::Checkpoint;
-use crate::delivery::{Incoming, Registry};
+use super::subscribers::{Subscribers, delivery};
+use super::{RecoveryError, letters};
+use crate::delivery::Incoming;
 use crate::nats::stream::{ConsumerPosition, Stream, StreamState};
 use crate::store::postgres::claims;
 use crate::store::postgres::erasure::gaps;
@@ -25,36 +27,13 @@ const PARTS: u64 = 8;
 /// Stands for the subscribers of an external program, whose names are unknown.
 const EXTERNAL: &str = "";
 
-/// An event of the service that the stream holds and the database does not know. Bodies are read again when they are needed.
-#[derive(Debug, Clone)]
-pub(super) struct Lost {
-    pub(super) sequence: u64,
-    pub(super) id: Uuid,
-    pub(super) occurrence: Uuid,
-    pub(super) causation_id: Option<Uuid>,
-    pub(super) emitter: String,
-    pub(super) key: String,
-}
-
-/// A delivery that the inbox has no record of.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Missed {
-    pub(super) sequence: u64,
-    pub(super) subscriber: &'static str,
-    /// The subscriber's index among those that consume the event.
-    pub(super) turn: usize,
-    /// None for a message that cannot be decoded.
-    pub(super) id: Option<Uuid>,
-    pub(super) key: String,
-    /// The event's id in `mesh.call`, if this is an outside call that the consumer may still have to make.
-    pub(super) open_call: Option<Uuid>,
-}
-
 /// The events and deliveries that the database lacks, in stream order.
 #[derive(Debug)]
 pub(super) struct Survey {
     pub(super) lost: Vec<Lost>,
     pub(super) missed: Vec<Missed>,
+    /// The deliveries that the database has as dead letters, and that may have committed since. They are in no order.
+    pub(super) letters: Vec<Missed>,
     /// Whether any of them had been committed. Deliveries in flight are missing from a healthy database too.
     pub(super) shows_loss: bool,
     /// Whether the consumer's count accounts for all missed deliveries above its floor, other than the causes of lost events.
@@ -69,7 +48,7 @@ pub(super) struct Survey {
 pub(super) struct Surveyor<'a> {
     pub(super) pool: &'a PgPool,
     pub(super) stream: &'a Stream,
-    pub(super) registry: &'a Registry,
+    pub(super) subscribers: &'a Subscribers<'a>,
     pub(super) service: &'static str,
     pub(super) now: OffsetDateTime,
     /// Events that were published before this may have been removed from `outbox_sent` on purpose.
@@ -80,6 +59,7 @@ pub(super) struct Surveyor<'a> {
 #[derive(Default)]
 struct Unknown {
     lost: Vec<Lost>,
+    flows: HashSet<Uuid>,
     /// When the latest event was stored that may have been removed by retention instead of being lost.
     unchecked_until: Option<OffsetDateTime>,
 }
@@ -89,7 +69,7 @@ impl Surveyor<'_> {
     pub(super) async fn survey(&self, checkpoint: &Checkpoint, is_restart: bool) -> Result<Survey, RecoveryError> {
         let state = checkpoint.fill_floor(self.stream.state().await?);
         let start = self.start(checkpoint, &state).await?;
-        let Unknown { lost, unchecked_until } = self.unknown(start, state.last_sequence).await?;
+        let Unknown { lost, flows, unchecked_until } = self.unknown(start, state.last_sequence).await?;
         let from = start.min(checkpoint.acknowledged + 1);
         let delivered = state.consumer.map_or(0, |consumer| consumer.delivered);
         let mut missed = self.missed(&state, from, delivered).await?;
@@ -100,7 +80,7 @@ impl Surveyor<'_> {
         let causes: HashSet<(Uuid, &str)> =
             lost.iter().filter_map(|event| Some((event.causation_id?, event.emitter.as_str()))).collect();
         let is_cause = |missed: &Missed| missed.id.is_some_and(|id| causes.contains(&(id, missed.subscriber)));
-        let is_subscriber = |name: &str| self.registry.iter().any(|subscriber| subscriber.name() == name);
+        let is_subscriber = |name: &str| self.subscribers.registry.named(name).is_some();
         let found: HashSet<(Uuid, &str)> = missed.iter().filter_map(|it| Some((it.id?, it.subscriber))).collect();
         let lacks_causes = causes.iter().any(|cause| is_subscriber(cause.1) && !found.contains(cause));
         // A recreated or rewound consumer has not reached the causes of the lost events yet, so search ahead of it. For any
@@ -127,7 +107,8 @@ impl Surveyor<'_> {
         let deleted = gaps::unrecorded(self.pool, state.created, &self.stream.deleted().await?).await?;
         let unchecked_until = (unchecked_until.max(checkpoint.gap_until(&unerased, is_restart, self.now)))
             .max(checkpoint.is_followed_by(&deleted, start).then_some(self.now));
-        Ok(Survey { lost, missed, shows_loss, is_rest_in_flight, unchecked_until, deleted, state })
+        let letters = self.letters(&lost, &missed, flows).await?;
+        Ok(Survey { lost, missed, letters, shows_loss, is_rest_in_flight, unchecked_until, deleted, state })
     }
 
     /// Whether the stream has an event of the service after `sequence` that the database does not know.
@@ -146,7 +127,7 @@ impl Surveyor<'_> {
         let filters: BTreeSet<String> = if self.stream.is_consumed_externally() {
             self.stream.filters().await?.into_iter().collect()
         } else {
-            self.registry.iter().flat_map(|it| it.reads()).map(|read| format!("evt.{read}.*")).collect()
+            self.subscribers.filters()
         };
         let floor = state.consumer.map_or(0, |consumer| consumer.acknowledged);
         let mut scans = Vec::new();
@@ -171,6 +152,7 @@ impl Surveyor<'_> {
         let (mut all, mut seen) = (Unknown::default(), HashSet::new());
         for part in try_join_all(scans).await? {
             all.lost.extend(part.lost.into_iter().filter(|event| seen.insert(event.id)));
+            all.flows.extend(part.flows);
             all.unchecked_until = all.unchecked_until.max(part.unchecked_until);
         }
         Ok(all)
@@ -196,7 +178,8 @@ impl Surveyor<'_> {
                 if stored_at < self.oldest && !is_ahead_of_its_key(self.pool, event).await? {
                     unknown.unchecked_until = Some(stored_at);
                 } else {
-                    unknown.lost.push(Lost::of(event));
+                    unknown.lost.push(as_lost(event));
+                    unknown.flows.insert(event.metadata().correlation_id);
                 }
             }
         }
@@ -216,29 +199,28 @@ impl Surveyor<'_> {
                 concluded = concluded.into_iter().map(|(id, _)| (id, EXTERNAL.to_owned())).collect();
             }
             for message in &messages {
-                let open = self.subscribers(message).into_iter().enumerate();
-                let open =
-                    open.filter(|(_, (name, _))| !ids(message).any(|id| concluded.contains(&(id, (*name).to_owned()))));
-                missed.extend(open.map(|(turn, (subscriber, is_call))| Missed {
-                    sequence: message.stream_sequence(),
-                    subscriber,
-                    turn,
-                    id: message.metadata().ok().map(|metadata| metadata.id),
-                    key: message.key().to_owned(),
-                    open_call: (is_call && message.stream_sequence() > floor).then(|| message.id()),
-                }));
+                let standing = if message.stream_sequence() > floor { Standing::Open } else { Standing::Acknowledged };
+                let standing = |name: &str| {
+                    Some(standing).filter(|_| !ids(message).any(|id| concluded.contains(&(id, name.to_owned()))))
+                };
+                if !self.stream.is_consumed_externally() {
+                    missed.extend(self.subscribers.deliveries(message, standing));
+                } else if message.metadata().is_ok() {
+                    // The id under which the program records an invalid event is unknown.
+                    missed.extend(standing(EXTERNAL).map(|standing| delivery(message, EXTERNAL, standing)));
+                }
             }
         }
     }
 
-    /// The subscribers of a message, and whether each makes an outside call.
-    fn subscribers(&self, message: &Incoming) -> Vec<(&'static str, bool)> {
-        if self.stream.is_consumed_externally() {
-            // The id under which the program records an invalid event is unknown.
-            return message.metadata().ok().map(|_| (EXTERNAL, false)).into_iter().collect();
+    /// The dead letters that may have run in the transactions of the lost events, or before them.
+    async fn letters(&self, lost: &[Lost], missed: &[Missed], flows: HashSet<Uuid>) -> sqlx::Result<Vec<Missed>> {
+        if lost.is_empty() {
+            return Ok(Vec::new());
         }
-        let subscribers = message.subject_type().map(|read| self.registry.subscribed(&read)).unwrap_or_default();
-        subscribers.iter().map(|subscriber| (subscriber.name(), subscriber.calls_outside())).collect()
+        let mut keys: HashSet<&str> = lost.iter().map(|event| event.key.as_str()).collect();
+        keys.extend(missed.iter().map(|missed| missed.key.as_str()));
+        letters::related(self.pool, self.subscribers, &Vec::from_iter(keys), &Vec::from_iter(flows)).await
     }
 }
 
@@ -249,25 +231,21 @@ fn parts(from: u64, until: u64) -> impl Iterator<Item = Range<u64>> {
     starts.map(move |start| start..(until + 1).min(start + length))
 }
 
-impl Missed {
-    /// Whether this delivery would be in the inbox once acknowledged, so that its absence shows a loss.
-    pub(super) fn shows_loss(&self, checkpoint: &Checkpoint) -> bool {
-        let was_subscribed = checkpoint.subscribers.iter().any(|name| name == self.subscriber);
-        self.id.is_some() && (was_subscribed || self.subscriber == EXTERNAL)
-    }
+/// Whether this delivery would be in the inbox once acknowledged, so that its absence shows a loss.
+pub(super) fn shows_loss(missed: &Missed, checkpoint: &Checkpoint) -> bool {
+    let was_subscribed = checkpoint.subscribers.iter().any(|name| name == missed.subscriber);
+    missed.id.is_some() && (was_subscribed || missed.subscriber == EXTERNAL)
 }
 
-impl Lost {
-    fn of(event: &StoredEvent) -> Self {
-        Self {
-            sequence: event.sequence(),
-            id: event.id(),
-            occurrence: event.occurrence(),
-            // A scheduled event is a transaction of its own, and no part of the one that scheduled it.
-            causation_id: event.metadata().causation_id.filter(|_| !event.is_scheduled()),
-            emitter: event.emitter().to_owned(),
-            key: event.metadata().key.clone(),
-        }
+fn as_lost(event: &StoredEvent) -> Lost {
+    Lost {
+        sequence: event.sequence(),
+        id: event.id(),
+        occurrence: event.occurrence(),
+        // A scheduled event is a transaction of its own, and no part of the one that scheduled it.
+        causation_id: event.metadata().causation_id.filter(|_| !event.is_scheduled()),
+        emitter: event.emitter().to_owned(),
+        key: event.metadata().key.clone(),
     }
 }
 
@@ -276,7 +254,7 @@ fn were_acknowledged(missed: &[Missed], checkpoint: &Checkpoint, now: ConsumerPo
     if checkpoint.consumer_created != Some(now.created) {
         return false;
     }
-    let sequences = missed.iter().filter(|missed| missed.shows_loss(checkpoint)).map(|missed| missed.sequence);
+    let sequences = missed.iter().filter(|missed| shows_loss(missed, checkpoint)).map(|missed| missed.sequence);
     let sequences: BTreeSet<u64> =
         sequences.filter(|at| (checkpoint.acknowledged + 1..=now.delivered).contains(at)).collect();
     sequences.first().is_some_and(|first| *first <= now.acknowledged) || sequences.len() as u64 > now.in_flight
@@ -359,8 +337,12 @@ mod tests {
                 subscriber,
                 turn: 0,
                 id: Some(Uuid::nil()),
+                flow: None,
                 key: String::new(),
                 open_call: None,
+                keeps_key_order: false,
+                handler: ordering::recovery::Handler::Plain,
+                standing: Standing::Open,
             };
             were_acknowledged(&sequences.iter().map(missed).collect::<Vec<_>>(), &checkpoint, now)
         };

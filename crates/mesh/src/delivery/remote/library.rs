@@ -26,6 +26,7 @@ use crate::handler::remote::effects::{self, Allowed, Answered};
 use crate::handler::remote::library::{EVENT, Endpoint, JSON, Program, Role};
 use crate::handler::saga::outline::SagaOutline;
 use crate::handler::saga::remote::{self as saga, ReadState, RemoteSaga, Stepped, Turn};
+use crate::handler::saga::table::Row;
 use crate::handler::subscriber::{Handled, Policy};
 use crate::handler::tx::Tx;
 
@@ -59,6 +60,8 @@ struct Stepping {
     request: Request,
     saga: Arc<RemoteSaga>,
     field: Option<&'static str>,
+    /// The state that a rehearsal asks about.
+    supposed: Option<Row>,
     /// The outer error is the event's own, and holds whatever the state is.
     asked: Result<(ReadState, Result<Stepped, Failure>), Failure>,
 }
@@ -129,7 +132,7 @@ impl ErasedSubscriber for OfLibrary {
         Ok(match (role, saga) {
             (Role::Step { key: field, .. }, Some(saga)) => {
                 let asked = Err(Failure::Retry(anyhow!("the step has not been asked")));
-                Box::new(Stepping { request, saga, field, asked })
+                Box::new(Stepping { request, saga, field, supposed: None, asked })
             }
             (Role::Call, _) => Box::new(Calling { request, result: None }),
             _ => Box::new(Claiming(Arc::new(request))),
@@ -266,13 +269,20 @@ impl Stepping {
 }
 
 impl Prepared for Stepping {
+    fn suppose_state(&mut self, state: &Row) {
+        self.supposed = Some(state.clone());
+    }
+
     /// The step's failure waits for the transaction, whose claim may show that the delivery is settled or has to wait.
     fn ask_step<'a>(&'a mut self, pool: &'a PgPool, service: &'a str) -> Option<BoxFuture<'a, Option<Turn>>> {
         Some(Box::pin(async move {
             let RemoteEvent { metadata, data, .. } = &self.request.event;
             let read = async { self.saga.read(pool, saga::key_of(metadata, data.get().as_bytes(), self.field)?).await };
             match read.await {
-                Ok((turn, read)) => {
+                Ok((turn, mut read)) => {
+                    if let Some(supposed) = self.supposed.clone() {
+                        read.stored = Some(supposed).filter(|row| row.state.is_some());
+                    }
                     let answer = self.ask(&read, service).await;
                     self.asked = Ok((read, answer));
                     Some(turn)

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use envelope::{FlowContext, Timestamp};
 use replay::StoredEvent;
+use std::collections::HashSet;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -66,6 +67,13 @@ impl Tx {
     /// Checks that these events are staged, and leaves them out of the outbox.
     pub(crate) fn take_published(&mut self, published: &[Published]) -> Result<(), Diverged> {
         held::take(&mut self.staged, published)
+    }
+
+    /// The number of events that are only staged or only published, by their types, keys and bodies.
+    pub(crate) fn count_differences(&self, published: &[Published]) -> usize {
+        let staged: HashSet<_> = self.staged.iter().map(|it| (&it.event_type, &it.key, &it.payload)).collect();
+        let published: HashSet<_> = published.iter().map(|it| (&it.event_type, &it.key, &it.payload)).collect();
+        staged.symmetric_difference(&published).count()
     }
 
     /// Keeps the record of the current request, if that has published an event.

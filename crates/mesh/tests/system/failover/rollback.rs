@@ -3,6 +3,7 @@
 mod external;
 mod in_flight;
 mod inherited;
+mod joins;
 mod remote;
 mod restore;
 mod sagas;

@@ -2,7 +2,10 @@
 
 use std::sync::Mutex;
 
+use futures_util::FutureExt;
+
 use super::*;
+use crate::recovery::{Lost, Rehearsed, redo, steps};
 
 /// Work is named by a sequence: a step by its first event, a quiet delivery by its message.
 struct Scripted {
@@ -22,15 +25,26 @@ impl Scripted {
 }
 
 impl Work for Scripted {
-    async fn repeat(&self, step: &Step) -> Result<Result<(), String>, RecoveryError> {
+    type Error = ();
+    type State = ();
+
+    async fn repeat(&self, step: &Step) -> Result<Result<(), String>, ()> {
         Ok(if self.run(step.sequences[0]) { Ok(()) } else { Err("declines".to_owned()) })
     }
 
-    async fn handle_quietly(&self, missed: &Missed) -> Result<bool, RecoveryError> {
+    async fn handle_quietly(&self, missed: &Missed) -> Result<bool, ()> {
         Ok(self.run(missed.sequence))
     }
 
-    async fn hold(&self, step: &Step, now: &str) -> Result<(), RecoveryError> {
+    async fn rehearse(&self, _: &Missed, _: Option<&()>, _: &[u64]) -> Result<Option<Rehearsed<()>>, ()> {
+        Ok(None)
+    }
+
+    async fn release(&self, _: i64) -> Result<(), ()> {
+        Ok(())
+    }
+
+    async fn hold(&self, step: &Step, now: &str) -> Result<(), ()> {
         self.held.lock().unwrap().push((step.sequences[0], now.to_owned()));
         Ok(())
     }
@@ -46,16 +60,16 @@ fn lost((sequence, cause, key): (u64, Option<u64>, &str)) -> Lost {
 }
 
 /// Runs events (sequence, cause, key) and deliveries (sequence, key). Returns the work done, held and remaining.
-async fn outcome(
+fn outcome(
     events: &[(u64, Option<u64>, &str)],
     deliveries: &[(u64, &str)],
     succeeds: fn(u64, &[u64]) -> bool,
 ) -> (Vec<u64>, Vec<(u64, String)>, Vec<u64>) {
-    with_calls(events, deliveries, (&[], true), succeeds).await
+    with_calls(events, deliveries, (&[], true), succeeds)
 }
 
 /// The same, where some deliveries are open calls, which may be known to be in flight.
-async fn with_calls(
+fn with_calls(
     events: &[(u64, Option<u64>, &str)],
     deliveries: &[(u64, &str)],
     (calls, is_in_flight): (&[u64], bool),
@@ -68,58 +82,69 @@ async fn with_calls(
         id: Some(id(sequence)),
         key: key.to_owned(),
         open_call: calls.contains(&sequence).then(|| id(sequence)),
+        flow: None,
+        keeps_key_order: false,
+        handler: Handler::Plain,
+        standing: Standing::Acknowledged,
     };
     let work = Scripted { succeeds, done: Mutex::default(), held: Mutex::default() };
     let (lost, missed) = (events.iter().copied().map(lost).collect(), deliveries.iter().map(missed).collect());
-    let rest = redo(lost, missed, is_in_flight, &work).await.unwrap();
+    let rest = redo(lost, missed, is_in_flight, &work).now_or_never().unwrap().unwrap();
     (work.done.into_inner().unwrap(), work.held.into_inner().unwrap(), rest.iter().map(|it| it.sequence).collect())
 }
 
-#[tokio::test]
-async fn steps_run_in_stream_order_and_quiet_deliveries_by_their_causes() {
+#[test]
+fn steps_run_in_stream_order_and_quiet_deliveries_by_their_causes() {
     let events = [(10, Some(3), "b"), (11, Some(1), "a"), (12, Some(6), "c")];
     let deliveries = [(1, "a"), (2, "a"), (3, "b"), (4, "d"), (6, "c"), (7, "d")];
     // 2 waits for the step of its key, and 7 for the end.
-    assert_eq!(outcome(&events, &deliveries, |_, _| true).await, (vec![10, 11, 2, 4, 12], vec![], vec![7]));
+    assert_eq!(outcome(&events, &deliveries, |_, _| true), (vec![10, 11, 2, 4, 12], vec![], vec![7]));
 }
 
-#[tokio::test]
-async fn a_step_published_early_is_redone_after_its_dependency() {
+#[test]
+fn a_step_published_early_is_redone_after_its_dependency() {
     let events = [(10, Some(1), "a"), (11, Some(2), "b"), (12, Some(3), "c")];
-    let (done, held, _) =
-        outcome(&events, &[(1, "a"), (2, "b"), (3, "c")], |it, done| it != 10 || done.contains(&11)).await;
+    let (done, held, _) = outcome(&events, &[(1, "a"), (2, "b"), (3, "c")], |it, done| it != 10 || done.contains(&11));
     assert_eq!((done, held), (vec![11, 10, 12], vec![]));
 }
 
-#[tokio::test]
-async fn a_quiet_delivery_that_overtook_the_cause_of_a_step_does_so_again() {
+#[test]
+fn a_quiet_delivery_that_overtook_the_cause_of_a_step_does_so_again() {
     let (done, held, _) =
-        outcome(&[(10, Some(1), "a")], &[(1, "a"), (2, "a")], |it, done| it != 10 || done.contains(&2)).await;
+        outcome(&[(10, Some(1), "a")], &[(1, "a"), (2, "a")], |it, done| it != 10 || done.contains(&2));
     assert_eq!((done, held), (vec![2, 10], vec![]));
 }
 
-#[tokio::test]
-async fn a_diverging_step_holds_only_its_own_key() {
+#[test]
+fn a_diverging_step_holds_only_its_own_key() {
     let events = [(10, Some(1), "a"), (13, Some(11), "a"), (15, Some(14), "b")];
-    let (done, held, rest) = outcome(&events, &[(1, "a"), (11, "a"), (12, "a"), (14, "b")], |it, _| it != 10).await;
+    let (done, held, rest) = outcome(&events, &[(1, "a"), (11, "a"), (12, "a"), (14, "b")], |it, _| it != 10);
     let waits = "waits for an earlier transaction of its key".to_owned();
     assert_eq!((done, held, rest), (vec![15], vec![(10, "declines".to_owned()), (13, waits)], vec![12]));
 }
 
 #[test]
 fn the_events_of_one_request_are_one_step() {
-    let (steps, _) = steps([(1, None, "a"), (2, None, "b"), (3, Some(1), "c")].map(lost).into(), Vec::new());
+    let (steps, _) = steps::group([(1, None, "a"), (2, None, "b"), (3, Some(1), "c")].map(lost).into(), Vec::new());
     assert_eq!(steps.iter().map(|step| step.sequences.clone()).collect::<Vec<_>>(), [vec![1, 3], vec![2]]);
 }
 
-#[tokio::test]
-async fn an_open_call_is_made_only_for_a_later_step_of_its_key_or_one_that_would_be_held() {
+#[test]
+fn an_open_call_is_made_only_for_a_later_step_of_its_key_or_one_that_would_be_held() {
     let (events, deliveries) = ([(10, Some(5), "b")], [(1, "a"), (2, "b"), (3, "a"), (4, "c"), (5, "b")]);
-    let free = with_calls(&events, &deliveries, (&[1, 2], false), |_, _| true).await;
+    let free = with_calls(&events, &deliveries, (&[1, 2], false), |_, _| true);
     assert_eq!(free, (vec![2, 4, 10], vec![], vec![1, 3]));
     let needs_it = |it, done: &[u64]| it != 10 || done.contains(&1);
-    let needed = with_calls(&events, &deliveries, (&[1, 2], false), needs_it).await;
+    let needed = with_calls(&events, &deliveries, (&[1, 2], false), needs_it);
     assert_eq!(needed, (vec![2, 4, 1, 3, 10], vec![], vec![]));
-    let never_made = with_calls(&events, &deliveries, (&[1, 2], true), needs_it).await;
+    let never_made = with_calls(&events, &deliveries, (&[1, 2], true), needs_it);
     assert_eq!(never_made, (vec![2, 4], vec![(10, "declines".to_owned())], vec![1, 3]));
+}
+
+#[test]
+fn a_quiet_delivery_of_another_key_that_overtook_the_cause_of_a_step_does_so_again() {
+    let (done, held, rest) = outcome(&[(10, Some(1), "a")], &[(1, "a"), (2, "b"), (3, "c"), (11, "d")], |it, done| {
+        it != 10 || done.contains(&2)
+    });
+    assert_eq!((done, held, rest), (vec![2, 10], vec![], vec![3, 11]));
 }
