@@ -1,14 +1,18 @@
 //! Generates `consumers/`, `buckets/` and `users.json`.
 
+use std::path::PathBuf;
+
 use contracts::catalogue::ServiceEntry;
 use contracts::description::ServiceDescription;
-use nats_rules::Api;
+use nats_rules::{ACROSS_SUBSCRIBERS, Api, KEY_ORDER, KEY_ORDER_EXCEPT, KeyOrder};
 use serde_json::{Value, json};
 
 use super::catalogue::keep_order;
 use super::plan::Plan;
+use crate::base::names::advice;
+use crate::base::outcome::Failure;
 use crate::project::Project;
-use crate::project::nats::{User, Users};
+use crate::project::nats::{Config, User, Users};
 use crate::project::permissions::{self, OPERATOR};
 
 const SECOND_NS: u64 = 1_000_000_000;
@@ -23,8 +27,17 @@ pub(super) fn plan(
 ) -> anyhow::Result<()> {
     let is_described = |name: &str| services.iter().any(|service| service.service == name);
     let is_listed = |name: &str| project.services.iter().any(|service| service.name == name);
+    let has_database = |name: &str| match services.iter().find(|service| service.service == name) {
+        Some(described) => described.database,
+        None => project.service(name).is_ok_and(|service| service.database),
+    };
+    let keeps_key_order = new_consumers_keep_key_order(plan, project, has_database)?;
     for entry in entries.iter().filter(|entry| is_listed(&entry.service)) {
-        consumer(plan, project, entry, is_described(&entry.service))?;
+        let (name, path) = (&entry.service, consumer_path(project, &entry.service));
+        consumer(plan, project, entry, is_described(name), keeps_key_order && has_database(name))?;
+        if let Some(mistake) = plan.config(&path)?.and_then(|it| key_order_mistake(&it, entry, has_database(name))) {
+            return Err(Failure::usage(format!("{}: {mistake}", path.display())));
+        }
     }
     let stream = plan.config(&project.nats.join("stream.json"))?.map_or(Value::Null, Value::Object);
     for name in services.iter().flat_map(|service| &service.buckets) {
@@ -60,10 +73,48 @@ fn domain(users: &[User]) -> Option<Api> {
     subjects.find_map(|subject| Api::of_domain(subject.strip_prefix("$JS.")?.split_once(".API.")?.0).ok())
 }
 
-/// Updates a consumer's filters from the catalogue, and keeps every other setting of an existing file.
-fn consumer(plan: &mut Plan, project: &Project, entry: &ServiceEntry, is_described: bool) -> anyhow::Result<()> {
-    let name = &entry.service;
-    let path = project.nats.join("consumers").join(format!("{name}.json"));
+fn consumer_path(project: &Project, service: &str) -> PathBuf {
+    project.nats.join("consumers").join(format!("{service}.json"))
+}
+
+/// A project whose services all run without the setting is written for that behaviour, so its new services follow them.
+fn new_consumers_keep_key_order(
+    plan: &Plan,
+    project: &Project,
+    has_database: impl Fn(&str) -> bool,
+) -> anyhow::Result<bool> {
+    let mut existing = Vec::new();
+    for name in project.service_names().filter(|name| has_database(name)) {
+        existing.extend(plan.config(&consumer_path(project, name))?);
+    }
+    Ok(existing.is_empty() || existing.iter().any(|config| KeyOrder::of(config).is_across_subscribers))
+}
+
+/// Why a service cannot have the key order that its consumer asks for.
+fn key_order_mistake(config: &Config, entry: &ServiceEntry, has_database: bool) -> Option<String> {
+    if let Some(unreadable) = nats_rules::consumer(config).into_iter().find(|it| it.why.contains(KEY_ORDER)) {
+        return Some(unreadable.why);
+    }
+    let (order, service) = (KeyOrder::of(config), &entry.service);
+    if order.is_across_subscribers && !has_database {
+        return Some(format!("{KEY_ORDER} needs a database, and {service} has none: remove it from the metadata"));
+    }
+    let subscribers = || entry.reactions.iter().map(|reaction| reaction.subscriber.as_str());
+    let unknown = order.except.iter().find(|name| subscribers().all(|known| known != name.as_str()))?;
+    let (name, advice) = (unknown.escape_debug(), advice(unknown, subscribers()));
+    Some(format!("{KEY_ORDER_EXCEPT} names `{name}`, which is no subscriber of {service}: {advice}"))
+}
+
+/// Updates a consumer's filters from the catalogue, and keeps every other setting of an existing file. `keeps_key_order` is
+/// the setting of a new file.
+fn consumer(
+    plan: &mut Plan,
+    project: &Project,
+    entry: &ServiceEntry,
+    is_described: bool,
+    keeps_key_order: bool,
+) -> anyhow::Result<()> {
+    let (name, path) = (&entry.service, consumer_path(project, &entry.service));
     let filters = permissions::filters(entry);
     match plan.config(&path)? {
         Some(_) if !is_described => Ok(()),
@@ -79,7 +130,7 @@ fn consumer(plan: &mut Plan, project: &Project, entry: &ServiceEntry, is_describ
             if config == before { Ok(()) } else { plan.set_json(path, &config) }
         }
         None => {
-            let config = json!({
+            let mut config = json!({
                 "name": name,
                 "durable_name": name,
                 "description": format!("The subscribers of {name}"),
@@ -94,6 +145,9 @@ fn consumer(plan: &mut Plan, project: &Project, entry: &ServiceEntry, is_describ
                 "metadata": { nats_rules::ORDER: nats_rules::ACROSS_REPLICAS },
                 "filter_subjects": filters,
             });
+            if keeps_key_order {
+                config["metadata"][KEY_ORDER] = json!(ACROSS_SUBSCRIBERS);
+            }
             plan.set_json(path, &config)
         }
     }

@@ -1,6 +1,7 @@
 //! Tests `sync` on the descriptions of two services, edited to simulate changes to their code.
 
 mod hand_written;
+mod key_order;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -307,6 +308,7 @@ fn a_sample_fits_patterns_ranges_and_lists() {
 #[tokio::test]
 async fn the_chart_takes_the_values_with_and_without_a_database() {
     let mut travel = Travel::synced();
+    fs::remove_file(travel.folder.path().join("nats/consumers/flights.json")).unwrap();
     travel.code[0]["database"] = json!(false);
     travel.code[0]["buckets"] = json!(["inbox_flights", "dead_flights"]);
     travel.sync().unwrap();
@@ -317,6 +319,7 @@ async fn the_chart_takes_the_values_with_and_without_a_database() {
         let text = helm.template("service", &values).unwrap().text;
         assert!(text.contains(&format!("travel/{service}:")) && text.contains(&format!("{service}-nats")), "{text}");
         assert_eq!(text.contains("MESH_DATABASE_URL"), has_database);
+        assert_eq!(text.contains("across_subscribers"), has_database);
         assert_eq!(text.contains(&format!("path: nats/buckets/inbox_{service}.json")), !has_database);
         assert!(text.contains(&format!("path: nats/consumers/{service}.json")), "{text}");
     }

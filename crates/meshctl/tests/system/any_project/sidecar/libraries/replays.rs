@@ -25,6 +25,8 @@ async fn a_request_with_a_row_and_a_deadline_replays_and_explore_finds_a_bug_in_
     replica.expect(202, "/holds", &[], json!({ "id": "seat" })).await;
     probe.until_stored("seat", "confirmed hold | seat_held hold_confirmed").await;
     assert_eq!(probe.value("select count(*) from mesh.scheduled").await, "0");
+    // With the setting of a new project, the deadline cannot overtake the hold.
+    probe.project.replace("nats/consumers/probe.json", "across_subscribers", "within_subscriber");
     capture(&probe, "seat").await;
 
     // The bug confirms a hold that has expired, which the captured order does not show.
