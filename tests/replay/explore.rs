@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::process::Command;
 
 use serde_json::{Value, json};
 
@@ -111,6 +112,20 @@ fn a_failed_delivery_is_shown_without_the_steps_that_it_does_not_need() {
     let found = finds(&project, "cancelled_in_flight", problem, 3);
     project.expect(0, &["replay", SAVED]);
     assert_eq!(each(&found["timeline"], "name"), ["place-order", "cancel-order", "refund-cancelled-order"]);
+}
+
+/// The bug needs a cancellation that overtakes the creation of its order.
+#[test]
+fn only_the_orders_that_the_key_order_of_a_service_allows_are_tried() {
+    let project = Project::with_bug("assumed-payment");
+    assert!(Command::new("cp").arg("-R").arg(checkout("nats")).arg(project.path("nats")).status().unwrap().success());
+    let manifest = fs::read_to_string(project.path("mesh.toml")).unwrap();
+    project.write("mesh.toml", &manifest.replace(&format!("{:?}", checkout("nats")), "'nats'"));
+    let mut consumer: Value = fs::read_to_string(checkout("nats/consumers/payments.json")).unwrap().parse().unwrap();
+    consumer["metadata"]["mesh.key_order"] = json!("across_subscribers");
+    project.write("nats/consumers/payments.json", &consumer.to_string());
+    let printed = project.expect(0, &["explore", &flow("cancelled_in_flight"), "--strict"]);
+    assert!(printed.contains("  not tried: the orders that mesh.key_order rules out in payments\n"), "{printed}");
 }
 
 #[test]

@@ -20,6 +20,7 @@ mod search;
 mod settings;
 mod stalls;
 mod steps;
+mod stream_order;
 
 use std::path::{Path, PathBuf};
 

@@ -3,7 +3,7 @@
 mod ends;
 mod plans;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 
 use replay::Flow;
@@ -15,6 +15,7 @@ use super::interleaving::Interleaving;
 use super::runner::{Runner, Snapshots};
 use super::search::{Choice, Kind, System, Taken, Verdict};
 use super::steps::{Action, History, Step, Steps};
+use super::stream_order::StreamOrder;
 use crate::commands::replay::actions;
 pub(super) use ends::Reached;
 pub(super) use plans::{Plan, Planned, Plans};
@@ -33,6 +34,7 @@ pub(super) struct State {
     services: Vec<usize>,
     /// Sorted.
     pending: Vec<Step>,
+    order: StreamOrder,
 }
 
 /// A state of one service.
@@ -82,7 +84,8 @@ impl<'a> Explorer<'a> {
         Limits { budget, rounds }: Limits,
         ids: Ids,
     ) -> Self {
-        let steps = Steps::new(captured, &runner.services, &actions(&checks.catalogue), rounds, ids);
+        let mut steps = Steps::new(captured, &runner.services, &actions(&checks.catalogue), rounds, ids);
+        steps.keep_key_orders(&runner.key_orders);
         let start = Vec::from_iter(steps.services.iter().map(|it| start.get(it).cloned().unwrap_or_default()));
         let states = (0..start.len()).map(|content| ServiceState { content, ..ServiceState::default() }).collect();
         let executor = Executor::new(runner, (&checks.calls, captured), steps, start);
@@ -91,7 +94,13 @@ impl<'a> Explorer<'a> {
     }
 
     pub(super) fn start(&self) -> State {
-        State { services: (0..self.executor.steps.services.len()).collect(), pending: Vec::new() }
+        let services = (0..self.executor.steps.services.len()).collect();
+        State { services, pending: Vec::new(), order: StreamOrder::default() }
+    }
+
+    /// The services in which `mesh.key_order` has ruled out an order.
+    pub(super) fn narrowed(&self) -> BTreeSet<String> {
+        self.executor.steps.narrowed()
     }
 
     /// From now on only the first request and the deliveries are steps, and only a stall is a problem.
@@ -106,7 +115,7 @@ impl<'a> Explorer<'a> {
         let steps = &self.executor.steps;
         for (&(step, _), transition) in path.iter().zip(self.along(path)) {
             interleaving.add(steps, step, &transition.published, transition.outcome.as_deref());
-            state = state.after(step, transition);
+            state = state.after(steps, step, transition);
         }
         state.pending.iter().for_each(|step| interleaving.add_pending(steps, *step));
         interleaving
@@ -132,7 +141,7 @@ impl<'a> Explorer<'a> {
                 return Ok(None);
             };
             own.extend(events.iter().copied().zip(self.events_left(transition)));
-            state = state.after(step, transition);
+            state = state.after(&self.executor.steps, step, transition);
             path.push((step, *number));
         }
         let mut has_ended = true;
@@ -238,12 +247,13 @@ impl<'a> Explorer<'a> {
 }
 
 impl State {
-    fn after(&self, step: Step, transition: &Transition) -> Self {
+    fn after(&self, steps: &Steps, step: Step, transition: &Transition) -> Self {
         let mut next = self.clone();
         next.services[step.service] = transition.to;
         next.pending.retain(|pending| *pending != step || transition.outcome.is_none());
         next.pending.extend(&transition.deliveries);
         next.pending.sort_unstable();
+        next.order = self.order.after(steps, step, &transition.published, &next.pending);
         next
     }
 }
@@ -262,7 +272,7 @@ impl System for Explorer<'_> {
 
     fn steps(&self, state: &State) -> Vec<Step> {
         let histories = Vec::from_iter(state.services.iter().map(|state| &self.states[*state].history));
-        let mut steps = self.executor.steps.possible(&histories, &state.pending);
+        let mut steps = self.executor.steps.possible(&histories, &state.pending, &state.order);
         steps.retain(|step| !self.is_undisturbed || matches!(step.action, Action::Deliver { .. } | Action::Input(0)));
         steps
     }
@@ -275,7 +285,8 @@ impl System for Explorer<'_> {
             };
             self.transitions.insert(key, transitions);
         }
-        let outcome = |it: &Transition| (state.after(step, it), self.states[it.to].problem.clone());
+        let outcome =
+            |it: &Transition| (state.after(&self.executor.steps, step, it), self.states[it.to].problem.clone());
         Ok(Taken::To(self.transitions[&key].iter().map(outcome).collect()))
     }
 

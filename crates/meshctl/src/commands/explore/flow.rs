@@ -1,6 +1,6 @@
 //! Explores one flow: chooses the databases that it starts on, searches, and confirms a failure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use flows::display_name;
 use replay::Flow;
@@ -44,6 +44,7 @@ struct Search {
     failure: Option<Counterexample>,
     reached: Reached,
     plans: Plans,
+    narrowed: BTreeSet<String>,
 }
 
 struct Counterexample {
@@ -96,7 +97,7 @@ impl Exploration<'_> {
                 found = self.search(flow, &start, Ids::Derived).await?;
             }
         }
-        let Search { searched: Searched { interleavings, ended_by, .. }, failure, reached, plans } = found;
+        let Search { searched: Searched { interleavings, ended_by, .. }, failure, reached, plans, narrowed } = found;
         let saved = failure.as_ref().map(|it| it.interleaving.to_capture(flow)).transpose()?;
         let (mut problems, timeline) = failure.map(|it| (it.problems, it.interleaving.timeline)).unwrap_or_default();
         problems.extend(self.missed_ending(flow, &reached).filter(|_| ended_by.is_none()));
@@ -113,6 +114,7 @@ impl Exploration<'_> {
             // The count lacks a stall, and a failure of an earlier walk if a limit has ended the last.
             failed_orders: interleavings.failed.max(u64::from(saved.is_some())),
             endings,
+            narrowed_by_key_order: narrowed,
             left_open: reached.left_open.clone(),
             ended_by,
             cut_short: reached.cut_short(),
@@ -142,7 +144,13 @@ impl Exploration<'_> {
             trace: explorer.trace(&path),
             is_stall,
         });
-        Ok(Search { searched, failure, plans: explorer.plans(), reached: explorer.reached })
+        Ok(Search {
+            searched,
+            failure,
+            plans: explorer.plans(),
+            narrowed: explorer.narrowed(),
+            reached: explorer.reached,
+        })
     }
 
     /// Runs a failing interleaving once more, with the ids of production. None unless it fails again.

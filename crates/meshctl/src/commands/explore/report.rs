@@ -49,6 +49,9 @@ pub(super) struct FlowReport {
     pub(super) orders: u64,
     pub(super) failed_orders: u64,
     pub(super) endings: Vec<Ending>,
+    /// The services in which `mesh.key_order` has ruled out orders.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) narrowed_by_key_order: BTreeSet<String>,
     /// For each subscriber with an outside call, what stays open in some order while that keeps failing.
     pub(super) left_open: BTreeMap<String, BTreeSet<String>>,
     /// The steps that ran on the services. Interleavings share those that start from the same rows.
@@ -176,6 +179,10 @@ impl fmt::Display for FlowReport {
         let width = orders.to_string().len();
         for Ending { ending, orders } in &self.endings {
             writeln!(f, "    {:>width$}  {}", HumanCount(*orders).to_string(), Escaped(ending))?;
+        }
+        if !self.narrowed_by_key_order.is_empty() {
+            let (setting, services) = (nats_rules::KEY_ORDER, joined(&self.narrowed_by_key_order, ", "));
+            writeln!(f, "  not tried: the orders that {setting} rules out in {services}")?;
         }
         gaps.iter().try_for_each(|why| writeln!(f, "  cut short: {}", Escaped(why)))?;
         self.began

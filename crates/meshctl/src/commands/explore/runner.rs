@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
+use nats_rules::KeyOrder;
 use replay::protocol::{NO_CALL_RESULT, REFUSED, Reply, Request};
 use replay::state::Sections;
 use replay::{Delivery, Flow, Sandbox, Services, StoredEvent};
@@ -22,6 +23,8 @@ pub(super) struct Runner {
     /// The services that take steps and have a database. No other can be rewound.
     pub(super) services: Services,
     pub(super) databases: BTreeMap<String, Database>,
+    /// The setting of each service that has a consumer.
+    pub(super) key_orders: BTreeMap<String, KeyOrder>,
     /// The number of steps that were run for the current flow.
     pub(super) steps_run: u64,
     /// The publishers of the current flow whose events were taken from the capture, as `<service>/<name>`.
@@ -102,7 +105,9 @@ impl Runner {
                 services.insert(name.clone(), description.clone());
             }
         }
-        Ok(Self { mesh, services, databases, steps_run: 0, not_redone: BTreeSet::new() })
+        let consumers = servers.declaration().consumers.iter();
+        let key_orders = consumers.map(|(name, config)| (name.clone(), KeyOrder::of(config))).collect();
+        Ok(Self { mesh, services, databases, key_orders, steps_run: 0, not_redone: BTreeSet::new() })
     }
 
     pub(super) fn database(&mut self, service: &str) -> anyhow::Result<&mut Database> {

@@ -1,15 +1,19 @@
 //! The steps of a flow, and which of them the guarantees allow next. No I/O.
 //!
-//! A subscriber gets the events of a key in the order in which they were published. Between two subscribers no order holds, even in
-//! one service: a pause, a rate limit, a parked retry or a dead letter holds back only one of them.
+//! A subscriber gets the events of a key in the order in which they were published. Between two subscribers of a service that holds
+//! only with `mesh.key_order`, by the [`StreamOrder`]. Without it a pause, a rate limit, a parked retry or a dead letter holds back
+//! only one of them.
 
-use std::collections::BTreeSet;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use envelope::Metadata;
+use nats_rules::KeyOrder;
 use replay::{Flow, Services, StoredEvent};
 use uuid::Uuid;
 
 use super::events::{Events, Ids};
+use super::stream_order::StreamOrder;
 
 /// One transaction. Its numbers are positions in the lists of [`Steps`]. They follow the order of discovery, so a search does not
 /// depend on the events' ids.
@@ -43,7 +47,7 @@ pub(super) struct History {
     pub(super) published: BTreeSet<usize>,
     /// The events that wait. Those of one type are in the order of their due times.
     pub(super) scheduled: Vec<usize>,
-    /// The deliveries whose outside calls keep failing. Each holds back its subscriber's later events of that key.
+    /// The deliveries whose outside calls keep failing. Each holds back the later events of its key, as a dead letter does.
     pub(super) failing: Vec<Step>,
 }
 
@@ -51,6 +55,8 @@ struct Subscriber {
     service: usize,
     name: String,
     reads: Vec<String>,
+    /// Whether it keeps a key's order together with the others of its service that have this set.
+    keeps_key_order: bool,
 }
 
 struct Input {
@@ -60,6 +66,10 @@ struct Input {
     cause: Option<Uuid>,
     /// The previous request. Requests keep their captured order, because a client may have waited for each reply.
     after: Option<Step>,
+    /// The cause, if another service has published it. This service can then only have it from the stream.
+    consumes: Option<Uuid>,
+    /// Whether it comes in every interleaving, because neither its own service runs nor any that it waits for.
+    is_certain: bool,
 }
 
 /// The services, subscribers, inputs and events that the steps of one flow refer to.
@@ -72,6 +82,8 @@ pub(super) struct Steps {
     pub(super) events: Events,
     /// How often the scheduled events of one type and key fire in an interleaving.
     rounds: usize,
+    /// The services in which `mesh.key_order` has held back a delivery.
+    narrowed: RefCell<BTreeSet<usize>>,
 }
 
 impl Steps {
@@ -82,16 +94,56 @@ impl Steps {
         for (name, description) in running {
             let service = steps.add_service(name);
             let subscribers = description.iter().flat_map(|it| it.subscribers.clone());
-            steps.subscribers.extend(subscribers.map(|(name, reads)| Subscriber { service, name, reads }));
+            let subscriber = |(name, reads)| Subscriber { service, name, reads, keeps_key_order: false };
+            steps.subscribers.extend(subscribers.map(subscriber));
         }
         let mut last_request = None;
         for (index, events) in inputs.into_iter().enumerate() {
             let step = Step { action: Action::Input(index), service: steps.add_service(events[0].service()) };
             let cause = flow.cause_of(&events[0]).map(StoredEvent::occurrence);
             let after = if cause.is_none() { last_request.replace(step) } else { None };
-            steps.inputs.push(Input { step, events, cause, after });
+            let foreign = flow.cause_of(&events[0]).filter(|cause| cause.service() != events[0].service());
+            let certain = || steps.inputs.iter().filter(|input| input.is_certain);
+            let is_certain = !running.contains_key(events[0].service())
+                && after.is_none_or(|after| certain().any(|input| input.step == after))
+                && cause.is_none_or(|cause| certain().flat_map(|it| &it.events).any(|it| it.occurrence() == cause));
+            let consumes = foreign.map(StoredEvent::occurrence);
+            steps.inputs.push(Input { step, events, cause, after, consumes, is_certain });
         }
         steps
+    }
+
+    /// Applies the services' settings.
+    pub(super) fn keep_key_orders(&mut self, orders: &BTreeMap<String, KeyOrder>) {
+        for subscriber in &mut self.subscribers {
+            let order = orders.get(&self.services[subscriber.service]);
+            subscriber.keeps_key_order = order.is_some_and(|order| order.includes(&subscriber.name));
+        }
+    }
+
+    /// Whether a step is a delivery to a subscriber that `mesh.key_order` includes.
+    pub(super) fn keeps_key_order(&self, step: Step) -> bool {
+        matches!(step.action, Action::Deliver { subscriber, .. } if self.subscribers[subscriber].keeps_key_order)
+    }
+
+    /// The services in which `mesh.key_order` has ruled out a step so far.
+    pub(super) fn narrowed(&self) -> BTreeSet<String> {
+        self.narrowed.borrow().iter().map(|service| self.services[*service].clone()).collect()
+    }
+
+    /// The occurrence that a step's service has read from the stream.
+    pub(super) fn consumed(&self, step: Step) -> Option<Uuid> {
+        match step.action {
+            Action::Deliver { event, .. } => Some(self.events[event].occurrence()),
+            Action::Input(input) => self.inputs[input].consumes,
+            Action::Fire { .. } => None,
+        }
+    }
+
+    /// Whether a further step may consume an occurrence that is published.
+    pub(super) fn may_be_consumed(&self, occurrence: Uuid, pending: &[Step]) -> bool {
+        let inputs = self.inputs.iter().map(|input| &input.step);
+        pending.iter().chain(inputs).any(|step| self.consumed(*step) == Some(occurrence))
     }
 
     fn add_service(&mut self, name: &str) -> usize {
@@ -134,16 +186,19 @@ impl Steps {
     }
 
     /// The steps that can come next, given the history of each service and the deliveries that are not made yet.
-    pub(super) fn possible(&self, histories: &[&History], pending: &[Step]) -> Vec<Step> {
+    pub(super) fn possible(&self, histories: &[&History], pending: &[Step], order: &StreamOrder) -> Vec<Step> {
         let is_done = |step: Step| histories[step.service].done.contains(&step.action);
         let is_published = |occurrence: Uuid| {
             histories.iter().flat_map(|it| &it.published).any(|event| self.events[*event].occurrence() == occurrence)
         };
-        let is_next =
-            |it: &&Input| !is_done(it.step) && it.after.is_none_or(is_done) && it.cause.is_none_or(is_published);
-        let is_first = |step: &Step| {
-            !histories[step.service].failing.contains(step) && !pending.iter().any(|it| self.holds_back(*it, *step))
+        let is_next = |it: &&Input| {
+            !is_done(it.step)
+                && it.after.is_none_or(is_done)
+                && it.cause.is_none_or(is_published)
+                && self.captured_before(it).all(is_done)
         };
+        let is_first =
+            |step: &Step| !histories[step.service].failing.contains(step) && !self.waits(*step, pending, order);
         let mut steps: Vec<Step> = pending.iter().copied().filter(is_first).collect();
         steps.extend(self.inputs.iter().filter(is_next).map(|input| input.step));
         for (service, history) in histories.iter().enumerate() {
@@ -166,7 +221,38 @@ impl Steps {
         }
     }
 
-    /// Whether two deliveries are in one queue, in this order.
+    /// The inputs that a service which does not run has published before this one, for the same key. They matter only to
+    /// subscribers with `mesh.key_order`. One that may never come is left out, since nothing could follow it.
+    fn captured_before<'a>(&'a self, input: &'a Input) -> impl Iterator<Item = Step> + 'a {
+        let matters = self.subscribers.iter().any(|subscriber| subscriber.keeps_key_order);
+        let earlier = self.inputs.iter().take_while(move |it| matters && it.step != input.step);
+        let shares_key = move |it: &Input| it.events[0].metadata().key == input.events[0].metadata().key;
+        earlier
+            .filter(move |it| it.is_certain && it.step.service == input.step.service && shares_key(it))
+            .map(|it| it.step)
+    }
+
+    /// Whether a delivery has to wait for another one.
+    fn waits(&self, step: Step, pending: &[Step], order: &StreamOrder) -> bool {
+        if !self.keeps_key_order(step) {
+            return pending.iter().any(|first| self.holds_back(*first, step));
+        }
+        let later = &self.events_of(step)[0];
+        let is_first = |first: &Step| {
+            let event = &self.events_of(*first)[0];
+            first.service == step.service
+                && self.keeps_key_order(*first)
+                && event.metadata().key == later.metadata().key
+                && order.puts_first(step.service, event.occurrence(), later.occurrence())
+        };
+        let waits = pending.iter().any(is_first);
+        if waits && !pending.iter().any(|first| self.holds_back(*first, step)) {
+            self.narrowed.borrow_mut().insert(step.service);
+        }
+        waits
+    }
+
+    /// Whether two deliveries are in the queue of one subscriber, in this order.
     fn holds_back(&self, first: Step, second: Step) -> bool {
         let (Action::Deliver { event, subscriber }, Action::Deliver { event: later, subscriber: its_subscriber }) =
             (first.action, second.action)
@@ -207,7 +293,8 @@ mod tests {
         for (key, id) in ["a", "a", "b"].into_iter().zip(1..) {
             steps.events.add(sample(id, "plans.due", key, "{}"));
         }
-        steps.possible(&[history], &steps.deliveries(undelivered)).iter().map(|step| step.action).collect()
+        let possible = steps.possible(&[history], &steps.deliveries(undelivered), &StreamOrder::default());
+        possible.iter().map(|step| step.action).collect()
     }
 
     #[test]

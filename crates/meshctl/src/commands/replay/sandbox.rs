@@ -137,6 +137,11 @@ impl Servers {
         Ok(mesh)
     }
 
+    /// The streams and consumers that each mesh gets.
+    pub(crate) fn declaration(&self) -> &Declaration {
+        &self.declaration
+    }
+
     /// The superuser's address of a service's database in the current mesh.
     pub(crate) fn superuser_url(&self, service: &str) -> Option<String> {
         let has_database = self.launches.iter().any(|it| it.service.name == service && it.service.database);
