@@ -32,6 +32,55 @@ pub struct Explained {
     pub scheduled: Vec<Scheduled>,
 }
 
+/// The whole reply.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ExplainReply {
+    /// The part that every release gives.
+    #[serde(flatten)]
+    pub explained: Explained,
+    /// The parked deliveries of the events that wait for an earlier one of their key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub blocked: Vec<Blocked>,
+}
+
+/// A parked delivery that waits for an earlier one of its key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Blocked {
+    /// The event.
+    pub event_id: Uuid,
+    /// The subscriber.
+    pub subscriber: String,
+    /// The first of the deliveries that it waits for.
+    pub blocker: Blocker,
+}
+
+/// The delivery that blocks a key. It may be another subscriber's, and of another flow.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Blocker {
+    /// Its id among the service's dead letters; null for a retry that is not parked.
+    pub id: Option<i64>,
+    /// Its subscriber.
+    pub subscriber: String,
+    /// Its event.
+    pub event_id: Uuid,
+    /// The event's type, with its major version.
+    pub event_type: String,
+    /// The event's flow, if its headers can be read.
+    pub flow_id: Option<Uuid>,
+    /// Why it has not been handled: [`Blocker::DEAD`], [`Blocker::RETRYING`], [`Blocker::POSTPONED`] or
+    /// [`PAUSED`](crate::subscriber::PAUSED).
+    pub why: String,
+}
+
+impl Blocker {
+    /// It needs a redrive or a discard.
+    pub const DEAD: &str = "dead";
+    /// It has failed, and is tried again.
+    pub const RETRYING: &str = "retrying";
+    /// It has not failed, and waits for its turn, or for a replica that has its subscriber.
+    pub const POSTPONED: &str = "postponed";
+}
+
 /// An event that is scheduled and not yet published.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scheduled {
@@ -74,7 +123,7 @@ pub struct Delivered {
     pub error: Option<String>,
     /// How often the handler ran without settling it.
     pub attempts: Option<i32>,
-    /// The dead-lettered event that it waits behind.
+    /// The event of the delivery that blocks its key.
     pub behind: Option<Uuid>,
 }
 

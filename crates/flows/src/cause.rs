@@ -77,7 +77,7 @@ pub enum Cause {
         /// The last failure.
         error: String,
     },
-    /// The delivery is parked behind a dead letter of the same key.
+    /// The delivery is parked behind an earlier one of the same key.
     ParkedBehind {
         /// The subscriber.
         subscriber: String,
@@ -165,8 +165,8 @@ fn from_service(known: &Delivered, waits: Option<&Retry>) -> Cause {
     let attempt = known.attempts.unwrap_or_default().unsigned_abs();
     let error = known.error.clone().unwrap_or_default();
     match (known.state.as_str(), known.behind) {
-        // A postponed delivery has not failed, and needs nobody.
-        ("parked", _) if attempt == 0 && known.reason.as_deref() == Some("retrying") => {
+        // A parked retry needs nobody. Without an attempt it is only postponed, and has not failed.
+        ("parked", _) if known.reason.as_deref() == Some("retrying") => {
             Cause::Retrying { subscriber, attempt, attempts_max: None, next_at: None, error }
         }
         ("parked", Some(behind)) => Cause::ParkedBehind { subscriber, behind },

@@ -7,6 +7,7 @@
 
 mod alike;
 mod anomaly;
+mod blocker;
 pub mod cause;
 mod dead_letter;
 mod event;
@@ -30,8 +31,9 @@ pub mod timeline;
 mod timeline_event;
 
 pub use alike::fold_alike;
+pub use blocker::{BlockedDelivery, Blockers};
 pub use cause::{Cause, Diagnoser, Diagnosis, Why};
-pub use control::explain::{Delivered, Scheduled};
+pub use control::explain::{Blocked, Blocker, Delivered, Scheduled};
 pub use dead_letter::is_dead_letter;
 pub use event::{ROUTE_PROBED, RecordedEvent, display_name, raw_message};
 pub use evidence::{Evidence, Unpublished};

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 
 use contracts::catalogue::ServiceEntry;
-use control::explain::Delivered;
+use control::explain::{Blocker, Delivered};
 use serde::Serialize;
 use uuid::Uuid;
 
 use super::{Cause, Why};
+use crate::blocker::retry_ahead;
 use crate::event::display_name;
 use crate::evidence::{Evidence, Unpublished};
 use crate::inquiry::{Candidate, Inquiry, Leads};
@@ -28,6 +29,9 @@ pub struct Diagnosis {
     /// The open parts that have this cause.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<OpenPart>,
+    /// The delivery that blocks the key. That of a parked delivery is set by [`Blockers::name`](crate::Blockers::name).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocker: Option<Blocker>,
 }
 
 /// The evidence of all services, indexed once for any number of flows.
@@ -93,7 +97,14 @@ impl<'a> Diagnoser<'a> {
             let is_new_sort = signatures.insert((why.service.clone(), why.cause.signature()));
             causes.insert((why.service.clone(), why.cause.to_string())) && (is_new_sort || !is_indirect)
         });
-        found.into_iter().map(|finding| finding.diagnosis).collect()
+        let named = |it: Diagnosis| Diagnosis { blocker: self.retry_ahead(timeline, &it.why), ..it };
+        found.into_iter().map(|finding| named(finding.diagnosis)).collect()
+    }
+
+    fn retry_ahead(&self, timeline: &Timeline, Why { service, cause, .. }: &Why) -> Option<Blocker> {
+        let Cause::NotReached { subscriber, .. } = cause else { return None };
+        let entry = self.services.iter().find(|entry| entry.service == *service)?;
+        retry_ahead(timeline, entry, subscriber, self.of(service))
     }
 
     /// The causes of one step's open parts, the greatest obstacle first.
@@ -113,7 +124,7 @@ impl<'a> Diagnoser<'a> {
             let place = *places.entry((service, cause.signature())).or_insert(found.len());
             if place == found.len() {
                 let why = Why { service: service.to_owned(), expect: inquiry.step.expect.clone(), cause };
-                let diagnosis = Diagnosis { why, tally, parts: Vec::new() };
+                let diagnosis = Diagnosis { why, tally, parts: Vec::new(), blocker: None };
                 found.push(Finding { inquiry, diagnosis, is_indirect, is_reached });
             }
             found[place].diagnosis.parts.extend(inquiry.parts.as_ref().map(|parts| parts.open[at].clone()));
@@ -197,9 +208,10 @@ impl Finding<'_> {
 
 impl fmt::Display for Diagnosis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(tally) = self.tally else { return self.why.fmt(f) };
         let Why { service, expect, cause } = &self.why;
         let owed: Vec<String> = expect.iter().map(|event| display_name(event)).collect();
-        write!(f, "{} of {service} for {} ({tally}): {cause}", owed.join(" or "), OpenPart::names(&self.parts))
+        write!(f, "{} of {service}", owed.join(" or "))?;
+        self.tally.iter().try_for_each(|tally| write!(f, " for {} ({tally})", OpenPart::names(&self.parts)))?;
+        write!(f, ": {}", cause.text_behind(service, self.blocker.as_ref()))
     }
 }

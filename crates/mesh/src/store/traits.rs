@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use control::dead::{Details, Filter, Page, Preview};
-use control::explain::Delivered;
+use control::explain::{Blocked, Delivered};
 use control::operation::{Action, Overview, Progress, StartRequest};
 use control::rehearsal::Rehearsal;
 use control::subscriber::Pause;
@@ -26,6 +26,9 @@ pub(crate) trait Records: Inbox {
         events: &[Uuid],
         subscribers: &HashSet<&'static str>,
     ) -> impl Future<Output = anyhow::Result<Vec<Delivered>>> + Send;
+
+    /// The parked deliveries of these events that wait for an earlier one of their key.
+    fn blocked(&self, events: &[Uuid]) -> impl Future<Output = anyhow::Result<Vec<Blocked>>> + Send;
 
     /// Pauses a subscriber, or resumes it with `None`.
     fn set_pause(

@@ -139,13 +139,15 @@ async fn explained(
     declarations: &Declarations,
 ) -> anyhow::Result<Explained> {
     let services = &declarations.catalogue.services;
-    let (by_service, scheduled, sagas, deliveries) = tokio::join!(
-        evidence::gather(broker, std::slice::from_ref(&*timeline), services),
+    let (replies, scheduled, sagas, deliveries) = tokio::join!(
+        evidence::replies(broker, std::slice::from_ref(&*timeline), services),
         evidence::scheduled(broker, &timeline, services),
         sagas::of(broker, &timeline, declarations),
         evidence::deliveries(broker, &timeline, services)
     );
-    let why = Diagnoser::new(services, &by_service?, &Evidence::default()).diagnose(&timeline);
+    let evidence::Replies { by_service, blockers } = replies?;
+    let mut why = Diagnoser::new(services, &by_service, &Evidence::default()).diagnose(&timeline);
+    blockers.name(&mut why);
     let (parts, dead_letters) = (timeline.parts(), deliveries.failed.len());
     timeline.expect_scheduled(scheduled, clock::now());
     timeline.finished &= dead_letters == 0;
@@ -157,8 +159,16 @@ async fn explained(
     Ok(Explained { key, timeline, parts, why, dead_letters, sagas, deliveries, personal, is_folded: true })
 }
 
-/// The most dead letters that the text of a flow lists.
+/// The most dead letters, and the most blocked deliveries, that the text of a flow lists.
 const DEAD_LETTERS_SHOWN: usize = 10;
+
+/// The lines of the first few dead letters or parked deliveries.
+fn some_letters(letters: &[impl fmt::Display], mask: impl Fn(&str) -> String) -> std::vec::IntoIter<String> {
+    let shown = letters.iter().take(DEAD_LETTERS_SHOWN).map(|letter| mask(&letter.to_string()));
+    let more = letters.len().saturating_sub(DEAD_LETTERS_SHOWN);
+    let more = (more > 0).then(|| format!("and {more} more, which `meshctl dead list` shows"));
+    Vec::from_iter(shown.chain(more)).into_iter()
+}
 
 impl fmt::Display for Explained {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -168,10 +178,8 @@ impl fmt::Display for Explained {
         timeline::section(f, "warnings", self.deliveries.warnings.iter().cloned())?;
         timeline::section(f, "saga state", self.sagas.iter().map(ToString::to_string))?;
         timeline::section(f, "why it has not finished", self.why.iter().map(|why| mask(&why.to_string())))?;
-        let failed = self.deliveries.failed.iter().take(DEAD_LETTERS_SHOWN).map(|failed| mask(&failed.to_string()));
-        let more = self.dead_letters.saturating_sub(DEAD_LETTERS_SHOWN);
-        let more = (more > 0).then(|| format!("and {more} more, which `meshctl dead list` shows"));
-        timeline::section(f, "dead letters", Vec::from_iter(failed.chain(more)).into_iter())?;
+        timeline::section(f, "dead letters", some_letters(&self.deliveries.failed, mask))?;
+        timeline::section(f, "blocked deliveries", some_letters(&self.deliveries.blocked, mask))?;
         if !self.deliveries.uncounted.is_empty() {
             writeln!(f)?;
         }

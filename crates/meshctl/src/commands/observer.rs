@@ -100,7 +100,7 @@ impl MeshClient for Client {
         heartbeats: &BTreeMap<String, Vec<Heartbeat>>,
         timeout: Duration,
     ) -> BTreeMap<String, Evidence> {
-        evidence::gather_with(&self.broker, timelines, services, heartbeats, timeout).await
+        evidence::gather_with(&self.broker, timelines, services, heartbeats, timeout).await.by_service
     }
 
     async fn control(&self, service: &str, endpoint: &str, request: &Value) -> Result<Value, ControlError> {

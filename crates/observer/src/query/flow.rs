@@ -6,7 +6,7 @@ use std::time::Duration;
 use contracts::catalogue::ServiceEntry;
 use control::saga::{SagaState, SagaStates};
 use envelope::{Timestamp, ids};
-use flows::{Delivered, Diagnosis, Timeline, TimelineEvent, display_name};
+use flows::{Blocked, BlockedDelivery, Blockers, Delivered, Diagnosis, Timeline, TimelineEvent, display_name};
 use futures_util::future::join_all;
 use serde::Deserialize;
 use serde_json::json;
@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::list::row;
 use super::mask::{Mask, without_key};
 use super::paging::Paging;
-use super::parts::{expected_step, masked, step_parts};
+use super::parts::{blocked_delivery, expected_step, masked, step_parts};
 use crate::access::Caller;
 use crate::clock;
 use crate::error::Error;
@@ -88,14 +88,15 @@ impl Observer {
         let mut mask = self.mask_of(caller, [flow_id].into()).await?;
         let related = fold(&mut page, flow_id, &model, now);
         let shown = on_page(&related, &page);
-        let (mut whys, deliveries, scheduled, sagas, (failed, uncounted)) = tokio::join!(
+        let (mut whys, (deliveries, blocked), scheduled, sagas, (failed, uncounted)) = tokio::join!(
             self.explain(std::slice::from_ref(&flow.timeline), ASK_TIMEOUT),
             self.deliveries(&shown, &model),
             self.scheduled(&flow.timeline, &model),
             self.sagas(&related, &model, &mut mask),
             self.failed(&flow.timeline, &model, ASK_TIMEOUT)
         );
-        let whys = whys.pop().unwrap_or_default();
+        let mut whys = whys.pop().unwrap_or_default();
+        Blockers::new(&blocked).name(&mut whys);
         let record = record(&flow, &whys, &failed, &model, now);
         let Derived { mut timeline, has_unmatched_parts, .. } = flow;
         let parts = timeline.parts().iter().map(|parts| step_parts(parts, &whys, &mask)).collect();
@@ -107,7 +108,7 @@ impl Observer {
         let detail = FlowDetail {
             status,
             flow: row(record, mask, now),
-            why: whys.into_iter().map(|found| why(found.why, mask)).collect(),
+            why: whys.into_iter().map(|found| why(found, mask)).collect(),
             lanes: lanes(&events, &expected),
             events,
             expected,
@@ -116,19 +117,17 @@ impl Observer {
             truncated: page.previous.or(page.next).is_some(),
             masked: mask.is_active(),
         };
-        let [previous_cursor, next_cursor, last_cursor] =
-            [page.previous, page.next, page.last].map(|at| at.map(|at| at.to_string()));
-        let failed = failed.into_iter().map(|failed| masked(failed, mask)).collect();
         Ok(TimelinePage {
             detail,
             parts,
             has_unmatched_parts,
-            failed,
+            failed: failed.into_iter().map(|failed| masked(failed, mask)).collect(),
+            blocked: blocked.into_iter().map(blocked_delivery).collect(),
             uncounted,
             sagas,
-            previous_cursor,
-            next_cursor,
-            last_cursor,
+            previous_cursor: page.previous.map(|at| at.to_string()),
+            next_cursor: page.next.map(|at| at.to_string()),
+            last_cursor: page.last.map(|at| at.to_string()),
         })
     }
 
@@ -193,21 +192,31 @@ impl Observer {
         Vec::from_iter(model.declarations.services.iter().filter(may_answer)).into_iter()
     }
 
-    /// The delivery states that the running services report for the events that they subscribe to.
-    async fn deliveries(&self, shown: &[&TimelineEvent], model: &Model) -> Vec<(String, Delivered)> {
+    /// The delivery states that the running services report for the events that they subscribe to, and those that are blocked.
+    async fn deliveries(
+        &self,
+        shown: &[&TimelineEvent],
+        model: &Model,
+    ) -> (Vec<(String, Delivered)>, Vec<BlockedDelivery>) {
         let answers = self.answering(model).map(async |entry| {
             let consumed =
                 |event: &&TimelineEvent| entry.reactions.iter().any(|reaction| reaction.on == event.qualified_name());
             let events: Vec<Uuid> = shown.iter().copied().filter(consumed).map(|event| event.occurrence_id).collect();
-            let mut deliveries = Vec::new();
+            let (mut deliveries, mut blocked) = (Vec::new(), Vec::new());
             for some in events.chunks(ASKED_MAX) {
                 let request = json!({ "events": some });
                 let answer = tokio::time::timeout(ASK_TIMEOUT, self.mesh.control(&entry.service, "explain", &request));
-                deliveries.extend(Vec::<Delivered>::deserialize(&answer.await.ok()?.ok()?["deliveries"]).ok()?);
+                let answer = answer.await.ok()?.ok()?;
+                let states = Vec::<Delivered>::deserialize(&answer["deliveries"]).ok()?;
+                deliveries.extend(states.into_iter().map(|delivery| (entry.service.clone(), delivery)));
+                let waiting = Vec::<Blocked>::deserialize(&answer["blocked"]).unwrap_or_default();
+                blocked.extend(waiting.into_iter().map(|it| BlockedDelivery::new(&entry.service, it)));
             }
-            Some(deliveries.into_iter().map(|delivery| (entry.service.clone(), delivery)).collect::<Vec<_>>())
+            Some((deliveries, blocked))
         });
-        join_all(answers.collect::<Vec<_>>()).await.into_iter().flatten().flatten().collect()
+        let (deliveries, blocked): (Vec<_>, Vec<_>) =
+            join_all(answers.collect::<Vec<_>>()).await.into_iter().flatten().unzip();
+        (deliveries.concat(), blocked.concat())
     }
 }
 
@@ -279,13 +288,13 @@ fn record(flow: &Derived, whys: &[Diagnosis], failed: &[FailedDelivery], model: 
     FlowRecord::new(flow, &model.kinds, Some(Explanation::of_closed(&record, Some(failed.service.clone()))), now)
 }
 
-fn why(why: flows::Why, mask: &Mask) -> Why {
+fn why(Diagnosis { why, blocker, .. }: Diagnosis, mask: &Mask) -> Why {
     Why {
         cause: why.cause.code().to_owned(),
-        text: mask.text(&why.cause.to_string()),
+        text: mask.text(&why.cause.text_behind(&why.service, blocker.as_ref())),
         subscriber: why.cause.subscriber().map(str::to_owned),
         error: why.cause.error().map(|error| mask.text(error)),
-        needs_operator: why.cause.needs_a_person(),
+        needs_operator: why.cause.needs_a_person_behind(blocker.as_ref()),
         service: why.service,
         expect: why.expect,
     }

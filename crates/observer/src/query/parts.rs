@@ -1,4 +1,4 @@
-//! The open parts and the dead letters of one flow.
+//! The open parts, the dead letters and the blocked deliveries of one flow.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 
 use super::mask::Mask;
 use crate::state::{Model, Observer};
-use crate::view::{ExpectedStep, FailedDelivery, OpenPart, StepParts, Tally};
+use crate::view::{BlockedDelivery, Blocker, ExpectedStep, FailedDelivery, OpenPart, StepParts, Tally};
 
 impl Observer {
     /// A flow's dead letters, unmasked, and the consumers of its events that did not list theirs.
@@ -45,6 +45,13 @@ impl Observer {
 
 pub(super) fn masked(failed: FailedDelivery, mask: &Mask) -> FailedDelivery {
     FailedDelivery { key: mask.text(&failed.key), error: mask.text(&failed.error), ..failed }
+}
+
+pub(super) fn blocked_delivery(delivery: flows::BlockedDelivery) -> BlockedDelivery {
+    let flows::BlockedDelivery { service, blocked, .. } = delivery;
+    let flows::Blocker { id, subscriber, event_id, event_type, flow_id, why } = blocked.blocker;
+    let blocker = Blocker { id, subscriber, event_id, event_type, flow_id, why };
+    BlockedDelivery { service, subscriber: blocked.subscriber, event_id: blocked.event_id, blocker }
 }
 
 pub(super) fn expected_step(step: &Expected) -> ExpectedStep {

@@ -94,6 +94,38 @@ pub struct FailedDelivery {
     pub error: String,
 }
 
+/// A delivery of a flow that is parked behind an earlier one of its key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct BlockedDelivery {
+    /// The service that has both.
+    pub service: String,
+    /// The subscriber that waits.
+    pub subscriber: String,
+    /// The event that it has not handled.
+    pub event_id: Uuid,
+    /// The first of the deliveries that it waits for.
+    pub blocker: Blocker,
+}
+
+/// The delivery that blocks a key. It may be another subscriber's, and of another flow.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct Blocker {
+    /// Its number among the service's dead letters.
+    pub id: Option<i64>,
+    /// Its subscriber.
+    pub subscriber: String,
+    /// Its event.
+    pub event_id: Uuid,
+    /// The event's type, with its major version.
+    pub event_type: String,
+    /// The event's flow.
+    pub flow_id: Option<Uuid>,
+    /// `dead`, `retrying`, `paused` or `postponed`.
+    pub why: String,
+}
+
 /// The values that the filters of a list can take.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, ToSchema)]
 pub struct Choices {
@@ -198,6 +230,8 @@ pub struct TimelinePage {
     pub has_unmatched_parts: bool,
     /// Its dead letters, whether or not a step waits for them.
     pub failed: Vec<FailedDelivery>,
+    /// The deliveries of the page's events that are parked behind an earlier one of their key.
+    pub blocked: Vec<BlockedDelivery>,
     /// The services that consume its events and did not list their dead letters.
     pub uncounted: Vec<String>,
     /// The saga states that the page's events have touched, as the running services report them now.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use control::dead::{self, Details, LIMIT_MAX, ListRequest, Page, Preview, PreviewRequest};
-use control::explain::{ASKED_MAX, ExplainRequest, Explained};
+use control::explain::{ASKED_MAX, ExplainReply, ExplainRequest, Explained};
 use control::operation::{self, Action, Operations, StopRequest};
 use control::rehearsal::RehearseRequest;
 use control::saga::SagasRequest;
@@ -14,7 +14,7 @@ use replay::protocol::{CaptureRequest, FLOWS_MAX};
 use serde::Serialize;
 
 use super::request::{Refused, read};
-use super::{outbox, rebuild, sagas, subscribers};
+use super::{blockers, outbox, rebuild, sagas, subscribers};
 use crate::admin::rebuild::Rebuilder;
 use crate::admin::replay::Replayer;
 use crate::base::context::ServiceContext;
@@ -123,17 +123,18 @@ impl<S: DeadLetterStore> Control<S> {
         Status { readiness, database_connections }
     }
 
-    async fn explain(&self, ExplainRequest { events, keys }: ExplainRequest) -> Result<Explained, Refused> {
+    async fn explain(&self, ExplainRequest { events, keys }: ExplainRequest) -> Result<ExplainReply, Refused> {
         if events.len() + keys.len() > ASKED_MAX {
             return Err(Refused::Bad(format!("at most {ASKED_MAX} events and keys in one request")));
         }
         let mut deliveries = self.store.deliveries(&events).await.map_err(|error| Refused::failed(&*error))?;
+        let blocked = blockers::explain(self.store.records(), &mut deliveries).await?;
         subscribers::explain_pauses(&*self.store, &mut deliveries).await?;
         let (unpublished, scheduled) = match self.mesh.as_ref().map(Mesh::pool) {
             Some(pool) => (report::unpublished(pool, &keys).await?, schedule::of_flows(pool, &keys).await?),
             None => (Vec::new(), Vec::new()),
         };
-        Ok(Explained { deliveries, unpublished, scheduled })
+        Ok(ExplainReply { explained: Explained { deliveries, unpublished, scheduled }, blocked })
     }
 
     async fn list(&self, request: ListRequest) -> Result<Page, Refused> {

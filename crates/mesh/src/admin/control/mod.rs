@@ -1,5 +1,6 @@
 //! Serves the control protocol at `mesh.ctl.<service>.<endpoint>`, through the NATS service API so that `nats micro` finds it too.
 
+mod blockers;
 mod handler;
 mod outbox;
 mod rebuild;

@@ -219,3 +219,62 @@ async fn explain_reports_the_stored_state_of_events_and_keys() {
     let refused = client.send_request("mesh.ctl.shop.explain", malformed).await.unwrap();
     assert!(refused.headers.unwrap().get(ERROR_CODE).is_some());
 }
+
+/// Each key has one case. The events are numbered by their stream sequences, and `behind_event` is stale everywhere.
+const PARKED: &str = r#"
+    insert into mesh.subscriber (name, keeps_key_order, paused_at)
+    values ('issue', true, null), ('void', true, null), ('halted', true, now()), ('mail', false, null);
+    insert into mesh.dead_letter (stream_sequence, event_id, correlation_id, partition_key, subscriber, state, reason, history,
+                                  is_queued, holds_key, behind_event, event_type, detail, attempts, subject, headers, payload, build)
+    select n, lpad(to_hex(n), 32, '0')::uuid, lpad(to_hex(n + 100), 32, '0')::uuid, key, subscriber, state, reason, history::jsonb,
+           is_queued, holds_key, gen_random_uuid(), 'orders.changed.v1', 'stored', 0, 's', '[]', '', 'b'
+    from (values (1, 'dead', 'issue', 'dead', 'rejected', '[{}]', false, false),
+                 (2, 'dead', 'void', 'parked', 'behind', '[]', false, false),
+                 (3, 'dead', 'void', 'parked', 'behind', '[]', false, false),
+                 (4, 'dead', 'mail', 'parked', 'retrying', '[]', false, false),
+                 (5, 'paused', 'halted', 'parked', 'retrying', '[]', false, false),
+                 (6, 'paused', 'void', 'parked', 'behind', '[]', false, false),
+                 (7, 'held', 'mail', 'parked', 'retrying', '[{}]', false, true),
+                 (8, 'held', 'void', 'parked', 'retrying', '[]', true, false),
+                 (9, 'busy', 'mail', 'parked', 'retrying', '[]', true, false),
+                 (10, 'busy', 'void', 'parked', 'retrying', '[]', true, false),
+                 (11, 'free', 'void', 'parked', 'behind', '[]', false, false))
+         as _ (n, key, subscriber, state, reason, history, is_queued, holds_key)
+    order by n;
+    insert into mesh.inbox (event_id, subscriber, no_effect) select event_id, subscriber, 'dead_letter' from mesh.dead_letter"#;
+
+#[tokio::test]
+async fn explain_names_the_delivery_that_blocks_a_key_now() {
+    let (database, nats) = shop().await;
+    let client = nats.admin().await.unwrap();
+    let _replica = replica(&client, database.pool()).await;
+    sqlx::raw_sql(PARKED).execute(database.pool()).await.unwrap();
+    let id = Uuid::from_u128;
+    let question = json!({ "events": (1..=11).map(id).collect::<Vec<_>>() });
+    let answer: Value = wait::until("an answer", PATIENCE, || async {
+        let asked = client.request("mesh.ctl.shop.explain", question.to_string().into()).await;
+        body(&asked.map_err(|error| error.to_string())?)
+    })
+    .await
+    .unwrap();
+    let blocked = |event: u128, first: u128, subscriber: &str, why: &str| {
+        let blocker = json!({
+            "id": first, "subscriber": subscriber, "event_id": id(first), "event_type": "orders.changed.v1",
+            "flow_id": id(first + 100), "why": why,
+        });
+        json!({ "event_id": id(event), "subscriber": "void", "blocker": blocker })
+    };
+    let expected = [
+        blocked(2, 1, "issue", "dead"),
+        blocked(3, 1, "issue", "dead"),
+        blocked(6, 5, "halted", "paused"),
+        blocked(8, 7, "mail", "retrying"),
+        blocked(10, 9, "mail", "postponed"),
+    ];
+    assert_eq!(answer["blocked"], json!(expected));
+    for (event, behind) in [(3, Some(1)), (4, None), (8, Some(7)), (10, None), (11, None)] {
+        let (delivery, reason) =
+            (&answer["deliveries"][event - 1], if behind.is_some() { "behind" } else { "retrying" });
+        assert_eq!((&delivery["reason"], &delivery["behind"]), (&json!(reason), &json!(behind.map(id))), "{event}");
+    }
+}

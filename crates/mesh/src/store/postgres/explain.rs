@@ -1,6 +1,6 @@
 //! Reads what happened to given events in this service, for `meshctl flows` and captures.
 
-use control::explain::Delivered;
+use control::explain::{Blocked, Blocker, Delivered};
 use sqlx::PgPool;
 use uuid::Uuid;
 
@@ -26,4 +26,55 @@ pub(crate) async fn deliveries(pool: &PgPool, events: &[Uuid]) -> sqlx::Result<V
     )
     .fetch_all(pool)
     .await
+}
+
+/// Finds the first delivery that each parked delivery of the events waits for. `behind_event` does not tell: it is written once, and
+/// that event may have been handled since.
+pub(crate) async fn blocked(pool: &PgPool, events: &[Uuid]) -> sqlx::Result<Vec<Blocked>> {
+    let select = sqlx::query!(
+        r#"
+        select d.event_id, d.subscriber, b.id as "id!", b.subscriber as "its_subscriber!", b.event_id as "its_event!",
+               b.event_type as "event_type!", b.correlation_id as "flow_id?",
+               case when b.state = 'dead' or b.reason not in ('behind', 'retrying') then 'dead'
+                    when exists (select from mesh.subscriber s where s.name = b.subscriber and s.paused_at is not null)
+                      or exists (select from mesh.rebuild r
+                                 where r.subscriber = b.subscriber and r.state in ('resetting', 'feeding')) then 'paused'
+                    when b.history <> '[]' then 'retrying'
+                    else 'postponed' end as "why!"
+        from mesh.dead_letter d
+        cross join lateral (
+            select b.* from mesh.dead_letter b
+            where b.id = any (array[
+                      (select id from mesh.dead_letter
+                       where subscriber = d.subscriber and partition_key = d.partition_key and state <> 'discarded'
+                       order by stream_sequence, id limit 1),
+                      (select id from mesh.dead_letter
+                       where d.is_queued and partition_key = d.partition_key and is_queued and state = 'parked'
+                       order by stream_sequence, id limit 1),
+                      (select id from mesh.dead_letter
+                       where d.is_queued and partition_key = d.partition_key and holds_key and state = 'parked'
+                       order by stream_sequence, id limit 1),
+                      (select id from mesh.earlier_of_key(d.subscriber, d.partition_key, d.event_id, d.stream_sequence))])
+              and (b.stream_sequence, b.id) < (d.stream_sequence, d.id)
+            order by b.stream_sequence, b.id limit 1
+        ) b
+        where d.event_id = any ($1) and d.state = 'parked' and d.reason in ('behind', 'retrying')
+        order by d.event_id, d.subscriber
+        "#,
+        events,
+    );
+    let rows = select.fetch_all(pool).await?.into_iter();
+    let blocked = rows.map(|row| Blocked {
+        event_id: row.event_id,
+        subscriber: row.subscriber,
+        blocker: Blocker {
+            id: Some(row.id),
+            subscriber: row.its_subscriber,
+            event_id: row.its_event,
+            event_type: row.event_type,
+            flow_id: row.flow_id,
+            why: row.why,
+        },
+    });
+    Ok(blocked.collect())
 }

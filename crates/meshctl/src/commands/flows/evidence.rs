@@ -3,10 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ::control::explain::{Explained, FAILED_AFTER_CLAIM};
+use ::control::explain::{ExplainReply, Explained, FAILED_AFTER_CLAIM};
 use contracts::catalogue::ServiceEntry;
+use flows::{
+    BlockedDelivery, Blockers, Evidence, Heartbeat, Scheduled, Timeline, TimelineEvent, display_name, is_dead_letter,
+    questions,
+};
 pub use flows::{Delivered, Evidence as Sight, Unpublished};
-use flows::{Evidence, Heartbeat, Scheduled, Timeline, TimelineEvent, display_name, is_dead_letter, questions};
 use futures_util::future::join_all;
 use serde::Serialize;
 use serde_json::json;
@@ -30,12 +33,22 @@ pub(super) async fn scheduled(broker: &Broker, timeline: &Timeline, services: &[
     answers.into_iter().flatten().flat_map(|answer: Explained| answer.scheduled).collect()
 }
 
-/// The failed deliveries of one flow, whether or not a step waits for them.
+/// The services' replies about some flows.
+#[derive(Debug, Default)]
+pub(crate) struct Replies {
+    pub(crate) by_service: BTreeMap<String, Evidence>,
+    pub(crate) blockers: Blockers,
+}
+
+/// The failed and the blocked deliveries of one flow, whether or not a step waits for them.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Deliveries {
     /// Its dead letters.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) failed: Vec<FailedDelivery>,
+    /// Those that are parked behind an earlier one of their key.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) blocked: Vec<BlockedDelivery>,
     /// Those that count as handled although their program failed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) warnings: Vec<String>,
@@ -48,12 +61,14 @@ pub(super) async fn deliveries(broker: &Broker, timeline: &Timeline, services: &
     let answers = services.iter().map(async |ServiceEntry { service, reactions, .. }| {
         let consumed = timeline.facts.iter().filter(|event| reactions.iter().any(|it| it.on == event.qualified_name()));
         let (events, mut evidence) = (Vec::from_iter(consumed.map(|event| event.occurrence_id)), Evidence::default());
-        let asked = ask(broker, service, (&events, &[]), DELIVERIES_WITHIN, &mut evidence).await;
-        (service.clone(), asked.is_ok(), evidence.deliveries)
+        let mut blocked = Vec::new();
+        let asked = ask(broker, service, (&events, &[]), DELIVERIES_WITHIN, (&mut evidence, &mut blocked)).await;
+        (service.clone(), asked.is_ok(), evidence.deliveries, blocked)
     });
     let events: BTreeMap<Uuid, &TimelineEvent> = timeline.facts.iter().map(|it| (it.occurrence_id, it)).collect();
     let mut found = Deliveries::default();
-    for (service, is_complete, deliveries) in join_all(answers.collect::<Vec<_>>()).await {
+    for (service, is_complete, deliveries, blocked) in join_all(answers.collect::<Vec<_>>()).await {
+        found.blocked.extend(blocked);
         for Delivered { event_id, subscriber, state, reason, error, .. } in deliveries {
             let (Some(event), reason) = (events.get(&event_id), reason.unwrap_or_default()) else { continue };
             if reason == FAILED_AFTER_CLAIM {
@@ -82,31 +97,42 @@ pub async fn gather(
     timelines: &[Timeline],
     services: &[ServiceEntry],
 ) -> anyhow::Result<BTreeMap<String, Evidence>> {
+    Ok(replies(broker, timelines, services).await?.by_service)
+}
+
+/// Like [`gather`], with the blockers.
+pub(super) async fn replies(
+    broker: &Broker,
+    timelines: &[Timeline],
+    services: &[ServiceEntry],
+) -> anyhow::Result<Replies> {
     if timelines.iter().all(|timeline| timeline.expected.is_empty()) {
-        return Ok(BTreeMap::new());
+        return Ok(Replies::default());
     }
     Ok(gather_with(broker, timelines, services, &heartbeat::heartbeats(broker).await?, ANSWER_WITHIN).await)
 }
 
-/// Like [`gather`], for a caller that already has the heartbeats. `timeout` applies to each request.
+/// Like [`replies`], for a caller that already has the heartbeats. `timeout` applies to each request.
 pub(crate) async fn gather_with(
     broker: &Broker,
     timelines: &[Timeline],
     services: &[ServiceEntry],
     heartbeats: &BTreeMap<String, Vec<Heartbeat>>,
     timeout: Duration,
-) -> BTreeMap<String, Evidence> {
+) -> Replies {
     let answers = questions(timelines, services).into_iter().map(|(service, (events, keys))| async move {
         let mut evidence = Evidence::of_heartbeats(heartbeats.get(&service).map_or(&[], Vec::as_slice));
-        if let Err(error) = ask(broker, &service, (&events, &keys), timeout, &mut evidence).await {
+        let mut blocked = Vec::new();
+        if let Err(error) = ask(broker, &service, (&events, &keys), timeout, (&mut evidence, &mut blocked)).await {
             note_failure(&mut evidence, &error);
         }
         if !evidence.alive && has_no_control_endpoints(broker, &service).await {
             evidence.unasked = Some("according to its consumer's metadata, it answers no control requests".to_owned());
         }
-        (service, evidence)
+        ((service, evidence), blocked)
     });
-    join_all(answers).await.into_iter().collect()
+    let (by_service, blocked): (BTreeMap<_, _>, Vec<Vec<_>>) = join_all(answers).await.into_iter().unzip();
+    Replies { by_service, blockers: Blockers::new(blocked.iter().flatten()) }
 }
 
 /// Whether a service answers no control requests by design, as may be the case for one in another language.
@@ -119,7 +145,7 @@ async fn ask(
     service: &str,
     (events, keys): (&[Uuid], &[String]),
     timeout: Duration,
-    evidence: &mut Evidence,
+    (evidence, all_blocked): (&mut Evidence, &mut Vec<BlockedDelivery>),
 ) -> Result<(), RequestError> {
     let (mut events, mut keys) = (events.chunks(REQUEST_ITEMS_MAX), keys.chunks(REQUEST_ITEMS_MAX));
     let late =
@@ -131,7 +157,9 @@ async fn ask(
         }
         let question = json!({ "events": some_events.unwrap_or_default(), "keys": some_keys.unwrap_or_default() });
         let answer = tokio::time::timeout(timeout, control::ask_for(broker, service, "explain", &question));
-        let Explained { deliveries, unpublished, scheduled } = answer.await.map_err(late)??;
+        let ExplainReply { explained, blocked } = answer.await.map_err(late)??;
+        let Explained { deliveries, unpublished, scheduled } = explained;
+        all_blocked.extend(blocked.into_iter().map(|blocked| BlockedDelivery::new(service, blocked)));
         evidence.deliveries.extend(deliveries);
         scheduled.iter().for_each(|event| event.explain(&mut evidence.deliveries));
         evidence.unpublished.extend(unpublished.into_iter().map(Unpublished::from));

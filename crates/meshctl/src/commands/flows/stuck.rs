@@ -6,11 +6,13 @@ use std::fmt;
 use clap::Args;
 use contracts::catalogue::ServiceEntry;
 use envelope::Timestamp;
-use flows::{Cause, Diagnoser, Evidence, FlowState, OpenPart, Tally, Timeline, Why, display_name, is_dead_letter};
+use flows::{
+    Blocker, Cause, Diagnoser, Evidence, FlowState, OpenPart, Tally, Timeline, Why, display_name, is_dead_letter,
+};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::evidence;
+use super::evidence::{self, Replies};
 use super::scan::{self, Scanned, Since};
 use super::stopped::{self, Stopped};
 use super::uncovered::{self, NAMED, Uncovered, is_uncovered, some_of};
@@ -62,6 +64,9 @@ pub(super) struct Group {
     /// The cause, as found for the oldest flow.
     #[serde(flatten)]
     pub(super) cause: Cause,
+    /// The delivery that blocks the key of the oldest flow. Those of the others have the same subscriber, and wait for the same reason.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    blocker: Option<Blocker>,
     pub(super) count: usize,
     pub(super) oldest: Timestamp,
     pub(super) newest: Timestamp,
@@ -85,8 +90,8 @@ struct FlowParts {
     open: Vec<OpenPart>,
 }
 
-/// One cause of one flow, and the parts that it holds up.
-type Finding = (Why, Option<FlowParts>);
+/// One cause of one flow, the delivery that blocks its key, and the parts that it holds up.
+type Finding = (Why, Option<Blocker>, Option<FlowParts>);
 
 impl Stuck {
     pub(super) async fn run(
@@ -106,10 +111,10 @@ impl Stuck {
         scanned.flows.retain(|flow| flow.state.is_open() || is_uncovered(flow));
         super::sleeping::remove(broker, &mut scanned.flows, services, now).await;
         scanned.flows.append(&mut failed);
-        let (by_service, mut stopped) =
-            tokio::try_join!(evidence::gather(broker, &scanned.flows, services), stopped::find(broker))?;
+        let (replies, mut stopped) =
+            tokio::try_join!(evidence::replies(broker, &scanned.flows, services), stopped::find(broker))?;
         stopped.retain(|stopped| self.wants(&stopped.service));
-        let report = self.report(scanned, services, &by_service, &dead, now);
+        let report = self.report(scanned, services, &replies, &dead, now);
         let report = Report { stopped, uncounted: unhandled.uncounted, ..report };
         format.print(&report)?;
         Ok(Outcome::from_answer(report.is_fine()))
@@ -133,7 +138,7 @@ impl Stuck {
         &self,
         open: Scanned,
         services: &[ServiceEntry],
-        by_service: &BTreeMap<String, Evidence>,
+        Replies { by_service, blockers }: &Replies,
         dead: &HashMap<Uuid, Vec<Why>>,
         now: Timestamp,
     ) -> Report {
@@ -145,17 +150,21 @@ impl Stuck {
         let no_evidence = Evidence::default();
         let diagnoser = Diagnoser::new(services, by_service, &no_evidence);
         for flow in flows {
-            let mut found: Vec<Finding> = Vec::new();
-            for it in diagnoser.diagnose(&flow).into_iter().filter(|it| self.wants(&it.why.service)) {
-                found.push((it.why, it.tally.map(|tally| FlowParts { flow_id: flow.flow_id, tally, open: it.parts })));
+            let (mut diagnoses, mut found) = (diagnoser.diagnose(&flow), Vec::<Finding>::new());
+            blockers.name(&mut diagnoses);
+            for it in diagnoses.into_iter().filter(|it| self.wants(&it.why.service)) {
+                let parts = it.tally.map(|tally| FlowParts { flow_id: flow.flow_id, tally, open: it.parts });
+                found.push((it.why, it.blocker, parts));
             }
             let sort = |why: &Why| (why.service.clone(), why.cause.signature());
-            let mut known: BTreeSet<_> = found.iter().map(|(why, _)| sort(why)).collect();
+            let mut known: BTreeSet<_> = found.iter().map(|(why, ..)| sort(why)).collect();
             let unexplained = dead.get(&flow.flow_id).into_iter().flatten().filter(|why| known.insert(sort(why)));
-            found.extend(unexplained.map(|why| (why.clone(), None)));
+            found.extend(unexplained.map(|why| (why.clone(), None, None)));
             let overdue = matches!(flow.state, FlowState::Late | FlowState::Stuck);
             // A dead letter or a stopped service can block a flow before any step is late.
-            let blocks = |(why, _): &Finding| why.cause.needs_a_person() || why.cause == Cause::SubscriberDown;
+            let blocks = |(why, blocker, _): &Finding| {
+                why.cause.needs_a_person_behind(blocker.as_ref()) || why.cause == Cause::SubscriberDown
+            };
             if !found.is_empty() && (self.open || overdue || found.iter().any(blocks)) {
                 explained.push((flow, found));
             }
@@ -193,16 +202,18 @@ impl Report {
 
 /// Groups the flows by cause, largest group first. The flows must be sorted oldest first.
 fn groups(explained: Vec<(Timeline, Vec<Finding>)>, now: Timestamp) -> Vec<Group> {
-    let mut groups: BTreeMap<(String, String, Vec<String>), Group> = BTreeMap::new();
+    let mut groups: BTreeMap<_, Group> = BTreeMap::new();
     for (flow, found) in explained {
         let mut counted = BTreeSet::new();
-        for (why, parts) in found {
-            let signature = (why.service.clone(), why.cause.signature(), why.expect.clone());
+        for (why, blocker, parts) in found {
+            let blocked_by = blocker.as_ref().map(|blocker| (blocker.subscriber.clone(), blocker.why.clone()));
+            let signature = (why.service.clone(), why.cause.signature(), why.expect.clone(), blocked_by);
             let is_new = counted.insert(signature.clone());
             let group = groups.entry(signature).or_insert_with(|| Group {
                 service: why.service.clone(),
                 expect: why.expect.clone(),
                 cause: why.cause.clone(),
+                blocker,
                 count: 0,
                 oldest: flow.started_at,
                 newest: flow.started_at,
@@ -252,7 +263,7 @@ impl fmt::Display for Group {
         let owed: Vec<String> = self.expect.iter().map(|event| display_name(event)).collect();
         let owed = if owed.is_empty() { "a dead letter".to_owned() } else { owed.join(" or ") };
         writeln!(f, "{} x {owed} of {}, the oldest since {}", self.count, self.service, duration(self.age_ms))?;
-        writeln!(f, "  {}", self.cause)?;
+        writeln!(f, "  {}", self.cause.text_behind(&self.service, self.blocker.as_ref()))?;
         let line = |(flow_id, key): (&Uuid, &String)| {
             let parts = self.parts.iter().filter(|parts| parts.flow_id == *flow_id);
             let parts = parts.map(|it| format!(": {}, open: {}", it.tally, Escaped(OpenPart::names(&it.open))));

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use flows::{Blocked, BlockedDelivery, Blocker, Blockers};
+
 use super::*;
 use crate::client::heartbeat::{Handler, Trouble};
 use crate::commands::flows::cause::{self, Cause, Why};
-use crate::commands::flows::evidence::{Delivered, Sight, Unpublished};
+use crate::commands::flows::evidence::{Delivered, Replies, Sight, Unpublished};
 use crate::commands::flows::scan::Scanned;
 use crate::commands::flows::stuck::Stuck;
 
@@ -45,6 +47,18 @@ fn noted() -> Delivered {
 
 fn why(timeline: &Timeline, evidence: &Sight) -> Vec<Why> {
     cause::of(timeline, &events::catalogue::services().unwrap(), |_| evidence.clone())
+}
+
+fn of_inventory(evidence: Sight) -> Replies {
+    Replies { by_service: BTreeMap::from([("inventory".to_owned(), evidence)]), ..Replies::default() }
+}
+
+/// The report of `flows stuck` on a paid order that is not late yet.
+fn stuck_report(open: bool, replies: &Replies) -> String {
+    let young = timeline_at(vec![created().stored(11, 3), processed().stored(14, 44)], 1_000);
+    let scanned = Scanned { flows: vec![young], as_of: 14, begun_earlier: 0 };
+    let command = Stuck { since: "1h".parse().unwrap(), service: None, open };
+    command.report(scanned, &events::catalogue::services().unwrap(), replies, &[].into(), at(1_000)).to_string()
 }
 
 /// The single cause found for the paid order.
@@ -89,6 +103,60 @@ fn a_parked_delivery_names_the_event_it_waits_behind() {
     let evidence = Sight { deliveries: vec![noted(), parked], ..alive() };
     let expected = Cause::ParkedBehind { subscriber: "reserve-stock".to_owned(), behind: Uuid::from_u128(77) };
     assert_eq!(cause(&evidence), expected);
+}
+
+#[test]
+fn the_blocker_of_a_key_is_named_and_needs_an_operator_only_if_it_is_dead_or_paused() {
+    let (event_id, earlier) = (Uuid::from_u128(2), Uuid::from_u128(77));
+    for (why, words, is_stuck) in [
+        ("dead", "which is dead", true),
+        ("paused", "whose subscriber is paused", true),
+        ("retrying", "which is retrying", false),
+        ("postponed", "which is postponed", false),
+    ] {
+        let parked = Delivered { behind: Some(earlier), ..delivered(2, "reserve-stock", "parked", Some("behind")) };
+        let (subscriber, event_type) = ("release-stock".to_owned(), "orders.order_cancelled.v1".to_owned());
+        let blocker =
+            Blocker { id: Some(12), subscriber, event_id: earlier, event_type, flow_id: None, why: why.to_owned() };
+        let blocked =
+            BlockedDelivery::new("inventory", Blocked { event_id, subscriber: "reserve-stock".to_owned(), blocker });
+        let evidence = Sight { deliveries: vec![noted(), parked], ..alive() };
+        let replies = Replies { blockers: Blockers::new([&blocked]), ..of_inventory(evidence) };
+        let expected = format!(
+            "\n  parked: reserve-stock waits behind release-stock on orders.order_cancelled.v1 {earlier} (inventory/12), {words}\n"
+        );
+        assert!(stuck_report(true, &replies).contains(&expected), "{}", stuck_report(true, &replies));
+        assert_eq!(stuck_report(false, &replies).contains(&expected), is_stuck, "{why}");
+    }
+}
+
+#[test]
+fn a_delivery_that_waits_in_its_lane_names_the_retry_before_it() {
+    let (event_id, mut evidence) = (Uuid::from_u128(1), alive());
+    evidence.handlers.push(Handler {
+        subscriber: "audit".to_owned(),
+        watermark: None,
+        retrying: vec![Trouble { event_id, attempt: 1, attempts_max: 5, next_at: at(2_000), error: "boom".to_owned() }],
+    });
+    let report = stuck_report(true, &of_inventory(Sight { deliveries: vec![noted()], ..evidence }));
+    let expected = format!(
+        "not reached: reserve-stock waits behind audit on orders.order_created.v1 {event_id}, which is retrying"
+    );
+    assert!(report.contains(&expected), "{report}");
+}
+
+#[test]
+fn a_parked_retry_is_no_dead_letter_and_a_missing_subscriber_has_not_failed() {
+    let missing = "the replica that received it does not have this subscriber";
+    for (attempts, error, expected) in [
+        (0, missing, format!("postponed: reserve-stock handles it later: {missing}")),
+        (2, "boom", "retrying: reserve-stock failed 2 times: boom".to_owned()),
+    ] {
+        let parked = delivered(2, "reserve-stock", "parked", Some("retrying"));
+        let parked = Delivered { attempts: Some(attempts), error: Some(error.to_owned()), ..parked };
+        let cause = cause(&Sight { deliveries: vec![delivered(1, "note-order", "handled", None), parked], ..alive() });
+        assert_eq!((cause.to_string(), cause.needs_a_person()), (expected, false));
+    }
 }
 
 #[test]
@@ -234,10 +302,10 @@ fn flows_are_grouped_by_subscriber_and_error_ignoring_numbers() {
     let (flows, mut deliveries): (Vec<Timeline>, Vec<Delivered>) =
         [flow(101, "row 17 is locked"), flow(102, "row 9 is locked"), flow(103, "out of paper")].into_iter().unzip();
     deliveries.push(noted());
-    let by_service = BTreeMap::from([("inventory".to_owned(), Sight { deliveries, ..alive() })]);
+    let replies = of_inventory(Sight { deliveries, ..alive() });
     let command = Stuck { since: "1h".parse().unwrap(), service: None, open: false };
     let open = |flows| Scanned { flows, as_of: 14, begun_earlier: 0 };
-    let report = command.report(open(flows), &services, &by_service, &[].into(), at(40_000));
+    let report = command.report(open(flows), &services, &replies, &[].into(), at(40_000));
     let groups = serde_json::to_value(&report).unwrap();
     let counts: Vec<_> = groups["groups"].as_array().unwrap().iter().map(|group| group["count"].clone()).collect();
     assert_eq!((&groups["flows"], counts), (&json!(3), vec![json!(2), json!(1)]));
@@ -264,9 +332,9 @@ fn a_flow_on_time_is_stuck_only_when_it_needs_an_operator() {
     let young = || timeline_at(vec![created().stored(11, 3), processed().stored(14, 44)], 1_000);
     let command = |open| Stuck { since: "1h".parse().unwrap(), service: None, open };
     let groups = |stuck: Stuck, deliveries: Vec<Delivered>| {
-        let by_service = BTreeMap::from([("inventory".to_owned(), Sight { deliveries, ..alive() })]);
+        let replies = of_inventory(Sight { deliveries, ..alive() });
         let open = Scanned { flows: vec![young()], as_of: 14, begun_earlier: 0 };
-        let report = stuck.report(open, &services, &by_service, &[].into(), at(1_000));
+        let report = stuck.report(open, &services, &replies, &[].into(), at(1_000));
         serde_json::to_value(&report).unwrap()["groups"].as_array().unwrap().len()
     };
     let dead = || vec![noted(), delivered(2, "reserve-stock", "dead", Some("rejected"))];
@@ -282,7 +350,7 @@ fn flows_before_the_window_are_not_reported_as_on_time() {
     let command = Stuck { since: "1h".parse().unwrap(), service: None, open: false };
     let render = |begun_earlier| {
         let nothing = Scanned { flows: Vec::new(), as_of: 14, begun_earlier };
-        command.report(nothing, &[], &BTreeMap::new(), &[].into(), at(0)).to_string()
+        command.report(nothing, &[], &Replies::default(), &[].into(), at(0)).to_string()
     };
     assert_eq!(render(0), "every flow that began since 2026-01-31T08:30:00.000Z is on time\n");
     let expected = "\

@@ -5,7 +5,7 @@ use testkit::wait;
 
 use super::{PG, PSYCOPG};
 use crate::any_project::sidecar::suite::orders::{CANCELLED, COMPLETED, begin, expire, finish, phone};
-use crate::any_project::sidecar::suite::probe::Probe;
+use crate::any_project::sidecar::suite::probe::{Probe, Replica};
 use crate::any_project::sidecar::{PATIENCE, until_printed};
 use crate::observer::rig;
 use crate::printed::json_in;
@@ -17,6 +17,22 @@ async fn each_cron_run_is_published_once(probe: &Probe) {
     let once = "count(*) = count(distinct partition_key)";
     let due = "bool_and(created_at - to_timestamp(partition_key::bigint) between '0' and '1 min')";
     assert_eq!(probe.value(&format!("select ({once}, {due}) {runs}")).await, "(t,t)");
+}
+
+/// A new project keeps a key's order across subscribers, so the dead letter of `do-work` holds back `note-weight`.
+async fn the_tools_name_the_delivery_that_blocks_a_key(probe: &Probe, replica: &Replica, api: &rig::Api) {
+    replica.expect(202, "/work", &[], json!({ "id": "held", "how": "reject" })).await;
+    replica.expect(202, "/parcels/held/weight", &[], json!({ "grams": 1_000 })).await;
+    probe.until("select count(*) from mesh.dead_letter where partition_key = 'held'", 2).await;
+    let first = "from mesh.dead_letter where partition_key = 'held' and state = 'dead'";
+    let (id, event) =
+        (probe.value(&format!("select id {first}")).await, probe.value(&format!("select event_id {first}")).await);
+    let named = format!("waits behind do-work on probe.work_requested.v1 {event} (probe/{id}), which is dead");
+    let (_, text) = until_printed(&probe.project, "flows show held", &named).await;
+    assert!(text.contains("blocked deliveries:\n  probe/note-weight on "), "{text}");
+    let flow = envelope::ids::flow("held");
+    api.until(&format!("flows/{flow}"), |flow| flow["blocked"][0]["blocker"]["event_id"] == event).await;
+    api.until_text(&format!("/flows/{flow}"), &[&format!("do-work (probe/{id})</a>"), "which is dead"]).await;
 }
 
 #[tokio::test]
@@ -55,6 +71,7 @@ async fn a_saga_shows_in_the_tools_meets_its_deadline_and_is_erased() {
     probe.project.expect(0, &format!("erase --value {} --yes", phone("late"))).await;
     assert_eq!([copies("late").await, copies("other").await], ["(f,f,f)", "(t,t,t)"]);
     probe.project.expect(1, "flows show late").await;
+    the_tools_name_the_delivery_that_blocks_a_key(&probe, &replica, &api).await;
     each_cron_run_is_published_once(&probe).await;
 }
 
