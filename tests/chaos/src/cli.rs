@@ -49,6 +49,9 @@ struct Options {
     /// The smallest shop to start; a schedule that needs the full profile always gets it
     #[arg(long, global = true, value_enum, default_value = "small")]
     profile: Profile,
+    /// Give the services with a database the setting `mesh.key_order`
+    #[arg(long, global = true)]
+    key_order: bool,
     /// Directory for the report and the data of failed runs
     #[arg(long, global = true, default_value = "target/chaos")]
     out: PathBuf,
@@ -215,7 +218,13 @@ impl Options {
             Ok(Box::leak(text.into_boxed_str()))
         };
         let bed = Bed { program: text(shop)?, directory: text(directory)? };
-        Ok(Bench { bed, environment: Vec::new(), versions: Versions::default(), sabotage: None })
+        Ok(Bench {
+            bed,
+            environment: Vec::new(),
+            versions: Versions::default(),
+            key_order: self.key_order,
+            sabotage: None,
+        })
     }
 
     /// Every combination of the chosen nats-server and PostgreSQL versions.

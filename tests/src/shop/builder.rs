@@ -169,6 +169,13 @@ impl ShopBuilder {
         self
     }
 
+    /// Makes each service with a database keep a key's order across its subscribers.
+    #[must_use]
+    pub fn key_order(mut self) -> ShopBuilder {
+        self.declarations.key_order = true;
+        self
+    }
+
     /// Adds these subjects to the filter of every service's durable consumer.
     #[must_use]
     pub fn extra_subjects(mut self, subjects: impl IntoIterator<Item = &'static str>) -> ShopBuilder {

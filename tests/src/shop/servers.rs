@@ -50,6 +50,8 @@ pub(super) struct Declarations {
     pub(super) ack_wait: Option<Duration>,
     /// Additional filter subjects for every durable consumer.
     pub(super) extra_subjects: Vec<&'static str>,
+    /// The services with a database keep a key's order across their subscribers.
+    pub(super) key_order: bool,
     /// Also declares the consumer and buckets of the notifications service.
     pub(super) mailing: bool,
     /// No stream or bucket has a `max_age`.
@@ -396,6 +398,9 @@ fn declare(directory: &Path, declarations: &Declarations) -> Result<()> {
         let mut consumer = read(&declarations.source("consumers").join(&file))?;
         if let Some(ack_wait) = declarations.ack_wait {
             consumer["ack_wait"] = json!(u64::try_from(ack_wait.as_nanos())?);
+        }
+        if declarations.key_order && service != mails::SERVICE {
+            consumer["metadata"]["mesh.key_order"] = json!("across_subscribers");
         }
         let filters = consumer["filter_subjects"].as_array_mut();
         let filters = filters.ok_or_else(|| anyhow!("the consumer of {service} has no filters"))?;

@@ -8,6 +8,7 @@ mod database;
 mod disk;
 mod histories;
 mod keep;
+mod key_order;
 mod limits;
 mod links;
 mod load;

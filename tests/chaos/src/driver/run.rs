@@ -14,7 +14,7 @@ use futures_util::future::try_join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use super::{books, commits, histories, keep, load, tally, topology};
+use super::{books, commits, histories, keep, key_order, load, tally, topology};
 use crate::coverage;
 use crate::invariants;
 use crate::outcome::{Fired, Outcome, Tally, Verdict};
@@ -32,6 +32,8 @@ pub(crate) struct Bench {
     pub(crate) environment: Vec<(String, String)>,
     /// The versions of NATS and PostgreSQL.
     pub(crate) versions: Versions,
+    /// Whether the services with a database keep a key's order across their subscribers.
+    pub(crate) key_order: bool,
     /// A mutation: SQL to run in a service's database before its first request.
     pub(crate) sabotage: Option<(crate::schedule::Service, &'static str)>,
 }
@@ -49,6 +51,7 @@ pub(super) struct Run<'a> {
     pub(super) shop: &'a Shop,
     pub(super) workload: &'a Workload,
     pub(super) schedule: &'a Schedule,
+    key_order: bool,
     /// The number of orders accepted so far.
     pub(super) accepted: watch::Sender<u32>,
     /// The number of faults that have ended.
@@ -103,6 +106,9 @@ async fn start(bench: &Bench, schedule: &Schedule, outcome: &mut Outcome) -> Res
     if let Some((service, sql)) = bench.sabotage {
         shop.servers().execute(service.of_shop(), sql.to_owned()).await.context("apply the mutation to a service")?;
     }
+    if bench.key_order {
+        key_order::until_in_force(&shop).await?;
+    }
     if schedule.events.is_empty() {
         // Such a run must have no redelivery, and a handover of buckets may rightly cause some.
         shop.buckets_shared().await?;
@@ -112,6 +118,7 @@ async fn start(bench: &Bench, schedule: &Schedule, outcome: &mut Outcome) -> Res
         shop: &shop,
         workload: &workload,
         schedule,
+        key_order: bench.key_order,
         accepted: watch::Sender::new(0),
         healed: watch::Sender::new(0),
         calm: AtomicBool::new(false),
@@ -164,7 +171,7 @@ impl Run<'_> {
         let rest = async {
             self.shop.ready().await?;
             self.restored().await?;
-            self.shop.quiet().await
+            if self.key_order { key_order::until_quiet(self.shop).await } else { self.shop.quiet().await }
         };
         let rest = rest.await;
         seen.tally = tally::of_processes(self.shop);
