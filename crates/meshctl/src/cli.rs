@@ -81,7 +81,7 @@ enum Verb {
     Dead(dead::Verb),
     /// Erase a personal value or a flow from the streams, the runtime's tables, the buckets and the observer
     Erase(Erase),
-    /// List, pause, resume and rebuild subscribers
+    /// List, pause, resume, rebuild and retire subscribers
     #[command(subcommand)]
     Subscribers(subscribers::Verb),
     /// Compare the published events with the stream, and republish those that it lost; exits 1 if any were lost or a

@@ -9,6 +9,7 @@ pub mod heartbeat;
 pub(crate) mod jetstream;
 pub mod operation;
 pub(crate) mod reader;
+pub(crate) mod replicas;
 pub(crate) mod seeds;
 pub mod selection;
 pub mod services;

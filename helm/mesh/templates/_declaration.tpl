@@ -60,6 +60,19 @@ Rendered as JSON: callers take it apart with `fromJson`.
 {{- $_ := set $usual "durable_name" $name -}}
 {{- $_ := set $files (printf "consumers/%s.json" $name) $usual -}}
 {{- end -}}
+{{- /* The Job has no contracts to derive the shop's subscribers from, so their entries are written into its consumers. */ -}}
+{{- range $path, $_ := .Files.Glob "files/catalogue/*.json" -}}
+{{- $entry := $.Files.Get $path | fromJson -}}
+{{- $consumer := get $files (printf "consumers/%s.json" $entry.service) -}}
+{{- if and $provisioning.shop $consumer -}}
+{{- $metadata := $consumer.metadata | default dict -}}
+{{- range $entry.reactions -}}
+{{- $declared := dict "event" .on "majors" (concat (.lifts | default list) .majors) -}}
+{{- $_ := set $metadata (printf "mesh.subscriber.%s" .subscriber) (toJson $declared) -}}
+{{- end -}}
+{{- $_ := set $consumer "metadata" $metadata -}}
+{{- end -}}
+{{- end -}}
 {{- range $name, $config := $provisioning.buckets -}}
 {{- $usual := dict "subjects" (list (printf "$KV.%s.>" $name)) "retention" "limits" "storage" "file" "discard" "new" "num_replicas" 1 "max_consumers" -1 "max_msgs" -1 "max_msgs_per_subject" 1 "max_bytes" -1 "max_msg_size" -1 "duplicate_window" 120000000000 "compression" "none" "allow_direct" false "allow_atomic" true "allow_rollup_hdrs" true "allow_msg_ttl" true "deny_delete" true "deny_purge" false -}}
 {{- range $member, $value := $config }}{{ $_ := set $usual $member $value }}{{ end -}}

@@ -44,8 +44,8 @@ fn every_dependency_is_in_the_repository() {
 /// A scratch copy of the charts and their symlink targets, which a test may change.
 fn copied() -> tempfile::TempDir {
     let copy = charts::scratch().unwrap();
-    let copied =
-        Command::new("cp").arg("-R").args([root().join("helm"), root().join("nats")]).arg(copy.path()).status();
+    let folders = ["helm", "nats", "events"].map(|folder| root().join(folder));
+    let copied = Command::new("cp").arg("-R").args(folders).arg(copy.path()).status();
     assert!(copied.unwrap().success());
     copy
 }

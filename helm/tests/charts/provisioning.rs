@@ -30,7 +30,7 @@ fn mounted(rendering: &Rendering) -> BTreeMap<String, Value> {
         .collect()
 }
 
-/// The files of `nats/`, by path.
+/// The files of `nats/`, by path. Each consumer declares the subscribers of its catalogue entry.
 fn declared() -> BTreeMap<String, Value> {
     fn collect(directory: &Path, prefix: &str, into: &mut BTreeMap<String, Value>) {
         for entry in std::fs::read_dir(directory).unwrap() {
@@ -45,6 +45,16 @@ fn declared() -> BTreeMap<String, Value> {
     }
     let mut files = BTreeMap::new();
     collect(&root().join("nats"), "", &mut files);
+    for (path, config) in &mut files {
+        let Some(file) = path.strip_prefix("consumers/") else { continue };
+        let entry: Value = charts::read(&format!("events/catalogue/{file}")).unwrap().parse().unwrap();
+        for reaction in entry["reactions"].as_array().unwrap() {
+            let majors = ["lifts", "majors"].into_iter().filter_map(|field| reaction[field].as_array()).flatten();
+            let declared = json!({ "event": reaction["on"], "majors": Vec::from_iter(majors) });
+            let key = format!("mesh.subscriber.{}", reaction["subscriber"].as_str().unwrap());
+            config["metadata"][key] = declared.to_string().into();
+        }
+    }
     files
 }
 

@@ -1,13 +1,14 @@
-//! Lists a stream's consumers, including those whose server does not respond.
+//! Reads and writes a stream's consumers. A list includes those whose server does not respond.
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
 use crate::base::outcome::Failure;
-use crate::client::broker::Broker;
+use crate::client::STREAM;
+use crate::client::broker::{Broker, RequestError};
 use crate::client::jetstream::ConsumerInfo;
-use crate::project::nats::Declaration;
+use crate::project::nats::{Config, Declaration};
 
 /// The result of listing all consumers of a stream.
 #[derive(Debug, Default)]
@@ -79,6 +80,29 @@ pub async fn list(broker: &Broker, stream: &str) -> anyhow::Result<Vec<Value>> {
 /// Like [`list`], with typed entries.
 pub(crate) async fn infos(broker: &Broker, stream: &str) -> anyhow::Result<Vec<ConsumerInfo>> {
     Ok(serde_json::from_value(list(broker, stream).await?.into())?)
+}
+
+/// A service's durable consumer.
+///
+/// # Errors
+/// A usage error when it has none.
+pub(crate) async fn durable(broker: &Broker, service: &str) -> anyhow::Result<ConsumerInfo> {
+    broker.consumer_info(STREAM, service).await.map_err(|error| match error.is_not_found() {
+        true => Failure::usage(format!("{service} has no durable consumer on {STREAM}")),
+        false => error.during(format!("cannot read the durable consumer of {service}")),
+    })
+}
+
+/// Sends a consumer's whole configuration. `action` is `create` or `update`; without one, the server would do either.
+pub(crate) async fn put(
+    broker: &Broker,
+    stream: &str,
+    name: &str,
+    action: &str,
+    config: &Config,
+) -> Result<Value, RequestError> {
+    let request = json!({ "stream_name": stream, "config": config, "action": action });
+    broker.api(&format!("CONSUMER.CREATE.{stream}.{name}"), &request).await
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use ::control::Endpoint;
 use ::control::dead::{LIMIT_MAX, Page, Summary};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::client::broker::{Broker, RequestError};
 use crate::client::control;
@@ -18,11 +18,27 @@ pub(crate) struct Waiting {
     pub(crate) is_cut: bool,
 }
 
+impl Waiting {
+    /// Their number, for a sentence.
+    pub(crate) fn count(&self) -> String {
+        format!("{}{}", self.letters.len(), if self.is_cut { " or more" } else { "" })
+    }
+}
+
 /// Reads the dead letters with this reason, or all of them.
 pub(crate) async fn waiting(broker: &Broker, service: &str, reason: Option<&str>) -> Result<Waiting, RequestError> {
+    matching(broker, service, &json!({ "reason": reason })).await
+}
+
+/// Reads the dead letters of one subscriber, which the service need not have.
+pub(crate) async fn of_subscriber(broker: &Broker, service: &str, subscriber: &str) -> Result<Waiting, RequestError> {
+    matching(broker, service, &json!({ "subscriber": subscriber })).await
+}
+
+async fn matching(broker: &Broker, service: &str, filter: &Value) -> Result<Waiting, RequestError> {
     let (mut letters, mut cursor) = (Vec::new(), None::<i64>);
     loop {
-        let question = json!({ "filter": { "reason": reason }, "limit": LIMIT_MAX, "cursor": cursor });
+        let question = json!({ "filter": filter, "limit": LIMIT_MAX, "cursor": cursor });
         let page: Page = control::ask_for(broker, service, Endpoint::DeadList.name(), &question).await?;
         cursor = page.next_cursor;
         letters.extend(page.letters);

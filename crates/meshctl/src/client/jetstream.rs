@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use envelope::Timestamp;
+use nats_rules::DeclaredSubscriber;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -97,6 +98,11 @@ impl ConsumerInfo {
     pub(crate) fn filters(&self) -> Vec<&str> {
         let several = self.config["filter_subjects"].as_array().into_iter().flatten();
         several.chain([&self.config["filter_subject"]]).filter_map(Value::as_str).collect()
+    }
+
+    /// The subscribers that it declares, by name.
+    pub(crate) fn subscribers(&self) -> BTreeMap<String, DeclaredSubscriber> {
+        self.config.as_object().map(DeclaredSubscriber::all).unwrap_or_default()
     }
 
     /// The number of messages that are undelivered or unacknowledged.

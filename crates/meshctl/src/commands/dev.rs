@@ -1,5 +1,6 @@
 //! `dev`: runs a complete mesh on this machine, in the foreground or detached.
 
+mod absent;
 mod database;
 mod detach;
 mod home;

@@ -10,6 +10,8 @@ mod finding;
 mod order;
 mod replies;
 mod route;
+mod skipped;
+mod subscribers;
 
 use std::fmt;
 

@@ -1,6 +1,7 @@
 //! `streams`: compares the server with the declarations in `nats/`, and applies them.
 
 mod account;
+mod additions;
 mod command;
 mod compare;
 mod copies;
@@ -13,6 +14,7 @@ mod requirements;
 mod review;
 pub mod rewind;
 mod rules;
+pub(crate) mod subscribers;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -20,7 +22,7 @@ use std::path::{Path, PathBuf};
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 pub(crate) use command::Streams;
 pub(crate) use install::{Stored, compare, install};
@@ -31,8 +33,8 @@ pub use rules::Verdict;
 use crate::base::outcome::Outcome;
 use crate::base::output::Format;
 use crate::client::broker::{Broker, RequestError};
-use crate::client::consumers::Listed;
 pub use crate::client::consumers::list as consumers;
+use crate::client::consumers::{Listed, put};
 use crate::client::target::Target;
 use crate::declarations::Sources;
 use crate::project::Project;
@@ -48,7 +50,7 @@ pub enum Verb {
     Apply(Folders),
     /// Show how the server differs from the declarations; exits 1 if it does
     Diff(Folders),
-    /// Redeliver stored events to a service, for a newly added subscriber; its other subscribers skip them as
+    /// Redeliver stored events to a service, for a subscriber that has not had them; its other subscribers skip them as
     /// duplicates
     Rewind(Rewind),
 }
@@ -113,7 +115,12 @@ pub fn load(directory: Option<&Path>) -> anyhow::Result<Declaration> {
 /// When a request to the server fails.
 pub async fn plan(broker: &Broker, declaration: &Declaration) -> anyhow::Result<Plan> {
     let live = live(broker, declaration).await?;
-    review::plan(broker, &copies::kept(&fields::normalised(declaration), &live), &live).await
+    review::plan(broker, &effective(declaration, &live), &live).await
+}
+
+/// The configurations to send: the declared ones, with the replicas and the subscribers that the server keeps.
+fn effective(declaration: &Declaration, live: &Live) -> Declaration {
+    subscribers::merged(copies::kept(&fields::normalised(declaration), live), live)
 }
 
 /// Applies the declaration, or changes nothing if any change would lose data.
@@ -122,7 +129,7 @@ pub async fn plan(broker: &Broker, declaration: &Declaration) -> anyhow::Result<
 /// When the server refuses, or still differs afterwards.
 pub async fn apply(broker: &Broker, declaration: &Declaration) -> anyhow::Result<Applied> {
     let live = live(broker, declaration).await?;
-    let declaration = &copies::kept(&fields::normalised(declaration), &live);
+    let declaration = &effective(declaration, &live);
     let plan = review::plan(broker, declaration, &live).await?;
     if plan.refused().next().is_some() {
         return Ok(Applied { applied: false, plan });
@@ -138,10 +145,14 @@ pub async fn apply(broker: &Broker, declaration: &Declaration) -> anyhow::Result
                 let stream = format!("KV_{}", asset.name);
                 apply_stream(broker, asset, &stream, &declaration.buckets[&asset.name]).await
             }
-            AssetKind::Consumer => apply_consumer(broker, stream, asset, &declaration.consumers[&asset.name]).await,
+            AssetKind::Consumer => {
+                let action = if asset.action == Action::Create { "create" } else { "update" };
+                put(broker, stream, &asset.name, action, &declaration.consumers[&asset.name]).await
+            }
         };
         done.map_err(|error| error.during(asset))?;
     }
+    additions::take_effect(broker, declaration, &live).await?;
     let left = self::plan(broker, declaration).await?;
     if left.changes_anything() {
         bail!("the server accepted everything and still differs:\n{left}");
@@ -157,18 +168,6 @@ async fn apply_stream(
 ) -> Result<Value, RequestError> {
     let verb = if asset.action == Action::Create { "CREATE" } else { "UPDATE" };
     broker.api(&format!("STREAM.{verb}.{stream}"), config).await
-}
-
-async fn apply_consumer(
-    broker: &Broker,
-    stream: &str,
-    asset: &AssetPlan,
-    config: &Config,
-) -> Result<Value, RequestError> {
-    // Without an explicit action, the server treats the request as create-or-update.
-    let action = if asset.action == Action::Create { "create" } else { "update" };
-    let request = json!({ "stream_name": stream, "config": config, "action": action });
-    broker.api(&format!("CONSUMER.CREATE.{stream}.{}", asset.name), &request).await
 }
 
 /// Reads the server's current configurations.

@@ -1,8 +1,9 @@
-//! `subscribers`: lists, pauses, resumes and rebuilds subscribers.
+//! `subscribers`: lists, pauses, resumes, rebuilds and retires subscribers.
 
 mod list;
 mod named;
 mod rebuild;
+mod retire;
 
 use ::control::subscriber::{PauseRequest, Subscriber};
 use ::control::{Extension, Reply};
@@ -16,6 +17,7 @@ use crate::client::services;
 use crate::client::target::Target;
 use crate::project::permissions::OPERATOR;
 use named::{NO_REASON, Named};
+pub(crate) use retire::Retirement;
 
 /// The subcommands of `subscribers`.
 #[derive(Debug, Clone, Subcommand)]
@@ -37,6 +39,8 @@ pub(crate) enum Verb {
     Resume(Named),
     /// Reset a read model, or one subscriber's tables, and feed it the stream again; exits 1 unless every event was applied
     Rebuild(rebuild::Arguments),
+    /// Stop keeping events for a subscriber that was removed from the code, and discard its waiting deliveries
+    Retire(retire::Arguments),
 }
 
 impl Verb {
@@ -45,6 +49,7 @@ impl Verb {
         let (named, endpoint, reason) = match self {
             Self::List { service } => return list::run(&broker, service.as_deref(), format).await,
             Self::Rebuild(rebuild) => return rebuild.run(&broker, format).await,
+            Self::Retire(retire) => return retire.run(&broker, format).await,
             Self::Pause { named, because } => {
                 services::require_of_all_replicas(&broker, &named.service, Extension::SubscriberPause.name()).await?;
                 (named, Extension::SubscriberPause, because)

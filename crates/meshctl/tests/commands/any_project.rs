@@ -3,6 +3,7 @@
 mod flows;
 mod owners;
 mod sidecar;
+mod subscribers;
 mod travel;
 
 use serde_json::{Value, json};

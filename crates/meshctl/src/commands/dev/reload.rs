@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::Context;
 use futures_util::future::{join_all, try_join_all};
 
+use super::absent;
 use super::mesh::{DevMesh, Options};
 use super::replica::{Replica, probes};
 use super::sources::{Sources, hash_of_file};
@@ -75,6 +76,7 @@ impl<'a> Reloader<'a> {
 
     /// Reloads after each change, and calls `restarted` when there are new processes.
     pub(super) async fn watch(mut self, mesh: &DevMesh, restarted: impl Fn() -> anyhow::Result<()>) -> Infallible {
+        absent::retire(&mesh.target(), self.project).await;
         if self.running.is_empty() {
             return std::future::pending().await;
         }
@@ -159,6 +161,7 @@ impl<'a> Reloader<'a> {
         let ready = tokio::time::timeout(READY_WITHIN, try_join_all(replicas.iter().map(|it| it.ready(&http)))).await;
         ready.with_context(|| format!("{} did not get ready", changed.join(", ")))??;
         say(format_args!("reloaded {}", changed.join(", ")));
+        absent::retire(&mesh.target(), self.project).await;
         Ok(())
     }
 }

@@ -121,6 +121,10 @@ pub(super) fn declared(plan: &Plan) -> Vec<Check> {
                     _ => Check::ok(name, "as declared"),
                 },
                 Action::Create => Check::failed(Finding::AssetMissing, name, "missing", "run `meshctl streams apply`"),
+                Action::Update if asset.only_adopts() => {
+                    let (detail, remedy) = ("does not declare its subscribers yet", "run `meshctl streams apply`");
+                    Check::bad(Finding::AssetDrifted, State::Warning, name, detail, remedy)
+                }
                 Action::Update => {
                     let fields: Vec<&str> = asset.changes.iter().map(|change| change.field.as_str()).collect();
                     let detail = format!("differs from nats/ in {}", fields.join(", "));

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::checks::{self, Status};
 use super::expected::{Expected, Local};
-use super::{Check, Finding, State, accounts, certificates, dead_letters, order, replies, route};
+use super::{Check, Finding, State, accounts, certificates, dead_letters, order, replies, route, subscribers};
 use crate::base::outcome::Failure;
 use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError};
 use crate::client::control;
@@ -73,7 +73,7 @@ pub(super) async fn all(
     let consumers = declaration.consumers.iter().filter(|_| is_there);
     let deliveries = join_all(consumers.map(|(service, config)| pulling(&broker, stream, service, config)));
     let copies = copies(&broker, stream, info.ok());
-    let services = examine_services(&broker, declaration, probe && is_there);
+    let services = examine_services(&broker, declaration, is_there, probe && is_there);
     let (copies, deliveries, services) = tokio::join!(copies, deliveries, services);
     found.extend(copies);
     found.extend(deliveries);
@@ -111,7 +111,7 @@ async fn assets(broker: &Broker, expected: &Expected) -> Vec<Check> {
 }
 
 /// Examines every service that answers or is declared.
-async fn examine_services(broker: &Broker, declaration: &Declaration, probe: bool) -> Vec<Check> {
+async fn examine_services(broker: &Broker, declaration: &Declaration, has_jetstream: bool, probe: bool) -> Vec<Check> {
     let found = match services::discover(broker, services::declared(declaration)).await {
         Ok(found) => found,
         Err(error) => {
@@ -122,9 +122,17 @@ async fn examine_services(broker: &Broker, declaration: &Declaration, probe: boo
     let nothing = Verbs::new();
     let silent = found.missing.silent.iter().map(|name| (name, &nothing));
     let all: BTreeMap<&String, &Verbs> = found.answered.iter().chain(silent).collect();
-    let examined = all.into_iter().map(|(name, endpoints)| {
+    let examined = all.into_iter().map(|(name, endpoints)| async move {
         let probe = probe && endpoints.contains(Endpoint::RouteProbe.name()) && route::is_there(declaration, name);
-        examine_service(broker, name, endpoints, probe)
+        let of_subscribers = async {
+            match has_jetstream && endpoints.contains(Endpoint::Status.name()) {
+                true => subscribers::check(broker, name, endpoints.contains(Endpoint::Outbox.name())).await,
+                false => Vec::new(),
+            }
+        };
+        let (of_service, of_subscribers) =
+            tokio::join!(examine_service(broker, name, endpoints, probe), of_subscribers);
+        [of_service, of_subscribers].concat()
     });
     join_all(examined).await.into_iter().flatten().collect()
 }

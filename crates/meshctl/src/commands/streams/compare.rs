@@ -2,7 +2,7 @@
 //! I/O.
 
 use envelope::Timestamp;
-use nats_rules::{limit, list};
+use nats_rules::{SUBSCRIBER_PREFIX, limit, list};
 use serde_json::Value;
 
 use super::plan::AssetKind;
@@ -26,7 +26,8 @@ pub(super) fn differences(kind: AssetKind, declared: &Config, live: &Config) -> 
     fields.into_iter().filter_map(difference).collect()
 }
 
-/// Normalises a configuration: removes the server's own metadata, and gives the filters one field name and one order.
+/// Normalises a configuration: removes the server's own metadata, and gives the filters one field name and one order. Each
+/// declared subscriber becomes a field of its own.
 fn normalised(config: &Config) -> Config {
     let alike = |(field, value): (&String, &Value)| match (field.as_str(), value) {
         // The server may report a single filter under a different field name than a list.
@@ -36,7 +37,18 @@ fn normalised(config: &Config) -> Config {
         }
         _ => (field.clone(), canonical(field, value)),
     };
-    config.iter().map(alike).collect()
+    let mut config: Config = config.iter().map(alike).collect();
+    let mut subscribers = Config::new();
+    if let Some(metadata) = config.get_mut("metadata").and_then(Value::as_object_mut) {
+        metadata.retain(|key, value| {
+            let entry = value.as_str().filter(|_| key.starts_with(SUBSCRIBER_PREFIX));
+            let Some(entry) = entry.and_then(|text| serde_json::from_str::<Config>(text).ok()) else { return true };
+            subscribers.insert(key.clone(), entry.into());
+            false
+        });
+    }
+    config.extend(subscribers);
+    config
 }
 
 fn canonical(field: &str, value: &Value) -> Value {

@@ -6,7 +6,8 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::ownership::{Foreign, Ownership};
-use super::{Live, Plan};
+use super::subscribers::{self, Kept};
+use super::{Action, Live, Plan, additions};
 use crate::base::output::say;
 use crate::client::broker::{Broker, RequestError};
 use crate::declarations::store::{self, Packed};
@@ -24,7 +25,18 @@ pub(crate) struct Report {
     owner: Option<String>,
     /// The assets of other owners, which do not count as drift.
     of_others: Vec<Foreign>,
+    /// The subscribers that stay declared although the files lack them. They do not count as drift either.
+    kept_subscribers: Vec<Kept>,
     declarations: Stored,
+}
+
+/// The inputs of a plan.
+struct Planned {
+    /// The owner's declaration, as it is stored.
+    declaration: Declaration,
+    /// The same, with the `since` of each new subscriber.
+    dated: Declaration,
+    live: Live,
 }
 
 /// The state of the owner's stored declarations.
@@ -56,18 +68,21 @@ pub(crate) async fn compare(
     installed: &Installed,
     take_over: bool,
 ) -> anyhow::Result<Report> {
-    let (report, ..) = plan_for_owner(broker, &Ownership { submission, installed, take_over }).await?;
+    let (report, _) = plan_for_owner(broker, &Ownership { submission, installed, take_over }).await?;
     Ok(report)
 }
 
-async fn plan_for_owner(broker: &Broker, ownership: &Ownership<'_>) -> anyhow::Result<(Report, Declaration, Live)> {
+async fn plan_for_owner(broker: &Broker, ownership: &Ownership<'_>) -> anyhow::Result<(Report, Planned)> {
     let Ownership { submission, installed, .. } = ownership;
     let live = super::live(broker, &submission.declaration).await?;
-    let declaration = ownership.declaration(&live);
-    let mut plan = super::plan(broker, &declaration).await?;
+    let declaration = ownership.declaration(&live)?;
+    let dated = additions::dated(broker, &declaration, &live, installed).await?;
+    let mut plan = super::plan(broker, &dated).await?;
     let of_others = ownership.review(&mut plan, &live);
     let declarations = Stored::of(submission, installed)?;
-    Ok((Report { applied: None, plan, owner: submission.owner.clone(), of_others, declarations }, declaration, live))
+    let (owner, kept_subscribers) = (submission.owner.clone(), subscribers::kept(&declaration, &live));
+    let report = Report { applied: None, plan, owner, of_others, kept_subscribers, declarations };
+    Ok((report, Planned { declaration, dated, live }))
 }
 
 /// Applies what an owner declares and stores it in the mesh, or does nothing when a part of it is refused.
@@ -78,11 +93,11 @@ pub(crate) async fn install(
     take_over: bool,
 ) -> anyhow::Result<Report> {
     let ownership = Ownership { submission, installed, take_over };
-    let (mut report, declaration, live) = plan_for_owner(broker, &ownership).await?;
+    let (mut report, Planned { declaration, dated, live }) = plan_for_owner(broker, &ownership).await?;
     if report.plan.refused().next().is_some() {
         return Ok(Report { applied: Some(false), ..report });
     }
-    let applied = super::apply(broker, &declaration).await?;
+    let applied = super::apply(broker, &dated).await?;
     if !applied.applied {
         return Ok(Report { applied: Some(false), plan: applied.plan, ..report });
     }
@@ -112,9 +127,11 @@ pub(crate) async fn install(
 }
 
 impl Report {
-    /// Whether nothing differs.
+    /// Whether nothing differs, but for the entries that a consumer of an earlier release lacks.
     pub(super) fn is_clean(&self) -> bool {
-        self.plan.is_empty() && self.declarations != Stored::Outdated
+        self.plan.assets.iter().all(|asset| asset.action == Action::None || asset.only_adopts())
+            && self.plan.unknown_consumers.is_empty()
+            && self.declarations != Stored::Outdated
     }
 }
 
@@ -124,6 +141,7 @@ impl fmt::Display for Report {
         for Foreign { kind, name, owner } in &self.of_others {
             writeln!(f, "{kind} {name}: belongs to {owner}")?;
         }
+        self.kept_subscribers.iter().try_for_each(|kept| writeln!(f, "{kept}"))?;
         let state = match self.declarations {
             Stored::NotInstalled => "not installed",
             Stored::Outdated => "the installed contracts differ from the files",

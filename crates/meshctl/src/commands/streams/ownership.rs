@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use nats_rules::DeclaredSubscriber;
 use serde::Serialize;
 
 use super::plan::FieldChange;
-use super::{Action, AssetKind, Live, Plan, Verdict};
+use super::{Action, AssetKind, Live, Plan, Verdict, subscribers};
 use crate::declarations::{Installed, Record, Submission, asset};
 use crate::project::nats::Declaration;
 use crate::project::nats::config::without_server_notes;
@@ -45,7 +46,8 @@ impl Ownership<'_> {
     }
 
     /// The effective declaration: another owner's stream keeps its configuration, and this owner's defaults for it are ignored.
-    pub(super) fn declaration(&self, live: &Live) -> Declaration {
+    /// Each consumer declares the subscribers of its service's catalogue entry.
+    pub(super) fn declaration(&self, live: &Live) -> anyhow::Result<Declaration> {
         let mut declaration = self.submission.declaration.clone();
         let stream = self.submission.declaration.stream_name();
         let is_guest = self.is_borrowed(stream, live);
@@ -56,7 +58,17 @@ impl Ownership<'_> {
         }
         let is_default = |name: &String| self.submission.defaults.contains(name);
         declaration.side_streams.retain(|name, _| !(is_guest && is_default(name) || self.is_borrowed(name, live)));
-        declaration
+        let mut catalogue = Vec::new();
+        for files in &self.submission.contracts {
+            catalogue.extend(files.catalogue()?.services);
+        }
+        for (name, config) in &mut declaration.consumers {
+            // Another owner may still apply with an earlier release, and that is no difference to refuse.
+            let is_left = !self.claims_asset(AssetKind::Consumer, name, live)
+                && live.consumers.get(name).is_some_and(|living| DeclaredSubscriber::all(living).is_empty());
+            subscribers::derive(config, catalogue.iter().find(|entry| entry.service == *name && !is_left));
+        }
+        Ok(declaration)
     }
 
     /// The assets that the owner will own once the plan is applied.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use nats_rules::Violation;
+use nats_rules::{SUBSCRIBER_PREFIX, Violation};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -180,13 +180,24 @@ impl AssetPlan {
     /// Removes the difference in a field that the server has filled in.
     pub(super) fn forget(&mut self, field: &str) {
         self.changes.retain(|change| change.field != field);
-        let is_remark = |change: &FieldChange| {
-            matches!(change.verdict, Verdict::Note { .. })
-                && (change.live == change.declared || change.field == "pause_until")
-        };
-        if self.action == Action::Update && self.changes.iter().all(is_remark) {
+        if self.action == Action::Update && self.changes.iter().all(FieldChange::is_remark) {
             self.action = Action::None;
         }
+    }
+
+    /// Whether the update only declares the subscribers that a consumer of an earlier release already delivers to.
+    pub(crate) fn only_adopts(&self) -> bool {
+        let adopts = |change: &FieldChange| {
+            change.field.starts_with(SUBSCRIBER_PREFIX) && change.live.is_null() && change.declared["since"].is_null()
+        };
+        self.changes.iter().any(adopts) && self.changes.iter().all(|change| adopts(change) || change.is_remark())
+    }
+}
+
+impl FieldChange {
+    /// Whether it is a note about a field that an update leaves as it is.
+    fn is_remark(&self) -> bool {
+        matches!(self.verdict, Verdict::Note { .. }) && (self.live == self.declared || self.field == "pause_until")
     }
 }
 

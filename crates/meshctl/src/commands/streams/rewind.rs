@@ -1,4 +1,4 @@
-//! `streams rewind`: redelivers stored events to a service, for a newly added subscriber.
+//! `streams rewind`: redelivers stored events to a service, for a subscriber that has not had them.
 //!
 //! All subscribers of a service share one durable consumer, so a new one starts at the service's current position.
 //! After a rewind, the inbox makes the other subscribers skip what they have already handled.
@@ -19,6 +19,7 @@ use crate::base::confirm::confirm;
 use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::{Format, say};
 use crate::client::broker::Broker;
+use crate::client::consumers::durable as consumer_info;
 use crate::client::jetstream::ConsumerInfo;
 use crate::client::reader::Scan;
 use crate::commands::flows::read::STREAM;
@@ -92,13 +93,6 @@ impl Rewind {
         };
         Ok(asked.and_then(|asked| resume_position(asked, beginning, &info)))
     }
-}
-
-async fn consumer_info(broker: &Broker, service: &str) -> anyhow::Result<ConsumerInfo> {
-    broker.consumer_info(STREAM, service).await.map_err(|error| match error.is_not_found() {
-        true => Failure::usage(format!("{service} has no durable consumer on {STREAM}")),
-        false => error.during(format!("cannot read the durable consumer of {service}")),
-    })
 }
 
 /// Computes where a durable consumer resumes in order to redeliver from `asked` on, and by how many sequences it moves back.

@@ -4,24 +4,70 @@ use std::fmt;
 
 use ::control::subscriber::{Subscriber, Subscribers};
 use ::control::{Extension, Reply};
+use futures_util::future::join_all;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::base::outcome::Outcome;
-use crate::base::output::{Escaped, Format, table};
+use crate::base::output::{Escaped, Format, say, table};
 use crate::client::broker::Broker;
 use crate::client::control::Received;
-use crate::client::services;
+use crate::client::replicas::Replicas;
+use crate::client::{STREAM, dead_letters, services};
 
 #[derive(Serialize)]
 struct Listed {
     services: Vec<Received<Reply<Subscribers>>>,
+    /// The declared subscribers that the answering replica lacks.
+    absent: Vec<Absent>,
+}
+
+#[derive(Serialize)]
+struct Absent {
+    service: String,
+    name: String,
+    /// Counted up to 10,000.
+    parked: usize,
+    /// The number of other replicas that have it.
+    replicas: usize,
 }
 
 pub(super) async fn run(broker: &Broker, service: Option<&str>, format: Format) -> anyhow::Result<Outcome> {
     let asked = services::ask(broker, service, Extension::SubscriberList.name(), &json!({})).await?;
-    format.print(&Listed { services: asked.answered.into_values().collect() })?;
+    let mut listed = Listed { services: asked.answered.into_values().collect(), absent: Vec::new() };
+    if !asked.missing.jetstream_away {
+        for found in join_all(listed.services.iter().map(|reply| absent(broker, reply))).await {
+            match found {
+                Ok(absent) => listed.absent.extend(absent),
+                Err(error) => {
+                    say(format_args!("warning: declared subscribers may be missing from the list: {error:#}"));
+                }
+            }
+        }
+    }
+    format.print(&listed)?;
     asked.missing.ended(Outcome::Yes)
+}
+
+async fn absent(broker: &Broker, reply: &Reply<Subscribers>) -> anyhow::Result<Vec<Absent>> {
+    let service = &reply.service;
+    let mut declared = match broker.consumer_info(STREAM, service).await {
+        Err(error) if error.is_not_found() => return Ok(Vec::new()),
+        info => info.map_err(|error| error.during(service))?.subscribers(),
+    };
+    declared.retain(|name, _| reply.content.subscribers.iter().all(|it| it.name != *name));
+    if declared.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (replicas, mut absent) = (Replicas::of(broker, service).await?, Vec::new());
+    // Where no replica has any subscriber, the program consumes without the runtime.
+    for name in declared.into_keys().filter(|_| replicas.consuming() > 0) {
+        let waiting =
+            dead_letters::of_subscriber(broker, service, &name).await.map_err(|error| error.during(service))?;
+        let parked = waiting.letters.iter().filter(|letter| letter.state == "parked").count();
+        absent.push(Absent { service: service.clone(), replicas: replicas.having(&name), name, parked });
+    }
+    Ok(absent)
 }
 
 fn state(subscriber: &Subscriber) -> String {
@@ -36,6 +82,13 @@ impl fmt::Display for Listed {
                 let limit = it.rate_limit.as_deref().unwrap_or("-").to_owned();
                 rows.push([reply.service.clone(), it.name.clone(), limit, it.parked.to_string(), state(it)]);
             }
+        }
+        for Absent { service, name, parked, replicas } in &self.absent {
+            let state = match replicas {
+                0 => "declared, but no replica has it".to_owned(),
+                some => format!("only on {some} replica(s)"),
+            };
+            rows.push([service.clone(), name.clone(), "-".to_owned(), parked.to_string(), state]);
         }
         f.write_str(&table("", rows))
     }

@@ -115,6 +115,13 @@ async fn each_release_installs_only_its_own_consumer_and_contracts() {
     let log = mesh.desk.job(0, job(&changed, true)).await;
     assert!(log.contains(": installed") && !log.contains("warning"), "{log}");
 
+    // A rollback runs the hook of the earlier revision.
+    let upgrade = mesh.service("trips", "provisioning.contracts.catalogue.reactions[0].subscriber=added");
+    let log = mesh.desk.job(0, job(&upgrade, true)).await;
+    assert!(log.contains("mesh.subscriber.added: null -> {") && log.contains(r#""since":1"#), "{log}");
+    let log = mesh.desk.job(0, job(&trips, true)).await;
+    assert!(log.contains("consumer trips: as declared") && log.contains("keeps the subscriber added"), "{log}");
+
     // The platform's job creates the stream of declarations last, so a service's job can find only the others.
     let operator = mesh.connect("keys/operator.nk", "operator").await.unwrap();
     operator.api("STREAM.DELETE.DECLARATIONS", &json!({})).await.unwrap();

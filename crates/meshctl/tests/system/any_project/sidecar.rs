@@ -8,6 +8,7 @@ mod programs;
 mod project;
 mod protocol;
 mod reload;
+mod rollout;
 mod scripted;
 #[path = "../../commands/any_project/sidecar/suite/mod.rs"]
 mod suite;

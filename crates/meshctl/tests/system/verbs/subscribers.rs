@@ -45,6 +45,7 @@ async fn a_subscriber_is_paused_rehearsed_resumed_and_rebuilt() {
     decline(&nats, order, None).await;
     for (line, expected, code) in [
         ("subscribers list orders", "1       paused by kim", 0),
+        ("doctor", "warning  subscribers of orders: its consumer does not declare list-declines,", 1),
         ("dead redrive --service orders --rehearse", "would publish orders.order_cancelled.v1: {", 0),
         ("subscribers resume orders cancel-declined-order", "is running", 0),
         ("subscribers resume orders nobody", "there is no subscriber \"nobody\"", 1),
