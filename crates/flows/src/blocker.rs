@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::fmt;
 
-use contracts::catalogue::ServiceEntry;
 use control::explain::{Blocked, Blocker};
 use control::subscriber::PAUSED;
 use serde::Serialize;
@@ -11,8 +10,6 @@ use terminal::Escaped;
 use uuid::Uuid;
 
 use crate::cause::{Cause, Diagnosis};
-use crate::evidence::Evidence;
-use crate::timeline::{Timeline, TimelineEvent};
 
 /// A parked delivery of a service, and the one that it waits for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -56,35 +53,6 @@ impl Blockers {
             }
         }
     }
-}
-
-/// The retry of an earlier event of the flow, behind which an event for `subscriber` waits in its key's lane. No table has such
-/// a wait, but the heartbeats have the retry.
-pub(crate) fn retry_ahead(
-    timeline: &Timeline,
-    service: &ServiceEntry,
-    subscriber: &str,
-    evidence: &Evidence,
-) -> Option<Blocker> {
-    let retries =
-        evidence.handlers.iter().flat_map(|it| it.retrying.iter().map(|retry| (retry.event_id, &it.subscriber)));
-    let retries: HashMap<Uuid, &String> = retries.collect();
-    let is_consumed = |event: &TimelineEvent| {
-        service.reactions.iter().any(|it| it.subscriber == subscriber && it.on == event.qualified_name())
-    };
-    timeline.facts.iter().find_map(|first| {
-        let retrying = retries.get(&first.occurrence_id)?;
-        let waits =
-            |it: &TimelineEvent| it.key == first.key && it.stream_sequence > first.stream_sequence && is_consumed(it);
-        timeline.facts.iter().any(waits).then(|| Blocker {
-            id: None,
-            subscriber: (*retrying).clone(),
-            event_id: first.occurrence_id,
-            event_type: first.event_type.clone(),
-            flow_id: Some(timeline.flow_id),
-            why: Blocker::RETRYING.to_owned(),
-        })
-    })
 }
 
 impl Cause {

@@ -1,6 +1,7 @@
 //! Diagnoses why a step of a flow is still open.
 
 mod diagnosis;
+mod lane;
 mod text;
 
 use std::borrow::Borrow;

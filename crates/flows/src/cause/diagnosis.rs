@@ -8,8 +8,8 @@ use control::explain::{Blocker, Delivered};
 use serde::Serialize;
 use uuid::Uuid;
 
+use super::lane::retry_ahead;
 use super::{Cause, Why};
-use crate::blocker::retry_ahead;
 use crate::event::display_name;
 use crate::evidence::{Evidence, Unpublished};
 use crate::inquiry::{Candidate, Inquiry, Leads};

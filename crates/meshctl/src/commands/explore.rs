@@ -13,6 +13,7 @@ mod executor;
 mod explorer;
 mod flow;
 mod interleaving;
+mod precedence;
 mod races;
 mod report;
 mod runner;

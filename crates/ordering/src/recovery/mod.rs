@@ -2,7 +2,7 @@
 //!
 //! A lost transaction that published is a [`Step`]. The stream proves that it committed, and roughly when. A missed delivery
 //! without events in the stream is *quiet*: it published nothing, or it never committed, because it was being retried or was
-//! parked. A commit cannot be taken back, so a quiet delivery that runs too early can make a step diverge for good.
+//! parked. A commit cannot be rolled back, so a quiet delivery that runs too early can make a step diverge for good.
 //!
 //! | part | job |
 //! |---|---|

@@ -13,7 +13,7 @@ use replay::{Flow, Services, StoredEvent};
 use uuid::Uuid;
 
 use super::events::{Events, Ids};
-use super::stream_order::StreamOrder;
+use super::precedence::StreamOrder;
 
 /// One transaction. Its numbers are positions in the lists of [`Steps`]. They follow the order of discovery, so a search does not
 /// depend on the events' ids.
