@@ -77,7 +77,8 @@ async fn a_dependency_outage_pauses_deliveries_and_uses_no_attempt() {
     .await
     .unwrap();
     let called = gateway.calls.load(Ordering::Relaxed);
-    assert!(called <= 40, "nothing is delivered until the gateway answers: {called} calls");
+    // Before an outage shows, a delivery may run in a batch, in its rerun with savepoints, and alone.
+    assert!(called <= 3 * 40, "nothing is delivered until the gateway answers: {called} calls");
     gateway.is_up.store(true, Ordering::Relaxed);
     world.until_count("select count(*) from mesh.inbox", 40).await;
     assert_eq!(gateway.counted.load(Ordering::Relaxed), 0, "an outage uses up no attempt");
