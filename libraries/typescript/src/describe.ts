@@ -1,7 +1,6 @@
 // Writes the description from which `meshctl sync` generates the contracts and the sidecar's configuration.
 
-import { isDeepStrictEqual } from "node:util";
-
+import { describeEvents } from "./contract.ts";
 import { spell } from "./duration.ts";
 import type { Emitter } from "./effects.ts";
 import { consumedVersions, publishedVersions, qualifiedName, typeOf, type AnyEvent } from "./event.ts";
@@ -12,41 +11,6 @@ import { jsonSchema, personalFields } from "./schema.ts";
 import type { CycleOptions, Subscriber } from "./subscriber.ts";
 
 const PROTOCOL = 1;
-
-function describeEvent(event: AnyEvent, service: string) {
-  const { key, revision = 1, description, undoneBy, ...roles } = event.options;
-  const [type, personal] = [typeOf(event, service), personalFields(event.schema)];
-  if (personal.includes(key))
-    throw new TypeError(`${type}: the key \`${key}\` cannot be personal, since it is in every header`);
-  const has = { ...roles, effect: undoneBy !== undefined };
-  const outcome = (["entry", "effect", "failure", "undo", "end"] as const).filter((role) => has[role]);
-  return {
-    type,
-    revision,
-    key,
-    outcome: outcome.length > 0 ? outcome : ["note"],
-    undone_by: undoneBy && qualifiedName(undoneBy, service),
-    personal,
-    schema: { ...jsonSchema(event.schema, type), ...(description && { description }) },
-  };
-}
-
-function describeEvents(events: AnyEvent[], service: string) {
-  const described = new Map<string, ReturnType<typeof describeEvent>>();
-  for (const event of new Set(events.flatMap(publishedVersions))) {
-    const description = describeEvent(event, service);
-    const { type } = description;
-    if (!isDeepStrictEqual(description, described.get(type) ?? description)) {
-      throw new TypeError(`${type} is declared twice, in different ways: import one declaration everywhere`);
-    }
-    const twins = events.filter((other) => typeOf(other, service) === type);
-    if (new Set(twins.map((twin) => publishedVersions(twin).length)).size > 1) {
-      throw new TypeError(`${type} is published both with and without its downcast: export only the result of .from()`);
-    }
-    described.set(type, description);
-  }
-  return [...described.values()].sort((a, b) => (a.type < b.type ? -1 : 1));
-}
 
 /** The types that a part publishes, with the older versions. */
 export function publishes({ publishes, service }: Emitter): string[] {
@@ -85,8 +49,10 @@ function describeSubscriber<Db>(subscriber: Subscriber<Db>) {
     backoff_max,
     timeout,
     concurrency,
+    rate_limit: options.rateLimit,
     fair_among: options.fairAmong,
     rate_for_each: options.rateForEach,
+    personal: subscriber.recorded && personalFields(subscriber.recorded.result),
   };
 }
 
@@ -117,7 +83,11 @@ export function describe<Db>(registry: Registry<Db>): unknown {
       name,
       version,
       personal: personalFields(schema),
-      steps: steps.map((step) => ({ ...describeConsumer(step), key: step.key })),
+      steps: steps.map((step) => ({
+        ...describeConsumer(step),
+        key: step.key,
+        transaction: step.hasTransaction || undefined,
+      })),
     })),
     operations: operations.map((operation) => ({
       name: operation.name,

@@ -63,6 +63,12 @@ export interface Tx<Db, Declared extends AnyEvent = never> extends Effects<Decla
   readonly db: Db;
 }
 
+/** The transaction of an operation or a named publisher. */
+export interface RequestTx<Db, Declared extends AnyEvent = never> extends Tx<Db, Declared> {
+  /** Puts this request's events into the flow that began with this key, or has this id, as a webhook's answer needs. */
+  continueFlow(key: string | number): void;
+}
+
 type Staged = Version & { key: string; older?: Version[]; context?: Context };
 
 /** An effect as the protocol has it. */

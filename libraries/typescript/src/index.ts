@@ -2,7 +2,7 @@
 
 export type { Database } from "./database.ts";
 export type { Duration } from "./duration.ts";
-export type { Context, Effects, Envelope, Publishing, Tx } from "./effects.ts";
+export type { Context, Effects, Envelope, Publishing, RequestTx, Tx } from "./effects.ts";
 export { Reject, RetryAfter } from "./errors.ts";
 export {
   event,
@@ -18,9 +18,11 @@ export { join, type Decision, type Join } from "./join.ts";
 export type { FieldError } from "./json.ts";
 export { isMain, type Address } from "./main.ts";
 export type { OperationOptions, RequestHead } from "./operation.ts";
+export type { Publisher } from "./publisher.ts";
+export type { Redoable } from "./redo.ts";
 export type { ServiceOptions } from "./registry.ts";
 export { Problem, Reply } from "./reply.ts";
 export type { Saga, SagaOptions, StepEffects, StepOptions } from "./saga.ts";
 export { personal } from "./schema.ts";
-export { service, type CronOptions, type Publisher, type Service } from "./service.ts";
+export { service, type CronOptions, type Service } from "./service.ts";
 export type { Call, CallOptions, Delivery, SubscriberOptions } from "./subscriber.ts";

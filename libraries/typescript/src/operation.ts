@@ -6,12 +6,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { z } from "zod";
 
 import { call, Rollback, serverError, TIMEOUT_MS, transact, type Database } from "./database.ts";
-import { recorder, type Context, type Emitter } from "./effects.ts";
+import type { Context, Emitter } from "./effects.ts";
 import type { AnyEvent } from "./event.ts";
 import { explain, fieldErrors } from "./json.ts";
 import { Problem, toReply, type ReplyData } from "./reply.ts";
 import type { Pattern } from "./route.ts";
 import type { PublishOptions } from "./subscriber.ts";
+import { runHandler } from "./tx.ts";
 
 /** A request before its body is read. */
 export interface RequestHead {
@@ -74,9 +75,11 @@ export async function execute<Db>(
   const run = async (db: Db, body: unknown, path: unknown): Promise<Executed | Rollback<Executed>> => {
     const claim: { seed: string } | Executed = await call(database, db, "claim_request", request);
     if ("reply" in claim) return new Rollback(claim);
-    const { effects, finish } = recorder(operation, claim.seed, submission.context);
-    const reply = toReply(await handle({ ...effects, db } as never, body as never, path as never));
-    await call(database, db, "apply", JSON.stringify({ effects: [finish()], reply }));
+    const { result, effects } = await runHandler({ database, db, ...claim }, operation, submission.context, (tx) =>
+      handle(tx as never, body as never, path as never),
+    );
+    const reply = toReply(result);
+    await call(database, db, "apply", JSON.stringify({ effects: [effects], reply }));
     return { reply };
   };
   for (let reruns = 0; ; reruns++) {

@@ -5,6 +5,7 @@ import type { Emitter } from "./effects.ts";
 import { checkEvents, qualifiedName, type AnyEvent } from "./event.ts";
 import type { Flow } from "./flow.ts";
 import type { Operation } from "./operation.ts";
+import type { Redo } from "./redo.ts";
 import type { SagaDefinition, Step } from "./saga.ts";
 import type { PublishOptions, Subscriber } from "./subscriber.ts";
 
@@ -32,6 +33,7 @@ export class Registry<Db> {
   readonly operations = new Map<string, Operation<Db>>();
   readonly crons = new Map<string, Cron>();
   readonly publishers: Emitter[] = [];
+  readonly redos: Redo[] = [];
   readonly drafts: AnyEvent[] = [];
   readonly flows: Flow[] = [];
   /** The requests that wait for an outcome. */

@@ -1,8 +1,8 @@
-// Declares sagas, and runs one step on a stored state. The sidecar loads and commits the state.
+// Declares sagas, and runs their steps. For a pure step, the sidecar loads and commits the state.
 
 import type { z } from "zod";
 
-import { call, TIMEOUT_MS, transact } from "./database.ts";
+import { call, TIMEOUT_MS, transact, type Database } from "./database.ts";
 import {
   checkSynchronous,
   contextOf,
@@ -12,13 +12,11 @@ import {
   type Emitter,
   type Envelope,
 } from "./effects.ts";
-import { messageOf, Reject } from "./errors.ts";
 import { decode, type AnyEvent, type Data, type KeyOf } from "./event.ts";
-import { droppedField, explain, fit, toJson } from "./json.ts";
+import { explain } from "./json.ts";
 import type { Registry } from "./registry.ts";
-import type { CycleOptions, Posted, PublishOptions } from "./subscriber.ts";
-
-const STATE_BYTES_MAX = 128 * 1024;
+import { load, save, type StateType } from "./state.ts";
+import { consume, settle, type CycleOptions, type Delivery, type Posted, type PublishOptions } from "./subscriber.ts";
 
 export interface SagaOptions<State> {
   /** When this becomes true, the saga's scheduled events are cancelled, and its state is removed some weeks later. */
@@ -51,14 +49,13 @@ export interface Step extends Emitter {
   readonly event: AnyEvent;
   readonly key: string | undefined;
   readonly options: CycleOptions;
+  /** Whether it gets a `tx`, and so runs in the program's own transaction. */
+  readonly hasTransaction: boolean;
   readonly run: (state: never, effects: never, data: never) => unknown;
 }
 
-export interface SagaDefinition {
+export interface SagaDefinition extends StateType {
   readonly service: string;
-  readonly name: string;
-  readonly schema: z.ZodType;
-  readonly version: number;
   readonly options: SagaOptions<never>;
   readonly steps: Step[];
 }
@@ -79,8 +76,8 @@ export interface StepAnswer {
   compensates?: string;
 }
 
-/** A typed state for each key, with a pure step for each event that changes it. `Service.saga` makes one. */
-export class Saga<State> {
+/** A typed state for each key, with a step for each event that changes it. `Service.saga` makes one. */
+export class Saga<State, Db = unknown> {
   readonly #registry: Registry<unknown>;
   /** @internal */
   readonly definition: SagaDefinition;
@@ -103,18 +100,17 @@ export class Saga<State> {
     options: StepOptions<NoInfer<Consumed>, Declared>,
     run: (state: State, effects: StepEffects<NoInfer<Declared>>, event: Data<NoInfer<Consumed>>) => undefined | void,
   ): this {
-    const saga = this.definition;
-    for (const event of [events].flat() as Consumed[]) {
-      const name = options.name ?? `${saga.name}-on-${event?.name?.split(".").at(-1)?.replaceAll("_", "-")}`;
-      const key = options.key ?? saga.options.key;
-      const step = { ...this.#registry.emitter("step", name, options, run, event), saga, event, key, options, run };
-      if (key !== undefined && !Object.hasOwn(event.schema.shape, key)) {
-        throw new TypeError(`the step ${name} selects its state by \`${key}\`, which ${event.name} lacks`);
-      }
-      saga.steps.push(step);
-      this.#registry.steps.set(name, step);
-    }
-    return this;
+    return this.#add(events, options, run, false);
+  }
+
+  /** Adds a step that also runs SQL. Its writes through `tx.db`, the new state and its events are one commit. */
+  onWithTx<Consumed extends AnyEvent, Declared extends AnyEvent = never>(
+    events: Consumed | readonly Consumed[],
+    options: StepOptions<NoInfer<Consumed>, Declared>,
+    run: (state: State, tx: Delivery<Db, NoInfer<Declared>>, event: Data<NoInfer<Consumed>>) => unknown,
+  ): this {
+    this.#registry.checkDatabase(`a step of the saga ${this.definition.name}`);
+    return this.#add(events, options, run, true);
   }
 
   /** Reads the state of a key, as for a GET route. It is undefined until a step has changed it. */
@@ -125,59 +121,67 @@ export class Saga<State> {
     );
     return stored ? (load(saga, stored.state, stored.version) as State) : undefined;
   }
-}
 
-/** Converts a stored state to the saga's type, or gives the initial one for null. */
-export function load(saga: SagaDefinition, stored: unknown, storedVersion: number): unknown {
-  const what = `the stored state of the saga ${saga.name}`;
-  if (stored !== null && storedVersion > saga.version) {
-    // No rejection, since a newer replica may be on its way.
-    throw new Error(`${what} has version ${storedVersion}, and this build knows only version ${saga.version}`);
-  }
-  let json = stored ?? {};
-  for (let version = storedVersion; stored !== null && version < saga.version; version++) {
-    const upcast = saga.options.upcasts?.[version];
-    if (!upcast) throw new Reject(`${what} has version ${version}: add \`upcasts: { ${version}: ... }\` to the saga`);
-    try {
-      json = toJson(upcast(json as never)) ?? {};
-    } catch (cause) {
-      throw new Reject(`${what}: the upcast from version ${version} failed: ${messageOf(cause)}`, { cause });
+  #add(
+    events: AnyEvent | readonly AnyEvent[],
+    options: PublishOptions<AnyEvent> & CycleOptions & { key?: string; name?: string },
+    run: Step["run"],
+    hasTransaction: boolean,
+  ): this {
+    const saga = this.definition;
+    for (const event of [events].flat()) {
+      const name = options.name ?? `${saga.name}-on-${event?.name?.split(".").at(-1)?.replaceAll("_", "-")}`;
+      const key = options.key ?? saga.options.key;
+      const emitter = this.#registry.emitter("step", name, options, run, event);
+      if (key !== undefined && !Object.hasOwn(event.schema.shape, key)) {
+        throw new TypeError(`the step ${name} selects its state by \`${key}\`, which ${event.name} lacks`);
+      }
+      const step = { ...emitter, saga, event, key, options, hasTransaction, run };
+      saga.steps.push(step);
+      this.#registry.steps.set(name, step);
     }
+    return this;
   }
-  const complete = toJson(fit(saga.schema, json, what));
-  // After an upcast, fields may be dropped on purpose. Without one, the saga would forget what it has done.
-  const dropped = storedVersion === saga.version ? droppedField(json, complete) : undefined;
-  if (dropped !== undefined) {
-    throw new Reject(
-      `${what} has \`${dropped}\`, which this build would drop: set \`version: ${saga.version + 1}\` and add an upcast`,
-    );
-  }
-  // Parsed from a copy, because Zod shares the insides of a default value between its results.
-  return fit(saga.schema, complete, what);
 }
 
-function save(saga: SagaDefinition, state: unknown): unknown {
-  const [what, text] = [`the new state of the saga ${saga.name}`, JSON.stringify(state)];
-  const bytes = Buffer.byteLength(text);
-  if (bytes > STATE_BYTES_MAX) throw new Reject(`${what} has ${bytes} bytes, and the limit is ${STATE_BYTES_MAX}`);
-  const json: unknown = JSON.parse(text);
-  const dropped = droppedField(json, toJson(fit(saga.schema, json, `as JSON, ${what}`)));
-  if (dropped !== undefined) throw new Reject(`${what} has \`${dropped}\`, which its type lacks`);
-  return json;
+/** Loads a state for a step to change. `leave` gives what is to be stored afterwards. */
+function enter(saga: SagaDefinition, stored: unknown, version: number) {
+  const state = load(saga, stored, version);
+  const before = JSON.stringify(state);
+  const leave = () => {
+    const isInitial = stored === null && JSON.stringify(state) === before;
+    const ended = Boolean(saga.options.endsWhen?.(state as never));
+    return { state: isInitial ? null : save(saga, state), version: saga.version, ended };
+  };
+  return { state, leave };
 }
 
 export function runStep(step: Step, request: StepRequest): StepAnswer {
-  const { saga } = step;
   const { data, ...envelope } = request.event;
   const body = decode(step.event, envelope.type, data, step.service);
-  const stored = request.state ?? null;
-  const state = load(saga, stored, request.version);
-  const before = JSON.stringify(state);
+  const { state, leave } = enter(step.saga, request.state ?? null, request.version);
   const { effects, finish } = recorder(step, request.seed, contextOf(envelope));
   let compensates: string | undefined;
   const all: StepEffects<AnyEvent> = { ...effects, envelope, compensates: (label) => void (compensates = label) };
   checkSynchronous(step.run(state as never, all as never, body as never), `the step ${step.name}`);
-  const isInitial = stored === null && JSON.stringify(state) === before;
-  const ended = Boolean(saga.options.endsWhen?.(state as never));
-  return { state: isInitial ? null : save(saga, state), version: saga.version, ended, effects: finish(), compensates };
+  return { ...leave(), effects: finish(), compensates };
+}
+
+/** Runs a step that has a `tx`. The state is locked from the claim to the commit. */
+export function deliverStep<Db>(database: Database<Db>, step: Step, event: Posted): Promise<unknown> {
+  let left: string[] | undefined;
+  return settle(
+    database,
+    TIMEOUT_MS,
+    [event.delivery],
+    async (claim) => {
+      const locked: { key: string; state: unknown; version: number } = await call(database, claim.db, "lock_saga");
+      const { state, leave } = enter(step.saga, locked.state, locked.version);
+      const effects = await consume(claim, step, event, (tx, body) => step.run(state as never, tx, body));
+      const next = leave();
+      left = [locked.key, JSON.stringify(next.state), String(next.version), String(next.ended)];
+      return effects;
+    },
+    async (db) => left && call(database, db, "save_saga", ...left),
+  );
 }

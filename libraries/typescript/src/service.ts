@@ -2,27 +2,21 @@
 
 import type { z } from "zod";
 
-import { call } from "./database.ts";
-import { recorder, type Context, type Publishing, type Tx } from "./effects.ts";
+import type { Publishing, RequestTx } from "./effects.ts";
 import type { AnyEvent, Data } from "./event.ts";
 import type { Flow } from "./flow.ts";
 import { main, type Address } from "./main.ts";
 import type { OperationOptions } from "./operation.ts";
+import { declarePublisher, type Publisher } from "./publisher.ts";
+import { redoable, type Redoable } from "./redo.ts";
 import { Registry, type ServiceOptions } from "./registry.ts";
 import { parseRoute, pathOf, type PathOf, type Route } from "./route.ts";
 import { Saga, type SagaOptions } from "./saga.ts";
 import type { Call, CallOptions, Delivery, PublishOptions, SubscriberOptions } from "./subscriber.ts";
-import { traced } from "./trace.ts";
 
 export interface CronOptions<Declared extends AnyEvent> extends PublishOptions<Declared> {
   /** An IANA time zone; UTC. */
   timeZone?: string;
-}
-
-/** Publishes from transactions that the application opens itself. */
-export interface Publisher<Db, Declared extends AnyEvent> {
-  /** Runs `work`, and adds its events to the open transaction `db`. They are published if you commit that. */
-  within<Result>(db: Db, work: (tx: Tx<Db, Declared>) => Result | Promise<Result>, context?: Context): Promise<Result>;
 }
 
 /** A service. The names of its parts are stored with their work, so a renamed part is a new one. */
@@ -47,15 +41,28 @@ export class Service<Db> {
     registry.subscribers.set(name, { ...emitter, event, mode: "claim", options, handle });
   }
 
-  /** Calls another system, outside any transaction. The call may repeat; the events of its first success are published once. */
-  call<Consumed extends AnyEvent, Declared extends AnyEvent = never>(
+  /**
+   * Calls another system, outside any transaction. The call may repeat; the events of its first success are published once. With
+   * `record`, the call returns a value of the type `result` instead, and `record` writes and publishes in a transaction, once.
+   */
+  call<Consumed extends AnyEvent, Declared extends AnyEvent = never, Result extends z.ZodType = z.ZodUnknown>(
     name: string,
     event: Consumed,
-    options: CallOptions<Declared>,
-    handle: (call: Call<NoInfer<Declared>>, event: Data<Consumed>) => unknown,
+    options: CallOptions<Declared> & { result?: Result },
+    handle: (
+      call: Call<NoInfer<Declared>>,
+      event: Data<Consumed>,
+    ) => z.input<NoInfer<Result>> | Promise<z.input<NoInfer<Result>>>,
+    record?: (tx: Delivery<Db, NoInfer<Declared>>, event: Data<Consumed>, result: z.output<NoInfer<Result>>) => unknown,
   ): void {
-    const emitter = this.registry.emitter("call", name, options, handle, event);
-    this.registry.subscribers.set(name, { ...emitter, event, mode: "reply", options, handle });
+    const { registry } = this;
+    const emitter = registry.emitter("call", name, options, handle, event);
+    const recorded = record && options.result && { result: options.result, record };
+    if (!recorded && (record || options.result)) {
+      throw new TypeError(`the call ${name} needs both the option \`result\` and a function that records it, or neither`);
+    }
+    if (recorded) registry.checkDatabase(`the call ${name}`);
+    registry.subscribers.set(name, { ...emitter, event, mode: "reply", options, handle, recorded });
   }
 
   /**
@@ -66,8 +73,8 @@ export class Service<Db> {
     route: Text,
     body: Body,
     options: OperationOptions<Db, Declared, Path>,
-    handle: (tx: Tx<Db, NoInfer<Declared>>, body: z.output<Body>, path: NoInfer<Path>) => unknown,
-  ): void {
+    handle: (tx: RequestTx<Db, NoInfer<Declared>>, body: z.output<Body>, path: NoInfer<Path>) => unknown,
+  ): Redoable<Db, Declared> {
     const { registry } = this;
     const pattern = parseRoute(route);
     const shape = (of: typeof pattern) => `${of.method} ${pathOf(of, () => "{}")}`;
@@ -83,6 +90,7 @@ export class Service<Db> {
     const emitter = registry.emitter("operation", name, options, handle);
     const lanes = [Promise.resolve(), Promise.resolve()];
     registry.operations.set(name, { ...emitter, route, pattern, body, options, handle, lanes });
+    return redoable({}, emitter, registry.redos);
   }
 
   /** Declares a saga. `state` must parse `{}`, which gives the state before the first step. Add the steps with `on`. */
@@ -90,11 +98,11 @@ export class Service<Db> {
     name: string,
     state: z.ZodType<State>,
     options: SagaOptions<NoInfer<State>> = {},
-  ): Saga<State> {
+  ): Saga<State, Db> {
     const registry = this.registry as Registry<unknown>;
     registry.checkName("saga", name);
     if (registry.sagas.has(name)) throw new TypeError(`${registry.service} has a saga named ${name} already`);
-    const saga = new Saga(registry, name, state, options);
+    const saga = new Saga<State, Db>(registry, name, state, options);
     registry.sagas.set(name, saga.definition);
     return saga;
   }
@@ -111,21 +119,11 @@ export class Service<Db> {
   }
 
   /** Declares code that publishes from its own transactions, such as an existing route or an import job. */
-  publisher<Declared extends AnyEvent>(name: string, publishes: readonly Declared[]): Publisher<Db, Declared> {
-    const { registry } = this;
-    const within: Publisher<Db, AnyEvent>["within"] = (db, work, context = {}) =>
-      traced("request", name, {}, async (traceparent) => {
-        const [database, request] = [registry.database(), { operation: name, recorded: false, context, traceparent }];
-        const { seed } = await call<Db, { seed: string }>(database, db, "claim_request", JSON.stringify(request));
-        const { effects, finish } = recorder(emitter, seed, context);
-        const result = await work({ ...effects, db });
-        await call(database, db, "apply", JSON.stringify({ effects: [finish()] }));
-        return result;
-      });
-    registry.checkDatabase(`the publisher ${name}`);
-    const emitter = registry.emitter("publisher", name, { publishes }, within);
-    registry.publishers.push(emitter);
-    return { within } as Publisher<Db, Declared>;
+  publisher<Declared extends AnyEvent>(
+    name: string,
+    publishes: readonly Declared[],
+  ): Publisher<Db, Declared> & Redoable<Db, Declared> {
+    return declarePublisher(this.registry, name, publishes);
   }
 
   /** Declares an event of this service that nothing publishes yet. */

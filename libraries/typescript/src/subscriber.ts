@@ -1,10 +1,15 @@
 // Runs subscribers in their transactions, and outside calls without one.
 
+import type { z } from "zod";
+
 import { call, Rollback, TIMEOUT_MS, transact, type Database } from "./database.ts";
 import { milliseconds, type Duration } from "./duration.ts";
 import { contextOf, recorder, type Effect, type Effects, type Emitter, type Envelope, type Tx } from "./effects.ts";
+import { Reject } from "./errors.ts";
 import { decode, type AnyEvent } from "./event.ts";
+import { fit, toJson } from "./json.ts";
 import { traced } from "./trace.ts";
+import { runHandler, type Claim } from "./tx.ts";
 
 /** The transaction of a subscriber. */
 export interface Delivery<Db, Declared extends AnyEvent = never> extends Tx<Db, Declared> {
@@ -43,6 +48,8 @@ export interface CallOptions<Declared extends AnyEvent = never> extends PublishO
   timeout?: Duration;
   /** Deliveries in flight on each replica, each of a different key; 16. */
   concurrency?: number;
+  /** How often the handler may start, across replicas, such as `"50/s"`, `"30/min"` or `"100/h"`. */
+  rateLimit?: `${number}/${string}`;
   /** A context value, such as `"tenant"`, among whose values the deliveries are shared fairly. */
   fairAmong?: string;
   /** A rate for each of those values, such as `"10/s"`. */
@@ -63,6 +70,8 @@ export interface Subscriber<Db> extends Emitter {
   readonly mode: "claim" | "reply";
   readonly options: SubscriberOptions<Db, AnyEvent>;
   readonly handle: (tx: never, data: never) => unknown;
+  /** Present if it is a call that records its result. */
+  readonly recorded?: { result: z.ZodType; record: (tx: never, data: never, result: never) => unknown };
 }
 
 /** An event as the sidecar posts it. */
@@ -74,56 +83,95 @@ function timeoutOf<Db>({ options }: Subscriber<Db>): number {
   return milliseconds(options.timeout ?? TIMEOUT_MS);
 }
 
-/** Claims the deliveries, runs `handle` for each one that is new, and applies their effects. Returns a rehearsal's answer. */
-function settle<Db>(
+/**
+ * Claims the deliveries, runs `handle` for each one that is new, and applies their effects. `finish` is the last work before the
+ * commit. Returns a rehearsal's answer.
+ */
+export function settle<Db>(
   database: Database<Db>,
   timeoutMs: number,
   tickets: unknown[],
-  handle: (db: Db, index: number, seed: string) => Promise<Effect[]>,
+  handle: (claim: Claim<Db>, index: number) => Promise<Effect[]>,
+  finish?: (db: Db) => Promise<unknown>,
 ): Promise<unknown> {
   return transact(database, timeoutMs, async (db) => {
     const claims: ({ seed: string } | null)[] = await call(database, db, "claim_all", JSON.stringify(tickets));
     const effects = [];
     // In turn, because the locks of one transaction do not keep its handlers apart.
-    for (const [index, claim] of claims.entries()) effects.push(claim ? await handle(db, index, claim.seed) : []);
+    for (const [index, claim] of claims.entries()) {
+      effects.push(claim ? await handle({ database, db, ...claim }, index) : []);
+    }
     // This also fails if a handler has swallowed an error, which a commit would turn into a silent rollback.
     const applied: Applied = await call(database, db, "apply", JSON.stringify({ effects }));
-    return applied.commit ? undefined : new Rollback(applied.answer);
+    if (!applied.commit) return new Rollback(applied.answer);
+    await finish?.(db);
+    return undefined;
   });
 }
 
+/** Runs the handler of a claimed event, with its `tx` and the event's body. */
+export async function consume<Db>(
+  claim: Claim<Db>,
+  consumer: Emitter & { event: AnyEvent },
+  posted: Posted,
+  handle: (tx: never, data: never) => unknown,
+): Promise<Effect[]> {
+  const { data, delivery: _, ...envelope } = posted;
+  const body = decode(consumer.event, envelope.type, data, consumer.service);
+  const { effects } = await runHandler(claim, consumer, contextOf(envelope), (tx) =>
+    traced("delivery", consumer.name, envelope, () => handle({ ...tx, envelope } as never, body as never)),
+  );
+  return effects;
+}
+
 export function deliver<Db>(database: Database<Db>, subscriber: Subscriber<Db>, events: Posted[]): Promise<unknown> {
-  const { name, event, service, handle } = subscriber;
   const tickets = events.map(({ delivery }) => delivery);
-  return settle(database, timeoutOf(subscriber), tickets, async (db, index, seed) => {
-    const { data, delivery: _, ...envelope } = events[index] as Posted;
-    const body = decode(event, envelope.type, data, service);
-    const { effects, finish } = recorder(subscriber, seed, contextOf(envelope));
-    await traced("delivery", name, envelope, () => handle({ ...effects, db, envelope } as never, body as never));
-    return finish();
-  });
+  return settle(database, timeoutOf(subscriber), tickets, (claim, index) =>
+    consume(claim, subscriber, events[index] as Posted, subscriber.handle),
+  );
 }
 
 /** Runs the reset hooks of a read model's subscribers. */
 export function reset<Db>(database: Database<Db>, subscribers: Subscriber<Db>[], ticket: unknown): Promise<unknown> {
-  return settle(database, Math.max(...subscribers.map(timeoutOf)), [ticket], async (db) => {
+  return settle(database, Math.max(...subscribers.map(timeoutOf)), [ticket], async ({ db }) => {
     for (const hook of new Set(subscribers.map(({ options }) => options.reset))) await hook?.({ db });
     return [];
   });
 }
 
-/** Makes an outside call, and returns its effects for the sidecar to commit. */
+/** Makes an outside call. Returns its effects for the sidecar to commit, or its result for the sidecar to store and post back. */
 export async function callOut<Db>(
   subscriber: Subscriber<Db>,
   posted: Posted,
   idempotencyKey: string,
-): Promise<Effect[]> {
-  const { name, event, service, handle } = subscriber;
+): Promise<{ effects: Effect[] } | { result: unknown }> {
+  const { name, event, service, handle, recorded } = subscriber;
   const { data, ...envelope } = posted;
   const body = decode(event, envelope.type, data, service);
   const { effects, finish } = recorder(subscriber, envelope.id, contextOf(envelope));
   const signal = AbortSignal.timeout(timeoutOf(subscriber));
   const attempt: Call<AnyEvent> = { ...effects, idempotencyKey, envelope, signal };
-  await traced("delivery", name, envelope, () => handle(attempt as never, body as never));
-  return finish();
+  const returned = await traced("delivery", name, envelope, () => handle(attempt as never, body as never));
+  const published = finish();
+  if (!recorded) return { effects: published };
+  if (published.length > 0) throw new Reject(`${name} records its result: publish in that function, not in the call`);
+  // A stored result is final, so an invalid one would outlive the program's fix.
+  const result = toJson(returned);
+  fit(recorded.result, result, `the result of ${name}`);
+  return { result };
+}
+
+/** Records the stored result of a call. */
+export function recordResult<Db>(
+  database: Database<Db>,
+  subscriber: Subscriber<Db>,
+  { event, result }: { event: Posted; result: unknown },
+): Promise<unknown> {
+  const { name, recorded } = subscriber;
+  if (!recorded) throw new Error(`an earlier build has made the call ${name}, and this one does not record results`);
+  return settle(database, timeoutOf(subscriber), [event.delivery], (claim) =>
+    consume(claim, subscriber, event, (tx, body) =>
+      recorded.record(tx, body, fit(recorded.result, result, `the stored result of ${name}`) as never),
+    ),
+  );
 }

@@ -17,7 +17,7 @@ use crate::handler::fairness::Fairness;
 use crate::handler::rate::Rate;
 use crate::handler::remote::RemoteSubscriber;
 use crate::handler::remote::library::Endpoint;
-use crate::handler::saga::remote::Turn;
+use crate::handler::saga::remote::{ClaimedStep, Turn};
 use crate::handler::saga::table::Row;
 use crate::handler::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber, no_reset_hook};
 use crate::handler::tx::Tx;
@@ -202,7 +202,7 @@ pub(crate) trait Prepared<Context = Tx>: Send {
         None
     }
 
-    /// The request to a program that claims and commits the delivery itself.
+    /// The request to a program that claims and commits the delivery itself. It follows the outside call, if there is one.
     fn remote_claim(&self) -> Option<Arc<dyn RemoteClaim>> {
         None
     }
@@ -225,6 +225,11 @@ pub(crate) trait RemoteClaim: Send + Sync {
 
     /// The event as [`post`](Self::post) sends it.
     fn cloud_event(&self, ticket: &str) -> serde_json::Result<String>;
+
+    /// The state that the program's transaction locks, if it is a saga's step.
+    fn step(&self) -> Result<Option<ClaimedStep>, Failure> {
+        Ok(None)
+    }
 
     /// Whether a library owns the transaction, so that the claim cannot commit without the work.
     fn is_of_library(&self) -> bool {

@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::failure::Failure;
 use super::fairness::Fairness;
+use super::rate::Rate;
 use super::subscriber::Policy;
 
 /// A subscriber that hands each event to another program.
@@ -34,6 +35,8 @@ pub struct RemoteSubscriber {
     pub concurrency: NonZeroUsize,
     /// See [`Subscriber::fairness`](crate::Subscriber::fairness).
     pub fairness: Option<Fairness>,
+    /// See [`Subscriber::rate_limit`](crate::Subscriber::rate_limit).
+    pub rate_limit: Option<Rate>,
     /// Whether a replay starts a copy of the program. If not, a replay sends it nothing.
     pub is_sandboxed: bool,
     /// The way to the program.

@@ -34,6 +34,7 @@ use crate::base::lifecycle::Lifecycle;
 use crate::base::metrics;
 use crate::delivery::{Delivery, Registry};
 use crate::handler::mesh::Mesh;
+use crate::handler::remote::library::Program;
 use crate::handler::replayable::ErasedReplay;
 use crate::handler::saga::outline::SagaOutline;
 use crate::handler::tx::{Database, Worker};
@@ -81,6 +82,7 @@ pub(crate) struct Recovery {
     registry: Registry,
     sagas: Vec<SagaOutline>,
     replay: Option<Arc<dyn ErasedReplay>>,
+    program: Option<Arc<dyn Program>>,
     only_publishing: Vec<&'static str>,
     newer_version_wait: Duration,
     /// The retention of `outbox_sent`.
@@ -107,6 +109,7 @@ impl Recovery {
             registry,
             sagas: Vec::new(),
             replay,
+            program: None,
             only_publishing: Vec::new(),
             newer_version_wait: config.process.newer_version_wait,
             sent_kept: config.retention.outbox_sent,
@@ -125,6 +128,11 @@ impl Recovery {
     /// Names the sagas, whose pure steps can be rehearsed.
     pub(crate) fn with_sagas(self, sagas: Vec<SagaOutline>) -> Self {
         Self { sagas, ..self }
+    }
+
+    /// For the sidecar of a program on a library, which redoes its own requests.
+    pub(crate) fn with_program(self, program: Option<Arc<dyn Program>>) -> Self {
+        Self { program, ..self }
     }
 
     /// Names the HTTP endpoints that leave nothing to redo.
@@ -260,6 +268,7 @@ impl Recovery {
             stream: &self.stream,
             subscribers,
             replay: self.replay.clone(),
+            program: self.program.clone(),
             only_publishing: &self.only_publishing,
             fence: Arc::new(fence),
         }

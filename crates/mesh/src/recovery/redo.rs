@@ -19,9 +19,9 @@ use super::subscribers::Subscribers;
 use super::{RecoveryError, letters};
 use crate::base::context::ServiceContext;
 use crate::delivery::execution::isolated;
-use crate::delivery::registry::PreparedCall;
 use crate::delivery::{Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming, Next, Prepared, Verdict};
 use crate::handler::failure::Failure;
+use crate::handler::remote::library::Program;
 use crate::handler::replayable::{ErasedReplay, Redo};
 use crate::handler::saga::remote::Turn;
 use crate::handler::saga::table::{self, Row};
@@ -43,6 +43,8 @@ pub(super) struct Redoer<'a> {
     pub(super) stream: &'a Stream,
     pub(super) subscribers: &'a Subscribers<'a>,
     pub(super) replay: Option<Arc<dyn ErasedReplay>>,
+    /// Present in the sidecar of a program on a library.
+    pub(super) program: Option<Arc<dyn Program>>,
     pub(super) only_publishing: &'a [&'static str],
     pub(super) fence: Arc<Fence>,
 }
@@ -182,10 +184,13 @@ impl Redoer<'_> {
         let execution = Execution { name: subscriber.name(), incoming, attempt: 2, letter: letter.map(Letter::alone) };
         let database = self.database.clone();
         isolated("it", timeout, async move {
-            let handler = match subscriber.prepare(&execution.incoming, execution.attempt) {
+            let mut handler = match subscriber.prepare(&execution.incoming, execution.attempt) {
                 Ok(handler) => handler,
                 Err(error) => return Ended::Undecodable(error),
             };
+            if let Err(ended) = inbox.call_outside(&execution, &mut *handler).await {
+                return ended;
+            }
             let Some(remote) = handler.remote_claim().filter(|remote| remote.is_of_library()) else {
                 return inbox.run(execution, Box::new(Compared { handler, events, fence })).await;
             };
@@ -213,7 +218,15 @@ impl Redoer<'_> {
         let (database, context) = (self.database.clone(), Arc::clone(self.context()));
         let (replay, fence) = (self.replay.clone(), Arc::clone(&self.fence));
         let only_publishes = self.only_publishing.contains(&root.emitter());
+        let is_request = !root.is_scheduled() && root.metadata().event_type.name != ROUTE_PROBED;
+        let (inbox, program) = (self.delivery.inbox.clone(), self.program.clone());
         let transaction = async move {
+            if let Some(program) = program.filter(|_| is_request && !only_publishes) {
+                if inbox.redo_request(&program, &root, &events, REDO_WITHIN).await? == Redo::Unknown {
+                    return Err(Failure::Reject(Unrepeatable("the program has no redo for it").into()));
+                }
+                return record_apart(&database, &context, &fence, &events).await;
+            }
             let mut tx = Tx::begin_redo(&database, &context, &root).await?;
             match redo_in(&mut tx, replay.as_deref(), only_publishes, &root, &events, &fence).await {
                 Ok(()) => Ok(tx.commit().await?),
@@ -224,7 +237,7 @@ impl Redoer<'_> {
             }
         };
         let transaction = self.context().links.bound(transaction);
-        isolated("it", REDO_WITHIN, async {
+        isolated("it", REDO_WITHIN.saturating_mul(2), async {
             transaction.await.map_or_else(Ended::Failed, |()| Ended::Settled(Verdict::Handled))
         })
         .await
@@ -286,10 +299,6 @@ impl Prepared for Compared {
             compare(tx, &self.fence, &self.events).await?;
             Ok(handled)
         })
-    }
-
-    fn outside_call(&mut self) -> Option<&mut dyn PreparedCall> {
-        self.handler.outside_call()
     }
 
     fn ask_step<'a>(&'a mut self, pool: &'a PgPool, service: &'a str) -> Option<BoxFuture<'a, Option<Turn>>> {

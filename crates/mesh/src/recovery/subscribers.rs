@@ -37,7 +37,7 @@ impl<'a> Subscribers<'a> {
 
     /// The names of those that are steps of sagas.
     pub(super) fn steps(&self) -> Vec<&'static str> {
-        self.sagas.iter().flat_map(|saga| &saga.steps).map(|step| step.subscriber).collect()
+        self.sagas.iter().flat_map(SagaOutline::subscribers).collect()
     }
 
     /// The saga and the key of the state that a message concerns, if the subscriber is a step and can read the message.
@@ -73,8 +73,9 @@ impl<'a> Subscribers<'a> {
         self.state_of(subscriber.name(), message.raw()).map_or(Handler::Plain, |(saga, key)| Handler::Step {
             // An ordering key has no space.
             state: format!("{saga} {key}"),
-            // A pure step in Rust is a batch subscriber, and every step of a library is pure.
-            is_pure: subscriber.takes_batches() || subscriber.posts_to_own_program(),
+            // A pure step in Rust is a batch subscriber, and a library claims only a step that runs SQL.
+            is_pure: subscriber.takes_batches()
+                || subscriber.posts_to_own_program() && subscriber.library_claims().is_none(),
         })
     }
 }

@@ -140,6 +140,7 @@ impl Backend for Service {
                 .spawn_essential("schedule", scheduler::run(pools.work.clone(), Arc::clone(context), soft.clone()));
             let recovery = Recovery::new(&mesh, broker, config, self.registry.clone(), self.replay.clone())
                 .with_sagas(self.sagas.clone())
+                .with_program(self.remote_operations.as_ref().map(|it| Arc::clone(&it.program)))
                 .with_only_publishing(self.only_publishing.clone())
                 .with_external_consumer(self.has_external_consumer);
             lifecycle.spawn_essential("recovery", recovery.run());

@@ -29,7 +29,7 @@ async fn a_step_is_asked_again_without_an_attempt_until_the_state_that_it_got_is
     };
     let database = database().await;
     let pool = POOL.get_or_init(|| database.pool().clone());
-    let role = Role::Step { saga: "tally", version: 1, key: Some("n") };
+    let role = Role::Step { saga: "tally", version: 1, key: Some("n"), has_transaction: false };
     let bed = TestBed::new(on_library::<Opened, _>(role, step), pool.clone());
 
     let verdicts = bed.deliver(&Opened { id: Uuid::from_u128(1), n: 42 }).await.unwrap();

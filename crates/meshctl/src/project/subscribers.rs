@@ -66,6 +66,9 @@ pub(crate) struct Subscriber {
     pub(crate) policy: Policy,
     pub(crate) concurrency: NonZeroU16,
     pub(crate) fairness: Option<Fairness>,
+    pub(crate) rate_limit: Option<Rate>,
+    /// The personal fields of its call's result.
+    pub(crate) personal: Vec<String>,
     /// The most deliveries in one request.
     pub(crate) batch: NonZeroU16,
     pub(crate) read_model: Option<String>,
@@ -120,6 +123,7 @@ struct Table {
     backoff_max: Option<Spanned<String>>,
     timeout: Option<Spanned<String>>,
     concurrency: Option<NonZeroU16>,
+    rate_limit: Option<Spanned<String>>,
     fair_among: Option<Spanned<String>>,
     rate_for_each: Option<Spanned<String>>,
     at_most_per_key: Option<u32>,
@@ -130,6 +134,10 @@ struct Table {
     reset: Option<Spanned<bool>>,
     /// Only a step has one.
     key: Option<Spanned<String>>,
+    /// Only a step has one.
+    transaction: Option<Spanned<bool>>,
+    #[serde(default)]
+    personal: Vec<String>,
 }
 
 impl Subscribers {
@@ -177,10 +185,11 @@ impl Subscribers {
         self.has_library && (has_path || subscriber.step.is_some())
     }
 
-    /// The personal fields of saga states and of requests.
+    /// The personal fields of saga states, of requests and of the results of calls.
     pub(crate) fn personal(&self) -> impl Iterator<Item = &String> {
         let of_sagas = self.sagas.iter().flat_map(|saga| &saga.personal);
-        of_sagas.chain(self.operations.iter().flat_map(|operation| &operation.personal))
+        let of_calls = self.subscribers.iter().flat_map(|subscriber| &subscriber.personal);
+        of_sagas.chain(of_calls).chain(self.operations.iter().flat_map(|operation| &operation.personal))
     }
 
     /// Each event that the service may publish, with the subscribers and publishers that declare it.
@@ -235,6 +244,9 @@ fn plain_subscriber(key: &Spanned<String>, table: &Table, service: &str) -> Resu
     if let Some(field) = &table.key {
         return Err((field.span(), "only a step of a saga has a `key`: remove it".to_owned()));
     }
+    if let Some(transaction) = &table.transaction {
+        return Err((transaction.span(), "only a step of a saga has `transaction`: remove it".to_owned()));
+    }
     let url = table.url.as_ref().ok_or_else(|| (key.span(), "missing field `url`".to_owned()))?;
     subscriber(name(key)?, address(url.get_ref()).map_err(|problem| (url.span(), problem))?, table, service)
 }
@@ -264,6 +276,8 @@ fn subscriber(name: String, address: Address, table: &Table, service: &str) -> R
         },
         concurrency: table.concurrency.unwrap_or(NonZeroU16::MIN.saturating_add(15)),
         fairness: fairness(table)?,
+        rate_limit: table.rate_limit.as_ref().map(rate).transpose()?,
+        personal: table.personal.clone(),
         batch: table.batch.as_ref().map_or(NonZeroU16::MIN, |batch| *batch.get_ref()),
         read_model: table.read_model.as_ref().map(self::name).transpose()?,
         resets: table.reset.as_ref().is_some_and(|reset| *reset.get_ref()),

@@ -174,6 +174,14 @@ class Tx(Effects[Publishes], Generic[Db, Publishes]):
     ) -> None:
         super().__init__(emitter, seed, envelope, context)
         self.db = db
+        self._flow: str | None = None
+
+    def continue_flow(self, key: str | int | UUID) -> None:
+        """Puts this request's events into the flow that began with `key`, or has that id, as a webhook's answer needs.
+
+        It is for operations and named publishers: a delivery is in the flow of its event.
+        """
+        self._flow = str(key)
 
 
 class Call(Effects[Publishes]):

@@ -36,6 +36,8 @@ class Options(TypedDict, total=False):
     """The time for one attempt; 30 seconds."""
     concurrency: int
     """The deliveries in flight for each replica; 16."""
+    rate_limit: str
+    """How often the handler may start, across replicas, such as `"50/s"`, `"30/min"` or `"100/h"`."""
     fair_among: str
     """A value of the context to be fair among, such as `"tenant"`."""
     rate_for_each: str
@@ -64,24 +66,40 @@ class Consumer(Handler):
 
 
 @dataclass(frozen=True)
+class Parameter:
+    name: str
+    annotation: Any
+    adapter: TypeAdapter[Any]
+
+
+@dataclass(frozen=True)
+class Record:
+    """The function that writes a call's result in a transaction, and its parameter for that result."""
+
+    function: Callable[..., Any]
+    result: Parameter
+
+
+@dataclass(frozen=True)
 class Subscriber(Consumer):
     is_call: bool = False
     batch: int | None = None
     read_model: str | None = None
     reset: Callable[..., Any] | None = None
+    record: Record | None = None
+
+
+@dataclass(frozen=True)
+class Redo(Handler):
+    """Repeats a lost request whose first event was `event`. It has the name and events of that request's handler."""
+
+    event: type[Event]
 
 
 @dataclass(frozen=True)
 class Cron(Handler):
     schedule: str
     time_zone: str
-
-
-@dataclass(frozen=True)
-class Parameter:
-    name: str
-    annotation: Any
-    adapter: TypeAdapter[Any]
 
 
 @dataclass(frozen=True)
@@ -105,6 +123,10 @@ class Operation(Handler):
         return inspect.getdoc(self.function)
 
 
+def takes(function: Callable[..., Any], kind: type[Effects[Any]]) -> bool:
+    return any((get_origin(annotation) or annotation) is kind for annotation in parameters(function).values())
+
+
 def signature(
     function: Callable[..., Any], first: type[Effects[Any]], *, is_method: bool = False
 ) -> tuple[tuple[type[Event], ...], dict[str, Any]]:
@@ -126,6 +148,18 @@ def consumed(function: Callable[..., Any], others: dict[str, Any]) -> tuple[type
     if len(others) != 1 or None in others.values():
         raise DeclarationError(f"{function.__qualname__}: give it one more parameter, annotated with its event")
     return events_in(function, *others.values())
+
+
+def record_of(function: Callable[..., Any], event: type[Event]) -> tuple[tuple[type[Event], ...], Record]:
+    """The events that the function `(tx, event, result)` declares, and its `Record`."""
+    publishes, others = signature(function, Tx)
+    match list(others.items()):
+        case [(_, given), (name, result)] if given is event and result is not None:
+            return publishes, Record(function, Parameter(name, result, TypeAdapter(result)))
+    raise DeclarationError(
+        f"{function.__qualname__}: after `tx`, give it one parameter annotated with {event.__name__}, and one with the "
+        "type that the call returns"
+    )
 
 
 def events_in(function: Callable[..., Any], annotation: Any) -> tuple[type[Event], ...]:

@@ -22,6 +22,7 @@ from ._handlers import Operation
 from ._http import Problem, Request, Response, encode_reply
 from ._registry import Registry
 from ._tracing import continued, traceparent
+from ._tx import handling
 
 BODY_BYTES_MAX = 256 * 1024
 _WAIT_SECONDS_MAX = 60
@@ -123,8 +124,8 @@ class Invocation:
                 claim = await call(database, db, "claim_request", request)
                 if "reply" in claim:
                     raise Rollback(claim)
-                tx: Tx[Any, Any] = Tx(db, operation, UUID(claim["seed"]), context=self.context)
-                reply = encode_reply(await invoke(operation.function, tx, **arguments))
+                async with handling(database, db, operation, UUID(claim["seed"]), context=self.context) as tx:
+                    reply = encode_reply(await invoke(operation.function, tx, **arguments))
                 await call(database, db, "apply", json.dumps({"effects": [tx._end()], "reply": reply}))
         except Rollback as rollback:
             return rollback.result

@@ -10,6 +10,7 @@ from ._database import Database, call, drive
 from ._effects import Db, Emitter, Publishes, Tx
 from ._registry import Registry
 from ._tracing import traceparent
+from ._tx import handling
 
 
 class Publisher(Generic[Db, Publishes]):
@@ -58,6 +59,6 @@ async def publishing(
         "traceparent": traceparent(),
     }
     claim = await call(database, db, "claim_request", json.dumps(request))
-    tx: Tx[Db, Any] = Tx(db, emitter, UUID(claim["seed"]), context=context)
-    yield tx
+    async with handling(database, db, emitter, UUID(claim["seed"]), context=context) as tx:
+        yield tx
     await call(database, db, "apply", json.dumps({"effects": [tx._end()]}))

@@ -6,11 +6,12 @@ from datetime import timedelta
 from types import ModuleType
 from typing import Any, Generic
 
+from ._contracts import describe_event, event_schema, present
 from ._database import Database, Db
 from ._effects import Emitter
 from ._errors import DeclarationError
 from ._events import Event, check_name, consumed_versions, info, personal_fields, published_versions
-from ._handlers import Consumer, Cron, Operation, Subscriber
+from ._handlers import Consumer, Cron, Operation, Redo, Subscriber
 from ._saga import Saga, SagaStep
 
 PROTOCOL = 1
@@ -24,6 +25,7 @@ class Registry(Generic[Db]):
         self.name, self.database = name, database
         self._module = events
         self._emitters: dict[str, Emitter] = {}
+        self._redos: list[Redo] = []
         self._flows: list[dict[str, Any]] = []
         self._is_mounted = False
         self._is_draining = False
@@ -56,10 +58,10 @@ class Registry(Generic[Db]):
         for step in emitters:
             if isinstance(step, SagaStep):
                 sagas.setdefault(step.saga, []).append(step)
-        return _present(
+        return present(
             protocol=PROTOCOL,
             service=self.name,
-            events=[_event(event) for event in self._published()],
+            events=[describe_event(event) for event in self._published()],
             subscribers=[_subscriber(it) for it in emitters if isinstance(it, Subscriber)],
             sagas=[_saga(saga, steps) for saga, steps in sagas.items()],
             operations=[_operation(it) for it in self._operations()],
@@ -88,33 +90,12 @@ def _is_event(value: object) -> bool:
     return isinstance(value, type) and issubclass(value, Event) and value.__event__ is not None
 
 
-def _present(**fields: Any) -> dict[str, Any]:
-    return {name: value for name, value in fields.items() if value not in (None, [], {})}
-
-
 def _types(events: Iterable[type[Event]]) -> list[str]:
     return list(dict.fromkeys(info(version).type for event in events for version in published_versions(event)))
 
 
-def _schema(event: type[Event]) -> dict[str, Any]:
-    return event.model_json_schema(mode="serialization")
-
-
-def _event(event: type[Event]) -> dict[str, Any]:
-    declared = info(event)
-    return _present(
-        type=declared.type,
-        revision=declared.revision,
-        key=declared.key,
-        outcome=declared.outcome,
-        undone_by=declared.undone_by,
-        personal=personal_fields(event),
-        schema=_schema(event),
-    )
-
-
 def _emitter(emitter: Emitter, **fields: Any) -> dict[str, Any]:
-    return _present(name=emitter.name, publishes=_types(emitter.publishes), **fields)
+    return present(name=emitter.name, publishes=_types(emitter.publishes), **fields)
 
 
 def _consumer(consumer: Consumer, **fields: Any) -> dict[str, Any]:
@@ -122,18 +103,19 @@ def _consumer(consumer: Consumer, **fields: Any) -> dict[str, Any]:
         fields[name] = f"{value // timedelta(milliseconds=1)}ms" if isinstance(value, timedelta) else value
     event = info(consumer.event)
     older = sorted({info(version).major for version in consumed_versions(consumer.event)} - {event.major})
-    return _emitter(consumer, event=event.type, older_majors=older, reads=_schema(consumer.event), **fields)
+    return _emitter(consumer, event=event.type, older_majors=older, reads=event_schema(consumer.event), **fields)
 
 
 def _subscriber(it: Subscriber) -> dict[str, Any]:
     mode = "reply" if it.is_call else "claim"
-    return _consumer(it, mode=mode, batch=it.batch, read_model=it.read_model, reset=True if it.reset else None)
+    reset, personal = True if it.reset else None, personal_fields(it.record.result.annotation) if it.record else []
+    return _consumer(it, mode=mode, batch=it.batch, read_model=it.read_model, reset=reset, personal=personal)
 
 
 def _saga(saga: type[Saga], steps: list[SagaStep]) -> dict[str, Any]:
     declared = saga.__saga__
-    described = [_consumer(step, key=step.key) for step in steps]
-    return _present(name=declared.name, version=declared.version, personal=personal_fields(saga), steps=described)
+    described = [_consumer(step, key=step.key, transaction=step.has_transaction or None) for step in steps]
+    return present(name=declared.name, version=declared.version, personal=personal_fields(saga), steps=described)
 
 
 def _operation(it: Operation) -> dict[str, Any]:

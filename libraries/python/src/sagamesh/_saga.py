@@ -1,24 +1,20 @@
-"""Sagas: a typed state for each key, and the pure steps that change it."""
+"""Sagas: a typed state for each key, and the steps that change it."""
 
 import inspect
-import json
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar, TypeVar, Unpack
 
-from pydantic import BaseModel, ValidationError
-from pydantic_core import PydanticSerializationError
+from pydantic import BaseModel
 
 from ._annotations import dashed
-from ._effects import Effects
-from ._errors import DeclarationError, Reject, summary
+from ._effects import Effects, Tx
+from ._errors import DeclarationError
 from ._events import Event, info, key_field
-from ._handlers import Consumer, Options, consumed, signature
+from ._handlers import Consumer, Options, consumed, signature, takes
 
 S = TypeVar("S", bound="Saga")
-Method = TypeVar("Method", bound=Callable[[Any, Effects[Any], Any], None])
-
-_STATE_BYTES_MAX = 128 * 1024
+Method = TypeVar("Method", bound=Callable[[Any, Any, Any], Awaitable[None] | None])
 
 
 @dataclass(frozen=True)
@@ -62,10 +58,13 @@ class Saga(BaseModel):
 class SagaStep(Consumer):
     saga: type[Saga]
     key: str | None
+    has_transaction: bool
 
 
 def step(name: str | None = None, *, key: str | None = None, **options: Unpack[Options]) -> Callable[[Method], Method]:
     """Marks a method `(self, effects: Effects[...], event: A | B)` as a step. Keep I/O, clocks and chance out of it.
+
+    With `tx: Tx[...]` in place of `effects`, it also runs SQL, in the commit of the new state and its events.
 
     Args:
         name: The stored name of a step for one event, instead of `<saga>-on-<event>`.
@@ -95,66 +94,16 @@ def _steps_in(saga: type[Saga], method: Callable[..., Any]) -> list[SagaStep]:
     if "__step__" not in method.__dict__:
         return []
     name, key, options = method.__dict__["__step__"]
-    if inspect.iscoroutinefunction(method):
-        raise DeclarationError(f"{method.__qualname__}: a step does no I/O, so write `def`; a subscriber can do I/O")
-    publishes, others = signature(method, Effects, is_method=True)
+    has_tx = takes(method, Tx)
+    if inspect.iscoroutinefunction(method) and not has_tx:
+        raise DeclarationError(f"{method.__qualname__}: a step does no I/O, so write `def`; one with a Tx can run SQL")
+    publishes, others = signature(method, Tx if has_tx else Effects, is_method=True)
     key = key or saga.__saga__.key
     return [
-        SagaStep(name or _name(saga, event), publishes, method, event, options, saga, key and key_field(event, key))
-        for event in consumed(method, others)
+        SagaStep(name or _name(saga, it), publishes, method, it, options, saga, key and key_field(it, key), has_tx)
+        for it in consumed(method, others)
     ]
 
 
 def _name(saga: type[Saga], event: type[Event]) -> str:
     return f"{saga.__saga__.name}-on-{dashed(info(event).name)}"
-
-
-def load(saga: type[S], stored: Any, version: int) -> S:
-    """Reads a stored state, and upcasts it one version at a time."""
-    declared = saga.__saga__
-    if version > declared.version:
-        # No rejection: a newer replica can take the retry.
-        raise RuntimeError(f"the state has version {version}, and this build knows only version {declared.version}")
-    for older in range(version, declared.version):
-        if older not in declared.upcasts:
-            raise Reject(f"the state has version {older}: add `upcasts={{{older}: ...}}` to {saga.__name__}")
-        try:
-            stored = declared.upcasts[older](stored)
-        except Exception as error:
-            raise Reject(f"the upcast from version {older} failed: {error!r}") from error
-    text = json.dumps(stored)
-    try:
-        state = saga.model_validate_json(text)
-    except ValidationError as error:
-        raise Reject(f"the stored state cannot be read: {summary(error)}") from None
-    # An upcast may drop fields on purpose. Without one, the saga would forget what it has done.
-    if version == declared.version and (field := _dropped(stored, state.model_dump(mode="json", by_alias=True))):
-        remedy = f"set `version={version + 1}` and add an upcast"
-        raise Reject(f"the stored state has `{'.'.join(field)}`, which this build would drop: {remedy}")
-    return state
-
-
-def _dropped(stored: Any, written: Any) -> list[str]:
-    """The path of a field that has a value in `stored`, and is missing in `written`."""
-    if isinstance(stored, list) and isinstance(written, list):
-        return next(filter(None, map(_dropped, stored, written)), [])
-    if isinstance(stored, dict) and isinstance(written, dict):
-        for name, value in stored.items():
-            if name not in written and value is not None:
-                return [name]
-            if inner := _dropped(value, written.get(name)):
-                return [name, *inner]
-    return []
-
-
-def store(state: Saga) -> Any:
-    """The state's JSON. It is read back, so that a bad value fails the step that made it, and not every later one."""
-    try:
-        text = state.model_dump_json(by_alias=True, warnings=False)
-        state.model_validate_json(text)
-    except (ValidationError, PydanticSerializationError) as error:
-        reason = summary(error) if isinstance(error, ValidationError) else error
-        raise Reject(f"the new state cannot be stored as JSON and read back: {reason}") from None
-    if (size := len(text.encode())) > _STATE_BYTES_MAX:
-        raise Reject(f"the new state has {size} bytes, and the limit is {_STATE_BYTES_MAX}")
-    return json.loads(text)

@@ -15,11 +15,12 @@ from ._effects import Call, Effects, Emitter, Tx
 from ._errors import DeclarationError
 from ._events import Event
 from ._flows import Step, describe_flow
-from ._handlers import Cron, Operation, Options, Subscriber, consumed, events_in, route_of, signature
+from ._handlers import Cron, Operation, Options, Redo, Subscriber, consumed, events_in, record_of, route_of, signature
 from ._http import Request
 from ._publisher import Publisher
 from ._registry import Registry
-from ._saga import S, load, steps_of
+from ._saga import S, steps_of
+from ._state import load
 
 E = TypeVar("E", bound=Event)
 P = TypeVar("P", bound=Event)
@@ -74,15 +75,31 @@ class Service(Registry[Db]):
         return declare
 
     def call(
-        self, name: str | None = None, **options: Unpack[Options]
-    ) -> Callable[[Callable[[Call[P], E], Done]], Callable[[Call[P], E], Done]]:
-        """Declares an outside call `(call: Call[...], event: SomeEvent)`. It may repeat; its events commit once."""
+        self,
+        name: str | None = None,
+        *,
+        record: Callable[[Any, Any, Any], Awaitable[None] | None] | None = None,
+        **options: Unpack[Options],
+    ) -> Callable[[Callable[[Call[P], E], Result]], Callable[[Call[P], E], Result]]:
+        """Declares an outside call `(call: Call[...], event: SomeEvent)`. It may repeat; its events commit once.
+
+        Args:
+            name: Its stored name. The default is the function's, with dashes.
+            record: A function `(tx: Tx[...], event: SomeEvent, result: SomeType)`. The call then returns its result
+                and publishes nothing, and this function writes and publishes in a transaction, once.
+        """
         _check_parentheses(name, "call")
 
-        def declare(function: Callable[[Call[P], E], Done]) -> Callable[[Call[P], E], Done]:
+        def declare(function: Callable[[Call[P], E], Result]) -> Callable[[Call[P], E], Result]:
+            self._check_style(record)
             publishes, others = signature(function, Call)
-            common = (name or dashed(function.__name__), publishes, function, _one_event(function, others), options)
-            self._register(Subscriber(*common, is_call=True))
+            event, recorded = _one_event(function, others), None
+            if record and publishes:
+                raise DeclarationError(f"{function.__qualname__}: write a bare `Call`, and publish in its `record`")
+            if record:
+                publishes, recorded = record_of(record, event)
+            common = (name or dashed(function.__name__), publishes, function, event, options)
+            self._register(Subscriber(*common, is_call=True, record=recorded))
             return function
 
         return declare
@@ -122,6 +139,29 @@ class Service(Registry[Db]):
 
         return declare
 
+    def redo(
+        self, of: Callable[..., Any] | Publisher[Db, Any]
+    ) -> Callable[[Callable[[Tx[Db, P], E], Result]], Callable[[Tx[Db, P], E], Result]]:
+        """Declares how to repeat a request of an operation or a named publisher, if a failover loses it.
+
+        The function `(tx: Tx[...], event: SomeEvent)` gets the request's first event. Call the request's own code, and
+        return its reply. The transaction commits only if it publishes what the stream holds.
+        """
+        operation = next((it for it in self._operations() if it.function is of), None)
+        emitter = of._emitter if isinstance(of, Publisher) else operation
+        if emitter is None:
+            raise DeclarationError(f"write `@mesh.redo(...)` with an operation or a named publisher of {self.name}")
+
+        def declare(function: Callable[[Tx[Db, P], E], Result]) -> Callable[[Tx[Db, P], E], Result]:
+            self._check_style(function)
+            for event in consumed(function, signature(function, Tx)[1]):
+                if event not in emitter.publishes:
+                    raise DeclarationError(f"{function.__qualname__}: {emitter.name} does not publish {event.__name__}")
+                self._redos.append(Redo(emitter.name, emitter.publishes, function, event))
+            return function
+
+        return declare
+
     def cron(
         self, schedule: str, *, time_zone: str = "UTC", name: str | None = None
     ) -> Callable[[Callable[[Effects[P], datetime], Done]], Callable[[Effects[P], datetime], Done]]:
@@ -139,6 +179,7 @@ class Service(Registry[Db]):
     def saga(self, saga: type[S]) -> type[S]:
         """Adds a saga; write `@mesh.saga` above its class."""
         for step in steps_of(saga):
+            self._check_style(step.function if step.has_transaction else None)
             self._register(step)
         return saga
 

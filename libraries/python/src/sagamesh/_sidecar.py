@@ -4,22 +4,25 @@ import inspect
 import json
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
+from functools import partial
 from typing import Any
 from uuid import NAMESPACE_URL, UUID, uuid5
 
 from pydantic import ValidationError
 
-from ._database import Rollback, call, invoke, is_outage, reason, run, sqlstate
-from ._effects import Call, Effects, Emitter, Envelope, Tx
+from ._database import Database, Rollback, call, invoke, is_outage, reason, run, sqlstate
+from ._effects import Call, Effects, Emitter, Envelope
 from ._errors import Reject, RetryAfter, summary
-from ._events import Event, decode
-from ._handlers import Consumer, Cron, Operation, Subscriber
-from ._http import Request, Response
+from ._events import Event, consumed_versions, decode, info
+from ._handlers import Consumer, Cron, Operation, Record, Redo, Subscriber
+from ._http import Request, Response, encode_reply
 from ._operations import Host, Invocation, log
 from ._registry import Registry
-from ._saga import SagaStep, load, store
+from ._saga import Saga, SagaStep
 from ._signature import refusal
+from ._state import load, store
 from ._tracing import continued
+from ._tx import handling
 
 # A full batch of the largest events fits.
 BODY_BYTES_MAX = 32 * 1024 * 1024
@@ -47,27 +50,36 @@ async def answer(service: Registry[Any], kind: str, name: str, request: Request,
 
 
 async def _dispatch(service: Registry[Any], kind: str, name: str, body: Any, request: Request, host: Host) -> Response:
-    is_async = service.database.is_async
+    database, is_async = service.database, service.database.is_async
     match kind, service._emitters.get(name):
-        case "steps", SagaStep() as step:
+        case "steps", SagaStep(has_transaction=False) as step:
             return _step(step, body)
+        case "subscribers", SagaStep(has_transaction=True) as step:
+            work = _step_in_transaction(database, step, body)
+        case "results", Subscriber(record=Record() as record) as it:
+            work = _transact(database, [(body["event"]["delivery"], _recording(database, it, record, body))])
+        case "redos", _ if redo := _redo_of(service, name, body["type"]):
+            work = _redo(database, redo, body)
         case "crons", Cron() as cron:
             work, is_async = _cron(cron, body), inspect.iscoroutinefunction(cron.function)
         case "subscribers", Subscriber(is_call=True) as it:
             work, is_async = _call(it, body, request.headers["webhook-id"]), inspect.iscoroutinefunction(it.function)
         case "subscribers", Subscriber() as it:
             events = body if isinstance(body, list) else [body]
-            work = _transact(service, [(event["delivery"], _delivery(it, event)) for event in events])
+            work = _transact(database, [(one["delivery"], _delivery(database, it, one, it.function)) for one in events])
         case "resets", _ if hooks := _reset_hooks(service, name):
-            work = _transact(service, [(body["delivery"], _reset(name, hooks))])
+            work = _transact(database, [(body["delivery"], _reset(database, name, hooks))])
         case _:
             return Response.text(404, f"{service.name} has no {kind}/{name}: run `meshctl sync`, and deploy both")
     return await run(work, is_async=is_async, in_thread=host.in_thread)
 
 
-async def _transact(service: Registry[Any], deliveries: Sequence[tuple[str, Work]]) -> Response:
-    """One transaction: the claims, the handlers, their effects and the commit."""
-    database = service.database
+async def _transact(
+    database: Database[Any],
+    deliveries: Sequence[tuple[str, Work]],
+    finish: Callable[[Any], Awaitable[None]] | None = None,
+) -> Response:
+    """One transaction: the claims, the handlers, their effects, `finish` and the commit."""
     try:
         async with database.transaction() as db:
             claims = await call(database, db, "claim_all", json.dumps([ticket for ticket, _ in deliveries]))
@@ -78,23 +90,57 @@ async def _transact(service: Registry[Any], deliveries: Sequence[tuple[str, Work
             applied = await call(database, db, "apply", json.dumps({"effects": effects}))
             if not applied["commit"]:
                 raise Rollback(applied["answer"])
+            if finish:
+                await finish(db)
     except Rollback as rehearsal:
         return Response.json(rehearsal.result)
     return Response(204)
 
 
-def _event(consumer: Consumer, cloud_event: dict[str, Any]) -> Event:
+def _event(consumer: Consumer | Redo, cloud_event: dict[str, Any]) -> Event:
     return decode(consumer.event, cloud_event["type"], cloud_event.get("data", {}))
 
 
-def _delivery(subscriber: Subscriber, cloud_event: dict[str, Any]) -> Work:
+def _delivery(
+    database: Database[Any], consumer: Consumer, cloud_event: dict[str, Any], function: Callable[[Any, Event], Any]
+) -> Work:
     async def work(db: Any, seed: UUID) -> list[dict[str, Any]]:
-        tx: Tx[Any, Any] = Tx(db, subscriber, seed, Envelope(cloud_event))
-        with continued(cloud_event):
-            await invoke(subscriber.function, tx, _event(subscriber, cloud_event))
+        async with handling(database, db, consumer, seed, Envelope(cloud_event)) as tx:
+            with continued(cloud_event):
+                await invoke(function, tx, _event(consumer, cloud_event))
         return tx._end()
 
     return work
+
+
+def _recording(database: Database[Any], subscriber: Subscriber, record: Record, body: dict[str, Any]) -> Work:
+    def function(tx: Any, event: Event) -> Any:
+        return record.function(tx, event, _result(subscriber, record, json.dumps(body["result"])))
+
+    return _delivery(database, subscriber, body["event"], function)
+
+
+def _result(subscriber: Subscriber, record: Record, text: str | bytes) -> Any:
+    try:
+        return record.result.adapter.validate_json(text)
+    except ValidationError as error:
+        raise Reject(f"the result of {subscriber.name} does not fit its type: {summary(error)}") from None
+
+
+def _redo_of(service: Registry[Any], name: str, event_type: str) -> Redo | None:
+    for redo in service._redos:
+        if redo.name == name and any(info(version).type == event_type for version in consumed_versions(redo.event)):
+            return redo
+    return None
+
+
+async def _redo(database: Database[Any], redo: Redo, cloud_event: dict[str, Any]) -> Response:
+    async with database.transaction() as db:
+        if claim := await call(database, db, "claim_redo", cloud_event["delivery"]):
+            async with handling(database, db, redo, UUID(claim["seed"]), Envelope(cloud_event)) as tx:
+                reply = encode_reply(await invoke(redo.function, tx, _event(redo, cloud_event)))
+            await call(database, db, "apply", json.dumps({"effects": [tx._end()], "reply": reply}))
+    return Response(204)
 
 
 def _reset_hooks(service: Registry[Any], name: str) -> list[Callable[..., Any]]:
@@ -102,11 +148,11 @@ def _reset_hooks(service: Registry[Any], name: str) -> list[Callable[..., Any]]:
     return list(dict.fromkeys(it.reset for it in subscribers if it.reset and (it.read_model or it.name) == name))
 
 
-def _reset(name: str, hooks: list[Callable[..., Any]]) -> Work:
+def _reset(database: Database[Any], name: str, hooks: list[Callable[..., Any]]) -> Work:
     async def work(db: Any, seed: UUID) -> list[dict[str, Any]]:
-        tx: Tx[Any] = Tx(db, Emitter(name, ()), seed)
-        for hook in hooks:
-            await invoke(hook, tx)
+        async with handling(database, db, Emitter(name, ()), seed) as tx:
+            for hook in hooks:
+                await invoke(hook, tx)
         return tx._end()
 
     return work
@@ -115,8 +161,16 @@ def _reset(name: str, hooks: list[Callable[..., Any]]) -> Work:
 async def _call(subscriber: Subscriber, cloud_event: dict[str, Any], idempotency_key: str) -> Response:
     outside: Call[Any] = Call(subscriber, UUID(idempotency_key), Envelope(cloud_event))
     with continued(cloud_event):
-        await invoke(subscriber.function, outside, _event(subscriber, cloud_event))
-    return Response.json({"effects": outside._end()})
+        returned = await invoke(subscriber.function, outside, _event(subscriber, cloud_event))
+    effects, record = outside._end(), subscriber.record
+    if record is None:
+        return Response.json({"effects": effects})
+    if effects:
+        raise Reject(f"{subscriber.name} records its result: publish in that function, not in the call")
+    text = record.result.adapter.dump_json(returned, by_alias=True, warnings=False)
+    # A stored result is final, so an invalid one would outlive the program's fix.
+    _result(subscriber, record, text)
+    return Response.json({"result": json.loads(text)})
 
 
 async def _cron(cron: Cron, body: dict[str, Any]) -> Response:
@@ -126,15 +180,41 @@ async def _cron(cron: Cron, body: dict[str, Any]) -> Response:
 
 
 def _step(step: SagaStep, body: dict[str, Any]) -> Response:
-    is_new = body.get("state") is None
-    state = step.saga() if is_new else load(step.saga, body["state"], body["version"])
+    state = _enter(step, body)
     effects: Effects[Any] = Effects(step, UUID(body["seed"]), Envelope(body["event"]))
     with continued(body["event"]):
         step.function(state, effects, _event(step, body["event"]))
-    stored = None if is_new and state == step.saga() else store(state)
-    answer = {"state": stored, "version": step.saga.__saga__.version, "ended": state.has_ended()}
     compensates = {"compensates": effects._compensates} if effects._compensates else {}
-    return Response.json({**answer, "effects": effects._end(), **compensates})
+    return Response.json({**_leave(step, body, state), "effects": effects._end(), **compensates})
+
+
+async def _step_in_transaction(database: Database[Any], step: SagaStep, cloud_event: dict[str, Any]) -> Response:
+    """The state is locked from the claim to the commit."""
+    left: list[str] = []
+
+    async def work(db: Any, seed: UUID) -> list[dict[str, Any]]:
+        locked = await call(database, db, "lock_saga")
+        state = _enter(step, locked)
+        effects = await _delivery(database, step, cloud_event, partial(step.function, state))(db, seed)
+        left.extend([locked["key"], *map(json.dumps, _leave(step, locked, state).values())])
+        return effects
+
+    async def save(db: Any) -> None:
+        if left:
+            await call(database, db, "save_saga", *left)
+
+    return await _transact(database, [(cloud_event["delivery"], work)], save)
+
+
+def _enter(step: SagaStep, stored: dict[str, Any]) -> Saga:
+    return step.saga() if stored.get("state") is None else load(step.saga, stored["state"], stored["version"])
+
+
+def _leave(step: SagaStep, stored: dict[str, Any], state: Saga) -> dict[str, Any]:
+    """The state that a step has left, in the order of the arguments of `mesh.save_saga`."""
+    is_blank = stored.get("state") is None and state == step.saga()
+    version = step.saga.__saga__.version
+    return {"state": None if is_blank else store(state), "version": version, "ended": state.has_ended()}
 
 
 def _failure(name: str, handler: Emitter | None, error: Exception) -> Response:

@@ -11,6 +11,7 @@ from opentelemetry import trace
 from pydantic import BaseModel
 
 import probe_events as ev
+import probe_loans
 from sagamesh import Effects, Join, Personal, Problem, Reject, Reply, Request, Saga, Service, Step, Tx, step
 
 HAS_BUG = bool(os.environ.get("PROBE_BUG"))
@@ -18,6 +19,7 @@ HAS_BUG = bool(os.environ.get("PROBE_BUG"))
 rows = import_module(f"on_{os.environ['PROBE_ADAPTER']}")
 mesh: Service[Any] = Service("probe", rows.database, schema=Path(__file__).with_name("schema.sql"))
 mesh.publisher("import", ev.BatchRequested, ev.ParcelWeighed)
+probe_loans.declare(mesh, rows)
 
 
 class Work(BaseModel):

@@ -4,10 +4,11 @@ import { Outage, reasonOf } from "../database.ts";
 import { checkSynchronous, recorder, type Effect } from "../effects.ts";
 import { Reject, RetryAfter } from "../errors.ts";
 import { execute, type Submission } from "../operation.ts";
+import { findRedo, runRedo } from "../redo.ts";
 import type { Cron, Registry } from "../registry.ts";
 import { Problem } from "../reply.ts";
-import { runStep, type StepRequest } from "../saga.ts";
-import { callOut, deliver, reset, type Posted } from "../subscriber.ts";
+import { deliverStep, runStep, type StepRequest } from "../saga.ts";
+import { callOut, deliver, recordResult, reset, type Posted } from "../subscriber.ts";
 import { traced } from "../trace.ts";
 import { header, json, parseJson, readBody, type Request, type Response } from "./message.ts";
 import { render, renderFailure } from "./operations.ts";
@@ -31,12 +32,21 @@ async function dispatch<Db>(registry: Registry<Db>, kind: string, name: string, 
   const subscriber = kind === "subscribers" && registry.subscribers.get(name);
   if (subscriber && subscriber.mode === "reply") {
     const posted = body as Posted;
-    return json(200, { effects: await callOut(subscriber, posted, header(request, "webhook-id") ?? posted.id) });
+    return json(200, await callOut(subscriber, posted, header(request, "webhook-id") ?? posted.id));
   }
   if (subscriber) return json(200, await deliver(registry.database(), subscriber, [body].flat() as Posted[]));
 
-  const step = kind === "steps" && registry.steps.get(name);
-  if (step)
+  const caller = kind === "results" && registry.subscribers.get(name);
+  if (caller) return json(200, await recordResult(registry.database(), caller, body as never));
+
+  const redo = kind === "redos" && findRedo(registry.redos, name, (body as Posted).type);
+  if (redo) return json(200, await runRedo(registry.database(), redo, body as Posted));
+
+  const step = registry.steps.get(name);
+  if (kind === "subscribers" && step?.hasTransaction) {
+    return json(200, await deliverStep(registry.database(), step, body as Posted));
+  }
+  if (kind === "steps" && step && !step.hasTransaction)
     return json(
       200,
       await traced("delivery", name, (body as StepRequest).event, () => runStep(step, body as StepRequest)),

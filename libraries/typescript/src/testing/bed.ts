@@ -10,7 +10,7 @@ import { route } from "../http/node.ts";
 import { runCron } from "../http/sidecar.ts";
 import type { Registry } from "../registry.ts";
 import type { Service } from "../service.ts";
-import { callOut, deliver, type Posted } from "../subscriber.ts";
+import { callOut, deliver, recordResult, type Posted } from "../subscriber.ts";
 import { occurrenceOf, post, Published, readable } from "./published.ts";
 import { startDatabase } from "./server.ts";
 
@@ -72,7 +72,13 @@ export class TestBed<Db> {
     for (const { subscriber, version } of consumers) {
       const posted = post(occurrence, version, id, new Date());
       if (subscriber.mode === "reply") {
-        effects.push(...(await callOut(subscriber, posted, posted.id)));
+        const answer = await callOut(subscriber, posted, posted.id);
+        if ("effects" in answer) {
+          effects.push(...answer.effects);
+        } else {
+          const event = { ...posted, delivery: await this.#ticket(subscriber, posted) };
+          await recordResult(this.#observed(effects), subscriber, { event, ...answer });
+        }
       } else {
         const delivery = await this.#ticket(subscriber, posted);
         await deliver(this.#observed(effects), subscriber, [{ ...posted, delivery }]);

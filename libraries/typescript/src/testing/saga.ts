@@ -4,7 +4,8 @@ import { milliseconds, type Duration } from "../duration.ts";
 import { uuidV5, type Context, type Effect } from "../effects.ts";
 import { messageOf } from "../errors.ts";
 import { decode, type AnyEvent, type Input, type Sample } from "../event.ts";
-import { load, runStep, type Saga, type SagaDefinition, type Step } from "../saga.ts";
+import { runStep, type Saga, type SagaDefinition, type Step } from "../saga.ts";
+import { load } from "../state.ts";
 import { nameOf, NAMESPACE, occurrenceOf, post, Published, readable, type Occurrence } from "./published.ts";
 
 /** Eight events have 40,320 orders. */

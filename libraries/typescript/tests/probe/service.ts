@@ -16,6 +16,7 @@ import {
   type Tx,
 } from "../../src/index.ts";
 import * as events from "./events.ts";
+import { loans } from "./loans.ts";
 
 /** The table `probe_row`, through an ORM's own API. */
 export interface Rows<Db> {
@@ -29,7 +30,7 @@ const hasBug = process.env.PROBE_BUG === "1";
 
 export function probe<Db>(rows: Rows<Db>): Service<Db> {
   const mesh = service("probe", { db: rows.connect, schema: new URL("schema.sql", import.meta.url) });
-  for (const declare of [work, parcels, holds, orders]) declare(mesh, rows);
+  for (const declare of [work, parcels, holds, orders, loans]) declare(mesh, rows);
   for (const flow of events.flows) mesh.flow(flow);
   mesh.publisher("import", [events.BatchRequested, events.WeighedInKilos]);
   if (process.env.PROBE_CRON === "1") {

@@ -19,7 +19,7 @@ struct CloudEvent<'a> {
     data: &'a RawValue,
 }
 
-pub(super) fn encode(
+pub(crate) fn encode(
     metadata: &Metadata,
     data: &RawValue,
     trace: Option<TraceContext>,

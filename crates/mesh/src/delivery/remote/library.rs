@@ -5,13 +5,13 @@ use std::sync::Arc;
 use anyhow::anyhow;
 use envelope::{DecodeError, ids};
 use futures_util::future::BoxFuture;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use sqlx::PgPool;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
-use super::event::{Claiming, RemoteEvent};
+use super::event::{Claiming, ProgramCommits, RemoteEvent};
 use super::gather::Gather;
 use crate::delivery::calling::{RECORD_WITHIN, stored_result};
 use crate::delivery::registry::{
@@ -21,17 +21,15 @@ use crate::delivery::{Incoming, Outage};
 use crate::handler::call::Call;
 use crate::handler::failure::Failure;
 use crate::handler::fairness::Fairness;
+use crate::handler::rate::Rate;
 use crate::handler::remote::RemoteSubscriber;
 use crate::handler::remote::effects::{self, Allowed, Answered};
-use crate::handler::remote::library::{EVENT, Endpoint, JSON, Program, Role};
+use crate::handler::remote::library::{Answer, EVENT, Endpoint, JSON, Program, Role};
 use crate::handler::saga::outline::SagaOutline;
-use crate::handler::saga::remote::{self as saga, ReadState, RemoteSaga, Stepped, Turn};
+use crate::handler::saga::remote::{self as saga, ClaimedStep, ReadState, RemoteSaga, Stepped, Turn};
 use crate::handler::saga::table::Row;
 use crate::handler::subscriber::{Handled, Policy};
 use crate::handler::tx::Tx;
-
-/// The status with which a library says that its database is unavailable.
-const UNAVAILABLE: u16 = 503;
 
 struct OfLibrary {
     subscriber: RemoteSubscriber,
@@ -52,8 +50,21 @@ struct Request {
 }
 
 struct Calling {
-    request: Request,
+    request: Arc<Request>,
+    /// The program's stored answer.
     result: Option<String>,
+}
+
+/// The answer of a call whose result the program records in its own transaction.
+#[derive(Serialize, Deserialize)]
+struct Returned {
+    result: Box<RawValue>,
+}
+
+/// The request for that transaction.
+struct Recording {
+    request: Arc<Request>,
+    result: Box<RawValue>,
 }
 
 struct Stepping {
@@ -88,7 +99,10 @@ impl Registry {
             let (kind, batch, saga) = match role {
                 Role::Claim { batch, .. } => ("subscribers", batch.get(), None),
                 Role::Call => ("subscribers", 1, None),
-                Role::Step { saga, .. } => ("steps", 1, sagas.iter().find(|it| it.outline.name == saga).cloned()),
+                Role::Step { saga, has_transaction, .. } => {
+                    let saga = sagas.iter().find(|it| it.outline.name == saga).cloned();
+                    (if has_transaction { "subscribers" } else { "steps" }, 1, saga)
+                }
             };
             let endpoint = Endpoint::new(program, kind, subscriber.name, subscriber.policy.timeout);
             let concurrency = subscriber.concurrency.get();
@@ -103,7 +117,7 @@ impl Registry {
 fn sagas(subscribers: &[(RemoteSubscriber, Role)]) -> Vec<Arc<RemoteSaga>> {
     let mut sagas: Vec<RemoteSaga> = Vec::new();
     for (subscriber, role) in subscribers {
-        let Role::Step { saga: name, version, key } = *role else { continue };
+        let Role::Step { saga: name, version, key, .. } = *role else { continue };
         let step = saga::step_outline(subscriber, key);
         match sagas.iter_mut().find(|saga| saga.outline.name == name) {
             Some(saga) => saga.outline.steps.push(step),
@@ -120,8 +134,9 @@ impl ErasedSubscriber for OfLibrary {
     }
 
     fn policy(&self) -> Policy {
-        // A delivery may be posted in a list and then alone.
-        let (policy, requests) = (self.subscriber.policy, if self.gather.is_some() { 2 } else { 1 });
+        // A delivery may be posted in a list and then alone, and a call's result may be posted after the call.
+        let (policy, requests) =
+            (self.subscriber.policy, if self.gather.is_some() || self.calls_outside() { 2 } else { 1 });
         Policy { timeout: policy.timeout.saturating_mul(requests).saturating_add(RECORD_WITHIN), ..policy }
     }
 
@@ -130,13 +145,17 @@ impl ErasedSubscriber for OfLibrary {
             (RemoteEvent::read(&self.subscriber, incoming, attempt)?, self.role, self.saga.clone());
         let request = Request { of: self, event };
         Ok(match (role, saga) {
-            (Role::Step { key: field, .. }, Some(saga)) => {
+            (Role::Step { key: field, has_transaction: false, .. }, Some(saga)) => {
                 let asked = Err(Failure::Retry(anyhow!("the step has not been asked")));
                 Box::new(Stepping { request, saga, field, supposed: None, asked })
             }
-            (Role::Call, _) => Box::new(Calling { request, result: None }),
+            (Role::Call, _) => Box::new(Calling { request: Arc::new(request), result: None }),
             _ => Box::new(Claiming(Arc::new(request))),
         })
+    }
+
+    fn rate_limit(&self) -> Option<Rate> {
+        self.subscriber.rate_limit
     }
 
     fn fairness(&self) -> Option<Fairness> {
@@ -169,8 +188,12 @@ impl ErasedSubscriber for OfLibrary {
     }
 
     fn library_claims(&self) -> Option<LibraryClaims<'_>> {
-        let Role::Claim { batch, .. } = self.role else { return None };
-        Some(LibraryClaims { endpoint: &self.endpoint, batch: batch.get() })
+        let batch = match self.role {
+            Role::Claim { batch, .. } => batch.get(),
+            Role::Step { has_transaction: true, .. } => 1,
+            Role::Step { .. } | Role::Call => return None,
+        };
+        Some(LibraryClaims { endpoint: &self.endpoint, batch })
     }
 
     fn posts_to_own_program(&self) -> bool {
@@ -198,6 +221,11 @@ impl RemoteClaim for Request {
         self.event.encode(Some(ticket))
     }
 
+    fn step(&self) -> Result<Option<ClaimedStep>, Failure> {
+        let (Role::Step { key: field, .. }, Some(saga)) = (self.of.role, &self.of.saga) else { return Ok(None) };
+        saga.claimed_step(saga::key_of(&self.event.metadata, self.event.data.get().as_bytes(), field)?).map(Some)
+    }
+
     fn is_of_library(&self) -> bool {
         true
     }
@@ -206,13 +234,7 @@ impl RemoteClaim for Request {
         Box::pin(async move {
             let alone = async {
                 let answer = self.of.endpoint.post(EVENT, key, self.cloud_event(ticket)?, self.event.trace()).await?;
-                match answer.body {
-                    // The program's connections were lost in the same failover, which is no reason to hold a key.
-                    Err(failure) if sending == Sending::Redo && answer.status == UNAVAILABLE => {
-                        Err(Failure::Outage(anyhow!("{failure}")))
-                    }
-                    body => body.map(drop),
-                }
+                committed(answer, sending)
             };
             let Some(gather) = &self.of.gather else { return alone.await };
             let listed = (sending == Sending::First).then(|| self.cloud_event(ticket)).transpose()?;
@@ -221,12 +243,50 @@ impl RemoteClaim for Request {
     }
 }
 
+fn committed(answer: Answer, sending: Sending) -> Result<(), Failure> {
+    if sending == Sending::Redo { answer.of_redo() } else { answer.body.map(drop) }
+}
+
+impl RemoteClaim for Recording {
+    fn subscriber(&self) -> &RemoteSubscriber {
+        self.request.subscriber()
+    }
+
+    fn cloud_event(&self, ticket: &str) -> serde_json::Result<String> {
+        self.request.cloud_event(ticket)
+    }
+
+    fn is_of_library(&self) -> bool {
+        true
+    }
+
+    fn post<'a>(&'a self, key: Uuid, ticket: &'a str, sending: Sending) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            let Request { of, event } = &*self.request;
+            let endpoint = Endpoint::new(&of.endpoint.program, "results", of.subscriber.name, of.endpoint.timeout);
+            let body = format!(r#"{{"event":{},"result":{}}}"#, self.cloud_event(ticket)?, self.result);
+            committed(endpoint.post(JSON, key, body, event.trace()).await?, sending)
+        })
+    }
+}
+
+impl Calling {
+    /// The stored answer decides, so that a call which an earlier build has made ends as that build began it.
+    fn returned(&self) -> Option<Returned> {
+        serde_json::from_str(self.result.as_ref()?).ok()
+    }
+}
+
 impl PreparedCall for Calling {
     fn call(&mut self, call: Call) -> BoxFuture<'_, Result<String, Failure>> {
         Box::pin(async move {
-            let Request { of, event } = &self.request;
-            let answered: Answered =
-                of.endpoint.post(EVENT, call.key, event.encode(None)?, event.trace()).await?.json()?;
+            let Request { of, event } = &*self.request;
+            let answer = of.endpoint.post(EVENT, call.key, event.encode(None)?, event.trace()).await?;
+            if let Some(returned) = answer.body.as_ref().ok().and_then(|it| serde_json::from_slice::<Returned>(it).ok())
+            {
+                return Ok(serde_json::to_string(&returned)?);
+            }
+            let answered: Answered = answer.json()?;
             // A stored answer is final, so an invalid one would outlive the program's fix.
             self.request.allowed().check(&answered.effects)?;
             Ok(serde_json::to_string(&answered)?)
@@ -241,6 +301,9 @@ impl PreparedCall for Calling {
 impl Prepared for Calling {
     fn run<'a>(self: Box<Self>, tx: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {
         Box::pin(async move {
+            if self.returned().is_some() {
+                return Err(Failure::Reject(ProgramCommits.into()));
+            }
             let answered: Answered = stored_result(self.result)?;
             effects::apply(self.request.allowed().check(&answered.effects)?, tx).await?;
             Ok(Handled::Effect)
@@ -249,6 +312,10 @@ impl Prepared for Calling {
 
     fn outside_call(&mut self) -> Option<&mut dyn PreparedCall> {
         Some(self)
+    }
+
+    fn remote_claim(&self) -> Option<Arc<dyn RemoteClaim>> {
+        Some(Arc::new(Recording { request: Arc::clone(&self.request), result: self.returned()?.result }))
     }
 }
 

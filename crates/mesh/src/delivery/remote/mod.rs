@@ -1,6 +1,6 @@
 //! A [`RemoteSubscriber`] as the delivery path sees it. With [`Mode::Reply`] it is an outside call whose result is published.
 
-mod cloud_event;
+pub(crate) mod cloud_event;
 mod event;
 mod gather;
 mod library;
@@ -23,6 +23,7 @@ use super::{Incoming, Outage};
 use crate::handler::call::Call;
 use crate::handler::failure::Failure;
 use crate::handler::fairness::Fairness;
+use crate::handler::rate::Rate;
 use crate::handler::remote::{ClosedConnection, Mode, Post, RemoteSubscriber, ReplyEvent};
 use crate::handler::subscriber::{Handled, Policy};
 use crate::handler::tx::Tx;
@@ -79,6 +80,10 @@ impl ErasedSubscriber for Remote {
             Mode::Claim => Box::new(Claiming(Arc::new(request))),
             Mode::Reply => Box::new(Replying { request, result: None }),
         })
+    }
+
+    fn rate_limit(&self) -> Option<Rate> {
+        self.subscriber.rate_limit
     }
 
     fn fairness(&self) -> Option<Fairness> {

@@ -24,6 +24,9 @@ pub(crate) const EVENTS: &str = "application/cloudevents-batch+json";
 /// The media type of every other request.
 pub(crate) const JSON: &str = "application/vnd.mesh+json";
 
+/// The status with which a library says that its database is unavailable.
+const UNAVAILABLE: u16 = 503;
+
 /// The declarations of a program on a library.
 pub struct Library {
     /// The way to the program.
@@ -49,9 +52,9 @@ pub enum Role {
         /// Whether it has a reset hook.
         resets: bool,
     },
-    /// It calls another system, and answers with effects.
+    /// It calls another system, and answers with effects, or with a result that it then records in its own transaction.
     Call,
-    /// It answers with a saga's next state and effects.
+    /// It is a step of a saga.
     Step {
         /// The saga's name.
         saga: &'static str,
@@ -59,6 +62,8 @@ pub enum Role {
         version: u16,
         /// The field of the body that holds the saga's key, if that is not the event's.
         key: Option<&'static str>,
+        /// Whether it locks and stores the state in its own transaction. If not, it answers with the next state and its effects.
+        has_transaction: bool,
     },
 }
 
@@ -105,6 +110,14 @@ pub struct Answer {
 }
 
 impl Answer {
+    /// The outcome of a redo. A program whose connections were lost in the same failover gives no reason to hold a key.
+    pub(crate) fn of_redo(self) -> Result<(), Failure> {
+        match self.body {
+            Err(failure) if self.status == UNAVAILABLE => Err(Failure::Outage(anyhow!("{failure}"))),
+            body => body.map(drop),
+        }
+    }
+
     pub(crate) fn json<T: DeserializeOwned>(self) -> Result<T, Failure> {
         // The parser's message quotes a string of any length.
         let unreadable =

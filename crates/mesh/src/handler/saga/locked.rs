@@ -45,6 +45,12 @@ pub(super) fn check_key(saga: &str, key: &str) -> Result<(), Failure> {
     Ok(())
 }
 
+/// The usual spelling of a key that is a UUID with capitals.
+pub(super) fn lower_case_uuid(key: &str) -> Option<String> {
+    let has_capitals = key.len() == 36 && key.bytes().any(|byte| byte.is_ascii_uppercase());
+    (has_capitals && Uuid::try_parse(key).is_ok()).then(|| key.to_ascii_lowercase())
+}
+
 impl LockedRows {
     pub(super) async fn load(db: &mut PgConnection, saga: &str, keys: &[String]) -> Result<Self, Failure> {
         keys.iter().try_for_each(|key| check_key(saga, key))?;
@@ -66,6 +72,8 @@ impl LockedRows {
         self.found.push((event.occurrence(), found));
         if state.has_ended && !had_ended {
             self.ended.push(key.to_owned());
+            // The libraries schedule under the usual spelling, also for a state that is stored under another.
+            self.ended.extend(lower_case_uuid(key));
         }
         if state.has_ended || self.ended.iter().any(|ended| ended == key) {
             self.spared.push(event.id);
@@ -76,12 +84,12 @@ impl LockedRows {
     pub(super) async fn save(
         self,
         db: &mut PgConnection,
-        SagaOutline { name: saga, steps, .. }: &SagaOutline,
+        outline: &SagaOutline,
         subscriber: &'static str,
     ) -> sqlx::Result<()> {
+        let saga = outline.name;
         if !self.ended.is_empty() {
-            let subscribers: Vec<&str> = steps.iter().map(|step| step.subscriber).collect();
-            table::cancel_scheduled(db, &subscribers, &self.ended, &self.spared).await?;
+            table::cancel_scheduled(db, &outline.subscribers(), &self.ended, &self.spared).await?;
         }
         let entries = self.entries.values().map(|entry| (&entry.row, entry.has_ended));
         let (rows, blank): (Vec<_>, Vec<_>) = entries.partition(|(row, _)| row.state.is_some());
@@ -89,7 +97,7 @@ impl LockedRows {
             let keys: Vec<&str> = blank.iter().map(|(row, _)| row.key.as_str()).collect();
             table::remove(db, saga, &keys).await?;
         }
-        let keyed_by_field = steps.iter().filter(|step| step.is_keyed_by_field).map(|step| step.subscriber).collect();
+        let keyed_by_field = outline.keyed_by_field();
         table::save(db, &Changes { saga, subscriber, keyed_by_field, rows, found: &self.found }).await
     }
 }

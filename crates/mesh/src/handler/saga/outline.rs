@@ -20,6 +20,16 @@ pub(crate) struct StepOutline {
 }
 
 impl SagaOutline {
+    /// The names of its steps.
+    pub(crate) fn subscribers(&self) -> Vec<&'static str> {
+        self.steps.iter().map(|step| step.subscriber).collect()
+    }
+
+    /// The names of the steps that find a state by another field than their event's key.
+    pub(super) fn keyed_by_field(&self) -> Vec<&'static str> {
+        self.steps.iter().filter(|step| step.is_keyed_by_field).map(|step| step.subscriber).collect()
+    }
+
     pub(crate) fn of<S: Saga>() -> Self {
         let mut outline = Self { name: S::NAME, personal: S::PERSONAL, steps: Vec::new() };
         S::visit_steps(&mut outline);

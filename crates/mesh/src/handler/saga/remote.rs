@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use anyhow::anyhow;
 use envelope::{Metadata, RawMessage};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use sqlx::PgPool;
 use tokio::sync::OwnedMutexGuard;
@@ -49,6 +49,16 @@ pub(crate) struct ReadState {
     has_ended: bool,
 }
 
+/// The arguments of `mesh.lock_saga` and `mesh.save_saga`, for a step that runs in the program's own transaction.
+#[derive(Serialize)]
+pub(crate) struct ClaimedStep {
+    saga: &'static str,
+    key: String,
+    /// The saga's steps, whose scheduled events its end cancels.
+    subscribers: Vec<&'static str>,
+    keyed_by_field: Vec<&'static str>,
+}
+
 /// A step's answer.
 #[derive(Deserialize)]
 pub(crate) struct Stepped {
@@ -65,11 +75,19 @@ impl RemoteSaga {
         Self { outline, version, turns: Mutex::default(), compensations: Mutex::default() }
     }
 
+    pub(crate) fn claimed_step(&self, key: String) -> Result<ClaimedStep, Failure> {
+        let outline = &self.outline;
+        locked::check_key(outline.name, &key)?;
+        let (subscribers, keyed_by_field) = (outline.subscribers(), outline.keyed_by_field());
+        Ok(ClaimedStep { saga: outline.name, key, subscribers, keyed_by_field })
+    }
+
     /// Waits until no other step of this process works on the key, and reads its state.
     pub(crate) async fn read(&self, pool: &PgPool, key: String) -> Result<(Turn, ReadState), Failure> {
         locked::check_key(self.outline.name, &key)?;
-        let turn = self.queue_of(&key).lock_owned().await;
+        let turn = self.queue_of(&locked::lower_case_uuid(&key).unwrap_or_else(|| key.clone())).lock_owned().await;
         let (stored, has_ended) = table::read_with_end(pool, self.outline.name, &key).await?.unzip();
+        let key = stored.as_ref().map_or(key, |row| row.key.clone());
         let stored = stored.filter(|row| row.state.is_some());
         Ok((turn, ReadState { key, stored, has_ended: has_ended == Some(true) }))
     }

@@ -36,16 +36,18 @@ pub(crate) async fn read(db: impl PgExecutor<'_>, saga: &str, key: &str) -> sqlx
     select.fetch_optional(db).await
 }
 
-/// Like [`read`], and tells whether the saga had ended at its last step.
+/// Like [`read`], and tells whether the saga had ended at its last step. The row may have a UUID key in the other case.
 pub(super) async fn read_with_end(db: impl PgExecutor<'_>, saga: &str, key: &str) -> sqlx::Result<Option<(Row, bool)>> {
     let select = sqlx::query!(
-        r#"select state::text, version, steps, quiet_from is not null as "has_ended!" from mesh.saga_state where saga = $1 and key = $2"#,
+        r#"
+        select key, state::text, version, steps, quiet_from is not null as "has_ended!"
+        from mesh.saga_state where saga = $1 and key = (select mesh.saga_key($1, $2))
+        "#,
         saga,
         key
     );
     let found = select.fetch_optional(db).await?;
-    Ok(found
-        .map(|it| (Row { key: key.to_owned(), state: it.state, version: it.version, steps: it.steps }, it.has_ended)))
+    Ok(found.map(|it| (Row { key: it.key, state: it.state, version: it.version, steps: it.steps }, it.has_ended)))
 }
 
 /// Locks and loads the states of `keys`. A missing row is created, because `for update` would not make two first steps wait for

@@ -81,18 +81,12 @@ impl Inbox for SqlInbox {
     }
 
     async fn run(self, execution: Execution<Letter>, mut handler: Box<dyn Prepared>) -> Ended {
+        if let Err(ended) = self.call_outside(&execution, &mut *handler).await {
+            return ended;
+        }
         if let Some(remote) = handler.remote_claim() {
             let ended = super::remote::run(&self, execution, handler, &*remote, None).boxed().await;
             return ended.unwrap_or_else(|Outage(why)| Ended::Outage(why));
-        }
-        if let Some(call) = handler.outside_call() {
-            let Execution { name, incoming, letter, .. } = &execution;
-            let delivery = calls::Delivery { subscriber: name, incoming, is_letter: letter.is_some() };
-            match self.context.links.bound(calls::make(&self, delivery, call)).await {
-                Ok(Called::Done) => {}
-                Ok(Called::Overtaken) => return Ended::Elsewhere,
-                Err(failure) => return from_failure(failure),
-            }
         }
         let _turn = match handler.ask_step(&self.pool, self.context.name) {
             Some(asking) => match self.ask(asking.map(Ok)).await {
@@ -146,6 +140,24 @@ impl Inbox for SqlInbox {
     async fn probe(&self) -> Result<(), Outage> {
         self.ask(sqlx::query_scalar!("select 1 as one").fetch_one(&self.pool)).await?;
         Ok(())
+    }
+}
+
+impl SqlInbox {
+    /// Gives the handler the result of its outside call, if it makes one.
+    pub(crate) async fn call_outside(
+        &self,
+        execution: &Execution<Letter>,
+        handler: &mut dyn Prepared,
+    ) -> Result<(), Ended> {
+        let Some(call) = handler.outside_call() else { return Ok(()) };
+        let Execution { name, incoming, letter, .. } = execution;
+        let delivery = calls::Delivery { subscriber: name, incoming, is_letter: letter.is_some() };
+        match self.context.links.bound(calls::make(self, delivery, call)).await {
+            Ok(Called::Done) => Ok(()),
+            Ok(Called::Overtaken) => Err(Ended::Elsewhere),
+            Err(failure) => Err(from_failure(failure)),
+        }
     }
 }
 

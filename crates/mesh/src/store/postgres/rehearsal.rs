@@ -123,7 +123,7 @@ impl SqlInbox {
         let Some((remote, library)) = remote.zip(subscriber.library_claims()).filter(|_| is_open) else { return ran };
         let execution = Execution { name: subscriber.name(), incoming, attempt, letter: Some(Letter::alone(id)) };
         let server = ticket::server(self).await?;
-        let ticket = ticket::encode(self, &execution, remote.subscriber(), &server, Some(&Purpose::Rehearsal(())))?;
+        let ticket = ticket::encode(self, &execution, &*remote, &server, Some(&Purpose::Rehearsal(())))?;
         let posting = library.endpoint.post(EVENT, self.context.clock.draw_id(), remote.cloud_event(&ticket)?, None);
         let Answer { events } = within_limit(posting).await??.json()?;
         Ok(("handled", String::new(), events))

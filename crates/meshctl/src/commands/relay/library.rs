@@ -34,10 +34,11 @@ impl Program for LibraryProgram {
 
 pub(super) fn role(declared: &Subscribers, subscriber: &Subscriber) -> Role {
     match (&subscriber.step, subscriber.mode) {
-        (Some(Step { saga, key }), _) => Role::Step {
+        (Some(Step { saga, key, has_transaction }), _) => Role::Step {
             saga: leak(saga),
             version: declared.sagas.iter().find(|it| it.name == *saga).map_or(1, |saga| saga.version),
             key: key.as_deref().map(leak),
+            has_transaction: *has_transaction,
         },
         (None, Mode::Reply) => Role::Call,
         (None, Mode::Claim) => Role::Claim {

@@ -70,8 +70,7 @@ pub(super) fn read(service: &str, variable: impl Fn(&str) -> Option<String>) -> 
 
 impl Sender {
     fn remote(&self, subscriber: Subscriber) -> anyhow::Result<RemoteSubscriber> {
-        let Subscriber { name, event, older_majors, address, publishes, mode, policy, concurrency, fairness, .. } =
-            subscriber;
+        let Subscriber { name, event, older_majors, address, publishes, mode, policy, .. } = subscriber;
         // The events in any other subscriber's reply are not published, so they must not fail its delivery.
         let expects_events = mode == Mode::Reply && !publishes.is_empty();
         let webhook = self.webhook(&name, address, policy, expects_events)?;
@@ -87,8 +86,9 @@ impl Sender {
             publishes,
             mode,
             policy,
-            concurrency: concurrency.into(),
-            fairness,
+            concurrency: subscriber.concurrency.into(),
+            fairness: subscriber.fairness,
+            rate_limit: subscriber.rate_limit,
             is_sandboxed,
             transport,
         })

@@ -34,6 +34,8 @@ pub(crate) struct Step {
     pub(crate) saga: String,
     /// The field of the body that holds the saga's key, if that is not the event's.
     pub(crate) key: Option<String>,
+    /// Whether it runs in the program's own transaction.
+    pub(crate) has_transaction: bool,
 }
 
 #[derive(Debug)]
@@ -139,7 +141,8 @@ pub(super) fn step(saga: &str, key: &Spanned<String>, table: &Table, service: &s
     if let Some(span) = misplaced.or((table.mode == Mode::Reply).then(|| key.span())) {
         return Err((span, "a step has no `url`, `mode`, `batch`, `read_model` or `reset`: remove it".to_owned()));
     }
-    let step = Step { saga: saga.to_owned(), key: table.key.as_ref().map(|field| field.get_ref().clone()) };
+    let has_transaction = table.transaction.as_ref().is_some_and(|it| *it.get_ref());
+    let step = Step { saga: saga.to_owned(), key: table.key.as_ref().map(|it| it.get_ref().clone()), has_transaction };
     let subscriber = subscriber(name.clone(), Address::Path(format!("/mesh/steps/{name}")), table, service)?;
     Ok(Subscriber { step: Some(step), ..subscriber })
 }

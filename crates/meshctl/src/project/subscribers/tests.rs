@@ -32,6 +32,8 @@ fn a_mistake_is_named_with_its_line() {
         ("rate_for_each = \"10/s\"", "4: `rate_for_each` needs the context value to count by"),
         ("fair_among = \"tenant\"\nrate_for_each = \"0/s\"", "5: \"0/s\" is no rate"),
         ("fair_among = \"tenant\"\nrate_for_each = \"10/day\"", "5: \"10/day\" is no rate"),
+        ("rate_limit = \"fast\"", "4: \"fast\" is no rate"),
+        ("transaction = true", "4: only a step of a saga has `transaction`"),
         ("older_majors = [2]", "4: 2 is no older major version"),
         ("batch = 8", "4: this needs a program that speaks the libraries' protocol"),
         ("key = \"id\"", "4: only a step of a saga has a `key`"),

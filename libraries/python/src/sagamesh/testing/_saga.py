@@ -10,7 +10,8 @@ from uuid import UUID, uuid5
 
 from .._effects import Effect, Effects, Envelope
 from .._events import Event, info, key_of
-from .._saga import S, SagaStep, load, steps_of, store
+from .._saga import S, SagaStep, steps_of
+from .._state import load, store
 from ._deliveries import Published, deliveries
 
 # Eight events have 40,320 orders.

@@ -62,7 +62,7 @@ pub(super) async fn apply(
         let prepared = Arc::clone(subscriber).prepare(incoming, 1).or_reject()?;
         let remote = prepared.remote_claim().context("the subscriber has no library")?;
         let execution = Execution { name, incoming: Arc::clone(incoming), attempt: 1, letter: None };
-        Ok(remote.cloud_event(&ticket::encode(inbox, &execution, remote.subscriber(), &server, Some(&purpose))?)?)
+        Ok(remote.cloud_event(&ticket::encode(inbox, &execution, &*remote, &server, Some(&purpose))?)?)
     };
     while let Some(first) = events.first() {
         let mut keys = HashSet::new();

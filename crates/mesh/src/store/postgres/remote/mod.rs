@@ -3,6 +3,7 @@
 //! The inbox decides, not the reply: a delivery is settled if and only if its claim is found committed.
 
 pub(super) mod lookup;
+mod request;
 pub(super) mod ticket;
 
 use anyhow::anyhow;
@@ -136,6 +137,6 @@ async fn post(
     if inbox.is_replaying && !remote.subscriber().is_sandboxed {
         return Err(Failure::Reject(anyhow!("a replay posts only to the program that it starts: make `url` a path")));
     }
-    let ticket = ticket::encode(inbox, execution, remote.subscriber(), server, purpose)?;
+    let ticket = ticket::encode(inbox, execution, remote, server, purpose)?;
     remote.post(calls::key(inbox, execution.incoming.id(), execution.name), &ticket, sending).await
 }

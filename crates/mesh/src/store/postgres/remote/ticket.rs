@@ -1,4 +1,4 @@
-//! The argument of `mesh.claim` and `mesh.claim_all`, which a program gets as the attribute `delivery`.
+//! The argument of `mesh.claim`, `mesh.claim_all` and `mesh.claim_redo`, which a program gets as the attribute `delivery`.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,10 @@ use uuid::Uuid;
 use crate::base::patience;
 use crate::base::telemetry::trace;
 use crate::delivery::Execution;
+use crate::delivery::registry::RemoteClaim;
 use crate::handler::failure::Failure;
-use crate::handler::remote::RemoteSubscriber;
+use crate::handler::saga::remote::ClaimedStep;
+use crate::handler::tx::REQUEST_DIGEST;
 use crate::store::postgres::SqlInbox;
 use crate::store::postgres::dead_letter::Letter;
 
@@ -37,8 +39,27 @@ struct Ticket<'a> {
     traceparent: Option<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     inherited: BTreeMap<&'a str, &'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    step: Option<ClaimedStep>,
     #[serde(flatten)]
     purpose: Option<&'a Purpose>,
+}
+
+/// The argument of `mesh.claim_redo`.
+#[derive(Serialize)]
+struct RequestTicket<'a> {
+    service: &'a str,
+    subscriber: &'a str,
+    emitter: &'a str,
+    server: &'a str,
+    root: Uuid,
+    flow: Uuid,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    digest: Option<&'a str>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    inherited: BTreeMap<&'a str, &'a str>,
+    #[serde(flatten)]
+    purpose: Purpose,
 }
 
 /// Why a library gets an event, other than for a delivery or a redrive.
@@ -80,11 +101,11 @@ impl Purpose {
 pub(in crate::store::postgres) fn encode(
     inbox: &SqlInbox,
     Execution { name, incoming, attempt, letter }: &Execution<Letter>,
-    subscriber: &RemoteSubscriber,
+    remote: &dyn RemoteClaim,
     server: &str,
     purpose: Option<&Purpose>,
 ) -> Result<String, Failure> {
-    let metadata = incoming.metadata().map_err(Clone::clone)?;
+    let (metadata, subscriber) = (incoming.metadata().map_err(Clone::clone)?, remote.subscriber());
     Ok(serde_json::to_string(&Ticket {
         service: inbox.context.name,
         subscriber: name,
@@ -102,8 +123,30 @@ pub(in crate::store::postgres) fn encode(
         hops: metadata.hops,
         traceparent: trace::current_context().or_else(|| metadata.trace.clone()).map(|trace| trace.traceparent),
         inherited: inherited(metadata),
+        step: remote.step()?,
         purpose,
     })?)
+}
+
+/// The ticket for the lost request whose first event is `root`, and which has to publish `events` again.
+pub(super) fn encode_request(
+    inbox: &SqlInbox,
+    root: &StoredEvent,
+    events: &[StoredEvent],
+    server: &str,
+) -> serde_json::Result<String> {
+    let metadata = root.metadata();
+    serde_json::to_string(&RequestTicket {
+        service: inbox.context.name,
+        subscriber: root.emitter(),
+        emitter: root.emitter(),
+        server,
+        root: root.occurrence(),
+        flow: metadata.correlation_id,
+        digest: metadata.extension(REQUEST_DIGEST),
+        inherited: inherited(metadata),
+        purpose: Purpose::redo(events),
+    })
 }
 
 /// The headers that `mesh.inherited_headers` chooses from.
@@ -112,10 +155,15 @@ fn inherited(metadata: &Metadata) -> BTreeMap<&str, &str> {
     headers.filter(|(name, _)| name.starts_with("ce-ctx") || *name == headers::CE_DUETIME).collect()
 }
 
+/// The start time of the server.
+pub(super) async fn started(inbox: &SqlInbox) -> sqlx::Result<String> {
+    let select = sqlx::query_scalar!(r#"select extract(epoch from pg_postmaster_start_time())::text as "server!""#);
+    select.fetch_one(&inbox.pool).await
+}
+
 /// The start time of the server, once that is known to agree with the stream.
 pub(in crate::store::postgres) async fn server(inbox: &SqlInbox) -> sqlx::Result<String> {
-    let select = sqlx::query_scalar!(r#"select extract(epoch from pg_postmaster_start_time())::text as "server!""#);
-    let server = select.fetch_one(&inbox.pool).await?;
+    let server = started(inbox).await?;
     // Connecting reveals a rollback of the database, so this check follows the query.
     inbox.require_verified().map(|()| server)
 }

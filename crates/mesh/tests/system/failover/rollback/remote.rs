@@ -58,6 +58,7 @@ async fn a_lost_claim_is_posted_again_and_commits_only_with_the_events_that_it_p
         policy: Policy::default(),
         concurrency: NonZeroUsize::MIN,
         fairness: None,
+        rate_limit: None,
         is_sandboxed: false,
         transport: Box::new(program.clone()),
     };

@@ -3,6 +3,7 @@
 //! One set of checks runs against every adapter: the ORMs here, and the plain drivers in the quick tests. What no adapter takes
 //! part in runs once, in one of the languages.
 
+mod failovers;
 mod generated;
 mod packages;
 mod replays;

@@ -2,6 +2,7 @@
 
 pub(crate) mod deliveries;
 pub(crate) mod language;
+pub(crate) mod loans;
 pub(crate) mod orders;
 pub(crate) mod probe;
 mod repairs;
@@ -39,6 +40,8 @@ pub(crate) async fn keeps_every_guarantee(probe: &Probe, replica: &mut Replica) 
     deliveries::a_duplicate_has_no_effect(probe, replica).await;
     deliveries::a_failure_after_a_write_leaves_nothing(probe, replica).await;
     orders::a_join_completes(probe, replica).await;
+    loans::a_webhook_continues_the_flow_and_finds_its_saga(probe, replica).await;
+    loans::a_result_or_a_step_commits_with_its_rows_or_not_at_all(probe, replica).await;
     deliveries::only_signed_requests_are_served(replica).await;
     repairs::a_rehearsal_commits_nothing_and_a_redrive_once(probe).await;
     repairs::both_versions_are_read_and_rebuilt(probe, replica).await;

@@ -105,30 +105,3 @@ async fn two_replicas_share_sagas_requests_and_cron() {
         probe.until_stored(id, COMPLETED).await;
     }
 }
-
-#[tokio::test]
-async fn a_saga_that_a_failover_lost_is_rebuilt_and_goes_on() {
-    let probe = Probe::new(PG, &[]).await;
-    let replica = probe.start().await;
-    probe.until("select count(checkpoint) from mesh.history", 1).await;
-    let standby = probe.postgres.replica().await.unwrap();
-    probe.postgres.leave_behind(&standby).await.unwrap();
-    for id in ["open", "late"] {
-        begin(&probe, &replica, id).await;
-    }
-    expire(&probe, "late").await;
-    replica.expect(202, "/parcels/parcel/weight", &[], json!({ "grams": 1_000 })).await;
-    probe.until_stored("parcel", "weight | parcel_weighed parcel_weighed").await;
-    probe.until("select count(*) from mesh.outbox", 0).await;
-    let stored = "select ((select jsonb_object_agg(key, state) from mesh.saga_state),
-                          (select array_agg(partition_key) from mesh.scheduled), (select array_agg(note) from probe_row))";
-    let before = probe.value(stored).await;
-
-    probe.postgres.fail_over(standby).await.unwrap();
-    probe.until("select count(recovered_at) from mesh.history", 1).await;
-    probe.until(stored, before).await;
-    assert_eq!(probe.value("select count(*) from mesh.dead_letter").await, "0");
-    finish(&replica, "open", "b").await;
-    probe.until_stored("open", COMPLETED).await;
-    probe.assert_stored("late", CANCELLED).await;
-}

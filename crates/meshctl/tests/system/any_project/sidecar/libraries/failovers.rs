@@ -1,0 +1,59 @@
+//! A failover that loses commits, on each library.
+
+use serde_json::json;
+
+use crate::any_project::sidecar::suite::orders::{CANCELLED, COMPLETED, begin, expire, finish};
+use crate::any_project::sidecar::suite::probe::Probe;
+use crate::any_project::sidecar::suite::{Adapter, PG, PSYCOPG, loans};
+
+/// The states, deadlines and rows of all keys but `drift`, whose redo publishes another event than its request did.
+const STORED: &str = "select ((select jsonb_object_agg(key, state) from mesh.saga_state where key <> 'drift'),
+                              (select array_agg(partition_key order by partition_key) from mesh.scheduled where partition_key <> 'drift'),
+                              (select array_agg((kind, key, note) order by kind, key) from probe_row where key <> 'drift'))";
+
+async fn lost_work_is_redone_and_goes_on(adapter: Adapter) {
+    let probe = Probe::new(adapter, &[]).await;
+    let replica = probe.start().await;
+    probe.until("select count(checkpoint) from mesh.history", 1).await;
+    let standby = probe.postgres.replica().await.unwrap();
+    probe.postgres.leave_behind(&standby).await.unwrap();
+    for id in ["open", "late"] {
+        begin(&probe, &replica, id).await;
+    }
+    expire(&probe, "late").await;
+    replica.expect(202, "/parcels/parcel/weight", &[], json!({ "grams": 1_000 })).await;
+    probe.until_stored("parcel", "weight | parcel_weighed parcel_weighed").await;
+    let reply = loans::ask(&replica, "loan", "ok").await;
+    loans::ask(&replica, "drift", "drift").await;
+    for id in ["loan", "drift"] {
+        loans::until_offered(&probe, id).await;
+    }
+    probe.until("select count(*) from mesh.outbox", 0).await;
+    let before = probe.value(STORED).await;
+
+    probe.postgres.fail_over(standby).await.unwrap();
+    probe.until("select count(recovered_at) from mesh.history", 1).await;
+    probe.until(STORED, before).await;
+    let letters =
+        "select string_agg(distinct partition_key || ' ' || reason, ', ') from mesh.dead_letter where state = 'dead'";
+    assert_eq!(probe.value(letters).await, "drift diverged");
+    assert_eq!(probe.value("select count(*) from probe_row where kind = 'loan' and key = 'drift'").await, "0");
+
+    probe.until("select mesh.awaits_recovery()", false).await;
+    let retried = loans::ask(&replica, "loan", "ok").await;
+    assert_eq!((&retried.body, retried.header("idempotency-replayed")), (&reply.body, "true"));
+    loans::sign(&probe, &replica, "loan", "loan").await;
+    finish(&replica, "open", "b").await;
+    probe.until_stored("open", COMPLETED).await;
+    probe.assert_stored("late", CANCELLED).await;
+}
+
+#[tokio::test]
+async fn requests_results_and_sagas_that_a_failover_lost_are_redone_in_typescript() {
+    lost_work_is_redone_and_goes_on(PG).await;
+}
+
+#[tokio::test]
+async fn requests_results_and_sagas_that_a_failover_lost_are_redone_in_python() {
+    lost_work_is_redone_and_goes_on(PSYCOPG).await;
+}

@@ -1,0 +1,65 @@
+// Redoes a request that the database has lost in a failover, from the first event that it published.
+
+import { call, Rollback, TIMEOUT_MS, transact, type Database } from "./database.ts";
+import { contextOf, type Emitter, type Envelope, type RequestTx } from "./effects.ts";
+import { checkEvents, consumedVersions, decode, qualifiedName, typeOf, type AnyEvent, type Data } from "./event.ts";
+import { toReply } from "./reply.ts";
+import type { Posted } from "./subscriber.ts";
+import { runHandler } from "./tx.ts";
+
+export interface Redo {
+  readonly emitter: Emitter;
+  readonly event: AnyEvent;
+  readonly run: (tx: never, data: never) => unknown;
+}
+
+/** An operation or a named publisher. */
+export interface Redoable<Db, Declared extends AnyEvent> {
+  /**
+   * Says how to repeat a request whose first event was `event`, if the database loses it in a failover. Call the request's own code,
+   * and return its reply. The transaction commits only if it publishes what the stream holds.
+   */
+  redo<E extends Declared>(
+    event: E,
+    run: (tx: RequestTx<Db, Declared> & { readonly envelope: Envelope }, event: Data<E>) => unknown,
+  ): this;
+}
+
+/** Gives `part` the method `redo`, which adds to `redos`. */
+export function redoable<Part extends object, Db, Declared extends AnyEvent>(
+  part: Part,
+  emitter: Emitter,
+  redos: Redo[],
+): Part & Redoable<Db, Declared> {
+  const { name, service, publishes } = emitter;
+  const redo = (event: AnyEvent, run: Redo["run"]) => {
+    checkEvents([event], `the redo of ${name}`);
+    if (!publishes.some((other) => qualifiedName(other, service) === qualifiedName(event, service))) {
+      throw new TypeError(`${name} cannot be redone from ${event.name}, which is not in its \`publishes\``);
+    }
+    redos.push({ emitter, event, run });
+    return whole;
+  };
+  const whole: object = { ...part, redo };
+  return whole as Part & Redoable<Db, Declared>;
+}
+
+/** Finds the redo for the request of `name` whose first event has this type. */
+export function findRedo(redos: readonly Redo[], name: string, type: string): Redo | undefined {
+  const reads = ({ emitter, event }: Redo) => consumedVersions(event).some((it) => typeOf(it, emitter.service) === type);
+  return redos.find((redo) => redo.emitter.name === name && reads(redo));
+}
+
+export function runRedo<Db>(database: Database<Db>, { emitter, event, run }: Redo, posted: Posted): Promise<unknown> {
+  const { data, delivery = "", ...envelope } = posted;
+  return transact(database, TIMEOUT_MS, async (db) => {
+    const claim: { seed: string } | null = await call(database, db, "claim_redo", delivery);
+    if (!claim) return new Rollback(undefined);
+    const body = decode(event, envelope.type, data, emitter.service);
+    const { result, effects } = await runHandler({ database, db, ...claim }, emitter, contextOf(envelope), (tx) =>
+      run({ ...tx, envelope } as never, body as never),
+    );
+    await call(database, db, "apply", JSON.stringify({ effects: [effects], reply: toReply(result) }));
+    return undefined;
+  });
+}

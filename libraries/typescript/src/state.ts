@@ -1,0 +1,55 @@
+// Moves a saga's state between its type and its stored JSON.
+
+import type { z } from "zod";
+
+import { messageOf, Reject } from "./errors.ts";
+import { droppedField, fit, toJson } from "./json.ts";
+
+const STATE_BYTES_MAX = 128 * 1024;
+
+/** The part of a saga that says how its state is stored. */
+export interface StateType {
+  readonly name: string;
+  readonly schema: z.ZodType;
+  readonly version: number;
+  readonly options: { upcasts?: Record<number, (stored: never) => unknown> };
+}
+
+/** Converts a stored state to the saga's type, or gives the initial one for null. */
+export function load(saga: StateType, stored: unknown, storedVersion: number): unknown {
+  const what = `the stored state of the saga ${saga.name}`;
+  if (stored !== null && storedVersion > saga.version) {
+    // No rejection, since a newer replica may be on its way.
+    throw new Error(`${what} has version ${storedVersion}, and this build knows only version ${saga.version}`);
+  }
+  let json = stored ?? {};
+  for (let version = storedVersion; stored !== null && version < saga.version; version++) {
+    const upcast = saga.options.upcasts?.[version];
+    if (!upcast) throw new Reject(`${what} has version ${version}: add \`upcasts: { ${version}: ... }\` to the saga`);
+    try {
+      json = toJson(upcast(json as never)) ?? {};
+    } catch (cause) {
+      throw new Reject(`${what}: the upcast from version ${version} failed: ${messageOf(cause)}`, { cause });
+    }
+  }
+  const complete = toJson(fit(saga.schema, json, what));
+  // After an upcast, fields may be dropped on purpose. Without one, the saga would forget what it has done.
+  const dropped = storedVersion === saga.version ? droppedField(json, complete) : undefined;
+  if (dropped !== undefined) {
+    throw new Reject(
+      `${what} has \`${dropped}\`, which this build would drop: set \`version: ${saga.version + 1}\` and add an upcast`,
+    );
+  }
+  // Parsed from a copy, because Zod shares the insides of a default value between its results.
+  return fit(saga.schema, complete, what);
+}
+
+export function save(saga: StateType, state: unknown): unknown {
+  const [what, text] = [`the new state of the saga ${saga.name}`, JSON.stringify(state)];
+  const bytes = Buffer.byteLength(text);
+  if (bytes > STATE_BYTES_MAX) throw new Reject(`${what} has ${bytes} bytes, and the limit is ${STATE_BYTES_MAX}`);
+  const json: unknown = JSON.parse(text);
+  const dropped = droppedField(json, toJson(fit(saga.schema, json, `as JSON, ${what}`)));
+  if (dropped !== undefined) throw new Reject(`${what} has \`${dropped}\`, which its type lacks`);
+  return json;
+}

@@ -1,0 +1,61 @@
+// A loan passes through every kind of handler that writes rows: a request, a call's result and a saga's steps.
+
+import { z } from "zod";
+
+import { event, Reject, Reply, type Service, type Tx } from "../../src/index.ts";
+import type { Rows } from "./service.ts";
+
+const loan = z.object({ id: z.string(), how: z.string() });
+const LoanAsked = event("loan_asked", loan, { key: "id", entry: true });
+const LoanScored = event("loan_scored", loan, { key: "id" });
+const LoanExpired = event("loan_expired", loan, { key: "id" });
+const LoanSigned = event("loan_signed", z.object({ id: z.string(), loan: z.string() }), { key: "id" });
+const LoanGranted = event("loan_granted", z.object({ id: z.string() }), { key: "id", end: true });
+
+export function loans<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): void {
+  async function ask(tx: Tx<Db, typeof LoanAsked>, asked: z.output<typeof loan>) {
+    await add(tx.db, "loan", asked.id, asked.how);
+    tx.publish(LoanAsked, asked);
+    return Reply.accepted({ ticket: tx.deriveId("ticket") });
+  }
+  async function refuseUntilFixed(db: Db, { id, how }: z.output<typeof loan>, at: string) {
+    if (how === at && (await find(db, "fixed", id)) === undefined) throw new Reject("the probe refuses");
+  }
+
+  mesh
+    .operation("POST /loans", loan, { name: "ask-loan", publishes: [LoanAsked] }, ask)
+    .redo(LoanAsked, (tx, asked) => ask(tx, asked.how === "drift" ? { ...asked, how: "drifted" } : asked));
+  mesh.call(
+    "score-loan",
+    LoanAsked,
+    { publishes: [LoanScored], result: z.object({ score: z.int() }), rateLimit: "100/s" },
+    async () => ({ score: 7 }),
+    async (tx, asked, { score }) => {
+      await add(tx.db, "score", asked.id, String(score));
+      tx.publish(LoanScored, asked);
+      await refuseUntilFixed(tx.db, asked, "record");
+    },
+  );
+  const signing = { name: "sign-loan", publishes: [LoanSigned], onlyPublishes: true };
+  mesh.operation("POST /signatures", LoanSigned.schema, signing, (tx, signed) => {
+    tx.continueFlow(signed.loan);
+    tx.publish(LoanSigned, signed);
+    return Reply.accepted();
+  });
+  mesh
+    .saga("loan", z.object({ id: z.string().default(""), is_signed: z.boolean().default(false) }), {
+      endsWhen: (state) => state.is_signed,
+    })
+    .onWithTx(LoanScored, { publishes: [LoanExpired] }, async (state, tx, scored) => {
+      state.id = scored.id;
+      await add(tx.db, "offer", scored.id, "");
+      tx.schedule(LoanExpired, scored, "15m");
+      await refuseUntilFixed(tx.db, scored, "step");
+    })
+    .onWithTx(LoanSigned, { key: "loan", publishes: [LoanGranted] }, async (state, tx) => {
+      state.is_signed = true;
+      await add(tx.db, "signed", state.id, "");
+      tx.publish(LoanGranted, { id: state.id });
+    });
+  mesh.flow({ name: "loan", entry: LoanAsked, ends: [LoanGranted] });
+}
