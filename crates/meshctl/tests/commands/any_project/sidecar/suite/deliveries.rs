@@ -33,7 +33,7 @@ const TRIGGERS: [&str; 6] = [
 ];
 const PAUSED: &str = "select count(*) from pg_stat_activity where wait_event = 'advisory'";
 
-pub(super) async fn prepare(probe: &Probe) {
+pub(crate) async fn prepare(probe: &Probe) {
     for statement in TRIGGERS {
         execute(&probe.pool, statement).await;
     }
@@ -58,14 +58,14 @@ fn first_delivery(replica: &Replica) -> Posted {
     replica.tap.answered("/mesh/subscribers/do-work", r#""subject":"first""#).remove(0).0
 }
 
-pub(super) async fn a_duplicate_has_no_effect(probe: &Probe, replica: &Replica) {
+pub(crate) async fn a_duplicate_has_no_effect(probe: &Probe, replica: &Replica) {
     let answer = replica.tap.send(first_delivery(replica)).await.unwrap();
     assert!(answer.status().is_success(), "{answer:?}");
     probe.assert_stored("first", DONE_ONCE).await;
 }
 
 /// Each handler has written a row and published an event before it fails.
-pub(super) async fn a_failure_after_a_write_leaves_nothing(probe: &Probe, replica: &Replica) {
+pub(crate) async fn a_failure_after_a_write_leaves_nothing(probe: &Probe, replica: &Replica) {
     for how in ["throw", "reject", "swallow", "invalid"] {
         replica.expect(202, "/work", &[], work(how, how)).await;
     }

@@ -47,7 +47,7 @@ impl Language {
 
 /// Bundles the probe in TypeScript for one adapter. A test starts it up to fifteen times, and loading an ORM's hundreds of files
 /// takes seconds each time.
-pub(super) async fn bundle_probe(project: &Project, folder: &Path, adapter: &str) {
+pub(crate) async fn bundle_probe(project: &Project, folder: &Path, adapter: &str) {
     if adapter == "prisma" {
         succeeds(project, folder, "node --import tsx scripts/generate.ts").await;
     }

@@ -5,8 +5,8 @@ pub(crate) mod language;
 pub(crate) mod loans;
 pub(crate) mod orders;
 pub(crate) mod probe;
-mod repairs;
-mod requests;
+pub(crate) mod repairs;
+pub(crate) mod requests;
 mod tap;
 
 use language::Language::{self, Python, TypeScript};

@@ -1,6 +1,7 @@
 //! The probe as a project of its own, with its servers and replicas.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use reqwest::header::HeaderMap;
@@ -41,9 +42,17 @@ pub(crate) struct Answer {
 }
 
 impl Probe {
-    /// Writes the project from the probe's own description, and migrates its database. `switches` are variables of the probe.
-    pub(crate) async fn new(Adapter(language, adapter): Adapter, switches: &[&str]) -> Self {
-        let (mut project, folder) = language.library().await;
+    /// The probe of today's library. `switches` are variables of the probe.
+    pub(crate) async fn new(adapter: Adapter, switches: &[&str]) -> Self {
+        Self::in_library(adapter.0.library().await, adapter, switches).await
+    }
+
+    /// Writes the project from the probe's own description, and migrates its database.
+    pub(crate) async fn in_library(
+        (mut project, folder): (Project, PathBuf),
+        Adapter(language, adapter): Adapter,
+        switches: &[&str],
+    ) -> Self {
         if matches!(language, Language::TypeScript) {
             bundle_probe(&project, &folder, adapter).await;
         }

@@ -6,7 +6,7 @@ use super::probe::{Probe, Replica};
 use crate::any_project::sidecar::execute;
 
 /// Continues with the dead letter of the key `reject`.
-pub(super) async fn a_rehearsal_commits_nothing_and_a_redrive_once(probe: &Probe) {
+pub(crate) async fn a_rehearsal_commits_nothing_and_a_redrive_once(probe: &Probe) {
     let redrive = "dead redrive --service probe --key reject";
     let failed = probe.project.expect(1, &format!("{redrive} --rehearse")).await.out;
     assert!(failed.contains("the probe refuses"), "{failed}");
@@ -20,7 +20,7 @@ pub(super) async fn a_rehearsal_commits_nothing_and_a_redrive_once(probe: &Probe
     probe.assert_stored("reject", "fixed request work | work_requested work_done").await;
 }
 
-pub(super) async fn both_versions_are_read_and_rebuilt(probe: &Probe, replica: &Replica) {
+pub(crate) async fn both_versions_are_read_and_rebuilt(probe: &Probe, replica: &Replica) {
     const WEIGHTS: &str =
         "select string_agg(key || '=' || note, ' ' order by key) from probe_row where kind = 'weight'";
     replica.expect(202, "/parcels/dual/weight", &[], json!({ "grams": 3_000 })).await;

@@ -14,7 +14,7 @@ pub(super) fn work(id: &str, how: &str) -> Value {
     json!({ "id": id, "how": how })
 }
 
-pub(super) async fn the_outcome_has_the_trace_and_the_context_of_its_request(replica: &Replica) {
+pub(crate) async fn the_outcome_has_the_trace_and_the_context_of_its_request(replica: &Replica) {
     let traceparent = format!("00-{TRACE}-00f067aa0ba902b7-01");
     let headers = [("prefer", "wait=60"), ("x-tenant", "acme"), ("traceparent", &traceparent)];
     let outcome = replica.expect(200, "/work", &headers, work("first", "ok")).await;
@@ -39,7 +39,7 @@ pub(super) async fn a_failed_request_leaves_nothing(probe: &Probe, replica: &Rep
     probe.until_stored("retried", DONE_ONCE).await;
 }
 
-pub(super) async fn one_idempotency_key_has_one_effect(probe: &Probe, replica: &Replica) {
+pub(crate) async fn one_idempotency_key_has_one_effect(probe: &Probe, replica: &Replica) {
     let (key, body) = (("idempotency-key", "once"), || work("once", "ok"));
     let headers = [key];
     let racing = join_all((0..4).map(|_| replica.try_post("/work", &headers, body()))).await;
