@@ -1,56 +1,60 @@
 // Owns transactions on any adapter, and tells an outage from a failure.
 
+import { sessionOf, type Session } from "./connection/session.ts";
+import { limit, within } from "./deadline.ts";
+import { spell } from "./duration.ts";
 import { messageOf, Reject, RetryAfter } from "./errors.ts";
-import { isObject } from "./json.ts";
+import { Busy, Interruption, isUnavailable, LostCommit, Outage, serverError } from "./failure.ts";
+
+/** Runs one statement without parameters, and returns its rows. */
+export type Query = (text: string) => Promise<Record<string, unknown>[]>;
 
 /** An adapter for a driver or an ORM. `Db` is its transaction, which handlers get as `tx.db`. */
 export interface Database<Db> {
-  /** Begins as READ COMMITTED, and commits unless `work` rejects. `timeoutMs` is for an ORM with a limit of its own. */
+  /**
+   * Begins as READ COMMITTED, and commits unless `work` rejects. `timeoutMs` is the handler's, for a limit of the
+   * ORM's.
+   */
   transaction<Result>(work: (db: Db) => Promise<Result>, timeoutMs: number): Promise<Result>;
   /** Runs one statement, whose parameters are `$1` and so on, and returns its rows. */
   query(db: Db, text: string, values: string[]): Promise<Record<string, unknown>[]>;
+  /** Runs a health check on a connection that waits for no handler. Without this, the check takes a transaction. */
+  inspect?(check: (query: Query) => Promise<void>): Promise<void>;
   close(): Promise<void>;
 }
 
 export const TIMEOUT_MS = 30_000;
 
-/** The error that PostgreSQL has sent, which an ORM wraps. */
-export function serverError(error: unknown, depth = 0): { code: string; message: string } | undefined {
-  if (!isObject(error) || depth > 8) return undefined;
-  const { severity, code, message, originalCode, originalMessage, meta, cause } = error;
-  if (severity && typeof code === "string") return { code, message: String(message) };
-  if (typeof originalCode === "string") return { code: originalCode, message: String(originalMessage) };
-  return serverError((isObject(meta) && meta.driverAdapterError) || cause, depth + 1);
-}
+/**
+ * A delivery that gets no connection in this share of its timeout is sent back, before the sidecar would count an
+ * attempt.
+ */
+const BEGIN_WITHIN = 0.8;
 
-/** An error in one line. PostgreSQL's own message is preferred, since an ORM's may quote the parameters. */
-export function reasonOf(error: unknown): string {
-  if (error instanceof Reject || error instanceof RetryAfter) return error.message;
-  const isDrizzles = isObject(error) && "params" in error && "cause" in error;
-  return serverError(error)?.message ?? messageOf(isDrizzles ? error.cause : error);
-}
+/** How node-postgres and Prisma say that their pool is exhausted. */
+const EXHAUSTED = /timeout exceeded when trying to connect|Unable to start a transaction in the given time/;
 
-/** The database is unavailable, which is no fault of the delivery. */
-export class Outage extends RetryAfter {
-  constructor(cause: unknown) {
-    super("1s", `the database does not answer: ${reasonOf(cause)}`, { cause });
+/** Gives the meaning of an error that the transaction's own server has sent. */
+function interpret(cause: unknown): unknown {
+  const { code = "", message = "" } = serverError(cause) ?? {};
+  if (isUnavailable(code)) return new Outage(cause);
+  if (code === "22023") return new Reject(message, { cause });
+  if (code === "25P02") {
+    return new Error(
+      "the handler caught a database error, after which nothing can be committed: rethrow it, or use a savepoint",
+    );
   }
+  return cause;
 }
 
 /** Classifies the error of one of the library's own statements. Without a SQLSTATE, the connection has failed. */
 function classify(cause: unknown): unknown {
   const error = serverError(cause);
-  if (!error || /^(08|53(?!400)|57P|25P0[34]|25006)/.test(error.code)) return new Outage(cause);
-  if (error.code === "22023") return new Reject(error.message, { cause });
-  if (error.code === "25P02") {
-    return new Error(
-      "the handler caught a database error, after which nothing can be committed: rethrow it, or use a savepoint",
-    );
-  }
+  if (!error || error.code.startsWith("08")) return new Outage(cause);
   if (error.code === "3F000" || (error.code === "42883" && error.message.includes("mesh."))) {
     return new Error(`${error.message}: run \`meshctl relay SERVICE migrate\` on this database`);
   }
-  return cause;
+  return interpret(cause);
 }
 
 /** Calls a function of the schema `mesh`. Each takes text and returns JSON as text. */
@@ -74,7 +78,7 @@ export class Rollback<Result> {
   }
 }
 
-/** Runs `work` in a transaction. An error that is due to the connection becomes an `Outage`. */
+/** Runs `work` in a transaction. An error that is due to the database or the connection becomes an `Outage`. */
 export async function transact<Db, Result>(
   database: Database<Db>,
   timeoutMs: number,
@@ -82,12 +86,15 @@ export async function transact<Db, Result>(
 ): Promise<Result> {
   // An ORM whose rollback fails throws that error in place of ours, so ours is kept here.
   let ended: { by: unknown } | undefined;
-  let hasBegun = false;
+  let phase = "begin" as "begin" | "work" | "commit";
   const attempt = async (db: Db) => {
-    hasBegun = true;
+    phase = "work";
     try {
       const result = await work(db);
-      if (!(result instanceof Rollback)) return result;
+      if (!(result instanceof Rollback)) {
+        phase = "commit";
+        return result;
+      }
       ended = { by: result };
     } catch (error) {
       ended = { by: await blame(database, db, error) };
@@ -97,16 +104,59 @@ export async function transact<Db, Result>(
   try {
     return await database.transaction(attempt, timeoutMs);
   } catch (error) {
-    if (!ended) throw hasBegun ? classify(error) : new Outage(error);
-    if (ended.by instanceof Rollback) return ended.by.result as Result;
-    throw ended.by;
+    if (ended?.by instanceof Rollback) return ended.by.result as Result;
+    const isDecided = error instanceof RetryAfter || error instanceof Interruption;
+    if (phase === "commit") {
+      const failure = isDecided ? error : classify(error);
+      throw failure instanceof Outage ? new LostCommit(failure.cause) : failure;
+    }
+    if (isDecided) throw error;
+    if (ended) throw ended.by;
+    throw EXHAUSTED.test(messageOf(error)) ? new Busy() : new Outage(error);
   }
 }
 
-/** A handler's error without a SQLSTATE is its own, unless the connection has failed beneath it. */
-async function blame<Db>(database: Database<Db>, db: Db, error: unknown): Promise<unknown> {
+/**
+ * As `transact`, for a request of the sidecar. Nobody waits for it after `timeoutMs`, so it then gives its connection
+ * back.
+ */
+export async function transactInTime<Db, Result>(
+  database: Database<Db>,
+  timeoutMs: number,
+  work: (db: Db) => Promise<Result | Rollback<Result>>,
+): Promise<Result> {
+  let begun: { session: Session<Db> | undefined } | undefined;
+  let isSentBack = false;
+  const expire = () => begun?.session?.abort(new Interruption(`the handler took longer than ${spell(timeoutMs)}`));
+  const timer = setTimeout(expire, limit(timeoutMs));
+  const running = transact<Db, Result>(database, timeoutMs, (db) => {
+    if (isSentBack) throw new Busy();
+    begun = { session: sessionOf(db) };
+    return work(db);
+  });
+  try {
+    await within(timeoutMs * BEGIN_WITHIN, running);
+    isSentBack = !begun;
+    if (isSentBack) throw new Busy();
+    return await running;
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/**
+ * Decides whose fault an error in a transaction is. Its looks prove nothing: a handler may also use another database.
+ */
+async function blame<Db>(database: Database<Db>, db: Db, thrown: unknown): Promise<unknown> {
+  const isUnproven = thrown instanceof Outage && !serverError(thrown);
+  const error = isUnproven ? thrown.cause : thrown;
   if (error instanceof Reject || error instanceof RetryAfter) return error;
-  if (serverError(error)) return classify(error);
-  const failure = await database.query(db, "select 1 as one", []).then(() => undefined, classify);
-  return failure instanceof Outage ? new Outage(error) : error;
+  // A session knows what its connection has reported, and throws an `Outage` itself if that breaks.
+  const [session, reported] = [sessionOf(db), serverError(error)];
+  if (session) return reported && session.hasReported(reported) ? interpret(error) : error;
+  const succeeds = (text: string) => database.query(db, text, []).then(Boolean, () => false);
+  if (await succeeds("select 1 as one")) return error;
+  // Only a rollback succeeds in a failed transaction. The chain keeps a late statement of the handler from committing
+  // alone.
+  return (await succeeds("rollback and chain")) ? interpret(error) : new Outage(error);
 }

@@ -6,6 +6,8 @@ import type { Emitter } from "./effects.ts";
 import { consumedVersions, publishedVersions, qualifiedName, typeOf, type AnyEvent } from "./event.ts";
 import { describeFlow } from "./flow.ts";
 import { toJson } from "./json.ts";
+import { describeTypes } from "./problems.ts";
+import { describeRequests } from "./publisher.ts";
 import type { Registry } from "./registry.ts";
 import { jsonSchema, personalFields } from "./schema.ts";
 import type { CycleOptions, Subscriber } from "./subscriber.ts";
@@ -104,6 +106,9 @@ export function describe<Db>(registry: Registry<Db>): unknown {
       publishes: publishes(cron),
     })),
     publishers: Object.fromEntries(publishers.map((publisher) => [publisher.name, publishes(publisher)])),
+    requests: describeRequests(registry),
+    tables: registry.tables.length > 0 ? registry.tables : undefined,
     flows: flows.map((flow) => describeFlow(flow, service)),
+    ...describeTypes(registry),
   });
 }

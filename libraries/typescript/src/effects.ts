@@ -59,7 +59,9 @@ export interface Effects<Declared extends AnyEvent = never> extends Publishing<D
 
 /** A handler's transaction. */
 export interface Tx<Db, Declared extends AnyEvent = never> extends Effects<Declared> {
-  /** The ORM's own transaction. The library commits it; await every query. */
+  /**
+   * The ORM's own transaction. The library commits it. Await every query: once the handler has ended, it refuses them.
+   */
   readonly db: Db;
 }
 
@@ -98,15 +100,17 @@ export function uuidV5(namespace: string, name: string): string {
 }
 
 /** Collects the effects of one run of a handler. The methods use no `this`, so a handler may destructure them. */
-export function recorder(emitter: Emitter, seed: string, inherited: Context = {}) {
+export function recorder(emitter: Emitter, seed: string, inherited: Context = {}, causeKey?: string) {
   const { service, name, publishes } = emitter;
   const [list, context] = [[] as Effect[], { ...inherited }];
   let added: Context | undefined;
   let isFinished = false;
 
+  const checkRunning = () => {
+    if (isFinished) throw new Error(`${name} has ended already, so this would be lost: an \`await\` is missing`);
+  };
   const add = (effect: Effect) => {
-    if (isFinished)
-      throw new Error(`${name} has returned already, so this event would be lost: an \`await\` is missing`);
+    checkRunning();
     list.push(effect);
   };
   const stage = (event: AnyEvent, data: unknown): Staged => {
@@ -114,7 +118,7 @@ export function recorder(emitter: Emitter, seed: string, inherited: Context = {}
     // The declared one has the downcasts.
     const declared = publishes.find((other) => typeOf(other, service) === type);
     if (!declared) throw new Reject(`${name} published ${type}: add it to its \`publishes\``);
-    return { ...encode(declared, data, service), ...(added && { context: added }) };
+    return { ...encode(declared, data, service, causeKey), ...(added && { context: added }) };
   };
 
   const effects: Effects<AnyEvent> = {
@@ -128,6 +132,7 @@ export function recorder(emitter: Emitter, seed: string, inherited: Context = {}
       add({ do: "cancel", event: qualifiedName(event, service), key: String(key) });
     },
     setContext(name, value) {
+      checkRunning();
       context[name] = value;
       added = { ...added, [name]: value };
     },
@@ -137,7 +142,7 @@ export function recorder(emitter: Emitter, seed: string, inherited: Context = {}
     isFinished = true;
     return list;
   };
-  return { effects, finish };
+  return { effects, list, checkRunning, finish };
 }
 
 /** Refuses the promise of a handler that has to be synchronous. */

@@ -32,5 +32,8 @@ export class RetryAfter extends Error {
 }
 
 export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message || error.name : String(error);
+  // A test runner's sandbox has another class `Error` than Node.js. A refused connection to two addresses has only a
+  // code.
+  const { message, code, name } = Object(error) as Record<string, unknown>;
+  return String(typeof message === "string" ? message || code || name : error);
 }

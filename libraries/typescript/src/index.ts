@@ -14,13 +14,15 @@ export {
   type Sample,
 } from "./event.ts";
 export type { Flow, FlowStep } from "./flow.ts";
+export { caller, type Caller } from "./http/incoming.ts";
+export type { PublisherOptions } from "./http/record.ts";
 export { join, type Decision, type Join } from "./join.ts";
 export type { FieldError } from "./json.ts";
 export { isMain, type Address } from "./main.ts";
 export type { OperationOptions, RequestHead } from "./operation.ts";
 export type { Publisher } from "./publisher.ts";
 export type { Redoable } from "./redo.ts";
-export type { ServiceOptions } from "./registry.ts";
+export type { ServiceOptions, TableOptions } from "./registry.ts";
 export { Problem, Reply } from "./reply.ts";
 export type { Saga, SagaOptions, StepEffects, StepOptions } from "./saga.ts";
 export { personal } from "./schema.ts";

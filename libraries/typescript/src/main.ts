@@ -7,8 +7,9 @@ import { createServer, type IncomingMessage, type ServerResponse } from "node:ht
 import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";
 
-import { reasonOf, transact } from "./database.ts";
+import { transact } from "./database.ts";
 import { describe } from "./describe.ts";
+import { reasonOf } from "./failure.ts";
 import { json } from "./http/message.ts";
 import { requestOf, route, send } from "./http/node.ts";
 import { secrets } from "./http/signature.ts";

@@ -5,14 +5,15 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import type { z } from "zod";
 
-import { call, Rollback, serverError, TIMEOUT_MS, transact, type Database } from "./database.ts";
+import { call, Rollback, TIMEOUT_MS, transact, transactInTime, type Database } from "./database.ts";
 import type { Context, Emitter } from "./effects.ts";
 import type { AnyEvent } from "./event.ts";
+import { LostCommit, serverError } from "./failure.ts";
 import { explain, fieldErrors } from "./json.ts";
 import { Problem, toReply, type ReplyData } from "./reply.ts";
 import type { Pattern } from "./route.ts";
 import type { PublishOptions } from "./subscriber.ts";
-import { runHandler } from "./tx.ts";
+import { runHandler, runHook } from "./tx.ts";
 
 /** A request before its body is read. */
 export interface RequestHead {
@@ -62,8 +63,16 @@ export interface Executed {
   replayed?: boolean;
 }
 
-/** A conflict with another transaction, which a rerun from a fresh read resolves. A unique violation may be one too. */
-const RERUNS: Record<string, number> = { "40001": 3, "40P01": 3, "23505": 1 };
+const RUNS_MAX = 3;
+/** The pause before another run, before jitter. */
+const PAUSE_MS = 20;
+
+/** How a transaction has lost a race for rows, which a run from a fresh read may win. */
+export function lostRace(error: unknown): "unique key" | "serialization" | undefined {
+  const code = serverError(error)?.code ?? "";
+  if (code === "23505") return "unique key";
+  return ["40001", "40P01", "55P03"].includes(code) ? "serialization" : undefined;
+}
 
 export async function execute<Db>(
   database: Database<Db>,
@@ -82,7 +91,7 @@ export async function execute<Db>(
     await call(database, db, "apply", JSON.stringify({ effects: [effects], reply }));
     return { reply };
   };
-  for (let reruns = 0; ; reruns++) {
+  for (let runs = 1; ; runs++) {
     // Parsed for each run, since a handler may change what it gets.
     const [path, body] = [options.path?.safeParse(submission.path), operation.body.safeParse(submission.body)];
     if (path?.error) throw new Problem(400, `the path is invalid: ${explain(path.error)}`, fieldErrors(path.error));
@@ -90,8 +99,11 @@ export async function execute<Db>(
     try {
       return await transact(database, TIMEOUT_MS, (db) => run(db, body.data, path ? path.data : submission.path));
     } catch (error) {
-      if (reruns >= (RERUNS[serverError(error)?.code ?? ""] ?? 0)) throw error;
+      // With a key, another run finds out whether a commit without an answer has succeeded.
+      const canRerun = error instanceof LostCommit ? submission.idempotency_key !== undefined : lostRace(error);
+      if (!canRerun || runs === RUNS_MAX) throw error;
     }
+    await sleep(PAUSE_MS * (0.5 + Math.random()));
   }
 }
 
@@ -107,14 +119,13 @@ export function waitSeconds(header: string): number | undefined {
 /** Reads the outcome at growing intervals until there is one or `signal` aborts. It holds no connection in between. */
 export async function awaitOutcome<Db>(
   database: Database<Db>,
-  { options: { outcome }, lanes }: Operation<Db>,
+  { service, options: { outcome }, lanes }: Operation<Db>,
   { key, context, signal }: { key: string; context: Context; signal: AbortSignal },
 ): Promise<ReplyData | undefined> {
   if (!outcome) return undefined;
-  const read = () =>
-    signal.aborted
-      ? undefined
-      : transact(database, TIMEOUT_MS, async (db) => new Rollback(await outcome({ db, context }, key)));
+  const readIn = async (db: Db) =>
+    new Rollback(await runHook({ database, db }, service, (db) => outcome({ db, context }, key)));
+  const read = () => (signal.aborted ? undefined : transactInTime(database, TIMEOUT_MS, readIn));
   const aborted = new Promise<undefined>((resolve) => signal.addEventListener("abort", () => resolve(undefined)));
   for (let pause = 20; !signal.aborted; pause = Math.min(pause * 1.5, 250)) {
     // The reads take turns in a few lanes, so that they leave connections for the handlers that they wait for.

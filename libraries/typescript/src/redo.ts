@@ -1,6 +1,6 @@
 // Redoes a request that the database has lost in a failover, from the first event that it published.
 
-import { call, Rollback, TIMEOUT_MS, transact, type Database } from "./database.ts";
+import { call, Rollback, TIMEOUT_MS, transactInTime, type Database } from "./database.ts";
 import { contextOf, type Emitter, type Envelope, type RequestTx } from "./effects.ts";
 import { checkEvents, consumedVersions, decode, qualifiedName, typeOf, type AnyEvent, type Data } from "./event.ts";
 import { toReply } from "./reply.ts";
@@ -34,8 +34,12 @@ export function redoable<Part extends object, Db, Declared extends AnyEvent>(
   const { name, service, publishes } = emitter;
   const redo = (event: AnyEvent, run: Redo["run"]) => {
     checkEvents([event], `the redo of ${name}`);
+    if (typeof run !== "function") throw new TypeError(`the redo of ${name} needs an event, and then a function`);
     if (!publishes.some((other) => qualifiedName(other, service) === qualifiedName(event, service))) {
       throw new TypeError(`${name} cannot be redone from ${event.name}, which is not in its \`publishes\``);
+    }
+    if (findRedo(redos, name, typeOf(event, service))) {
+      throw new TypeError(`${name} has a redo from ${event.name} already: keep one, and decide in it`);
     }
     redos.push({ emitter, event, run });
     return whole;
@@ -46,20 +50,24 @@ export function redoable<Part extends object, Db, Declared extends AnyEvent>(
 
 /** Finds the redo for the request of `name` whose first event has this type. */
 export function findRedo(redos: readonly Redo[], name: string, type: string): Redo | undefined {
-  const reads = ({ emitter, event }: Redo) => consumedVersions(event).some((it) => typeOf(it, emitter.service) === type);
+  const reads = ({ emitter, event }: Redo) =>
+    consumedVersions(event).some((version) => typeOf(version, emitter.service) === type);
   return redos.find((redo) => redo.emitter.name === name && reads(redo));
 }
 
 export function runRedo<Db>(database: Database<Db>, { emitter, event, run }: Redo, posted: Posted): Promise<unknown> {
   const { data, delivery = "", ...envelope } = posted;
-  return transact(database, TIMEOUT_MS, async (db) => {
+  return transactInTime(database, TIMEOUT_MS, async (db) => {
     const claim: { seed: string } | null = await call(database, db, "claim_redo", delivery);
     if (!claim) return new Rollback(undefined);
     const body = decode(event, envelope.type, data, emitter.service);
-    const { result, effects } = await runHandler({ database, db, ...claim }, emitter, contextOf(envelope), (tx) =>
+    const claimed = { database, db, ...claim, causeKey: envelope.subject };
+    const { result, effects } = await runHandler(claimed, emitter, contextOf(envelope), (tx) =>
       run({ ...tx, envelope } as never, body as never),
     );
-    await call(database, db, "apply", JSON.stringify({ effects: [effects], reply: toReply(result) }));
+    // A publisher has no reply, so its redo may return anything.
+    const reply = toReply("route" in emitter ? result : undefined);
+    await call(database, db, "apply", JSON.stringify({ effects: [effects], reply }));
     return undefined;
   });
 }

@@ -4,6 +4,7 @@ import type { Database } from "./database.ts";
 import type { Emitter } from "./effects.ts";
 import { checkEvents, qualifiedName, type AnyEvent } from "./event.ts";
 import type { Flow } from "./flow.ts";
+import type { PublisherOptions } from "./http/record.ts";
 import type { Operation } from "./operation.ts";
 import type { Redo } from "./redo.ts";
 import type { SagaDefinition, Step } from "./saga.ts";
@@ -16,6 +17,15 @@ export interface ServiceOptions<Db> {
   schema?: URL | string;
   /** Reports a failed handler or request; by default on the standard error. */
   log?: (message: string, error: unknown) => void;
+}
+
+export interface TableOptions {
+  /**
+   * Each column with the field of the flow's events or requests that selects by it. Without one, all rows are captured.
+   */
+  keys?: Readonly<Record<string, string>>;
+  /** The columns that get pseudonyms, besides those that are named like a personal field of an event. */
+  personal?: readonly string[];
 }
 
 export interface Cron extends Emitter {
@@ -32,7 +42,8 @@ export class Registry<Db> {
   readonly steps = new Map<string, Step>();
   readonly operations = new Map<string, Operation<Db>>();
   readonly crons = new Map<string, Cron>();
-  readonly publishers: Emitter[] = [];
+  readonly publishers: (Emitter & { readonly options: PublisherOptions })[] = [];
+  readonly tables: (TableOptions & { readonly name: string })[] = [];
   readonly redos: Redo[] = [];
   readonly drafts: AnyEvent[] = [];
   readonly flows: Flow[] = [];

@@ -17,6 +17,7 @@ import { explain } from "./json.ts";
 import type { Registry } from "./registry.ts";
 import { load, save, type StateType } from "./state.ts";
 import { consume, settle, type CycleOptions, type Delivery, type Posted, type PublishOptions } from "./subscriber.ts";
+import { currentTransaction, type Open } from "./tx.ts";
 
 export interface SagaOptions<State> {
   /** When this becomes true, the saga's scheduled events are cancelled, and its state is removed some weeks later. */
@@ -113,12 +114,17 @@ export class Saga<State, Db = unknown> {
     return this.#add(events, options, run, true);
   }
 
-  /** Reads the state of a key, as for a GET route. It is undefined until a step has changed it. */
+  /**
+   * Reads the state of a key, which is undefined until a step has changed it. A handler reads in its own transaction.
+   */
   async read(key: string | number): Promise<State | undefined> {
-    const [database, saga] = [this.#registry.database(), this.definition];
-    const stored = await transact(database, TIMEOUT_MS, (db) =>
-      call<unknown, { state: unknown; version: number } | null>(database, db, "read_saga", saga.name, String(key)),
-    );
+    const saga = this.definition;
+    const readIn = ({ database, db }: Open<unknown>) =>
+      call<unknown, { state: unknown; version: number } | null>(database, db, "read_saga", saga.name, String(key));
+    const readAlone = (database: Database<unknown>) => transact(database, TIMEOUT_MS, (db) => readIn({ database, db }));
+    // Handlers that each wait for a second connection would exhaust the pool.
+    const current = currentTransaction(saga.service);
+    const stored = await (current ? readIn(current) : readAlone(this.#registry.database()));
     return stored ? (load(saga, stored.state, stored.version) as State) : undefined;
   }
 
@@ -147,11 +153,11 @@ export class Saga<State, Db = unknown> {
 /** Loads a state for a step to change. `leave` gives what is to be stored afterwards. */
 function enter(saga: SagaDefinition, stored: unknown, version: number) {
   const state = load(saga, stored, version);
-  const before = JSON.stringify(state);
+  const initial = stored === null ? JSON.stringify(save(saga, state)) : undefined;
   const leave = () => {
-    const isInitial = stored === null && JSON.stringify(state) === before;
+    const json = save(saga, state);
     const ended = Boolean(saga.options.endsWhen?.(state as never));
-    return { state: isInitial ? null : save(saga, state), version: saga.version, ended };
+    return { state: JSON.stringify(json) === initial ? null : json, version: saga.version, ended };
   };
   return { state, leave };
 }
@@ -160,7 +166,7 @@ export function runStep(step: Step, request: StepRequest): StepAnswer {
   const { data, ...envelope } = request.event;
   const body = decode(step.event, envelope.type, data, step.service);
   const { state, leave } = enter(step.saga, request.state ?? null, request.version);
-  const { effects, finish } = recorder(step, request.seed, contextOf(envelope));
+  const { effects, finish } = recorder(step, request.seed, contextOf(envelope), envelope.subject);
   let compensates: string | undefined;
   const all: StepEffects<AnyEvent> = { ...effects, envelope, compensates: (label) => void (compensates = label) };
   checkSynchronous(step.run(state as never, all as never, body as never), `the step ${step.name}`);

@@ -5,11 +5,12 @@ import type { z } from "zod";
 import type { Publishing, RequestTx } from "./effects.ts";
 import type { AnyEvent, Data } from "./event.ts";
 import type { Flow } from "./flow.ts";
+import type { PublisherOptions } from "./http/record.ts";
 import { main, type Address } from "./main.ts";
 import type { OperationOptions } from "./operation.ts";
 import { declarePublisher, type Publisher } from "./publisher.ts";
 import { redoable, type Redoable } from "./redo.ts";
-import { Registry, type ServiceOptions } from "./registry.ts";
+import { Registry, type ServiceOptions, type TableOptions } from "./registry.ts";
 import { parseRoute, pathOf, type PathOf, type Route } from "./route.ts";
 import { Saga, type SagaOptions } from "./saga.ts";
 import type { Call, CallOptions, Delivery, PublishOptions, SubscriberOptions } from "./subscriber.ts";
@@ -59,7 +60,7 @@ export class Service<Db> {
     const emitter = registry.emitter("call", name, options, handle, event);
     const recorded = record && options.result && { result: options.result, record };
     if (!recorded && (record || options.result)) {
-      throw new TypeError(`the call ${name} needs both the option \`result\` and a function that records it, or neither`);
+      throw new TypeError(`the call ${name} needs both the option \`result\` and a function that records it`);
     }
     if (recorded) registry.checkDatabase(`the call ${name}`);
     registry.subscribers.set(name, { ...emitter, event, mode: "reply", options, handle, recorded });
@@ -89,8 +90,9 @@ export class Service<Db> {
     const name = options.name ?? (route.toLowerCase().match(/[a-z0-9]+/g) ?? []).join("-");
     const emitter = registry.emitter("operation", name, options, handle);
     const lanes = [Promise.resolve(), Promise.resolve()];
-    registry.operations.set(name, { ...emitter, route, pattern, body, options, handle, lanes });
-    return redoable({}, emitter, registry.redos);
+    const operation = { ...emitter, route, pattern, body, options, handle, lanes };
+    registry.operations.set(name, operation);
+    return redoable({}, operation, registry.redos);
   }
 
   /** Declares a saga. `state` must parse `{}`, which gives the state before the first step. Add the steps with `on`. */
@@ -122,8 +124,14 @@ export class Service<Db> {
   publisher<Declared extends AnyEvent>(
     name: string,
     publishes: readonly Declared[],
+    options: PublisherOptions = {},
   ): Publisher<Db, Declared> & Redoable<Db, Declared> {
-    return declarePublisher(this.registry, name, publishes);
+    return declarePublisher(this.registry, name, publishes, options);
+  }
+
+  /** Adds rows of a table to the captures of flows, for handlers that read rows which the flow did not create. */
+  capture(table: string, options: TableOptions = {}): void {
+    this.registry.tables.push({ ...options, name: table });
   }
 
   /** Declares an event of this service that nothing publishes yet. */

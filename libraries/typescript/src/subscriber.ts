@@ -2,14 +2,14 @@
 
 import type { z } from "zod";
 
-import { call, Rollback, TIMEOUT_MS, transact, type Database } from "./database.ts";
+import { call, Rollback, TIMEOUT_MS, transactInTime, type Database } from "./database.ts";
 import { milliseconds, type Duration } from "./duration.ts";
 import { contextOf, recorder, type Effect, type Effects, type Emitter, type Envelope, type Tx } from "./effects.ts";
 import { Reject } from "./errors.ts";
 import { decode, type AnyEvent } from "./event.ts";
-import { fit, toJson } from "./json.ts";
+import { fromResult, toResult } from "./stored.ts";
 import { traced } from "./trace.ts";
-import { runHandler, type Claim } from "./tx.ts";
+import { runHandler, runHook, type Claim } from "./tx.ts";
 
 /** The transaction of a subscriber. */
 export interface Delivery<Db, Declared extends AnyEvent = never> extends Tx<Db, Declared> {
@@ -44,7 +44,7 @@ export interface CallOptions<Declared extends AnyEvent = never> extends PublishO
   backoff?: Duration;
   /** The longest delay between attempts; a minute. */
   backoffMax?: Duration;
-  /** For one attempt; 30 seconds. */
+  /** For one attempt, after which its transaction is rolled back; 30 seconds. */
   timeout?: Duration;
   /** Deliveries in flight on each replica, each of a different key; 16. */
   concurrency?: number;
@@ -94,7 +94,7 @@ export function settle<Db>(
   handle: (claim: Claim<Db>, index: number) => Promise<Effect[]>,
   finish?: (db: Db) => Promise<unknown>,
 ): Promise<unknown> {
-  return transact(database, timeoutMs, async (db) => {
+  return transactInTime(database, timeoutMs, async (db) => {
     const claims: ({ seed: string } | null)[] = await call(database, db, "claim_all", JSON.stringify(tickets));
     const effects = [];
     // In turn, because the locks of one transaction do not keep its handlers apart.
@@ -118,7 +118,7 @@ export async function consume<Db>(
 ): Promise<Effect[]> {
   const { data, delivery: _, ...envelope } = posted;
   const body = decode(consumer.event, envelope.type, data, consumer.service);
-  const { effects } = await runHandler(claim, consumer, contextOf(envelope), (tx) =>
+  const { effects } = await runHandler({ ...claim, causeKey: envelope.subject }, consumer, contextOf(envelope), (tx) =>
     traced("delivery", consumer.name, envelope, () => handle({ ...tx, envelope } as never, body as never)),
   );
   return effects;
@@ -133,8 +133,10 @@ export function deliver<Db>(database: Database<Db>, subscriber: Subscriber<Db>, 
 
 /** Runs the reset hooks of a read model's subscribers. */
 export function reset<Db>(database: Database<Db>, subscribers: Subscriber<Db>[], ticket: unknown): Promise<unknown> {
-  return settle(database, Math.max(...subscribers.map(timeoutOf)), [ticket], async ({ db }) => {
-    for (const hook of new Set(subscribers.map(({ options }) => options.reset))) await hook?.({ db });
+  return settle(database, Math.max(...subscribers.map(timeoutOf)), [ticket], async (claim) => {
+    for (const [hook, service] of new Map(subscribers.map(({ options, service }) => [options.reset, service]))) {
+      if (hook) await runHook(claim, service, (db) => hook({ db }));
+    }
     return [];
   });
 }
@@ -148,7 +150,7 @@ export async function callOut<Db>(
   const { name, event, service, handle, recorded } = subscriber;
   const { data, ...envelope } = posted;
   const body = decode(event, envelope.type, data, service);
-  const { effects, finish } = recorder(subscriber, envelope.id, contextOf(envelope));
+  const { effects, finish } = recorder(subscriber, envelope.id, contextOf(envelope), envelope.subject);
   const signal = AbortSignal.timeout(timeoutOf(subscriber));
   const attempt: Call<AnyEvent> = { ...effects, idempotencyKey, envelope, signal };
   const returned = await traced("delivery", name, envelope, () => handle(attempt as never, body as never));
@@ -156,9 +158,7 @@ export async function callOut<Db>(
   if (!recorded) return { effects: published };
   if (published.length > 0) throw new Reject(`${name} records its result: publish in that function, not in the call`);
   // A stored result is final, so an invalid one would outlive the program's fix.
-  const result = toJson(returned);
-  fit(recorded.result, result, `the result of ${name}`);
-  return { result };
+  return { result: toResult(recorded.result, returned, `the result of ${name}`) };
 }
 
 /** Records the stored result of a call. */
@@ -171,7 +171,7 @@ export function recordResult<Db>(
   if (!recorded) throw new Error(`an earlier build has made the call ${name}, and this one does not record results`);
   return settle(database, timeoutOf(subscriber), [event.delivery], (claim) =>
     consume(claim, subscriber, event, (tx, body) =>
-      recorded.record(tx, body, fit(recorded.result, result, `the stored result of ${name}`) as never),
+      recorded.record(tx, body, fromResult(recorded.result, result, `the stored result of ${name}`) as never),
     ),
   );
 }

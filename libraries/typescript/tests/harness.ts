@@ -22,6 +22,7 @@ export function recorded() {
       answers.begin?.(undefined as never);
       try {
         const result = await work("db");
+        answers.commit?.(undefined as never);
         log.push("commit");
         return result;
       } catch (error) {
@@ -32,11 +33,11 @@ export function recorded() {
     async query(_, text, [value = "null"]) {
       const [name, argument] = [/mesh\.(\w+)/.exec(text)?.[1] ?? "other", JSON.parse(value) as never];
       if (name !== "other") log.push({ [name]: argument });
-      return [{ result: JSON.stringify(answers[name]?.(argument) ?? null) }];
+      return [{ result: JSON.stringify(answers[name]?.(name === "other" ? (text as never) : argument) ?? null) }];
     },
     close: async () => undefined,
   };
-  return { mesh: service("shop", { db, log: (_, error) => errors.push(error) }), log, errors, answers };
+  return { mesh: service("shop", { db, log: (_, error) => errors.push(error) }), db, log, errors, answers };
 }
 
 export async function send<Db>(mesh: Service<Db>, line: string, body: unknown, headers: Record<string, string> = {}) {

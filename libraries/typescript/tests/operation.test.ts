@@ -86,6 +86,32 @@ await test("a problem rolls back, an error's text stays in the log, and a lost r
   assert.match(String(errors), /^Error: a secret$/);
 });
 
+await test("after a failure of the database, a request has the runs and the response that it has in Rust", async () => {
+  const [lost, key] = [new Error("closed"), { "idempotency-key": "k" }];
+  const cases: [string, Error, Record<string, string>, number, number, RegExp][] = [
+    ["apply", postgresError("23505"), {}, 3, 409, /exists already/],
+    ["commit", postgresError("23505"), {}, 3, 409, /exists already/],
+    ["apply", postgresError("40001"), {}, 3, 503, /too many requests change/],
+    ["apply", postgresError("40P01"), {}, 3, 503, /too many requests change/],
+    ["apply", postgresError("55P03"), {}, 3, 503, /too many requests change/],
+    ["apply", postgresError("57014"), {}, 1, 503, /took too long/],
+    ["apply", postgresError("57P01"), key, 1, 503, /does not answer/],
+    ["apply", postgresError("23514"), {}, 1, 500, /inside the service/],
+    ["commit", lost, {}, 1, 503, /may have been done/],
+    ["commit", lost, key, 3, 503, /may have been done/],
+  ];
+  for (const [failing, error, given, expectedRuns, expectedStatus, detail] of cases) {
+    const { mesh, answers } = recorded();
+    let runs = 0;
+    answers[failing] = () => assert.fail(error);
+    mesh.operation("POST /orders", z.undefined(), {}, () => runs++);
+    const { status, headers, body } = await send(mesh, "POST /orders", undefined, given);
+    const retryAfter = expectedStatus === 503 ? "1" : undefined;
+    assert.deepEqual([runs, status, headers["retry-after"]], [expectedRuns, expectedStatus, retryAfter], error.message);
+    assert.match(body.detail, detail);
+  }
+});
+
 await test("a stored reply runs no handler, and can wait for the outcome", async () => {
   const { mesh, log, answers, errors } = recorded();
   answers.claim_request = () => ({ reply: { status: 202, body: "begun", awaiting: "k" }, replayed: true });

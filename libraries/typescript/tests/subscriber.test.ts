@@ -3,7 +3,7 @@ import { test } from "node:test";
 
 import { z } from "zod";
 
-import { event, Reject, RetryAfter, type Effects } from "../src/index.ts";
+import { event, Reject, RetryAfter, service, type Effects } from "../src/index.ts";
 import { posted, postgresError, recorded, send } from "./harness.ts";
 
 const id = z.object({ id: z.string() });
@@ -101,7 +101,8 @@ await test("each failure rolls back, with the status that the sidecar expects", 
       500,
       /^closed$/,
     ],
-    [fail(ofPrisma), undefined, undefined, 503, /does not answer: terminated/],
+    [fail(ofPrisma), undefined, undefined, 500, /^terminated$/],
+    [fail(ofPrisma), "other", new Error("closed"), 503, /does not answer: terminated/],
     [fail(new Error("not queryable")), "other", new Error("closed"), 503, /does not answer: not queryable/],
     [
       (tx) => tx.publish(Done, { id: 7 as never, note: "" }),
@@ -132,6 +133,45 @@ await test("each failure rolls back, with the status that the sidecar expects", 
     assert.deepEqual([response.status, response.headers["retry-after"]], [status, { 429: "2", 503: "1" }[status]]);
     assert.ok(!log.includes("commit"));
   }
+});
+
+await test("on the application's adapter, a failed transaction is no outage, whatever its errors look like", async () => {
+  for (const [error, status] of [
+    [new Error("a unique violation"), 500],
+    [postgresError("08P01"), 500],
+    [postgresError("53100"), 503],
+  ] as const) {
+    const { mesh, answers } = recorded();
+    answers.other = (text: string) => text.startsWith("rollback") || fail(new Error("the transaction is aborted"))();
+    mesh.subscriber("work", Asked, {}, fail(error));
+    assert.equal((await send(mesh, PATH, ASKED)).status, status, error.message);
+  }
+});
+
+await test("a delivery that gets no connection in time is sent back, and does not run later", async () => {
+  let free = (_: unknown): unknown => undefined;
+  const { db, log } = recorded();
+  const turn = new Promise((resolve) => (free = resolve));
+  const queued: typeof db = { ...db, transaction: (work, timeout) => turn.then(() => db.transaction(work, timeout)) };
+  const mesh = service("shop", { db: queued });
+  mesh.subscriber("work", Asked, { timeout: "10ms" }, () => 0);
+  assert.equal((await send(mesh, PATH, ASKED)).status, 429);
+  free(undefined);
+  await new Promise(setImmediate);
+  assert.deepEqual(log, ["rollback"]);
+});
+
+await test("a record and a redo that cannot work are refused where they are declared", () => {
+  const [{ mesh }, result, nothing] = [recorded(), z.int(), () => 0];
+  assert.throws(() => mesh.call("a", Asked, { result }, nothing), /needs both the option `result` and a function/);
+  assert.throws(() => mesh.call("b", Asked, {}, nothing, nothing), /needs both the option `result` and a function/);
+  const publisher = mesh.publisher("import", [Done]).redo(Done, nothing);
+  assert.throws(() => publisher.redo(Kilos as never, nothing), /which is not in its `publishes`/);
+  assert.throws(() => publisher.redo(Done, nothing), /has a redo from done already/);
+  assert.throws(() => publisher.redo(Done, undefined as never), /needs an event, and then a function/);
+  const bare = service("shop");
+  assert.throws(() => bare.call("c", Asked, { result }, nothing, nothing), /the call c needs a transaction/);
+  assert.throws(() => bare.saga("s", z.object({})).onWithTx(Asked, {}, nothing), /saga s needs a transaction/);
 });
 
 await test("a rehearsal rolls back, and passes on its answer", async () => {

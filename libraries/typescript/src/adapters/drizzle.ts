@@ -4,8 +4,11 @@ import { EventEmitter } from "node:events";
 
 import { sql, type SQL } from "drizzle-orm";
 
+import type { Client as Connection, Pool } from "../connection/driver.ts";
+import { allowLoans, borrow } from "../connection/loan.ts";
+import { applicationClients } from "../connection/savepoints.ts";
 import type { Database } from "../database.ts";
-import { guard } from "./pool.ts";
+import { onPool } from "./pool.ts";
 
 interface Transaction {
   execute(query: SQL): PromiseLike<unknown>;
@@ -26,10 +29,14 @@ export function drizzle<Db extends Transaction>(client: Client<Db>): Database<Db
       "drizzle() needs drizzle-orm/node-postgres with a URL or a pg.Pool: one connection would mix transactions",
     );
   }
-  guard(client.$client);
+  const pool = client.$client as unknown as Pool;
+  allowLoans(pool);
   return {
-    transaction: (work) => client.transaction(work, { isolationLevel: "read committed" }),
+    ...onPool<Db>(pool, (connection, work) =>
+      borrow({ pool }, connection, (run) => client.transaction(run, { isolationLevel: "read committed" }), work),
+    ),
     async query(db, text, values) {
+      applicationClients.set(db, (db as { session?: { client?: Connection } }).session?.client);
       const parts = values.length > 0 ? text.split(/\$(\d+)/) : [text];
       const query = sql.join(
         parts.map((part, index) => (index % 2 ? sql`${values[Number(part) - 1]}` : sql.raw(part))),

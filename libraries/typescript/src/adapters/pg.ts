@@ -2,35 +2,34 @@
 
 import pg from "pg";
 
+import type { Client, Pool } from "../connection/driver.ts";
+import { applicationClients } from "../connection/savepoints.ts";
 import type { Database } from "../database.ts";
-import { guard } from "./pool.ts";
+import { onPool } from "./pool.ts";
+import { clientWith, splitTls } from "./tls.ts";
 
-/** Takes a pool, or a URL for which it makes one of 16 connections. `tx.db` is a client in a transaction. */
-export function postgres(source: pg.Pool | string): Database<pg.ClientBase> {
-  const pool =
-    typeof source === "string"
-      ? new pg.Pool({ connectionString: source, max: 16, connectionTimeoutMillis: 10_000 })
-      : source;
-  guard(pool);
+/**
+ * The options for a pool of 16 connections that reads TLS settings as the sidecar does, from the URL and from libpq's
+ * variables. Pass them to `new pg.Pool`, to Drizzle as `connection`, or to `new PrismaPg`.
+ */
+export function poolOptions(url: string): pg.PoolConfig {
+  const { url: connectionString, tls } = splitTls(url, process.env);
   return {
-    async transaction(work) {
-      const client = await pool.connect();
-      let isBroken = false;
-      try {
-        await client.query("begin isolation level read committed");
-        const result = await work(client);
-        // PostgreSQL answers the commit of a failed transaction with a rollback, and no error.
-        const { command } = await client.query("commit");
-        if (command === "COMMIT") return result;
-        throw Object.assign(new Error("the transaction had failed"), { severity: "ERROR", code: "25P02" });
-      } catch (error) {
-        await client.query("rollback").catch(() => (isBroken = true));
-        throw error;
-      } finally {
-        client.release(isBroken);
-      }
+    connectionString,
+    max: 16,
+    ...(tls.mode === "disable" ? { ssl: false } : { ssl: true, Client: clientWith(tls) }),
+  };
+}
+
+/** Takes a pool, or a URL for which it makes one with `poolOptions`. `tx.db` is a client in a transaction. */
+export function postgres(source: pg.Pool | string): Database<pg.ClientBase> {
+  const pool = typeof source === "string" ? new pg.Pool(poolOptions(source)) : source;
+  return {
+    ...onPool<pg.ClientBase>(pool as unknown as Pool, (client, work) => work(client as unknown as pg.ClientBase)),
+    async query(db, text, values) {
+      applicationClients.set(db, db as unknown as Client);
+      return (await db.query(text, values)).rows;
     },
-    query: async (db, text, values) => (await db.query(text, values)).rows,
     close: () => pool.end(),
   };
 }

@@ -1,25 +1,16 @@
-// Keeps a pool of node-postgres, and the process, alive when connections break.
+// The half of an adapter that is the same for everything on a pool of node-postgres.
 
-import type { EventEmitter } from "node:events";
+import type { Pool } from "../connection/driver.ts";
+import { Session, type Wrap } from "../connection/session.ts";
+import { Watch } from "../connection/watch.ts";
+import { TIMEOUT_MS, type Database } from "../database.ts";
 
-type Client = EventEmitter & { release(error?: Error): void };
+export type Pooled<Db> = Required<Pick<Database<Db>, "transaction" | "inspect">>;
 
-/**
- * A broken connection emits an error, which ends the process if nobody listens. Its user learns of it from the next query. It is
- * also released here, because Drizzle keeps a connection for ever if `begin` fails on it.
- */
-export function guard(pool: EventEmitter): void {
-  const [guarded, inUse] = [new WeakSet<Client>(), new WeakSet<Client>()];
-  pool.on("error", () => undefined);
-  pool.on("release", (_: unknown, client: Client) => inUse.delete(client));
-  pool.on("acquire", (client: Client) => {
-    inUse.add(client);
-    if (guarded.has(client)) return;
-    guarded.add(client);
-    client.on("error", (error: Error) => {
-      if (!inUse.has(client)) return;
-      client.release(error);
-      client.release = () => undefined;
-    });
-  });
+export function onPool<Db>(pool: Pool, wrap: Wrap<Db>): Pooled<Db> {
+  const watch = Watch.of(pool);
+  return {
+    transaction: (work, timeoutMs = TIMEOUT_MS) => Session.run(watch, wrap, work, timeoutMs),
+    inspect: (check) => watch.inspect((client) => check(async (text) => (await client.query(text)).rows)),
+  };
 }

@@ -1,8 +1,14 @@
 // The adapter for Prisma.
 
-import type { Database } from "../database.ts";
+import { EventEmitter } from "node:events";
 
-const OPTIONS = { isolationLevel: "ReadCommitted", maxWait: 10_000 } as const;
+import type { Client as Connection, Pool } from "../connection/driver.ts";
+import { allowLoans, borrow, type Loan } from "../connection/loan.ts";
+import { applicationClients } from "../connection/savepoints.ts";
+import { sessionOf } from "../connection/session.ts";
+import type { Database } from "../database.ts";
+import { FOREVER_MS } from "../deadline.ts";
+import { onPool } from "./pool.ts";
 
 interface Transaction {
   $queryRawUnsafe(text: string, ...values: unknown[]): PromiseLike<unknown>;
@@ -14,7 +20,14 @@ interface Client extends Transaction {
 }
 
 /** The one overload of `$transaction` in use. */
-type Interactive = <Result>(work: (db: never) => Promise<Result>, options: object) => Promise<Result>;
+type Interactive<Db> = <Result>(work: (db: Db) => Promise<Result>, options: object) => Promise<Result>;
+
+/** `PrismaPg` of @prisma/adapter-pg. */
+interface Driver {
+  readonly adapterName: string;
+  readonly externalPool?: Pool | null;
+  connect(): Promise<{ underlyingDriver(): Pool }>;
+}
 
 /** Prisma's client within a transaction, with the models and extensions of `PrismaClient`. */
 export type PrismaTransaction<PrismaClient extends Client> = PrismaClient["$transaction"] extends (
@@ -23,12 +36,76 @@ export type PrismaTransaction<PrismaClient extends Client> = PrismaClient["$tran
   ? Db
   : never;
 
+/** The client's `PrismaPg`, unless it has another driver or the Rust engine of Prisma 6. */
+function driverOf(client: Client): Driver | undefined {
+  const { _engine, _engineConfig } = client as { _engine?: { name?: string }; _engineConfig?: { adapter?: Driver } };
+  const driver = _engineConfig?.adapter;
+  return _engine?.name === "ClientEngine" && driver?.adapterName === "@prisma/adapter-pg" ? driver : undefined;
+}
+
+/**
+ * Finds the pool that Prisma has made for itself: it is the one that takes a loan. No connection is opened for that.
+ */
+async function findPool(driver: Driver, begin: (work: () => Promise<void>) => Promise<void>): Promise<Pool> {
+  const unused = (await driver.connect()).underlyingDriver();
+  allowLoans(Object.getPrototypeOf(unused) as Pool);
+  const loan: Loan = {};
+  const nothing = Object.assign(new EventEmitter(), { release: () => undefined }) as unknown as Connection;
+  await borrow<void, void>(loan, nothing, begin, async () => undefined);
+  return loan.pool as Pool;
+}
+
+/**
+ * Prisma hides the connection of the application's transaction. It is the one that got the answer to a publisher's
+ * claim.
+ */
+function followClaims(pool: Pool): (answer: unknown) => Connection | undefined {
+  const answers = new WeakMap<Connection, string>();
+  const listen = (client: Connection) =>
+    client.connection?.on("dataRow", ({ fields: [first] }: { fields: unknown[] }) => {
+      if (typeof first === "string" && first.startsWith('{"seed"')) answers.set(client, first);
+    });
+  pool._clients.forEach(listen);
+  pool.on("connect", listen).on("release", (_: unknown, client: Connection) => answers.delete(client));
+  return (answer) => pool._clients.find((client) => answers.get(client) === answer);
+}
+
 /** Takes a `PrismaClient` for PostgreSQL. `tx.db` is its interactive transaction. */
 export function prisma<PrismaClient extends Client>(client: PrismaClient): Database<PrismaTransaction<PrismaClient>> {
-  return {
+  type Db = PrismaTransaction<PrismaClient>;
+  const interact = <Result>(work: (db: Db) => Promise<Result>, maxWait = FOREVER_MS, timeout = FOREVER_MS) =>
+    (client.$transaction as Interactive<Db>)(work, { isolationLevel: "ReadCommitted", maxWait, timeout });
+  const plain: Database<Db> = {
     // Prisma's own limit of five seconds would end a handler before its `timeout`.
-    transaction: (work, timeout) => (client.$transaction as Interactive)(work, { ...OPTIONS, timeout }),
+    transaction: (work, timeoutMs) => interact(work, 10_000, timeoutMs),
     query: async (db, text, values) => (await (db as Transaction).$queryRawUnsafe(text, ...values)) as never,
     close: () => client.$disconnect(),
+  };
+  const driver = driverOf(client);
+  if (!driver) return plain;
+
+  const attach = async () => {
+    const pool = driver.externalPool ?? (await findPool(driver, interact));
+    allowLoans(pool);
+    const pooled = onPool<Db>(pool, (connection, work) => borrow({ pool }, connection, interact, work));
+    return { ...pooled, pool, claimant: followClaims(pool) };
+  };
+  let attached: ReturnType<typeof attach> | undefined;
+  // After `$disconnect`, Prisma makes a new pool.
+  const current = () => {
+    attached = attached ? attached.then((known) => (known.pool.ending ? attach() : known), attach) : attach();
+    return attached;
+  };
+  return {
+    ...plain,
+    transaction: async (work, timeoutMs) => (await current()).transaction(work, timeoutMs),
+    inspect: async (check) => (await current()).inspect(check),
+    async query(db, text, values) {
+      if (sessionOf(db) || !text.includes("mesh.claim_request(")) return plain.query(db, text, values);
+      const { claimant } = await current();
+      const rows = await plain.query(db, text, values);
+      applicationClients.set(db as object, claimant(rows[0]?.result));
+      return rows;
+    },
   };
 }

@@ -2,7 +2,8 @@
 
 import type { Context } from "../effects.ts";
 import { BadKey, Reject, RetryAfter } from "../errors.ts";
-import { awaitOutcome, execute, waitSeconds, type Executed, type Operation } from "../operation.ts";
+import { LostCommit, Outage, serverError } from "../failure.ts";
+import { awaitOutcome, execute, lostRace, waitSeconds, type Executed, type Operation } from "../operation.ts";
 import type { Registry } from "../registry.ts";
 import { Problem } from "../reply.ts";
 import { traced } from "../trace.ts";
@@ -20,17 +21,27 @@ export function render({ reply, replayed }: Executed, headers: Record<string, st
   });
 }
 
+/** Why the request cannot be served now, if it is worth repeating. */
+function whyUnavailable(error: unknown): string | undefined {
+  if (error instanceof LostCommit) {
+    const remedy = "with an Idempotency-Key it can be repeated safely";
+    return `the connection to the database was lost during the commit, so the request may have been done; ${remedy}`;
+  }
+  if (error instanceof Outage) return "the database does not answer";
+  if (error instanceof RetryAfter) return "the service cannot take the request now";
+  if (lostRace(error)) return "too many requests change the same resource at once";
+  return serverError(error)?.code === "57014" ? "the database took too long" : undefined;
+}
+
 /** The response to a failed request. Its cause goes to the log, and not to the client. */
 export function renderFailure<Db>(registry: Registry<Db>, operation: Operation<Db>, error: unknown): Response {
   const respond = (problem: Problem, headers?: Record<string, string>) => json(problem.status, problem, headers);
   if (error instanceof Problem) return respond(error);
   if (error instanceof BadKey) return respond(Problem.invalid([{ field: error.field, detail: error.detail }]));
+  if (lostRace(error) === "unique key") return respond(Problem.conflict("something with this identity exists already"));
   registry.log(`${operation.route} failed:`, error);
-  if (error instanceof RetryAfter) {
-    return respond(new Problem(503, "the service cannot take the request now"), {
-      "retry-after": String(error.seconds),
-    });
-  }
+  const [reason, seconds] = [whyUnavailable(error), error instanceof RetryAfter ? error.seconds : 1];
+  if (reason) return respond(new Problem(503, reason), { "retry-after": String(seconds) });
   if (error instanceof Reject && error.message.includes("is held after a rollback")) {
     return respond(Problem.conflict("this is held after a rollback of the database, until an operator has settled it"));
   }

@@ -1,8 +1,9 @@
 // Answers the sidecar's requests, below /mesh/.
 
-import { Outage, reasonOf } from "../database.ts";
 import { checkSynchronous, recorder, type Effect } from "../effects.ts";
 import { Reject, RetryAfter } from "../errors.ts";
+import { Outage, reasonOf } from "../failure.ts";
+import { whyUnready } from "../health.ts";
 import { execute, type Submission } from "../operation.ts";
 import { findRedo, runRedo } from "../redo.ts";
 import type { Cron, Registry } from "../registry.ts";
@@ -29,6 +30,11 @@ export function runCron(cron: Cron, due: Date): Effect[] {
 }
 
 async function dispatch<Db>(registry: Registry<Db>, kind: string, name: string, body: unknown, request: Request) {
+  if (kind === "health" && name === "program") {
+    const reason = await whyUnready(registry);
+    return reason === undefined ? json(204, undefined) : text(503, reason);
+  }
+
   const subscriber = kind === "subscribers" && registry.subscribers.get(name);
   if (subscriber && subscriber.mode === "reply") {
     const posted = body as Posted;

@@ -36,3 +36,26 @@ const saga = mesh.saga("trip", z.object({ parts: join(["flight", "hotel"]) }));
 saga.on(Booked, {}, ({ parts }) => void parts.done("car")); // error: '"flight" | "hotel"'
 saga.on(Refused, {}, async () => undefined); // error: Promise
 saga.on([Booked, Sized], {}, (_state, _effects, either) => void either.size); // error: 'size' does not exist
+saga.on(Sized, {}, (_state, effects) => void effects.db); // error: 'db' does not exist
+saga.onWithTx(Sized, { publishes: [Booked] }, async (state, tx, sized) => {
+  await tx.db.query("select $1", [state.parts.hasEnded]);
+  tx.publish(Refused, sized); // error: add shop.refused to the option publishes
+  tx.continueFlow("k"); // error: 'continueFlow' does not exist
+});
+
+const result = z.object({ score: z.int() });
+mesh.call("d", Booked, { result }, () => ({ score: "7" }), Boolean); // error: 'string' is not assignable
+mesh.call(
+  "e",
+  Booked,
+  { result, publishes: [Booked], rateLimit: 50 }, // error: 'number' is not assignable
+  async () => ({ score: 7 }),
+  (tx, booked, scored) => {
+    tx.publish(Refused, booked); // error: add shop.refused to the option publishes
+    return scored.grade; // error: 'grade' does not exist
+  },
+);
+
+const booking = mesh.operation("POST /c", id, { publishes: [Booked] }, (tx, body) => tx.continueFlow(body.id));
+booking.redo(Refused, Boolean); // error: '"shop.refused"' is not assignable
+booking.redo(Booked, (tx, booked) => tx.publish(Booked, { id: booked.size })); // error: 'size' does not exist

@@ -1,0 +1,45 @@
+// The parts of node-postgres that the library uses. Every adapter runs on it, but an ORM may bring a copy of its own.
+
+import type { EventEmitter } from "node:events";
+import type { Socket } from "node:net";
+
+export interface Answer {
+  readonly command: string;
+  readonly rows: Record<string, unknown>[];
+}
+
+export interface Client extends EventEmitter {
+  connect(): Promise<unknown>;
+  query(...args: unknown[]): Promise<Answer>;
+  release(error?: Error | boolean): void;
+  end(): Promise<void>;
+  unref(): void;
+  /** The server's process, or a number that a pooler has made up. */
+  readonly processID: number | null;
+  /** False while a statement is unanswered, and undefined until the client has logged in. */
+  readonly readyForQuery?: boolean;
+  /** Emits the server's messages. The native bindings have none. */
+  readonly connection?: EventEmitter & { readonly stream: Socket };
+  readonly _activeQuery?: { text?: string } | null;
+  /** The former name of `_activeQuery`. */
+  readonly activeQuery?: { text?: string } | null;
+}
+
+export interface Pool extends EventEmitter {
+  connect(...args: unknown[]): Promise<Client>;
+  readonly Client: new (options: object) => Client;
+  readonly options: { connectionTimeoutMillis?: number };
+  readonly idleCount: number;
+  readonly totalCount: number;
+  readonly ending: boolean;
+  readonly ended: boolean;
+  readonly _clients: readonly Client[];
+}
+
+/** A client that behaves like `client`, except for the given methods. */
+export function overlay(
+  client: Client,
+  methods: Partial<Record<keyof Client, (...args: unknown[]) => unknown>>,
+): Client {
+  return new Proxy(client, { get: (_, name) => Reflect.get(Object.hasOwn(methods, name) ? methods : client, name) });
+}

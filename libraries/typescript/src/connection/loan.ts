@@ -1,0 +1,60 @@
+// Runs an ORM's transaction on a connection that is in a transaction already.
+//
+// Neither Drizzle nor Prisma can be given a connection. Both take one from their pool, so the pool hands out the lent
+// one instead.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+
+import { Interruption } from "../failure.ts";
+import { overlay, type Client, type Pool } from "./driver.ts";
+
+/** The statements with which an ORM begins and ends its transaction. */
+const FRAME = /^(begin\b|set transaction isolation level |commit$|rollback$)/i;
+
+export interface Loan {
+  /** The ORM's pool. If it is not known, it becomes the first one that is asked for a connection. */
+  pool?: Pool;
+  /** It is removed when the ORM takes it. */
+  client?: Client;
+}
+
+const loans = new AsyncLocalStorage<Loan>();
+const lending = new WeakSet<object>();
+
+/** Lets a pool, or a prototype of pools, hand out loans. Outside of `borrow` it works as before. */
+export function allowLoans(pools: Pool): void {
+  if (lending.has(pools)) return;
+  lending.add(pools);
+  const { connect } = pools;
+  pools.connect = function (this: Pool, ...args) {
+    const loan = loans.getStore();
+    if (!loan?.client || args.length > 0 || (loan.pool ??= this) !== this) return connect.apply(this, args);
+    const { client } = loan;
+    loan.client = undefined;
+    return Promise.resolve(client);
+  };
+}
+
+/** Runs `work` in the ORM's `transaction`, whose own begin and commit are not sent. */
+export function borrow<Db, Result>(
+  loan: Loan,
+  client: Client,
+  transaction: (work: (db: Db) => Promise<Result>) => Promise<Result>,
+  work: (db: Db) => Promise<Result>,
+): Promise<Result> {
+  let isWorking = false;
+  const query = (...args: unknown[]) => {
+    const { text = String(args[0]) } = args[0] as { text?: string };
+    return !isWorking && FRAME.test(text) ? Promise.resolve({ rows: [], fields: [] }) : client.query(...args);
+  };
+  loan.client = overlay(client, { query });
+  return loans.run(loan, transaction, async (db: Db) => {
+    if (loan.client) throw new Interruption("the ORM has begun its transaction outside of its pool of node-postgres");
+    isWorking = true;
+    try {
+      return await work(db);
+    } finally {
+      isWorking = false;
+    }
+  });
+}

@@ -1,0 +1,145 @@
+// Runs one transaction on a connection of node-postgres, and lends that connection to one handler at a time.
+//
+// A client sends its statements in the order in which it gets them. So whatever a handler has queued runs before the
+// commit or the rollback, and it is enough to refuse what comes after the handler's end.
+
+import { limit, within } from "../deadline.ts";
+import { Interruption, isUnavailable, Outage, type ServerError } from "../failure.ts";
+import { transactionName } from "./backends.ts";
+import { overlay, type Answer, type Client } from "./driver.ts";
+import type { Watch } from "./watch.ts";
+
+/** A rollback waits behind a statement that is still running. After this time the connection is given up instead. */
+const ROLLBACK_WITHIN_MS = 2000;
+
+const ENDED =
+  "the handler has ended, so its `db` cannot be used any more: an `await` is missing, or another branch has failed";
+
+/** Runs `work` with an ORM's transaction on `client`, which is in a transaction already. */
+export type Wrap<Db> = <Result>(client: Client, work: (db: Db) => Promise<Result>) => Promise<Result>;
+
+const sessions = new WeakMap<object, Session<unknown>>();
+
+/** The session that has lent `db`. There is none for the application's own transactions and adapters. */
+export function sessionOf<Db>(db: Db): Session<Db> | undefined {
+  return sessions.get(db as object) as Session<Db> | undefined;
+}
+
+/** A process that hangs or is cut off would hold its locks for ever, unless the server limits the idle time. */
+function begin(idleMs: number): string {
+  const [setting, value] = ["'idle_in_transaction_session_timeout'", `'${Math.round(limit(idleMs))}'`];
+  return `begin isolation level read committed;
+    select ${transactionName("pg_backend_pid()", "now()")} as name,
+           case current_setting(${setting}) when '0' then set_config(${setting}, ${value}, true) end`;
+}
+
+/** Fails a call of `query` in the way that its form expects. */
+function refuse(error: Error, args: unknown[]): unknown {
+  const { callback, submit } = Object(args[0]) as { callback?: unknown; submit?: unknown };
+  const report = [callback, ...args].findLast((argument) => typeof argument === "function");
+  if (report) return process.nextTick(report, error);
+  if (submit) throw error;
+  return Promise.reject(error);
+}
+
+export class Session<Db> {
+  readonly client: Client;
+  readonly #wrap: Wrap<Db>;
+  /** The SQLSTATEs that this connection has reported. */
+  readonly #reported = new Set<string>();
+  readonly #aborted: Promise<never>;
+  #reject: (cause: Error) => void = () => undefined;
+  #isOpen = false;
+  /** Why it was aborted. */
+  #cause: Error | undefined;
+  /** The server has reported that it is unavailable. A handler may recover from that in a savepoint. */
+  #outage: Outage | undefined;
+
+  /**
+   * Commits unless `work` rejects. If the connection is at fault it throws an `Outage`, whatever `work` has made of
+   * that.
+   */
+  static async run<Db, Result>(watch: Watch, wrap: Wrap<Db>, work: (db: Db) => Promise<Result>, idleMs: number) {
+    const client = await watch.acquire();
+    const session = new Session(client, wrap);
+    const unlisten = session.#listen();
+    let hasEnded = true;
+    try {
+      const [, begun] = (await session.#race(client.query(begin(idleMs)))) as unknown as Answer[];
+      watch.begun(client, String(begun?.rows[0]?.name));
+      session.#isOpen = true;
+      const result = await session.#race(session.lend(work));
+      session.#isOpen = false;
+      // PostgreSQL answers the commit of a failed transaction with a rollback, and no error.
+      const { command } = await session.#race(client.query("commit"));
+      if (command === "COMMIT") return result;
+      throw Object.assign(new Error("the transaction had failed"), { severity: "ERROR", code: "25P02" });
+    } catch (error) {
+      session.#isOpen = false;
+      hasEnded = await within(ROLLBACK_WITHIN_MS, client.query("rollback")).then(Boolean, () => false);
+      throw session.#cause ?? session.#outage ?? error;
+    } finally {
+      unlisten();
+      // A connection that is read-only may stay so when new ones are not.
+      watch.release(client, { hasEnded, isFit: !session.#outage });
+    }
+  }
+
+  private constructor(client: Client, wrap: Wrap<Db>) {
+    this.client = client;
+    this.#wrap = wrap;
+    this.#aborted = new Promise((_, reject) => (this.#reject = reject));
+    this.#aborted.catch(() => undefined);
+  }
+
+  /**
+   * Runs `work` with a `db` of its own. Once `work` has ended, neither that nor anything made from it reaches the
+   * connection.
+   */
+  lend<Result>(work: (db: Db) => Promise<Result>): Promise<Result> {
+    let isLent = true;
+    const query = (...args: unknown[]) =>
+      isLent && this.#isOpen ? this.client.query(...args) : refuse(this.#cause ?? new Error(ENDED), args);
+    return this.#wrap(overlay(this.client, { query, release: () => undefined }), async (db) => {
+      sessions.set(db as object, this as Session<unknown>);
+      try {
+        return await this.#race(work(db));
+      } finally {
+        isLent = false;
+      }
+    });
+  }
+
+  /** Fails the transaction without waiting for its handler. */
+  abort(cause: Error): void {
+    this.#isOpen = false;
+    this.#reject((this.#cause ??= cause));
+  }
+
+  /** Whether an error can have come from this connection, and not from another database. */
+  hasReported({ code }: ServerError): boolean {
+    return !this.client.connection || this.#reported.has(code);
+  }
+
+  #race<Result>(work: Promise<Result>): Promise<Result> {
+    return Promise.race([work, this.#aborted]);
+  }
+
+  /** Returns the function that stops listening. */
+  #listen(): () => void {
+    const { client } = this;
+    const onBreak = (error: Error) => this.abort(this.#outage ?? new Outage(error));
+    const onError = (error: ServerError) => {
+      this.#reported.add(error.code);
+      if (isUnavailable(error.code)) this.#outage ??= new Outage(error);
+    };
+    const onReady = ({ status }: { status: string }) => {
+      if (!this.#isOpen || status !== "I") return;
+      this.abort(new Interruption("the handler has ended its transaction: leave commit and rollback to the library"));
+      // The client is about to send its next statement, which would commit alone.
+      client.connection?.stream.destroy();
+    };
+    client.on("error", onBreak).connection?.on("errorMessage", onError).prependListener("readyForQuery", onReady);
+    return () => client.off("error", onBreak).connection?.off("errorMessage", onError).off("readyForQuery", onReady);
+  }
+}

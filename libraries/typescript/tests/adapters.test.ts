@@ -1,0 +1,323 @@
+// Each adapter on a real PostgreSQL, with a pool of the application's own.
+
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { randomUUID } from "node:crypto";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import pg from "pg";
+import { z } from "zod";
+
+import { poolOptions, postgres } from "../src/adapters/pg.ts";
+import { event, Reply, service, type Database, type Delivery } from "../src/index.ts";
+import { startDatabase } from "../src/testing/meshctl.ts";
+import { withTicket } from "../src/testing/ticket.ts";
+import { posted, postgresError, send } from "./harness.ts";
+import { link } from "./link.ts";
+import { ORMS } from "./orms.ts";
+
+const id = z.object({ id: z.string() });
+const [Asked, Done] = [event("desk.asked", id, { key: "id" }), event("done", id, { key: "id" })];
+type Handler = (tx: Delivery<unknown, typeof Done>) => unknown;
+
+const folder = mkdtempSync(join(tmpdir(), "adapters-"));
+writeFileSync(
+  join(folder, "mesh.toml"),
+  "[project]\nname = 'shop'\n[services.shop]\ncommand = ['node']\nrelay = true\n",
+);
+const server = await startDatabase("shop", folder);
+const direct = new pg.Pool({ connectionString: server.url });
+await direct.query("create table note (name text)");
+
+/** A service whose subscribers run the handler that each delivery brings along. */
+async function bench(name: string, connect: (typeof ORMS)[keyof typeof ORMS]) {
+  const way = await link(server.url);
+  const orm = await connect({ connectionString: way.url, max: 4, idleTimeoutMillis: 0 });
+  const mesh = service("shop", { db: orm.database, log: () => undefined });
+  const handlers = new Map<string, Handler>();
+  const handle = (tx: Parameters<Handler>[0], { id }: { id: string }) => handlers.get(id)?.(tx);
+  mesh.subscriber("work", Asked, { publishes: [Done], timeout: "1h" }, handle);
+  mesh.subscriber("hurry", Asked, { publishes: [Done], timeout: "2s" }, handle);
+  const deliverTo = (subscriber: string, ...batch: Handler[]) => {
+    const events = batch.map((handler) => {
+      const id = randomUUID();
+      handlers.set(id, handler);
+      const event = posted("desk.asked.v1", { id }, { id, subject: id, correlationid: id });
+      return withTicket({ service: "shop", name: subscriber, publishes: [Done] }, event as never);
+    });
+    return send(mesh, `POST /mesh/subscribers/${subscriber}`, events);
+  };
+  const taken = async (text: string) =>
+    (await direct.query(text, [`${name}/%`])).rows.map((row) => row.name.split("/")[1]).sort();
+  return {
+    ...orm,
+    ...{ name, mesh, way, deliverTo },
+    deliver: (...batch: Handler[]) => deliverTo("work", ...batch),
+    write: (db: unknown, note: string) => orm.statement(db, `insert into note values ('${name}/${note}')`),
+    /** The rows and the events since the last call. */
+    committed: async () => ({
+      rows: await taken("delete from note where name like $1 returning name"),
+      events: await taken("delete from mesh.outbox where partition_key like $1 returning partition_key as name"),
+    }),
+  };
+}
+
+const benches = await Promise.all(Object.entries(ORMS).map(([name, connect]) => bench(name, connect)));
+
+function each(title: string, check: (bench: (typeof benches)[number]) => Promise<unknown>) {
+  return test(title, { concurrency: true, timeout: 300_000 }, async (t) => {
+    await Promise.all(benches.map((bench) => t.test(bench.name, async () => void (await check(bench)))));
+  });
+}
+
+async function assertRefused(...uses: (() => unknown)[]) {
+  const isEnded = (error: Error) => /has ended|already closed|nested transactions/.test(`${error} ${error.cause}`);
+  for (const use of uses) await assert.rejects(async () => use(), isEnded);
+}
+
+async function until(text: string) {
+  while ((await direct.query(text)).rowCount === 0) await sleep(50);
+}
+
+const lock = (name: string) => `select 1 from pg_advisory_xact_lock(hashtext('${name}'))`;
+const isFree = (name: string) => `select where pg_try_advisory_xact_lock(hashtext('${name}'))`;
+
+/** Holds a lock until the function that it returns is called. */
+async function hold(name: string) {
+  const client = await direct.connect();
+  await client.query(`begin; ${lock(name)}`);
+  return () => client.query("commit").finally(() => client.release());
+}
+
+await each("whatever a handler has kept is refused after its end, also within its batch", async (bench) => {
+  const { write, savepoint, deliver, committed } = bench;
+  const uses: (() => unknown)[] = [];
+  const keep: Handler = async (tx) => {
+    const built = write(tx.db, "built");
+    await savepoint(tx.db, async (inner) => uses.push(() => write(inner, "inner")));
+    uses.push(
+      () => built,
+      () => write(tx.db, "late"),
+      () => savepoint(tx.db, async () => undefined),
+      () => tx.publish(Done, { id: "k" }),
+      () => tx.setContext("tenant", "acme"),
+    );
+  };
+  const { status, body } = await deliver(keep, async ({ db }) => {
+    await assertRefused(...uses);
+    await write(db, "second");
+  });
+  assert.equal(status, 200, body);
+  await assertRefused(...uses);
+  assert.deepEqual(await committed(), { rows: ["second"], events: [] });
+});
+
+await each("an outcome's db ends with it, and a publisher's stays the application's", async (bench) => {
+  const { name, mesh, write, own, committed } = bench;
+  let kept: unknown;
+  const outcome = async ({ db }: { db: unknown }) => ((kept = db), "found");
+  mesh.operation("POST /wait", z.undefined(), { outcome }, () => Reply.accepted().awaiting("k"));
+  assert.equal((await send(mesh, "POST /wait", undefined, { prefer: "wait=60" })).body, "found");
+  await assertRefused(() => write(kept, "late"));
+  await own(async (db) => {
+    kept = await mesh.publisher("import", [Done]).within(db, (tx) => (tx.publish(Done, { id: `${name}/a` }), tx.db));
+    await write(kept, "after");
+  });
+  assert.deepEqual(await committed(), { rows: ["after"], events: ["a"] });
+});
+
+await each("no write commits after a failed branch, or after the handler's own rollback", async (bench) => {
+  const { write, statement, deliver, committed } = bench;
+  let branch: Promise<unknown> = Promise.resolve();
+  const failed = await deliver(({ db }) => {
+    branch = (async () => {
+      for (let count = 0; count < 50; count++) await write(db, "branch");
+    })();
+    return Promise.all([branch, write(db, "first").then(() => Promise.reject(new Error("no sofa")))]);
+  });
+  assert.deepEqual([failed.status, failed.body], [500, "no sofa"]);
+  await assertRefused(() => branch);
+  const strayed = await deliver(({ db }) => Promise.all([statement(db, "rollback"), write(db, "queued")]));
+  assert.match(`${strayed.status} ${strayed.body}`, /^500 the handler has ended its transaction/);
+  assert.deepEqual(await committed(), { rows: [], events: [] });
+});
+
+await each("events follow their savepoint, in a handler and in a publisher", async (bench) => {
+  const { name, mesh, write, statement, savepoint, own, deliver, committed } = bench;
+  const handler = async (tx: Pick<Parameters<Handler>[0], "db" | "publish">) => {
+    const both = async (db: unknown, note: string) => {
+      await write(db, note);
+      tx.publish(Done, { id: `${name}/${note}` });
+    };
+    await both(tx.db, "before");
+    const undone = savepoint(tx.db, async (db) => {
+      await savepoint(db, (inner) => both(inner, "inner"));
+      await both(db, "outer");
+      await statement(db, "select 1 / 0");
+    });
+    await assert.rejects(undone);
+    await savepoint(tx.db, (db) => both(db, "released"));
+    for (const text of ['SAVEPOINT "A;"', "/* savepoint x; */ savepoint B", 'rollback work to savepoint "A;"']) {
+      await statement(tx.db, text);
+      await both(tx.db, text.startsWith("rollback") ? "written" : "lost");
+    }
+  };
+  const kept = ["before", "released", "written"];
+  assert.equal((await deliver(handler)).status, 200);
+  assert.deepEqual(await committed(), { rows: kept, events: kept });
+  await own((db) => mesh.publisher("saving", [Done]).within(db, handler));
+  assert.deepEqual(await committed(), { rows: kept, events: kept });
+});
+
+await each("a handler reads a saga in its own transaction, and not after its end", async (bench) => {
+  const { name, mesh, statement, deliver } = bench;
+  const saga = mesh.saga("order", z.object({ count: z.int().default(0) }));
+  let [inside, proceed]: [unknown, (_: unknown) => void] = [undefined, Boolean];
+  let later: unknown = "unread";
+  await deliver(async ({ db }) => {
+    await statement(db, `insert into mesh.saga_state (saga, key, state) values ('order', '${name}', '{"count": 7}')`);
+    inside = await saga.read(name);
+    later = new Promise((resolve) => (proceed = resolve)).then(() => saga.read(name));
+    throw new Error("undone");
+  });
+  proceed(undefined);
+  assert.deepEqual([inside, await later], [{ count: 7 }, undefined]);
+});
+
+await each("an error is an outage only if the service's own database or connection is at fault", async (bench) => {
+  const { statement, savepoint, deliver } = bench;
+  const raise = (code: string) => `do $$ begin raise using errcode = '${code}'; end $$`;
+  const cases: [Handler, number][] = [
+    [({ db }) => statement(db, "select $1::int, $2::int", 1), 500],
+    [({ db }) => statement(db, "select $1::int", ...Array(66_000).fill(1)), 500],
+    [({ db }) => statement(db, raise("08001")), 500],
+    [() => direct.query(raise("57P03")), 500],
+    [() => direct.query(raise("22023")), 500],
+    [() => Promise.reject(postgresError("53100")), 500],
+    [({ db }) => statement(db, raise("22023")), 422],
+    [({ db }) => savepoint(db, async (inner) => statement(inner, raise("53100"))), 503],
+    [({ db }) => statement(db, raise("25006")).then(Boolean, Boolean), 503],
+    [({ db }) => statement(db, "select pg_terminate_backend(pg_backend_pid())").then(Boolean, Boolean), 503],
+    [() => undefined, 200],
+  ];
+  for (const [handler, status] of cases) assert.equal((await deliver(handler)).status, status, String(handler));
+});
+
+await each("a handler that outlives its timeout gives back its connection and its locks", async (bench) => {
+  const { name, statement, deliver, deliverTo } = bench;
+  const release = await hold(`${name} blocker`);
+  const hang = (index: number) => async (tx: Parameters<Handler>[0]) => {
+    await statement(tx.db, lock(`${name} ${index}`));
+    await (index === 0 ? statement(tx.db, lock(`${name} blocker`)) : new Promise(Boolean));
+  };
+  const expire = async (index: number) => {
+    let answer;
+    // On a stalled machine, a delivery is sent back before it begins.
+    do answer = await deliverTo("hurry", hang(index));
+    while (answer.status === 429);
+    assert.deepEqual([answer.status, answer.body], [500, "the handler took longer than 2s"]);
+    await until(isFree(`${name} ${index}`));
+  };
+  await Promise.all([0, 1, 2, 3].map(expire));
+  assert.equal((await deliver(() => undefined)).status, 200);
+  await release();
+});
+
+await each("silent connections are replaced, and their locks released", async (bench) => {
+  const { name, way, write, statement, own, deliver, committed } = bench;
+  // This opens every connection of the pool.
+  await Promise.all([1, 2, 3, 4].map(() => deliver(() => undefined)));
+  let answers: ReturnType<typeof deliver>[] = [];
+  const application = own(async (outer) => {
+    await new Promise((resolve) => {
+      const inTransaction = deliver(async ({ db }) => {
+        await statement(db, lock(`${name} silent`));
+        way.silence();
+        resolve((answers = [inTransaction, deliver(() => undefined)]));
+        await write(db, "silent");
+      });
+    });
+    await statement(outer, "select 1");
+  });
+  await assert.rejects(application);
+  for (const { status, body } of await Promise.all(answers))
+    assert.match(`${status} ${body}`, /^503 .* fallen silent$/);
+  await until(isFree(`${name} silent`));
+  // The fourth connection was idle, and is gone too.
+  assert.equal((await deliver(({ db }) => write(db, "next"))).status, 200);
+  assert.deepEqual(await committed(), { rows: ["next"], events: [] });
+});
+
+await each("a slow statement and a lock wait are no silence, and a busy pool is healthy", async (bench) => {
+  const { name, mesh, statement, own, deliver } = bench;
+  const release = await hold(`${name} slow`);
+  const wait = async (db: unknown) => statement(db, lock(`${name} slow`));
+  const [application, ...waiting] = [own(wait), deliver(({ db }) => wait(db)), deliver(({ db }) => wait(db))];
+  const slow = await deliver(async ({ db }) => {
+    await statement(db, "select 1 from pg_sleep(7)");
+    assert.equal((await send(mesh, "POST /mesh/health/program", {})).status, 204);
+  });
+  await release();
+  await application;
+  for (const { status, body } of [slow, ...(await Promise.all(waiting))]) assert.equal(status, 200, body);
+});
+
+/** The health of a service, as its status and its reason. */
+async function health(name: string, db: Database<pg.ClientBase> | undefined) {
+  const { status, body = "" } = await send(service(name, { db }), "POST /mesh/health/program", {});
+  await db?.close();
+  return `${status} ${body}`;
+}
+
+await test("the health check says why the program cannot work, also on an adapter of the application", async () => {
+  await direct.query("create database bare");
+  const closed = await link(server.url);
+  closed.close();
+  const at = (change: Partial<URL>) => Object.assign(new URL(server.url), change).href;
+  const cases: [string, string, RegExp][] = [
+    ["shop", server.url, /^204 $/],
+    ["desk", server.url, /^503 the database belongs to the service shop: /],
+    ["shop", at({ pathname: "/bare" }), /^503 the database has no schema mesh: .*relay shop migrate/],
+    ["shop", at({ search: "options=-c%20default_transaction_read_only%3Don" }), /^503 the database is read-only: /],
+    ["shop", closed.url, /^503 the program cannot connect .*ECONNREFUSED/],
+  ];
+  for (const [name, url, expected] of cases) {
+    assert.match(await health(name, postgres(url)), expected);
+    assert.match(await health(name, { ...postgres(url), inspect: undefined }), expected);
+  }
+  assert.equal(await health("shop", undefined), "204 ");
+});
+
+await test("TLS is set up as libpq's parameters say", async (t) => {
+  const [cert, key] = [join(folder, "cert.pem"), join(folder, "key.pem")];
+  const request = "req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=own -addext".split(" ");
+  execFileSync("openssl", [...request, "subjectAltName=IP:127.0.0.1", "-out", cert, "-keyout", key], { stdio: "pipe" });
+  const secured = await link(server.url, { cert: readFileSync(cert), key: readFileSync(key) });
+  t.after(() => secured.close());
+  const [tls, plain] = [secured.url.split("?")[0], server.url.split("?")[0]];
+  const cases: [string, RegExp][] = [
+    [`${plain}`, /^connected$/],
+    [`${plain}?sslmode=require`, /does not support SSL/],
+    [`${tls}?sslmode=disable`, /terminated|ECONNRESET/],
+    [`${tls}?sslmode=verify-full`, /self.signed certificate/],
+    [`${tls}?sslmode=verify-full&sslrootcert=${cert}.missing`, /ENOENT/],
+    [`${tls}`, /^connected$/],
+    [`${tls}?sslmode=require`, /^connected$/],
+    [`${tls}?sslmode=verify-ca&sslrootcert=${cert}&sslcert=${cert}&sslkey=${key}`, /^connected$/],
+  ];
+  for (const [url, expected] of cases) {
+    const pool = new pg.Pool(poolOptions(url));
+    assert.match(await pool.query("select").then(() => "connected", String), expected, url);
+    await pool.end();
+  }
+  assert.deepEqual(secured.presented.slice(-3), [false, false, true]);
+});
+
+for (const { way } of benches) way.close();
+await Promise.all([direct.end(), ...benches.map(({ database }) => database.close())]);
+await server.stop();
+rmSync(folder, { recursive: true });

@@ -1,0 +1,53 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { splitTls } from "../src/adapters/tls.ts";
+import { savepointStatements } from "../src/connection/savepoints.ts";
+import { serverError } from "../src/failure.ts";
+
+await test("a URL and libpq's variables give the TLS mode that they give the sidecar", () => {
+  const chart = { PGSSLMODE: "verify-ca", PGSSLROOTCERT: "ca.crt", PGSSLCERT: "tls.crt", PGSSLKEY: "tls.key" };
+  const cases: [string, NodeJS.ProcessEnv, string, string?][] = [
+    ["", {}, "prefer"],
+    ["?sslmode=allow&sslrootcert=a.crt", {}, "prefer"],
+    ["", { PGSSLMODE: "require" }, "require"],
+    ["?sslMode=require", {}, "require"],
+    ["?ssl=true", {}, "require"],
+    ["?sslmode=disable", chart, "disable"],
+    ["", chart, "verify", "ca.crt"],
+    ["?sslmode=require&ssl-ca=a%20b.crt", chart, "verify", "a b.crt"],
+    ["?sslrootcert=system", {}, "verify"],
+    ["?sslmode=require&channel_binding=require", {}, "verify"],
+  ];
+  for (const [query, environment, mode, ca] of cases) {
+    const { url, tls } = splitTls(`postgres://host/shop${query}`, environment);
+    assert.deepEqual([url, tls.mode, tls.files.ca], ["postgres://host/shop", mode, ca], query);
+  }
+  assert.deepEqual(splitTls("postgres:///shop?host=%2Frun&sslkey=own.key&options=-c%20a=b", chart), {
+    url: "postgres:///shop?host=%2Frun&options=-c%20a=b",
+    tls: { mode: "verify", files: { ca: "ca.crt", cert: "tls.crt", key: "own.key" } },
+  });
+  assert.throws(() => splitTls("postgres://host", { PGSSLMODE: "verify_full" }), /must be one of disable, /);
+});
+
+await test("a savepoint's name is read as PostgreSQL reads it, and nothing in a string or a comment counts", () => {
+  const text = `SAVEPOINT Ünö_A; select ';savepoint a', E'\\';savepoint b', $$;savepoint c$$, $x$ $$;savepoint d $x$;
+    -- ;savepoint e
+    /* /* ;savepoint f */ ;savepoint g */ Rollback Transaction To "It's ""A;"; release savepoint a$1;`;
+  assert.deepEqual(savepointStatements(text), [
+    { command: "SAVEPOINT", name: "Ünö_a" },
+    { command: "ROLLBACK", name: `It's "A;` },
+    { command: "RELEASE", name: "a$1" },
+  ]);
+});
+
+await test("a SQLSTATE is found in the errors of Prisma's Rust engine, and not in any error with a code", () => {
+  const unknown = 'QueryError(PostgresError { code: "23514", message: "a check", detail: Some("Ada") })';
+  const ofPrisma = (error: object) => serverError({ ...error, clientVersion: "6.19.3" });
+  assert.deepEqual(ofPrisma({ message: unknown }), { code: "23514", message: "a check" });
+  assert.equal(ofPrisma({ code: "P2010", meta: { code: "22023", message: "refused" } })?.code, "22023");
+  assert.equal(ofPrisma({ code: "P2002" })?.code, "23505");
+  for (const own of [{ code: "23505" }, { code: "P2002" }, { code: "53", severity: "high" }]) {
+    assert.equal(serverError(own), undefined);
+  }
+});
