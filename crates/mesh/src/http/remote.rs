@@ -1,25 +1,30 @@
-//! Runs a recorded request again in a replay, when its operation is in a program on a library.
+//! Runs a recorded request again in a replay, when its operation or its route is in a program on a library.
+
+mod route;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::anyhow;
+use anyhow::{Context, anyhow};
 use envelope::FlowContext;
 use replay::StoredEvent;
 use replay::protocol::REFUSED;
 
 use super::record::Record;
 use crate::base::context::ServiceContext;
+use crate::base::patience;
 use crate::handler::remote::library::{Endpoint, JSON, Program, RemoteOperation};
 use crate::handler::replayable::Redo;
+pub(crate) use route::RouteRecord;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 
-/// The operations of a program.
+/// The operations of a program, and its recorded publishers.
 #[derive(Clone)]
 pub(crate) struct RemoteOperations {
     pub(crate) program: Arc<dyn Program>,
     pub(crate) operations: Vec<RemoteOperation>,
+    pub(crate) recorded_publishers: Vec<String>,
 }
 
 impl RemoteOperations {
@@ -41,6 +46,31 @@ impl RemoteOperations {
             (Ok(_), _) => Ok(Redo::Done),
             (Err(failure), 400..500) => Err(anyhow!("{failure}").context(REFUSED)),
             (Err(failure), _) => Err(anyhow!("{failure}")),
+        }
+    }
+
+    /// Sends the request in which a named publisher published `event` to the application's own route.
+    pub(crate) async fn rerun_route(
+        &self,
+        service: &ServiceContext,
+        record: &RouteRecord,
+        event: &StoredEvent,
+    ) -> anyhow::Result<Redo> {
+        if !self.recorded_publishers.iter().any(|name| name == event.emitter()) {
+            return Ok(Redo::Unknown);
+        }
+        let request = record.to_request(event.emitter(), &FlowContext::of(event.metadata()), event.occurrence())?;
+        let answer = tokio::time::timeout(patience::limit(ANSWER_WITHIN), self.program.request(request)).await;
+        let (status, excerpt) = answer.with_context(|| format!("the route took longer than {ANSWER_WITHIN:?}"))??;
+        service.wake.events_committed();
+        let failure = || anyhow!("the route answered {status}{}{excerpt}", if excerpt.is_empty() { "" } else { ": " });
+        match status {
+            // A form is answered with a redirect.
+            200..300 | 302 | 303 => Ok(Redo::Done),
+            // The application wants the credentials, which are never recorded.
+            401 | 403 => Ok(Redo::Unknown),
+            _ if status < 500 => Err(failure().context(REFUSED)),
+            _ => Err(failure()),
         }
     }
 }

@@ -10,13 +10,15 @@ impl Service {
     #[must_use]
     pub fn with_library(mut self, library: Library) -> Self {
         let program = library.program;
+        self.program_health = program.health().cloned();
         self.sagas.extend(self.registry.add_library(&program, library.subscribers));
         #[cfg(feature = "cron")]
         for cron in library.crons {
             self.add_cron(crate::handler::cron::Cron::remote(&program, cron));
         }
         self.only_publishing.extend(library.operations.iter().filter(|it| it.only_publishes).map(|it| it.name));
-        self.remote_operations = Some(RemoteOperations { program, operations: library.operations });
+        let (operations, recorded_publishers) = (library.operations, library.recorded_publishers);
+        self.remote_operations = Some(RemoteOperations { program, operations, recorded_publishers });
         self
     }
 }

@@ -22,6 +22,7 @@ use crate::handler::call::CallSubscriber;
 use crate::handler::cron::Cron;
 use crate::handler::mesh::Mesh;
 use crate::handler::remote::RemoteSubscriber;
+use crate::handler::remote::health::ProgramHealth;
 use crate::handler::replayable::{ErasedReplay, Replay};
 use crate::handler::saga::outline::SagaOutline;
 use crate::handler::subscriber::{BatchSubscriber, Subscriber};
@@ -76,6 +77,8 @@ pub struct Service {
     timer_names: Vec<&'static str>,
     pub(super) has_external_consumer: bool,
     pub(super) remote_operations: Option<RemoteOperations>,
+    /// Present in a sidecar that posts to its own program.
+    pub(super) program_health: Option<Arc<ProgramHealth>>,
     /// Present in a sidecar.
     pub(super) declared_events: Option<DeclaredEvents>,
 }
@@ -108,6 +111,7 @@ impl Service {
             timer_names: Vec::new(),
             has_external_consumer: false,
             remote_operations: None,
+            program_health: None,
             declared_events: None,
         }
     }
@@ -123,6 +127,7 @@ impl Service {
     #[doc(hidden)]
     #[must_use]
     pub fn subscribe_remote(mut self, subscriber: RemoteSubscriber) -> Self {
+        self.program_health = self.program_health.or(subscriber.transport.health().cloned());
         self.registry.add_remote(subscriber);
         self
     }

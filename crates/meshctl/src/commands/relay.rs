@@ -49,9 +49,9 @@ pub async fn run_if_asked() -> Option<ExitCode> {
     }
     let variable = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
     Some(match settings::read(&name, variable) {
-        Ok(settings::Sidecar { subscribers, events, library }) => {
-            let (name, build) = (name.leak(), env!("CARGO_PKG_VERSION"));
-            mesh::Service::library_sidecar_main(name, build, arguments.collect(), subscribers, events, library).await
+        Ok(settings::Sidecar { subscribers, events, library, tables }) => {
+            let (name, build, arguments) = (name.leak(), env!("CARGO_PKG_VERSION"), arguments.collect());
+            mesh::Service::library_sidecar_main(name, build, arguments, subscribers, events, library, tables).await
         }
         Err(error) => exit_code(Err(error)),
     })

@@ -22,7 +22,7 @@ use crate::base::json::read_bytes;
 use crate::base::outcome::Failure;
 use library::{CronTable, OperationTable, SagaTable};
 
-pub(crate) use library::{Cron, Operation, PROTOCOL, Saga, Step};
+pub(crate) use library::{Cron, Operation, PROTOCOL, Requests, Saga, Step};
 
 /// The path of the file, for the sidecar.
 pub(crate) const FILE_VARIABLE: &str = "MESH_SUBSCRIBERS";
@@ -47,6 +47,9 @@ pub(crate) struct Subscribers {
     pub(crate) sagas: Vec<Saga>,
     pub(crate) operations: Vec<Operation>,
     pub(crate) crons: Vec<Cron>,
+    /// By the name of their publisher.
+    pub(crate) requests: BTreeMap<String, Requests>,
+    pub(crate) tables: Vec<CapturedTable>,
     pub(crate) flows: Vec<Flow>,
     /// Schemas by event type, which `sync` appends for a sidecar that has no [`SCHEMAS`] beside its file.
     pub(crate) schemas: BTreeMap<EventType, Value>,
@@ -78,6 +81,18 @@ pub(crate) struct Subscriber {
     pub(crate) step: Option<Step>,
 }
 
+/// A table whose rows a capture holds. See [`mesh::Table`].
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CapturedTable {
+    pub(crate) name: String,
+    /// Each column with the field that selects by it.
+    #[serde(default)]
+    pub(crate) keys: BTreeMap<String, String>,
+    #[serde(default)]
+    pub(crate) personal: Vec<String>,
+}
+
 /// Where a subscriber's events are posted.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Address {
@@ -100,6 +115,10 @@ struct File {
     crons: BTreeMap<Spanned<String>, CronTable>,
     #[serde(default)]
     publishers: BTreeMap<Spanned<String>, Vec<Spanned<String>>>,
+    #[serde(default)]
+    requests: BTreeMap<Spanned<String>, Requests>,
+    #[serde(default)]
+    tables: Vec<CapturedTable>,
     #[serde(default)]
     flows: Vec<Flow>,
     #[serde(default)]
@@ -174,6 +193,8 @@ impl Subscribers {
             operations: file.operations.iter().map(library::operation).collect::<Result<_, _>>()?,
             crons: file.crons.iter().map(library::cron).collect::<Result<_, _>>()?,
             schemas: file.schemas.iter().map(schema).collect::<Result<_, _>>()?,
+            requests: library::requests(&file)?,
+            tables: file.tables,
             flows: file.flows,
             text: text.replace("\r\n", "\n"),
         })
@@ -185,11 +206,14 @@ impl Subscribers {
         self.has_library && (has_path || subscriber.step.is_some())
     }
 
-    /// The personal fields of saga states, of requests and of the results of calls.
+    /// The personal fields of saga states, of requests, of the results of calls and of captured tables.
     pub(crate) fn personal(&self) -> impl Iterator<Item = &String> {
         let of_sagas = self.sagas.iter().flat_map(|saga| &saga.personal);
         let of_calls = self.subscribers.iter().flat_map(|subscriber| &subscriber.personal);
-        of_sagas.chain(of_calls).chain(self.operations.iter().flat_map(|operation| &operation.personal))
+        let of_operations = self.operations.iter().flat_map(|operation| &operation.personal);
+        let of_routes = self.requests.values().flat_map(|requests| &requests.personal);
+        let of_tables = self.tables.iter().flat_map(|table| &table.personal);
+        of_sagas.chain(of_calls).chain(of_operations).chain(of_routes).chain(of_tables)
     }
 
     /// Each event that the service may publish, with the subscribers and publishers that declare it.

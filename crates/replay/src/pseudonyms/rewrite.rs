@@ -11,7 +11,8 @@ use crate::personal::{PersonalValues, Scope};
 use crate::{StoredEvent, state};
 
 /// The fields of a captured state that hold a name from the service's code, by which a replay finds a call, a table or a route.
-const CODE_NAMES: [&[u8]; 3] = [br#""mesh.subscriber""#, br#""mesh.table""#, br#""mesh.route""#];
+const CODE_NAMES: [&[u8]; 5] =
+    [br#""mesh.subscriber""#, br#""mesh.table""#, br#""mesh.route""#, br#""mesh.method""#, br#""mesh.media_type""#];
 /// The field of a captured saga state that holds its key, which has to match the key in the events however short it is.
 const SAGA_KEY: &[u8] = br#""mesh.key""#;
 

@@ -8,6 +8,8 @@ from uuid import UUID
 
 from ._database import Database, call, drive
 from ._effects import Db, Emitter, Publishes, Tx
+from ._incoming import current
+from ._record import Recording
 from ._registry import Registry
 from ._tracing import traceparent
 from ._tx import handling
@@ -16,13 +18,13 @@ from ._tx import handling
 class Publisher(Generic[Db, Publishes]):
     """A name under which existing code publishes. `Service.publisher` makes one."""
 
-    def __init__(self, service: Registry[Db], emitter: Emitter) -> None:
-        self._service, self._emitter = service, emitter
+    def __init__(self, service: Registry[Db], emitter: Emitter, recording: Recording | None = None) -> None:
+        self._service, self._emitter, self._recording = service, emitter, recording
 
     def within(self, db: Db, *, context: Mapping[str, str] | None = None) -> "Block[Db, Publishes]":
         """A block, for `with` or `async with`, whose events join the transaction of `db`. Commit after the block."""
         database = self._service.database
-        return Block(publishing(database, db, self._emitter, context), is_async=database.is_async)
+        return Block(publishing(database, db, self._emitter, context, self._recording), is_async=database.is_async)
 
 
 class Block(Generic[Db, Publishes]):
@@ -50,15 +52,42 @@ class Block(Generic[Db, Publishes]):
 
 @asynccontextmanager
 async def publishing(
-    database: Database[Db], db: Db, emitter: Emitter, context: Mapping[str, str] | None
+    database: Database[Db],
+    db: Db,
+    emitter: Emitter,
+    context: Mapping[str, str] | None,
+    recording: Recording | None = None,
 ) -> AsyncIterator[Tx[Db, Any]]:
+    incoming = current.get()
+    own = incoming if incoming and recording and incoming.take(emitter.name) else None
+    rerun = own.rerun if own else None
+    context = rerun.caller.context if rerun else context
     request = {
         "operation": emitter.name,
         "recorded": False,
         "context": dict(context or {}),
         "traceparent": traceparent(),
+        "rerun": rerun.id if rerun else None,
     }
-    claim = await call(database, db, "claim_request", json.dumps(request))
-    async with handling(database, db, emitter, UUID(claim["seed"]), context=context) as tx:
-        yield tx
-    await call(database, db, "apply", json.dumps({"effects": [tx._end()]}))
+    has_published = False
+    try:
+        claim = await call(database, db, "claim_request", json.dumps(request))
+        async with handling(database, db, emitter, UUID(claim["seed"]), context=context) as tx:
+            yield tx
+        effects = tx._end()
+        first = _first_type(effects)
+        if own and recording and first and (record := own.record(recording)):
+            await call(database, db, "record_request", record, first)
+        if incoming and incoming.rerun and not own:
+            # A replay takes the events of the request's other blocks from its capture.
+            effects = [it for it in effects if it["do"] == "cancel"]
+        await call(database, db, "apply", json.dumps({"effects": [effects]}))
+        has_published = first is not None
+    finally:
+        if own and not has_published:
+            own.release()
+
+
+def _first_type(effects: list[dict[str, Any]]) -> str | None:
+    """The type of the first event that these effects put into the stream."""
+    return next((it.get("older", [it])[0]["type"] for it in effects if it["do"] == "publish"), None)

@@ -8,10 +8,12 @@ from urllib.parse import quote, unquote
 from . import _operations, _sidecar
 from ._handlers import PLACEHOLDER, Operation
 from ._http import Problem, Request, Response
+from ._incoming import Incoming
 from ._operations import Host, Invocation
+from ._record import BODY_BYTES_MAX, Received
 from ._registry import Registry
 
-__all__ = ["application"]
+__all__ = ["RecordRequests", "application"]
 
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
@@ -40,10 +42,48 @@ def application(service: Registry[Any]) -> Callable[[Message, Receive, Send], Aw
     return app
 
 
+class RecordRequests:
+    """Lets named publishers record their requests: `app.add_middleware(RecordRequests)`, around your authentication."""
+
+    def __init__(self, app: Callable[[Message, Receive, Send], Awaitable[None]]) -> None:
+        self._app = app
+
+    async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
+        if scope["type"] != "http":
+            return await self._app(scope, receive, send)
+        head = Request(_headers(scope["headers"]), b"", (scope.get("client") or [None])[0])
+        segments, body = [unquote(it) for it in _path(scope).split("/")[1:]], bytearray()
+        held: list[Message] = []
+
+        async def copy() -> Message:
+            message = await receive()
+            body.extend(message.get("body", b"")[: BODY_BYTES_MAX + 1 - len(body)])
+            return message
+
+        def received() -> Received | None:
+            query, content_type = scope["query_string"].decode("latin-1"), head.headers.get("content-type", "")
+            parts = Received(scope["method"], segments, scope.get("path_params", {}), query, content_type, bytes(body))
+            return parts if len(body) <= BODY_BYTES_MAX else None
+
+        async def hold(message: Message) -> None:
+            held.append(message)
+
+        incoming = Incoming(head, received)
+        with incoming.serving():
+            # A replay goes on at the response, and a dependency of FastAPI commits after it.
+            await self._app(scope, copy, hold if incoming.rerun else send)
+        for message in held:
+            await send(message)
+
+
+def _path(scope: Message) -> str:
+    """The raw path, which keeps an encoded slash inside its parameter."""
+    path: str = scope["raw_path"].decode("latin-1") if scope.get("raw_path") else quote(scope["path"])
+    return path.removeprefix(scope.get("root_path", ""))
+
+
 async def _respond(service: Registry[Any], scope: Message, receive: Receive) -> Response:
-    # The raw path keeps an encoded slash inside its parameter.
-    path = scope["raw_path"].decode("latin-1") if scope.get("raw_path") else quote(scope["path"])
-    path = path.removeprefix(scope.get("root_path", ""))
+    path = _path(scope)
     if scope["method"] == "POST" and (names := re.fullmatch(r"/mesh/([^/]+)/([^/]+)", path)):
         request = await read(scope, receive, _sidecar.BODY_BYTES_MAX, scope)
         return await _sidecar.answer(service, names[1], names[2], request, Host())

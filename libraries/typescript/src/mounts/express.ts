@@ -2,12 +2,13 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 
+import { Incoming } from "../http/incoming.ts";
 import { requestOf, route, send, type MountOptions } from "../http/node.ts";
 import type { Service } from "../service.ts";
 
 export type { MountOptions };
 
-/** Serves the service's operations and the sidecar's requests, and passes on all others: `app.use(middleware(mesh))`. */
+/** Serves the operations and the sidecar's requests, and passes on all others: `app.use(middleware(mesh))`. */
 export function middleware<Db>(service: Service<Db>, options: MountOptions = {}) {
   return (request: IncomingMessage, response: ServerResponse, next: (error?: unknown) => void): void => {
     const serve = route(service.registry, request.method ?? "", request.url ?? "", options);
@@ -16,4 +17,10 @@ export function middleware<Db>(service: Service<Db>, options: MountOptions = {})
       .then((answer) => send(response, answer))
       .catch(next);
   };
+}
+
+/** Lets named publishers record their requests. It comes before your body parser and your authentication. */
+export function recordRequests() {
+  return (request: IncomingMessage, response: ServerResponse, next: () => void): void =>
+    new Incoming(request, response, request).serve(next);
 }

@@ -25,7 +25,8 @@ use crate::base::context::ServiceContext;
 use crate::delivery::{Delivery, ErasedSubscriber, HeldMessages, Incoming, Next, Registry, RetryCause, Verdict};
 use crate::handler::replayable::Redo;
 use crate::handler::tx::Tx;
-use crate::http::remote::RemoteOperations;
+use crate::http::record::Record;
+use crate::http::remote::{RemoteOperations, RouteRecord};
 use crate::http::{Problem, Rerun};
 use crate::outbox::schedule::firing;
 use crate::store::Records;
@@ -215,7 +216,13 @@ impl<I: Records> Replayer<I> {
             tx.rollback().await?;
             redone?;
         }
-        let Some(record) = requests::find(pool, event).await? else { return Ok(Redo::Unknown) };
+        let Some(json) = requests::find(pool, event).await? else { return Ok(Redo::Unknown) };
+        if let Ok(record) = serde_json::from_str::<RouteRecord>(&json) {
+            let Some(program) = &self.remote else { return Ok(Redo::Unknown) };
+            requests::prepare_serial_key(pool, &json, &event.metadata().key).await?;
+            return program.rerun_route(&self.delivery.context, &record, event).await;
+        }
+        let record: Record = serde_json::from_str(&json)?;
         match &self.remote {
             Some(program) => program.rerun(&self.delivery.context, &record, event).await,
             None => Rerun::send(&self.routes, &record, event).await,

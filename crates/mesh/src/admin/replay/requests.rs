@@ -7,14 +7,12 @@ use serde_json::Value;
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use crate::http::record::Record;
-
 #[derive(Serialize, Deserialize)]
 pub(super) struct CapturedRequest {
     /// The first event that it published.
     #[serde(rename = "mesh.event")]
     event_id: Uuid,
-    /// The fields of its [`Record`].
+    /// The fields of its record.
     #[serde(flatten)]
     record: Value,
 }
@@ -46,9 +44,23 @@ pub(super) async fn import(pool: &PgPool, requests: Vec<CapturedRequest>) -> sql
     Ok(())
 }
 
-/// The request whose first event is `event`.
-pub(super) async fn find(pool: &PgPool, event: &StoredEvent) -> anyhow::Result<Option<Record>> {
+/// The record of the request whose first event is `event`.
+pub(super) async fn find(pool: &PgPool, event: &StoredEvent) -> sqlx::Result<Option<String>> {
     let select = sqlx::query_scalar!("select request from mesh.request where event_id = $1", event.id());
-    let json = select.fetch_optional(pool).await?;
-    Ok(json.as_deref().map(serde_json::from_str).transpose()?)
+    select.fetch_optional(pool).await
+}
+
+/// Lets a request draw its captured key again. A key that is a number, and that the client has not sent, is most likely the serial
+/// id of a new row. Its table is unknown, so all sequences move. They move only forward, which keeps their values unique.
+pub(super) async fn prepare_serial_key(pool: &PgPool, record: &str, key: &str) -> sqlx::Result<()> {
+    let is_sent = record.split(|it: char| !it.is_alphanumeric()).any(|word| word == key);
+    let Some(id) = key.parse::<i64>().ok().filter(|id| *id > 1 && !is_sent) else { return Ok(()) };
+    let advance = sqlx::query!(
+        r#"
+        select count(setval(format('%I.%I', schemaname, sequencename)::regclass, $1::bigint)) from pg_sequences
+        where schemaname <> 'mesh' and increment_by = 1 and $1 between coalesce(last_value, start_value) and max_value - 1
+        "#,
+        id - 1
+    );
+    advance.fetch_one(pool).await.map(drop)
 }

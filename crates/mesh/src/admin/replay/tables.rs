@@ -98,10 +98,7 @@ impl Table {
         // A name may also be that of a field inside a JSON column.
         if !columns.iter().any(|column| column.type_name.starts_with("json")) {
             for name in self.personal {
-                ensure!(
-                    columns.iter().any(|it| it.name == *name),
-                    "it has no column {name}: correct `Table::personal`"
-                );
+                ensure!(columns.iter().any(|it| it.name == *name), "it has no column {name}: correct its `personal`");
             }
         }
         let mut sql = format!("select to_json(t.*)::text from {} t where true", self.name);
@@ -116,7 +113,7 @@ impl Table {
             select = select.bind(Vec::from_iter(values));
         }
         let mut rows: Vec<String> = select.fetch_all(pool).await?;
-        ensure!(rows.len() <= ROWS_MAX, "the flow has more than {ROWS_MAX} of its rows: select them with `Table::key`");
+        ensure!(rows.len() <= ROWS_MAX, "the flow has more than {ROWS_MAX} of its rows: select them with a key");
         rows.sort_unstable();
         rows.iter().map(|row| Ok(Json::parse(row.as_bytes())?)).collect()
     }
@@ -177,8 +174,7 @@ pub(super) async fn import(pool: &PgPool, tables: &[Table], captured: Vec<Captur
     for CapturedRows { table: name, rows, .. } in captured {
         // Only a name from the service's code gets into the statement.
         let table = tables.iter().find(|table| table.name == name);
-        let table =
-            table.with_context(|| format!("it does not register the table {name:?} with `Service::capture`"))?;
+        let table = table.with_context(|| format!("it does not register the table {name:?} with `capture`"))?;
         if let Some(sample) = rows.first() {
             let number = upserts.len() + 1;
             upserts.push(format!("upsert_{number} as ({})", table.upsert(pool, sample, number).await?));

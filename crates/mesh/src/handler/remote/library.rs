@@ -12,6 +12,7 @@ use serde_json::value::RawValue;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
+use super::health::{ProgramHealth, TimedOut};
 use super::{ClosedConnection, Post, RemoteSubscriber};
 use crate::base::patience;
 use crate::handler::failure::{Failure, OrReject};
@@ -35,6 +36,8 @@ pub struct Library {
     pub subscribers: Vec<(RemoteSubscriber, Role)>,
     /// Its HTTP operations.
     pub operations: Vec<RemoteOperation>,
+    /// The named publishers that record the requests to the application's own routes.
+    pub recorded_publishers: Vec<String>,
     /// Its cron schedules.
     #[cfg(feature = "cron")]
     pub crons: Vec<RemoteCron>,
@@ -90,14 +93,39 @@ pub struct RemoteCron {
     pub publishes: Vec<envelope::EventType>,
 }
 
+/// A recorded request to an application's own route, as a replay sends it.
+#[derive(Debug)]
+pub struct RouteRequest {
+    /// The HTTP method.
+    pub method: String,
+    /// The path and the query, percent-encoded.
+    pub target: String,
+    /// The header `mesh-rerun`, which a library heeds only in a sandbox.
+    pub rerun: String,
+    /// The header `content-type`.
+    pub media_type: Option<String>,
+    /// The body.
+    pub body: String,
+}
+
 /// Sends requests to a library.
 pub trait Program: Send + Sync {
     /// Posts to `path`. The error is for a request that got no answer.
     fn ask<'a>(&'a self, path: &'a str, media_type: &'static str, post: Post)
     -> BoxFuture<'a, Result<Answer, Failure>>;
 
+    /// Sends a request to the application itself. Returns the status, and the beginning of a failure's text.
+    fn request(&self, _: RouteRequest) -> BoxFuture<'_, anyhow::Result<(u16, String)>> {
+        Box::pin(async { Err(anyhow!("the program has no routes of its own")) })
+    }
+
     /// How a body violates the schema of its event, if it does.
     fn problem(&self, event_type: &str, body: &RawValue) -> Option<String>;
+
+    /// See [`Transport::health`](super::Transport::health).
+    fn health(&self) -> Option<&Arc<ProgramHealth>> {
+        None
+    }
 }
 
 /// A program's answer.
@@ -140,9 +168,27 @@ impl Endpoint {
         Self { program: Arc::clone(program), path: format!("/mesh/{kind}/{name}"), timeout }
     }
 
+    /// Posts `body`, unless the program cannot work.
+    pub(crate) async fn post(
+        &self,
+        media_type: &'static str,
+        key: Uuid,
+        body: String,
+        trace: Option<TraceContext>,
+    ) -> Result<Answer, Failure> {
+        let request = self.request(media_type, key, body, trace);
+        ProgramHealth::guard(self.program.health().map(Arc::as_ref), &[key], request).await
+    }
+
+    /// Posts CloudEvents as one list. Each has one of `keys`.
+    pub(crate) async fn post_list(&self, keys: &[Uuid], events: &[String]) -> Result<(), Failure> {
+        let request = self.request(EVENTS, keys[0], format!("[{}]", events.join(",")), None);
+        ProgramHealth::guard(self.program.health().map(Arc::as_ref), keys, request).await?.body.map(drop)
+    }
+
     /// Posts `body`, and once more if the program has closed the connection. A library commits nothing without its claim, so a
     /// second request is safe.
-    pub(crate) async fn post(
+    async fn request(
         &self,
         media_type: &'static str,
         key: Uuid,
@@ -159,11 +205,6 @@ impl Endpoint {
                 answer
             }
         };
-        timeout_at(deadline, requests).await.map_err(|_| anyhow!("the program took longer than {:?}", self.timeout))?
-    }
-
-    /// Posts CloudEvents as one list.
-    pub(crate) async fn post_list(&self, key: Uuid, events: &[String]) -> Result<(), Failure> {
-        self.post(EVENTS, key, format!("[{}]", events.join(",")), None).await?.body.map(drop)
+        timeout_at(deadline, requests).await.map_err(|_| TimedOut(self.timeout))?
     }
 }

@@ -4,12 +4,20 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use mesh::Failure;
-use mesh::remote::{Answer, Library, Mode, Post, Program, RemoteCron, RemoteOperation, RemoteSubscriber, Role};
+use mesh::remote::{
+    Answer, Library, Mode, Post, Program, ProgramHealth, RemoteCron, RemoteOperation, RemoteSubscriber, Role,
+    RouteRequest,
+};
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{Client, redirect};
 use serde_json::value::RawValue;
 
 use super::declared::Schemas;
-use super::webhook::Webhook;
+use super::webhook::{Webhook, below};
 use crate::project::subscribers::{Cron, Operation, Step, Subscriber, Subscribers};
+
+/// How much of a route's refusal is quoted.
+const EXCERPT_CHARS: usize = 500;
 
 pub(super) struct LibraryProgram {
     /// Its URL is the program's own.
@@ -27,8 +35,26 @@ impl Program for LibraryProgram {
         Box::pin(self.webhook.ask(path, media_type, post))
     }
 
+    fn request(&self, request: RouteRequest) -> BoxFuture<'_, anyhow::Result<(u16, String)>> {
+        Box::pin(async move {
+            let RouteRequest { method, target, rerun, media_type, body } = request;
+            let client = Client::builder().no_proxy().redirect(redirect::Policy::none()).build()?;
+            let request = client.request(method.parse()?, below(&self.webhook.url, &target)?);
+            let request = media_type.into_iter().fold(request, |request, it| request.header(CONTENT_TYPE, it));
+            let response = request.header("mesh-rerun", rerun).body(body).send().await?;
+            let (status, text) = (response.status().as_u16(), response.text().await?);
+            // The beginning of a page says nothing about its error.
+            let text = if text.trim_start().starts_with('<') { "" } else { text.trim() };
+            Ok((status, text.replace(char::is_control, " ").chars().take(EXCERPT_CHARS).collect()))
+        })
+    }
+
     fn problem(&self, event_type: &str, body: &RawValue) -> Option<String> {
         self.schemas.problem(event_type, body)
+    }
+
+    fn health(&self) -> Option<&Arc<ProgramHealth>> {
+        self.webhook.health.as_ref()
     }
 }
 
@@ -54,7 +80,7 @@ pub(super) fn new(
     program: LibraryProgram,
     subscribers: Vec<(RemoteSubscriber, Role)>,
 ) -> Library {
-    let Subscribers { operations, crons, mut publishers, .. } = declared;
+    let Subscribers { operations, crons, mut publishers, requests, .. } = declared;
     let operation = |Operation { name, only_publishes, .. }| RemoteOperation { name: name.leak(), only_publishes };
     let cron = |Cron { name, schedule, time_zone }| {
         let publishes = publishers.remove(&name).unwrap_or_default();
@@ -64,6 +90,7 @@ pub(super) fn new(
         program: Arc::new(program),
         subscribers,
         operations: operations.into_iter().map(operation).collect(),
+        recorded_publishers: requests.into_iter().filter(|(_, it)| it.recorded).map(|(name, _)| name).collect(),
         crons: crons.into_iter().map(cron).collect(),
     }
 }

@@ -1,19 +1,20 @@
 //! Builds the sidecar's subscribers, and what a library adds, from its environment.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
-use mesh::Policy;
-use mesh::remote::{Library, Mode, RemoteSubscriber, Transport};
+use mesh::remote::{Library, Mode, ProgramHealth, RemoteSubscriber, Transport};
+use mesh::{Policy, Table};
 use reqwest::Url;
 use serde_json::Value;
 
 use super::declared::{self, Checked, Schemas};
 use super::library::{self, LibraryProgram};
 use super::signature::Signer;
-use super::webhook::{Clients, Webhook, below};
+use super::webhook::{Clients, Webhook, below, health_of};
 use crate::base::outcome::Failure;
 use crate::project::subscribers::{
-    Address, FILE_VARIABLE, PROGRAM_VARIABLE, Subscriber, Subscribers, TEXT_VARIABLE, http_url,
+    Address, CapturedTable, FILE_VARIABLE, PROGRAM_VARIABLE, Subscriber, Subscribers, TEXT_VARIABLE, http_url,
 };
 
 const SECRET_VARIABLE: &str = "MESH_WEBHOOK_SECRET";
@@ -26,12 +27,14 @@ pub(super) struct Sidecar {
     /// The rows of `mesh.declared_event`.
     pub(super) events: Option<Value>,
     pub(super) library: Option<Library>,
+    pub(super) tables: Vec<Table>,
 }
 
 /// The settings that all requests to the program share.
 struct Sender {
     program: Option<Url>,
     signer: Option<Signer>,
+    health: Option<Arc<ProgramHealth>>,
     schemas: Schemas,
     is_replay: bool,
 }
@@ -47,12 +50,15 @@ pub(super) fn read(service: &str, variable: impl Fn(&str) -> Option<String>) -> 
     let invalid = |name: &'static str| move |problem: String| Failure::usage(format!("{name}: {problem}"));
     let program =
         variable(PROGRAM_VARIABLE).map(|url| http_url(&url)).transpose().map_err(invalid(PROGRAM_VARIABLE))?;
-    let signer =
+    let signer: Option<Signer> =
         variable(SECRET_VARIABLE).map(|secrets| secrets.parse()).transpose().map_err(invalid(SECRET_VARIABLE))?;
     // A replay's pseudonyms may violate a schema.
     let is_replay = variable(replay::protocol::SANDBOX_VARIABLE).is_some();
     let (schemas, events) = (!is_replay).then(|| declared::read(&declared, file.as_deref())).transpose()?.unzip();
-    let sender = Sender { program, signer, schemas: schemas.unwrap_or_default(), is_replay };
+    let health =
+        program.as_ref().filter(|_| !is_replay).map(|url| health_of(url, signer.clone(), declared.has_library));
+    let sender =
+        Sender { program, signer, health: health.transpose()?, schemas: schemas.unwrap_or_default(), is_replay };
     let (mut subscribers, mut of_library) = (Vec::new(), Vec::new());
     for subscriber in std::mem::take(&mut declared.subscribers) {
         match declared.is_of_library(&subscriber).then(|| library::role(&declared, &subscriber)) {
@@ -60,12 +66,22 @@ pub(super) fn read(service: &str, variable: impl Fn(&str) -> Option<String>) -> 
             None => subscribers.push(sender.remote(subscriber)?),
         }
     }
+    let tables = std::mem::take(&mut declared.tables).into_iter().map(table).collect();
+    // A program that only publishes need not listen, so it is asked only for the requests that it has offered to repeat.
+    let repeats = sender.program.is_some() && declared.requests.values().any(|it| it.redo || it.recorded && is_replay);
     let mut library = None;
-    if !(of_library.is_empty() && declared.operations.is_empty() && declared.crons.is_empty()) {
+    if repeats || !(of_library.is_empty() && declared.operations.is_empty() && declared.crons.is_empty()) {
         let webhook = sender.webhook("the library", Address::Path(String::new()), Policy::DEFAULT, false)?;
         library = Some(library::new(declared, LibraryProgram { webhook, schemas: sender.schemas }, of_library));
     }
-    Ok(Sidecar { subscribers: Some(subscribers), events, library })
+    Ok(Sidecar { subscribers: Some(subscribers), events, library, tables })
+}
+
+/// The runtime's names live as long as the process.
+fn table(CapturedTable { name, keys, personal }: CapturedTable) -> Table {
+    let personal = Vec::from_iter(personal.into_iter().map(|column| &*column.leak()));
+    let table = Table::new(name.leak()).personal(personal.leak());
+    keys.into_iter().fold(table, |table, (column, field)| table.key(column.leak(), field.leak()))
 }
 
 impl Sender {
@@ -112,7 +128,8 @@ impl Sender {
             )));
         }
         let (clients, signer) = (Clients::new(policy.timeout)?, self.signer.clone());
-        Ok(Webhook { clients, url, signer, is_own_program, expects_events })
+        let health = self.health.clone().filter(|_| is_own_program);
+        Ok(Webhook { clients, url, signer, is_own_program, health, expects_events })
     }
 }
 
@@ -145,6 +162,23 @@ mod tests {
             assert_eq!(problem(url, &[(SECRET_VARIABLE, &secret)]), "");
         }
         assert_eq!(problem("//notes.invalid/", &[(PROGRAM_VARIABLE, "http://localhost")]), "", "it stays a path");
+    }
+
+    #[test]
+    fn a_program_that_only_publishes_is_asked_only_for_what_it_offers_and_only_if_it_has_an_address() {
+        let (url, sandbox) = ((PROGRAM_VARIABLE, "http://localhost"), (replay::protocol::SANDBOX_VARIABLE, "replay"));
+        for (offer, more, is_asked) in [
+            ("", &[url, sandbox][..], false),
+            ("recorded = true", &[url][..], false),
+            ("recorded = true", &[url, sandbox][..], true),
+            ("redo = true", &[][..], false),
+            ("redo = true", &[url][..], true),
+        ] {
+            let text = format!("protocol = 1\npublishers.import = []\n[requests.import]\n{offer}");
+            let variables = [&[(TEXT_VARIABLE, &*text)], more].concat();
+            let variable = |name: &str| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
+            assert_eq!(read("notes", variable).unwrap().library.is_some(), is_asked, "{offer} {more:?}");
+        }
     }
 
     #[test]

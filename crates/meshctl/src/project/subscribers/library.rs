@@ -1,4 +1,4 @@
-//! The parts of `subscribers.toml` that need the libraries' protocol: sagas, operations, cron schedules, batches and rebuilds.
+//! The parts of `subscribers.toml` that need the libraries' protocol: sagas, requests, cron schedules, batches and rebuilds.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
@@ -42,6 +42,17 @@ pub(crate) struct Step {
 pub(crate) struct Operation {
     pub(crate) name: String,
     pub(crate) only_publishes: bool,
+    pub(crate) personal: Vec<String>,
+}
+
+/// The ways in which the requests of a named publisher can be repeated.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Requests {
+    /// Whether the library records them, for a replay.
+    pub(crate) recorded: bool,
+    /// Whether the program redoes those that a failover has lost.
+    pub(crate) redo: bool,
     pub(crate) personal: Vec<String>,
 }
 
@@ -89,7 +100,8 @@ pub(super) struct CronTable {
 /// Returns whether the file asks for the protocol. Refuses what needs it in a file that does not.
 pub(super) fn check(file: &File) -> Result<bool, Located> {
     let Some(protocol) = &file.protocol else {
-        let tables = file.sagas.keys().chain(file.operations.keys()).chain(file.crons.keys()).map(Spanned::span);
+        let tables = file.sagas.keys().chain(file.operations.keys()).chain(file.crons.keys());
+        let tables = tables.chain(file.requests.keys()).map(Spanned::span);
         let first = tables.chain(file.subscribers.values().filter_map(transaction_setting)).next();
         let problem = format!("this needs a program that speaks the libraries' protocol: add `protocol = {PROTOCOL}`");
         return first.map_or(Ok(false), |span| Err((span, problem)));
@@ -155,6 +167,13 @@ pub(super) fn operation((key, table): (&Spanned<String>, &OperationTable)) -> Re
     }
     let OperationTable { only_publishes, personal, .. } = table;
     Ok(Operation { name: name(key)?, only_publishes: *only_publishes, personal: personal.clone() })
+}
+
+pub(super) fn requests(file: &File) -> Result<BTreeMap<String, Requests>, Located> {
+    if let Some(key) = file.requests.keys().find(|key| !file.publishers.contains_key(*key)) {
+        return Err((key.span(), format!("{:?} is no publisher: add it to [publishers]", key.get_ref())));
+    }
+    Ok(file.requests.iter().map(|(key, requests)| (key.get_ref().clone(), requests.clone())).collect())
 }
 
 pub(super) fn cron((key, table): (&Spanned<String>, &CronTable)) -> Result<Cron, Located> {

@@ -86,6 +86,8 @@ fn a_mistake_in_what_a_library_declares_is_named_with_its_line() {
         ("POST /loans", "/loans", "6: \"/loans\" is no route"),
         ("close-day", "lend", "8: another publisher, operation or cron schedule has this name too"),
         ("0 18", "0 25", "9: pattern \"0 25 * * MON-FRI\""),
+        ("/count\"", "/count\"\n[requests.lend]", "14: \"lend\" is no publisher"),
+        ("/count\"", "/count\"\n[[tables]]\nname = \"t\"\nkey = {}", "16: unknown key `key`"),
         ("/count\"", "/count\"\nbatch = 257", "14: a batch has at most 256"),
         ("/count\"", "/other\"\nreset = true", "14: this needs the library's route"),
         ("/count\"", "/count\"\nbatch = 2\nmode = \"reply\"", "14: a subscriber in `reply` mode has no transaction"),
