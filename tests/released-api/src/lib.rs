@@ -7,6 +7,8 @@
 //! because rustdoc leaves out what a later release hides from the documentation.
 
 #[rustfmt::skip]
+mod release_2204bfe;
+#[rustfmt::skip]
 mod release_251450b;
 #[rustfmt::skip]
 mod release_b4f7d95;

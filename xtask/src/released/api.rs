@@ -37,6 +37,8 @@ const CRATES: [&str; 17] = [
 ];
 /// The crates that are also checked without the feature `all`.
 const ALWAYS_CHECKED: [&str; 2] = ["envelope", "mesh"];
+/// The features with public items, and the one that lets the build reuse the workspace's compiled dependencies.
+const FEATURES: &str = "mesh/testing,mesh/failpoints,mesh/shared-features";
 /// The version of rustdoc's JSON that this module reads: that of Rust 1.95.
 const FORMAT_VERSION: u64 = 57;
 /// JSON output is unstable. Only rustdoc gets `RUSTC_BOOTSTRAP`: build scripts that see it turn on nightly features.
@@ -54,8 +56,7 @@ const GATE: &str = "#[cfg(feature = \"all\")] ";
 const UNIQUE: &str = "$";
 
 pub(super) fn record(release: &Release) -> anyhow::Result<()> {
-    let mut doc =
-        release.cargo(&["doc", "--workspace", "--lib", "--no-deps", "--features", "mesh/testing,mesh/failpoints"]);
+    let mut doc = release.cargo(&["doc", "--workspace", "--lib", "--no-deps", "--features", FEATURES]);
     let rustdoc = release.target().join("rustdoc-json");
     fs::create_dir_all(release.target())?;
     fs::write(&rustdoc, RUSTDOC).with_context(|| format!("cannot write {}", rustdoc.display()))?;
@@ -120,7 +121,7 @@ fn checks(syntax: Syntax<'_>) -> Vec<String> {
     for block in syntax.krate.impls().map(|block| &block["inner"]["impl"]) {
         let Some(this) = syntax.ty(&block["for"]) else { continue };
         let syntax = Syntax { this: &this, ..syntax };
-        let Some(generics) = syntax.generics(&block["generics"]) else { continue };
+        let Some(generics) = generics_of(syntax, block) else { continue };
         if block["trait"].is_null() {
             for member in syntax.krate.items(&block["items"]) {
                 let name = text(&member["name"]);
@@ -145,6 +146,18 @@ fn checks(syntax: Syntax<'_>) -> Vec<String> {
         if is_optional { format!("{GATE}{line}") } else { line }
     };
     found.into_iter().map(gated).collect()
+}
+
+/// The generics of an `impl` block. For an auto trait, rustdoc leaves out the bounds that the type itself has.
+fn generics_of(syntax: Syntax<'_>, block: &Value) -> Option<Generics> {
+    let own = syntax.generics(&block["generics"])?;
+    if block["is_synthetic"] != true {
+        return Some(own);
+    }
+    let definition = kind(&syntax.krate.item(&block["for"]["resolved_path"]["id"])["inner"]).1;
+    let mut generics = syntax.generics(&definition["generics"])?;
+    generics.predicates.extend(own.predicates);
+    Some(generics)
 }
 
 /// The trait of an `impl` block as a bound, with its associated types.
@@ -251,7 +264,8 @@ fn call(syntax: Syntax<'_>, path: &str, function: &Value, outer: &Generics) -> O
     }
     let (is_async, is_const) = (header["is_async"] == true, header["is_const"] == true);
     let pointer = format!("fn({}){output}", types.join(", "));
-    let is_generic = !generics.declared.is_empty() || !outer.lifetimes.is_empty() || pointer.contains("impl ");
+    let has_outer_lifetime = !outer.lifetimes.is_empty() || syntax.this.contains("'_");
+    let is_generic = !generics.declared.is_empty() || has_outer_lifetime || pointer.contains("impl ");
     if !(is_generic || is_async || is_const || !own.lifetimes.is_empty()) {
         let binder = if generics.lifetimes.is_empty() { "" } else { "for<'this> " };
         return Some(format!("const _: {binder}{pointer} = {path};"));
