@@ -1,11 +1,12 @@
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from importlib.metadata import entry_points
 
 import psycopg
 import pytest
 
-from sagamesh.testing import _server
+from sagamesh.testing import Bed, StartBed, _server
 
 # Without an installation, nothing registers the plugin.
 pytest_plugins = [] if entry_points(group="pytest11", name="sagamesh") else ["sagamesh.testing.plugin"]
@@ -26,7 +27,23 @@ def mesh_database(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable
         yield lambda _: url
 
 
+@pytest.fixture(scope="session")
+def _reused_url(mesh_database: Callable[[str], str]) -> Iterator[str]:
+    with _server.copy(mesh_database("shop")) as url:
+        yield url
+
+
+@pytest.fixture
+def start_reused_bed(_reused_url: str) -> Iterator[StartBed]:
+    """Like `start_bed`, on one database that is emptied, which costs less than a copy."""
+    tables = ("item", "mesh.inbox", "mesh.outbox", "mesh.scheduled", "mesh.saga_state", "mesh.rebuild")
+    with psycopg.connect(_reused_url) as db:
+        db.execute("".join(f"delete from {table};" for table in tables).encode())
+    with ExitStack() as beds:
+        yield lambda service: beds.enter_context(Bed(service, _reused_url))
+
+
 @pytest.fixture(autouse=True)
 def _without_the_settings_of_a_mesh(monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("MESH_WEBHOOK_SECRET", "MESH_DESCRIPTION", "MESH_DATABASE_URL"):
+    for name in ("MESH_WEBHOOK_SECRET", "MESH_DESCRIPTION", "MESH_DATABASE_URL", "TESTKIT_PATIENT"):
         monkeypatch.delenv(name, raising=False)

@@ -2,7 +2,8 @@
 
 import asyncio
 import json
-from collections.abc import Mapping
+import time
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 from uuid import uuid4
@@ -84,13 +85,22 @@ def cloud_event(name: str, event_type: str = "shop.ordered.v1") -> dict[str, Any
     return {"id": str(uuid4()), "type": event_type, "subject": name, "data": {"name": name}}
 
 
-def delivery(bed: Bed, subscriber: str, name: str) -> dict[str, Any]:
-    """An `Ordered` with a ticket such as the sidecar makes."""
+def delivery(bed: Bed, subscriber: str, name: str, **more: Any) -> dict[str, Any]:
+    """An `Ordered` with a ticket such as the sidecar makes, and `more` in that ticket."""
     event = cloud_event(name)
     [(server,)] = bed.sql("select extract(epoch from pg_postmaster_start_time())::text")
-    who = {"service": "shop", "subscriber": subscriber, "emitter": f"{subscriber}@0", "publishes": ["shop.stocked.v1"]}
+    publishes = ["shop.stocked.v1", "shop.expired.v1"]
+    who = {"service": "shop", "subscriber": subscriber, "emitter": f"{subscriber}@0", "publishes": publishes}
     what = {"id": event["id"], "occurrence": event["id"], "flow": event["id"], "key": name, "content": 0, "hops": 0}
-    return {**event, "delivery": json.dumps({**who, **what, "timeout_ms": 600_000, "server": server, "attempt": 1})}
+    how = {"timeout_ms": 600_000, "server": server, "attempt": 1}
+    return {**event, "delivery": json.dumps(who | what | how | more)}
+
+
+def until(holds: Callable[..., bool]) -> None:
+    deadline = time.monotonic() + 120
+    while not holds():
+        assert time.monotonic() < deadline, "it hangs"
+        time.sleep(0.1)
 
 
 def committed(bed: Bed) -> tuple[int, int, int]:

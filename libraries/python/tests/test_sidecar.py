@@ -2,6 +2,7 @@
 
 import base64
 import time
+from collections.abc import Callable
 from datetime import datetime, timedelta
 from typing import Any
 from uuid import uuid4
@@ -9,8 +10,8 @@ from uuid import uuid4
 import pytest
 from opentelemetry import trace
 
-from sagamesh import Call, Effects, Reject, RetryAfter, Saga, Service, step
-from sagamesh.psycopg import Psycopg
+from sagamesh import Call, DeclarationError, Effects, Reject, RetryAfter, Saga, Service, step
+from sagamesh.psycopg import AsyncPsycopg, Psycopg, Tx
 from shop import Answer, Expired, Ordered, Stocked, cloud_event, post
 
 mesh = Service("shop", Psycopg())
@@ -64,13 +65,13 @@ def test_an_outside_call_gets_the_trace_the_context_and_its_key() -> None:
             422,
             "ask published Expired, which it does not declare: annotate it with Call[Stocked | Expired]",
         ),
-        ("unchecked", 422, "the body of shop.stocked.v1 does not fit Stocked: name: Input should be a valid string"),
+        ("unchecked", 422, "the new shop.stocked.v1: `name` would not fit its type as JSON (Input should be a valid"),
         ("invalid", 422, "ask made an invalid Stocked: name: Input should be a valid string"),
     ],
 )
 def test_a_failure_is_answered_with_its_status_and_reason(name: str, status: int, text: str) -> None:
     answer = call(name)
-    assert (answer.status, answer.text) == (status, text)
+    assert (answer.status, answer.text[: len(text)]) == (status, text)
 
 
 def test_a_handler_can_ask_for_a_later_delivery() -> None:
@@ -95,7 +96,7 @@ def test_a_cron_run_publishes_for_its_due_time() -> None:
         ("pen", {"count": 1}, 4, 500, "this build knows only version 3"),
         ("pen", {"count": "many"}, 3, 422, "the stored state cannot be read: count:"),
         ("pen", {"count": 1, "paid": True}, 3, 422, "has `paid`, which this build would drop"),
-        ("half", {"count": 1}, 3, 422, "the new state cannot be stored as JSON and read back: count:"),
+        ("half", {"count": 1}, 3, 422, "the new state: `count` would not fit its type as JSON"),
     ],
 )
 def test_a_step_reads_and_stores_only_what_fits(name: str, state: Any, version: int, status: int, text: str) -> None:
@@ -138,3 +139,62 @@ def test_the_example_of_standard_webhooks_is_verified(monkeypatch: pytest.Monkey
     monkeypatch.setattr(time, "time", lambda: 1614265330 + 299)
     assert [status(body, signed), status(body + b" ", signed), status(body, {})] == [404, 401, 401]
     assert status(body, signed | {"webhook-signature": "v1,é"}) == 401
+
+
+def test_a_call_with_a_record_answers_with_its_result_if_that_fits() -> None:
+    service = Service("shop", Psycopg())
+
+    def note(tx: Tx[Stocked], event: Ordered, price: int) -> None:
+        pass
+
+    @service.call(record=note)
+    async def quote(call: Call, event: Ordered) -> Any:
+        return {"pen": 7}.get(event.name, "many")
+
+    key = {"webhook-id": str(uuid4())}
+    fits, unfit = (post(service, "/mesh/subscribers/quote", cloud_event(it), headers=key) for it in ("pen", "ink"))
+    assert (fits.json, unfit.status, "the result of quote" in unfit.text) == ({"result": 7}, 422, True)
+
+
+def test_a_wrong_record_redo_or_step_is_refused_with_its_remedy() -> None:
+    service, other = Service("shop", Psycopg()), Service("shop", AsyncPsycopg())
+    importer = service.publisher("import", Stocked)
+
+    def bare(call: Call, event: Ordered) -> None: ...
+    def publishing(call: Call[Stocked], event: Ordered) -> None: ...
+    def note(tx: Tx, event: Ordered, price: int) -> None: ...
+    def of_stocked(tx: Tx, event: Stocked, price: int) -> None: ...
+    def again(tx: Tx, event: Stocked) -> None: ...
+    def without_result(tx: Tx, event: Ordered) -> None: ...
+
+    class Blocking(Saga):
+        @step()
+        def ordered(self, tx: Tx, event: Ordered) -> None: ...
+
+    class Awaiting(Saga):
+        @step()
+        async def ordered(self, tx: Tx, event: Ordered) -> None: ...
+
+    class Impure(Saga):
+        @step()
+        async def ordered(self, effects: Effects, event: Ordered) -> None: ...
+
+    service.redo(importer)(again)
+    short: Any = without_result
+    foreign: Any = other.publisher("import", Stocked)
+    mistakes: list[tuple[Callable[[], Any], str]] = [
+        (lambda: service.call(record=note)(publishing), "write a bare `Call`"),
+        (lambda: service.call(record=of_stocked)(bare), "one parameter annotated with Ordered"),
+        (lambda: service.call(record=short)(bare), "one with the type that the call returns"),
+        (lambda: other.call(record=note)(bare), "write `async def`"),
+        (lambda: service.redo(bare), "with an operation or a named publisher"),
+        (lambda: service.redo(foreign), "with an operation or a named publisher"),
+        (lambda: service.redo(importer)(without_result), "import does not publish Ordered"),
+        (lambda: service.redo(importer)(again), "two redos from Stocked"),
+        (lambda: other.saga(Blocking), "write `async def`"),
+        (lambda: service.saga(Awaiting), "write `def`"),
+        (lambda: other.saga(Impure), "a step does no I/O"),
+    ]
+    for declare, remedy in mistakes:
+        with pytest.raises(DeclarationError, match=remedy):
+            declare()

@@ -1,6 +1,5 @@
 """On every adapter, the claim, the rows and the events are one commit, whatever the handler does."""
 
-import inspect
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
@@ -8,26 +7,15 @@ from typing import Any
 import pytest
 from django.db import transaction
 from sqlalchemy import text
-from sqlalchemy.ext.asyncio import AsyncSession
-from sqlalchemy.orm import Session
 
-from sagamesh import Database, Service, Tx
+from adapters import Adapter, every_adapter, execute
+from sagamesh import Service, Tx
 from sagamesh._database import drive, invoke
 from sagamesh.django import Django
-from sagamesh.psycopg import AsyncPsycopg, Psycopg
+from sagamesh.psycopg import Psycopg
 from sagamesh.sqlalchemy import AsyncSQLAlchemy, SQLAlchemy
 from sagamesh.testing import Bed, StartBed
 from shop import Ordered, Stocked, committed, delivery, post
-
-Adapter = Callable[[], Database[Any]]
-every_adapter = pytest.mark.parametrize("adapter", [Psycopg, AsyncPsycopg, SQLAlchemy, AsyncSQLAlchemy, Django])
-
-
-async def execute(db: Any, statement: str) -> None:
-    if isinstance(db, Session | AsyncSession):
-        await invoke(db.execute, text(statement))
-    else:
-        await invoke(db.cursor().execute, statement)
 
 
 def start(start_bed: StartBed, adapter: Adapter, misdeed: Callable[[Any], Any]) -> tuple[Service[Any], Bed]:
@@ -73,7 +61,7 @@ async def roll_back_in_sql(db: Any) -> None:
 
 
 async def commit_the_connection(db: Any) -> None:
-    connection = await invoke(db.connection) if inspect.ismethod(db.connection) else db
+    connection = await invoke(db.connection) if callable(db.connection) else db
     await invoke(connection.commit)
 
 

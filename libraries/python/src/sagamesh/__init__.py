@@ -4,19 +4,23 @@ The adapters are in `sagamesh.psycopg`, `sagamesh.sqlalchemy` and `sagamesh.djan
 `sagamesh.django` and `sagamesh.asgi`, and the test kit in `sagamesh.testing`.
 """
 
-from ._database import Database, database_url
+from ._address import database_url
+from ._database import Database
 from ._effects import Call, Effects, Envelope, Tx
 from ._errors import DeclarationError, Reject, RetryAfter
-from ._events import Event, Model, Personal, downcast, upcast
+from ._events import Event, Model, downcast, upcast
 from ._flows import Step
 from ._http import Problem, Reply, Request
+from ._incoming import Caller, caller
 from ._join import Decision, Join
+from ._personal import Personal
 from ._publisher import Publisher
 from ._saga import Saga, step
 from ._service import Service
 
 __all__ = [
     "Call",
+    "Caller",
     "Database",
     "Decision",
     "DeclarationError",
@@ -36,6 +40,7 @@ __all__ = [
     "Service",
     "Step",
     "Tx",
+    "caller",
     "database_url",
     "downcast",
     "step",

@@ -8,7 +8,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Any
 
-from ._database import database_url
+from ._address import database_url, for_libpq
 from ._registry import Registry
 from ._signature import secrets
 from .asgi import application
@@ -36,7 +36,7 @@ def _migrate(schema: Path | None) -> None:
 
     try:
         statements = schema.read_text(encoding="utf-8-sig")
-        with psycopg.connect(os.environ.get("MESH_MIGRATION_DATABASE_URL") or database_url()) as db:
+        with psycopg.connect(for_libpq(os.environ.get("MESH_MIGRATION_DATABASE_URL", "")) or database_url()) as db:
             # Replicas start together.
             db.execute("select pg_advisory_xact_lock(hashtext('sagamesh migrate'))")
             db.execute(statements.encode())

@@ -1,4 +1,4 @@
-"""The interface of an adapter, and the meaning of a database's errors.
+"""The interface of an adapter.
 
 The protocol is written once, as coroutines. With a blocking adapter they never suspend, so `drive` can run them to
 their end in a worker thread, without an event loop.
@@ -8,12 +8,16 @@ import asyncio
 import contextvars
 import inspect
 import json
-import os
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import Any, ClassVar, Generic, TypeVar
+
+from ._failures import sqlstate, transaction_ended
+from ._lease import Lease
+from ._savepoints import Savepoints
+from ._watch import current_watch
 
 Db = TypeVar("Db")
 T = TypeVar("T")
@@ -21,9 +25,6 @@ InThread = Callable[[Callable[[], Any]], Awaitable[Any]]
 
 # The event loop's own executor has too few threads on a small machine for the sidecar's concurrency.
 _THREADS = ThreadPoolExecutor(64, "sagamesh")
-_OUTAGES = ("08", "53000", "531", "532", "533", "57P", "25P03", "25P04", "25006")
-# By name, because each driver is optional.
-_NO_CONNECTION = {"psycopg.OperationalError", "psycopg2.OperationalError", "sqlalchemy.exc.TimeoutError"}
 
 
 class Database(ABC, Generic[Db]):
@@ -47,6 +48,14 @@ class Database(ABC, Generic[Db]):
     async def close(self) -> None:
         """Closes the adapter's connections, at the end of `main` or of a test."""
 
+    def _lend(self, db: Db, lease: Lease) -> AbstractAsyncContextManager[Db]:
+        """A handler's `tx.db`, which works until `lease` ends. The block's end waits for a call that is under way."""
+        return nullcontext(db)
+
+    def _follow(self, db: Db, savepoints: Savepoints) -> AbstractAsyncContextManager[None]:
+        """A block in which `savepoints` learns of those of `db`."""
+        return nullcontext()
+
 
 class Rollback(Exception):
     """Leaves a transaction's block without a commit, and carries a result out."""
@@ -55,30 +64,16 @@ class Rollback(Exception):
         self.result = result
 
 
-class Unavailable(Exception):
-    """An adapter could not connect, and its driver has no error of its own for that."""
-
-
-def database_url() -> str:
-    """`MESH_DATABASE_URL`. Without it, as for `meshctl sync` and in tests, a URL whose host explains the failure."""
-    return os.environ.get("MESH_DATABASE_URL") or "postgresql:///none?host=/MESH_DATABASE_URL-is-not-set"
-
-
 async def call(database: Database[Db], db: Db, function: str, *arguments: str) -> Any:
     try:
         return json.loads(await database.select(db, function, *arguments))
     except Exception as error:
+        if watch := current_watch.get():
+            watch.saw(error)
         # `mesh.apply` finds no claim in a later transaction.
         if function == "apply" and (sqlstate(error) == "25P02" or "mesh.apply: call it once" in str(error)):
             raise transaction_ended() from None
         raise
-
-
-def transaction_ended() -> Exception:
-    return RuntimeError(
-        "the transaction failed or ended before its events were written: do not commit or roll it back yourself, and "
-        "let a database error pass, or put its statement in a savepoint"
-    )
 
 
 async def invoke(function: Callable[..., Any], /, *arguments: Any, **named: Any) -> Any:
@@ -103,30 +98,3 @@ async def in_worker(function: Callable[[], T]) -> T:
 async def run(work: Coroutine[Any, Any, T], *, is_async: bool, in_thread: InThread = in_worker) -> T:
     result: T = await (work if is_async else in_thread(lambda: drive(work)))
     return result
-
-
-def _causes(error: BaseException | None) -> Iterator[BaseException]:
-    """An error and those that it wraps, as an ORM's does the driver's."""
-    while error is not None:
-        yield error
-        error = error.__cause__
-
-
-def sqlstate(error: BaseException) -> str | None:
-    return next(
-        filter(None, (getattr(it, "sqlstate", None) or getattr(it, "pgcode", None) for it in _causes(error))), None
-    )
-
-
-def reason(error: BaseException) -> str:
-    """The first line of the innermost error. The other lines, and an ORM's wrapper, quote values."""
-    *_, innermost = _causes(error)
-    return str(innermost).partition("\n")[0]
-
-
-def is_outage(error: BaseException) -> bool:
-    """Whether the database is unavailable, which is no fault of the delivery."""
-    if code := sqlstate(error):
-        return code.startswith(_OUTAGES)
-    classes = (f"{base.__module__}.{base.__name__}" for it in _causes(error) for base in type(it).__mro__)
-    return isinstance(error, Unavailable) or not _NO_CONNECTION.isdisjoint(classes)

@@ -91,6 +91,7 @@ class Effects(Generic[Publishes]):
 
     def set_context(self, name: str, value: str) -> None:
         """Adds a value to the context of the events that are published from here on."""
+        self._check_running()
         self._added[name] = value
 
     def derive_id(self, label: str) -> UUID:
@@ -128,6 +129,7 @@ class Effects(Generic[Publishes]):
 
     def compensates(self, action: str) -> None:
         """Counts a saga's step as this compensation in the metrics."""
+        self._check_running()
         self._compensates = action
 
     def _encode(self, event: Event) -> dict[str, Any]:
@@ -148,9 +150,12 @@ class Effects(Generic[Publishes]):
         return encoded
 
     def _add(self, effect: Effect) -> None:
-        if self._has_ended:
-            raise RuntimeError(f"{self._emitter.name} has returned, so this would be lost: publish before it returns")
+        self._check_running()
         self._effects.append(effect)
+
+    def _check_running(self) -> None:
+        if self._has_ended:
+            raise RuntimeError(f"{self._emitter.name} has ended, so this would be lost: do it before it returns")
 
     def _end(self) -> list[dict[str, Any]]:
         self._has_ended = True
@@ -181,6 +186,7 @@ class Tx(Effects[Publishes], Generic[Db, Publishes]):
 
         It is for operations and named publishers: a delivery is in the flow of its event.
         """
+        self._check_running()
         self._flow = str(key)
 
 

@@ -4,6 +4,7 @@ import asyncio
 import codecs
 import json
 import logging
+import random
 import re
 import time
 from collections.abc import Mapping
@@ -14,20 +15,29 @@ from uuid import UUID, uuid4
 from pydantic import ValidationError
 from pydantic_core import from_json
 
-from ._database import InThread, Rollback, call, in_worker, invoke, is_outage, reason, run, sqlstate
-from ._effects import Emitter, Tx
-from ._errors import RetryAfter, faults, summary
+from ._database import InThread, Rollback, call, in_worker, invoke, run
+from ._effects import Tx
+from ._errors import Reject, RetryAfter, faults, summary
 from ._events import BadKey
-from ._handlers import Operation
+from ._failures import Fault, fault_of, reason, sqlstate
+from ._handlers import Handler, Operation
 from ._http import Problem, Request, Response, encode_reply
 from ._registry import Registry
 from ._tracing import continued, traceparent
-from ._tx import handling
+from ._tx import handling, transaction
 
 BODY_BYTES_MAX = 256 * 1024
 _WAIT_SECONDS_MAX = 60
-_ATTEMPTS_MAX = 3
-_LOST_RACES = ("40001", "40P01")
+# The reruns and the statuses are those of the runtime's operations.
+_RUNS_MAX = 3
+_PAUSE_SECONDS = 0.02
+_UNIQUE_VIOLATION = "23505"
+# A serialization failure, a deadlock and a lock timeout.
+_LOST_RACES = ("40001", "40P01", "55P03")
+_MAY_BE_DONE = (
+    "the connection to the database was lost during the commit, so the request may have been done; with an "
+    "Idempotency-Key it can be repeated safely"
+)
 
 log = logging.getLogger("sagamesh")
 
@@ -53,6 +63,7 @@ class Invocation:
     context: Mapping[str, str] | None = None
     rerun: str | None = None
     committed: Tx[Any, Any] | None = None
+    _is_committing: bool = False
 
     async def respond(self) -> Response:
         try:
@@ -64,8 +75,7 @@ class Invocation:
 
     async def execute(self) -> Response:
         with continued(self.request.headers):
-            arguments, body = self._arguments()
-            result = await self._run(self._commit_with_retries(arguments, body))
+            result = await self._settle()
             reply = result["reply"]
             response = Response.of_reply(reply)
             seconds = wait_seconds(self.request.headers.get("prefer", ""))
@@ -92,21 +102,30 @@ class Invocation:
         except ValidationError as error:
             raise Problem.invalid({name or "body": fault for name, fault in faults(error)}) from None
 
-    async def _commit_with_retries(self, arguments: dict[str, Any], body: str) -> Any:
-        if self.context is None and self.operation.context:
-            self.context = await invoke(self.operation.context, self.request)
-        for _ in range(_ATTEMPTS_MAX - 1):
+    async def _settle(self) -> Any:
+        for _ in range(_RUNS_MAX - 1):
             try:
-                return await self._commit(arguments, body)
+                # Each run gets new arguments, since the handler may change them.
+                return await self._run(self._commit(*self._arguments()))
             except Exception as error:
-                if sqlstate(error) not in _LOST_RACES:
+                if not self._runs_again(error):
                     raise
-            # The handler may have changed its arguments.
-            arguments, _body = self._arguments()
-        return await self._commit(arguments, body)
+            await asyncio.sleep(random.uniform(_PAUSE_SECONDS / 2, _PAUSE_SECONDS))
+        return await self._run(self._commit(*self._arguments()))
+
+    def _runs_again(self, error: Exception) -> bool:
+        if fault_of(error) is Fault.OUTAGE:
+            # The commit may have happened, and the key shows whether it has.
+            return self._is_committing and "idempotency-key" in self.request.headers
+        # A handler that has caught the error has chosen its answer. A framework may also answer the error itself.
+        is_of_database = hasattr(error, "sqlstate") or hasattr(error, "orig")
+        is_chosen = isinstance(error, (Problem, Reject, RetryAfter, *self.host.answered_errors)) and not is_of_database
+        return not is_chosen and sqlstate(error) in (_UNIQUE_VIOLATION, *_LOST_RACES)
 
     async def _commit(self, arguments: dict[str, Any], body: str) -> Any:
-        database, operation = self.service.database, self.operation
+        database, operation, self._is_committing = self.service.database, self.operation, False
+        if self.context is None and operation.context:
+            self.context = await invoke(operation.context, self.request)
         fields = {
             "operation": operation.name,
             "route": operation.route,
@@ -120,13 +139,14 @@ class Invocation:
         # The body goes as the client wrote it, so that a decimal keeps its digits.
         request = f'{json.dumps(fields)[:-1]}, "body": {body}}}'
         try:
-            async with database.transaction() as db:
+            async with transaction(database) as db:
                 claim = await call(database, db, "claim_request", request)
                 if "reply" in claim:
                     raise Rollback(claim)
                 async with handling(database, db, operation, UUID(claim["seed"]), context=self.context) as tx:
                     reply = encode_reply(await invoke(operation.function, tx, **arguments))
                 await call(database, db, "apply", json.dumps({"effects": [tx._end()], "reply": reply}))
+                self._is_committing = True
         except Rollback as rollback:
             return rollback.result
         self.committed = tx
@@ -151,9 +171,9 @@ class Invocation:
         return None
 
     async def _outcome(self, function: Any, key: str) -> Any:
+        database, handler = self.service.database, Handler(self.operation.name, (), function)
         try:
-            async with self.service.database.transaction() as db:
-                tx: Tx[Any] = Tx(db, Emitter(self.operation.name, ()), uuid4(), context=self.context)
+            async with transaction(database) as db, handling(database, db, handler, uuid4(), None, self.context) as tx:
                 outcome = await invoke(function, tx, key)
                 raise Rollback(None if outcome is None else encode_reply(outcome))
         except Rollback as rollback:
@@ -164,15 +184,21 @@ class Invocation:
             return error
         if isinstance(error, BadKey):
             return Problem(422, str(error))
+        if fault_of(error) in (Fault.OUTAGE, Fault.BUSY_POOL):
+            log.warning("%s: the database is unavailable: %s", self.operation.name, reason(error))
+            is_unknown = self._is_committing and "idempotency-key" not in self.request.headers
+            return Problem(503, _MAY_BE_DONE if is_unknown else "the database does not answer")
         if isinstance(error, RetryAfter):
             return Problem(503, str(error))
-        if is_outage(error):
-            log.warning("%s: the database is unavailable: %s", self.operation.name, reason(error))
-            return Problem(503, "the database does not answer")
-        if sqlstate(error) in _LOST_RACES:
+        code = sqlstate(error)
+        if code == "57014":
+            return Problem(503, "the database took too long")
+        if code in _LOST_RACES:
             return Problem(503, "too many requests change the same resource at once")
-        if sqlstate(error) == "23505":
+        if code == _UNIQUE_VIOLATION:
             return Problem.conflict("something with this identity exists already")
+        if code == "22023" and "is held after a rollback" in reason(error):
+            return Problem.conflict("this is held after a rollback of the database, until an operator has settled it")
         log.error("%s failed", self.operation.name, exc_info=error)
         return Problem(500, "the request failed inside the service")
 

@@ -6,12 +6,14 @@ from datetime import timedelta
 from types import ModuleType
 from typing import Any, Generic
 
-from ._contracts import describe_event, event_schema, present
+from ._contracts import describe_event, describe_types, event_schema, personal_of_request, present
 from ._database import Database, Db
 from ._effects import Emitter
 from ._errors import DeclarationError
-from ._events import Event, check_name, consumed_versions, info, personal_fields, published_versions
+from ._events import Event, check_name, consumed_versions, info, published_versions
 from ._handlers import Consumer, Cron, Operation, Redo, Subscriber
+from ._personal import personal_fields
+from ._record import Recording
 from ._saga import Saga, SagaStep
 
 PROTOCOL = 1
@@ -27,6 +29,8 @@ class Registry(Generic[Db]):
         self._emitters: dict[str, Emitter] = {}
         self._redos: list[Redo] = []
         self._flows: list[dict[str, Any]] = []
+        self._recordings: dict[str, Recording] = {}
+        self._tables: list[dict[str, Any]] = []
         self._is_mounted = False
         self._is_draining = False
 
@@ -69,8 +73,16 @@ class Registry(Generic[Db]):
                 _emitter(it, schedule=it.schedule, time_zone=it.time_zone) for it in emitters if isinstance(it, Cron)
             ],
             publishers={it.name: _types(it.publishes) for it in emitters if type(it) is Emitter},
+            requests={it.name: offer for it in emitters if type(it) is Emitter and (offer := self._requests(it.name))},
+            tables=self._tables,
             flows=self._flows,
+            **describe_types(emitters),
         )
+
+    def _requests(self, publisher: str) -> dict[str, Any]:
+        """The ways in which a publisher's requests can be repeated, by a replay or after a failover."""
+        recording, redo = self._recordings.get(publisher), any(it.name == publisher for it in self._redos)
+        return present(recorded=recording and True, redo=redo or None, personal=recording and list(recording.personal))
 
     def _published(self) -> list[type[Event]]:
         """The versions that handlers publish, and the newest of each event in the module that none does."""
@@ -119,5 +131,5 @@ def _saga(saga: type[Saga], steps: list[SagaStep]) -> dict[str, Any]:
 
 
 def _operation(it: Operation) -> dict[str, Any]:
-    personal = personal_fields(it.body.annotation) if it.body else []
+    personal = personal_of_request(it)
     return _emitter(it, route=it.route, recorded=it.recorded, only_publishes=it.only_publishes, personal=personal)

@@ -18,9 +18,11 @@ from ._flows import Step, describe_flow
 from ._handlers import Cron, Operation, Options, Redo, Subscriber, consumed, events_in, record_of, route_of, signature
 from ._http import Request
 from ._publisher import Publisher
+from ._record import Recording
 from ._registry import Registry
 from ._saga import S, steps_of
 from ._state import load
+from ._tx import handlers_db, transaction
 
 E = TypeVar("E", bound=Event)
 P = TypeVar("P", bound=Event)
@@ -149,7 +151,7 @@ class Service(Registry[Db]):
         """
         operation = next((it for it in self._operations() if it.function is of), None)
         emitter = of._emitter if isinstance(of, Publisher) else operation
-        if emitter is None:
+        if emitter is None or self._emitters.get(emitter.name) is not emitter:
             raise DeclarationError(f"write `@mesh.redo(...)` with an operation or a named publisher of {self.name}")
 
         def declare(function: Callable[[Tx[Db, P], E], Result]) -> Callable[[Tx[Db, P], E], Result]:
@@ -157,6 +159,8 @@ class Service(Registry[Db]):
             for event in consumed(function, signature(function, Tx)[1]):
                 if event not in emitter.publishes:
                     raise DeclarationError(f"{function.__qualname__}: {emitter.name} does not publish {event.__name__}")
+                if any((it.name, it.event) == (emitter.name, event) for it in self._redos):
+                    raise DeclarationError(f"{emitter.name} has two redos from {event.__name__}: keep one")
                 self._redos.append(Redo(emitter.name, emitter.publishes, function, event))
             return function
 
@@ -183,18 +187,45 @@ class Service(Registry[Db]):
             self._register(step)
         return saga
 
-    def publisher(self, name: str, *events: type[P]) -> Publisher[Db, P]:
-        """Declares a name under which existing code publishes `events` in its own transactions."""
+    def publisher(
+        self,
+        name: str,
+        *events: type[P],
+        recorded: bool = False,
+        personal: Sequence[str] = (),
+        secret: Sequence[str] = (),
+    ) -> Publisher[Db, P]:
+        """Declares a name under which existing code publishes `events` in its own transactions.
+
+        Args:
+            recorded: Stores the request in which it publishes, for captures. The application needs the middleware.
+            personal: The fields of the request that get pseudonyms, besides those that an event marks as personal.
+            secret: The fields whose values are never stored, besides those that are named like a password or a token.
+        """
         emitter = Emitter(name, tuple(it for event in events for it in events_in(self.publisher, event)))
         self._register(emitter)
-        return Publisher(self, emitter)
+        if recorded:
+            self._recordings[name] = Recording(personal, secret)
+        return Publisher(self, emitter, self._recordings.get(name))
+
+    def capture(self, table: str, *, keys: Mapping[str, str] | None = None, personal: Sequence[str] = ()) -> None:
+        """Adds rows of `table` to the captures of flows, for handlers that read rows which the flow did not create.
+
+        Args:
+            keys: Each column with the field of the flow's events or requests that selects by it. Without one, all rows.
+            personal: The columns that get pseudonyms, besides those that are named like a personal field of an event.
+        """
+        self._tables.append({"name": table, "keys": dict(keys or {}), "personal": personal})
 
     def flow(self, name: str, *, entry: type[Event], ends: Sequence[type[Event]], steps: Sequence[Step] = ()) -> None:
         """Declares what is expected after what, so that `meshctl flows stuck` can name the late step."""
         self._flows.append(describe_flow(name, entry, ends, steps))
 
     def read_saga(self, saga: type[S], key: str | int | UUID, db: Db | None = None) -> S | None:
-        """The state of `key`, or `None` before its first step. It reads in the transaction of `db`, or in a new one."""
+        """The state of `key`, or `None` before its first step.
+
+        It reads in the transaction of `db`, or else in that of the running handler, or else in a new one.
+        """
         if self.database.is_async:
             raise TypeError("the service's adapter is async: write `await mesh.aread_saga(...)`")
         return drive(self._read_saga(saga, str(key), db))
@@ -212,8 +243,8 @@ class Service(Registry[Db]):
         _command.main(self, self._schema, app)
 
     async def _read_saga(self, saga: type[S], key: str, db: Db | None) -> S | None:
-        if db is None:
-            async with self.database.transaction() as own:
+        if db is None and (db := handlers_db(self.database)) is None:
+            async with transaction(self.database) as own:
                 return await self._read_saga(saga, key, own)
         stored = await call(self.database, db, "read_saga", saga.__saga__.name, key)
         return load(saga, stored["state"], stored["version"]) if stored else None

@@ -31,9 +31,14 @@ def refusal(request: Request) -> str | None:
         return (
             None if _is_signed(request, keys) else "no secret has signed the request, or its timestamp is too far off"
         )
-    if _is_loopback(request.peer) and not any(name in request.headers for name in _SIGNS_OF_OTHERS):
+    if is_direct(request):
         return None
     return "without MESH_WEBHOOK_SECRET, only a sidecar on loopback may post here"
+
+
+def is_direct(request: Request) -> bool:
+    """Whether a program on this machine has sent `request`, and neither a proxy nor a browser."""
+    return _is_loopback(request.peer) and not any(name in request.headers for name in _SIGNS_OF_OTHERS)
 
 
 def _is_signed(request: Request, keys: list[bytes]) -> bool:

@@ -1,12 +1,32 @@
-"""Gives a handler its transaction."""
+"""Opens a transaction, and gives it to a handler."""
 
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from typing import Any
 from uuid import UUID
 
 from ._database import Database, Db, call
 from ._effects import Emitter, Envelope, Tx
+from ._failures import Fault, blame, fault_of, resembles_outage
+from ._handlers import Handler
+from ._lease import Lease, current_lease
+from ._savepoints import Savepoints
+from ._watch import time_limit
+
+
+@asynccontextmanager
+async def transaction(database: Database[Db], seconds: float | None = None) -> AsyncIterator[Db]:
+    """A transaction that may take `seconds`. `fault_of` has the verdict on its error."""
+    token = time_limit.set(seconds)
+    try:
+        async with database.transaction() as db:
+            yield db
+    except Exception as error:
+        if fault_of(error) is None:
+            blame(error, Fault.OUTAGE if resembles_outage(error) else Fault.WORK)
+        raise
+    finally:
+        time_limit.reset(token)
 
 
 @asynccontextmanager
@@ -18,8 +38,35 @@ async def handling(
     envelope: Envelope | None = None,
     context: Mapping[str, str] | None = None,
 ) -> AsyncIterator[Tx[Db, Any]]:
-    """The block in which a handler runs. After it, `tx._end()` has the effects for `mesh.apply`."""
+    """The block in which a handler runs. After it, `tx._end()` has the effects for `mesh.apply`.
+
+    A named publisher is no `Handler`. Its `db` is the application's, and stays usable.
+    """
     tx: Tx[Db, Any] = Tx(db, emitter, seed, envelope, context)
-    yield tx
+    lending = _lending(database, db, emitter.name) if isinstance(emitter, Handler) else nullcontext(db)
+    async with database._follow(db, Savepoints(tx._effects)), lending as tx.db:
+        try:
+            yield tx
+        finally:
+            tx._end()
     if tx._flow is not None:
         await call(database, db, "continue_flow", tx._flow)
+
+
+def handlers_db(database: Database[Db]) -> Db | None:
+    """The `tx.db` of the handler that is running, if it is one of `database`."""
+    lease = current_lease.get()
+    lent: Db | None = lease.lent if lease and lease.database is database and not lease.has_ended else None
+    return lent
+
+
+@asynccontextmanager
+async def _lending(database: Database[Db], db: Db, name: str) -> AsyncIterator[Db]:
+    lease = Lease(name, database, db)
+    async with database._lend(db, lease) as lease.lent:
+        token = current_lease.set(lease)
+        try:
+            yield lease.lent
+        finally:
+            lease.has_ended = True
+            current_lease.reset(token)

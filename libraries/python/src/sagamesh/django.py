@@ -1,26 +1,38 @@
 """The adapter for Django's ORM, and the mount for its URLs."""
 
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from functools import partial
 from typing import Any, TypeAlias
 
 from asgiref.sync import sync_to_async
 from django.core.exceptions import BadRequest, PermissionDenied
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.backends.utils import CursorWrapper
+from django.db.utils import load_backend
 from django.http import Http404, HttpRequest, HttpResponse
 from django.urls import URLPattern, path
+from psycopg import Cursor
 from psycopg.conninfo import conninfo_to_dict
 
-from . import _effects, _sidecar
-from ._database import Database, database_url, transaction_ended
+from . import _effects, _pools, _sidecar
+from ._adapter import Adapter
+from ._address import database_url, for_libpq, with_defaults
+from ._connections import text_of
+from ._database import drive
+from ._django_recording import record_requests
 from ._effects import Publishes
+from ._failures import FailedAfterCommit, transaction_ended
 from ._handlers import PLACEHOLDER, Operation
 from ._http import Problem, Request, Response
+from ._lease import Lease, guarding
 from ._operations import Host, Invocation
 from ._registry import Registry
+from ._savepoints import Savepoints
+from ._watch import Watch, selection
 
-__all__ = ["Django", "Tx", "database_settings", "urls"]
+__all__ = ["Django", "Tx", "database_settings", "record_requests", "urls"]
 
 Tx: TypeAlias = _effects.Tx[BaseDatabaseWrapper, Publishes]
 
@@ -31,12 +43,12 @@ _ADDRESS = {"NAME": "dbname", "USER": "user", "PASSWORD": "password", "HOST": "h
 
 def database_settings(url: str | None = None) -> dict[str, Any]:
     """The entry of `DATABASES` for `url`, or else for `MESH_DATABASE_URL`."""
-    options = conninfo_to_dict(url or database_url())
+    options = conninfo_to_dict(for_libpq(url) if url else database_url())
     address = {setting: options.pop(name, "") for setting, name in _ADDRESS.items()}
     return {"ENGINE": "django.db.backends.postgresql", **address, "OPTIONS": options}
 
 
-class Django(Database[BaseDatabaseWrapper]):
+class Django(Adapter[BaseDatabaseWrapper]):
     """A handler runs in `transaction.atomic(using)`, so models need no `tx.db`, which is that connection."""
 
     def __init__(self, using: str = DEFAULT_DB_ALIAS) -> None:
@@ -45,14 +57,30 @@ class Django(Database[BaseDatabaseWrapper]):
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[BaseDatabaseWrapper]:
         db = connections[self.using]
-        try:
-            # Inside `atomic`, Django refuses a handler's `commit()` and `rollback()`.
-            with transaction.atomic(self.using):
-                yield db
-        finally:
-            # As at the end of a request: one that waits for an outcome returns its connection between the reads.
-            if not db.in_atomic_block:
-                db.close_if_unusable_or_obsolete()
+        is_outermost, committed = not db.in_atomic_block, list[bool]()
+        async with self._sentinel.watch() as watch:
+            try:
+                self._connect(db, watch)
+                # Inside `atomic`, Django refuses a handler's `commit()` and `rollback()`.
+                with db.execute_wrapper(partial(_note_error, watch)), transaction.atomic(self.using):
+                    if is_outermost:
+                        db.on_commit(partial(committed.append, True))
+                    try:
+                        yield db
+                    except Exception:
+                        watch.saw()
+                        _drop_if_lost(db, watch)
+                        raise
+                    watch.is_committing = True
+            except Exception as error:
+                if committed:
+                    raise FailedAfterCommit(error) from error
+                raise
+            finally:
+                watch.release()
+                # As at the end of a request: one that waits for an outcome returns its connection between the reads.
+                if is_outermost:
+                    db.close_if_unusable_or_obsolete()
 
     async def select(self, db: BaseDatabaseWrapper, function: str, *arguments: str) -> str:
         if db.needs_rollback:
@@ -60,24 +88,91 @@ class Django(Database[BaseDatabaseWrapper]):
         if db.get_autocommit():
             raise RuntimeError("publish inside `transaction.atomic()`, so that rows and events are one commit")
         with db.cursor() as cursor:
-            cursor.execute(f"select mesh.{function}({', '.join('%s' for _ in arguments)})", arguments)
+            cursor.execute(selection(function, ["%s"] * len(arguments)), arguments)
             return str(cursor.fetchone()[0])
 
     def redirect(self, url: str) -> Callable[[], None]:
         # The connections of all threads share these settings.
         settings = connections.settings[self.using]
-        former = dict(settings)
-        connections[self.using].close()
+        former, own = dict(settings), connections[self.using]
         settings.update(database_settings(url), CONN_MAX_AGE=0)
+        # This thread's connection is set aside, since it may be in the transaction that Django opens around a test.
+        connections[self.using] = connections.create_connection(self.using)
 
         def undo() -> None:
             connections[self.using].close()
+            connections[self.using] = own
             settings.update(former)
 
         return undo
 
     async def close(self) -> None:
-        """Django closes its connections itself."""
+        """Django closes its own connections."""
+        await self._sentinel.stop()
+
+    def _connect(self, db: Any, watch: Watch) -> None:
+        if db.pool:
+            _pools.adopt(db.pool, self._sentinel, is_async=False)
+            watch.give_back = partial(_pools.make_room, db.pool)
+        elif db.connection is None:
+            db.settings_dict["OPTIONS"] = with_defaults(db.settings_dict["OPTIONS"])
+        is_new = db.connection is None and not db.pool
+        db.ensure_connection()
+        self._sentinel.hold(db.connection)
+        # The driver would send BEGIN only with the claim, which may wait for a lock.
+        if not (is_new or db.in_atomic_block) and self._sentinel.has_rested(db.connection):
+            if db.is_usable():
+                self._sentinel.answered(db.connection)
+            else:
+                watch.is_down = True
+                _drop_if_lost(db, watch)
+        db.close_if_health_check_failed()
+        db.ensure_connection()
+        self._sentinel.hold(db.connection)
+        watch.begin()
+
+    async def _connect_apart(self) -> Any:
+        settings = connections.settings[self.using]
+        options = with_defaults({**settings["OPTIONS"], "pool": None})
+        backend = load_backend(settings["ENGINE"])
+        db = backend.DatabaseWrapper({**settings, "OPTIONS": options, "AUTOCOMMIT": True}, self.using)
+        try:
+            db.ensure_connection()
+        finally:
+            # A receiver of `connection_created` may have opened this thread's usual connection.
+            connections.close_all()
+        return db.connection
+
+    def _lend(self, db: BaseDatabaseWrapper, lease: Lease) -> AbstractAsyncContextManager[BaseDatabaseWrapper]:
+        return guarding(db, lease, derived=(CursorWrapper, Cursor))
+
+    @asynccontextmanager
+    async def _follow(self, db: BaseDatabaseWrapper, savepoints: Savepoints) -> AsyncIterator[None]:
+        def follow(execute: Callable[..., Any], query: Any, *others: Any) -> Any:
+            savepoints.sending(text := text_of(query))
+            result = execute(query, *others)
+            savepoints.succeeded(text)
+            return result
+
+        with db.execute_wrapper(follow):
+            yield
+
+
+def _note_error(watch: Watch, execute: Callable[..., Any], *arguments: Any) -> Any:
+    try:
+        return execute(*arguments)
+    except Exception as error:
+        watch.saw(error)
+        raise
+
+
+def _drop_if_lost(db: Any, watch: Watch) -> None:
+    """Inside `atomic`, this also keeps Django from connecting again only to end the block."""
+    if (watch.is_down or watch.is_overdue) and db.connection is not None:
+        db.connection.pgconn.finish()
+        db.close()
+        if db.pool and not watch.is_overdue:
+            drive(_pools.replace_connections(db.pool))
 
 
 def urls(service: Registry[Any], *, decorators: Sequence[Callable[[Any], Any]] = ()) -> list[URLPattern]:

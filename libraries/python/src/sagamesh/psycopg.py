@@ -1,104 +1,146 @@
 """The adapters for psycopg 3, whose `tx.db` is a connection."""
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from functools import partial
 from typing import Any, TypeAlias
 
-from psycopg import AsyncConnection, Connection, IsolationLevel, OperationalError
+from psycopg import AsyncConnection, Connection, IsolationLevel
 from psycopg.rows import tuple_row
 from psycopg_pool import AsyncConnectionPool, ConnectionPool
 
-from . import _effects
-from ._database import Database, database_url
+from . import _connections, _effects, _pools
+from ._adapter import Adapter
+from ._address import CONNECT_SECONDS, database_url
+from ._database import Db, invoke
 from ._effects import Publishes
+from ._lease import Lease
+from ._patience import limit
+from ._savepoints import Savepoints
+from ._watch import Watch, selection
 
 __all__ = ["AsyncPsycopg", "AsyncTx", "Psycopg", "Tx"]
 
 Tx: TypeAlias = _effects.Tx[Connection[Any], Publishes]
 AsyncTx: TypeAlias = _effects.Tx[AsyncConnection[Any], Publishes]
 
-# A wait for a connection ends well before the sidecar's timeout, which would use an attempt.
-_POOL: dict[str, Any] = {"min_size": 1, "max_size": 16, "timeout": 5, "reconnect_timeout": 5, "open": False}
+
+class _OnPool(Adapter[Db]):
+    """The part that is the same for both styles."""
+
+    pool: Any
+
+    def __init__(self, source: Any) -> None:
+        self.pool = self._new_pool(source or database_url()) if isinstance(source, str | None) else source
+        _pools.adopt(self.pool, self._sentinel, is_async=self.is_async)
+
+    def redirect(self, url: str) -> Callable[[], None]:
+        former, self.pool = self.pool, self._new_pool(url, kwargs=self.pool.kwargs)
+        return lambda: setattr(self, "pool", former)
+
+    async def close(self) -> None:
+        await self._sentinel.stop()
+        await invoke(self.pool.close)
+
+    def _new_pool(self, url: str, **options: Any) -> Any:
+        kind: Any = AsyncConnectionPool if self.is_async else ConnectionPool
+        options |= {"min_size": 1, "max_size": 16, "timeout": limit(CONNECT_SECONDS), "open": False}
+        return kind(url, configure=_read_committed, check=kind.check_connection, **options)
+
+    @asynccontextmanager
+    async def _checked_out(self) -> AsyncIterator[tuple[Any, Watch]]:
+        pool = self.pool
+        _pools.adopt(pool, self._sentinel, is_async=self.is_async)
+        async with self._sentinel.watch() as watch:
+            await invoke(pool.open)
+            db = await invoke(pool.getconn)
+            self._sentinel.hold(db)
+            if not self.is_async:
+                watch.give_back = partial(_pools.make_room, pool)
+            try:
+                yield db, watch
+            finally:
+                watch.release()
+                if watch.is_committing or not watch.has_begun:
+                    watch.saw()
+                if watch.is_down or watch.is_overdue:
+                    db.pgconn.finish()
+                await invoke(pool.putconn, db)
+                if watch.is_down and not watch.is_overdue:
+                    await _pools.replace_connections(pool)
+
+    def _begin(self, watch: Watch) -> None:
+        self._sentinel.answered(watch.connection)
+        watch.begin()
+
+    async def _connect_apart(self) -> Any:
+        _pools.adopt(self.pool, self._sentinel, is_async=self.is_async)
+        db = await _pools.connect_apart(self.pool)
+        db.row_factory, db.prepare_threshold = tuple_row, None
+        await invoke(db.set_autocommit, True)
+        return db
+
+    def _lend(self, db: Db, lease: Lease) -> AbstractAsyncContextManager[Db]:
+        return _connections.lending(db, lease) if _is_connection(db) else super()._lend(db, lease)
+
+    @asynccontextmanager
+    async def _follow(self, db: Db, savepoints: Savepoints) -> AsyncIterator[None]:
+        with _connections.following(db, savepoints) if _is_connection(db) else nullcontext():
+            yield
 
 
-class Psycopg(Database[Connection[Any]]):
+class Psycopg(_OnPool[Connection[Any]]):
     """For `def` handlers. It takes your pool or a URL, and by default makes a pool for `MESH_DATABASE_URL`."""
 
+    pool: ConnectionPool[Any]
+
     def __init__(self, source: ConnectionPool[Any] | str | None = None) -> None:
-        if not isinstance(source, ConnectionPool):
-            source = ConnectionPool(source or database_url(), configure=self._configure, check=self._check, **_POOL)
-        self.pool: ConnectionPool[Any] = source
-
-    def _configure(self, db: Connection[Any]) -> None:
-        db.set_isolation_level(IsolationLevel.READ_COMMITTED)
-
-    def _check(self, db: Connection[Any]) -> None:
-        try:
-            ConnectionPool.check_connection(db)
-        except OperationalError:
-            # After a restart all are broken, and the pool would back off between them.
-            self.pool.check()
-            raise
+        super().__init__(source)
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[Connection[Any]]:
-        self.pool.open()
-        # Inside `transaction()`, psycopg refuses a handler's `commit()` and `rollback()`.
-        with self.pool.connection() as db, db.transaction():
-            yield db
+        async with self._checked_out() as (db, watch):
+            # Inside `transaction()`, psycopg refuses a handler's `commit()` and `rollback()`.
+            with db.transaction():
+                self._begin(watch)
+                yield db
+                watch.is_committing = True
 
     async def select(self, db: Connection[Any], function: str, *arguments: str) -> str:
         with db.cursor(row_factory=tuple_row) as cursor:
             return str(cursor.execute(_statement(function, arguments), arguments).fetchall()[0][0])
 
-    def redirect(self, url: str) -> Callable[[], None]:
-        former, self.pool = self.pool, ConnectionPool(url, kwargs=self.pool.kwargs, check=self._check, **_POOL)
-        return lambda: setattr(self, "pool", former)
 
-    async def close(self) -> None:
-        self.pool.close()
-
-
-class AsyncPsycopg(Database[AsyncConnection[Any]]):
+class AsyncPsycopg(_OnPool[AsyncConnection[Any]]):
     """For `async def` handlers. It takes your pool or a URL, and by default makes a pool for `MESH_DATABASE_URL`."""
 
     is_async = True
+    pool: AsyncConnectionPool[Any]
 
     def __init__(self, source: AsyncConnectionPool[Any] | str | None = None) -> None:
-        if not isinstance(source, AsyncConnectionPool):
-            source = AsyncConnectionPool(
-                source or database_url(), configure=self._configure, check=self._check, **_POOL
-            )
-        self.pool: AsyncConnectionPool[Any] = source
-
-    async def _configure(self, db: AsyncConnection[Any]) -> None:
-        await db.set_isolation_level(IsolationLevel.READ_COMMITTED)
-
-    async def _check(self, db: AsyncConnection[Any]) -> None:
-        try:
-            await AsyncConnectionPool.check_connection(db)
-        except OperationalError:
-            await self.pool.check()
-            raise
+        super().__init__(source)
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[AsyncConnection[Any]]:
-        await self.pool.open()
-        async with self.pool.connection() as db, db.transaction():
+        async with self._checked_out() as (db, watch), db.transaction():
+            self._begin(watch)
             yield db
+            watch.is_committing = True
 
     async def select(self, db: AsyncConnection[Any], function: str, *arguments: str) -> str:
         async with db.cursor(row_factory=tuple_row) as cursor:
             await cursor.execute(_statement(function, arguments), arguments)
             return str((await cursor.fetchall())[0][0])
 
-    def redirect(self, url: str) -> Callable[[], None]:
-        former, self.pool = self.pool, AsyncConnectionPool(url, kwargs=self.pool.kwargs, check=self._check, **_POOL)
-        return lambda: setattr(self, "pool", former)
 
-    async def close(self) -> None:
-        await self.pool.close()
+def _is_connection(db: object) -> bool:
+    """A subclass of an adapter may give its handlers something else."""
+    return isinstance(db, Connection | AsyncConnection)
+
+
+def _read_committed(db: Any) -> Any:
+    return db.set_isolation_level(IsolationLevel.READ_COMMITTED)
 
 
 def _statement(function: str, arguments: tuple[str, ...]) -> bytes:
-    return f"select mesh.{function}({', '.join('%s' for _ in arguments)})".encode()
+    return selection(function, ["%s"] * len(arguments)).encode()

@@ -1,91 +1,176 @@
 """The adapters for SQLAlchemy 2, whose `tx.db` is a session.
 
-The session joins a transaction of its connection. So its `commit()` only flushes, and existing code that calls it works
-inside a handler. Its `rollback()` ends that transaction, and fails the delivery.
+In a handler the session's `commit()` only flushes, so existing code that calls it works. Its `rollback()` ends the
+transaction, and fails the delivery.
 """
 
-from collections.abc import AsyncIterator, Callable
-from contextlib import aclosing, asynccontextmanager
+import ssl
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Any, TypeAlias
 
-from sqlalchemy import URL, Engine, create_engine, func, make_url, select
+from sqlalchemy import URL, Connection, Dialect, Engine, create_engine, event, make_url, text
 from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, async_sessionmaker, create_async_engine
-from sqlalchemy.orm import Session, sessionmaker
+from sqlalchemy.orm import Session, scoped_session, sessionmaker
+from sqlalchemy.util import greenlet_spawn
 
 from . import _effects
-from ._database import Database, Unavailable, database_url, transaction_ended
+from ._adapter import Adapter
+from ._address import CONNECT_SECONDS, database_url, for_libpq, system_authorities, with_defaults
+from ._database import Db, drive, invoke
+from ._drivers import driver_of
 from ._effects import Publishes
 from ._errors import DeclarationError
+from ._lease import Lease, guarding
+from ._patience import limit
+from ._savepoints import Savepoints
+from ._sessions import Owned, followers_of, note_error, owner_of
+from ._watch import Watch, selection
 
 __all__ = ["AsyncSQLAlchemy", "AsyncTx", "SQLAlchemy", "Tx", "engine_url"]
 
 Tx: TypeAlias = _effects.Tx[Session, Publishes]
 AsyncTx: TypeAlias = _effects.Tx[AsyncSession, Publishes]
 
-# A wait for a connection ends well before the sidecar's timeout, which would use an attempt.
-_POOL: dict[str, Any] = {"pool_size": 16, "max_overflow": 0, "pool_timeout": 5, "pool_pre_ping": True}
-_POOL["isolation_level"] = "READ COMMITTED"
-_JOINED = "sagamesh.transaction"
-
 
 def engine_url(url: str | None = None) -> URL:
     """`url`, or else `MESH_DATABASE_URL`, as SQLAlchemy spells it for the driver psycopg."""
-    return make_url(url or database_url()).set(drivername="postgresql+psycopg")
+    return make_url(for_libpq(url) if url else database_url()).set(drivername="postgresql+psycopg")
 
 
-class SQLAlchemy(Database[Session]):
-    """For `def` handlers. It takes your engine or session factory, and by default connects to `MESH_DATABASE_URL`."""
+class _OnEngine(Adapter[Db]):
+    """The part that is the same for both styles."""
 
-    def __init__(self, source: Engine | sessionmaker[Any] | None = None) -> None:
-        if not isinstance(source, sessionmaker):
-            source = sessionmaker(source or create_engine(engine_url(), **_POOL))
-        self.sessions: sessionmaker[Session] = source
-        _check_bound(source.kw, Engine)
+    sessions: Any
 
     @asynccontextmanager
-    async def transaction(self) -> AsyncIterator[Session]:
-        with self.sessions.kw["bind"].begin() as connection, self.sessions(**_joining(connection)) as db:
-            yield db
+    async def transaction(self) -> AsyncIterator[Db]:
+        self._adopt()
+        async with self._sentinel.watch() as watch:
+            bound = await invoke(self.sessions.kw["bind"].connect)
+            connection = bound.sync_connection if self.is_async else bound
+            db = self.sessions(bind=bound, join_transaction_mode="control_fully")
+            owned = Owned(db, _session(db), connection, watch)
+            try:
+                await self._blocking(self._begin, owned, connection, watch)
+                yield db
+                await self._blocking(owned.commit)
+            finally:
+                await self._blocking(owned.close)
 
-    async def select(self, db: Session, function: str, *arguments: str) -> str:
-        return _select(db, function, arguments)
+    async def select(self, db: Db, function: str, *arguments: str) -> str:
+        return str(await self._blocking(_select, _session(db), function, arguments))
 
     def redirect(self, url: str) -> Callable[[], None]:
-        return _rebind(self.sessions, create_engine(engine_url(url), **_POOL))
+        # The factory is changed in place, so that the application's own sessions follow.
+        former = self.sessions.kw["bind"]
+        self.sessions.configure(bind=self._new_engine(url))
+        self._adopt()
+        return lambda: self.sessions.configure(bind=former)
 
     async def close(self) -> None:
-        self.sessions.kw["bind"].dispose()
+        await self._sentinel.stop()
+        await invoke(self.sessions.kw["bind"].dispose)
+
+    def _new_engine(self, url: str | None = None) -> Any:
+        create = create_async_engine if self.is_async else create_engine
+        pool = {"pool_size": 16, "max_overflow": 0, "pool_timeout": limit(CONNECT_SECONDS), "pool_pre_ping": True}
+        return create(engine_url(url), isolation_level="READ COMMITTED", **pool)
+
+    async def _blocking(self, function: Callable[..., Any], *arguments: Any) -> Any:
+        """Calls SQLAlchemy's blocking interface, as its async one does."""
+        return await greenlet_spawn(function, *arguments) if self.is_async else function(*arguments)
+
+    def _adopt(self) -> Engine:
+        """Puts the sessions' engine under the sentinel. It is safe to repeat."""
+        bind, sentinel = self.sessions.kw["bind"], self._sentinel
+        engine: Engine = bind.sync_engine if self.is_async else bind
+        if not sentinel.adopts(engine):
+            return engine
+        ping = engine.dialect.do_ping
+
+        def hold(connection: Any, *_: Any) -> None:
+            sentinel.hold(driver_of(connection))
+
+        def hold_new(connection: Any, *_: Any) -> None:
+            hold(connection)
+            sentinel.answered(driver_of(connection))
+
+        def hold_and_ping(connection: Any) -> bool:
+            hold(connection)
+            is_alive = ping(connection)
+            sentinel.answered(driver_of(connection))
+            return is_alive
+
+        # No event precedes the pool's ping.
+        vars(engine.dialect)["do_ping"] = hold_and_ping
+        event.listen(engine, "connect", hold_new, insert=True)
+        event.listen(engine, "checkout", hold, insert=True)
+        event.listen(engine, "do_connect", _add_defaults)
+        event.listen(engine, "handle_error", note_error)
+        return engine
+
+    def _begin(self, owned: Owned, connection: Connection, watch: Watch) -> None:
+        if not self.is_async:
+            watch.give_back = connection.connection.detach
+        # The driver would send BEGIN only with the claim, which may wait for a lock.
+        if self._sentinel.has_rested(watch.connection):
+            connection.exec_driver_sql("select 1")
+            connection.rollback()
+            self._sentinel.answered(watch.connection)
+        watch.begin()
+        owned.begin()
+
+    async def _connect_apart(self) -> Any:
+        engine = self._adopt()
+        # The first connection initializes the dialect, and only its own pool makes the others wait for that.
+        pooled = (engine.pool if engine.dialect.server_version_info is None else engine.pool.recreate()).connect()
+        connection: Any = pooled.dbapi_connection
+        pooled.detach()
+        engine.dialect.set_isolation_level(connection, "AUTOCOMMIT")
+        return connection
+
+    async def _run_apart(self, work: Coroutine[Any, Any, Any]) -> Any:
+        return await (greenlet_spawn(drive, work) if self.is_async else super()._run_apart(work))
+
+    def _lend(self, db: Db, lease: Lease) -> AbstractAsyncContextManager[Db]:
+        if owned := owner_of(_session(db)):
+            owned.lease = lease
+        return guarding(db, lease)
+
+    @asynccontextmanager
+    async def _follow(self, db: Db, savepoints: Savepoints) -> AsyncIterator[None]:
+        followers = await self._blocking(followers_of, _session(db))
+        followers.append(savepoints)
+        try:
+            yield
+        finally:
+            followers.remove(savepoints)
 
 
-class AsyncSQLAlchemy(Database[AsyncSession]):
+class SQLAlchemy(_OnEngine[Session]):
+    """For `def` handlers. It takes your engine or session factory, and by default connects to `MESH_DATABASE_URL`."""
+
+    sessions: sessionmaker[Session]
+
+    def __init__(self, source: Engine | sessionmaker[Any] | None = None) -> None:
+        self.sessions = source if isinstance(source, sessionmaker) else sessionmaker(source or self._new_engine())
+        _check_bound(self.sessions.kw, Engine)
+        self._adopt()
+
+
+class AsyncSQLAlchemy(_OnEngine[AsyncSession]):
     """For `async def` handlers. It takes what `SQLAlchemy` does, in the async forms."""
 
     is_async = True
+    sessions: async_sessionmaker[AsyncSession]
 
     def __init__(self, source: AsyncEngine | async_sessionmaker[Any] | None = None) -> None:
         if not isinstance(source, async_sessionmaker):
-            source = async_sessionmaker(source or create_async_engine(engine_url(), **_POOL), expire_on_commit=False)
-        self.sessions: async_sessionmaker[AsyncSession] = source
+            source = async_sessionmaker(source or self._new_engine(), expire_on_commit=False)
+        self.sessions = source
         _check_bound(source.kw, AsyncEngine)
-
-    @asynccontextmanager
-    async def transaction(self) -> AsyncIterator[AsyncSession]:
-        try:
-            connection = await self.sessions.kw["bind"].connect()
-        except OSError as error:
-            # asyncpg passes on the socket's error.
-            raise Unavailable from error
-        async with aclosing(connection), connection.begin(), self.sessions(**_joining(connection)) as db:
-            yield db
-
-    async def select(self, db: AsyncSession, function: str, *arguments: str) -> str:
-        return await db.run_sync(_select, function, arguments)
-
-    def redirect(self, url: str) -> Callable[[], None]:
-        return _rebind(self.sessions, create_async_engine(engine_url(url), **_POOL))
-
-    async def close(self) -> None:
-        await self.sessions.kw["bind"].dispose()
+        self._adopt()
 
 
 def _check_bound(options: dict[str, Any], engine: type) -> None:
@@ -94,23 +179,23 @@ def _check_bound(options: dict[str, Any], engine: type) -> None:
         raise DeclarationError(f"the adapter needs an {engine.__name__}, or sessions that are bound to exactly one")
 
 
-def _rebind(sessions: sessionmaker[Any] | async_sessionmaker[Any], engine: Engine | AsyncEngine) -> Callable[[], None]:
-    """Changes the factory in place, so that the application's own sessions follow."""
-    former = sessions.kw["bind"]
-    sessions.configure(bind=engine)
-    return lambda: sessions.configure(bind=former)
+def _add_defaults(dialect: Dialect, _record: Any, arguments: list[Any], parameters: dict[str, Any]) -> None:
+    if dialect.driver == "asyncpg":
+        parameters.setdefault("timeout", limit(CONNECT_SECONDS))
+        if "ssl" not in parameters and system_authorities({}):
+            parameters["ssl"] = ssl.create_default_context()
+    elif dialect.driver.startswith("psycopg") and not any(arguments):
+        parameters.update(with_defaults(parameters))
 
 
-def _joining(connection: Any) -> dict[str, Any]:
-    return {
-        "bind": connection,
-        "join_transaction_mode": "rollback_only",
-        "info": {_JOINED: connection.get_transaction()},
-    }
+def _session(db: Any) -> Session:
+    session: Session = db() if isinstance(db, scoped_session) else getattr(db, "sync_session", db)
+    return session
 
 
-def _select(db: Session, function: str, arguments: tuple[str, ...]) -> str:
-    if _JOINED in db.info and not db.info[_JOINED].is_active:
-        raise transaction_ended()
-    db.flush()
-    return str(db.scalar(select(getattr(func.mesh, function)(*arguments))))
+def _select(session: Session, function: str, arguments: tuple[str, ...]) -> Any:
+    if owned := owner_of(session):
+        owned.check()
+    session.flush()
+    values = {f"value{place}": value for place, value in enumerate(arguments)}
+    return session.scalar(text(selection(function, [f":{name}" for name in values])), values)

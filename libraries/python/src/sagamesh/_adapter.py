@@ -1,0 +1,40 @@
+"""The base of the library's own adapters."""
+
+import asyncio
+from abc import abstractmethod
+from collections.abc import Coroutine
+from concurrent.futures import Future
+from functools import cached_property
+from threading import Thread
+from typing import Any
+
+from ._database import Database, Db, drive
+from ._sentinel import Sentinel
+
+
+class Adapter(Database[Db]):
+    """An adapter whose connections a sentinel watches."""
+
+    @cached_property
+    def _sentinel(self) -> Sentinel:
+        return Sentinel(self._connect_apart, self._run_apart, is_async=self.is_async)
+
+    @abstractmethod
+    async def _connect_apart(self) -> Any:
+        """A connection in autocommit, with the settings of the pool and outside it."""
+
+    async def _run_apart(self, work: Coroutine[Any, Any, Any]) -> Any:
+        """Runs the sentinel's work on that connection. A pool of threads could be busy, and would delay the exit."""
+        if self.is_async:
+            return await work
+        result: Future[Any] = Future()
+        result.set_running_or_notify_cancel()
+
+        def run() -> None:
+            try:
+                result.set_result(drive(work))
+            except Exception as error:
+                result.set_exception(error)
+
+        Thread(target=run, name="sagamesh-probe", daemon=True).start()
+        return await asyncio.wrap_future(result)

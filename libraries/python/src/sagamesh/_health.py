@@ -1,0 +1,31 @@
+"""Tells the sidecar whether the program can work."""
+
+from typing import Any
+
+from ._adapter import Adapter
+from ._effects import Emitter
+from ._handlers import Cron, Subscriber
+from ._http import Response
+from ._registry import Registry
+from ._saga import SagaStep
+
+
+async def health(service: Registry[Any]) -> Response:
+    if not any(map(_has_transaction, service._emitters.values())):
+        return Response(204)
+    if not isinstance(service.database, Adapter):
+        return Response.text(501, f"the library cannot examine the database of {type(service.database).__name__}")
+    finding = await service.database._sentinel.examine()
+    if finding.trouble:
+        return Response.text(503, finding.trouble)
+    if finding.owner not in (None, service.name):
+        remedy = "give the program the MESH_DATABASE_URL of its sidecar"
+        return Response.text(503, f"the database belongs to the service {finding.owner}, not {service.name}: {remedy}")
+    return Response(204)
+
+
+def _has_transaction(emitter: Emitter) -> bool:
+    match emitter:
+        case Cron() | SagaStep(has_transaction=False) | Subscriber(is_call=True, record=None):
+            return False
+    return True

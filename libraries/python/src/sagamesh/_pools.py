@@ -1,0 +1,85 @@
+"""Puts a pool of psycopg under a sentinel, whether it is the library's, the application's or Django's.
+
+A pool has no public way to change its callbacks after its construction, so this module uses private attributes.
+"""
+
+from collections.abc import Callable
+from functools import cache
+from threading import Lock
+from typing import Any
+
+from psycopg.conninfo import conninfo_to_dict
+
+from ._address import CONNECT_SECONDS, for_libpq, with_defaults
+from ._database import drive, invoke
+from ._patience import limit
+from ._sentinel import Sentinel
+from ._watch import current_watch
+
+_resizing = Lock()
+
+
+def adopt(pool: Any, sentinel: Sentinel, *, is_async: bool) -> None:
+    """It is safe to repeat."""
+    if not sentinel.adopts(pool):
+        return
+    check, getconn = pool._check, pool.getconn
+
+    async def hold_and_check(connection: Any) -> None:
+        sentinel.hold(connection)
+        try:
+            if check:
+                await invoke(check, connection)
+        except Exception:
+            if connection.broken:
+                await replace_connections(pool)
+            raise
+
+    def getconn_in_time(timeout: float | None = None) -> Any:
+        watch = current_watch.get()
+        return getconn(min(pool.timeout, watch.checkout_seconds) if watch and timeout is None else timeout)
+
+    pool.connection_class = _with_defaults(pool.connection_class)
+    pool._check = hold_and_check if is_async else lambda connection: drive(hold_and_check(connection))
+    pool.getconn = getconn_in_time
+    # The pool doubles its pause between tries, and would still be sleeping minutes after an outage. Once it has given
+    # up, it tries again for the next caller.
+    if not pool._reconnect_failed:
+        pool.reconnect_timeout = min(pool.reconnect_timeout, limit(CONNECT_SECONDS))
+
+
+async def connect_apart(pool: Any) -> Any:
+    """A connection as `pool` makes and configures them, which does not count as the pool's."""
+    connection = await invoke(pool._connect)
+    connection._pool = None
+    return connection
+
+
+async def replace_connections(pool: Any) -> None:
+    """When one connection is lost, the others usually are too, and the pool would back off between them."""
+    await invoke(getattr(pool, "drain", pool.check))
+
+
+def make_room(pool: Any) -> Callable[[], None]:
+    """Lets a blocking pool replace a connection that a thread still holds. The result undoes that."""
+
+    def resize(by: int) -> None:
+        with _resizing:
+            # A null pool may have no limit.
+            if pool.max_size:
+                pool.resize(pool.min_size, pool.max_size + by)
+
+    resize(1)
+    return lambda: resize(-1)
+
+
+@cache
+def _with_defaults(base: Any) -> Any:
+    def connect(cls: Any, /, conninfo: str = "", **named: Any) -> Any:
+        conninfo = for_libpq(conninfo)
+        written = conninfo_to_dict(conninfo)
+        added = {name: it for name, it in with_defaults(written | named).items() if written.get(name) != it}
+        return super(derived, cls).connect(conninfo, **added)
+
+    derived: Any = type(base.__name__, (base,), {"connect": classmethod(connect), "__module__": base.__module__})
+    return derived

@@ -1,0 +1,71 @@
+"""Drops the effects of a savepoint that is rolled back, by following the statements of the transaction."""
+
+import re
+from itertools import groupby, takewhile
+from typing import Any
+
+_MENTIONS = re.compile(r"\b(?:savepoint|release|rollback)\b", re.IGNORECASE)
+_TOKEN = re.compile(
+    r"""
+    (?P<comment> --[^\n]* | /\* (?: /\*.*?\*/ | [^*] | \*(?!/) )*+ \*/ )
+    | [eE]'(?: [^'\\] | \\. | '' )*+' | '[^']*' | (?P<tag> \$\w*\$ ) .*? (?P=tag)
+    | (?P<quoted> "(?: [^"] | "" )*+" )
+    | [\w$]+ | \S
+    """,
+    re.DOTALL | re.VERBOSE,
+)
+
+Command = tuple[str, str]
+"""`savepoint`, `release` or `rollback`, and the savepoint's name."""
+
+
+class Savepoints:
+    """The open savepoints of one handler, and the number of its effects at each."""
+
+    def __init__(self, effects: list[Any]) -> None:
+        self._effects = effects
+        self._open: list[tuple[str, int]] = []
+        # A text of several statements that has failed may have made these.
+        self._perhaps_open: dict[str, int] = {}
+
+    def sending(self, text: str) -> None:
+        """Call it before `text` is sent. Its leading commands hold even if a statement after them fails."""
+        early, late = _split(text)
+        self.apply(*early)
+        self._perhaps_open.update((name, len(self._effects)) for verb, name in late if verb == "savepoint")
+
+    def succeeded(self, text: str) -> None:
+        self.apply(*_split(text)[1])
+
+    def apply(self, *commands: Command) -> None:
+        for verb, name in commands:
+            if verb == "savepoint":
+                self._open.append((name, len(self._effects)))
+                continue
+            if name not in dict(self._open):
+                self._open.append((name, self._perhaps_open.get(name, len(self._effects))))
+            # As in PostgreSQL, a name means its latest savepoint, and the command ends those after it.
+            while self._open[-1][0] != name:
+                self._open.pop()
+            if verb == "release":
+                self._open.pop()
+            else:
+                del self._effects[self._open[-1][1] :]
+
+
+def _split(text: str) -> tuple[list[Command], list[Command]]:
+    """The commands before the first other statement, if there is one, and the rest."""
+    if not _MENTIONS.search(text):
+        return [], []
+    tokens = (it["quoted"] or it[0].lower() for it in _TOKEN.finditer(text) if not it["comment"])
+    statements = [_command(list(words)) for is_end, words in groupby(tokens, ";".__eq__) if not is_end]
+    leading = 0 if all(statements) else len(list(takewhile(bool, statements)))
+    commands = list(filter(None, statements))
+    return commands[:leading], commands[leading:]
+
+
+def _command(words: list[str]) -> Command | None:
+    verb, name = words[0], words[-1]
+    if len(words) > 1 and (verb in ("savepoint", "release") or (verb == "rollback" and "to" in words)):
+        return verb, name[1:-1].replace('""', '"') if name.startswith('"') else name
+    return None

@@ -1,0 +1,80 @@
+"""The state that one transaction shares with its adapter's sentinel."""
+
+import time
+from collections.abc import Callable
+from contextvars import ContextVar
+from threading import Lock
+from typing import Any
+
+from ._drivers import cut, takes_writes
+from ._failures import reports_trouble, sqlstate
+from ._patience import limit
+
+_CHECKOUT_SECONDS_MAX = 15
+_IDLE_SECONDS_MAX = 30
+
+time_limit: ContextVar[float | None] = ContextVar("time_limit", default=None)
+"""The seconds that the next transaction may take."""
+current_watch: "ContextVar[Watch | None]" = ContextVar("current_watch", default=None)
+
+
+class Watch:
+    """One transaction, from the wait for its connection until that is returned."""
+
+    def __init__(self, seconds: float | None, *, is_direct: Callable[[], bool]) -> None:
+        self.seconds, self._is_direct = seconds, is_direct
+        self.connection: Any = None
+        """The driver's connection."""
+        self.asked_at: float | None = None
+        """Since when the connection owes its first answer, which waits for no lock."""
+        self.give_back: Callable[[], Callable[[], None] | None] = lambda: None
+        """Frees the connection's place in the pool while the handler still runs. Its result undoes that."""
+        self.has_begun = self.is_committing = self.is_down = self.is_overdue = False
+        self._began_at = time.monotonic()
+        self._is_released = False
+        self._undo: Callable[[], None] | None = None
+        self._lock = Lock()
+
+    @property
+    def checkout_seconds(self) -> float:
+        """The longest wait for a connection. It ends before the sidecar's timeout, which would use an attempt."""
+        return min(self.seconds / 2 if self.seconds else float("inf"), limit(_CHECKOUT_SECONDS_MAX))
+
+    def begin(self) -> None:
+        """The connection has answered. From here on, an error is the work's unless `saw` finds otherwise."""
+        self.has_begun, self.is_down, self.asked_at = True, False, None
+
+    def saw(self, error: BaseException | None = None) -> None:
+        """Notes an error of this transaction's own connection, and whether that connection is broken."""
+        if getattr(self.connection, "broken", False):
+            self.is_down = True
+        elif error and reports_trouble(error):
+            # A handler can make its own transaction read-only. Behind a pooler the announcements may be stale.
+            self.is_down |= not (sqlstate(error) == "25006" and self._is_direct() and takes_writes(self.connection))
+
+    def expire(self) -> bool:
+        """Cuts the connection if the time is up, and returns whether it has."""
+        with self._lock:
+            is_late = self.seconds is not None and time.monotonic() > self._began_at + self.seconds
+            if not (is_late and self.has_begun) or self.is_overdue or self._is_released:
+                return False
+            self.is_overdue, self._undo = True, self.give_back()
+            cut(self.connection)
+            return True
+
+    def release(self) -> None:
+        """Call it before the connection returns to its pool, where it is no longer this transaction's to cut."""
+        with self._lock:
+            self._is_released, undo, self._undo = True, self._undo, None
+        if undo:
+            undo()
+
+
+def selection(function: str, placeholders: list[str]) -> str:
+    """The statement that calls `mesh.<function>`. A delivery's claim limits its idle time, and this a request's."""
+    statement = f"select mesh.{function}({', '.join(placeholders)})"
+    if function not in ("claim_request", "claim_redo") or current_watch.get() is None:
+        return statement
+    name = "'idle_in_transaction_session_timeout'"
+    setting = f"set_config({name}, '{limit(_IDLE_SECONDS_MAX)}s', true)"
+    return f"{statement}, case when current_setting({name}) = '0' then {setting} end"

@@ -1,0 +1,244 @@
+"""The program's connections: their address, their silence, and the health that the sidecar is told."""
+
+import asyncio
+import select
+import socket
+import ssl
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from threading import Thread
+from typing import Any
+from urllib.parse import urlsplit
+
+import psycopg
+import pytest
+from psycopg.conninfo import conninfo_to_dict
+
+from adapters import ADAPTERS, Adapter, every_adapter, execute, open_transactions, own_pool, styled
+from sagamesh import Call, Service, Tx, database_url
+from sagamesh._probe import SILENCE_SECONDS
+from sagamesh.psycopg import Psycopg
+from sagamesh.testing import Bed, StartBed
+from shop import Answer, Ordered, delivery, post, until
+
+
+@contextmanager
+def listening(serve: Callable[[socket.socket], None]) -> Iterator[int]:
+    """The port of a server on loopback, which has a thread for each connection."""
+
+    def guarded(client: socket.socket) -> None:
+        with suppress(OSError), client:
+            serve(client)
+
+    def accept() -> None:
+        with suppress(OSError):
+            while True:
+                Thread(target=guarded, args=[listener.accept()[0]], daemon=True).start()
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        Thread(target=accept, daemon=True).start()
+        yield listener.getsockname()[1]
+        listener.shutdown(socket.SHUT_RDWR)
+
+
+class Program:
+    """A service behind a proxy. Its subscriber writes a row, and then waits for a lock that a test may hold."""
+
+    def __init__(self, adapter: Adapter, start_bed: StartBed, stack: ExitStack) -> None:
+        async def stock(tx: Tx[Any], event: Ordered) -> None:
+            await execute(tx.db, f"insert into item (name) values ('{event.name}')")
+            await execute(tx.db, "select pg_advisory_xact_lock(1)")
+
+        self.mesh = Service("shop", adapter())
+        self.mesh.subscriber()(styled(self.mesh, stock))
+        self.bed, self._stack = start_bed(self.mesh), stack
+        self.server = urlsplit(self.bed.url)
+        self.links: list[socket.socket] = []
+        """The proxy's connections to the server. One that is taken out falls silent, and stays open."""
+        port = stack.enter_context(listening(self._forward))
+        stack.enter_context(own_pool(self.mesh, self.bed.url.replace(f":{self.server.port}/", f":{port}/")))
+
+    def deliver(self, name: str) -> int:
+        return post(self.mesh, "/mesh/subscribers/stock", delivery(self.bed, "stock", name), self.bed).status
+
+    def health(self) -> Answer:
+        return post(self.mesh, "/mesh/health/program", {}, self.bed)
+
+    def is_waiting(self) -> bool:
+        return bool(
+            self.bed.sql(
+                "select 1 from pg_stat_activity where datname = current_database() and wait_event = 'advisory'"
+            )
+        )
+
+    def _forward(self, client: socket.socket) -> None:
+        server = self._stack.enter_context(socket.create_connection((self.server.hostname, self.server.port)))
+        self.links.append(server)
+        with suppress(ValueError):
+            while True:
+                source = select.select([client, server], [], [])[0][0]
+                data = source.recv(65536)
+                if server not in self.links:
+                    self._stack.enter_context(client.dup())
+                    return
+                if not data:
+                    return server.close()
+                (server if source is client else client).sendall(data)
+
+
+def test_silent_connections_are_replaced_and_a_long_wait_is_no_silence(start_bed: StartBed) -> None:
+    with ThreadPoolExecutor(16) as threads, ExitStack() as stack:
+        programs = [Program(adapter, start_bed, stack) for adapter in ADAPTERS]
+        holders = [stack.enter_context(psycopg.connect(it.bed.url, autocommit=True)) for it in programs]
+
+        def statuses(name: str, meanwhile: Callable[[], Any]) -> list[int]:
+            for holder in holders:
+                holder.execute("select pg_advisory_lock(1)")
+            running = [threads.submit(it.deliver, name) for it in programs]
+            until(lambda: all(it.is_waiting() for it in programs))
+            meanwhile()
+            for holder in holders:
+                holder.execute("select pg_advisory_unlock(1)")
+            return [it.result(120) for it in running]
+
+        def fall_silent() -> None:
+            for it in programs:
+                assert it.health().status == 204
+                it.links.clear()
+            assert {it.text.partition(":")[0] for it in threads.map(Program.health, programs)} == {
+                "the database does not answer"
+            }
+
+        assert statuses("patient", lambda: time.sleep(SILENCE_SECONDS + 2)) == [204] * 5
+        assert statuses("cut off", fall_silent) == [503] * 5
+        for it in programs:
+            until(lambda bed=it.bed: open_transactions(bed) == 0)
+            assert (it.deliver("cut off"), it.health().status) == (204, 204)
+
+        # A firewall forgets the pool's idle connection, and not the sentinel's busy one.
+        time.sleep(1)
+        for it in programs:
+            ports = it.bed.sql("select client_port from pg_stat_activity where strpos(query, 'pg_is_in_recovery') > 0")
+            it.links[:] = [link for link in it.links if link.fileno() >= 0 and link.getsockname()[1:] in ports]
+        firsts = list(threads.map(lambda it: it.deliver("idle"), programs, timeout=120))
+        assert [first if first == 204 else it.deliver("idle") for it, first in zip(programs, firsts, strict=True)] == [
+            204
+        ] * 5
+        assert set(firsts) <= {204, 503}
+
+
+@every_adapter
+def test_health_says_why_the_program_cannot_work(start_reused_bed: StartBed, adapter: Adapter) -> None:
+    with ThreadPoolExecutor(16) as threads, ExitStack() as stack:
+        program = Program(adapter, start_reused_bed, stack)
+        admin = stack.enter_context(psycopg.connect(program.bed.url, autocommit=True))
+        alter = f"alter database {program.server.path[1:]}"
+        others = (
+            "from pg_stat_activity where (datname, usename) = (current_database(), user) and pid <> pg_backend_pid()"
+        )
+        end_others = f"select pg_terminate_backend(pid) {others}"
+        assert program.health().status == 204
+        for fault, reason, repair in [
+            (
+                "update mesh.service set name = 'bank'",
+                "belongs to the service bank",
+                "update mesh.service set name = 'shop'",
+            ),
+            ("alter schema mesh rename to gone", "no schema mesh", "alter schema gone rename to mesh"),
+            (f"{alter} set default_transaction_read_only = on; {end_others}", "read-only", f"{alter} reset all"),
+        ]:
+            admin.execute(fault.encode())
+            until(lambda reason=reason: reason in program.health().text)
+            assert program.health().status == 503
+            admin.execute(repair.encode())
+            until(lambda: program.health().status == 204)
+
+        admin.execute("select pg_advisory_lock(1)")
+        holding = threads.submit(until, lambda: program.deliver("pen") == 204)
+        until(program.is_waiting)
+        assert program.health().status == 204, "a pool that is only busy"
+        admin.execute("select pg_advisory_unlock(1)")
+        holding.result(120)
+
+
+def test_a_busy_pool_is_no_outage(start_reused_bed: StartBed) -> None:
+    with ExitStack() as stack:
+        program = Program(Psycopg, start_reused_bed, stack)
+        database: Any = program.mesh.database
+        assert program.deliver("pen") == 204
+        database.pool.timeout = 0.1
+        with database.pool.connection(60):
+            assert program.deliver("ink") == 429
+
+
+def test_a_service_that_needs_no_database_is_healthy_without_one() -> None:
+    mesh = Service("shop", Psycopg())
+
+    @mesh.call()
+    def mail(call: Call, event: Ordered) -> None:
+        pass
+
+    assert post(mesh, "/mesh/health/program", {}).status == 204
+    mesh.publisher("import")
+    answer = post(mesh, "/mesh/health/program", {})
+    assert (answer.status, "cannot connect" in answer.text) == (503, True)
+    asyncio.run(mesh.database.close())
+
+
+@pytest.mark.parametrize(
+    ("query", "expected"),
+    [
+        ("sslMode=require&pgbouncer=true&schema=public", {"sslmode": "require"}),
+        ("ssl=true&options=-c%20a%3Db", {"sslmode": "require", "options": "-c a=b"}),
+        ("ssl-mode=verify-full&ssl-ca=/ca.crt&ssl=true", {"sslmode": "verify-full", "sslrootcert": "/ca.crt"}),
+        ("sslmode=verify-ca", {"sslmode": "verify-full", "sslrootcert": __file__}),
+        ("sslrootcert=system", {"sslmode": "verify-full", "sslrootcert": __file__}),
+    ],
+)
+def test_the_address_is_read_as_the_sidecar_does(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, query: str, expected: dict[str, str]
+) -> None:
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("SSL_CERT_FILE", __file__)
+    monkeypatch.setenv("MESH_DATABASE_URL", f"postgres://kim:a?b@db/shop?{query}")
+    address = {"user": "kim", "password": "a?b", "host": "db", "dbname": "shop"}
+    assert conninfo_to_dict(database_url()) == address | expected
+
+
+def test_verify_full_without_a_ca_file_trusts_the_system(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    def certificate(name: str) -> Path:
+        options = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=127.0.0.1"
+        files = ["-keyout", tmp_path / f"{name}.key", "-out", tmp_path / name]
+        subprocess.run(["openssl", *options.split(), *map(str, files)], check=True, capture_output=True)
+        return tmp_path / name
+
+    def refuse_after_the_handshake(client: socket.socket) -> None:
+        client.recv(8)
+        client.sendall(b"S")
+        with context.wrap_socket(client, server_side=True) as secure:
+            secure.recv(1024)
+            fields = b"SFATAL\0C28000\0Mverified\0\0"
+            secure.sendall(b"E" + (len(fields) + 4).to_bytes(4) + fields)
+
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(own := certificate("own"), tmp_path / "own.key")
+    for name, value in {"HOME": tmp_path, "PGSSLMODE": "verify-full", "PGGSSENCMODE": "disable"}.items():
+        monkeypatch.setenv(name, str(value))
+    with listening(refuse_after_the_handshake) as port:
+        url = f"postgresql://kim@127.0.0.1:{port}/shop"
+        for authority, outcome in [(certificate("other"), "certificate verify failed"), (own, "verified")]:
+            monkeypatch.setenv("SSL_CERT_FILE", str(authority))
+            for adapter in ADAPTERS:
+                mesh = Service("shop", adapter())
+                mesh.publisher("import")
+                with Bed(mesh, url) as bed, own_pool(mesh, url):
+                    assert outcome in post(mesh, "/mesh/health/program", {}, bed).text, adapter
+            monkeypatch.setenv("MESH_MIGRATION_DATABASE_URL", url)
+            monkeypatch.setattr(sys, "argv", ["shop", "migrate"])
+            with pytest.raises(SystemExit, match=outcome):
+                Service("shop", Psycopg(), schema=__file__).main()
