@@ -11,6 +11,11 @@ use anyhow::Context;
 
 use crate::tree;
 
+/// The programs of a release that write its data.
+const PROGRAMS: [&str; 6] = ["shop-under-test", "meshctl", "subscriptions", "checkout", "sellers", "payouts"];
+/// The tests that run those programs, by test program and filter. They provide the load and the servers.
+const RECORDERS: [(&str, &str); 2] = [("system_e2e", "upgrade::"), ("system_commands", "libraries::released::")];
+
 /// Arguments of `cargo xtask released`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Released {
@@ -23,7 +28,7 @@ pub(crate) struct Released {
 enum Record {
     /// Its public API, as the code of tests/released-api
     Api,
-    /// Databases, a NATS store, a capture and project files that its programs write, as a folder of tests/released-data
+    /// The stores and files that its programs write, and its libraries, as a folder of tests/released-data
     Data,
 }
 
@@ -32,23 +37,18 @@ impl Released {
         let release = Release::check_out(&self.commit)?;
         match self.what {
             Record::Api => api::record(&release),
-            Record::Data => {
-                tree::run(&mut release.cargo(&[
-                    "build",
-                    "--workspace",
-                    "--bin",
-                    "shop-under-test",
-                    "--bin",
-                    "meshctl",
-                    "--bin",
-                    "subscriptions",
-                ]))?;
-                // The upgrade test provides the load and the servers, and tests the new recording at once.
-                let mut test = tree::cargo(&["test", "--workspace", "--test", "system_e2e", "upgrade::"]);
-                tree::run(test.env("RECORD_RELEASE", &release.folder))
-            }
+            Record::Data => record_data(&release),
         }
     }
+}
+
+fn record_data(release: &Release) -> anyhow::Result<()> {
+    tree::run(release.cargo(&["build", "--workspace"]).args(PROGRAMS.map(|name| format!("--bin={name}"))))?;
+    for (program, filter) in RECORDERS {
+        let mut test = tree::cargo(&["test", "--workspace", "--test", program, filter]);
+        tree::run(test.env("RECORD_RELEASE", &release.folder))?;
+    }
+    Ok(())
 }
 
 /// The sources of a release.

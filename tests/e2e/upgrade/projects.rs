@@ -1,29 +1,38 @@
-//! The data of projects other than the shop, as a release wrote it: the files of services behind the sidecar, and saga state.
+//! The data of projects other than the shop, as a release wrote it: the files of services behind the sidecar, the state of
+//! a saga and of a join, and an exploration.
 
 use std::fs;
-use std::net::{Ipv4Addr, TcpListener};
-use std::path::Path;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
 
 use acceptance::shop::snapshot;
 use anyhow::{Context, Result};
-use serde_json::json;
+use serde_json::{Value, json};
 use sqlx::PgPool;
 use testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions, Program, scratch, wait};
 use tokio::process::Command;
 
 use super::tools::{LIMIT, MESHCTL, client, ensure_includes, output};
 
-/// The release's example in TypeScript and Python with a newly generated service, and its own graph of them.
+/// The release's example in TypeScript and Python without a library, and its own graph of it.
 const SIDECARS: &str = "sidecars.tar.gz";
 const PROJECT: &str = "polyglot";
 const GRAPH: &str = "graph.json";
 
 /// The database of the billing example, with a subscription that waits for its card. That example's tests open it.
 const SAGAS: &str = "sagas.tar.gz";
-const SERVICE: &str = "subscriptions";
+
+/// The database of the marketplace's checkout, with an order that one of two sellers has accepted. That example's tests open it.
+const JOINS: &str = "joins.tar.gz";
+
+/// An `explore.json` of the marketplace, a capture, and the release's report on them. That example's tests explore them again.
+const EXPLORATION: &str = "exploration.tar.gz";
 
 pub(super) async fn record(checkout: &Path, folder: &Path) -> Result<()> {
-    tokio::try_join!(record_sidecars(checkout, folder), record_saga(checkout, folder)).map(drop)
+    record_sidecars(checkout, folder).await?;
+    record_saga(checkout, folder).await?;
+    record_join(checkout, folder).await?;
+    record_exploration(checkout, folder).await
 }
 
 fn meshctl_in(meshctl: &Path, project: &Path, line: &str) -> Command {
@@ -36,12 +45,11 @@ async fn record_sidecars(checkout: &Path, folder: &Path) -> Result<()> {
     let files = scratch::dir("sidecars")?;
     let (meshctl, project) = (checkout.join("target/debug/meshctl"), files.path().join(PROJECT));
     output(Command::new("cp").arg("-R").arg(checkout.join("examples").join(PROJECT)).arg(&project)).await?;
-    output(&mut meshctl_in(&meshctl, &project, "new service notes --language python")).await?;
     output(&mut meshctl_in(&meshctl, &project, "sync")).await?;
     fs::write(files.path().join(GRAPH), output(&mut meshctl_in(&meshctl, &project, "graph --json")).await?)?;
     let mut tar = snapshot::pack(&folder.join(SIDECARS), files.path());
-    // The lock files name the registry that they were made with, and `sync` installs the packages again.
-    tar.args(["--exclude=package-lock.json", "--exclude=.venv", PROJECT, GRAPH]);
+    // A lock file names the registry that it was made with.
+    tar.args(["--exclude=package-lock.json", PROJECT, GRAPH]);
     output(&mut tar.into()).await.map(drop)
 }
 
@@ -57,31 +65,106 @@ pub(super) async fn check_sidecars(release: &Path) -> Result<()> {
 }
 
 async fn record_saga(checkout: &Path, folder: &Path) -> Result<()> {
-    let postgres = Postgres::start(PostgresOptions::default().without_fsync());
-    let (nats, postgres) = tokio::try_join!(Nats::start(NatsOptions::new()), postgres)?;
-    postgres.create_role_database(SERVICE, SERVICE).await?;
-    let (programs, url) = (checkout.join("target/debug"), postgres.url_for(SERVICE, SERVICE));
-    let example = checkout.join("examples/billing");
-    output(client(&programs.join("meshctl"), &example, &nats).args(["streams", "apply"])).await?;
-    output(Command::new(programs.join(SERVICE)).arg("migrate").env("MESH_DATABASE_URL", &url)).await?;
-    let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
-    let program = Program::new(SERVICE, programs.join(SERVICE)).env("MESH_LISTEN", address.to_string());
-    let service = ChildProcess::spawn(program.env("MESH_DATABASE_URL", &url).env("MESH_NATS_URL", nats.url()))?;
-
-    let http = reqwest::Client::builder().no_proxy().build()?;
+    let example = Example::start(checkout, "billing").await?;
+    let subscriptions = example.serve("subscriptions").await?;
     let plan = json!({ "email": "ada@example.org", "cents": 900, "period_seconds": 2_592_000 });
-    let subscribe = || async {
-        let request = http.post(format!("http://{address}/subscriptions")).header("Idempotency-Key", "ada");
-        request.json(&plan).send().await?.error_for_status()
-    };
-    wait::until("the subscription", LIMIT, subscribe).await.with_context(|| service.log_tail(20))?;
-    let pool = PgPool::connect(&url).await?;
-    wait::until("its state", LIMIT, || sqlx::query("select from mesh.saga_state").fetch_one(&pool)).await?;
-    service.shutdown(LIMIT).await;
+    subscriptions.post("/subscriptions", &plan).await?;
+    subscriptions.until_row("select from mesh.saga_state").await?;
+    example.save(subscriptions, &folder.join(SAGAS)).await
+}
 
-    let files = scratch::dir("sagas")?;
-    fs::write(files.path().join("subscriptions.sql"), snapshot::dump(&postgres, SERVICE)?)?;
-    let mut tar = snapshot::pack(&folder.join(SAGAS), files.path());
-    tar.arg("subscriptions.sql");
+async fn record_join(checkout: &Path, folder: &Path) -> Result<()> {
+    let example = Example::start(checkout, "marketplace").await?;
+    let (orders, sellers) = (example.serve("checkout").await?, example.serve("sellers").await?);
+    let silence_bob = "alter table reservation add constraint fault check (part_id not like '%/bob')";
+    sqlx::query(silence_bob).execute(&sellers.pool).await?;
+    let shares = json!([{ "seller": "ada", "cents": 1200 }, { "seller": "bob", "cents": 800 }]);
+    orders.post("/orders", &json!({ "shares": shares })).await?;
+    orders.until_row("select from mesh.saga_state where state::jsonb #>> '{offers,done,0,seller}' = 'ada'").await?;
+    example.save(orders, &folder.join(JOINS)).await
+}
+
+/// The capture has no declined payout, so only the results in `explore.json` lead to one.
+async fn record_exploration(checkout: &Path, folder: &Path) -> Result<()> {
+    let scratch = scratch::dir("exploration")?;
+    let (files, example, programs) =
+        (scratch.path(), checkout.join("examples/marketplace"), checkout.join("target/debug"));
+    let mut settings: Value = serde_json::from_slice(&fs::read(example.join("explore.json"))?)?;
+    settings["repeatable"] = json!(["payouts.payout_reversed"]);
+    fs::write(files.join("explore.json"), settings.to_string())?;
+    fs::copy(example.join("flows/completed.jsonl"), files.join("capture.jsonl"))?;
+    let [contracts, nats, payouts] =
+        [example.join("contracts"), example.join("nats"), programs.join("payouts")].map(|path| json!(path));
+    let manifest = format!(
+        "[project]\nname = 'marketplace'\ncontracts = {contracts}\nnats = {nats}\n\n\
+         [services.payouts]\ncommand = [{payouts}]\nmigrate = [{payouts}, 'migrate']\n"
+    );
+    fs::write(files.join("mesh.toml"), manifest)?;
+    let mut explore = meshctl_in(&programs.join("meshctl"), files, "explore capture.jsonl --strict --json");
+    fs::write(files.join("report.json"), output(&mut explore).await?)?;
+    let mut tar = snapshot::pack(&folder.join(EXPLORATION), files);
+    tar.args(["explore.json", "capture.jsonl", "report.json"]);
     output(&mut tar.into()).await.map(drop)
+}
+
+/// The servers of one of a release's examples.
+struct Example {
+    programs: PathBuf,
+    nats: Nats,
+    postgres: Postgres,
+}
+
+/// A running service of an [`Example`].
+struct Service {
+    process: ChildProcess,
+    address: SocketAddr,
+    pool: PgPool,
+}
+
+impl Example {
+    async fn start(checkout: &Path, name: &str) -> Result<Self> {
+        let postgres = Postgres::start(PostgresOptions::default().without_fsync());
+        let (nats, postgres) = tokio::try_join!(Nats::start(NatsOptions::new()), postgres)?;
+        let (programs, project) = (checkout.join("target/debug"), checkout.join("examples").join(name));
+        output(client(&programs.join("meshctl"), &project, &nats).args(["streams", "apply"])).await?;
+        Ok(Self { programs, nats, postgres })
+    }
+
+    async fn serve(&self, name: &str) -> Result<Service> {
+        self.postgres.create_role_database(name, name).await?;
+        let (program, url) = (self.programs.join(name), self.postgres.url_for(name, name));
+        output(Command::new(&program).arg("migrate").env("MESH_DATABASE_URL", &url)).await?;
+        let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
+        let program = Program::new(name, program).env("MESH_LISTEN", address.to_string());
+        let program = program.env("MESH_DATABASE_URL", &url).env("MESH_NATS_URL", self.nats.url());
+        Ok(Service { process: ChildProcess::spawn(program)?, address, pool: PgPool::connect(&url).await? })
+    }
+
+    /// Stops a service, and writes an archive with the dump of its database.
+    async fn save(&self, service: Service, archive: &Path) -> Result<()> {
+        service.process.shutdown(LIMIT).await;
+        let (name, files) = (service.process.name(), scratch::dir("dump")?);
+        let file = format!("{name}.sql");
+        fs::write(files.path().join(&file), snapshot::dump(&self.postgres, name)?)?;
+        let mut tar = snapshot::pack(archive, files.path());
+        tar.arg(file);
+        output(&mut tar.into()).await.map(drop)
+    }
+}
+
+impl Service {
+    /// Repeats a request until the service has started and accepts it.
+    async fn post(&self, path: &str, body: &Value) -> Result<()> {
+        let http = reqwest::Client::builder().no_proxy().build()?;
+        let post = || async {
+            let request = http.post(format!("http://{}{path}", self.address)).header("Idempotency-Key", "ada");
+            request.json(body).send().await?.error_for_status()
+        };
+        wait::until(path, LIMIT, post).await.map(drop).with_context(|| self.process.log_tail(20))
+    }
+
+    async fn until_row(&self, sql: &'static str) -> Result<()> {
+        let found = wait::until(sql, LIMIT, || sqlx::query(sql).fetch_one(&self.pool)).await;
+        found.map(drop).with_context(|| self.process.log_tail(20))
+    }
 }

@@ -5,5 +5,8 @@
 mod bank;
 mod dev;
 mod explore;
+#[path = "../../services/checkout/src/order.rs"]
+mod order;
 mod project;
 mod races;
+mod upgrade;

@@ -6,6 +6,7 @@
 mod failovers;
 mod generated;
 mod packages;
+mod released;
 mod replays;
 mod sagas;
 
