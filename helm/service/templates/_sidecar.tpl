@@ -89,6 +89,15 @@ resources:
       port: program
     periodSeconds: 5
   {{- end }}
+  # The sidecar tells whether the program hangs. One that is busy, or whose database is down, passes.
+  livenessProbe:
+    httpGet:
+      path: /livez?of=program
+      port: {{ int .Values.config.port }}
+    initialDelaySeconds: {{ int .Values.startupSeconds }}
+    periodSeconds: 10
+    timeoutSeconds: 5
+    failureThreshold: 6
   {{- with include "service.preStop" . }}
   # It stops after the sidecar has stopped posting.
   lifecycle:

@@ -38,6 +38,9 @@ fn program_and_sidecar_share_a_pod_and_only_the_sidecar_has_nats_credentials() {
     assert!(text.starts_with(&format!("{declared}\n[schemas]\n")), "{text}");
     assert_eq!(variable(sidecar, "MESH_PROGRAM_URL")["value"], "http://127.0.0.1:3000");
     assert_eq!(variable(program, "MESH_LISTEN")["value"], "127.0.0.1:3000");
+    // A probe cannot name the port of another container.
+    let of_sidecar = json!({ "path": "/livez?of=program", "port": sidecar["ports"][0]["containerPort"] });
+    assert_eq!(program["livenessProbe"]["httpGet"], of_sidecar);
 }
 
 #[test]

@@ -21,7 +21,7 @@ pub(crate) enum Check {
     Buckets,
     /// The durable consumer exists and matches `nats/`. Always passes for a service without subscribers.
     Consumer,
-    /// The program behind a sidecar listens.
+    /// The program behind a sidecar answers, and can work.
     Program,
 }
 
@@ -67,6 +67,8 @@ struct State {
     draining: bool,
     /// The database was rolled back and has not been recovered yet.
     recovering: bool,
+    /// The program behind a sidecar hangs.
+    program_needs_restart: bool,
     /// In the order of [`Check::ALL`].
     checks: [CheckState; Check::ALL.len()],
 }
@@ -76,7 +78,7 @@ impl Default for State {
     fn default() -> Self {
         let applies = |check| !matches!(check, Check::Buckets | Check::Program);
         let checks = Check::ALL.map(|check| CheckState { applies: applies(check), ..CheckState::default() });
-        Self { draining: false, recovering: false, checks }
+        Self { draining: false, recovering: false, program_needs_restart: false, checks }
     }
 }
 
@@ -136,6 +138,14 @@ impl Readiness {
 
     pub(crate) fn set_recovering(&self, recovering: bool) {
         self.lock().recovering = recovering;
+    }
+
+    pub(crate) fn set_program_needs_restart(&self, needs_restart: bool) {
+        self.lock().program_needs_restart = needs_restart;
+    }
+
+    pub(crate) fn program_needs_restart(&self) -> bool {
+        self.lock().program_needs_restart
     }
 
     /// Reports the current state of every check.

@@ -105,7 +105,8 @@ async fn send(endpoint: Endpoint, mut list: Vec<Waiting>, permit: OwnedSemaphore
         return drop(ended.await);
     }
     let events: Vec<String> = list.iter_mut().map(|waiting| std::mem::take(&mut waiting.event)).collect();
-    match endpoint.post_list(list[0].key, &events).await {
+    let keys = Vec::from_iter(list.iter().map(|waiting| waiting.key));
+    match endpoint.post_list(&keys, &events).await {
         Ok(()) => list.into_iter().for_each(|waiting| drop(waiting.reply.send(Gathered::Succeeded))),
         Err(error) => tracing::debug!(%error, count = list.len(), "a list has failed; its deliveries are posted alone"),
     }

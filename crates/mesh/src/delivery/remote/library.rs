@@ -237,7 +237,8 @@ impl RemoteClaim for Request {
                 committed(answer, sending)
             };
             let Some(gather) = &self.of.gather else { return alone.await };
-            let listed = (sending == Sending::First).then(|| self.cloud_event(ticket)).transpose()?;
+            let is_suspect = self.of.endpoint.program.health().is_some_and(|health| health.is_suspect(key));
+            let listed = (sending == Sending::First && !is_suspect).then(|| self.cloud_event(ticket)).transpose()?;
             gather.post(key, listed, alone).await
         })
     }

@@ -10,7 +10,6 @@ mod reply;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use anyhow::anyhow;
 use envelope::{DecodeError, FlowContext};
 use futures_util::future::BoxFuture;
 use tokio::sync::Semaphore;
@@ -24,6 +23,7 @@ use crate::handler::call::Call;
 use crate::handler::failure::Failure;
 use crate::handler::fairness::Fairness;
 use crate::handler::rate::Rate;
+use crate::handler::remote::health::{ProgramHealth, TimedOut};
 use crate::handler::remote::{ClosedConnection, Mode, Post, RemoteSubscriber, ReplyEvent};
 use crate::handler::subscriber::{Handled, Policy};
 use crate::handler::tx::Tx;
@@ -137,9 +137,12 @@ impl Request {
     async fn send(&self, key: Uuid, ticket: Option<&str>, is_resend: bool) -> Result<Vec<StoredEvent>, Failure> {
         let RemoteSubscriber { transport, policy: Policy { timeout, .. }, .. } = self.subscriber();
         let (event, trace) = (self.event.encode(ticket)?, self.event.trace());
-        let deadline = *self.deadline.get_or_init(|| Instant::now() + *timeout);
-        let replied = tokio::time::timeout_at(deadline, transport.post(Post { key, event, trace, is_resend })).await;
-        let replied = replied.map_err(|_| anyhow!("the program took longer than {timeout:?}"))??;
+        let request = async {
+            let deadline = *self.deadline.get_or_init(|| Instant::now() + *timeout);
+            let posted = transport.post(Post { key, event, trace, is_resend });
+            tokio::time::timeout_at(deadline, posted).await.map_err(|_| TimedOut(*timeout))?
+        };
+        let replied = ProgramHealth::guard(transport.health().map(Arc::as_ref), &[key], request).await?;
         Ok(self.remote.published(replied))
     }
 

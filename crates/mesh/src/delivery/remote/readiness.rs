@@ -1,37 +1,37 @@
-//! Keeps a sidecar unready while its program does not listen, so that a rollout of a broken program stops at its first pod.
+//! Keeps a sidecar unready while its program cannot work, so that a rollout of a broken program stops at its first pod.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::base::lifecycle::{Check, Lifecycle};
-use crate::base::patience;
-use crate::delivery::{ErasedSubscriber, Outage, Registry};
+use crate::handler::remote::health::{Condition, ProgramHealth};
 
-const PROBE_EVERY: Duration = Duration::from_secs(2);
+const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// The interval while the program does not listen, which a start waits for.
 const RETRY_EVERY: Duration = Duration::from_millis(100);
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+/// The interval while it cannot work. Each check may cost it a connection to its database.
+const ASK_AGAIN_EVERY: Duration = Duration::from_millis(500);
 
-/// Adds the check `program`, if a subscriber posts to the service's own program.
-pub(crate) fn watch<Context: 'static>(registry: &Registry<Context>, lifecycle: &Lifecycle) {
-    let Some(subscriber) = registry.iter().find(|subscriber| subscriber.posts_to_own_program()) else { return };
+/// Adds the check `program`.
+pub(crate) fn watch(health: Arc<ProgramHealth>, lifecycle: &Lifecycle) {
     lifecycle.readiness().with_program();
-    let probing = probe(Arc::clone(subscriber), lifecycle.clone());
-    lifecycle.spawn_essential("program", lifecycle.soft().clone().run_until_cancelled_owned(probing));
+    let checking = check(health, lifecycle.clone());
+    lifecycle.spawn_essential("program", lifecycle.soft().clone().run_until_cancelled_owned(checking));
 }
 
-async fn probe<Context: 'static>(subscriber: Arc<dyn ErasedSubscriber<Context>>, lifecycle: Lifecycle) {
+async fn check(health: Arc<ProgramHealth>, lifecycle: Lifecycle) {
+    let readiness = lifecycle.readiness();
     loop {
-        let answer = tokio::time::timeout(patience::limit(ANSWER_WITHIN), subscriber.probe()).await;
-        let pause = match answer.unwrap_or_else(|_| Err(Outage("the program accepts no connection".to_owned()))) {
-            Ok(()) => {
-                lifecycle.readiness().holds(Check::Program);
-                PROBE_EVERY
-            }
-            Err(Outage(why)) => {
-                lifecycle.readiness().fails(Check::Program, why);
-                RETRY_EVERY
-            }
+        let condition = health.examine().await;
+        match condition.problem() {
+            Some(why) => readiness.fails(Check::Program, why),
+            None => readiness.holds(Check::Program),
+        }
+        readiness.set_program_needs_restart(health.needs_restart());
+        let pause = match condition {
+            Condition::Works | Condition::Answers => CHECK_EVERY,
+            Condition::Unable(_) => ASK_AGAIN_EVERY,
+            Condition::Down(_) | Condition::Hangs => RETRY_EVERY,
         };
         tokio::time::sleep(pause).await;
     }

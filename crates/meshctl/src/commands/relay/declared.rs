@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anyhow::{Context, anyhow};
 use futures_util::future::BoxFuture;
 use jsonschema::Validator;
-use mesh::remote::{Post, RepliedEvent, ReplyEvent, Transport};
+use mesh::remote::{Post, ProgramHealth, RepliedEvent, ReplyEvent, Transport};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -79,5 +79,9 @@ impl Transport for Checked {
 
     fn probe(&self) -> BoxFuture<'_, anyhow::Result<()>> {
         self.transport.probe()
+    }
+
+    fn health(&self) -> Option<&Arc<ProgramHealth>> {
+        self.transport.health()
     }
 }

@@ -1,14 +1,16 @@
 //! Posts events to a program over HTTP.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+mod health;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, bail};
 use futures_util::future::BoxFuture;
-use mesh::remote::{Answer, ClosedConnection, Post, RepliedEvent, ReplyEvent, Transport};
+use mesh::remote::{Answer, ClosedConnection, Post, ProgramHealth, RepliedEvent, ReplyEvent, Transport};
 use mesh::{Failure, OrReject};
 use reqwest::header::{ACCEPT_ENCODING, CONTENT_TYPE, HeaderValue};
-use reqwest::{Client, Response, Url, redirect};
+use reqwest::{Client, ClientBuilder, RequestBuilder, Response, StatusCode, Url, redirect};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -16,6 +18,8 @@ use uuid::Uuid;
 use super::signature::Signer;
 use super::{events, reply};
 use crate::base::clock;
+
+pub(super) use health::health_of;
 
 /// The largest reply with events.
 const REPLY_BYTES_MAX: usize = 1 << 20;
@@ -33,6 +37,8 @@ pub(super) struct Webhook {
     pub(super) signer: Option<Signer>,
     /// While the service's own program is down, all deliveries pause. Any other URL delays only its subscriber.
     pub(super) is_own_program: bool,
+    /// That of the service's own program, outside a replay.
+    pub(super) health: Option<Arc<ProgramHealth>>,
     /// Whether the body of a successful reply must hold events. Otherwise they are read only to warn of them.
     pub(super) expects_events: bool,
 }
@@ -49,8 +55,7 @@ impl Clients {
     /// A connection attempt ends before the request's `timeout`, which would use an attempt.
     pub(super) fn new(timeout: Duration) -> anyhow::Result<Self> {
         let client = |idle_connections| {
-            let direct = Client::builder().no_proxy().redirect(redirect::Policy::none());
-            let limited = direct.connect_timeout(CONNECT_WITHIN.min(timeout / 2)).pool_idle_timeout(IDLE_MAX);
+            let limited = direct().connect_timeout(CONNECT_WITHIN.min(timeout / 2)).pool_idle_timeout(IDLE_MAX);
             limited.pool_max_idle_per_host(idle_connections).build().context("cannot make an HTTP client")
         };
         Ok(Self { pooled: client(usize::MAX)?, unpooled: client(0)?, pooled_at: Mutex::default() })
@@ -72,6 +77,34 @@ impl Clients {
     }
 }
 
+fn direct() -> ClientBuilder {
+    Client::builder().no_proxy().redirect(redirect::Policy::none())
+}
+
+/// Adds a body, with the headers of Standard Webhooks.
+fn signed(request: RequestBuilder, signer: Option<&Signer>, key: Uuid, body: String) -> RequestBuilder {
+    let (id, timestamp) = (key.to_string(), clock::now().as_offset().unix_timestamp());
+    let request = match signer {
+        Some(signer) => request.header("webhook-signature", signer.sign(&id, timestamp, &body)),
+        None => request,
+    };
+    // Without `Accept-Encoding`, a server may choose any compression.
+    request
+        .header(ACCEPT_ENCODING, "identity")
+        .header("webhook-id", id)
+        .header("webhook-timestamp", timestamp)
+        .body(body)
+}
+
+fn address(url: &Url) -> String {
+    format!("{}:{}", url.host_str().unwrap_or_default(), url.port().unwrap_or(80))
+}
+
+async fn connect(url: &Url) -> anyhow::Result<TcpStream> {
+    let address = address(url);
+    TcpStream::connect(&address).await.with_context(|| format!("the program does not listen on {address}"))
+}
+
 /// The URL of a program's path. `Url::join` would take a path that begins with two slashes for another host.
 pub(super) fn below(program: &Url, path: &str) -> anyhow::Result<Url> {
     Ok(format!("{}{path}", program.as_str().trim_end_matches('/')).parse()?)
@@ -88,27 +121,32 @@ impl Webhook {
             false => verdict(response).await.map(|()| Vec::new()),
         };
         self.clients.returned(is_pooled);
-        Ok(Answer { status: status.as_u16(), body })
+        Ok(Answer { status: status.as_u16(), body: body.map_err(|failure| self.of_library(status, failure)) })
+    }
+
+    /// A library's 503 is an outage, so the delivery keeps its place in its key's order. A library of release 0.2.0, which reports
+    /// no health, answers so for some wrong queries too, and those must not pause other keys.
+    fn of_library(&self, status: StatusCode, failure: Failure) -> Failure {
+        let is_unavailable = status == StatusCode::SERVICE_UNAVAILABLE && failure.requested_delay().is_some();
+        match is_unavailable && self.health.as_ref().is_some_and(|health| health.is_reported()) {
+            true => Failure::Outage(anyhow!("{failure}")),
+            false => failure,
+        }
     }
 
     async fn request(&self, url: Url, media_type: &'static str, post: Post) -> Result<Response, Failure> {
         let Post { key, event, trace, is_resend, .. } = post;
-        let (id, timestamp, begun) = (key.to_string(), clock::now().as_offset().unix_timestamp(), Instant::now());
         let client = if is_resend { &self.clients.unpooled } else { &self.clients.pooled };
         let mut request = client.post(url).header(CONTENT_TYPE, media_type);
-        // Without this header, a server may choose any compression.
-        request = request.header(ACCEPT_ENCODING, "identity");
-        let signature = self.signer.as_ref().map(|signer| signer.sign(&id, timestamp, &event));
         let (parent, state) = trace.map(|trace| (trace.traceparent, trace.tracestate)).unzip();
-        for (name, value) in
-            [("webhook-signature", signature), ("traceparent", parent), ("tracestate", state.flatten())]
-        {
+        for (name, value) in [("traceparent", parent), ("tracestate", state.flatten())] {
             // Another producer's trace may be no valid header, and must not stop the delivery.
             if let Some(value) = value.and_then(|value| HeaderValue::try_from(value).ok()) {
                 request = request.header(name, value);
             }
         }
-        let sent = request.header("webhook-id", id).header("webhook-timestamp", timestamp).body(event).send().await;
+        let begun = Instant::now();
+        let sent = signed(request, self.signer.as_ref(), key, event).send().await;
         sent.map_err(|error| self.unanswered(error, is_resend, begun))
     }
 
@@ -157,14 +195,19 @@ impl Transport for Webhook {
 
     fn probe(&self) -> BoxFuture<'_, anyhow::Result<()>> {
         Box::pin(async {
+            if let Some(problem) = self.health.as_ref().and_then(|health| health.problem()) {
+                bail!(problem);
+            }
+            // The latest check may be older than the program's end.
             if self.is_own_program {
-                let address = format!("{}:{}", self.url.host_str().unwrap_or_default(), self.url.port().unwrap_or(80));
-                TcpStream::connect(&address)
-                    .await
-                    .with_context(|| format!("the program does not listen on {address}"))?;
+                connect(&self.url).await?;
             }
             Ok(())
         })
+    }
+
+    fn health(&self) -> Option<&Arc<ProgramHealth>> {
+        self.health.as_ref()
     }
 }
 

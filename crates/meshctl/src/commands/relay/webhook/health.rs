@@ -1,0 +1,107 @@
+//! Asks the service's own program whether it can work.
+
+use std::sync::Arc;
+
+use anyhow::{Context, anyhow};
+use futures_util::future::BoxFuture;
+use mesh::remote::{Condition, HealthCheck, ProgramHealth};
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{Client, StatusCode, Url};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use uuid::Uuid;
+
+use super::{EXCERPT_BYTES, Signer, address, below, connect, direct, read, signed};
+
+/// The health of the program at this address.
+pub(crate) fn health_of(
+    program: &Url,
+    signer: Option<Signer>,
+    has_library: bool,
+) -> anyhow::Result<Arc<ProgramHealth>> {
+    if !has_library {
+        return Ok(Arc::new(ProgramHealth::new(OfServer(program.clone()))));
+    }
+    // No connection attempt has a limit, since a program that hangs lets them wait once its backlog is full.
+    let client = direct().pool_max_idle_per_host(0).build().context("cannot make an HTTP client")?;
+    Ok(Arc::new(ProgramHealth::new(OfLibrary { client, url: below(program, "/mesh/health/program")?, signer })))
+}
+
+/// A program without a library may take any request for an event, so this check sends none. It ends a new connection, and waits
+/// until the server has noticed that.
+struct OfServer(Url);
+
+impl HealthCheck for OfServer {
+    fn ask(&self) -> BoxFuture<'_, Condition> {
+        Box::pin(async {
+            let mut connection = match connect(&self.0).await {
+                Ok(connection) => connection,
+                Err(error) => return Condition::Down(format!("{error:#}")),
+            };
+            // A reset is an answer too.
+            drop(connection.shutdown().await);
+            drop(connection.read(&mut [0]).await);
+            Condition::Answers
+        })
+    }
+}
+
+struct OfLibrary {
+    client: Client,
+    url: Url,
+    signer: Option<Signer>,
+}
+
+impl HealthCheck for OfLibrary {
+    fn ask(&self) -> BoxFuture<'_, Condition> {
+        Box::pin(async {
+            let request = self.client.post(self.url.clone()).header(CONTENT_TYPE, "application/vnd.mesh+json");
+            let mut response = match signed(request, self.signer.as_ref(), Uuid::nil(), "{}".to_owned()).send().await {
+                Ok(response) => response,
+                Err(error) if error.is_connect() => {
+                    let (address, error) = (address(&self.url), anyhow!(error.without_url()));
+                    return Condition::Down(format!(
+                        "the program does not listen on {address}: {}",
+                        error.root_cause()
+                    ));
+                }
+                Err(_) => return Condition::Answers,
+            };
+            match response.status() {
+                StatusCode::NO_CONTENT => Condition::Works,
+                StatusCode::SERVICE_UNAVAILABLE => {
+                    let reason = read(&mut response, EXCERPT_BYTES).await.unwrap_or_default();
+                    let reason = String::from_utf8_lossy(&reason).replace(char::is_control, " ");
+                    Condition::Unable(if reason.trim().is_empty() { "it answers 503".to_owned() } else { reason })
+                }
+                _ => Condition::Answers,
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_program_without_a_library_gets_no_request_and_answers_by_closing_the_connection() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let check = OfServer(format!("http://{}", listener.local_addr().unwrap()).parse().unwrap());
+        let mut asking = check.ask();
+        let serving = async {
+            let (mut connection, _) = listener.accept().await.unwrap();
+            assert_eq!(connection.read_to_end(&mut Vec::new()).await.unwrap(), 0);
+            connection
+        };
+        let connection = tokio::select! {
+            condition = &mut asking => panic!("{condition:?} before the server has closed the connection"),
+            connection = serving => connection,
+        };
+        assert_eq!((&mut asking).now_or_never(), None);
+        drop(connection);
+        assert_eq!(asking.await, Condition::Answers);
+    }
+}
