@@ -10,6 +10,7 @@ from typing import Any
 from opentelemetry import trace
 from pydantic import BaseModel
 
+import probe_branches
 import probe_events as ev
 import probe_loans
 from sagamesh import Effects, Join, Personal, Problem, Reject, Reply, Request, Saga, Service, Step, Tx, step
@@ -62,6 +63,8 @@ def request_work(tx: Tx[Any, ev.WorkRequested], work: Work) -> Reply:
         raise Problem.conflict("the probe refuses")
     if work.how == "crash":
         raise RuntimeError("the probe failed")
+    if work.how == "resume":
+        probe_branches.resume()
     return Reply.accepted({"id": work.id, "ticket": tx.derive_id("ticket")}).awaiting(work.id)
 
 
@@ -108,6 +111,15 @@ def work(tx: Tx[Any, ev.WorkDone], key: str, how: str) -> None:
     if how == "invalid":
         number: Any = 7
         tx.publish(ev.WorkDone(id=number))
+    if how == "branch":
+        probe_branches.abandon(tx, rows, key)
+    if how == "misquery":
+        probe_branches.misquery(tx, rows)
+    if how == "saga":
+        order = mesh.read_saga(Order, key)
+        rows.add(tx.db, "phone", key, order.phone if order else "unseen")
+    if how == "savepoint":
+        probe_branches.use_savepoints(tx, rows, key)
 
 
 @mesh.subscriber(attempts=2, backoff="50ms")

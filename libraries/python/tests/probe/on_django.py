@@ -1,11 +1,13 @@
 """The probe's rows in Django's ORM, on Django. This module is also its URLconf."""
 
+from contextlib import AbstractContextManager
 from typing import Any, ClassVar
 
 import django
 from django.conf import settings
 from django.core.asgi import get_asgi_application
-from django.db import models
+from django.db import models, transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
 from django.urls import URLPattern
 from django.views.decorators.csrf import csrf_exempt
 
@@ -47,6 +49,15 @@ def find(_: object, kind: str, key: str) -> str | None:
 
 def clear(_: object, kind: str) -> None:
     Row.objects.filter(kind=kind).delete()
+
+
+def execute(db: BaseDatabaseWrapper, statement: str, values: tuple[Any, ...]) -> None:
+    with db.cursor() as cursor:
+        cursor.execute(statement, values)
+
+
+def savepoint(_: object) -> AbstractContextManager[object]:
+    return transaction.atomic()
 
 
 def application(service: Service[Any]) -> Any:

@@ -1,6 +1,6 @@
 """The probe's rows in psycopg, without a web framework."""
 
-import os
+from contextlib import AbstractContextManager
 from typing import Any
 
 from psycopg import Connection
@@ -9,9 +9,6 @@ from sagamesh import Service
 from sagamesh.psycopg import Psycopg
 
 database = Psycopg()
-if os.environ.get("TESTKIT_PATIENT") == "1":
-    # A stalled machine must not fail a quick test.
-    database.pool.timeout = database.pool.reconnect_timeout = 3600
 
 
 def add(db: Connection[Any], kind: str, key: str, note: str) -> None:
@@ -25,6 +22,14 @@ def find(db: Connection[Any], kind: str, key: str) -> str | None:
 
 def clear(db: Connection[Any], kind: str) -> None:
     db.execute("delete from probe_row where kind = %s", [kind])
+
+
+def execute(db: Connection[Any], statement: str, values: tuple[Any, ...]) -> None:
+    db.execute(statement.encode(), values)
+
+
+def savepoint(db: Connection[Any]) -> AbstractContextManager[object]:
+    return db.transaction()
 
 
 def application(_: Service[Any]) -> None:

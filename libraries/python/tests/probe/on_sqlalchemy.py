@@ -1,5 +1,6 @@
 """The probe's rows in SQLAlchemy, on FastAPI."""
 
+from contextlib import AbstractContextManager
 from typing import Any
 
 from sqlalchemy import delete, select
@@ -35,6 +36,14 @@ def find(db: Session, kind: str, key: str) -> str | None:
 
 def clear(db: Session, kind: str) -> None:
     db.execute(delete(Row).where(Row.kind == kind))
+
+
+def execute(db: Session, statement: str, values: tuple[Any, ...]) -> None:
+    db.connection().exec_driver_sql(statement, values)
+
+
+def savepoint(db: Session) -> AbstractContextManager[object]:
+    return db.begin_nested()
 
 
 def application(service: Service[Any]) -> Any:

@@ -80,6 +80,7 @@ def declare(mesh: Service[Any], rows: Any) -> None:
 
         @step(key="loan")
         def signed(self, tx: Tx[Any, LoanGranted], signed: LoanSigned) -> None:
+            self.id = self.id or signed.loan
             self.is_signed = True
             rows.add(tx.db, "signed", self.id, "")
             tx.publish(LoanGranted(id=self.id))

@@ -1,18 +1,22 @@
 // The probe on Drizzle and Express, with a body parser after the mount.
 
-import { and, eq } from "drizzle-orm";
+import { and, eq, sql } from "drizzle-orm";
 import { drizzle as connect } from "drizzle-orm/node-postgres";
 import { pgTable, text } from "drizzle-orm/pg-core";
 import express from "express";
 
 import { drizzle } from "../../src/adapters/drizzle.ts";
+import type { Database } from "../../src/index.ts";
 import { middleware } from "../../src/mounts/express.ts";
-import { probe } from "./service.ts";
+import { desks } from "./desks.ts";
+import { probe, type Rows } from "./service.ts";
 
 const rows = pgTable("probe_row", { kind: text().notNull(), key: text().notNull(), note: text().notNull() });
 
-const mesh = probe({
-  connect: (url: string) => drizzle(connect(url)),
+const database = (url: string) => drizzle(connect(url));
+
+const orm: Rows<ReturnType<typeof database> extends Database<infer Db> ? Db : never> = {
+  connect: database,
   add: async (db, kind, key, note) => db.insert(rows).values({ kind, key, note }),
   find: async (db, kind, key) =>
     (
@@ -22,6 +26,10 @@ const mesh = probe({
         .where(and(eq(rows.kind, kind), eq(rows.key, key)))
     )[0]?.note,
   clear: async (db, kind) => db.delete(rows).where(eq(rows.kind, kind)),
-});
+  savepoint: (db, work) => db.transaction(work),
+  misquery: (db) => db.execute(sql`select ${1}::int, $2::int`),
+};
+const mesh = probe(orm);
+const own = desks(mesh, orm);
 
-await mesh.main(({ host, port }) => express().use(middleware(mesh), express.json()).listen(port, host));
+await mesh.main(({ host, port }) => express().use(own, middleware(mesh), express.json()).listen(port, host));

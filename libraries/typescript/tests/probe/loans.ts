@@ -52,7 +52,8 @@ export function loans<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): void {
       tx.schedule(LoanExpired, scored, "15m");
       await refuseUntilFixed(tx.db, scored, "step");
     })
-    .onWithTx(LoanSigned, { key: "loan", publishes: [LoanGranted] }, async (state, tx) => {
+    .onWithTx(LoanSigned, { key: "loan", publishes: [LoanGranted] }, async (state, tx, signed) => {
+      state.id ||= signed.loan;
       state.is_signed = true;
       await add(tx.db, "signed", state.id, "");
       tx.publish(LoanGranted, { id: state.id });

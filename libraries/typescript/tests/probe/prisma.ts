@@ -13,6 +13,8 @@ const mesh = probe({
   add: (db, kind, key, note) => db.probeRow.create({ data: { kind, key, note } }),
   find: async (db, kind, key) => (await db.probeRow.findFirst({ where: { kind, key } }))?.note,
   clear: (db, kind) => db.probeRow.deleteMany({ where: { kind } }),
+  savepoint: (db, work) => db.$transaction(work),
+  misquery: (db) => db.$queryRawUnsafe("select $1::int, $2::int", 1),
 });
 
 await mesh.main((address) => fastify().register(plugin(mesh)).listen(address));

@@ -15,6 +15,7 @@ import {
   type Service,
   type Tx,
 } from "../../src/index.ts";
+import { abandonBranch, resumeBranch, useSavepoints } from "./branches.ts";
 import * as events from "./events.ts";
 import { loans } from "./loans.ts";
 
@@ -24,13 +25,18 @@ export interface Rows<Db> {
   add(db: Db, kind: string, key: string, note: string): Promise<unknown>;
   find(db: Db, kind: string, key: string): Promise<string | undefined>;
   clear(db: Db, kind: string): Promise<unknown>;
+  /** Rolls back to the savepoint if `work` rejects. */
+  savepoint(db: Db, work: (db: Db) => Promise<void>): Promise<void>;
+  /** Sends a statement with one value too few. */
+  misquery(db: Db): Promise<unknown>;
 }
 
 const hasBug = process.env.PROBE_BUG === "1";
 
 export function probe<Db>(rows: Rows<Db>): Service<Db> {
   const mesh = service("probe", { db: rows.connect, schema: new URL("schema.sql", import.meta.url) });
-  for (const declare of [work, parcels, holds, orders, loans]) declare(mesh, rows);
+  work(mesh, rows, orders(mesh));
+  for (const declare of [parcels, holds, loans]) declare(mesh, rows);
   for (const flow of events.flows) mesh.flow(flow);
   mesh.publisher("import", [events.BatchRequested, events.WeighedInKilos]);
   if (process.env.PROBE_CRON === "1") {
@@ -43,7 +49,8 @@ export function probe<Db>(rows: Rows<Db>): Service<Db> {
   return mesh;
 }
 
-function work<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): void {
+function work<Db>(mesh: Service<Db>, rows: Rows<Db>, order: ReturnType<typeof orders>): void {
+  const { add, find } = rows;
   const { BatchRequested, WorkDone, WorkRequested } = events;
   mesh.operation(
     "POST /work",
@@ -62,6 +69,7 @@ function work<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): void {
       tx.publish(WorkRequested, { id, how });
       if (how === "refuse") throw Problem.conflict("the probe refuses");
       if (how === "crash") throw new Error("the probe failed");
+      if (how === "resume") await resumeBranch();
       return Reply.accepted({ id, ticket: tx.deriveId("ticket") }).awaiting(id);
     },
   );
@@ -75,6 +83,10 @@ function work<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): void {
     if (how === "reject") throw new Reject("the probe refuses");
     if (how === "swallow") await add(tx.db, "work", id, "forbidden").catch(() => undefined);
     if (how === "invalid") tx.publish(WorkDone, { id: 7 as never });
+    if (how === "branch") abandonBranch(tx, rows, id);
+    if (how === "misquery") await rows.misquery(tx.db);
+    if (how === "saga") await add(tx.db, "phone", id, (await order.read(id))?.phone ?? "unseen");
+    if (how === "savepoint") await useSavepoints(tx, rows, id);
   }
   const options = { publishes: [WorkDone], attempts: 2, backoff: "50ms" } as const;
   mesh.subscriber("do-work", WorkRequested, options, doWork);
@@ -124,7 +136,7 @@ function holds<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): void {
   });
 }
 
-function orders<Db>(mesh: Service<Db>): void {
+function orders<Db>(mesh: Service<Db>) {
   const { OrderCancelled, OrderCompleted, OrderExpired, OrderPlaced, PartDone, PartUndone } = events;
   mesh.operation(
     "POST /orders",
@@ -147,7 +159,7 @@ function orders<Db>(mesh: Service<Db>): void {
     if (failed) effects.publish(OrderCancelled, { id });
     for (const part of hasBug ? [] : undo) effects.publish(PartUndone, { id, part });
   }
-  mesh
+  return mesh
     .saga("order", z.object({ phone: z.string().default(""), parts: join<string>(["a", "b"]) }), {
       endsWhen: ({ parts }) => parts.hasEnded,
     })

@@ -1,15 +1,21 @@
-//! Runs the adapters' suite on the plain driver of each library. The system tests run it on the ORMs, and check batches.
+//! Runs the adapters' suite on the plain driver of each library. The system tests run it on the ORMs, and check batches and outages.
 
-use super::suite::{PG, PSYCOPG, keeps_every_guarantee, started};
+use super::suite::probe::Probe;
+use super::suite::{self, Adapter, PG, PSYCOPG, deliveries};
+
+async fn keeps_every_guarantee(adapter: Adapter) {
+    let probe = Probe::new(adapter, &[]).await;
+    let mut replica = probe.start().await;
+    deliveries::prepare(&probe).await;
+    suite::keeps_every_guarantee(&probe, &mut replica).await;
+}
 
 #[tokio::test]
 async fn node_postgres_on_express_keeps_every_guarantee() {
-    let (probe, mut replica) = started(PG).await;
-    keeps_every_guarantee(&probe, &mut replica).await;
+    keeps_every_guarantee(PG).await;
 }
 
 #[tokio::test]
 async fn psycopg_without_a_framework_keeps_every_guarantee() {
-    let (probe, mut replica) = started(PSYCOPG).await;
-    keeps_every_guarantee(&probe, &mut replica).await;
+    keeps_every_guarantee(PSYCOPG).await;
 }

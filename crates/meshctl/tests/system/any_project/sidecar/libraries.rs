@@ -5,6 +5,8 @@
 
 mod failovers;
 mod generated;
+mod languages;
+mod outages;
 mod packages;
 mod released;
 mod replays;
@@ -14,10 +16,11 @@ use super::suite::deliveries::a_bad_delivery_does_not_fail_its_batch;
 use super::suite::{self, Adapter, DJANGO, DRIZZLE, PG, PRISMA, PSYCOPG, SQLALCHEMY};
 
 async fn keeps_every_guarantee(adapter: Adapter) {
-    let (probe, mut replica) = suite::started(adapter).await;
+    let (probe, mut replica) = suite::outages::started_without_a_database(adapter).await;
     // Batches come first: a sidecar that has seen slow deliveries, as the other checks cause, is slow to try one.
     a_bad_delivery_does_not_fail_its_batch(&probe, &replica).await;
     suite::keeps_every_guarantee(&probe, &mut replica).await;
+    suite::outages::short_ones_use_no_attempt(&probe, &replica).await;
 }
 
 #[tokio::test]
@@ -40,14 +43,21 @@ async fn django_keeps_every_guarantee() {
     keeps_every_guarantee(DJANGO).await;
 }
 
-#[tokio::test]
-async fn node_postgres_keeps_a_bad_delivery_from_failing_its_batch() {
-    let (probe, replica) = suite::started(PG).await;
+/// The quick tests have run the other checks on the plain drivers.
+async fn survives_every_outage(adapter: Adapter) {
+    let (probe, replica) = suite::outages::started_without_a_database(adapter).await;
     a_bad_delivery_does_not_fail_its_batch(&probe, &replica).await;
+    suite::outages::short_ones_use_no_attempt(&probe, &replica).await;
+    outages::a_standby_is_waited_for(&probe, &replica).await;
+    outages::long_ones_fail_no_attempt(&probe, &replica).await;
 }
 
 #[tokio::test]
-async fn psycopg_keeps_a_bad_delivery_from_failing_its_batch() {
-    let (probe, replica) = suite::started(PSYCOPG).await;
-    a_bad_delivery_does_not_fail_its_batch(&probe, &replica).await;
+async fn node_postgres_survives_a_bad_batch_and_every_outage() {
+    survives_every_outage(PG).await;
+}
+
+#[tokio::test]
+async fn psycopg_survives_a_bad_batch_and_every_outage() {
+    survives_every_outage(PSYCOPG).await;
 }

@@ -31,7 +31,7 @@ const TRIGGERS: [&str; 6] = [
     "create constraint trigger request after insert on probe_row initially deferred
      for each row when (new.kind = 'request' and new.key like '%@request') execute function pause()",
 ];
-const PAUSED: &str = "select count(*) from pg_stat_activity where wait_event = 'advisory'";
+pub(crate) const PAUSED: &str = "select count(*) from pg_stat_activity where wait_event = 'advisory'";
 
 pub(crate) async fn prepare(probe: &Probe) {
     for statement in TRIGGERS {
@@ -151,7 +151,13 @@ pub(super) async fn only_signed_requests_are_served(replica: &Replica) {
         assert_eq!(status(Posted { body: spaced, ..posted.clone() }).await, 401, "changed, to {}", posted.path);
         assert_eq!(status(signed(posted.clone(), posted.body.clone(), 3_600)).await, 401, "old, to {}", posted.path);
     }
-    for path in ["subscribers/do-work", "steps/order-on-part-done", "operations/request-work", "resets/weights"] {
+    for path in [
+        "subscribers/do-work",
+        "steps/order-on-part-done",
+        "operations/request-work",
+        "resets/weights",
+        "health/program",
+    ] {
         replica.expect(401, &format!("/mesh/{path}"), &[], work("unsigned", "ok")).await;
     }
 }

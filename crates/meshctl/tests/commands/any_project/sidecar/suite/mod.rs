@@ -1,9 +1,11 @@
 //! The checks that every adapter of the libraries has to pass, on the service `probe` that each library has in `tests/probe`.
 
 pub(crate) mod deliveries;
+mod handlers;
 pub(crate) mod language;
 pub(crate) mod loans;
 pub(crate) mod orders;
+pub(crate) mod outages;
 pub(crate) mod probe;
 pub(crate) mod repairs;
 pub(crate) mod requests;
@@ -23,15 +25,7 @@ pub(crate) const PSYCOPG: Adapter = Adapter(Python, "psycopg");
 pub(crate) const SQLALCHEMY: Adapter = Adapter(Python, "sqlalchemy");
 pub(crate) const DJANGO: Adapter = Adapter(Python, "django");
 
-/// A running probe whose transactions the checks can pause.
-pub(crate) async fn started(adapter: Adapter) -> (Probe, Replica) {
-    let probe = Probe::new(adapter, &[]).await;
-    let replica = probe.start().await;
-    deliveries::prepare(&probe).await;
-    (probe, replica)
-}
-
-/// Every check but that of batches, which the sidecar forms only while deliveries are fast.
+/// Every check but those of outages, and that of batches, which the sidecar forms only while deliveries are fast.
 pub(crate) async fn keeps_every_guarantee(probe: &Probe, replica: &mut Replica) {
     requests::the_outcome_has_the_trace_and_the_context_of_its_request(replica).await;
     requests::a_failed_request_leaves_nothing(probe, replica).await;
@@ -39,6 +33,11 @@ pub(crate) async fn keeps_every_guarantee(probe: &Probe, replica: &mut Replica) 
     requests::a_wait_that_runs_out_gets_the_usual_reply(probe, replica).await;
     deliveries::a_duplicate_has_no_effect(probe, replica).await;
     deliveries::a_failure_after_a_write_leaves_nothing(probe, replica).await;
+    handlers::a_branch_cannot_write_after_its_handler(probe, replica).await;
+    handlers::a_wrong_query_becomes_a_dead_letter(probe, replica).await;
+    handlers::a_saga_is_read_in_the_transaction(probe, replica).await;
+    handlers::an_event_is_dropped_with_its_savepoint(probe, replica).await;
+    requests::a_unique_violation_is_a_lost_race(probe, replica).await;
     orders::a_join_completes(probe, replica).await;
     loans::a_webhook_continues_the_flow_and_finds_its_saga(probe, replica).await;
     loans::a_result_or_a_step_commits_with_its_rows_or_not_at_all(probe, replica).await;

@@ -8,7 +8,7 @@ use reqwest::header::HeaderMap;
 use serde_json::{Value, json};
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{AssertSqlSafe, PgPool};
-use testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions, Program, wait};
+use testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions, Program, Proxy, wait};
 use tokio::net::{TcpSocket, TcpStream};
 
 use super::Adapter;
@@ -21,6 +21,8 @@ pub(crate) struct Probe {
     pub(crate) pool: PgPool,
     pub(crate) nats: Nats,
     pub(crate) postgres: Postgres,
+    /// The programs' way to the database, unless a replica has its own.
+    pub(crate) link: Proxy,
     program: Program,
 }
 
@@ -31,6 +33,7 @@ pub(crate) struct Replica {
     pub(crate) tap: Arc<Tap>,
     /// Bound and not listening, so that the port stays the program's across a restart.
     port: TcpSocket,
+    sidecar_port: TcpSocket,
 }
 
 /// A response of the probe's own API.
@@ -44,13 +47,24 @@ pub(crate) struct Answer {
 impl Probe {
     /// The probe of today's library. `switches` are variables of the probe.
     pub(crate) async fn new(adapter: Adapter, switches: &[&str]) -> Self {
-        Self::in_library(adapter.0.library().await, adapter, switches).await
+        Self::of_command(adapter, adapter.0.probe(), switches).await
+    }
+
+    /// Like [`Probe::new`], with another program in the library's folder.
+    pub(crate) async fn of_command(adapter: Adapter, command: &[&str], switches: &[&str]) -> Self {
+        Self::prepare(adapter.0.library().await, adapter, command, switches).await
+    }
+
+    /// Like [`Probe::new`], in another copy of the library.
+    pub(crate) async fn in_library(library: (Project, PathBuf), adapter: Adapter, switches: &[&str]) -> Self {
+        Self::prepare(library, adapter, adapter.0.probe(), switches).await
     }
 
     /// Writes the project from the probe's own description, and migrates its database.
-    pub(crate) async fn in_library(
+    async fn prepare(
         (mut project, folder): (Project, PathBuf),
         Adapter(language, adapter): Adapter,
+        command: &[&str],
         switches: &[&str],
     ) -> Self {
         if matches!(language, Language::TypeScript) {
@@ -58,7 +72,6 @@ impl Probe {
         }
         let env = Vec::from_iter(switches.iter().map(|name| (*name, "1")).chain([("PROBE_ADAPTER", adapter)]));
         let table = Vec::from_iter(env.iter().map(|(name, value)| format!("{name} = {value:?}"))).join(", ");
-        let command = language.probe();
         let with = |verb| json!([command, &[verb]].concat());
         let manifest = format!(
             "[project]\nname = 'probe'\n\n[services.probe]\ndirectory = 'library'\nsubscribers = 'subscribers.toml'\n\
@@ -86,28 +99,43 @@ impl Probe {
         let migration = ChildProcess::spawn(program.clone().arg("migrate")).unwrap();
         assert!(migration.wait_exit(PATIENCE).await.unwrap().success(), "{}", migration.log_tail(40));
         let pool = PgPoolOptions::new().acquire_timeout(PATIENCE).connect(&url).await.unwrap();
-        Self { project, pool, nats, postgres, program }
+        let link = Proxy::start(postgres.address()).await.unwrap();
+        Self { project, pool, nats, postgres, link, program }
+    }
+
+    /// The URL of the database, past any proxy.
+    pub(crate) fn database(&self) -> String {
+        self.postgres.url_for("probe", "probe")
     }
 
     pub(crate) async fn start(&self) -> Replica {
-        let port = TcpSocket::new_v4().unwrap();
-        port.set_reuseaddr(true).unwrap();
-        port.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        self.start_with(&self.link.through(&self.database()), &self.database()).await
+    }
+
+    /// Starts a replica whose program and sidecar have these URLs of the database.
+    pub(crate) async fn start_with(&self, of_program: &str, of_sidecar: &str) -> Replica {
+        let (port, sidecar_port) = (reserve_port(), reserve_port());
         let address = port.local_addr().unwrap();
-        let (program, tap) = (self.start_program(address).await, Tap::before(address).await);
+        let (program, tap) = (self.start_program_with(address, of_program).await, Tap::before(address).await);
         let sidecar = self
             .project
-            .program("relay probe --listen 127.0.0.1:0")
+            .program(&format!("relay probe --listen {}", sidecar_port.local_addr().unwrap()))
             .env("MESH_LOG", "warn")
+            .env("MESH_DATABASE_URL", of_sidecar)
             .env("MESH_SUBSCRIBERS", "library/subscribers.toml")
             .env("MESH_PROGRAM_URL", format!("http://{}", tap.address));
-        let replica = Replica { program, sidecar: ChildProcess::spawn(sidecar).unwrap(), tap, port };
+        let replica = Replica { program, sidecar: ChildProcess::spawn(sidecar).unwrap(), tap, port, sidecar_port };
         self.until("select count(*) from mesh.history where incarnation = mesh.incarnation()", 1).await;
         replica
     }
 
     pub(crate) async fn start_program(&self, address: SocketAddr) -> ChildProcess {
-        let program = ChildProcess::spawn(self.program.clone().env("MESH_LISTEN", address.to_string())).unwrap();
+        self.start_program_with(address, &self.link.through(&self.database())).await
+    }
+
+    async fn start_program_with(&self, address: SocketAddr, database: &str) -> ChildProcess {
+        let program = self.program.clone().env("MESH_LISTEN", address.to_string()).env("MESH_DATABASE_URL", database);
+        let program = ChildProcess::spawn(program).unwrap();
         let listens = wait::until("the probe", PATIENCE, || async {
             assert!(program.is_running(), "{}", program.log_tail(40));
             TcpStream::connect(address).await
@@ -137,6 +165,13 @@ impl Probe {
     }
 }
 
+fn reserve_port() -> TcpSocket {
+    let port = TcpSocket::new_v4().unwrap();
+    port.set_reuseaddr(true).unwrap();
+    port.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    port
+}
+
 fn stored(key: &str) -> String {
     format!(
         "select concat_ws(' ',
@@ -151,6 +186,21 @@ fn stored(key: &str) -> String {
 impl Replica {
     pub(crate) fn address(&self) -> SocketAddr {
         self.port.local_addr().unwrap()
+    }
+
+    /// Waits until the sidecar's own HTTP interface answers with this status, and `text` in the body.
+    pub(crate) async fn until_served(&self, path: &str, status: u16, text: &str) {
+        let served = wait::until(path, PATIENCE, || async {
+            let (found, body) = self.get_of_sidecar(path).await.map_err(|error| error.to_string())?;
+            if found == status && body.contains(text) { Ok(()) } else { Err(format!("{found} {body}")) }
+        });
+        served.await.unwrap();
+    }
+
+    pub(crate) async fn get_of_sidecar(&self, path: &str) -> reqwest::Result<(u16, String)> {
+        let url = format!("http://{}{path}", self.sidecar_port.local_addr().unwrap());
+        let response = self.tap.http.get(url).timeout(PATIENCE).send().await?;
+        Ok((response.status().as_u16(), response.text().await?))
     }
 
     pub(crate) async fn try_post(&self, path: &str, headers: &[(&str, &str)], body: Value) -> reqwest::Result<Answer> {

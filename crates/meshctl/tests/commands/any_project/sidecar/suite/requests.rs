@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::deliveries::Pause;
 use super::probe::{Probe, Replica};
+use crate::any_project::sidecar::execute;
 
 /// The rows and events of a key whose request and delivery have each had one effect.
 pub(super) const DONE_ONCE: &str = "request work | work_requested work_done";
@@ -59,6 +60,27 @@ pub(crate) async fn one_idempotency_key_has_one_effect(probe: &Probe, replica: &
     assert_eq!(outcome.body["id"], "once");
     probe.assert_stored("once", DONE_ONCE).await;
     probe.assert_stored("other", "|").await;
+}
+
+/// As in Rust, an operation runs three times before its client gets a conflict.
+pub(super) async fn a_unique_violation_is_a_lost_race(probe: &Probe, replica: &Replica) {
+    for statement in [
+        "create sequence run",
+        "create function collide() returns trigger language plpgsql as $$
+         begin
+             if nextval('run') <= 5 then raise unique_violation; end if;
+             return new;
+         end $$",
+        "create trigger collide before insert on probe_row
+         for each row when (new.kind = 'request' and new.key = 'unique') execute function collide()",
+    ] {
+        execute(&probe.pool, statement).await;
+    }
+    for (status, runs, stored) in [(409, "3", "|"), (202, "6", DONE_ONCE)] {
+        replica.expect(status, "/work", &[], work("unique", "ok")).await;
+        assert_eq!(probe.value("select last_value from run").await, runs);
+        probe.until_stored("unique", stored).await;
+    }
 }
 
 pub(super) async fn a_wait_that_runs_out_gets_the_usual_reply(probe: &Probe, replica: &Replica) {

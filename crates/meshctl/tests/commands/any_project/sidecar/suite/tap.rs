@@ -1,4 +1,5 @@
-//! A proxy between a sidecar and its program. It keeps each request, so that a test can see batches and repeat a real delivery.
+//! A proxy between a sidecar and its program. It keeps each request but the health checks, so that a test can see batches and repeat
+//! a real delivery.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -60,7 +61,9 @@ async fn forward(State(tap): State<Arc<Tap>>, uri: Uri, headers: HeaderMap, body
     let posted = Posted { path: uri.to_string(), headers, body };
     match tap.send(posted.clone()).await {
         Ok(response) => {
-            tap.answered.lock().unwrap().push((posted, response.status()));
+            if posted.path != "/mesh/health/program" {
+                tap.answered.lock().unwrap().push((posted, response.status()));
+            }
             response
         }
         // As without a proxy, a program that is down uses no attempt, and one that dies during a request uses one.

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use crate::any_project::sidecar::execute;
 use crate::any_project::sidecar::suite::orders::{CANCELLED, COMPLETED, begin, expire, finish};
 use crate::any_project::sidecar::suite::probe::Probe;
 use crate::any_project::sidecar::suite::{Adapter, PG, PSYCOPG, loans};
@@ -15,6 +16,8 @@ async fn lost_work_is_redone_and_goes_on(adapter: Adapter) {
     let probe = Probe::new(adapter, &[]).await;
     let replica = probe.start().await;
     probe.until("select count(checkpoint) from mesh.history", 1).await;
+    execute(&probe.pool, "alter table probe_row add at timestamptz default coalesce(mesh.original_time(), now())")
+        .await;
     let standby = probe.postgres.replica().await.unwrap();
     probe.postgres.leave_behind(&standby).await.unwrap();
     for id in ["open", "late"] {
@@ -29,11 +32,15 @@ async fn lost_work_is_redone_and_goes_on(adapter: Adapter) {
         loans::until_offered(&probe, id).await;
     }
     probe.until("select count(*) from mesh.outbox", 0).await;
-    let before = probe.value(STORED).await;
+    let (before, lost_at) = (probe.value(STORED).await, probe.value("select now()").await);
 
     probe.postgres.fail_over(standby).await.unwrap();
     probe.until("select count(recovered_at) from mesh.history", 1).await;
     probe.until(STORED, before).await;
+    // The offer has published nothing, so it has no original time.
+    let dated =
+        format!("select string_agg(kind, ' ' order by kind) from probe_row where key = 'loan' and at < '{lost_at}'");
+    assert_eq!(probe.value(&dated).await, "loan score");
     let letters =
         "select string_agg(distinct partition_key || ' ' || reason, ', ') from mesh.dead_letter where state = 'dead'";
     assert_eq!(probe.value(letters).await, "drift diverged");
