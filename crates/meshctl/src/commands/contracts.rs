@@ -7,6 +7,7 @@ pub(crate) mod check;
 pub mod compatible;
 mod docs;
 mod list;
+pub(crate) mod obstacles;
 pub(crate) mod waiver;
 
 use std::collections::BTreeSet;
@@ -139,7 +140,7 @@ impl Verb {
                 Format::Json.print(&list::Document(docs::asyncapi(&titles.join(", "), &[own, others].concat())))?;
             }
             Self::Docs(_) => format.print(&docs::page(&[own, others].concat()))?,
-            Self::Schemas(Schemas { lock: true, .. }) => return list::lock(&own, format),
+            Self::Schemas(Schemas { lock: true, .. }) => return list::lock(&files, &own, format),
             Self::Schemas(schemas) => return list::run(&schemas, &[own, others].concat(), format),
         }
         Ok(Outcome::Yes)

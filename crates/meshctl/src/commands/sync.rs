@@ -30,11 +30,10 @@ use serde::Serialize;
 use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::{Format, say};
 use crate::client::selection::Selection;
-use crate::commands::contracts::check;
-use crate::project::contracts::folder::ContractFolder;
 use crate::project::{self, Project, Service, programs};
 use library::Described;
 use plan::{Change, Plan};
+use schemas::Samples;
 
 /// How often a sync checks whether another one of its project has ended.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -104,7 +103,8 @@ impl SyncFiles {
         others: Vec<ServiceDescription>,
         asked: Vec<&Service>,
     ) -> anyhow::Result<Report> {
-        let described = library::describe_all(project, &others, asked, !self.no_build, self.check).await?;
+        let described =
+            library::describe_all(project, &others, asked, !self.no_build, self.check, &self.redraft).await?;
         self.with_described(project, others, described)
     }
 
@@ -114,20 +114,30 @@ impl SyncFiles {
         mut services: Vec<ServiceDescription>,
         described: Vec<Described>,
     ) -> anyhow::Result<Report> {
-        let mut plan = Plan::new(&project.root);
-        for Described { service, file, text } in described {
+        let (mut plan, mut all_samples) = (Plan::new(&project.root), Samples::new());
+        for Described { service, file, text, samples, warnings } in described {
+            for warning in warnings {
+                say(format_args!("warning: the code of {}: {warning}", service.service));
+            }
             plan.set_text(file, text)?;
             services.push(service);
+            all_samples.extend(samples);
         }
-        self.complete(plan, project, &services)
+        self.complete(plan, project, &services, &all_samples)
     }
 
     /// Like [`Self::of`], with the services' descriptions already collected.
     pub(crate) fn with(&self, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<Report> {
-        self.complete(Plan::new(&project.root), project, services)
+        self.complete(Plan::new(&project.root), project, services, &Samples::new())
     }
 
-    fn complete(&self, mut plan: Plan, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<Report> {
+    fn complete(
+        &self,
+        mut plan: Plan,
+        project: &Project,
+        services: &[ServiceDescription],
+        samples: &Samples,
+    ) -> anyhow::Result<Report> {
         if let Some(mistake) = services.iter().flat_map(|service| &service.mistakes).next() {
             anyhow::bail!("{mistake}");
         }
@@ -137,7 +147,8 @@ impl SyncFiles {
         let mut notes = removal::plan(&mut plan, project, &self.remove)?;
         let mut entries = catalogue::entries(&plan, project, services)?;
         release::check_hand_written(&plan, project, services)?;
-        schemas::plan(&mut plan, project, services, &entries)?;
+        schemas::plan(&mut plan, project, services, samples)?;
+        notes.extend(schemas::lock(&mut plan, project, services, &entries)?);
         release::check_unchanged(&plan, project)?;
         let schemas = schemas::published(&plan, project, &entries)?;
         needs::plan(&mut plan, project, services, &schemas, &mut entries)?;
@@ -158,7 +169,6 @@ impl SyncFiles {
         if report.written {
             plan.write()?;
             notes.iter().for_each(say);
-            warn_of_broken_rules(project, &report);
         }
         Ok(report)
     }
@@ -178,20 +188,6 @@ async fn lock(project: &Project) -> Option<File> {
 pub(crate) fn no_project() -> anyhow::Error {
     let file = project::FILE;
     Failure::usage(format!("there is no {file} here or above: name the project with --project, or run `meshctl init`"))
-}
-
-/// A schema is cheapest to correct before it is deployed, so the rules of `contracts check` are applied to new ones at once.
-fn warn_of_broken_rules(project: &Project, report: &Report) {
-    let Ok(folder) = ContractFolder::read(&project.contracts) else { return };
-    let mut findings = check::all(&[folder]);
-    findings.retain(|finding| {
-        finding.rule == "house-rule" && report.changes.iter().any(|change| change.path.ends_with(&finding.subject))
-    });
-    for of_file in findings.chunk_by(|one, next| one.subject == next.subject) {
-        let more = if of_file.len() > 1 { format!(" (and {} more)", of_file.len() - 1) } else { String::new() };
-        let (file, detail) = (&of_file[0].subject, &of_file[0].detail);
-        say(format_args!("warning: `meshctl contracts check` will refuse {file}: {detail}{more}"));
-    }
 }
 
 impl Report {

@@ -125,7 +125,8 @@ fn without_annotations(value: &Value) -> Value {
 pub fn unmet(path: &str, need: &Value, schema: &Value) -> Vec<String> {
     let mut found = Vec::new();
     let any_code = need["type"] == "string" && schema["anyOf"].is_array();
-    if need["type"] != schema["type"] && !any_code {
+    // A need without a type takes any value, as a consumer's type does for a union.
+    if !need["type"].is_null() && need["type"] != schema["type"] && !any_code {
         found.push(format!("{path} is read as {} and is {}", need["type"], schema["type"]));
         return found;
     }

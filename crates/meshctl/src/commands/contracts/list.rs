@@ -5,9 +5,10 @@ use std::fmt;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::Schemas;
+use super::{Schemas, obstacles};
 use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::{Format, say, table};
+use crate::project::contracts::files::ContractFiles;
 use crate::project::contracts::folder::ContractFolder;
 
 /// A JSON document that is printed verbatim.
@@ -37,14 +38,20 @@ struct Locked {
     entered: Vec<String>,
 }
 
-/// Adds new files to each folder's lock file.
-pub(super) fn lock(folders: &[ContractFolder], format: Format) -> anyhow::Result<Outcome> {
+/// Adds new files to each folder's lock file, unless one of them fails the check.
+pub(super) fn lock(files: &[ContractFiles], folders: &[ContractFolder], format: Format) -> anyhow::Result<Outcome> {
     let mut entered = Vec::new();
-    for folder in folders {
+    for (files, folder) in files.iter().zip(folders) {
         if !folder.path.join("schemas").is_dir() {
             let place = folder.path.display();
             return Err(Failure::usage(format!("{place} has no folder schemas/: name one with --project or --dir")));
         }
+        let errors = Vec::from_iter(obstacles::of(files, folder)?.iter().map(ToString::to_string));
+        anyhow::ensure!(
+            errors.is_empty(),
+            "correct or waive these before their files are locked:\n{}",
+            errors.join("\n")
+        );
         entered.extend(folder.enter_new_files()?);
     }
     format.print(&Locked { entered })?;

@@ -7,8 +7,9 @@ use envelope::Timestamp;
 use serde_json::{Value, json};
 
 use super::compatible::{problems, unmet};
-use super::{check, docs, waiver};
+use super::{check, docs, obstacles, waiver};
 use crate::commands::graph::Finding;
+use crate::project::contracts::files::ContractFiles;
 use crate::project::contracts::folder::ContractFolder;
 
 const EVENT: &str = "parcels.booked";
@@ -380,6 +381,29 @@ fn house_rules_apply_at_every_nesting_level() {
     assert_eq!(of(&|s| s["properties"]["class"]["anyOf"][0]["const"] = json!("Express!")), 1);
     assert_eq!(of(&|s| s["properties"]["class"]["anyOf"][1]["enum"] = json!(["slow"])), 1, "closed");
     assert_eq!(of(&|s| s["properties"]["weight"]["type"] = json!(["integer", "null"])), 1, "required, and null");
+    let float = json!({ "type": "number" });
+    for (keyword, inner) in
+        [("additionalProperties", float.clone()), ("prefixItems", json!([float])), ("oneOf", json!([float]))]
+    {
+        assert_eq!(of(&|s| s["properties"]["parts"][keyword] = inner.clone()), 1, "{keyword}");
+    }
+}
+
+#[test]
+fn a_closed_set_and_free_text_get_warnings_and_a_float_keeps_its_file_from_the_lock() {
+    let contracts = Contracts::new();
+    let obstacles = |schema: &Value| {
+        contracts.write(&format!("schemas/{EVENT}/v1/r2.schema.json"), schema);
+        let files = ContractFiles::named(contracts.folder.path()).unwrap();
+        obstacles::of(&files, &contracts.read()).unwrap().into_iter().map(|finding| finding.detail).collect::<Vec<_>>()
+    };
+    let mut later = schema(2);
+    later["properties"]["size"] = json!({ "description": "How big.", "type": "string", "enum": ["S", "L"] });
+    later["properties"]["note"] = json!({ "description": "Any words.", "type": "string" });
+    assert_eq!(obstacles(&later), [""; 0]);
+    assert_eq!(contracts.found().iter().filter(|(rule, _)| *rule == "house-rule").count(), 2);
+    later["properties"]["note"]["type"] = json!("number");
+    assert_eq!(obstacles(&later), ["body.note is a float: use an integer of a smaller unit, or a decimal"]);
 }
 
 #[test]

@@ -49,7 +49,12 @@ async fn ask(launch: &Launch) -> anyhow::Result<Value> {
     command.arg("describe").current_dir(&launch.directory).stdin(Stdio::null()).kill_on_drop(true);
     command.env_clear().envs(launch.service.dev_environment(data.path())?);
     let output = tokio::time::timeout(ANSWER_WITHIN, command.output()).await;
-    let output = output.context("it did not end: its `main` has to call `Service::main`")??;
+    let output = output.with_context(|| {
+        let seconds = ANSWER_WITHIN.as_secs();
+        format!(
+            "it did not end within {seconds} seconds: either it starts too slowly, or it does not call `Service::main`"
+        )
+    })??;
     anyhow::ensure!(output.status.success(), "{}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
     serde_json::from_slice(&output.stdout).context("it printed something other than JSON")
 }

@@ -4,6 +4,7 @@
 //! are asked in rounds, until each has answered with current types.
 
 mod description;
+mod problems;
 mod schema;
 
 use std::collections::BTreeMap;
@@ -20,13 +21,15 @@ use tokio::process::Command;
 use super::plan::Plan;
 use super::types;
 use crate::base::outcome::first_of;
+use crate::project::contracts::folder::{ContractFolder, clean};
 use crate::project::programs::{self, CommandLine};
 use crate::project::{Project, Service};
-pub(super) use description::{Described, parse};
+pub(super) use description::Described;
+use problems::Earlier;
 
 /// The file that a library writes its description to, since the application may print anything.
 const FILE_VARIABLE: &str = "MESH_DESCRIPTION";
-/// A program that takes longer is assumed to have started serving instead.
+/// A program that takes longer may have started serving instead, and would never end.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 
 /// Describes `asked`, and the services whose types change because of them. `others` are not on a library.
@@ -36,6 +39,7 @@ pub(super) async fn describe_all<'a>(
     mut asked: Vec<&'a Service>,
     build: bool,
     is_check: bool,
+    redrafted: &[String],
 ) -> anyhow::Result<Vec<Described>> {
     let mut answers: BTreeMap<&str, anyhow::Result<Described>> = BTreeMap::new();
     let mut trial = Trial::default();
@@ -55,8 +59,10 @@ pub(super) async fn describe_all<'a>(
         if asked.is_empty() {
             return all_or_errors(project, answers);
         }
+        let (_, mut folder) = Plan::new(&project.root).schemas(project)?;
+        folder.schemas.retain(|file| !redrafted.contains(&file.fact));
         for package in packages(std::mem::take(&mut asked)) {
-            answers.extend(ask_package(&package, build).await);
+            answers.extend(ask_package(&package, build, &folder).await);
         }
     }
     anyhow::bail!("the generated types change with every description: an event's schema must not vary from run to run")
@@ -98,18 +104,23 @@ fn packages(services: Vec<&Service>) -> impl Iterator<Item = Vec<&Service>> {
     packages.into_values()
 }
 
-async fn ask_package<'a>(package: &[&'a Service], build: bool) -> Vec<(&'a str, anyhow::Result<Described>)> {
+async fn ask_package<'a>(
+    package: &[&'a Service],
+    build: bool,
+    folder: &ContractFolder,
+) -> Vec<(&'a str, anyhow::Result<Described>)> {
     if build && let Err(error) = programs::build_commands(package).await {
         return vec![(&package[0].name, Err(error))];
     }
-    join_all(package.iter().map(async |service| (service.name.as_str(), ask(service).await))).await
+    join_all(package.iter().map(async |service| (service.name.as_str(), ask(service, folder).await))).await
 }
 
-async fn ask(service: &Service) -> anyhow::Result<Described> {
+async fn ask(service: &Service, folder: &ContractFolder) -> anyhow::Result<Described> {
     let written = run(service).await.with_context(|| format!("`describe` of {} failed", service.name))?;
-    let described = parse(service, &written)?;
-    Plan::new(&service.directory).check_generated(&described.file)?;
-    Ok(described)
+    let (files, file) = (Plan::new(&service.directory), service.subscribers.clone().unwrap_or_default());
+    files.check_generated(&file)?;
+    let declared = clean(&files.bytes(&file)?.unwrap_or_default()).parse().unwrap_or_default();
+    description::parse(service, &written, &Earlier { folder, declared })
 }
 
 async fn run(service: &Service) -> anyhow::Result<Vec<u8>> {
@@ -122,7 +133,13 @@ async fn run(service: &Service) -> anyhow::Result<Vec<u8>> {
     // Python takes a module for unchanged if it has the same size and was written in the same second.
     command.env("PYTHONDONTWRITEBYTECODE", "1");
     let output = tokio::time::timeout(ANSWER_WITHIN, command.output()).await;
-    let output = output.context("it did not end: the program has to call the service's `main()`")?;
+    let output = output.with_context(|| {
+        format!(
+            "it did not end within {} seconds: either it starts too slowly, and has to put off slow work until it \
+             serves, or it does not call the service's `main()`",
+            ANSWER_WITHIN.as_secs()
+        )
+    })?;
     let output = output.with_context(|| format!("cannot run {}", program.display()))?;
     let printed = String::from_utf8_lossy(if output.stderr.is_empty() { &output.stdout } else { &output.stderr });
     anyhow::ensure!(output.status.success(), "{}:\n{}", output.status, printed.trim_end());

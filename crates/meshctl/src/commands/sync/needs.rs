@@ -70,8 +70,9 @@ fn needs(service: &ServiceDescription, schemas: &Schemas) -> anyhow::Result<BTre
 
 /// Adds the fields and types of `schema` to `need`, without the ranges and patterns that bind only the publisher.
 fn add_shape(need: &mut Value, schema: &Value) {
-    if let Some(kind) = [&schema["type"], &schema["anyOf"][0]["type"]].into_iter().find(|kind| !kind.is_null()) {
-        need["type"] = kind.clone();
+    let is_set_of_codes = schema["anyOf"].as_array().is_some_and(|all| all.iter().all(|it| it["type"] == "string"));
+    if let Some(kind) = schema.get("type").cloned().or_else(|| is_set_of_codes.then(|| json!("string"))) {
+        need["type"] = kind;
     }
     for name in schema["required"].as_array().into_iter().flatten() {
         let mut required = need["required"].as_array().cloned().unwrap_or_default();
@@ -83,7 +84,8 @@ fn add_shape(need: &mut Value, schema: &Value) {
     for (name, field) in schema["properties"].as_object().into_iter().flatten() {
         add_shape(&mut need["properties"][name], field);
     }
-    if let Some(items) = schema.get("items") {
+    // With `prefixItems`, `items` applies to the later items only.
+    if let Some(items) = schema.get("items").filter(|_| schema["prefixItems"].is_null()) {
         add_shape(&mut need["items"], items);
     }
     if need.is_null() {

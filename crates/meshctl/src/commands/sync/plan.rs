@@ -13,7 +13,7 @@ use crate::base::json;
 use crate::base::outcome::Failure;
 use crate::project::Project;
 use crate::project::contracts::files::ContractFiles;
-use crate::project::contracts::folder::clean;
+use crate::project::contracts::folder::{ContractFolder, clean};
 use crate::project::nats::{Config, config};
 use crate::project::subscribers::Subscribers;
 
@@ -112,6 +112,14 @@ impl Plan {
             contracts.files.extend(self.bytes(&project.contracts.join(&name))?.map(|bytes| (name, bytes)));
         }
         Ok(contracts)
+    }
+
+    /// The schemas and their waivers as they will be, without the catalogue, which may be yet to be generated.
+    pub(super) fn schemas(&self, project: &Project) -> anyhow::Result<(ContractFiles, ContractFolder)> {
+        let mut files = self.contracts(project)?;
+        files.files.retain(|name, _| name.starts_with("schemas/") || name.starts_with("waivers/"));
+        let folder = ContractFolder::of(&files)?;
+        Ok((files, folder))
     }
 
     /// Sets a JSON file. One that already has this value keeps its layout.

@@ -25,7 +25,7 @@ pub(super) fn check_hand_written(
     if events.is_empty() {
         return Ok(());
     }
-    let (files, folder) = read(plan, project)?;
+    let (files, folder) = plan.schemas(project)?;
     let mut findings = references::schemas(&files, &folder);
     for mut finding in check::schemas(&folder).into_iter().filter(|finding| can_be_corrected(&folder, finding)) {
         if let Some(pointer) = check::pointer(&folder, &finding) {
@@ -50,18 +50,10 @@ pub(super) fn check_hand_written(
 
 /// Checks that the locked files of every service are unchanged.
 pub(super) fn check_unchanged(plan: &Plan, project: &Project) -> anyhow::Result<()> {
-    let (files, folder) = read(plan, project)?;
+    let (files, folder) = plan.schemas(project)?;
     let mut findings = check::released(&folder);
     findings.retain(|finding| finding.rule.starts_with("released-"));
     refuse(project, files, findings)
-}
-
-/// Reads the schemas without the catalogue, which is yet to be generated.
-fn read(plan: &Plan, project: &Project) -> anyhow::Result<(ContractFiles, ContractFolder)> {
-    let mut files = plan.contracts(project)?;
-    files.files.retain(|name, _| name.starts_with("schemas/") || name.starts_with("waivers/"));
-    let folder = ContractFolder::of(&files)?;
-    Ok((files, folder))
 }
 
 /// False for what `sync` is about to correct itself, and for the contents of released files.

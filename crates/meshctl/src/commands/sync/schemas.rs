@@ -1,7 +1,8 @@
 //! Generates `schemas/`: a schema for each revision, a first sample, and the lock file.
 //!
 //! An event is a draft, whose files are regenerated from the code, until a subscriber, operation or timer declares that it
-//! publishes the event. From then on a stream may hold it, so its files are locked.
+//! publishes the event. From then on a stream may hold it, so its files are locked. Files that fail `contracts check`
+//! stay drafts, because nothing could correct them once they are locked.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,12 +16,14 @@ use serde_json::Value;
 use super::plan::{Plan, pretty};
 use super::sample;
 use crate::base::outcome::Failure;
-use crate::commands::contracts::compatible;
+use crate::commands::contracts::{compatible, obstacles};
 use crate::project::contracts::folder::{clean, hash};
 use crate::project::{Program, Project};
 
 /// The newest schema of each published major version.
 pub(super) type Schemas = BTreeMap<EventType, Value>;
+/// For some major versions, a body that their type accepts.
+pub(super) type Samples = BTreeMap<EventType, Value>;
 /// Hashes by path below `schemas/`.
 type Lock = BTreeMap<String, String>;
 
@@ -39,28 +42,52 @@ pub(super) fn plan(
     plan: &mut Plan,
     project: &Project,
     services: &[ServiceDescription],
-    entries: &[ServiceEntry],
+    samples: &Samples,
 ) -> anyhow::Result<()> {
     let root = project.contracts.join("schemas");
-    let before: Lock = plan.json(&root.join(LOCK))?.unwrap_or_default();
-    let mut lock = before.clone();
+    let lock: Lock = plan.json(&root.join(LOCK))?.unwrap_or_default();
     for event in services.iter().flat_map(|service| &service.events) {
         let event_type = &event.entry.event_type;
         if !is_hand_written(project, &event_type.domain) {
             let is_rust = project.library_services().all(|service| service.name != event_type.domain);
             let syntax = if is_rust { &RUST } else { &LIBRARY };
-            check_revision(plan, &root, &before, event, syntax)?;
-            schema(plan, &root, &before, event, syntax)?;
+            check_revision(plan, &root, &lock, event, syntax)?;
+            schema(plan, &root, &lock, event, syntax)?;
         }
-        first_sample(plan, &root, &before, event)?;
-        if entries.iter().any(|entry| is_published(entry, &event_type.qualified_name())) {
+        first_sample(plan, &root, &lock, event, samples.get(event_type))?;
+    }
+    Ok(())
+}
+
+/// Locks the files of the published major versions. Returns a warning for each one that fails `contracts check`.
+pub(super) fn lock(
+    plan: &mut Plan,
+    project: &Project,
+    services: &[ServiceDescription],
+    entries: &[ServiceEntry],
+) -> anyhow::Result<Vec<String>> {
+    let (root, (files, contracts)) = (project.contracts.join("schemas"), plan.schemas(project)?);
+    let obstacles = obstacles::of(&files, &contracts)?;
+    let (mut lock, mut warnings) = (contracts.locked.clone(), Vec::new());
+    for event_type in services.iter().flat_map(|service| &service.events).map(|event| &event.entry.event_type) {
+        let own = Vec::from_iter(obstacles.iter().filter(|it| Path::new(&it.subject).starts_with(folder(event_type))));
+        if let [first, others @ ..] = own.as_slice() {
+            let more = if others.is_empty() { String::new() } else { format!(" (and {} more)", others.len()) };
+            warnings.push(format!(
+                "warning: {} stays unlocked until `meshctl contracts check` accepts it: {}{more}",
+                first.subject, first.detail
+            ));
+        } else if entries.iter().any(|entry| is_published(entry, &event_type.qualified_name())) {
             for path in plan.files_below(&root.join(folder(event_type)))? {
                 let bytes = plan.bytes(&path)?.unwrap_or_default();
                 lock.entry(name_below(&root, &path)).or_insert_with(|| hash(clean(&bytes).as_bytes()));
             }
         }
     }
-    if lock == before { Ok(()) } else { plan.set_json(root.join(LOCK), &lock) }
+    if lock != contracts.locked {
+        plan.set_json(root.join(LOCK), &lock)?;
+    }
+    Ok(warnings)
 }
 
 /// Whether the schemas of a service, or of its `<domain>.<event>`, are written by hand and not generated from its code.
@@ -209,8 +236,14 @@ fn redraft_hint(event_type: &EventType) -> String {
 }
 
 /// Writes `samples/first.json` for a major version without samples, and rewrites it if it is a draft that no longer fits the
-/// schema.
-fn first_sample(plan: &mut Plan, root: &Path, lock: &Lock, event: &EventDescription) -> anyhow::Result<()> {
+/// schema. A body that the type has `accepted` also passes its own checks, which the schema does not show.
+fn first_sample(
+    plan: &mut Plan,
+    root: &Path,
+    lock: &Lock,
+    event: &EventDescription,
+    accepted: Option<&Value>,
+) -> anyhow::Result<()> {
     let samples: PathBuf = root.join(folder(&event.entry.event_type)).join("samples");
     let first = samples.join(sample::FIRST);
     let needed = match plan.json::<Value>(&first)? {
@@ -220,7 +253,7 @@ fn first_sample(plan: &mut Plan, root: &Path, lock: &Lock, event: &EventDescript
     if !needed {
         return Ok(());
     }
-    let body = sample::of(&event.schema);
+    let body = accepted.cloned().unwrap_or_else(|| sample::of(&event.schema));
     if let Some(problem) = sample::problem(&event.schema, &body) {
         let (event_type, first) = (&event.entry.event_type, first.display());
         anyhow::bail!(

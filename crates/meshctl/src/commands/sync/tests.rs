@@ -12,6 +12,8 @@ use serde_json::{Value, json};
 use testkit::install::HelmMajor;
 
 use super::*;
+use crate::commands::contracts::check;
+use crate::project::contracts::folder::ContractFolder;
 
 const REQUESTED: &str = "contracts/schemas/trips.trip_requested/v1";
 
@@ -145,12 +147,13 @@ fn a_file_that_cannot_be_read_is_named_and_not_replaced() {
 fn a_released_schema_is_followed_by_a_revision_and_never_edited() {
     let mut travel = Travel::synced();
     let released = travel.json(&format!("{REQUESTED}/r1.schema.json"));
-    travel.requested()["schema"]["properties"]["insured"] = json!({ "type": "boolean" });
+    travel.requested()["schema"]["properties"]["insured"] = json!({ "description": "Insured.", "type": "boolean" });
     assert!(travel.refusal().contains("set `revision = 2`"));
     travel.requested()["entry"]["revision"] = json!(3);
     assert!(travel.refusal().contains("set `revision = 2`"));
 
     travel.requested()["entry"]["revision"] = json!(2);
+    travel.requested()["schema"]["$id"] = json!("urn:mesh:schema:trips.trip_requested:1:2");
     travel.sync().unwrap();
     assert_eq!(travel.json(&format!("{REQUESTED}/r1.schema.json")), released);
     assert!(travel.json("contracts/schemas/lock.json")["trips.trip_requested/v1/r2.schema.json"].is_string());
@@ -184,6 +187,37 @@ fn an_event_that_nothing_publishes_follows_the_code() {
     travel.sync().unwrap();
     assert_eq!(travel.json("contracts/schemas/trips.trip_moved/v1/samples/first.json")["seats"], true);
     assert!(!travel.json("contracts/schemas/lock.json").to_string().contains("trip_moved"));
+}
+
+#[test]
+fn a_schema_that_fails_the_check_is_locked_once_it_is_corrected_or_waived() {
+    let mut travel = Travel::synced();
+    let is_locked = |travel: &Travel| travel.json("contracts/schemas/lock.json").to_string().contains("trip_requested");
+    let redraft = SyncFiles { redraft: vec!["trips.trip_requested".to_owned()], ..SyncFiles::default() };
+    let float = json!({ "description": "In kilos.", "type": "number" });
+    travel.requested()["schema"]["properties"]["luggage"] = float.clone();
+    travel.run(&redraft).unwrap();
+    assert!(!is_locked(&travel));
+    travel.requested()["schema"]["properties"]["luggage"]["type"] = json!("boolean");
+    travel.sync().unwrap();
+    assert!(is_locked(&travel));
+
+    travel.requested()["schema"]["properties"]["luggage"] = float;
+    fs::create_dir(travel.folder.path().join("contracts/waivers")).unwrap();
+    let waiver = "rule: house-rule\nsubject: trips.trip_requested/v1/r1.schema.json\nexpires: 9999-01-01\n";
+    travel.write("contracts/waivers/luggage.md", waiver);
+    travel.run(&redraft).unwrap();
+    assert!(is_locked(&travel));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_description_that_does_not_end_is_reported_with_the_time_limit() {
+    let folder = tempfile::tempdir().unwrap();
+    let service = "[services.desk]\ncommand = ['none']\ndescribe = ['sleep', '600']\nsubscribers = 'desk.toml'\n";
+    fs::write(folder.path().join("mesh.toml"), format!("[project]\nname = 'slow'\n{service}")).unwrap();
+    let project = Project::load(folder.path()).unwrap();
+    let error = SyncFiles::of_libraries(&project, project.library_services().collect(), false).await.unwrap_err();
+    assert!(format!("{error:#}").contains("within 60 seconds: either it starts too slowly"), "{error:#}");
 }
 
 #[test]

@@ -17,7 +17,6 @@ use serde_json::Value;
 use super::plan::{GENERATED, Plan};
 use super::schemas::Schemas;
 use crate::project::Project;
-use crate::project::contracts::folder::ContractFolder;
 use crate::project::language::Language;
 pub(crate) use python::attribute;
 
@@ -84,10 +83,9 @@ fn outside(
             schemas.extend(event_type.map(|event_type| (event_type, need)));
         }
     }
-    let mut files = plan.contracts(project)?;
-    files.files.retain(|name, _| name.starts_with("schemas/"));
+    let (_, folder) = plan.schemas(project)?;
     // Later revisions come last.
-    for file in ContractFolder::of(&files)?.schemas {
+    for file in folder.schemas {
         schemas.extend(file.type_name().parse().ok().map(|event_type| (event_type, file.schema)));
     }
     let described = services.iter().flat_map(|service| &service.events);

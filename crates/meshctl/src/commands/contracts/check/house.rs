@@ -1,85 +1,85 @@
-//! The mesh's rules for an event's schema: exact numbers, open sets of codes, and a description of every field.
+//! The mesh's rules for an event's schema: exact numbers, open objects, and a description of every field.
+//!
+//! A closed set of codes and a text without any constraint work, and are hard to change later. They get warnings.
 
 use serde_json::Value;
 
 use super::keywords::{TYPES, is_format, meant};
 use crate::base::names::advice;
 use crate::commands::contracts::compatible::{codes_of, takes_any_text};
-use crate::commands::graph::Finding;
+use crate::commands::graph::{Finding, Severity};
 use crate::project::contracts::folder::SchemaFile;
 
-/// The keywords that a schema may use. `default` is excluded because it gives meaning to an absent field,
-/// `additionalProperties` because objects must stay open, and `enum` because it closes a set of codes.
-const KEYWORDS: [&str; 16] = [
-    "$id",
-    "$schema",
-    "anyOf",
-    "const",
-    "description",
-    "format",
-    "items",
-    "maximum",
-    "minItems",
-    "minimum",
-    "pattern",
-    "properties",
-    "required",
-    "title",
-    "type",
-    "x-event",
-];
+/// The keywords that a schema may use. `default` is excluded because it gives meaning to an absent field.
+const KEYWORDS: &str = "$id $schema additionalProperties allOf anyOf const contentEncoding contentMediaType deprecated \
+    description enum examples format items maxItems maxLength maxProperties maximum minItems minLength minProperties \
+    minimum multipleOf oneOf pattern patternProperties prefixItems properties propertyNames required title type \
+    uniqueItems x-event";
 
 /// The minimum length of a description, in characters.
 const DESCRIPTION_LEN_MIN: usize = 4;
 
+/// A problem, and whether it fails the check.
+type Problem = (Severity, String);
+
 /// Each finding comes with its JSON Pointer.
 pub(super) fn check(file: &SchemaFile) -> Vec<(String, Finding)> {
     let mut found = Vec::new();
-    walk("body", "", &file.schema, &mut found);
-    found.into_iter().map(|(pointer, problem)| (pointer, Finding::error("house-rule", &file.name, problem))).collect()
+    walk("body", "", &file.schema, true, &mut found);
+    let finding =
+        |(severity, detail): Problem| Finding { severity, ..Finding::error("house-rule", &file.name, detail) };
+    found.into_iter().map(|(pointer, problem)| (pointer, finding(problem))).collect()
 }
 
-fn walk(path: &str, pointer: &str, schema: &Value, found: &mut Vec<(String, String)>) {
+/// The body and each field need a description. The items of a list and the like share that of their field.
+fn walk(path: &str, pointer: &str, schema: &Value, is_named: bool, found: &mut Vec<(String, Problem)>) {
     let Some(keywords) = schema.as_object() else {
-        return found.push((pointer.to_owned(), format!("{path} is not a schema")));
+        return found.push((pointer.to_owned(), (Severity::Error, format!("{path} is not a schema"))));
     };
-    for keyword in keywords.keys().filter(|keyword| !KEYWORDS.contains(&keyword.as_str())) {
+    for (keyword, _) in keywords.iter().filter(|(keyword, value)| !is_allowed(keyword, value)) {
         let problem = format!("{path}: `{keyword}` is not allowed in an event's schema: {}", remedy(keyword));
-        found.push((format!("{pointer}/{keyword}"), problem));
+        found.push((format!("{pointer}/{keyword}"), (Severity::Error, problem)));
     }
     let mut problems = Vec::new();
-    if schema["description"].as_str().is_none_or(|words| words.chars().count() < DESCRIPTION_LEN_MIN) {
-        problems.push(format!("{path} is not described"));
+    if is_named && schema["description"].as_str().is_none_or(|words| words.chars().count() < DESCRIPTION_LEN_MIN) {
+        problems.push((Severity::Error, format!("{path} is not described")));
     }
-    match (schema["anyOf"].as_array(), schema["type"].as_str()) {
-        (Some(branches), _) => codes(path, branches, &mut problems),
-        (None, Some("integer")) => bounds(path, schema, &mut problems),
-        (None, Some("number")) => problems.push(format!("{path} is a float: amounts and counts are integers")),
-        (None, Some("string"))
-            if !schema["format"].as_str().is_some_and(is_format) && !schema["pattern"].is_string() =>
-        {
-            problems.push(format!("{path} takes any text: it needs a pattern, or is an open set of codes"));
-        }
-        (None, Some(kind)) if !TYPES.contains(&kind) => {
-            problems.push(format!("{path}: `{kind}` is no type: {}", advice(kind, TYPES)));
-        }
-        (None, Some(_)) => {}
-        (None, None) => problems.push(format!("{path} has no single type")),
+    let set_of_codes = schema["anyOf"].as_array().filter(|branches| branches.iter().all(is_of_codes));
+    match set_of_codes {
+        Some(branches) => codes(path, branches, &mut problems),
+        None => types(path, schema, &mut problems),
     }
     found.extend(problems.into_iter().map(|problem| (pointer.to_owned(), problem)));
     for (name, field) in schema["properties"].as_object().into_iter().flatten() {
-        walk(&format!("{path}.{name}"), &format!("{pointer}/properties/{name}"), field, found);
+        walk(&format!("{path}.{name}"), &format!("{pointer}/properties/{name}"), field, true, found);
     }
-    if let Some(items) = schema.get("items") {
-        walk(&format!("{path}[]"), &format!("{pointer}/items"), items, found);
+    // A tuple ends with `"items": false`.
+    let items = schema.get("items").filter(|items| !(schema["prefixItems"].is_array() && items.is_boolean()));
+    let values = schema.get("additionalProperties").filter(|values| values.is_object());
+    for (keyword, inner) in [("items", items), ("additionalProperties", values)] {
+        if let Some(inner) = inner {
+            walk(&format!("{path}[]"), &format!("{pointer}/{keyword}"), inner, false, found);
+        }
     }
+    for keyword in ["prefixItems", "anyOf", "oneOf", "allOf"].into_iter().filter(|_| set_of_codes.is_none()) {
+        for (index, inner) in schema[keyword].as_array().into_iter().flatten().enumerate() {
+            // A member of `allOf` without a type only adds a constraint.
+            if keyword != "allOf" || inner.get("type").is_some() {
+                let path = if keyword == "prefixItems" { format!("{path}[{index}]") } else { path.to_owned() };
+                walk(&path, &format!("{pointer}/{keyword}/{index}"), inner, false, found);
+            }
+        }
+    }
+}
+
+/// `additionalProperties` gives the values of a map. It must not close an object, which may gain fields.
+fn is_allowed(keyword: &str, value: &Value) -> bool {
+    KEYWORDS.split(' ').any(|allowed| allowed == keyword) && (keyword != "additionalProperties" || value.is_object())
 }
 
 fn remedy(keyword: &str) -> String {
     match (keyword, meant(keyword)) {
         (_, Some(meant)) => return format!("did you mean `{meant}`?"),
-        ("enum", _) => "make it an open set, an `anyOf` whose last branch is any string",
-        ("minLength" | "maxLength", _) => "put the length into `pattern`",
         ("$ref", _) => "write the schema in its place",
         ("personal" | "x-personal", _) => "list the field in x-event.personal",
         _ => "remove it",
@@ -87,31 +87,69 @@ fn remedy(keyword: &str) -> String {
     .to_owned()
 }
 
-/// Requires bounds within 2^53 - 1, the largest integer that JavaScript and others represent exactly.
-fn bounds(path: &str, schema: &Value, problems: &mut Vec<String>) {
-    for bound in ["minimum", "maximum"] {
-        match schema[bound].as_i64() {
-            None => problems.push(format!("{path} has no {bound}")),
-            Some(value) if value.unsigned_abs() > envelope::INTEGER_MAX.unsigned_abs() => {
-                problems.push(format!(
-                    "{path}: {bound} {value} exceeds 2^53 - 1, the largest integer that every consumer reads exactly"
-                ));
+fn types(path: &str, schema: &Value, problems: &mut Vec<Problem>) {
+    let has = |keywords: &[&str]| keywords.iter().any(|keyword| schema.get(*keyword).is_some());
+    if has(&["enum"]) {
+        problems.push(closed(path));
+    }
+    let kinds: Vec<&Value> = match schema.get("type") {
+        Some(Value::Array(kinds)) => kinds.iter().collect(),
+        kind => kind.into_iter().collect(),
+    };
+    let is_listed = has(&["const", "enum"]);
+    if kinds.is_empty() && !is_listed && !has(&["anyOf", "oneOf", "allOf"]) {
+        problems.push((Severity::Error, format!("{path} has no type: give it one")));
+    }
+    let is_free_text = !schema["format"].as_str().is_some_and(is_format) && !has(&["pattern", "maxLength", "allOf"]);
+    let error = |problem: String| (Severity::Error, problem);
+    for kind in kinds.into_iter().map(|kind| kind.as_str().unwrap_or_default()) {
+        match kind {
+            _ if !TYPES.contains(&kind) => {
+                problems.push(error(format!("{path}: `{kind}` is no type: {}", advice(kind, TYPES))));
             }
-            Some(_) => {}
+            "null" => problems.push(error(format!("{path} may be null, which an event cannot hold: leave it out"))),
+            "integer" if !is_listed => problems.extend(bounds(path, schema).into_iter().map(error)),
+            "number" if !is_listed => {
+                problems.push(error(format!("{path} is a float: use an integer of a smaller unit, or a decimal")));
+            }
+            "string" if !is_listed && is_free_text => {
+                problems.push((Severity::Warning, format!("{path} takes any text: give it a pattern or a length")));
+            }
+            _ => {}
         }
     }
 }
 
-fn codes(path: &str, branches: &[Value], problems: &mut Vec<String>) {
+/// Requires bounds within 2^53 - 1, the largest integer that JavaScript and others represent exactly.
+fn bounds(path: &str, schema: &Value) -> Vec<String> {
+    let problem = |bound: &str| match schema[bound].as_i64() {
+        None => Some(format!("{path} has no {bound}")),
+        Some(value) if value.unsigned_abs() > envelope::INTEGER_MAX.unsigned_abs() => Some(format!(
+            "{path}: {bound} {value} exceeds 2^53 - 1, the largest integer that every consumer reads exactly"
+        )),
+        Some(_) => None,
+    };
+    ["minimum", "maximum"].into_iter().filter_map(problem).collect()
+}
+
+/// Whether a branch lists codes, or takes any other.
+fn is_of_codes(branch: &Value) -> bool {
+    takes_any_text(branch) || codes_of(branch).into_iter().all(Value::is_string)
+}
+
+fn codes(path: &str, branches: &[Value], problems: &mut Vec<Problem>) {
     let Some((open, named)) = branches.split_last() else {
-        return problems.push(format!("{path} has no branches"));
+        return problems.push((Severity::Error, format!("{path} has no branches")));
     };
     if !takes_any_text(open) {
-        problems.push(format!("{path} is closed: its last branch has to take any text"));
+        problems.push(closed(path));
     }
-    for code in named.iter().flat_map(codes_of) {
-        if !code.as_str().is_some_and(envelope::is_token) {
-            problems.push(format!("{path}: {code} is not a valid code"));
-        }
+    for code in named.iter().flat_map(codes_of).filter_map(Value::as_str).filter(|code| !envelope::is_token(code)) {
+        problems.push((Severity::Warning, format!("{path}: {code:?} is no code in snake_case")));
     }
+}
+
+fn closed(path: &str) -> Problem {
+    let remedy = "an open set is an `anyOf` whose last branch is any string";
+    (Severity::Warning, format!("{path} is a closed set, so a new code will need a new major version: {remedy}"))
 }

@@ -162,7 +162,8 @@ fn words(root: &Value) -> Vec<Problem> {
     let mut problems = Vec::new();
     for (pointer, schema) in subschemas(root) {
         let described = || keys(&schema["properties"]).map(String::as_str);
-        let is_described = |name: &str| described().any(|field| field == name);
+        // A map may require some of its keys.
+        let is_described = |name: &str| schema["propertyNames"].is_object() || described().any(|field| field == name);
         for (place, name) in names(schema, "/required").filter(|(_, name)| !is_described(name)) {
             let problem = format!("`{name}` is required, and is not in `properties`: {}", advice(name, described()));
             problems.push((NAME, format!("{pointer}{place}"), problem));

@@ -9,14 +9,18 @@ use contracts::description::{EventDescription, ServiceDescription};
 use envelope::EventType;
 use heck::ToUpperCamelCase;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
+use super::problems::{self, Earlier, Problem};
 use super::schema;
 use crate::base::names::{advice, unknown_key};
 use crate::base::outcome::Failure;
 use crate::commands::contracts::check::references::fields;
+use crate::commands::contracts::compatible;
 use crate::commands::sync::plan::GENERATED;
-use crate::commands::sync::sidecar;
+use crate::commands::sync::schemas::Samples;
+use crate::commands::sync::{sample, sidecar};
 use crate::project::subscribers::{PROTOCOL, Subscribers};
 use crate::project::{FILE, Service};
 
@@ -27,6 +31,14 @@ pub(in crate::commands::sync) struct Described {
     /// Its `subscribers.toml`, and the text for it.
     pub(in crate::commands::sync) file: PathBuf,
     pub(in crate::commands::sync) text: String,
+    pub(in crate::commands::sync) samples: Samples,
+    pub(in crate::commands::sync) warnings: Vec<String>,
+}
+
+/// The results of trying the types on made-up values.
+struct Tried {
+    samples: Samples,
+    problems: Vec<Problem>,
 }
 
 type Table = Map<String, Value>;
@@ -46,14 +58,19 @@ struct Event {
     #[serde(default)]
     personal: Vec<String>,
     schema: Table,
+    /// The same type as an earlier release of the library has described it.
+    former_schema: Option<Table>,
+    sample: Option<Value>,
+    #[serde(default)]
+    problems: Vec<Problem>,
 }
 
-pub(in crate::commands::sync) fn parse(service: &Service, bytes: &[u8]) -> anyhow::Result<Described> {
+pub(super) fn parse(service: &Service, bytes: &[u8], earlier: &Earlier<'_>) -> anyhow::Result<Described> {
     let name = &service.name;
-    described(service, bytes).map_err(|problem| Failure::usage(format!("the code of {name}: {problem}")))
+    described(service, bytes, earlier).map_err(|problem| Failure::usage(format!("the code of {name}: {problem}")))
 }
 
-fn described(service: &Service, bytes: &[u8]) -> Result<Described, String> {
+fn described(service: &Service, bytes: &[u8], earlier: &Earlier<'_>) -> Result<Described, String> {
     let name = &service.name;
     let mut description: Table = serde_json::from_slice(&crate::base::json::plain(bytes))
         .map_err(|error| format!("its description is no JSON object: {error}"))?;
@@ -64,7 +81,11 @@ fn described(service: &Service, bytes: &[u8]) -> Result<Described, String> {
     if other != *name {
         return Err(format!("it describes the service {other}: use the name that {FILE} has"));
     }
-    let events = events(name, list(&mut description, "events")?)?;
+    let mut tried = Tried { samples: Samples::new(), problems: list(&mut description, "problems")? };
+    let events = events(name, list(&mut description, "events")?, earlier, &mut tried)?;
+    let schema_of = |name: &str| events.iter().find(|it| it.entry.event_type.to_string() == name).map(|it| &it.schema);
+    let warnings = problems::judge(&tried.problems, |problem| earlier.has(problem, schema_of(&problem.of)))?;
+    let personal: Vec<String> = list(&mut description, "personal")?;
     let (tables, reads) = tables(description)?;
     let schemas = sidecar::schemas_table(events.iter().map(|event| (&event.entry.event_type, &event.schema)));
     let text = format!("# {GENERATED} from the code of {name}. Do not edit it.\n{}{schemas}\n", tables.trim_end());
@@ -77,22 +98,29 @@ fn described(service: &Service, bytes: &[u8]) -> Result<Described, String> {
     for subscriber in &mut described.subscribers {
         subscriber.reads = reads.get(&subscriber.name).map(schema::normalised);
     }
-    Ok(Described { service: described, file: service.subscribers.clone().unwrap_or_default(), text })
+    described.personal.extend(personal);
+    let file = service.subscribers.clone().unwrap_or_default();
+    Ok(Described { service: described, file, text, samples: tried.samples, warnings })
 }
 
-/// Takes a list of objects out of its parent.
-fn list(parent: &mut Table, key: &str) -> Result<Vec<Table>, String> {
+/// Takes a list out of its parent.
+fn list<T: DeserializeOwned>(parent: &mut Table, key: &str) -> Result<Vec<T>, String> {
     parent
         .remove(key)
         .map_or(Ok(Vec::new()), serde_json::from_value)
-        .map_err(|_| format!("`{key}` is no list of objects"))
+        .map_err(|error| format!("`{key}` is no valid list: {error}"))
 }
 
-fn events(service: &str, listed: Vec<Table>) -> Result<Vec<EventDescription>, String> {
+fn events(
+    service: &str,
+    listed: Vec<Table>,
+    earlier: &Earlier<'_>,
+    tried: &mut Tried,
+) -> Result<Vec<EventDescription>, String> {
     let mut events: Vec<EventDescription> = Vec::new();
     for table in listed {
         let name = table.get("type").and_then(Value::as_str).unwrap_or("without a type").to_owned();
-        let new = event(service, table).map_err(|problem| format!("the event {name}: {problem}"))?;
+        let new = event(service, table, earlier, tried).map_err(|problem| format!("the event {name}: {problem}"))?;
         if events.iter().any(|old| old.entry.event_type == new.entry.event_type) {
             return Err(format!("two events are {name}: rename one"));
         }
@@ -111,15 +139,25 @@ fn events(service: &str, listed: Vec<Table>) -> Result<Vec<EventDescription>, St
     Ok(events)
 }
 
-fn event(service: &str, table: Table) -> Result<EventDescription, String> {
+fn event(service: &str, table: Table, earlier: &Earlier<'_>, tried: &mut Tried) -> Result<EventDescription, String> {
     let explained = |error: serde_json::Error| unknown_key(&error.to_string()).unwrap_or_else(|| error.to_string());
-    let Event { event_type, revision, key, mut outcome, undone_by, personal, schema } =
-        serde_json::from_value(table.into()).map_err(explained)?;
+    let Event {
+        event_type,
+        revision,
+        key,
+        mut outcome,
+        undone_by,
+        mut personal,
+        schema,
+        former_schema,
+        sample,
+        mut problems,
+    } = serde_json::from_value(table.into()).map_err(explained)?;
     let event_type = event_type.parse::<EventType>().map_err(|error| error.to_string())?;
     if event_type.domain != service {
         return Err(format!("only {} may publish it", event_type.domain));
     }
-    let mut schema = schema::normalised(&schema.into());
+    let mut schema = in_released_form(schema, former_schema, earlier.released(&event_type.to_string()));
     if schema["type"] != "object" {
         return Err("its body is no object with named fields".to_owned());
     }
@@ -141,8 +179,40 @@ fn event(service: &str, table: Table) -> Result<EventDescription, String> {
     if let Some(undone_by) = &undone_by {
         schema["x-event"]["undone_by"] = json!(undone_by);
     }
+    if personal.contains(&key) {
+        // Tools mask by name, so listing it would mask the key of every event.
+        personal.retain(|field| *field != key);
+        let detail = "is the key, which every tool shows, so no field of that name can be personal: rename that field, \
+                      or mark the others one by one";
+        problems.push(Problem { field: key, detail: detail.to_owned(), ..Problem::default() });
+    }
+    tried.add(&event_type, &schema, sample, problems);
     let entry = json!({ "type": name, "revision": revision, "outcome": outcome, "undone_by": undone_by });
     serde_json::from_value(json!({ "entry": entry, "personal": personal, "schema": schema })).map_err(explained)
+}
+
+/// The contract's schema. A major version keeps the form in which it was released, since it may not change.
+fn in_released_form(current: Table, former: Option<Table>, released: Option<&Value>) -> Value {
+    let current = schema::normalised(&current.into());
+    let (Some(former), Some(released)) = (former, released) else { return current };
+    let former = schema::normalised(&former.into());
+    let changes = |schema: &Value| compatible::problems(released, schema).len();
+    if changes(&former) < changes(&current) { former } else { current }
+}
+
+impl Tried {
+    fn add(&mut self, event_type: &EventType, schema: &Value, body: Option<Value>, mut problems: Vec<Problem>) {
+        match body.map(|body| (sample::problem(schema, &body), body)) {
+            Some((None, body)) => self.samples.extend([(event_type.clone(), body)]),
+            Some((Some(refusal), _)) if problems.iter().all(|problem| problem.advice) => {
+                let remedy = "declare the field as what it writes";
+                let detail = format!("writes a body that its contract refuses ({refusal}): {remedy}");
+                problems.push(Problem { detail, ..Problem::default() });
+            }
+            _ => {}
+        }
+        self.problems.extend(problems.into_iter().map(|problem| Problem { of: event_type.to_string(), ..problem }));
+    }
 }
 
 /// The rest of a description as TOML, in which each list of named things is a table. The sidecar's parser checks the keys.
@@ -178,7 +248,7 @@ fn by_name(
     mut adapt: impl FnMut(&str, &mut Table) -> Result<(), String>,
 ) -> Result<(), String> {
     let mut named = Table::new();
-    for mut item in list(parent, kind)? {
+    for mut item in list::<Table>(parent, kind)? {
         let Some(Value::String(name)) = item.remove("name") else {
             return Err(format!("one of its {kind} has no name"));
         };

@@ -212,7 +212,7 @@ fn a_schema_is_the_same_release_however_it_is_saved() {
 #[test]
 fn a_waived_rule_does_not_stop_a_release() {
     let notes = Notes::unsynced();
-    notes.0.write(FIRST, &SCHEMA.replace(r#""pattern": "^.+@.+$""#, r#""maxLength": 99"#));
+    notes.0.write(FIRST, &SCHEMA.replace(r#""pattern": "^.+@.+$""#, r#""default": "nobody""#));
     fs::create_dir(notes.0.folder.path().join("contracts/waivers")).unwrap();
     let waiver = "rule: house-rule\nsubject: notes.filed/v1/r1.schema.json\nexpires: 9999-01-01\n";
     notes.0.write("contracts/waivers/email.md", waiver);

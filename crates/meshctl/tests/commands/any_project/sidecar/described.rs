@@ -121,7 +121,34 @@ async fn a_description_gives_every_file_and_the_same_schema_from_zod_and_pydanti
     describe(&project, "orders", "true", &orders(&changed));
     assert!(project.expect(1, "sync").await.err.contains("set `revision = 2` in its `event(...)`"));
     let warned = project.expect(0, "sync --redraft orders.order_placed").await.err;
-    assert!(warned.lines().count() == 1 && warned.contains("body.note is not described (and 1 more)"), "{warned}");
+    assert!(warned.lines().count() == 1 && warned.contains("stays unlocked until"), "{warned}");
+    assert!(warned.trim_end().ends_with("body.note is not described"), "{warned}");
+    assert!(project.expect(1, "contracts schemas --lock").await.err.contains("body.note is not described"));
+    assert_eq!(read_json(&project, "contracts/schemas/lock.json"), json!({}));
+}
+
+#[tokio::test]
+async fn a_type_that_cannot_work_is_refused_where_it_is_new_and_gets_a_warning_where_it_was_synced() {
+    let project = shop();
+    project.expect(0, "sync").await;
+    let problem = |field: &str| json!([{ "field": field, "detail": "changes: use a codec" }]);
+    let of_saga = |name: &str| json!([{ "of": format!("sagas.{name}"), "field": "fee", "detail": "grows" }]);
+    let mut code = orders(&zod());
+    (code["events"][0]["problems"], code["problems"]) = (problem("lines[0].title"), of_saga("order"));
+    describe(&project, "orders", "true", &code);
+    let warned = project.expect(0, "sync").await.err;
+    assert!(warned.contains("orders.order_placed.v1: `lines[0].title` changes: use a codec"), "{warned}");
+    assert!(warned.contains("sagas.order: `fee` grows"), "{warned}");
+    let refusal = project.expect(2, "sync --redraft orders.order_placed").await.err;
+    assert!(refusal.contains("`lines[0].title` changes") && !refusal.contains("`fee`"), "{refusal}");
+
+    let event = &mut code["events"][0];
+    event["schema"]["properties"]["tip"] = json!({ "description": "In cents.", "type": "integer" });
+    (event["revision"], event["problems"]) = (json!(2), problem("tip"));
+    code["problems"] = of_saga("bill");
+    describe(&project, "orders", "true", &code);
+    let refusal = project.expect(2, "sync").await.err;
+    assert!(refusal.contains("`tip` changes") && refusal.contains("sagas.bill: `fee` grows"), "{refusal}");
 }
 
 #[tokio::test]
@@ -131,7 +158,7 @@ async fn a_wrong_description_is_explained_and_nothing_is_written() {
     for (pointer, wrong, expected) in [
         ("/protocol", json!(2), "use a meshctl and a library of one release"),
         ("/service", json!("order"), r#"it describes the service "order""#),
-        ("/events", json!({}), "`events` is no list of objects"),
+        ("/events", json!({}), "`events` is no valid list"),
         ("/events", json!([right["events"][0], right["events"][0]]), "two events are orders.order_placed.v1"),
         ("/events", json!([]), "place, restock publishes orders.order_placed.v1, which is not among its events"),
         (
@@ -141,6 +168,7 @@ async fn a_wrong_description_is_explained_and_nothing_is_written() {
         ),
         ("/events/0/key", json!("Id"), "the key `Id` is not a required field: did you mean `id`?"),
         ("/events/0/personal/0", json!("e_mail"), "`e_mail` is personal, and is no field: did you mean `email`?"),
+        ("/events/0/personal/0", json!("id"), "`id` is the key, which every tool shows"),
         ("/events/0/schema/type", json!("array"), "its body is no object"),
         ("/events/0/schema/properties/id", json!({ "pattern": "(" }), "the sidecar cannot check its schema"),
         (
