@@ -77,6 +77,7 @@ def test_the_description_follows_from_the_annotations() -> None:
     # Version 1 is only upcast from.
     assert sorted(events) == ["shop.ordered.v1", "shop.shipped.v2", "shop.shipped.v3", "shop.stocked.v1"]
     schema = events["shop.shipped.v3"].pop("schema")
+    assert events["shop.shipped.v3"].pop("sample")["stops"] == [{"streetName": "example", "floor": 2}]
     assert (schema["required"], schema["properties"]["grams"]["description"]) == (["name", "grams"], "The weight.")
     assert events["shop.shipped.v3"] == {
         "revision": 2,

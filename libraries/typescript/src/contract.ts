@@ -3,12 +3,13 @@
 import { isDeepStrictEqual } from "node:util";
 
 import { publishedVersions, qualifiedName, typeOf, type AnyEvent } from "./event.ts";
-import { jsonSchema, personalFields } from "./schema.ts";
+import { tryEvent } from "./problems.ts";
+import { isPersonal, jsonSchema, personalFields } from "./schema.ts";
 
 function describeEvent(event: AnyEvent, service: string) {
   const { key, revision = 1, description, undoneBy, ...roles } = event.options;
   const [type, personal] = [typeOf(event, service), personalFields(event.schema)];
-  if (personal.includes(key))
+  if (isPersonal(event.schema.shape[key]))
     throw new TypeError(`${type}: the key \`${key}\` cannot be personal, since it is in every header`);
   const has = { ...roles, effect: undoneBy !== undefined };
   const outcome = (["entry", "effect", "failure", "undo", "end"] as const).filter((role) => has[role]);
@@ -20,6 +21,7 @@ function describeEvent(event: AnyEvent, service: string) {
     undone_by: undoneBy && qualifiedName(undoneBy, service),
     personal,
     schema: { ...jsonSchema(event.schema, type), ...(description && { description }) },
+    ...tryEvent(event.schema),
   };
 }
 

@@ -3,7 +3,9 @@
 import type { z } from "zod";
 
 import { BadKey, messageOf, Reject } from "./errors.ts";
-import { fit, fitBody, toBody } from "./json.ts";
+import { fit, lowerUuid } from "./json.ts";
+import { formatsOf, partsOf } from "./parts.ts";
+import { fromBody, toBody } from "./stored.ts";
 
 /** The fields of `Data` that can be a key. */
 export type KeyOf<Data> = { [Field in keyof Data]-?: Data[Field] extends string | number ? Field : never }[keyof Data] &
@@ -153,28 +155,41 @@ export interface Version {
   data: unknown;
 }
 
+/**
+ * The key of a body. A field that is declared as a UUID gives it in lower case, so that both spellings are one key.
+ * The key of the event's cause is kept as it is, so that a flow which began under capitals keeps its order, and is
+ * redone with the keys that the stream holds.
+ */
+function keyOf(event: AnyEvent, body: Record<string, unknown>, type: string, causeKey?: string): string {
+  const [field, key] = [event.options.key, String(body[event.options.key] ?? "")];
+  if (!/^[!#$&-~]{1,128}$/.test(key)) throw new BadKey(type, field);
+  if (key === causeKey || key === lowerUuid(key)) return key;
+  const formats = partsOf(event.schema.shape[field]).flatMap((part) => formatsOf(part.type));
+  return formats.some(({ format }) => format === "uuid" || format === "guid") ? lowerUuid(key) : key;
+}
+
 /** Checks a body, and converts it to the older versions in which it is published too. */
-export function encode(event: AnyEvent, input: unknown, service: string): Version & { key: string; older?: Version[] } {
+export function encode(
+  event: AnyEvent,
+  input: unknown,
+  service: string,
+  causeKey?: string,
+): Version & { key: string; older?: Version[] } {
   const type = typeOf(event, service);
-  const data = toBody(fit(event.schema, input, `the new ${type}`));
-  // A subscriber has to be able to read it, which a transform can prevent.
-  const current = fitBody(event.schema, data, `after parsing, the JSON of ${type}`);
-  const key = String(current[event.options.key]);
-  if (!/^[!#$&-~]{1,128}$/.test(key)) throw new BadKey(type, event.options.key);
+  const data = toBody(event.schema, fit(event.schema, input, `the new ${type}`), `the new ${type}`);
+  const key = keyOf(event, data, type, causeKey);
   const version = { type, revision: event.options.revision ?? 1, key, data };
   if (!event.previous?.downcast) return version;
-  const {
-    older = [],
-    key: _,
-    ...before
-  } = encode(event.previous.event, event.previous.downcast(current as never), service);
+  // The downcast gets what a subscriber of this version gets.
+  const downcast = event.previous.downcast(decode(event, type, data, service) as never);
+  const { older = [], key: _, ...before } = encode(event.previous.event, downcast, service);
   return { ...version, older: [...older, before] };
 }
 
 /** Reads a body of `type` as `event`, through its upcasts. */
 export function decode(event: AnyEvent, type: string, body: unknown, service: string): Record<string, unknown> {
   const own = typeOf(event, service);
-  if (type === own) return fitBody(event.schema, body, `the body of ${type}`);
+  if (type === own) return fromBody(event.schema, body, `the body of ${type}`);
   if (!event.previous) throw new Error(`this build cannot read ${type} here: add an upcast, or run \`meshctl sync\``);
   const old = decode(event.previous.event, type, body, service);
   let upcast;

@@ -3,7 +3,7 @@
 import { z } from "zod";
 
 import { Reject } from "./errors.ts";
-import { isObject } from "./json.ts";
+import { isObject, lowerUuid } from "./json.ts";
 
 const PARTS_MAX = 1000;
 
@@ -29,9 +29,16 @@ interface Stored<Part> {
   refused: Part[];
 }
 
+/** The value by which a part is compared: a `Date` or the like counts by its JSON, and a UUID in either case. */
+function comparable(part: unknown): unknown {
+  const value: unknown = isObject(part) && typeof part.toJSON === "function" ? part.toJSON() : part;
+  return typeof value === "string" ? lowerUuid(value) : value;
+}
+
 /** Orders texts by code point, numbers by size, and objects by their values in the order of their names. */
-function compare(a: unknown, b: unknown): number {
-  if (a === b) return 0;
+function compare(one: unknown, other: unknown): number {
+  if (one === other) return 0;
+  const [a, b] = [comparable(one), comparable(other)];
   if (typeof a === "number" && typeof b === "number") return a - b;
   if (!isObject(a) || !isObject(b)) return Buffer.compare(Buffer.from(String(a)), Buffer.from(String(b)));
   const names = Object.keys({ ...a, ...b }).sort();
@@ -82,15 +89,16 @@ export class Join<Part = string> {
     const answered = setOf([...this.#done, ...this.#refused]);
     const unknown = answered.filter((part) => !has(parts, part));
     this.#waiting = parts.filter((part) => !has(answered, part));
-    this.#done = this.#done.filter((part) => has(parts, part));
-    this.#refused = this.#refused.filter((part) => has(parts, part));
+    this.#done = parts.filter((part) => has(this.#done, part));
+    this.#refused = parts.filter((part) => has(this.#refused, part));
     if (this.hasFailed) return decision({ undo: [...this.#done], unknown });
     if (this.#refused.length > 0) return { ...this.cancel(), unknown };
     return { ...this.#complete(), ask: this.waiting, unknown };
   }
 
   /** Notes that a part has succeeded. */
-  done(part: Part): Decision<Part> {
+  done(answered: Part): Decision<Part> {
+    const part = this.#asGiven(answered);
     if (!this.#accept(part)) return decision({ unknown: [part] });
     if (has(this.#done, part)) return decision();
     this.#done = setOf([...this.#done, part]);
@@ -99,7 +107,8 @@ export class Join<Part = string> {
   }
 
   /** Notes that a part has refused, which fails the join unless it has ended. */
-  refused(part: Part): Decision<Part> {
+  refused(answered: Part): Decision<Part> {
+    const part = this.#asGiven(answered);
     if (!this.#accept(part)) return decision({ unknown: [part] });
     this.#refused = setOf([...this.#refused, part]);
     return this.#waiting ? this.cancel() : decision();
@@ -148,6 +157,11 @@ export class Join<Part = string> {
     return { status: this.#status, waiting: this.#waiting, done: this.#done, refused: this.#refused };
   }
 
+  /** A part as `start` has spelled it, so that no decision depends on the case of an answer's UUID. */
+  #asGiven(part: Part): Part {
+    return [...this.waiting, ...this.#done, ...this.#refused].find((given) => compare(given, part) === 0) ?? part;
+  }
+
   /** Stops waiting for a part. Returns false if it is known not to be one. */
   #accept(part: Part): boolean {
     if (!this.#waiting) return true;
@@ -173,8 +187,9 @@ export function join(given: readonly string[] | z.ZodType = z.string()): z.ZodTy
     throw new RangeError(`join() takes 1 to ${PARTS_MAX} fixed parts`);
   }
   const parts = z.array(part);
+  const status = z.enum(["open", "completed", "failed"]);
+  const stored = z.object({ status, waiting: parts.nullable(), done: parts, refused: parts });
   return z
-    .object({ status: z.enum(["open", "completed", "failed"]), waiting: parts.nullable(), done: parts, refused: parts })
-    .transform((stored) => new Join(stored))
+    .codec(stored, z.custom<Join<unknown>>(), { decode: (json) => new Join(json), encode: (value) => value.toJSON() })
     .prefault({ status: "open", waiting, done: [], refused: [] });
 }

@@ -1,4 +1,4 @@
-// Moves values between Zod types and JSON.
+// Copies JSON, and parses it with Zod types.
 
 import type { z } from "zod";
 
@@ -13,12 +13,24 @@ export function toJson(value: unknown): unknown {
   return JSON.parse(JSON.stringify(value) ?? "null");
 }
 
-/** As `toJson`, without the fields that are null: events hold no nulls. */
-export function toBody(value: unknown): unknown {
-  const text = JSON.stringify(value, function (this: unknown, _, field: unknown) {
-    return field === null && !Array.isArray(this) ? undefined : field;
+/** The built-in kind of a value, such as `Date` or `Map`. Unlike `instanceof`, this holds across realms. */
+export function kindOf(value: unknown): string {
+  return Object.prototype.toString.call(value).slice("[object ".length, -1);
+}
+
+/** As `toJson`, for a value without a type. It refuses what JSON would turn into `null` or `{}`. */
+export function toExactJson(value: unknown, what: string): unknown {
+  const text = JSON.stringify(value, (name, field: unknown) => {
+    const kind = typeof field === "number" && !Number.isFinite(field) ? "number that is not finite" : kindOf(field);
+    if (!["number that is not finite", "BigInt", "Map", "Set", "Promise"].includes(kind)) return field;
+    throw new TypeError(`${what} has a ${kind}${name && ` in \`${name}\``}, which JSON lacks: convert it first`);
   });
-  return JSON.parse(text);
+  return text === undefined ? undefined : JSON.parse(text);
+}
+
+/** A UUID in lower case, and any other text as it is. */
+export function lowerUuid(text: string): string {
+  return /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i.test(text) ? text.toLowerCase() : text;
 }
 
 /** Where and why a value does not fit its type. */
@@ -28,11 +40,13 @@ export interface FieldError {
   detail: string;
 }
 
+export function fieldAt(path: readonly PropertyKey[]): string {
+  const field = path.map((part) => (typeof part === "number" ? `[${part}]` : `.${String(part)}`)).join("");
+  return field.replace(/^\./, "");
+}
+
 export function fieldErrors(error: z.ZodError): FieldError[] {
-  return error.issues.map(({ path, message }) => {
-    const field = path.map((part) => (typeof part === "number" ? `[${part}]` : `.${String(part)}`)).join("");
-    return { field: field.replace(/^\./, "") || "body", detail: message };
-  });
+  return error.issues.map(({ path, message }) => ({ field: fieldAt(path) || "body", detail: message }));
 }
 
 export function explain(error: z.ZodError): string {
@@ -46,25 +60,6 @@ export function fit<Type extends z.ZodType>(type: Type, value: unknown, what: st
   const result = type.safeParse(value);
   if (result.success) return result.data;
   throw new Reject(`${what} does not fit its type: ${explain(result.error)}`);
-}
-
-/** As `fit`, for an event's body, in which a `nullable()` field that was null is missing. */
-export function fitBody<Type extends z.ZodType>(type: Type, body: unknown, what: string): z.output<Type> {
-  const result = type.safeParse(body);
-  if (result.success) return result.data;
-  const filled = structuredClone(body);
-  for (const { path } of result.error.issues) {
-    const parent = path.slice(0, -1).reduce((value, part) => (isObject(value) ? value[part] : undefined), filled);
-    const name = path.at(-1);
-    if (isObject(parent) && typeof name === "string") parent[name] ??= null;
-  }
-  const again = type.safeParse(filled);
-  if (again.success) return again.data;
-  // The first error says "missing" where the second says "null", but it also has the fields that may be null.
-  const failed = new Set(fieldErrors(again.error).map(({ field }) => field));
-  const errors = fieldErrors(result.error).filter(({ field }) => failed.has(field));
-  const reason = errors.map(({ field, detail }) => `${field}: ${detail}`).join("; ") || explain(again.error);
-  throw new Reject(`${what} does not fit its type: ${reason}`);
 }
 
 /** The path of a field that `before` has, not as null, and that `after` lacks. */

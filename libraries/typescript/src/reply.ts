@@ -2,7 +2,7 @@
 
 import { STATUS_CODES, validateHeaderValue } from "node:http";
 
-import type { FieldError } from "./json.ts";
+import { toExactJson, type FieldError } from "./json.ts";
 
 /** A response as the protocol has it. */
 export interface ReplyData {
@@ -44,10 +44,12 @@ export class Reply {
   }
 }
 
+/** The protocol's form of a handler's result. It is made before the commit, so that a bad one rolls back. */
 export function toReply(result: unknown): ReplyData {
   if (result instanceof Problem) throw result;
-  if (result instanceof Reply) return result.data;
-  return result === undefined ? { status: 204 } : { status: 200, body: result };
+  if (result === undefined) return { status: 204 };
+  const { data } = result instanceof Reply ? result : Reply.ok(result);
+  return { ...data, body: toExactJson(data.body, "the reply") };
 }
 
 const KINDS: Record<number, string> = {

@@ -3,7 +3,8 @@
 import type { z } from "zod";
 
 import { messageOf, Reject } from "./errors.ts";
-import { droppedField, fit, toJson } from "./json.ts";
+import { droppedField, fit, toExactJson } from "./json.ts";
+import { toStored } from "./stored.ts";
 
 const STATE_BYTES_MAX = 128 * 1024;
 
@@ -27,12 +28,12 @@ export function load(saga: StateType, stored: unknown, storedVersion: number): u
     const upcast = saga.options.upcasts?.[version];
     if (!upcast) throw new Reject(`${what} has version ${version}: add \`upcasts: { ${version}: ... }\` to the saga`);
     try {
-      json = toJson(upcast(json as never)) ?? {};
+      json = toExactJson(upcast(json as never), "its result") ?? {};
     } catch (cause) {
       throw new Reject(`${what}: the upcast from version ${version} failed: ${messageOf(cause)}`, { cause });
     }
   }
-  const complete = toJson(fit(saga.schema, json, what));
+  const complete = toStored(saga.schema, fit(saga.schema, json, what), what);
   // After an upcast, fields may be dropped on purpose. Without one, the saga would forget what it has done.
   const dropped = storedVersion === saga.version ? droppedField(json, complete) : undefined;
   if (dropped !== undefined) {
@@ -44,12 +45,11 @@ export function load(saga: StateType, stored: unknown, storedVersion: number): u
   return fit(saga.schema, complete, what);
 }
 
+/** The JSON of a state. It is read back, so that a bad value fails the step that made it, and not every later one. */
 export function save(saga: StateType, state: unknown): unknown {
-  const [what, text] = [`the new state of the saga ${saga.name}`, JSON.stringify(state)];
-  const bytes = Buffer.byteLength(text);
+  const what = `the new state of the saga ${saga.name}`;
+  const json = toStored(saga.schema, state, what);
+  const bytes = Buffer.byteLength(JSON.stringify(json));
   if (bytes > STATE_BYTES_MAX) throw new Reject(`${what} has ${bytes} bytes, and the limit is ${STATE_BYTES_MAX}`);
-  const json: unknown = JSON.parse(text);
-  const dropped = droppedField(json, toJson(fit(saga.schema, json, `as JSON, ${what}`)));
-  if (dropped !== undefined) throw new Reject(`${what} has \`${dropped}\`, which its type lacks`);
   return json;
 }

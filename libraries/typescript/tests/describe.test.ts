@@ -61,7 +61,7 @@ await test("the description has every part, with full types and no empty keys", 
     protocol: 1,
     service: "shop",
     events: [
-      { type: v1, revision: 1, key: "id", outcome: ["entry"], personal: [], schema: first },
+      { type: v1, revision: 1, key: "id", outcome: ["entry"], personal: [], schema: first, sample: { id: "example" } },
       {
         type: v2,
         revision: 1,
@@ -70,6 +70,7 @@ await test("the description has every part, with full types and no empty keys", 
         undone_by: "shop.undone",
         personal: ["phone"],
         schema: second,
+        sample: { id: "example", phone: "example" },
       },
     ],
     subscribers: [{ name: "list", event: v2, older_majors: [1], reads: second, publishes: [], ...policy }],
@@ -78,6 +79,7 @@ await test("the description has every part, with full types and no empty keys", 
     crons: [{ name: "daily", schedule: "@daily", time_zone: "UTC", publishes: [] }],
     publishers: { import: [v1] },
     flows: [{ name: "order", entry: "shop.placed", terminal: ["bank.paid"], steps: [expected] }],
+    personal: ["phone"],
   });
 });
 
@@ -94,6 +96,48 @@ await test("a field stays personal however its type is wrapped, and no other bec
     plain: text,
   });
   assert.deepEqual(personalFields(type), ["a", "b", "c", "e", "f", "g", "properties"]);
+});
+
+await test("the mark of an object passes to the types that are derived from it", () => {
+  const Address = personal(z.object({ street: z.string(), town: z.string() }));
+  const type = z.object({
+    a: Address.partial(),
+    b: Address.pick({ town: true }).required(),
+    c: id.extend(Address.omit({ town: true }).shape),
+    d: z.string().pipe(personal(z.email())),
+    plain: id,
+  });
+  assert.deepEqual(personalFields(type), ["a", "b", "d", "street"]);
+  assert.deepEqual(personalFields(Address.extend(id.shape)), ["street", "town"]);
+  assert.deepEqual(personalFields(personal(z.array(id))), ["id"]);
+  const Person: z.ZodType = personal(
+    z.object({
+      get friend() {
+        return Person.optional();
+      },
+    }),
+  );
+  assert.deepEqual(personalFields(Person), ["friend"]);
+});
+
+await test("the description has the problems of states, results and requests", () => {
+  const { mesh } = recorded();
+  mesh.saga("order", z.object({ due: z.date().optional() }));
+  mesh.call("ask", Paid, { result: personal(z.string()) }, () => "", nothing);
+  mesh.event(event("noted", id.extend({ note: z.string().nullish() }), { key: "id" }));
+  mesh.event(event("coded", id.extend({ code: z.string().refine(() => false) }), { key: "id" }));
+  type Found = { problems: { of?: string; field: string; advice?: true }[] };
+  const described = describe(mesh.registry) as Found & { events: Found[] };
+  const problems = [described, ...described.events].flatMap((it) => it.problems);
+  assert.deepEqual(
+    problems.map(({ of, field, advice }) => [of, field, advice]),
+    [
+      ["sagas.order", "due", undefined],
+      ["subscribers.ask", "", undefined],
+      [undefined, "code", true],
+      [undefined, "note", true],
+    ],
+  );
 });
 
 await test("a mistake in a declaration is named, with its remedy", () => {
@@ -126,7 +170,7 @@ await test("a mistake in a declaration is named, with its remedy", () => {
       (mesh) => mesh.saga("a", z.object({}), { key: "order_id" }).on(Paid, {}, nothing),
       /by `order_id`, which bank.paid lacks/,
     ],
-    [(mesh) => mesh.event(event("a", id.extend({ at: z.date() }), { key: "id" })), /shop.a.v1: .*z.iso.datetime/],
+    [(mesh) => mesh.event(event("a", id.extend({ at: z.date() }), { key: "id" })), /shop.a.v1: `at` .*z.iso.datetime/],
     [
       (mesh) => mesh.event(event("a", z.object({ id: personal(z.string()) }), { key: "id" })),
       /`id` cannot be personal/,

@@ -45,6 +45,22 @@ await test("parts may be numbers or objects, which are equal by value", () => {
   assert.ok(shares.done({ cents: 5, seller: "ada" }).completed);
 });
 
+await test("dates are different parts", () => {
+  const days = join(z.coerce.date()).parse(undefined);
+  assert.equal(days.start([new Date(0), new Date(1)]).ask.length, 2);
+  assert.deepEqual([days.done(new Date(1)).completed, days.waiting], [false, [new Date(0)]]);
+});
+
+await test("a UUID is one part in either case, and keeps the spelling with which it was given", () => {
+  const [a, b] = ["0198C2F0-7ABC-4DEF-8000-00000000000A", "0198C2F0-7ABC-4DEF-8000-00000000000B"];
+  const stored = join(z.uuid()).parse({ status: "open", waiting: [a, b], done: [], refused: [] });
+  assert.deepEqual(stored.done(a.toLowerCase()), NOTHING);
+  assert.deepEqual(stored.refused(b.toLowerCase()).undo, [a]);
+  const early = join().parse(undefined);
+  early.done(a.toLowerCase());
+  assert.deepEqual([early.start([a, b]).ask, early.cancel().undo], [[b], [a]]);
+});
+
 await test("a join takes 1,000 parts and no more", () => {
   const start = (length: number) =>
     join(z.int())

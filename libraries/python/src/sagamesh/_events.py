@@ -1,30 +1,22 @@
 """Events: their declaration, their versions and their JSON."""
 
-import json
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from types import NoneType
-from typing import Annotated, Any, ClassVar, TypeVar, get_args
+from typing import Any, ClassVar, TypeVar, cast
 
 from pydantic import BaseModel, ConfigDict, ValidationError
 
 from ._annotations import hints, members, snake_case
 from ._errors import DeclarationError, Reject, summary
+from ._personal import is_personal
+from ._stored import adapter_of, from_body, to_body
 
-T = TypeVar("T")
 Conversion = TypeVar("Conversion", bound=Callable[[Any], "Event"])
 
 _NAME = re.compile(r"[a-z][a-z0-9_]{0,31}")
 _KEY = re.compile(r"[!#$&-~]{1,128}")
-
-
-class _IsPersonal:
-    """The mark of `Personal`."""
-
-
-Personal = Annotated[T, _IsPersonal]
-"""Marks a field as personal data, which captures pseudonymize and the observer masks: `phone: Personal[str]`."""
 
 
 class Model(BaseModel):
@@ -118,9 +110,12 @@ class Event(Model):
         if cls.__event__ is None:
             return
         key = cls.__event__.key = key_field(cls, cls.__event_key__)
-        if key in personal_fields(cls):
-            raise DeclarationError(f"{cls.__name__}.{key} is the key, which every tool shows, so it cannot be Personal")
         for name, declared in cls.model_fields.items():
+            is_key = key == (declared.serialization_alias or name)
+            if is_key and any(map(is_personal, [declared.annotation, *declared.metadata])):
+                raise DeclarationError(
+                    f"{cls.__name__}.{key} is the key, which every tool shows, so it cannot be Personal"
+                )
             if NoneType in members(declared.annotation) and declared.default is not None:
                 raise DeclarationError(
                     f"{cls.__name__}.{name} needs `= None`: an event leaves out a field that is None"
@@ -149,21 +144,6 @@ def key_field(event: type[Event], key: str) -> str:
         return required.get(key, key)
     given = f"the key {key!r} is not" if key else "add `key=`, with"
     raise DeclarationError(f"{event.__name__}: {given} one of its required fields ({', '.join(required)})")
-
-
-def personal_fields(annotation: Any, seen: frozenset[type] = frozenset()) -> list[str]:
-    """The JSON names of the `Personal` fields in a type, at any depth."""
-    names = {name for part in get_args(annotation) for name in personal_fields(part, seen)}
-    if isinstance(annotation, type) and issubclass(annotation, BaseModel) and annotation not in seen:
-        for name, declared in annotation.model_fields.items():
-            names.update(personal_fields(declared.annotation, seen | {annotation}))
-            if any(map(_has_mark, [declared.annotation, *declared.metadata])):
-                names.add(declared.serialization_alias or name)
-    return sorted(names)
-
-
-def _has_mark(annotation: Any) -> bool:
-    return annotation is _IsPersonal or any(map(_has_mark, get_args(annotation)))
 
 
 def upcast(function: Conversion) -> Conversion:
@@ -211,9 +191,8 @@ def older_versions(event: Event) -> list[Event]:
 
 
 def encode(event: Event) -> dict[str, Any]:
-    """The body of `event`. It is read back first, because `model_construct` and `model_copy` check nothing."""
-    body: dict[str, Any] = _without_nulls(json.loads(event.model_dump_json(warnings=False)))
-    decode(type(event), info(type(event)).type, body)
+    """The body of `event`. It is read back first, which also finds what `model_copy` has let in unchecked."""
+    body: dict[str, Any] = to_body(adapter_of(type(event)), event, f"the new {info(type(event)).type}")
     return body
 
 
@@ -221,7 +200,7 @@ def decode(event: type[Event], event_type: str, body: Any) -> Event:
     """Reads a body of `event_type`, and upcasts it to `event`."""
     if event_type == info(event).type:
         try:
-            return event.model_validate_json(json.dumps(body))
+            return cast(Event, from_body(adapter_of(event), body))
         except ValidationError as error:
             raise Reject(f"the body of {event_type} does not fit {event.__name__}: {summary(error)}") from None
     for older, convert in info(event).upcasts.items():
@@ -244,9 +223,3 @@ def key_of(body: dict[str, Any], name: str) -> str:
 
 class BadKey(Reject):
     """The value of a key field cannot be a key. In an operation, the client has usually chosen it."""
-
-
-def _without_nulls(value: Any) -> Any:
-    if isinstance(value, dict):
-        return {name: _without_nulls(it) for name, it in value.items() if it is not None}
-    return [_without_nulls(it) for it in value] if isinstance(value, list) else value

@@ -1,5 +1,6 @@
 """Requests, replies and problems, apart from any web framework."""
 
+import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from http import HTTPStatus
@@ -131,6 +132,10 @@ def encode_reply(result: Any) -> dict[str, Any]:
     reply = result if isinstance(result, Reply) else Reply(204 if result is None else 200, result)
     if reply.location and not (reply.location.isascii() and reply.location.isprintable()):
         raise ValueError("the reply's location is no valid header: percent-encode it")
-    body = to_jsonable_python(reply.body, by_alias=True, inf_nan_mode="null")
+    body = to_jsonable_python(reply.body, by_alias=True, inf_nan_mode="constants")
+    try:
+        json.dumps(body, allow_nan=False)
+    except ValueError:
+        raise ValueError("the reply has a number that is not finite, which JSON lacks: convert it first") from None
     fields = {"status": reply.status, "body": body, "location": reply.location, "awaiting": reply.awaited_key}
     return {name: value for name, value in fields.items() if value is not None}

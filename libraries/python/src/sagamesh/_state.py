@@ -4,10 +4,11 @@ import json
 from typing import Any
 
 from pydantic import ValidationError
-from pydantic_core import PydanticSerializationError
+from pydantic_core import to_json
 
 from ._errors import Reject, summary
 from ._saga import S, Saga
+from ._stored import adapter_of, to_stored
 
 _STATE_BYTES_MAX = 128 * 1024
 
@@ -52,12 +53,7 @@ def _dropped(stored: Any, written: Any) -> list[str]:
 
 def store(state: Saga) -> Any:
     """The state's JSON. It is read back, so that a bad value fails the step that made it, and not every later one."""
-    try:
-        text = state.model_dump_json(by_alias=True, warnings=False)
-        state.model_validate_json(text)
-    except (ValidationError, PydanticSerializationError) as error:
-        reason = summary(error) if isinstance(error, ValidationError) else error
-        raise Reject(f"the new state cannot be stored as JSON and read back: {reason}") from None
-    if (size := len(text.encode())) > _STATE_BYTES_MAX:
+    stored = to_stored(adapter_of(type(state)), state, "the new state")
+    if (size := len(to_json(stored))) > _STATE_BYTES_MAX:
         raise Reject(f"the new state has {size} bytes, and the limit is {_STATE_BYTES_MAX}")
-    return json.loads(text)
+    return stored
