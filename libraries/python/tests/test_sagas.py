@@ -92,6 +92,33 @@ def test_a_deadline_comes_at_its_time_and_only_for_a_saga_that_has_not_ended() -
     assert (state := test.state("second")) and state.parts.has_failed
 
 
+def test_an_ended_state_is_forgotten_28_days_after_its_last_step_or_scheduled_event() -> None:
+    test, keys = SagaTest(Restock), ["ended", "stepped-later", "scheduling", "running"]
+
+    def kept(**after: int) -> list[str]:
+        test.advance(timedelta(**after))
+        return [key for key in keys if test.state(key)]
+
+    test.deliver(*(Expired(name=key) for key in keys[:3]), Answered(name="pen", order="running"))
+    test.deliver(Ordered(name="scheduling"))
+    test.advance(timedelta(days=1))
+    test.deliver(Stocked(name="stepped-later"))
+    assert kept(days=27) == keys
+    assert kept(seconds=1) == keys[1:]
+    assert kept(hours=1) == ["stepped-later", "running"]
+    test.retention = timedelta(days=90)
+    assert kept(days=62) == ["stepped-later", "running"]
+    assert kept(days=1) == ["running"]
+
+
+def test_only_a_uuid_is_one_key_in_either_case() -> None:
+    test, key = SagaTest(Restock), "0a1b2c3d-0000-4000-8000-00000000abcd"
+    test.deliver(Ordered(name=key), Answered(name="pen", order=key.upper()), Answered(name="ink", order=key))
+    test.deliver(Answered(name="pen", order="FIRST"), Answered(name="ink", order="first"))
+    assert (test.published_names, test.scheduled) == (["stocked"], [])
+    assert test.state(key) is not None and test.state(key) == test.state(key.upper())
+
+
 def test_a_loop_and_an_event_without_a_step_fail_the_test() -> None:
     class Echo(Saga):
         @step()

@@ -1,6 +1,7 @@
 //! Writes the packages for npm and PyPI: the two libraries, and `meshctl` as a built program, so that their users need no Rust.
 
 mod platform;
+mod runners;
 pub(super) mod trial;
 
 use std::fs;
@@ -32,7 +33,7 @@ pub(crate) struct Packages {
     /// Pack this build for this machine, and build nothing
     #[arg(long, value_name = "FILE", conflicts_with = "debug")]
     meshctl: Option<PathBuf>,
-    /// Then install from the files without Rust, and run a new project's demo and tests in each language
+    /// Then install from the files without Rust, and run a new project's demo and tests in each language, Jest and Vitest
     #[arg(long)]
     trial: bool,
 }
@@ -49,6 +50,8 @@ impl Packages {
         println!("{}", out.display());
         if self.trial {
             [Registry::Npm, Registry::Pypi].into_iter().try_for_each(|registry| trial::run(registry, &out))?;
+            let [npm_package, _] = libraries::files();
+            runners::run(&out.join(npm_package), &prefix.path().join("bin/meshctl"))?;
         }
         Ok(())
     }

@@ -3,16 +3,18 @@
 import { randomUUID } from "node:crypto";
 
 import { TIMEOUT_MS, transact, type Database } from "../database.ts";
-import { publishes } from "../describe.ts";
-import type { Context, Effect, Emitter } from "../effects.ts";
+import { checkSynchronous, type Context, type Effect } from "../effects.ts";
 import type { AnyEvent, Input } from "../event.ts";
 import { route } from "../http/node.ts";
 import { runCron } from "../http/sidecar.ts";
 import type { Registry } from "../registry.ts";
+import { deliverStep, type Saga, type Step } from "../saga.ts";
 import type { Service } from "../service.ts";
-import { callOut, deliver, recordResult, type Posted } from "../subscriber.ts";
+import { callOut, deliver, recordResult, type Posted, type Subscriber } from "../subscriber.ts";
+import { runHook } from "../tx.ts";
+import { startDatabase } from "./meshctl.ts";
 import { occurrenceOf, post, Published, readable } from "./published.ts";
-import { startDatabase } from "./server.ts";
+import { withTicket } from "./ticket.ts";
 
 export interface BedOptions<Db> {
   /** Makes the adapter for the test's database. It is needed if the service's `db` is not such a function. */
@@ -28,6 +30,22 @@ export interface BedResponse extends Published {
   status: number;
   headers: Record<string, string>;
   body: unknown;
+  /** The key or id that the operation has passed to `continueFlow`. */
+  continuedFlow?: string;
+}
+
+/** The outcome of the transactions that were committed. */
+interface Committed {
+  effects: Effect[];
+  continuedFlow?: string;
+}
+
+/** Lets a pure step run as one with SQL does, so that both find the state in the database. */
+function inTransaction(step: Step): Step {
+  if (step.hasTransaction) return step;
+  const run: Step["run"] = (state, tx: object, data) =>
+    checkSynchronous(step.run(state, { ...tx, compensates: () => undefined } as never, data), `the step ${step.name}`);
+  return { ...step, run };
 }
 
 /** A service on a PostgreSQL of its own. Each call commits, and returns the effects, which are not delivered any further. */
@@ -58,41 +76,43 @@ export class TestBed<Db> {
     return new TestBed(registry, database, () => database.close().finally(server.stop));
   }
 
-  /** Runs every subscriber and call of the event, each as a new delivery. It throws what a handler throws. */
+  /**
+   * Runs every subscriber and call of the event, each as a new delivery, and the steps of each saga that has one with
+   * SQL. It throws what a handler throws.
+   */
   async deliver<E extends AnyEvent>(event: E, data: Input<E>, context?: Context): Promise<Published> {
-    const { service, subscribers } = this.#registry;
-    const occurrence = occurrenceOf({ event, data }, service, context);
-    const consumers = [...subscribers.values()].flatMap((subscriber) => {
-      const version = readable(occurrence, subscriber.event, service);
-      return version ? [{ subscriber, version }] : [];
+    const { service, subscribers, steps } = this.#registry;
+    const [occurrence, id] = [occurrenceOf({ event, data }, service, context), randomUUID()];
+    const stored = [...steps.values()].filter(({ saga }) => saga.steps.some((step) => step.hasTransaction));
+    const deliveries = [...subscribers.values(), ...stored].flatMap((consumer) => {
+      const version = readable(occurrence, consumer.event, service);
+      return version ? [{ consumer, posted: post(occurrence, version, id, new Date()) }] : [];
     });
-    if (consumers.length === 0)
-      throw new Error(`${service} has no subscriber of ${occurrence.type}; test a saga with SagaTest`);
-    const [effects, id] = [[] as Effect[], randomUUID()];
-    for (const { subscriber, version } of consumers) {
-      const posted = post(occurrence, version, id, new Date());
-      if (subscriber.mode === "reply") {
-        const answer = await callOut(subscriber, posted, posted.id);
-        if ("effects" in answer) {
-          effects.push(...answer.effects);
-        } else {
-          const event = { ...posted, delivery: await this.#ticket(subscriber, posted) };
-          await recordResult(this.#observed(effects), subscriber, { event, ...answer });
-        }
-      } else {
-        const delivery = await this.#ticket(subscriber, posted);
-        await deliver(this.#observed(effects), subscriber, [{ ...posted, delivery }]);
-      }
-    }
-    return new Published(service, effects);
+    if (deliveries.length === 0)
+      throw new Error(`${service} has no subscriber of ${occurrence.type}; test a saga without SQL with SagaTest`);
+    const committed: Committed = { effects: [] };
+    for (const { consumer, posted } of deliveries) await this.#handle(consumer, posted, committed);
+    return new Published(service, committed.effects);
   }
 
-  /** Sends a request such as `"POST /orders/7/cancel"`. An error that would be a 500 is thrown. */
-  async request(line: string, body?: unknown, headers: Record<string, string> = {}): Promise<BedResponse> {
+  /**
+   * Sends a request such as `"POST /orders/7/cancel"`. A `context` takes the place of the operation's own option,
+   * which may need the web framework's request. An error that would be a 500 is thrown.
+   */
+  async request(
+    line: string,
+    body?: unknown,
+    headers: Record<string, string> = {},
+    context?: Context,
+  ): Promise<BedResponse> {
     const [method = "", url = ""] = line.split(" ");
-    const [effects, errors] = [[] as Effect[], [] as unknown[]];
-    const database = this.#observed(effects);
+    const [committed, errors] = [{ effects: [] } as Committed, [] as unknown[]];
+    const [database, operations] = [this.#observed(committed), new Map(this.#registry.operations)];
+    for (const [name, operation] of context ? operations : []) {
+      operations.set(name, { ...operation, options: { ...operation.options, context: () => ({ ...context }) } });
+    }
     const registry = Object.assign(Object.create(this.#registry) as Registry<Db>, {
+      operations,
       database: () => database,
       log: (_: string, error: unknown) => errors.push(error),
     });
@@ -105,8 +125,9 @@ export class TestBed<Db> {
     const message = { headers: { "content-type": "application/json", ...Object.fromEntries(given) }, socket: {} };
     const response = await serve({ message, raw: message, body: [Buffer.from(JSON.stringify(body) ?? "")] });
     if (errors.length > 0) throw errors[0];
-    return Object.assign(new Published(registry.service, effects), response, {
+    return Object.assign(new Published(registry.service, committed.effects), response, {
       body: response.body && JSON.parse(response.body),
+      continuedFlow: committed.continuedFlow,
     });
   }
 
@@ -116,6 +137,12 @@ export class TestBed<Db> {
     const cron = crons.get(name);
     if (!cron) throw new Error(`${service} has no cron schedule named ${name}`);
     return new Published(service, runCron(cron, due));
+  }
+
+  /** The stored state of a saga that runs in the bed. It is undefined until a step has changed it. */
+  state<State>(saga: Saga<State, Db>, key: string | number): Promise<State | undefined> {
+    const [database, { service }] = [this.#database, this.#registry];
+    return this.transaction((db) => runHook({ database, db }, service, () => saga.read(key)));
   }
 
   /** Runs queries of the test, to prepare rows or to check them. */
@@ -131,36 +158,33 @@ export class TestBed<Db> {
     return this.stop();
   }
 
-  /** The attribute `delivery`, as the sidecar would write it. */
-  async #ticket(subscriber: Emitter, { id, subject: key, correlationid: flow }: Posted): Promise<string> {
-    const started = "select extract(epoch from pg_postmaster_start_time())::text as server";
-    const [row] = await this.transaction((db) => this.#database.query(db, started, []));
-    const { service, name } = subscriber;
-    const handler = {
-      service,
-      subscriber: name,
-      emitter: `${name}@0`,
-      publishes: publishes(subscriber),
-      timeout_ms: 0,
-    };
-    return JSON.stringify({ ...handler, ...row, attempt: 1, id, occurrence: id, key, content: 0, flow, hops: 0 });
+  async #handle(consumer: Subscriber<Db> | Step, posted: Posted, committed: Committed): Promise<unknown> {
+    const [database, event] = [this.#observed(committed), withTicket(consumer, posted)];
+    if ("saga" in consumer) return deliverStep(database, inTransaction(consumer), event);
+    if (consumer.mode === "claim") return deliver(database, consumer, [event]);
+    const answer = await callOut(consumer, posted, posted.id);
+    if ("effects" in answer) return committed.effects.push(...answer.effects);
+    return recordResult(database, consumer, { event, ...answer });
   }
 
-  /** The database, noting the effects that are committed. */
-  #observed(committed: Effect[]): Database<Db> {
+  /** The database, noting what the functions of `mesh` are given in each transaction that commits. */
+  #observed(committed: Committed): Database<Db> {
     const database = this.#database;
-    let applied: Effect[] = [];
+    let open: Committed = { effects: [] };
     return {
       close: () => database.close(),
       async transaction(work, timeoutMs) {
-        applied = [];
+        open = { effects: [] };
         const result = await database.transaction(work, timeoutMs);
-        committed.push(...applied);
+        committed.effects.push(...open.effects);
+        committed.continuedFlow ??= open.continuedFlow;
         return result;
       },
       async query(db, text, values) {
+        const [argument = ""] = values;
+        if (text.includes("mesh.continue_flow(")) open.continuedFlow = argument;
         if (text.includes("mesh.apply("))
-          applied.push(...(JSON.parse(values[0] ?? "") as { effects: Effect[][] }).effects.flat());
+          open.effects.push(...(JSON.parse(argument) as { effects: Effect[][] }).effects.flat());
         return database.query(db, text, values);
       },
     };

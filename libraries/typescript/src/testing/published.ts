@@ -12,6 +12,7 @@ import {
   type Sample,
   type Version,
 } from "../event.ts";
+import type { Step } from "../saga.ts";
 import type { Posted } from "../subscriber.ts";
 
 export const NAMESPACE = "7f0f3a52-6c1d-4e8b-9a57-0d2c4b6e8f10";
@@ -44,6 +45,11 @@ export function post({ key, context = {} }: Occurrence, { type, data }: Version,
     correlationid,
   };
   return { ...Object.fromEntries(extensions), ...attributes, attempt: 1, data };
+}
+
+/** The key that selects a step's state, as the sidecar takes it from the event. */
+export function sagaKey(step: Step, { subject, data }: Posted): string {
+  return step.key ? String((data as Record<string, unknown>)[step.key]) : subject;
 }
 
 export function nameOf({ type }: Version): string {

@@ -3,10 +3,11 @@
 import { milliseconds, type Duration } from "../duration.ts";
 import { uuidV5, type Context, type Effect } from "../effects.ts";
 import { messageOf } from "../errors.ts";
-import { decode, type AnyEvent, type Input, type Sample } from "../event.ts";
+import type { AnyEvent, Input, Sample } from "../event.ts";
+import { lowerUuid } from "../json.ts";
 import { runStep, type Saga, type SagaDefinition, type Step } from "../saga.ts";
 import { load } from "../state.ts";
-import { nameOf, NAMESPACE, occurrenceOf, post, Published, readable, type Occurrence } from "./published.ts";
+import { nameOf, NAMESPACE, occurrenceOf, post, Published, readable, sagaKey, type Occurrence } from "./published.ts";
 
 /** Eight events have 40,320 orders. */
 const PERMUTED_MAX = 8;
@@ -24,11 +25,16 @@ function* orders<Item>(items: readonly Item[]): Generator<Item[]> {
 
 /**
  * Runs a saga without a database or a broker, on a clock that starts at the Unix epoch. As in a service, states and events pass
- * through JSON, the saga consumes its own events, and its end cancels what it had scheduled. `scheduled` gives what is still due.
+ * through JSON, the saga consumes its own events, its end cancels what it had scheduled, and an ended state is
+ * forgotten in time. `scheduled` gives what is still due. A step with SQL needs a `TestBed`.
  */
 export class SagaTest<State> extends Published {
+  /** How long an ended state is kept after its last step. In a service, this is the retention of the inbox. */
+  retention: Duration = "28d";
   readonly #saga: SagaDefinition;
-  readonly #states = new Map<string, { json: unknown; hasEnded: boolean }>();
+  readonly #states = new Map<string, unknown>();
+  /** For each ended state, the time of its last step or its last scheduled event. */
+  readonly #quietFrom = new Map<string, number>();
   readonly #due = new Map<Scheduled, number>();
   #now = 0;
   #delivered = 0;
@@ -70,7 +76,7 @@ export class SagaTest<State> extends Published {
     return this;
   }
 
-  /** Moves the clock, and publishes and delivers the scheduled events as they fall due. */
+  /** Moves the clock, delivers the scheduled events as they fall due, and forgets ended states in time. */
   advance(by: Duration): this {
     const until = this.#now + milliseconds(by);
     for (let undelayed = 0; ;) {
@@ -79,20 +85,34 @@ export class SagaTest<State> extends Published {
       const [effect, due] = next;
       undelayed = due > this.#now ? 0 : undelayed + 1;
       if (undelayed > UNDELAYED_MAX) throw new Error(`the saga loops on ${nameOf(effect)}`);
-      this.#now = due;
+      this.#moveTo(due);
       this.#unschedule((other) => other === effect);
       const { delay_ms: _delay, due_at: _due, ...occurrence } = effect;
       this.effects.push({ ...occurrence, do: "publish" });
       this.#propagate(occurrence);
     }
-    this.#now = until;
+    this.#moveTo(until);
     return this;
   }
 
-  /** The state of a key. It is undefined until a step has changed it. */
+  /** The state of a key. It is undefined until a step has changed it, and once it is forgotten. */
   state(key: string | number): State | undefined {
-    const json = this.#states.get(String(key))?.json;
+    const json = this.#states.get(lowerUuid(String(key)));
     return json ? (load(this.#saga, json, this.#saga.version) as State) : undefined;
+  }
+
+  #dueTimes(key: string): number[] {
+    return [...this.#due].flatMap(([effect, due]) => (lowerUuid(effect.key) === key ? [due] : []));
+  }
+
+  /** Removes the states that the janitor of a service would have removed by then. */
+  #moveTo(now: number): void {
+    this.#now = now;
+    for (const [key, quietFrom] of this.#quietFrom) {
+      if (now - quietFrom <= milliseconds(this.retention) || this.#dueTimes(key).length > 0) continue;
+      this.#quietFrom.delete(key);
+      this.#states.delete(key);
+    }
   }
 
   #propagate(first: Occurrence): void {
@@ -111,32 +131,31 @@ export class SagaTest<State> extends Published {
     const { service, version } = this.#saga;
     const read = readable(occurrence, step.event, service);
     if (!read) return [];
-    const event = post(occurrence, read, id, new Date(this.#now));
-    const key = step.key ? String(decode(step.event, read.type, read.data, service)[step.key]) : occurrence.key;
-    const before = this.#states.get(key);
-    const answer = runStep(step, {
-      event,
-      key,
-      state: before?.json ?? null,
-      version,
-      seed: uuidV5(event.id, step.name),
-    });
-    this.#states.set(key, { json: answer.state, hasEnded: answer.ended });
-    if (answer.ended && !before?.hasEnded) this.#unschedule((other) => other.key === key);
-    for (const effect of answer.effects) {
-      this.effects.push(effect);
-      if (effect.do === "cancel") {
-        this.#unschedule((other) => other.key === effect.key && other.type.startsWith(`${effect.event}.`));
-        continue;
-      }
-      effect.context = { ...occurrence.context, ...effect.context };
-      if (effect.do === "publish") continue;
-      this.#due.set(
-        effect,
-        effect.due_at ? Math.max(Date.parse(effect.due_at), this.#now) : this.#now + (effect.delay_ms ?? 0),
-      );
+    if (step.hasTransaction) {
+      throw new Error(`the step ${step.name} runs SQL, and a SagaTest has no database: deliver its event to a TestBed`);
     }
-    return answer.effects;
+    const event = post(occurrence, read, id, new Date(this.#now));
+    const key = lowerUuid(sagaKey(step, event));
+    const request = { event, key, state: this.#states.get(key) ?? null, version, seed: uuidV5(event.id, step.name) };
+    const { state, ended, effects } = runStep(step, request);
+    if (state !== null) this.#states.set(key, state);
+    if (ended && !this.#quietFrom.has(key)) this.#unschedule((other) => lowerUuid(other.key) === key);
+    for (const effect of effects) this.#apply(effect, occurrence.context);
+    if (ended) this.#quietFrom.set(key, Math.max(this.#now, ...this.#dueTimes(key)));
+    else this.#quietFrom.delete(key);
+    return effects;
+  }
+
+  #apply(effect: Effect, inherited: Context | undefined): void {
+    this.effects.push(effect);
+    if (effect.do === "cancel") {
+      const [key, name] = [lowerUuid(effect.key), `${effect.event}.`];
+      return this.#unschedule((other) => lowerUuid(other.key) === key && other.type.startsWith(name));
+    }
+    effect.context = { ...inherited, ...effect.context };
+    if (effect.do === "publish") return;
+    const due = effect.due_at ? Date.parse(effect.due_at) : this.#now + (effect.delay_ms ?? 0);
+    this.#due.set(effect, Math.max(due, this.#now));
   }
 
   #unschedule(matches: (effect: Scheduled) => boolean): void {

@@ -1,6 +1,7 @@
-"""The test kit: a saga in memory, and handlers on a real PostgreSQL. Neither needs a broker."""
+"""The test kit: a saga in memory, handlers on a real PostgreSQL, and whole flows in every order."""
 
 from ._bed import Bed, Result, StartBed
+from ._explore import explore
 from ._saga import SagaTest
 
-__all__ = ["Bed", "Result", "SagaTest", "StartBed"]
+__all__ = ["Bed", "Result", "SagaTest", "StartBed", "explore"]

@@ -4,7 +4,8 @@ import asyncio
 import inspect
 import json
 from collections.abc import Callable, Coroutine, Mapping, Sequence
-from dataclasses import dataclass, field
+from copy import copy
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from threading import Thread
 from typing import Any, Self, TypeVar
@@ -12,16 +13,16 @@ from uuid import uuid4
 
 from pydantic_core import to_json
 
-from .._database import invoke, run
-from .._effects import Call, Effect, Envelope
+from .. import _sidecar
+from .._effects import Effect, Effects, Envelope
 from .._events import Event, info
-from .._handlers import Subscriber
+from .._handlers import Consumer, Subscriber
 from .._http import Problem, Request, Response
 from .._operations import Host, Invocation
-from .._publisher import publishing
 from .._registry import Registry
+from .._saga import SagaStep
 from ..asgi import matching
-from ._deliveries import Published, deliveries
+from ._deliveries import Published, deliveries, with_ticket
 
 T = TypeVar("T")
 
@@ -36,6 +37,8 @@ class Result(Published):
     status: int | None = None
     headers: Mapping[str, str] = field(default_factory=dict)
     body: Any = None
+    continued_flow: str | None = None
+    """The key or id that the operation has passed to `continue_flow`."""
 
     def _note(self, effects: list[Effect]) -> None:
         for effect in effects:
@@ -62,36 +65,51 @@ class Bed:
         self._thread.start()
 
     def deliver(self, event: Event, *, to: str | None = None, context: Mapping[str, str] | None = None) -> Result:
-        """Runs the subscribers and outside calls of `event`, or the one named `to`, each in a transaction.
+        """Runs the subscribers and outside calls of `event`, or the handler named `to`, each in a transaction.
 
-        A handler's error passes to the test, after the rollback. Sagas run in a `SagaTest`.
+        A handler's error passes to the test, after the rollback. The steps of a saga run too if one of them has SQL.
+        Other sagas run in a `SagaTest`.
         """
-        handlers = self._service._emitters.values()
-        subscribers = [it for it in handlers if isinstance(it, Subscriber) and to in (None, it.name)]
-        found = deliveries(subscribers, event, uuid4(), datetime.now(UTC), context or {})
+        handlers = [it for it in self._service._emitters.values() if isinstance(it, Consumer)]
+        with_sql = {it.saga for it in handlers if isinstance(it, SagaStep) and it.has_transaction}
+        usual = [it for it in handlers if not isinstance(it, SagaStep) or it.saga in with_sql]
+        consumers = [it for it in handlers if it.name == to] if to else usual
+        found = deliveries(consumers, event, uuid4(), datetime.now(UTC), context or {})
         if not found:
             named = f" named {to}" if to else ""
             raise ValueError(f"{self._service.name} has no subscriber{named} for {info(type(event)).type}")
         result = Result()
-        for subscriber, read, envelope in found:
-            is_async = inspect.iscoroutinefunction(subscriber.function)
-            result._note(self._wait(run(self._handle(subscriber, read, envelope, context), is_async=is_async)))
+        for consumer, _, envelope in found:
+            result._note(self._handle(consumer, envelope))
         return result
 
-    def request(self, route: str, body: Any = None, *, headers: Mapping[str, str] | None = None) -> Result:
-        """Sends a request such as `"POST /trips/17/cancel"`. An error other than a `Problem` passes to the test."""
+    def request(
+        self,
+        route: str,
+        body: Any = None,
+        *,
+        headers: Mapping[str, str] | None = None,
+        context: Mapping[str, str] | None = None,
+    ) -> Result:
+        """Sends a request such as `"POST /trips/17/cancel"`. An error other than a `Problem` passes to the test.
+
+        Args:
+            context: Takes the place of the operation's own `context`, which may need the web framework's request.
+        """
         method, _, path = route.partition(" ")
         found = [it for it in matching(self._service, path) if it[0].method == method]
         if not found:
             raise ValueError(f"{self._service.name} has no operation for {route}")
         lower = {"content-type": "application/json"} | {name.lower(): it for name, it in (headers or {}).items()}
-        invocation = Invocation(self._service, *found[0], Request(lower, to_json(body, by_alias=True)), Host())
+        invocation = Invocation(self._service, *found[0], Request(lower, to_json(body, by_alias=True)), Host(), context)
         try:
             response = self._wait(invocation.execute())
         except Problem as problem:
             response = Response.of_problem(problem)
         result = Result(status=response.status, headers=response.headers, body=json.loads(response.body or "null"))
-        result._note(invocation.committed._effects if invocation.committed else [])
+        if tx := invocation.committed:
+            result._note(tx._effects)
+            result.continued_flow = tx._flow
         return result
 
     def sql(self, statement: str, parameters: Sequence[Any] | None = None) -> list[tuple[Any, ...]]:
@@ -100,7 +118,7 @@ class Bed:
 
         with psycopg.connect(self.url) as db:
             cursor = db.execute(statement.encode(), parameters)
-            return cursor.fetchall() if cursor.description else []
+            return cursor.fetchall() if cursor.description is not None else []
 
     def close(self) -> None:
         self._wait(self._service.database.close())
@@ -118,19 +136,45 @@ class Bed:
     def _wait(self, work: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()
 
-    async def _handle(
-        self, subscriber: Subscriber, event: Event, envelope: Envelope, context: Mapping[str, str] | None
-    ) -> list[Effect]:
-        if subscriber.is_call:
-            call: Call[Any] = Call(subscriber, envelope.id, envelope)
-            await invoke(subscriber.function, call, event)
-            return call._effects
-        # Only a sidecar has the tickets for claims. As a publisher's, the effects pass the same checks of the database.
-        database = self._service.database
-        async with database.transaction() as db, publishing(database, db, subscriber, context) as tx:
-            tx._envelope = envelope
-            await invoke(subscriber.function, tx, event)
-        return tx._effects
+    def _handle(self, consumer: Consumer, envelope: Envelope) -> list[Effect]:
+        """Makes the sidecar's requests for one delivery, and returns its effects once they are committed."""
+        given: list[Effects[Any]] = []
+        service = copy(self._service)
+        service._emitters = {consumer.name: _watched(consumer, given)}
+
+        def post(kind: str, body: Mapping[str, Any]) -> Response:
+            request = Request({"webhook-id": str(envelope.id)}, b"")
+            return self._wait(_sidecar.dispatch(service, kind, consumer.name, body, request, Host()))
+
+        claimable = with_ticket(self._service, consumer, envelope)
+        if isinstance(consumer, Subscriber) and consumer.is_call:
+            answer = json.loads(post("subscribers", envelope.attributes).body)
+            if consumer.record:
+                post("results", {"event": claimable, **answer})
+        else:
+            post("subscribers", claimable)
+        return given[-1]._effects
+
+
+def _watched(consumer: Consumer, given: list[Effects[Any]]) -> Consumer:
+    """The handler, noting each `tx` or `call` that it is given."""
+
+    def watch(function: Callable[..., Any]) -> Callable[..., Any]:
+        def noting(*arguments: Any) -> Any:
+            given.extend(it for it in arguments if isinstance(it, Effects))
+            return function(*arguments)
+
+        async def awaiting(*arguments: Any) -> Any:
+            return await noting(*arguments)
+
+        return awaiting if inspect.iscoroutinefunction(function) else noting
+
+    if isinstance(consumer, SagaStep):
+        # A pure step runs as one with SQL does, so that both find the state in the database.
+        return replace(consumer, function=watch(consumer.function), has_transaction=True)
+    if isinstance(consumer, Subscriber) and consumer.record:
+        return replace(consumer, record=replace(consumer.record, function=watch(consumer.record.function)))
+    return replace(consumer, function=watch(consumer.function))
 
 
 StartBed = Callable[[Registry[Any]], Bed]

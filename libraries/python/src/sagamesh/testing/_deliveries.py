@@ -1,5 +1,6 @@
 """Stands in for the sidecar's side of a delivery."""
 
+import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -7,8 +8,10 @@ from typing import Any, TypeVar
 from uuid import UUID
 
 from .._effects import Envelope
-from .._events import Event, consumed_versions, decode, encode, info, key_of, older_versions
+from .._events import Event, consumed_versions, decode, encode, info, key_of, older_versions, published_versions
 from .._handlers import Consumer
+from .._registry import Registry
+from .._saga import SagaStep
 
 C = TypeVar("C", bound=Consumer)
 E = TypeVar("E", bound=Event)
@@ -43,3 +46,28 @@ def deliveries(
             attributes |= {"time": time.isoformat(), "attempt": 1, "data": data}
             found.append((consumer, decode(consumer.event, declared.type, data), Envelope(attributes)))
     return found
+
+
+def saga_key(step: SagaStep, envelope: Envelope) -> str:
+    """The key that selects a step's state."""
+    return key_of(envelope.attributes["data"], step.key) if step.key else envelope.key
+
+
+def with_ticket(service: Registry[Any], consumer: Consumer, envelope: Envelope) -> dict[str, Any]:
+    """The event with the attribute `delivery`, with which a program claims it. It has no `server`, so any takes it."""
+    name, event_id = consumer.name, str(envelope.id)
+    ticket: dict[str, Any] = {"service": service.name, "subscriber": name, "emitter": f"{name}@0"}
+    ticket["publishes"] = [info(it).type for event in consumer.publishes for it in published_versions(event)]
+    ticket["inherited"] = {f"ce-{key}": it for key, it in envelope.attributes.items() if key.startswith("ctx")}
+    ticket |= {"id": event_id, "occurrence": event_id, "flow": event_id, "key": envelope.key}
+    # A day, since a test may stop in a debugger.
+    ticket |= {"attempt": 1, "content": 0, "hops": 0, "timeout_ms": 86_400_000}
+    if isinstance(consumer, SagaStep):
+        steps = [it for it in service._emitters.values() if isinstance(it, SagaStep) and it.saga is consumer.saga]
+        ticket["step"] = {
+            "saga": consumer.saga.__saga__.name,
+            "key": saga_key(consumer, envelope),
+            "subscribers": [it.name for it in steps],
+            "keyed_by_field": [it.name for it in steps if it.key],
+        }
+    return {**envelope.attributes, "delivery": json.dumps(ticket)}

@@ -1,5 +1,6 @@
 """Runs a saga in memory."""
 
+import re
 from bisect import insort
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
@@ -9,29 +10,36 @@ from typing import Any, Generic
 from uuid import UUID, uuid5
 
 from .._effects import Effect, Effects, Envelope
-from .._events import Event, info, key_of
+from .._events import Event, info
 from .._saga import S, SagaStep, steps_of
 from .._state import load, store
-from ._deliveries import Published, deliveries
+from ._deliveries import Published, deliveries, saga_key
 
 # Eight events have 40,320 orders.
 _PERMUTED_MAX = 8
 _HOPS_MAX = 32
 _UNDELAYED_MAX = 10_000
+_UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 
 
 class SagaTest(Published, Generic[S]):
     """Runs a saga without a database, on a clock that starts at the Unix epoch.
 
-    As in a service, states and events pass through JSON, the saga consumes its own events, and its end cancels what it
-    has scheduled. An error of a step passes to the test.
+    As in a service, states and events pass through JSON, the saga consumes its own events, its end cancels what it
+    has scheduled, and an ended state is forgotten in time. An error of a step passes to the test. A step with SQL
+    needs a `Bed`.
     """
+
+    retention = timedelta(days=28)
+    """How long an ended state is kept after its last step. In a service, this is the retention of the inbox."""
 
     def __init__(self, saga: type[S]) -> None:
         super().__init__()
         self.now = datetime.fromtimestamp(0, UTC)
         self._saga, self._steps = saga, steps_of(saga)
         self._states: dict[str, Any] = {}
+        # For each ended state, the time of its last step or its last scheduled event.
+        self._quiet_from: dict[str, datetime] = {}
         self._scheduled: list[tuple[datetime, str, Event, Mapping[str, str]]] = []
         self._delivered = 0
 
@@ -58,26 +66,39 @@ class SagaTest(Published, Generic[S]):
                 raise ValueError(f"{self._saga.__name__} has no step for {info(type(event)).type}")
 
     def advance(self, by: timedelta) -> None:
-        """Moves the clock, and publishes and delivers the scheduled events as they fall due."""
+        """Moves the clock, delivers the scheduled events as they fall due, and forgets ended states in time."""
         until, undelayed = self.now + by, 0
         while self._scheduled and self._scheduled[0][0] <= until:
-            due, _, event, context = self._scheduled.pop(0)
-            undelayed, self.now = 0 if due > self.now else undelayed + 1, due
+            due, _, event, context = self._scheduled[0]
+            undelayed = 0 if due > self.now else undelayed + 1
             if undelayed > _UNDELAYED_MAX:
                 raise AssertionError(f"the saga loops on {type(event).__name__}")
+            self._move_to(due)
+            del self._scheduled[0]
             self.published.append(event)
             self._propagate(event, context)
-        self.now = until
+        self._move_to(until)
 
     def state(self, key: str | int | UUID) -> S | None:
-        """The state of `key`; `None` until a step has changed it."""
-        stored = self._states.get(str(key))
+        """The state of `key`; `None` until a step has changed it, and once it is forgotten."""
+        stored = self._states.get(_lower_uuid(str(key)))
         return None if stored is None else load(self._saga, stored, self._saga.__saga__.version)
 
     @property
     def scheduled(self) -> list[Event]:
         """The events that are still scheduled, earliest first."""
         return [event for _, _, event, _ in self._scheduled]
+
+    def _due_times(self, key: str) -> list[datetime]:
+        return [due for due, other, _, _ in self._scheduled if other == key]
+
+    def _move_to(self, now: datetime) -> None:
+        """Removes the states that the janitor of a service would have removed by then."""
+        self.now = now
+        for key, quiet_from in list(self._quiet_from.items()):
+            if now - quiet_from > self.retention and not self._due_times(key):
+                del self._quiet_from[key]
+                self._states.pop(key, None)
 
     def _propagate(self, first: Event, context: Mapping[str, str]) -> bool:
         """Returns whether a step has consumed `first`."""
@@ -89,14 +110,17 @@ class SagaTest(Published, Generic[S]):
             self._delivered += 1
             for delivery in deliveries(self._steps, event, UUID(int=self._delivered), self.now, context):
                 is_consumed = True
-                for effect in self._run(*delivery):
-                    inherited = {**context, **effect.json.get("context", {})}
-                    if published := self._apply(effect, inherited):
-                        queue.append((published, inherited, hops + 1))
+                queue.extend((*published, hops + 1) for published in self._run(*delivery, context))
         return is_consumed
 
-    def _run(self, step: SagaStep, event: Event, envelope: Envelope) -> list[Effect]:
-        key = key_of(envelope.attributes["data"], step.key) if step.key else envelope.key
+    def _run(
+        self, step: SagaStep, event: Event, envelope: Envelope, context: Mapping[str, str]
+    ) -> list[tuple[Event, Mapping[str, str]]]:
+        """Returns the events that the step has published, each with its context."""
+        if step.has_transaction:
+            remedy = "deliver its event to a bed, from the fixture `start_bed`"
+            raise TypeError(f"the step {step.name} runs SQL, and a SagaTest has no database: {remedy}")
+        key = _lower_uuid(saga_key(step, envelope))
         state = self.state(key) or self._saga()
         had_ended = state.has_ended()
         effects: Effects[Any] = Effects(step, uuid5(envelope.id, step.name), envelope)
@@ -105,11 +129,20 @@ class SagaTest(Published, Generic[S]):
             self._states[key] = store(state)
         if state.has_ended() and not had_ended:
             self._scheduled = [it for it in self._scheduled if it[1] != key]
-        return effects._effects
+        published: list[tuple[Event, Mapping[str, str]]] = []
+        for effect in effects._effects:
+            inherited = {**context, **effect.json.get("context", {})}
+            if now := self._apply(effect, inherited):
+                published.append((now, inherited))
+        if state.has_ended():
+            self._quiet_from[key] = max(self._due_times(key), default=self.now)
+        else:
+            self._quiet_from.pop(key, None)
+        return published
 
     def _apply(self, effect: Effect, context: Mapping[str, str]) -> Event | None:
         """Returns the event, if it is published now."""
-        key = effect.json["key"]
+        key = _lower_uuid(effect.json["key"])
         if effect.event is None:
             cancelled = (key, effect.json["event"])
             self._scheduled = [it for it in self._scheduled if (it[1], info(type(it[2])).qualified_name) != cancelled]
@@ -120,3 +153,8 @@ class SagaTest(Published, Generic[S]):
             due = self.now + effect.due if isinstance(effect.due, timedelta) else effect.due
             insort(self._scheduled, (max(due, self.now), key, effect.event, context), key=lambda it: it[0])
         return None
+
+
+def _lower_uuid(key: str) -> str:
+    """In a service, a UUID is one key in either case."""
+    return key.lower() if _UUID.fullmatch(key) else key

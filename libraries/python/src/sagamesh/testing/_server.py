@@ -16,7 +16,7 @@ from uuid import uuid4
 @contextmanager
 def database(service: str, project: Path) -> Iterator[str]:
     """The URL of a database with the schema `mesh` and the service's tables."""
-    command = [_meshctl(), "dev", "database", service]
+    command = [meshctl(), "dev", "database", service]
     with (
         tempfile.TemporaryFile("w+") as errors,
         # It stops when its stdin closes, and so also when the tests are killed.
@@ -45,8 +45,8 @@ def copy(url: str) -> Iterator[str]:
             server.execute(SQL("drop database {} with (force)").format(Identifier(name)))
 
 
-def _meshctl() -> str:
+def meshctl() -> str:
     beside = shutil.which("meshctl", path=Path(sys.executable).parent)
     if found := os.environ.get("MESHCTL") or beside or shutil.which("meshctl"):
         return found
-    raise RuntimeError("the tests need `meshctl` for their database: put it on the PATH, or its path into MESHCTL")
+    raise RuntimeError("the tests need `meshctl`: put it on the PATH, or its path into MESHCTL")

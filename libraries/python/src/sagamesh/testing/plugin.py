@@ -1,7 +1,7 @@
 """The pytest fixtures. Installing the package registers them."""
 
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from functools import cache
 from typing import Any
 
@@ -20,12 +20,27 @@ def mesh_database(pytestconfig: pytest.Config) -> Iterator[Callable[[str], str]]
 
 
 @pytest.fixture
-def start_bed(mesh_database: Callable[[str], str]) -> Iterator[StartBed]:
+def start_bed(mesh_database: Callable[[str], str], request: pytest.FixtureRequest) -> Iterator[StartBed]:
     """Puts a service on a fresh database until the test ends: `bed = start_bed(mesh)`."""
     with ExitStack() as beds:
+        beds.enter_context(_allowed_by_pytest_django(request))
 
         def start(service: Registry[Any]) -> Bed:
             url = beds.enter_context(_server.copy(mesh_database(service.name)))
             return beds.enter_context(Bed(service, url))
 
         yield start
+
+
+def _allowed_by_pytest_django(request: pytest.FixtureRequest) -> AbstractContextManager[object]:
+    """Lifts the block of pytest-django, which guards the application's own database. A bed has another."""
+    try:
+        blocker = request.getfixturevalue("django_db_blocker")
+    except pytest.FixtureLookupError:
+        return nullcontext()
+    # Django's own test database is set up first, so that it is torn down after the beds have given its settings back.
+    for fixture in ("db", "transactional_db", "django_db_reset_sequences", "django_db_serialized_rollback"):
+        if fixture in request.fixturenames:
+            request.getfixturevalue(fixture)
+    # There is no blocker while Django has no settings.
+    return blocker.unblock() if blocker else nullcontext()

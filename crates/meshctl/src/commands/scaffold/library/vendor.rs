@@ -19,6 +19,9 @@ use crate::project::language::Language;
 const IN_RELEASE: &str = "share/sagamesh";
 /// The copy of the library's sources.
 const SOURCES: &str = "vendor/sagamesh";
+/// tsc and ts-jest would check the library's sources under the project's options, which they were not written for.
+/// Their types still check the project's code.
+const UNCHECKED: &str = "// @ts-nocheck\n";
 
 // The sources are compiled in, so that a `meshctl` needs no other file, however it was installed.
 static TYPESCRIPT: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../libraries/typescript/src");
@@ -57,18 +60,18 @@ fn release_folder() -> Option<PathBuf> {
 }
 
 fn copy_sources(changes: &mut Changes, language: Language, to: &Path) -> anyhow::Result<()> {
-    let sources = match language {
+    let (sources, first_line) = match language {
         Language::TypeScript => {
             // npm would install the tools with which the library itself is tested.
             let mut manifest: BTreeMap<String, Box<RawValue>> = serde_json::from_str(PACKAGE_JSON)?;
             manifest.retain(|key, _| key != "devDependencies" && key != "scripts");
             changes.create_binary(to.join("package.json"), serde_json::to_vec_pretty(&manifest)?);
-            &TYPESCRIPT
+            (&TYPESCRIPT, UNCHECKED)
         }
         Language::Python => {
             changes.create_binary(to.join("pyproject.toml"), PYPROJECT.into());
             changes.create_binary(to.join("README.md"), PYTHON_README.into());
-            &PYTHON
+            (&PYTHON, "")
         }
     };
     let mut entries = Vec::from_iter(sources.entries());
@@ -80,7 +83,7 @@ fn copy_sources(changes: &mut Changes, language: Language, to: &Path) -> anyhow:
         }
         entries.extend(entry.children());
         if let Some(file) = entry.as_file() {
-            changes.create_binary(to.join("src").join(file.path()), file.contents().to_vec());
+            changes.create_binary(to.join("src").join(file.path()), [first_line.as_bytes(), file.contents()].concat());
         }
     }
     Ok(())

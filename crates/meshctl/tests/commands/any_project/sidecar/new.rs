@@ -20,7 +20,7 @@ async fn a_package_gets_its_library_from_a_release_or_from_meshctl_and_never_by_
 
     project.expect(0, "init b --language typescript --no-sync").await;
     let index = std::fs::read_to_string(checkout("libraries/typescript/src/index.ts")).unwrap();
-    assert_eq!(project.read("b/vendor/sagamesh/src/index.ts"), index);
+    assert_eq!(project.read("b/vendor/sagamesh/src/index.ts"), format!("// @ts-nocheck\n{index}"));
     assert!(!project.read("b/vendor/sagamesh/package.json").contains("devDependencies"));
     assert!(project.read("b/package.json").contains(r#""sagamesh": "file:vendor/sagamesh""#));
 }

@@ -1,4 +1,5 @@
-//! Lints, type-checks and tests what `init` and `new` write in each language. `cargo xtask packages --trial` also installs it and runs its demo.
+//! Lints, type-checks and tests what `init` and `new` write in each language. `cargo xtask packages --trial` also
+//! installs it, and runs its demo and its slow test with `explore`.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -45,7 +46,7 @@ async fn a_typescript_project_is_short_and_passes_its_checks_and_tests() {
     fs::create_dir(project.root.join("node_modules")).unwrap();
     symlink("../vendor/sagamesh", project.root.join("node_modules/sagamesh")).unwrap();
     count_lines_and_extend(&project, "flights.ts hotels.ts trips.ts").await;
-    node_tests_pass(&project, &project.root, "*.test.ts").await;
+    node_tests_pass(&project, &project.root, "$(ls *.test.ts | grep -v explore)").await;
     succeeds(&project, &project.root, "tsc").await;
 
     let lint = project.home.path().join("lint");
@@ -74,7 +75,8 @@ async fn a_python_project_is_short_and_passes_its_checks_and_tests() {
     succeeds(&project, &project.root, "chmod +x .venv/bin/python").await;
     count_lines_and_extend(&project, "services/*.py").await;
     // Only an installed library registers its plugin.
-    succeeds(&project, &project.root, "python3 -m pytest --quiet -p sagamesh.testing.plugin").await;
+    let pytest = "python3 -m pytest --quiet -p sagamesh.testing.plugin --ignore tests/test_explore.py";
+    succeeds(&project, &project.root, pytest).await;
 
     let ruff = tools.join("bin/ruff").display().to_string();
     add_to_python_path(&mut project, tools);

@@ -1,0 +1,7 @@
+import { test } from "node:test";
+import { explore } from "sagamesh/testing";
+
+// Runs the demo requests of mesh.toml on all services, in every order of their deliveries and of the deadline.
+await test("every order of a trip ends well", async () => {
+  await explore();
+});

@@ -1,0 +1,112 @@
+"""The bed, alone and under pytest-django."""
+
+import os
+import subprocess
+import sys
+from datetime import timedelta
+from pathlib import Path
+from typing import Any
+
+import psycopg
+import pytest
+
+from sagamesh import Call, Effects, Reject, Saga, Service, step
+from sagamesh.psycopg import Psycopg, Tx
+from sagamesh.testing import SagaTest, StartBed, explore
+from shop import Expired, Ordered, Stocked
+
+COUNTS = "select name, count from item order by name"
+
+
+def test_the_result_of_a_call_is_recorded_in_a_transaction(start_bed: StartBed) -> None:
+    mesh = Service("shop", Psycopg())
+
+    def stock(tx: Tx[Stocked], event: Ordered, count: int) -> None:
+        tx.db.execute("insert into item values (%s, %s)", [event.name, count])
+        tx.publish(Stocked(name=event.name))
+        if event.name == "ink":
+            raise Reject("no ink")
+
+    @mesh.call(record=stock)
+    async def ask_supplier(call: Call, event: Ordered) -> int:
+        return 7
+
+    @mesh.call()
+    def remind(call: Call[Expired], event: Stocked) -> None:
+        call.publish(Expired(name=event.name))
+
+    bed = start_bed(mesh)
+    assert bed.deliver(Ordered(name="pen")).published == [Stocked(name="pen")]
+    with pytest.raises(Reject, match="no ink"):
+        bed.deliver(Ordered(name="ink"))
+    assert bed.sql(COUNTS) == [("pen", 7)]
+    assert bed.deliver(Stocked(name="pen")).published == [Expired(name="pen")]
+
+
+class Tally(Saga):
+    orders: int = 0
+    is_stocked: bool = False
+
+    def has_ended(self) -> bool:
+        return self.is_stocked
+
+    @step()
+    def ordered(self, effects: Effects[Expired], event: Ordered) -> None:
+        self.orders += 1
+        effects.schedule(Expired(name=event.name), timedelta(hours=1))
+
+    @step()
+    def stocked(self, tx: Tx, event: Stocked) -> None:
+        self.is_stocked = True
+        tx.db.execute("insert into item values (%s, %s)", [event.name, self.orders])
+
+
+def test_a_saga_with_sql_runs_in_the_bed_and_not_in_memory(start_bed: StartBed) -> None:
+    mesh, pen = Service("shop", Psycopg()), Ordered(name="pen")
+    mesh.saga(Tally)
+    bed = start_bed(mesh)
+    assert [bed.deliver(pen).scheduled for _ in range(2)] == [[(Expired(name="pen"), timedelta(hours=1))]] * 2
+    bed.deliver(Stocked(name="pen"))
+    assert (bed.sql(COUNTS), mesh.read_saga(Tally, "pen")) == ([("pen", 2)], Tally(orders=2, is_stocked=True))
+    assert bed.sql("select count(*) from mesh.scheduled") == [(0,)]
+    with pytest.raises(TypeError, match=r"tally-on-stocked runs SQL.*start_bed"):
+        SagaTest(Tally).deliver(pen, Stocked(name="pen"))
+
+
+def test_a_request_takes_a_context_and_only_committed_events_are_shown(start_bed: StartBed) -> None:
+    mesh = Service("shop", Psycopg())
+
+    def restock(tx: Tx[Stocked | Expired]) -> None:
+        with tx.db.transaction():
+            tx.publish(Expired(name="undone"))
+            raise psycopg.Rollback
+        tx.publish(Stocked(name=tx.context["tenant"]))
+
+    @mesh.operation("POST /stock", context=lambda request: {"tenant": request.native.user.tenant})
+    def stock(tx: Tx[Stocked | Expired]) -> None:
+        tx.continue_flow("pen")
+        restock(tx)
+
+    @mesh.subscriber()
+    def reorder(tx: Tx[Stocked | Expired], event: Ordered) -> None:
+        restock(tx)
+
+    bed, context = start_bed(mesh), {"tenant": "acme"}
+    response = bed.request("POST /stock", context=context)
+    assert (response.published, response.continued_flow) == ([Stocked(name="acme")], "pen")
+    assert bed.deliver(Ordered(name="pen"), context=context).published == [Stocked(name="acme")]
+    headers = "select headers like '%ce-ctxtenant%acme%', strpos(headers, mesh.flow_id('pen')::text) > 0"
+    assert bed.sql(f"{headers} from mesh.outbox order by seq") == [(True, True), (True, False)]
+
+
+def test_explore_fails_outside_a_project(tmp_path: Path) -> None:
+    with pytest.raises(AssertionError, match=r"(?s)`meshctl explore` failed.*cannot read .*mesh\.toml"):
+        explore(project=tmp_path)
+
+
+def test_the_bed_works_under_pytest_django() -> None:
+    tests = Path(__file__).parent
+    command: list[Any] = [sys.executable, "-m", "pytest", "--quiet", "--override-ini=addopts=", "--ds=django_settings"]
+    variables = {**os.environ, "PYTHONPATH": os.pathsep.join([str(tests), *sys.path])}
+    ran = subprocess.run([*command, tests / "under_pytest_django.py"], env=variables, capture_output=True, text=True)
+    assert ran.returncode == 0 and "4 passed" in ran.stdout, ran.stdout + ran.stderr
