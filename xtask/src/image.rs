@@ -1,7 +1,9 @@
 //! Builds the container images that the charts expect, from the `Dockerfile`.
 
+mod base;
 mod builder;
 mod container;
+mod generated;
 mod layout;
 mod platform;
 mod trial;
@@ -45,6 +47,12 @@ pub(crate) struct Image {
     /// Build one unoptimised image without a daemon, check it against what the charts rely on, and run it
     #[arg(long, conflicts_with_all = ["registry", "push", "platforms", "builder", "programs"])]
     trial: bool,
+    /// Build the Dockerfiles of `meshctl init` for applications with Django and drizzle-kit, and run both; needs micromamba
+    #[arg(long, conflicts_with_all = ["registry", "push", "platforms", "builder", "programs", "trial"])]
+    generated: bool,
+    /// Generate those applications with this `meshctl`, and build none
+    #[arg(long, value_name = "FILE", requires = "generated")]
+    meshctl: Option<PathBuf>,
     /// Workspace packages with a program of the same name; by default, all that the charts run
     #[arg(value_name = "PROGRAM", default_values = PROGRAMS)]
     programs: Vec<String>,
@@ -54,6 +62,9 @@ impl Image {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         if self.trial {
             return trial::run();
+        }
+        if self.generated {
+            return generated::run(self.meshctl.as_deref());
         }
         let builder = Builder::find(self.builder)?;
         let root = tree::root();
@@ -129,11 +140,14 @@ fn link(program: &str, platform: Platform, purpose: Build) -> anyhow::Result<Pat
 /// Copies a program to where the `Dockerfile` expects it, with a CA bundle: the system's certificates plus `more`.
 fn lay_out(context: &Path, program: &str, platform: Platform, built: &Path, more: &str) -> anyhow::Result<()> {
     let image = context.join("target/image");
-    let known = CA_BUNDLES.into_iter().find_map(|file| fs::read_to_string(file).ok());
-    let known = known.context("this machine has no CA bundle: run `sudo apt-get install -y ca-certificates`")?;
     let programs = image.join(platform.processor());
     fs::create_dir_all(&programs)?;
-    fs::write(image.join("ca-certificates.crt"), known + more)?;
+    fs::write(image.join("ca-certificates.crt"), ca_bundle()? + more)?;
     fs::copy(built, programs.join(program)).with_context(|| format!("copy {}", built.display()))?;
     Ok(())
+}
+
+fn ca_bundle() -> anyhow::Result<String> {
+    let known = CA_BUNDLES.into_iter().find_map(|file| fs::read_to_string(file).ok());
+    known.context("this machine has no CA bundle: run `sudo apt-get install -y ca-certificates`")
 }

@@ -46,7 +46,7 @@ mod rust;
 mod version;
 
 #[cfg(feature = "tools")]
-pub use charts::{HelmMajor, buildah, hadolint, helm, kubectl, promtool};
+pub use charts::{HelmMajor, buildah, buildah_for_run, hadolint, helm, kubectl, promtool};
 #[cfg(feature = "tools")]
 pub use chromium::chromium;
 use conda::Forge;

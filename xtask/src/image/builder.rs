@@ -1,6 +1,6 @@
 //! Builds and pushes images with Docker, Podman or Buildah, which take nearly the same arguments.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Context;
@@ -37,6 +37,16 @@ impl Builder {
     /// A builder that is run through `command`.
     pub(super) fn called(known: Known, command: impl Fn() -> Command + 'static) -> Builder {
         Builder { known, command: Box::new(command) }
+    }
+
+    /// The same builder, with the settings of this `containers.conf`.
+    pub(super) fn configured(self, file: PathBuf) -> Builder {
+        let plain = self.command;
+        Builder::called(self.known, move || {
+            let mut command = plain();
+            command.env("CONTAINERS_CONF", &file);
+            command
+        })
     }
 
     /// Builds a program's images for these platforms under one name. The program must already be in the build context.
@@ -77,7 +87,7 @@ impl Builder {
         platforms.len() > 1 && self.known != Known::Docker
     }
 
-    fn run(&self, arguments: &[&str]) -> anyhow::Result<()> {
+    pub(super) fn run(&self, arguments: &[&str]) -> anyhow::Result<()> {
         tree::output((self.command)().args(arguments)).map(drop)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, ensure};
@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use crate::tree;
 
 /// How long start-up or shutdown may take on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 /// How quickly a process with no work in flight must exit.
 const END_MAX: Duration = Duration::from_secs(2);
 /// The grace period for in-flight work after SIGTERM. There is no such work, so a program that waits this long mishandles the
@@ -24,8 +24,9 @@ const DRAIN_SECONDS: &str = "600";
 const UNSHARE_FLAGS: [&str; 4] = ["--mount", "--pid", "--fork", "--kill-child"];
 /// Container runtimes provide `/etc/hosts`. The image has no resolver library, so the program must read it itself.
 const HOSTS: &str = "127.0.0.1 localhost\n";
-/// Mounts `/dev` (for random numbers, among others) as container runtimes do, then replaces the shell with the program.
-const ENTER: &str = r#"mount --rbind /dev "$0/dev" && exec chroot "$@""#;
+/// Mounts the folders that come before `--` at their own paths, then replaces the shell with the program.
+const ENTER: &str =
+    r#"until [ "$1" = -- ]; do mount --rbind "$1" "$0$1" || exit; shift; done; shift; exec chroot "$@""#;
 
 /// The program's only dependency: a nats-server with mutual TLS.
 pub(super) struct Broker(Nats);
@@ -57,7 +58,8 @@ impl Broker {
         }
         let url = self.0.url().replace("nats://127.0.0.1", "tls://localhost");
         ensure!(url.contains("localhost"), "the server's URL does not use localhost: {url}");
-        let serve = contained(root, program)?
+        let serve = contained(root, program, &[])?
+            .arg("/app")
             .env("MESH_LISTEN", "127.0.0.1:0")
             .env("MESH_LOG_FORMAT", "json")
             .env("MESH_DRAIN_SECONDS", DRAIN_SECONDS)
@@ -90,15 +92,16 @@ impl Broker {
     }
 }
 
-/// The command that runs the program chrooted into its image. A non-root caller becomes root in a new user namespace.
-fn contained(root: &Path, program: &str) -> anyhow::Result<Program> {
+/// The command that runs its further arguments chrooted into an image, which gets the `shared` folders of this
+/// machine and, as from a container runtime, `/dev`. A non-root caller becomes root in a new user namespace.
+pub(super) fn contained(root: &Path, name: &str, shared: &[PathBuf]) -> anyhow::Result<Program> {
     let (user, becomes): (&[&str], &[&str]) = match is_root(root)? {
         true => (&[], &["--userspec=65532:65532"]),
         false => (&["--user", "--map-root-user"], &[]),
     };
-    fs::create_dir(root.join("dev"))?;
-    let contained = Program::new(program, "unshare").args(user).args(UNSHARE_FLAGS).args(["sh", "-c", ENTER]).arg(root);
-    Ok(contained.args(becomes).arg(root).arg("/app").clear_env())
+    fs::create_dir_all(root.join("dev"))?;
+    let contained = Program::new(name, "unshare").args(user).args(UNSHARE_FLAGS).args(["sh", "-c", ENTER]).arg(root);
+    Ok(contained.args(shared).args(["/dev", "--"]).args(becomes).arg(root).clear_env())
 }
 
 /// Whether this process runs as root, judging by the owner of a file that it created.

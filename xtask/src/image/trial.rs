@@ -19,7 +19,7 @@ use crate::tree;
 /// The checks apply to any service; this one needs no database.
 const PROGRAM: &str = "notifications";
 /// The user that the charts run containers as.
-const USER: &str = "65532:65532";
+pub(super) const USER: &str = "65532:65532";
 /// Every file in an image, with its mode.
 const FILES: [&str; 2] = ["555 ./app", "555 ./etc/ssl/certs/ca-certificates.crt"];
 /// The local name of the trial image.
@@ -47,7 +47,7 @@ pub(super) fn run() -> anyhow::Result<()> {
 }
 
 /// Configures Buildah to work for any user, including root in a container. A non-root user becomes root in a new user namespace.
-fn without_daemon(buildah: Tool, work: &Path) -> anyhow::Result<Builder> {
+pub(super) fn without_daemon(buildah: Tool, work: &Path) -> anyhow::Result<Builder> {
     let settings = work.join(".config/containers");
     fs::create_dir_all(&settings)?;
     fs::write(settings.join("policy.json"), json!({ "default": [{ "type": "insecureAcceptAnything" }] }).to_string())?;

@@ -125,6 +125,16 @@ pub async fn buildah() -> Result<Tool> {
     blocking(|| BUILDAH.find()).await
 }
 
+/// Installs a buildah that can also execute a `RUN`, once. For that it restarts itself without its environment, and the
+/// one out of Debian's package would then not find its libraries.
+///
+/// # Errors
+/// [`Error::Unavailable`] when there is no micromamba or conda.
+pub async fn buildah_for_run() -> Result<Tool> {
+    let forge = Forge { product: "buildah", package: "buildah", version: "1.43.0", program: "buildah" };
+    blocking(move || forge.install_with(&[], None).map(Tool::self_contained)).await
+}
+
 fn locate(program: &str, ask: &[&str], oldest: Version, origins: &[&dyn Origin]) -> Result<PathBuf> {
     Found::unless_pinned(|| path_search::same_major(program, ask, oldest)).or_install(origins)
 }

@@ -29,6 +29,11 @@ pub struct Tool {
 }
 
 impl Tool {
+    /// A program that finds its libraries itself.
+    pub(super) fn self_contained(program: PathBuf) -> Tool {
+        Tool { program, libraries: PathBuf::new() }
+    }
+
     /// The program, to be given its arguments.
     #[must_use]
     pub fn command(&self) -> Command {
@@ -50,7 +55,7 @@ impl Packaged {
     /// The one on the `PATH`, or the one of the package where that is missing or too old.
     pub(super) fn find(&self) -> Result<Tool> {
         let files = path_search::links_on_path(self.program).into_iter();
-        let mut tools = files.map(|program| Tool { program, libraries: PathBuf::new() });
+        let mut tools = files.map(Tool::self_contained);
         if let Some(tool) = tools.find(|tool| self.check(tool).is_ok()) {
             return Ok(tool);
         }

@@ -1,0 +1,28 @@
+import os
+
+import django
+from django.apps import apps
+from sagamesh import Event, Service
+from sagamesh.django import Django, Tx, urls
+
+
+class Ordered(Event, service="shop", key="name"):
+    name: str
+
+
+mesh = Service("shop", Django())
+
+
+@mesh.operation("POST /orders")
+def order(tx: Tx[Ordered], ordered: Ordered) -> None:
+    # A model of Django's own saves this application a migration.
+    apps.get_model("auth.Group").objects.create(name=ordered.name)
+    tx.publish(ordered)
+
+
+if __name__ == "__main__":
+    os.environ.setdefault("DJANGO_SETTINGS_MODULE", "settings")
+    django.setup()
+    mesh.main()
+else:
+    urlpatterns = urls(mesh)
