@@ -1,16 +1,44 @@
 -- For the libraries: a saga's step in the program's own transaction, the redo of a lost request, and a request that continues a flow.
 
--- The key under which a saga's state is stored. A UUID is one key in both cases, and the state has the spelling of its first event.
-create function mesh.saga_key(saga text, key text) returns text language plpgsql stable set search_path = pg_catalog, pg_temp as $$
+-- A UUID is one key in both cases.
+create function mesh.spellings(key text) returns text[] language sql immutable
+return case when length(key) = 36 and mesh.parse_uuid(key) is not null then array[key, lower(key), upper(key)] else array[key] end;
+-- A role that was granted the functions one by one keeps cancelling and reading.
+grant execute on function mesh.spellings to public;
+
+create or replace function mesh.cancel_scheduled(event_type text, key text) returns integer language plpgsql
+set search_path = pg_catalog, pg_temp as $$
+declare
+    name      constant text := substring(event_type collate "C" from '^([a-z0-9_]+[.][a-z0-9_]+)(?:[.]v[0-9]+)?$');
+    spellings constant text[] := mesh.spellings(key);
+    cancelled integer;
 begin
-    if length(key) <> 36 or mesh.parse_uuid(key) is null then
-        return key;
+    if name is null or key is null then
+        raise exception 'mesh.cancel_scheduled: give a type of the form <domain>.<event>, and a key'
+            using errcode = 'invalid_parameter_value';
     end if;
-    return coalesce((select s.key from mesh.saga_state s
-                     where s.saga = saga_key.saga and s.key in (saga_key.key, lower(saga_key.key), upper(saga_key.key))
+    delete from mesh.scheduled where partition_key = any (spellings) and event = name;
+    get diagnostics cancelled = row_count;
+    if cancelled = 0 and exists (select from mesh.declaration where paused_until is null or paused_until < now())
+       and not exists (select from mesh.declared_event e where starts_with(e.event_type, name || '.')) then
+        raise exception 'mesh.cancel_scheduled: % is not declared: correct it; subscribers.toml declares %', name,
+            (select coalesce(string_agg(e.event_type, ', ' order by e.event_type), 'no event') from mesh.declared_event e)
+            using errcode = 'invalid_parameter_value';
+    end if;
+    return cancelled;
+end
+$$;
+
+-- The key under which a saga's state is stored, which has the spelling of its first event.
+create function mesh.saga_key(saga text, key text) returns text language plpgsql stable set search_path = pg_catalog, pg_temp as $$
+declare
+    spellings constant text[] := mesh.spellings(key);
+begin
+    return coalesce((select s.key from mesh.saga_state s where s.saga = saga_key.saga and s.key = any (spellings)
                      order by s.key <> saga_key.key limit 1), key);
 end
 $$;
+grant execute on function mesh.saga_key to public;
 
 create or replace function mesh.read_saga(saga text, key text) returns text language sql stable
 as $$
@@ -38,6 +66,10 @@ declare
     step   constant jsonb := mesh.claimed_step() -> 'step';
     locked text;
 begin
+    -- Two first steps that spell a UUID differently would otherwise create a row each.
+    if cardinality(mesh.spellings(step ->> 'key')) > 1 then
+        perform pg_advisory_xact_lock(hashtextextended(concat_ws('/', 'mesh/saga', step ->> 'saga', lower(step ->> 'key')), 0));
+    end if;
     insert into mesh.saga_state as s (saga, key) values (step ->> 'saga', mesh.saga_key(step ->> 'saga', step ->> 'key'))
     on conflict (saga, key) do update set steps = s.steps
     returning json_build_object('key', s.key, 'state', s.state, 'version', s.version)::text into locked;
@@ -61,7 +93,7 @@ begin
     on conflict do nothing;
     if has_ended and locked.quiet_from is null then
         delete from mesh.scheduled s
-        where s.partition_key in (locked.key, case when length(locked.key) = 36 then mesh.parse_uuid(locked.key)::text end)
+        where s.partition_key = any (mesh.spellings(locked.key))
           and step -> 'subscribers' ? split_part(split_part(s.emitter, '@', 1), '/', 2) and s.cause_id <> (ticket ->> 'id')::uuid;
     end if;
     if state <> 'null' then
@@ -115,7 +147,7 @@ create or replace function mesh.finish_request(ticket jsonb, reply json, first_e
 set search_path = pg_catalog, pg_temp as $$
 declare
     request constant jsonb := current_setting('mesh.request');
-    body    constant text := nullif((reply -> 'body')::text, 'null');
+    body    constant text := reply -> 'body';
     status  constant text := reply ->> 'status';
     missing jsonb;
 begin
@@ -194,3 +226,23 @@ begin
     occurrence := mesh.next_occurrence(seed, emitter);
 end
 $$;
+
+-- `event_type` is the oldest version of the first event that `mesh.apply` will publish, unless a trigger has published one already.
+-- Inside a handler nothing is stored, because a replay runs that handler.
+create function mesh.record_request(record text, event_type text) returns text language plpgsql
+set search_path = pg_catalog, pg_temp as $$
+declare
+    ticket constant jsonb := nullif(current_setting('mesh.delivery', true), '');
+    root   constant uuid := ticket ->> 'root';
+    major  constant smallint := substring(event_type from '[0-9]+$');
+begin
+    if ticket ->> 'outer' = '' and not mesh.has_bad_escape(record) then
+        insert into mesh.request (event_id, request)
+        values (coalesce((ticket ->> 'id')::uuid, case when major > 1 then mesh.derive_id(root, 'mesh.major.1', '', int2send(major)) end, root),
+                record)
+        on conflict do nothing;
+    end if;
+    return 'null';
+end
+$$;
+comment on function mesh.record_request is 'Stores the HTTP request of the claimed publisher under its first event, for a replay';

@@ -165,9 +165,10 @@ pub mod patience {
 pub mod remote {
     #[cfg(feature = "cron")]
     pub use crate::handler::cron::check_schedule;
+    pub use crate::handler::remote::health::{Condition, HealthCheck, ProgramHealth};
     #[cfg(feature = "cron")]
     pub use crate::handler::remote::library::RemoteCron;
-    pub use crate::handler::remote::library::{Answer, Library, Program, RemoteOperation, Role};
+    pub use crate::handler::remote::library::{Answer, Library, Program, RemoteOperation, Role, RouteRequest};
     pub use crate::handler::remote::{
         ClosedConnection, Mode, Post, RemoteSubscriber, RepliedEvent, ReplyEvent, Transport,
     };

@@ -1,10 +1,12 @@
 //! Subscribers whose handler is another program. `meshctl relay` declares them, and supplies the transport.
 
 pub(crate) mod effects;
+pub(crate) mod health;
 pub(crate) mod library;
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 
 use envelope::{EventType, TraceContext};
 use futures_util::future::BoxFuture;
@@ -16,6 +18,7 @@ use super::failure::Failure;
 use super::fairness::Fairness;
 use super::rate::Rate;
 use super::subscriber::Policy;
+use health::ProgramHealth;
 
 /// A subscriber that hands each event to another program.
 pub struct RemoteSubscriber {
@@ -67,6 +70,11 @@ pub trait Transport: Send + Sync {
 
     /// See [`Subscriber::probe`](crate::Subscriber::probe).
     fn probe(&self) -> BoxFuture<'_, anyhow::Result<()>>;
+
+    /// Present if the program is the one beside this sidecar.
+    fn health(&self) -> Option<&Arc<ProgramHealth>> {
+        None
+    }
 }
 
 /// One request to a program.

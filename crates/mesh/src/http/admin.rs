@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
+use axum::extract::{RawQuery, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -46,8 +46,13 @@ impl Admin {
 
 /// Liveness: any response proves that the runtime still schedules tasks. It must not depend on anything outside the process, or
 /// a database outage would restart every service.
-async fn live() -> impl IntoResponse {
-    Json(json!({ "live": true }))
+///
+/// With `?of=program` it is the liveness of the program beside a sidecar. An older sidecar ignores the query, whereas its 404 for
+/// another path would restart a healthy program.
+async fn live(State(admin): State<Admin>, RawQuery(query): RawQuery) -> impl IntoResponse {
+    let is_live = !(query.as_deref() == Some("of=program") && admin.readiness.program_needs_restart());
+    let status = if is_live { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (status, Json(json!({ "live": is_live })))
 }
 
 async fn ready(State(admin): State<Admin>) -> impl IntoResponse {

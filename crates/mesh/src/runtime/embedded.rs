@@ -15,6 +15,7 @@ use super::cli;
 use super::service::Service;
 use super::startup::{self, DefinitionError, Process, Role};
 use crate::admin::replay::sandbox;
+use crate::admin::replay::tables::Table;
 use crate::base::config::Config;
 use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Lifecycle;
@@ -157,10 +158,10 @@ impl Service {
         subscribers: Option<Vec<RemoteSubscriber>>,
         events: Option<serde_json::Value>,
     ) -> BoxFuture<'static, ExitCode> {
-        Self::library_sidecar_main(name, build, arguments, subscribers, events, None)
+        Self::library_sidecar_main(name, build, arguments, subscribers, events, None, Vec::new())
     }
 
-    /// Like [`Service::declared_sidecar_main`], with what the program's `library` declares besides.
+    /// Like [`Service::declared_sidecar_main`], with what the program's `library` declares, and the `tables` of its captures.
     #[doc(hidden)]
     #[must_use]
     pub fn library_sidecar_main(
@@ -170,6 +171,7 @@ impl Service {
         subscribers: Option<Vec<RemoteSubscriber>>,
         events: Option<serde_json::Value>,
         library: Option<Library>,
+        tables: Vec<Table>,
     ) -> BoxFuture<'static, ExitCode> {
         Box::pin(async move {
             let mut migrations = Migrator::DEFAULT;
@@ -182,6 +184,7 @@ impl Service {
                 None => service.with_external_consumer(),
             };
             let service = library.into_iter().fold(service, Self::with_library);
+            let service = tables.into_iter().fold(service, Self::capture);
             match cli::parse_arguments(name, build, [name.into()].into_iter().chain(arguments)) {
                 Ok(invocation) => startup::invoke(service, invocation).await,
                 Err(code) => code,

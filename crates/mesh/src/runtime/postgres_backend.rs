@@ -12,7 +12,7 @@ use crate::admin::replay::sandbox;
 use crate::base::config::{Config, DatabaseUrl, IDLE_IN_TRANSACTION, ProcessConfig, RelayMode};
 use crate::base::context::ServiceContext;
 use crate::base::errors::Refused;
-use crate::delivery::Registry;
+use crate::delivery::{Registry, remote};
 use crate::handler::mesh::Mesh;
 use crate::handler::tx::{Database, Worker};
 use crate::http;
@@ -159,6 +159,7 @@ impl Backend for Service {
             lifecycle.spawn_essential("erasures", erasures.run(Arc::clone(broker), soft.clone()));
             lifecycle.spawn_essential("rebuild", Arc::clone(&rebuilder).run(soft.clone()));
             self.timers.into_iter().for_each(|start| start(&mesh));
+            self.program_health.into_iter().for_each(|health| remote::readiness::watch(health, lifecycle));
         }
         let routes = if *role == Role::Relay { axum::Router::new() } else { self.routes };
         Parts {

@@ -24,7 +24,7 @@ use crate::base::metrics;
 use crate::base::patience;
 use crate::base::telemetry::Telemetry;
 use crate::consumer::{self, Consumer, DurableError};
-use crate::delivery::{Delivery, Inbox, Registry, remote};
+use crate::delivery::{Delivery, Inbox, Registry};
 use crate::handler::mesh::Mesh;
 use crate::handler::rate::Rate;
 use crate::http;
@@ -263,7 +263,6 @@ pub(super) fn spawn<S: DeadLetterStore>(
     let consumed = if *role == Role::Serve { registry.clone() } else { Registry::default() };
     let pool = mesh.as_ref().map(|mesh| mesh.pool().clone());
     lifecycle.spawn_essential("ops", heartbeat::run(Beat::new(context, lifecycle, broker, pool, &consumed)));
-    remote::readiness::watch(&consumed, lifecycle);
     if consumed.is_empty() {
         lifecycle.readiness().holds(Check::Consumer);
     }

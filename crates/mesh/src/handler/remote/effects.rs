@@ -1,12 +1,13 @@
 //! The effects in a library's answer, which the runtime checks and then applies to its own transaction.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use envelope::{EventType, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use uuid::Uuid;
 
 use super::library::Program;
 use crate::handler::failure::{Failure, OrReject};
@@ -136,13 +137,24 @@ pub(crate) fn is_plain(value: &str) -> bool {
     (1..=128).contains(&value.len()) && value.bytes().all(|byte| byte.is_ascii_graphic() && !b"%\"".contains(&byte))
 }
 
+/// The spellings of a key, as `mesh.spellings` gives them. A UUID is one key in both cases.
+pub(crate) fn spellings(key: &str) -> BTreeSet<String> {
+    let is_uuid = key.len() == 36 && Uuid::try_parse(key).is_ok();
+    let cases = is_uuid.then(|| [key.to_ascii_lowercase(), key.to_ascii_uppercase()]);
+    cases.into_iter().flatten().chain([key.to_owned()]).collect()
+}
+
 /// Applies effects in a transaction that handles an event.
 pub(crate) async fn apply(effects: Vec<Effect>, tx: &mut Tx) -> Result<(), Failure> {
     for effect in effects {
         match effect {
             Effect::Publish(event) => tx.publish_untyped(event)?,
             Effect::Schedule(event, due) => tx.schedule_untyped(event, due).await?,
-            Effect::Cancel { event, key } => _ = schedule::cancel(tx, &event, &key).await?,
+            Effect::Cancel { event, key } => {
+                for key in spellings(&key) {
+                    schedule::cancel(tx, &event, &key).await?;
+                }
+            }
         }
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! The states that a transaction has locked, from loading to saving.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use anyhow::{Context, anyhow};
 use envelope::{KEY_BYTES_MAX, Metadata};
@@ -45,12 +45,6 @@ pub(super) fn check_key(saga: &str, key: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The usual spelling of a key that is a UUID with capitals.
-pub(super) fn lower_case_uuid(key: &str) -> Option<String> {
-    let has_capitals = key.len() == 36 && key.bytes().any(|byte| byte.is_ascii_uppercase());
-    (has_capitals && Uuid::try_parse(key).is_ok()).then(|| key.to_ascii_lowercase())
-}
-
 impl LockedRows {
     pub(super) async fn load(db: &mut PgConnection, saga: &str, keys: &[String]) -> Result<Self, Failure> {
         keys.iter().try_for_each(|key| check_key(saga, key))?;
@@ -72,13 +66,16 @@ impl LockedRows {
         self.found.push((event.occurrence(), found));
         if state.has_ended && !had_ended {
             self.ended.push(key.to_owned());
-            // The libraries schedule under the usual spelling, also for a state that is stored under another.
-            self.ended.extend(lower_case_uuid(key));
         }
         if state.has_ended || self.ended.iter().any(|ended| ended == key) {
             self.spared.push(event.id);
         }
         Ok(is_changed)
+    }
+
+    /// Makes the end of a saga also cancel what was scheduled under the other `spellings` of its key.
+    pub(super) fn respell_ended(&mut self, spellings: impl Fn(&str) -> BTreeSet<String>) {
+        self.ended = self.ended.iter().flat_map(|key| spellings(key)).collect();
     }
 
     pub(super) async fn save(

@@ -85,7 +85,7 @@ impl RemoteSaga {
     /// Waits until no other step of this process works on the key, and reads its state.
     pub(crate) async fn read(&self, pool: &PgPool, key: String) -> Result<(Turn, ReadState), Failure> {
         locked::check_key(self.outline.name, &key)?;
-        let turn = self.queue_of(&locked::lower_case_uuid(&key).unwrap_or_else(|| key.clone())).lock_owned().await;
+        let turn = self.queue_of(&key.to_ascii_lowercase()).lock_owned().await;
         let (stored, has_ended) = table::read_with_end(pool, self.outline.name, &key).await?.unzip();
         let key = stored.as_ref().map_or(key, |row| row.key.clone());
         let stored = stored.filter(|row| row.state.is_some());
@@ -126,6 +126,7 @@ impl RemoteSaga {
         let new = NewState { json, version: version.unwrap_or(self.version), has_ended: ended };
         let is_changed = rows.put(key, event, new)?;
         effects::apply(allowed.check(&effects)?, tx).await?;
+        rows.respell_ended(effects::spellings);
         rows.save(tx, &self.outline, subscriber).await?;
         Ok(match compensates {
             Some(action) => Handled::Compensated(self.compensation(action)),

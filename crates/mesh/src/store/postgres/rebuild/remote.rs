@@ -71,7 +71,7 @@ pub(super) async fn apply(
         let key = calls::key(inbox, first.id(), name);
         match list {
             [_] => endpoint.post(EVENT, key, encoded.remove(0), None).await?.body.map(drop)?,
-            _ => endpoint.post_list(key, &encoded).await?,
+            _ => endpoint.post_list(&[key], &encoded).await?,
         }
         if has_unapplied(inbox, run, name, &Vec::from_iter(list.iter().map(|it| it.id()))).await? {
             let has_restarted = ticket::server(inbox).await? != server;
