@@ -1,7 +1,7 @@
 //! Runs the CI checks. The last line of output is the test summary.
 
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 
@@ -30,18 +30,38 @@ const STEPS: &[Step] = &[
     ("the shop's files against its code", sync),
 ];
 
-/// Runs the steps until one fails, then both tiers of tests. Returns whether they passed.
-pub(crate) fn run(build_lints: bool, since: Option<&str>) -> anyhow::Result<bool> {
+/// Arguments of `cargo xtask ci`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Ci {
+    /// Leave out clippy for the whole workspace, because the build runs it
+    #[arg(long)]
+    build_lints: bool,
+    /// The commit that the change is based on. It selects the pre-release checks [default: the last one three hours before HEAD],
+    /// and leaves out the system tests if only Markdown changed [default: where the branch left its upstream]
+    #[arg(long, env = "CI_SINCE", value_name = "COMMIT")]
+    since: Option<String>,
+    /// Begin no pre-release check after this time, and name those that are left out
+    #[arg(long, value_name = "SECONDS")]
+    checks_within: Option<u64>,
+}
+
+/// Runs the steps until one fails, then both tiers of tests, and then the pre-release checks. Returns whether the tests passed.
+pub(crate) fn run(arguments: &Ci) -> anyhow::Result<bool> {
+    let (build_lints, since) = (arguments.build_lints, arguments.since.as_deref());
+    let deadline = arguments.checks_within.map(|seconds| Instant::now() + Duration::from_secs(seconds));
     steps::run(STEPS)?;
     lint(build_lints)?;
-    pre_release::run_touched(since)?;
     let begun = Instant::now();
     let mut reports = vec![suite::quick()?];
     match changes::only_markdown_since(&tree::root(), since)? {
         Some(base) => println!("\n== not run, as only Markdown has changed since {base}: cargo xtask system"),
         None => reports.push(suite::system()?),
     }
-    Ok(reports.into_iter().sum::<Report>().conclude(begun.elapsed()))
+    let (report, took) = (reports.into_iter().sum::<Report>(), begun.elapsed());
+    if report.has_passed() {
+        pre_release::run_touched(since, deadline)?;
+    }
+    Ok(report.conclude(took))
 }
 
 /// Runs the lints until one fails.

@@ -83,15 +83,7 @@ enum Task {
         build_lints: bool,
     },
     /// Run all CI checks, in order
-    Ci {
-        /// Leave out clippy for the whole workspace, because the build runs it
-        #[arg(long)]
-        build_lints: bool,
-        /// The commit that the change is based on. It selects the pre-release checks [default: the last one three hours before HEAD],
-        /// and leaves out the system tests if only Markdown changed [default: where the branch left its upstream]
-        #[arg(long, env = "CI_SINCE", value_name = "COMMIT")]
-        since: Option<String>,
-    },
+    Ci(ci::Ci),
 }
 
 #[cfg(test)]
@@ -125,7 +117,7 @@ fn main() -> ExitCode {
         Task::Released(released) => released.run().map(|()| ExitCode::SUCCESS),
         Task::Scripts => scripts::check().map(|()| ExitCode::SUCCESS),
         Task::Lint { build_lints } => ci::lint(build_lints).map(|()| ExitCode::SUCCESS),
-        Task::Ci { build_lints, since } => ci::run(build_lints, since.as_deref()).map(exit_code),
+        Task::Ci(arguments) => ci::run(&arguments).map(exit_code),
     };
     ended.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");

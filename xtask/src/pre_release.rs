@@ -1,5 +1,7 @@
 //! The slow checks of packaging and of times, which the tests leave out. A release runs all of them, and CI those whose inputs have changed.
 
+use std::time::Instant;
+
 use crate::changes::{self, git};
 use crate::steps::{self, Step, clippy, own};
 use crate::tree;
@@ -16,7 +18,7 @@ struct Check {
     inputs: &'static [&'static str],
 }
 
-const CHECKS: [Check; 9] = [
+const CHECKS: [Check; 10] = [
     Check {
         step: ("query metadata", || own(&["sqlx-prepare", "--check"])),
         inputs: &[
@@ -33,6 +35,13 @@ const CHECKS: [Check; 9] = [
         inputs: &[".dockerignore", "Dockerfile", "helm/mesh-common/", "xtask/src/image"],
     },
     Check {
+        step: ("the images of generated projects", || own(&["image", "--generated"])),
+        inputs: &[
+            "crates/meshctl/templates/python/package/Dockerfile.in",
+            "crates/meshctl/templates/typescript/package/Dockerfile.in",
+        ],
+    },
+    Check {
         step: ("the release archive", || own(&["dist", "--debug"])),
         inputs: &[
             "LICENSE",
@@ -45,10 +54,13 @@ const CHECKS: [Check; 9] = [
     Check {
         step: ("the packages for npm and PyPI", || own(&["packages", "--debug", "--trial"])),
         inputs: &[
+            "crates/meshctl/src/commands/scaffold/library/vendor.rs",
             "crates/meshctl/templates/python/",
             "crates/meshctl/templates/typescript/",
             "libraries/python/pyproject.toml",
+            "libraries/runners/",
             "libraries/typescript/package.json",
+            "libraries/typescript/scripts/build.ts",
             "libraries/typescript/tsconfig.build.json",
             "xtask/src/dist/libraries.rs",
             "xtask/src/release/packages",
@@ -78,19 +90,25 @@ pub(crate) fn run_all() -> anyhow::Result<()> {
     steps::run(CHECKS.iter().map(|check| &check.step))
 }
 
-/// Runs the checks whose inputs have changed after the commit `since`, or else in the newest commits. Names the others.
-pub(crate) fn run_touched(since: Option<&str>) -> anyhow::Result<()> {
-    let Some(base) = since.map_or_else(before_the_newest_commits, |since| Ok(Some(since.to_owned())))? else {
-        println!("\n== the history does not show what has changed, so every pre-release check runs");
-        return run_all();
-    };
-    let changed = changes::since(&tree::root(), &base)?;
-    let (touched, others): (Vec<_>, Vec<_>) =
-        CHECKS.iter().partition(|check| check.is_touched(changed.iter().map(String::as_str)));
-    for Check { step: (title, _), .. } in others {
-        println!("== not run, as no change since {base} selects it: {title}");
+/// Runs the checks whose inputs have changed after the commit `since`, or else in the newest commits, and begins none after the
+/// `deadline`. Names the others.
+pub(crate) fn run_touched(since: Option<&str>, deadline: Option<Instant>) -> anyhow::Result<()> {
+    let base = since.map_or_else(before_the_newest_commits, |since| Ok(Some(since.to_owned())))?;
+    let changed = base.as_ref().map(|base| changes::since(&tree::root(), base)).transpose()?;
+    if changed.is_none() {
+        println!("\n== the history does not show what has changed, so every pre-release check is selected");
     }
-    steps::run(touched.into_iter().map(|check| &check.step))
+    for check in &CHECKS {
+        let (title, _) = check.step;
+        if changed.as_ref().is_some_and(|changed| !check.is_touched(changed.iter().map(String::as_str))) {
+            println!("== not run, as no change since {} selects it: {title}", base.as_deref().unwrap_or_default());
+        } else if deadline.is_some_and(|deadline| Instant::now() > deadline) {
+            println!("== NOT RUN, as the time is up, although a change selects it: {title}");
+        } else {
+            steps::run([&check.step])?;
+        }
+    }
+    Ok(())
 }
 
 impl Check {

@@ -51,10 +51,14 @@ impl Report {
 
     /// Repeats the failures, and prints the totals as the last line. Returns whether everything ran and passed.
     pub(crate) fn conclude(&self, took: Duration) -> bool {
-        let passed = self.problems.is_empty() && self.summary.is_complete();
+        let passed = self.has_passed();
         self.problems.iter().for_each(|line| println!("{line}"));
         println!("\n== all of {} test programs\n{}", self.summary.programs, self.summary.line(passed, took));
         passed
+    }
+
+    pub(crate) fn has_passed(&self) -> bool {
+        self.problems.is_empty() && self.summary.is_complete()
     }
 }
 
