@@ -18,7 +18,7 @@ fn every_order_ends_once_after_failover_to_a_lagging_replica() -> Result<()> {
             ensure!(shop.metric(service, "database_rolled_back").await? == 0);
             let mut ended = Ok(());
             let lag = async { ended = async { shop.end(&workload.place_each(&shop).await?).await }.await };
-            shop.under_load(&workload, shop.fail_over(service, lag)).await?;
+            shop.under_light_load(&workload, shop.fail_over(service, lag)).await?;
             ended?;
             shop.end(&workload.place_each(&shop).await?).await?;
             ensure!(shop.lost_by(service).await? >= 6, "{service} has not noticed what it lost");

@@ -19,7 +19,8 @@ use tiers::{SystemPrograms, Tier};
 const TEST: [&str; 4] = ["test", "--workspace", "--locked", "--no-fail-fast"];
 
 /// These programs start first, so that none of them runs alone at the end.
-const LONGEST: [&str; 3] = ["system_runtime", "system_e2e", "system_commands"];
+const LONGEST: [&str; 6] =
+    ["system_runtime", "system_commands", "system_e2e", "system_dev", "system_replay", "system_rentals"];
 
 /// System tests wait for much of their time. Three of each of two programs keep two cores busy; more only stall each other.
 const THREADS_OF_A_PROGRAM: &str = "--test-threads=3";

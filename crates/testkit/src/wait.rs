@@ -26,8 +26,10 @@ use tokio::time::Instant;
 
 /// The first pause between two polls.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
-/// The longest pause between two polls.
+/// The longest pause between two polls in the first second of a wait.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
+/// The longest pause later on. Polls take processor time from the processes that they wait for.
+const LATE_PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// A wait that timed out.
 ///
@@ -52,7 +54,7 @@ impl fmt::Debug for TimedOut {
 /// Polls until the predicate answers `Ok`, and returns its value.
 ///
 /// The predicate's `Err` is the state that it saw: the last one is part of the error when the wait runs out. It is polled
-/// once at least, then after pauses that grow from 2 to 50 ms. A poll that hangs is dropped at the deadline, so a poll
+/// once at least, then after pauses that grow from 2 to 200 ms. A poll that hangs is dropped at the deadline, so a poll
 /// must not hold a database transaction.
 ///
 /// # Errors
@@ -88,7 +90,7 @@ where
             });
         }
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        pause = (pause * 2).min((start.elapsed() / 20).clamp(PAUSE_MAX, LATE_PAUSE_MAX));
     }
 }
 

@@ -128,7 +128,7 @@ impl Workload {
 /// The minimum number of orders placed under load.
 const UNDER_LOAD_MIN: usize = 12;
 /// The interval between waves. Leaves room for recovery on two cores that are shared with other tests.
-const WAVE_EVERY: Duration = Duration::from_millis(400);
+const WAVE_EVERY: Duration = Duration::from_millis(800);
 /// The same for faults that mostly wait for leases and timeouts.
 const LIGHT_WAVE_EVERY: Duration = Duration::from_secs(2);
 

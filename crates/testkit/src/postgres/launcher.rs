@@ -102,6 +102,10 @@ impl Launcher {
         if self.options.without_fsync {
             // The data is in memory, so keep the WAL small.
             settings.extend(["min_wal_size=32MB".to_owned(), "max_wal_size=64MB".to_owned()]);
+            if self.programs.version.major >= 18 {
+                // Reads from memory do not wait, so workers for them would only be three more processes.
+                settings.push("io_method=sync".to_owned());
+            }
         }
         // The passwords are 256 random bits. Stretching them at each connect would take a tenth of the cores.
         let unstretched =

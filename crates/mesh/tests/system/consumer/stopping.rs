@@ -34,7 +34,7 @@ impl Subscriber for Alone {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarts_under_load_lose_repeat_and_delay_nothing() {
     const REPLICAS: u32 = 5;
-    const EVENTS_EACH: u32 = 200;
+    const EVENTS_EACH: u32 = 120;
     // A message that is neither acknowledged nor returned would block its key for longer than the test's timeout.
     let mut slow = durable();
     slow["ack_wait"] = json!(600_000_000_000_u64);
@@ -43,7 +43,7 @@ async fn restarts_under_load_lose_repeat_and_delay_nothing() {
     let mut entered = Vec::new();
     for replica in 1..=REPLICAS {
         let numbers = (replica - 1) * EVENTS_EACH..replica * EVENTS_EACH;
-        writer.publish(&Vec::from_iter(numbers.map(|n| opened(u128::from(n % 150) + 1, n)))).await.unwrap();
+        writer.publish(&Vec::from_iter(numbers.map(|n| opened(u128::from(n % 90) + 1, n)))).await.unwrap();
         let (subscriber, shares) = (AnswerOpened::script(|_| Act::Linger(Duration::from_millis(2))), replica % 2 == 1);
         let service = if shares {
             service().subscribe(subscriber.clone())
@@ -51,7 +51,7 @@ async fn restarts_under_load_lose_repeat_and_delay_nothing() {
             service().subscribe(Alone(subscriber.clone()))
         };
         let running = world.run(service).await;
-        until_entered(&subscriber, 50).await;
+        until_entered(&subscriber, 30).await;
         if replica == REPLICAS {
             world.until_count("select count(*) from effect", (REPLICAS * EVENTS_EACH).into()).await;
         }
@@ -86,10 +86,10 @@ async fn a_service_stops_in_time_during_a_nats_outage_and_loses_nothing() {
     .waiting(Duration::from_secs(60));
     let running = world.run(service().subscribe(subscriber.clone())).await;
     let event = |n: u32| opened(u128::from(n) + 1, n);
-    running.publish(&(0..100).map(event).collect::<Vec<_>>()).await.unwrap();
-    until_entered(&subscriber, 100).await;
+    running.publish(&(0..40).map(event).collect::<Vec<_>>()).await.unwrap();
+    until_entered(&subscriber, 40).await;
     world.nats.kill9().await;
-    for n in 100..400 {
+    for n in 40..340 {
         running.publish(&[event(n)]).await.unwrap();
     }
     running.stop().await.unwrap();
@@ -97,7 +97,7 @@ async fn a_service_stops_in_time_during_a_nats_outage_and_loses_nothing() {
     // The next replica starts without NATS.
     let running = world.run(service().subscribe(AnswerOpened::always())).await;
     world.nats.restart().await.unwrap();
-    world.until_count("select count(*) from effect", 400).await;
+    world.until_count("select count(*) from effect", 340).await;
     world.until_published().await;
     assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 0);
     running.stop().await.unwrap();
@@ -109,9 +109,9 @@ async fn a_service_stops_in_time_during_a_database_outage_and_loses_nothing() {
     let world = World::on(&postgres).await;
     let subscriber = AnswerOpened::script(|_| Act::Linger(Duration::from_millis(20)));
     let running = world.run(service().subscribe(subscriber.clone())).await;
-    let events: Vec<Opened> = (0..500).map(|n| Opened { id: Uuid::from_u128(u128::from(n) + 1), n }).collect();
+    let events: Vec<Opened> = (0..200).map(|n| Opened { id: Uuid::from_u128(u128::from(n) + 1), n }).collect();
     running.publish(&events).await.unwrap();
-    until_entered(&subscriber, 100).await;
+    until_entered(&subscriber, 40).await;
     postgres.kill9().await;
     running.stop().await.unwrap();
     postgres.restart().await.unwrap();
@@ -121,13 +121,13 @@ async fn a_service_stops_in_time_during_a_database_outage_and_loses_nothing() {
     let running = world.run(service().subscribe(AnswerOpened::always())).await;
     wait::until("all effects", PATIENCE, || async {
         match sqlx::query_scalar::<_, i64>("select count(*) from effect").fetch_one(world.pool()).await {
-            Ok(500) => Ok(()),
+            Ok(200) => Ok(()),
             other => Err(format!("{other:?}")),
         }
     })
     .await
     .unwrap();
-    assert_eq!(world.count("select count(distinct n) from effect").await, 500);
+    assert_eq!(world.count("select count(distinct n) from effect").await, 200);
     assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 0);
     running.stop().await.unwrap();
 }

@@ -82,6 +82,7 @@ async fn a_promotion_without_loss_waits_for_no_call_in_flight() {
 
     bed.fail_over(bed.lagging().await).await;
 
+    until_status(running.address(), "/readyz", 200).await;
     assert_eq!(open(&running, "after").await.0, 200);
     bill(&bed.world, 1, 300).await;
     bed.world.until_count(BALANCE, 1_000).await;

@@ -5,6 +5,7 @@ use mesh::testing::TestBed;
 use uuid::Uuid;
 
 use super::{Bed, LETTERS, NOTICED};
+use crate::failover::until_status;
 use crate::failover::wallet::open;
 use crate::fixtures::sagas::events::*;
 use crate::fixtures::sagas::fresh;
@@ -55,6 +56,7 @@ async fn lost_saga_states_and_deadlines_are_rebuilt_from_the_stream() {
     bed.fail_over(replica).await;
     assert_eq!((world.count(NOTICED).await, world.count(LETTERS).await), (1, 0));
     assert_eq!((before.len(), stored().await), (4, before));
+    until_status(running.address(), "/readyz", 200).await;
     assert_eq!(open(&running, "a").await.0, 409, "a retry starts no second trip");
     world.publish(&fresh(&HotelBooked { trip_id: waiting }), "last").await;
     bed.until_settled(13).await;
