@@ -85,7 +85,7 @@ provisioning:
   consumer: {}
   # -- Its buckets by name, as in `nats/buckets/`.
   buckets: {}
-  # -- Its `catalogue` entry, `flows` and `personal` fields, for the observer and `meshctl`.
+  # -- Its `catalogue` entry, `flows`, `roles` and `personal` fields, for the observer and `meshctl`.
   contracts: {}
   # -- Whether a Job applies them before every install, upgrade and rollback. Set it to false if somebody else does.
   enabled: true

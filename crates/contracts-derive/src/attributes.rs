@@ -9,7 +9,7 @@ use syn::parse::Parse;
 use syn::{DeriveInput, Error, Ident, LitInt, LitStr, Path, Result, Token, token};
 
 /// Every attribute, with an example of its form.
-const FORMS: [(&str, &str); 13] = [
+const FORMS: [(&str, &str); 16] = [
     ("domain", r#"domain = "flights""#),
     ("key", "key = trip_id"),
     ("name", r#"name = "flight_booked""#),
@@ -23,6 +23,9 @@ const FORMS: [(&str, &str); 13] = [
     ("failure", "failure"),
     ("undo", "undo"),
     ("end", "end"),
+    ("rests", "rests"),
+    ("after_end", "after_end"),
+    ("offered", "offered"),
 ];
 
 /// The attributes that may be given more than once.
@@ -47,6 +50,8 @@ pub(crate) struct Attributes {
     pub(crate) major: u16,
     pub(crate) revision: u16,
     pub(crate) roles: Vec<Role>,
+    /// The constants of `Contract` that are true, such as `RESTS`.
+    pub(crate) marks: Vec<&'static str>,
     /// Each older major version with its upcast function, the oldest first.
     pub(crate) upcasts: Vec<(u16, Path)>,
     pub(crate) also_published: Vec<Path>,
@@ -61,6 +66,7 @@ struct Given {
     major: Option<u16>,
     revision: Option<u16>,
     roles: Vec<Role>,
+    marks: Vec<&'static str>,
     upcasts: Vec<(u16, Path, Span)>,
     also_published: Vec<Path>,
 }
@@ -79,6 +85,11 @@ impl Attributes {
         let key = given.key.ok_or_else(|| missing("key", "the field by which events are ordered"))?;
         let name = given.name.map_or_else(|| default_name(&input.ident), Ok)?;
         let major = given.major.unwrap_or(1);
+        if ["rests", "end"].iter().all(|role| given.seen.iter().any(|seen| seen == role)) {
+            let message = "a flow that has ended waits for nobody: remove `rests`, and mark the events that may follow \
+                           with `after_end`";
+            return Err(Error::new(input.ident.span(), message));
+        }
         if given.roles.is_empty() {
             given.roles.push(Role::Plain("Note"));
         }
@@ -89,6 +100,7 @@ impl Attributes {
             major,
             revision: given.revision.unwrap_or(1),
             roles: given.roles,
+            marks: given.marks,
             upcasts: chain(given.upcasts, major)?,
             also_published: given.also_published,
         })
@@ -116,6 +128,9 @@ impl Given {
             "failure" => self.roles.push(Role::Plain("Failure")),
             "undo" => self.roles.push(Role::Plain("Undo")),
             "end" => self.roles.push(Role::Plain("End")),
+            "rests" => self.marks.push("RESTS"),
+            "after_end" => self.marks.push("AFTER_END"),
+            "offered" => self.marks.push("OFFERED"),
             _ => return Err(meta.error(unknown(&name))),
         }
         if !meta.input.is_empty() && !meta.input.peek(Token![,]) {

@@ -10,13 +10,15 @@ use crate::fields;
 
 pub(crate) fn event(input: &DeriveInput) -> Result<TokenStream> {
     let fields = fields::parse(input)?;
-    let Attributes { domain, name, key, major, revision, roles, upcasts, also_published } = Attributes::parse(input)?;
+    let Attributes { domain, name, key, major, revision, roles, marks, upcasts, also_published } =
+        Attributes::parse(input)?;
     let key = fields::key(&fields, &key)?;
     let (ident, key_ident, key_name) = (&input.ident, key.ident, &key.json_name);
     // With the span of the type, a key that is not `Display` is reported at its field.
     let key_text = quote_spanned!(key.ty.span()=> ::std::string::ToString::to_string);
     let personal = fields.iter().filter(|field| field.personal).map(|field| &field.json_name);
     let outcomes = roles.iter().map(outcome);
+    let marks = marks.iter().map(|mark| format_ident!("{mark}"));
     let upcasts = upcasts.iter().map(|(from, with)| quote!((#from, #with)));
     Ok(quote! {
         #[automatically_derived]
@@ -43,6 +45,7 @@ pub(crate) fn event(input: &DeriveInput) -> Result<TokenStream> {
             const KEY: &'static str = #key_name;
             const OUTCOMES: &'static [::contracts::Outcome] = &[#(#outcomes),*];
             const PERSONAL: &'static [&'static str] = &[#(#personal),*];
+            #(const #marks: bool = true;)*
 
             fn twins() -> ::std::vec::Vec<::contracts::TwinDeclaration> {
                 ::std::vec![#(::contracts::twin::<#also_published>()),*]

@@ -22,6 +22,8 @@ fn a_mistake_in_the_attributes_names_its_remedy() {
         ("major = 0", "from 1 to 999"),
         ("major = 1000", "from 1 to 999"),
         ("end = true", "write `end`"),
+        ("offerd", "did you mean `offered`?"),
+        (r#"domain = "a", key = id, end, rests"#, "remove `rests`"),
         ("effect", "write `effect(undone_by = FlightCancelled)`"),
         ("effect(undo = B)", "write `effect(undone_by = FlightCancelled)`"),
         ("undone_by = B", "write `effect(undone_by = FlightCancelled)`"),

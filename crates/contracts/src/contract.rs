@@ -40,6 +40,12 @@ pub trait Contract: Event + JsonSchema {
     const OUTCOMES: &'static [Outcome];
     /// The fields of the body that hold personal data.
     const PERSONAL: &'static [&'static str] = &[];
+    /// Whether its flow rests at this event until someone outside acts.
+    const RESTS: bool = false;
+    /// Whether it is expected after its flow has ended, as a refund is.
+    const AFTER_END: bool = false;
+    /// Whether an operator may publish it.
+    const OFFERED: bool = false;
 
     /// The dual-published older major versions of [`Event::TWINS`], with their schemas.
     fn twins() -> Vec<TwinDeclaration> {

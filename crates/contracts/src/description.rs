@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::catalogue::{Action, FactEntry, Reaction};
-use crate::{Contract, FactDeclaration, Flow, declare};
+use crate::{Contract, FactDeclaration, Flow, Offer, Roles, declare, qualified_name};
 
 /// One service.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -26,6 +26,9 @@ pub struct ServiceDescription {
     pub events: Vec<EventDescription>,
     /// The flows that it declares.
     pub flows: Vec<Flow>,
+    /// The marks of its events, and the routes of its actions.
+    #[serde(default, skip_serializing_if = "Roles::is_empty")]
+    pub roles: Roles,
     /// The fields of its sagas' states that hold personal data.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub personal: Vec<String>,
@@ -84,8 +87,29 @@ impl EventDescription {
     }
 }
 
-/// Describes every major version of one event.
-type Describe = fn() -> Vec<EventDescription>;
+/// One event in the list of [`publishes!`](crate::publishes).
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Listed {
+    name: String,
+    versions: Vec<EventDescription>,
+    roles: Roles,
+    offer: Option<Offer>,
+}
+
+impl Listed {
+    #[doc(hidden)]
+    pub fn of<C: Contract>() -> Self {
+        let mut roles = Roles::default();
+        roles.rests.extend(C::RESTS.then(qualified_name::<C>));
+        roles.after_end.extend(C::AFTER_END.then(qualified_name::<C>));
+        roles.offered.extend(C::OFFERED.then(qualified_name::<C>));
+        Self { name: qualified_name::<C>(), versions: EventDescription::of::<C>(), roles, offer: Offer::of::<C>() }
+    }
+}
+
+/// Describes one event. It is a function, so that a list of events can be a constant.
+type Describe = fn() -> Listed;
 
 /// The events that a subscriber, an operation or a timer may publish. Made by [`publishes!`](crate::publishes).
 ///
@@ -137,13 +161,30 @@ impl Publishes {
 
     /// Every major version of these events.
     pub fn events(&self) -> Vec<EventDescription> {
-        self.events.into_iter().flatten().flat_map(|describe| describe()).collect()
+        self.listed().flat_map(|event| event.versions).collect()
     }
 
     /// Their names, `<domain>.<event>`; none for [`Publishes::UNSTATED`].
     pub fn names(&self) -> Option<Vec<String>> {
-        let name = |describe: &Describe| describe().pop().map(|event| event.entry.event_type.qualified_name());
-        self.events.map(|events| events.iter().filter_map(name).collect())
+        self.events.is_some().then(|| self.listed().map(|event| event.name).collect())
+    }
+
+    /// The marks of these events.
+    pub fn roles(&self) -> Roles {
+        let mut roles = Roles::default();
+        for event in self.listed() {
+            roles.merge(event.roles);
+        }
+        roles
+    }
+
+    /// Those of these events that an operator may publish.
+    pub fn offers(&self) -> Vec<Offer> {
+        self.listed().filter_map(|event| event.offer).collect()
+    }
+
+    fn listed(&self) -> impl Iterator<Item = Listed> {
+        self.events.into_iter().flatten().map(|describe| describe())
     }
 }
 
@@ -151,6 +192,6 @@ impl Publishes {
 #[macro_export]
 macro_rules! publishes {
     ($($event:ty),* $(,)?) => {
-        $crate::Publishes::new(&[$($crate::description::EventDescription::of::<$event>),*])
+        $crate::Publishes::new(&[$($crate::description::Listed::of::<$event>),*])
     };
 }

@@ -1,14 +1,14 @@
 //! Flow declarations: which events are expected after which.
 //!
-//! No orchestrator runs a flow, and each service knows only its own subscribers. The declaration lets tools report
-//! which step is late and which service is responsible.
+//! No orchestrator runs a flow, and each service knows only its own subscribers. Tools follow a flow by the roles of
+//! its events. A declaration adds a name and deadlines: one for the whole flow, and finer ones for its steps.
 
 use std::time::Duration;
 
 use envelope::Event;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::qualified_name;
+use crate::{Roles, qualified_name};
 
 /// How long a service may take for one step by default, from the time of the event that it reacts to.
 const STEP_WITHIN: Duration = Duration::from_secs(30);
@@ -31,12 +31,12 @@ const STEP_WITHIN: Duration = Duration::from_secs(30);
 /// use std::time::Duration;
 /// use contracts::{Flow, Step};
 ///
-/// let flow = Flow::new::<TripRequested>("trip")
-///     .step(Step::after::<TripRequested>().expect::<FlightBooked>().within(Duration::from_secs(10)))
-///     .ends_with::<FlightBooked>();
+/// let limit = Duration::from_secs(10);
+/// let trip = Flow::new::<TripRequested>("trip").ends_with::<FlightBooked>();
+/// let flow = trip.clone().within(limit);
 ///
-/// assert_eq!(flow.steps[0].owner, "flights");
-/// assert_eq!(flow.deadline(), Some(Duration::from_secs(10)));
+/// assert_eq!(flow.deadline(), Some(limit));
+/// assert_eq!(flow, trip.step(Step::after::<TripRequested>().expect::<FlightBooked>().within(limit)));
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -92,6 +92,16 @@ impl Flow {
     pub fn ends_with<E: Event>(mut self) -> Self {
         self.terminal.push(qualified_name::<E>());
         self
+    }
+
+    /// Gives the flow its deadline: it is stuck if it has not ended this long after its entry event, in whole seconds.
+    ///
+    /// Call it after the last [`Flow::ends_with`], because it is stored as the step from the entry event to the ends.
+    #[must_use]
+    pub fn within(self, within: Duration) -> Self {
+        let owner = Roles::owner(self.terminal.first().unwrap_or(&self.entry)).to_owned();
+        let whole = Step { after: self.entry.clone(), given: None, expect: self.terminal.clone(), within, owner };
+        self.step(whole)
     }
 
     /// Adds an expected step.

@@ -11,8 +11,10 @@ pub mod derived;
 pub mod description;
 pub mod flow;
 pub mod money;
+pub mod offer;
 mod open_enum;
 mod outcome;
+mod roles;
 
 #[doc(hidden)]
 pub use contract::fact;
@@ -40,4 +42,6 @@ pub use description::Publishes;
 pub use envelope::{ContextKey, Event, Older};
 pub use flow::{Flow, Step};
 pub use money::{Currency, Money, MoneyError};
+pub use offer::Offer;
 pub use outcome::{Outcome, OutcomeKind};
+pub use roles::Roles;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 #[derive(Serialize, Deserialize, JsonSchema, Event)]
-#[event(domain = "flights", key = booking_code, entry, effect(undone_by = Withdrawn))]
+#[event(domain = "flights", key = booking_code, entry, rests, effect(undone_by = Withdrawn))]
 #[serde(rename_all = "camelCase")]
 struct FlightBooked {
     booking_code: String,
@@ -19,7 +19,7 @@ struct FlightBooked {
 
 #[derive(Serialize, Deserialize, JsonSchema, Event)]
 #[event(domain = "airline", name = "flight_cancelled", key = number)]
-#[event(major = 3, revision = 2)]
+#[event(major = 3, revision = 2, after_end, offered)]
 struct Withdrawn {
     number: u32,
 }
@@ -53,4 +53,18 @@ fn an_empty_publishes_list_differs_from_an_undeclared_one() {
     assert_eq!(BOTH.limit_per_key(), Some(1));
     assert_eq!(publishes![].names(), Some(Vec::new()));
     assert_eq!(Publishes::UNSTATED.names(), None);
+}
+
+#[test]
+fn marks_are_in_the_roles_and_an_offered_event_is_encoded_by_its_type() {
+    let both = publishes![FlightBooked, Withdrawn];
+    let withdrawn = ["airline.flight_cancelled"];
+    let roles = json!({ "rests": ["flights.flight_booked"], "after_end": withdrawn, "offered": withdrawn });
+    assert_eq!(json!(both.roles()), roles);
+
+    let [offer] = &both.offers()[..] else { panic!("{:?}", both.offers()) };
+    let encoded = offer.encode(r#"{ "number": 7 }"#).unwrap();
+    assert_eq!((encoded.key.as_str(), encoded.newest.revision), ("7", 2));
+    assert_eq!(encoded.newest.body, br#"{"number":7}"#);
+    assert!(offer.encode("{}").unwrap_err().to_string().starts_with("missing field `number`"));
 }

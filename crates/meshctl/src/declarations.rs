@@ -11,6 +11,7 @@ mod submission;
 use std::collections::BTreeSet;
 use std::sync::Once;
 
+use contracts::Roles;
 use contracts::catalogue::ServiceEntry;
 
 pub(crate) use installed::{Installed, Record, asset};
@@ -33,6 +34,8 @@ pub struct Declarations {
     pub catalogue: Catalogue,
     /// The names of the fields that hold personal data.
     pub personal_fields: BTreeSet<String>,
+    /// The marks of events, and the routes of actions.
+    pub roles: Roles,
 }
 
 /// The declarations of a running mesh.
@@ -61,6 +64,7 @@ impl Declarations {
     /// The kinds of flows, for deriving timelines.
     pub fn kinds(&self) -> flows::Kinds {
         flows::Kinds::new(&self.catalogue.services, &self.catalogue.flows, self.personal_fields.clone())
+            .with_roles(&self.roles)
     }
 
     /// Merges contracts. If a service or flow is declared twice, the first declaration wins.
@@ -68,7 +72,11 @@ impl Declarations {
         let mut joined = Self::default();
         for files in all {
             let (Catalogue { mut services, mut flows }, known) = (files.catalogue()?, &mut joined.catalogue);
-            services.retain(|entry| known.services.iter().all(|other| other.service != entry.service));
+            let is_new = |service: &str| known.services.iter().all(|other| other.service != service);
+            services.retain(|entry| is_new(&entry.service));
+            let mut roles = files.roles()?;
+            roles.retain(|name| is_new(Roles::owner(name)));
+            joined.roles.merge(roles);
             flows.retain(|flow| {
                 known.flows.iter().all(|other| (&other.name, &other.entry) != (&flow.name, &flow.entry))
             });

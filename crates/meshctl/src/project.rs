@@ -20,6 +20,7 @@ pub(crate) mod subscribers;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use ::contracts::Roles;
 use anyhow::Context;
 
 use crate::base::json::read_json;
@@ -186,6 +187,14 @@ impl Project {
         } else {
             Ok(Catalogue::default())
         }
+    }
+
+    /// The marks of its events and the routes of its actions; empty for a project that has no `roles.json`.
+    ///
+    /// # Errors
+    /// A usage error when the file cannot be read.
+    pub fn roles(&self) -> anyhow::Result<Roles> {
+        catalogue::roles(&self.contracts)
     }
 
     /// Streams, consumers, buckets and users. Without `stream.json` the streams are the default ones. A service that

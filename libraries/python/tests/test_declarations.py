@@ -102,6 +102,36 @@ def test_the_description_follows_from_the_annotations() -> None:
     ]
 
 
+def test_marks_routes_and_a_deadline_are_described() -> None:
+    class Held(Named, service="desk", entry=True, rests=True):
+        pass
+
+    class Dropped(Named, service="desk", revision=2, offered=True):
+        pass
+
+    class Refunded(Named, service="desk", end=True, after_end=True):
+        pass
+
+    mesh = Service("desk", Psycopg())
+    mesh.publisher("webhook", Held, Refunded, route="POST /webhook")
+    mesh.flow("order", entry=Held, ends=[Refunded], within=timedelta(days=2))
+
+    @mesh.subscriber()
+    def drop(tx: Tx[Refunded], event: Dropped) -> None:
+        tx.publish(Refunded(name=event.name))
+
+    described = mesh.describe()
+    assert described["roles"] == {
+        "rests": ["desk.held.v1"],
+        "after_end": ["desk.refunded.v1"],
+        "offered": [{"event": "desk.dropped.v1", "key": "name", "revision": 2, "older_majors": []}],
+        "routes": {"webhook": "POST /webhook"},
+    }
+    assert "desk.dropped.v1" in [event["type"] for event in described["events"]]
+    step = {"after": "desk.held", "expect": ["desk.refunded"], "within_seconds": 172_800, "owner": "desk"}
+    assert described["flows"][0]["steps"] == [step]
+
+
 def the_type_checker_refuses(mesh: Service[Never], tx: Tx[Stocked], bare: Tx, call: Call[Stocked]) -> None:
     """Strict mypy reports an `ignore` that is not needed, so each line is a test of the types."""
     tx.publish(Ordered(name="pen"))  # type: ignore[arg-type]
@@ -121,6 +151,8 @@ def the_type_checker_refuses(mesh: Service[Never], tx: Tx[Stocked], bare: Tx, ca
         ("class A(Event, service='shop'): id: str", "A: add `key=`, with one of its required fields (id)"),
         ("class A(Event, service='shop', key='di'): id: str", "A: the key 'di' is not one of its required fields"),
         ("class A(Event, service='shop', key='id'): id: Personal[str]", "A.id is the key"),
+        ("class A(Named, service='shop', end=True, rests=True): pass", "A: a flow that has ended waits for nobody"),
+        ("mesh.flow('a', entry=Ordered, ends=[], within=timedelta(1))", "the flow a has a deadline and no end"),
         ("class A(Named, service='Shop'): pass", "A: the service 'Shop' must be"),
         ("class A(Named, service='shop'): note: str | None", "A.note needs `= None`"),
         ("@upcast\ndef f(old: Ordered) -> Stocked: pass", "f: annotate its parameter and result with versions of one"),
@@ -146,4 +178,4 @@ def the_type_checker_refuses(mesh: Service[Never], tx: Tx[Stocked], bare: Tx, ca
 def test_a_wrong_declaration_is_refused_with_its_remedy(code: str, message: str) -> None:
     names: dict[str, Any] = {**vars(sagamesh), **vars(shop), "Event": Event, "Generic": sagamesh.Tx}
     with pytest.raises(DeclarationError, match=re.escape(message)):
-        exec(code, names | {"mesh": Service("shop", Psycopg()), "Tx": Tx, "Psycopg": Psycopg})
+        exec(code, names | {"mesh": Service("shop", Psycopg()), "Tx": Tx, "Psycopg": Psycopg, "timedelta": timedelta})

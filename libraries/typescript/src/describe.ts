@@ -9,6 +9,7 @@ import { toJson } from "./json.ts";
 import { describeTypes } from "./problems.ts";
 import { describeRequests } from "./publisher.ts";
 import type { Registry } from "./registry.ts";
+import { describeRoles, ownEvents } from "./roles.ts";
 import { jsonSchema, personalFields } from "./schema.ts";
 import type { CycleOptions, Subscriber } from "./subscriber.ts";
 
@@ -59,13 +60,10 @@ function describeSubscriber<Db>(subscriber: Subscriber<Db>) {
 }
 
 export function describe<Db>(registry: Registry<Db>): unknown {
-  const { service, publishers, drafts, flows } = registry;
+  const { service, publishers, flows } = registry;
   const [subscribers, steps] = [[...registry.subscribers.values()], [...registry.steps.values()]];
   const [operations, crons] = [[...registry.operations.values()], [...registry.crons.values()]];
-  const own = [
-    ...[...subscribers, ...steps, ...operations, ...crons, ...publishers].flatMap((part) => part.publishes),
-    ...drafts,
-  ];
+  const own = ownEvents(registry);
   for (const { name, event } of [...subscribers, ...steps]) {
     if (
       !event.name.includes(".") &&
@@ -109,6 +107,7 @@ export function describe<Db>(registry: Registry<Db>): unknown {
     requests: describeRequests(registry),
     tables: registry.tables.length > 0 ? registry.tables : undefined,
     flows: flows.map((flow) => describeFlow(flow, service)),
+    roles: describeRoles(registry),
     ...describeTypes(registry),
   });
 }

@@ -30,6 +30,12 @@ export interface EventOptions<Key extends string = string> {
   undo?: boolean;
   /** It reports an effect, which this event undoes if the flow fails later. */
   undoneBy?: AnyEvent | string;
+  /** Its flow rests here until someone outside acts, such as a webhook or a person. */
+  rests?: boolean;
+  /** It is expected after its flow has ended, as a refund or a reopening is. */
+  afterEnd?: boolean;
+  /** An operator may publish it. */
+  offered?: boolean;
 }
 
 /** Any declared event. */
@@ -114,6 +120,10 @@ export function event<Name extends string, Schema extends z.ZodObject>(
     const value = options[count] ?? 1;
     if (!Number.isInteger(value) || value < 1 || value > 999)
       throw new RangeError(`${name}: \`${count}\` must be 1 to 999`);
+  }
+  if (options.rests && options.end) {
+    const remedy = "remove `rests`, and mark the events that may follow with `afterEnd`";
+    throw new TypeError(`${name}: a flow that has ended waits for nobody: ${remedy}`);
   }
   return new EventType(name, schema, options);
 }

@@ -1,4 +1,4 @@
-// Declares what is expected after what. No service acts on it; tools use it to name the late step.
+// Declares the name and the deadlines of a flow. No service acts on them; tools use them to tell what is late.
 
 import { milliseconds, type Duration } from "./duration.ts";
 import { checkEvents, qualifiedName, type AnyEvent } from "./event.ts";
@@ -8,6 +8,9 @@ export interface Flow {
   name: string;
   entry: AnyEvent;
   ends: readonly AnyEvent[];
+  /** The flow is stuck if it has not ended this long after its entry event. */
+  within?: Duration;
+  /** Finer deadlines. */
   steps?: readonly FlowStep[];
 }
 
@@ -26,11 +29,18 @@ export function eventsOf({ entry, ends, steps = [] }: Flow): AnyEvent[] {
   return [entry, ...ends, ...steps.flatMap(({ after, given = after, expect }) => [after, given, ...expect])];
 }
 
+/** A flow's deadline is stored as the step from its entry event to its ends. */
+function deadlineOf({ name, entry, ends: [first, ...others], within }: Flow): FlowStep[] {
+  if (within === undefined) return [];
+  if (!first) throw new TypeError(`the flow ${name} has a deadline and no end: list its \`ends\``);
+  return [{ after: entry, expect: [first, ...others], within }];
+}
+
 /** The flow as `flows.json` has it. */
 export function describeFlow(flow: Flow, service: string): object {
   checkEvents(eventsOf(flow), `the flow ${flow.name}`);
   const name = (event: AnyEvent) => qualifiedName(event, service);
-  const steps = (flow.steps ?? []).map(({ after, given, expect, within = "30s" }) => ({
+  const steps = [...deadlineOf(flow), ...(flow.steps ?? [])].map(({ after, given, expect, within = "30s" }) => ({
     after: name(after),
     given: given && name(given),
     expect: expect.map(name),

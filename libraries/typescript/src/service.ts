@@ -134,13 +134,13 @@ export class Service<Db> {
     this.registry.tables.push({ ...options, name: table });
   }
 
-  /** Declares an event of this service that nothing publishes yet. */
+  /** Declares an event of this service that nothing publishes yet, or that only operators publish. */
   event(event: AnyEvent): void {
     this.registry.checkOwn([event], "event()");
     this.registry.drafts.push(event);
   }
 
-  /** Declares a flow, with which `meshctl flows stuck` and the observer name the step that is late. */
+  /** Gives a flow a name and deadlines. `meshctl flows` and the observer follow it without this too. */
   flow(flow: Flow): void {
     this.registry.flows.push(flow);
   }

@@ -7,6 +7,7 @@ import { describe } from "../src/describe.ts";
 import { event, join, personal, service } from "../src/index.ts";
 import { personalFields } from "../src/schema.ts";
 import { recorded } from "./harness.ts";
+import { projectOf } from "./synced.ts";
 
 const id = z.object({ id: z.string() });
 const PlacedV1 = event("placed", id, { key: "id", entry: true });
@@ -182,4 +183,31 @@ await test("a mistake in a declaration is named, with its remedy", () => {
     const { mesh } = recorded();
     assert.throws(() => [declare(mesh), describe(mesh.registry)], message);
   }
+});
+
+await test("marks, routes and a flow's deadline reach the contracts", (t) => {
+  const { mesh } = recorded();
+  const about = z.object({ id: z.uuid().describe("The order.") }).describe("About an order.");
+  const Held = event("held", about, { key: "id", entry: true, rests: true });
+  const Dropped = event("dropped", about, { key: "id", offered: true });
+  const Refunded = event("refunded", about, { key: "id", end: true, afterEnd: true });
+  mesh.operation("POST /holds", about, { name: "hold", publishes: [Held] }, nothing);
+  mesh.publisher("webhook", [Refunded], { route: "POST /webhook" });
+  mesh.subscriber("drop", Dropped, { publishes: [Refunded] }, nothing);
+  mesh.flow({ name: "order", entry: Held, ends: [Refunded], within: "2d" });
+
+  const project = projectOf(t, describe(mesh.registry));
+  assert.equal(project.meshctl("sync").stderr, "");
+  assert.deepEqual(JSON.parse(project.read("contracts/roles.json")), {
+    rests: ["shop.held"],
+    after_end: ["shop.refunded"],
+    offered: ["shop.dropped"],
+    routes: { "shop/hold": "POST /holds", "shop/webhook": "POST /webhook" },
+  });
+  const steps = [{ after: "shop.held", expect: ["shop.refunded"], within_seconds: 172_800, owner: "shop" }];
+  const flow = { name: "order", entry: "shop.held", terminal: ["shop.refunded"], steps };
+  assert.deepEqual(JSON.parse(project.read("contracts/flows.json")), [flow]);
+  assert.equal(project.meshctl("contracts check").stdout, "3 events of 1 services: may be released\n");
+
+  assert.throws(() => event("done", about, { key: "id", end: true, rests: true }), /remove `rests`/);
 });

@@ -14,6 +14,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use mesh::Service;
+use mesh::http::Operation;
 
 #[doc(hidden)]
 pub mod deadline;
@@ -48,6 +49,8 @@ pub fn service(settings: Settings) -> Service {
         .routes(http::routes(settings))
         .operation::<http::PlaceOrder>()
         .operation::<http::CancelOrder>()
+        .route_of(http::PlaceOrder::NAME, "POST /orders")
+        .route_of(http::CancelOrder::NAME, "POST /orders/{order_id}/cancel")
         .flow(events::flow::order())
         .openapi(http::openapi())
         .replay(replay::Requests(settings))

@@ -2,7 +2,7 @@
 
 use contracts::catalogue::Action;
 use contracts::description::{ServiceDescription, SubscriberDescription};
-use contracts::{Flow, Publishes};
+use contracts::{Flow, Offer, Publishes, Roles};
 
 use crate::delivery::Registry;
 
@@ -11,6 +11,8 @@ use crate::delivery::Registry;
 pub(crate) struct Declarations {
     /// HTTP endpoints and timers, by name.
     pub(crate) actions: Vec<(&'static str, Publishes)>,
+    /// The routes of actions, such as `POST /pay`, by the action's name.
+    pub(crate) routes: Vec<(&'static str, String)>,
     /// Events that were declared on their own.
     pub(crate) events: Vec<Publishes>,
     pub(crate) flows: Vec<Flow>,
@@ -46,12 +48,45 @@ pub(crate) fn describe<Context>(
         described.reads = subscriber.body_schema();
         service.subscribers.push(described);
     }
-    let publishers = declared.actions.iter().map(|(_, publishes)| *publishes);
-    let publishers = publishers.chain(registry.iter().map(|subscriber| subscriber.publishes()));
-    for event in publishers.chain(declared.events.iter().copied()).flat_map(|publishes| publishes.events()) {
+    for event in lists(registry, declared).iter().flat_map(Publishes::events) {
         if !service.events.contains(&event) {
             service.events.push(event);
         }
     }
+    add_roles(&mut service, registry, declared);
     service
+}
+
+/// The events that an operator may publish, each once.
+pub(crate) fn offers<Context>(registry: &Registry<Context>, declared: &Declarations) -> Vec<Offer> {
+    let mut offers: Vec<Offer> = lists(registry, declared).iter().flat_map(Publishes::offers).collect();
+    offers.sort_by(|a, b| a.event_type.cmp(&b.event_type));
+    offers.dedup_by(|a, b| a.event_type == b.event_type);
+    offers
+}
+
+/// Every list of events that the service has declared.
+fn lists<Context>(registry: &Registry<Context>, declared: &Declarations) -> Vec<Publishes> {
+    let of_actions = declared.actions.iter().map(|(_, publishes)| *publishes);
+    let of_subscribers = registry.iter().map(|subscriber| subscriber.publishes());
+    of_actions.chain(of_subscribers).chain(declared.events.iter().copied()).collect()
+}
+
+fn add_roles<Context>(service: &mut ServiceDescription, registry: &Registry<Context>, declared: &Declarations) {
+    for list in lists(registry, declared) {
+        service.roles.merge(list.roles());
+    }
+    // Of an operation's several routes, the first is kept.
+    for (action, route) in declared.routes.iter().rev() {
+        if service.actions.iter().any(|publishing| publishing.name == *action) {
+            service.roles.set_route(&service.service, action, route);
+        } else if declared.actions.iter().all(|(name, _)| name != action) {
+            let problem = format!("{} has no operation or publisher `{action}`", service.service);
+            service.mistakes.push(format!("{problem}: correct the name in its `route_of`"));
+        }
+    }
+    if !service.roles.offered.is_empty() {
+        let emits = service.roles.offered.iter().cloned().collect();
+        service.actions.push(Action { name: Roles::OPERATOR.to_owned(), emits });
+    }
 }

@@ -22,7 +22,7 @@ use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::Format;
 use crate::client::selection::Selection;
 use crate::commands::graph::Finding;
-use crate::declarations::{Contracts, Sources};
+use crate::declarations::{Contracts, Declarations, Sources};
 use crate::project::Project;
 use crate::project::contracts::files::ContractFiles;
 use crate::project::contracts::folder::ContractFolder;
@@ -122,12 +122,13 @@ impl Verb {
                 path.display()
             )));
         }
+        let roles = Declarations::of(&[&files[..], &others[..]].concat())?.roles;
         let read = |all: &[ContractFiles]| all.iter().map(ContractFolder::of).collect::<anyhow::Result<Vec<_>>>();
         let (own, others) = (read(&files)?, read(&others)?);
         match self {
             Self::Check(folders) => {
                 let written = as_written(&files, &[&own[..], &others[..]].concat(), project)?;
-                let mut findings = [check::among(&own, others), written].concat();
+                let mut findings = [check::among(&own, others, &roles), written].concat();
                 if folders.dir.is_empty() {
                     findings.extend(super::shop_contracts::check_sources(&own)?);
                 }
@@ -139,7 +140,7 @@ impl Verb {
                 let titles: Vec<&str> = files.iter().map(|files| files.title.as_str()).collect();
                 Format::Json.print(&list::Document(docs::asyncapi(&titles.join(", "), &[own, others].concat())))?;
             }
-            Self::Docs(_) => format.print(&docs::page(&[own, others].concat()))?,
+            Self::Docs(_) => format.print(&docs::page(&[own, others].concat(), &roles))?,
             Self::Schemas(Schemas { lock: true, .. }) => return list::lock(&files, &own, format),
             Self::Schemas(schemas) => return list::run(&schemas, &[own, others].concat(), format),
         }

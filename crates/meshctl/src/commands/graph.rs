@@ -19,9 +19,9 @@ pub(crate) use text::word;
 use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::Format;
 use crate::client::selection::Selection;
-use crate::declarations::Sources;
+use crate::declarations::{Declarations, Sources};
 use crate::project::Project;
-use crate::project::catalogue::Catalogue;
+use crate::project::catalogue::{self, Catalogue};
 
 /// The arguments of `graph`.
 #[derive(Debug, Clone, Args)]
@@ -71,9 +71,13 @@ impl Draw {
     /// When the catalogue cannot be read.
     pub fn run(self, format: Format) -> anyhow::Result<Outcome> {
         if self.catalogue.is_empty() {
-            return self.draw(&Sources::local(Project::find(None)?).contracts()?.declarations()?.catalogue, format);
+            return self.draw(&Sources::local(Project::find(None)?).contracts()?.declarations()?, format);
         }
-        self.draw(&Catalogue::load(&self.catalogue)?, format)
+        let mut named = Declarations { catalogue: Catalogue::load(&self.catalogue)?, ..Declarations::default() };
+        for folder in &self.catalogue {
+            named.roles.merge(catalogue::roles(folder)?);
+        }
+        self.draw(&named, format)
     }
 
     /// Like [`Self::run`], for the project or mesh that the command line selects.
@@ -81,15 +85,16 @@ impl Draw {
         if !self.catalogue.is_empty() {
             return self.run(format);
         }
-        self.draw(&Sources::find_with_others(selection).await?.contracts()?.declarations()?.catalogue, format)
+        self.draw(&Sources::find_with_others(selection).await?.contracts()?.declarations()?, format)
     }
 
-    fn draw(&self, catalogue: &Catalogue, format: Format) -> anyhow::Result<Outcome> {
+    fn draw(&self, declarations: &Declarations, format: Format) -> anyhow::Result<Outcome> {
+        let Declarations { catalogue, roles, .. } = declarations;
         if catalogue.services.is_empty() {
             return Err(Failure::usage("the project has no catalogue yet: `meshctl sync` writes it"));
         }
         let graph = Graph::new(catalogue);
-        let findings = check::all(catalogue);
+        let findings = check::with_roles(catalogue, roles);
         if self.check {
             let report = Report {
                 ok: !findings.iter().any(Finding::is_error),

@@ -14,6 +14,7 @@ mod needs;
 mod plan;
 mod release;
 mod removal;
+mod roles;
 pub(crate) mod sample;
 mod schemas;
 mod sidecar;
@@ -154,6 +155,7 @@ impl SyncFiles {
         needs::plan(&mut plan, project, services, &schemas, &mut entries)?;
         catalogue::plan(&mut plan, project, services, &entries, &schemas)?;
         flows::plan(&mut plan, project, services, self.check)?;
+        roles::plan(&mut plan, project, services, &entries, self.check)?;
         if !self.is_partial {
             names::check_personal(&plan, project, services)?;
         }

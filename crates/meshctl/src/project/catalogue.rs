@@ -4,6 +4,7 @@
 
 use std::path::Path;
 
+use contracts::Roles;
 use contracts::catalogue::{FactEntry, ServiceEntry};
 use contracts::flow::Flow;
 
@@ -12,6 +13,8 @@ use crate::base::outcome::Failure;
 
 /// The file with the flows, beside the folder `catalogue`.
 pub(crate) const FLOWS: &str = "flows.json";
+/// The file with the marks of events and the routes of actions, beside the folder `catalogue`.
+pub(crate) const ROLES: &str = "roles.json";
 
 /// Services and flows.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -48,4 +51,12 @@ impl Catalogue {
     pub(crate) fn event(&self, name: &str) -> Option<&FactEntry> {
         self.services.iter().flat_map(|entry| &entry.facts).find(|event| event.event_type.qualified_name() == name)
     }
+}
+
+/// Reads the roles of a contracts folder, which may be named by its subfolder `catalogue`.
+pub(crate) fn roles(folder: &Path) -> anyhow::Result<Roles> {
+    let contracts = if folder.ends_with("catalogue") { folder.join("..") } else { folder.to_owned() };
+    let path = contracts.join(ROLES);
+    // In a folder that holds the services' files directly, this name would be that of a service.
+    if path.is_file() && contracts.join("catalogue").is_dir() { read_json(&path) } else { Ok(Roles::default()) }
 }

@@ -23,11 +23,12 @@ static CONTRACTS: [(&str, Dir<'_>); 3] = [
 ];
 const FLOWS: &[u8] = include_bytes!("../../../../events/flows.json");
 const PERSONAL: &[u8] = include_bytes!("../../../../events/personal.json");
+const ROLES: &[u8] = include_bytes!("../../../../events/roles.json");
 
 /// The shop's embedded contracts, from `events/`.
 pub(crate) fn contracts() -> anyhow::Result<ContractFiles> {
-    let mut files =
-        BTreeMap::from([("flows.json".to_owned(), FLOWS.to_vec()), ("personal.json".to_owned(), PERSONAL.to_vec())]);
+    let single = [("flows.json", FLOWS), ("personal.json", PERSONAL), ("roles.json", ROLES)];
+    let mut files = BTreeMap::from(single.map(|(name, bytes)| (name.to_owned(), bytes.to_vec())));
     for (name, folder) in &CONTRACTS {
         let below = files_below(folder).into_iter();
         files.extend(below.map(|file| (format!("{name}/{}", file.path().display()), file.contents().to_vec())));

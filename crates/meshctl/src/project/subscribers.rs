@@ -1,14 +1,15 @@
 //! Parses and validates `subscribers.toml`, in which a program in another language declares what it consumes and publishes.
 
 mod library;
+mod roles;
 
 use std::collections::BTreeMap;
 use std::num::{NonZeroU16, NonZeroU32};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use contracts::Flow;
 use contracts::catalogue::Reaction;
+use contracts::{Flow, Roles};
 use envelope::EventType;
 use mesh::remote::Mode;
 use mesh::{Backoff, ContextKey, Fairness, Policy, Rate};
@@ -21,8 +22,10 @@ use super::file::{Located, parse_toml};
 use crate::base::json::read_bytes;
 use crate::base::outcome::Failure;
 use library::{CronTable, OperationTable, SagaTable};
+use roles::RolesTable;
 
 pub(crate) use library::{Cron, Operation, PROTOCOL, Requests, Saga, Step};
+pub(crate) use roles::Offered;
 
 /// The path of the file, for the sidecar.
 pub(crate) const FILE_VARIABLE: &str = "MESH_SUBSCRIBERS";
@@ -42,7 +45,8 @@ pub(crate) struct Subscribers {
     pub(crate) has_library: bool,
     /// The steps of sagas are among them.
     pub(crate) subscribers: Vec<Subscriber>,
-    /// The events that the program publishes outside a delivery, by emitter. Operations and cron schedules are among them.
+    /// The events that the program publishes outside a delivery, by emitter. Operations, cron schedules and
+    /// [operators](Roles::OPERATOR) are among them.
     pub(crate) publishers: BTreeMap<String, Vec<EventType>>,
     pub(crate) sagas: Vec<Saga>,
     pub(crate) operations: Vec<Operation>,
@@ -51,6 +55,8 @@ pub(crate) struct Subscribers {
     pub(crate) requests: BTreeMap<String, Requests>,
     pub(crate) tables: Vec<CapturedTable>,
     pub(crate) flows: Vec<Flow>,
+    pub(crate) roles: Roles,
+    pub(crate) offered: Vec<Offered>,
     /// Schemas by event type, which `sync` appends for a sidecar that has no [`SCHEMAS`] beside its file.
     pub(crate) schemas: BTreeMap<EventType, Value>,
     /// The file, decoded.
@@ -122,6 +128,8 @@ struct File {
     #[serde(default)]
     flows: Vec<Flow>,
     #[serde(default)]
+    roles: RolesTable,
+    #[serde(default)]
     schemas: BTreeMap<Spanned<String>, Spanned<String>>,
 }
 
@@ -175,7 +183,7 @@ impl Subscribers {
         let subscribers = subscribers(&file, service)?;
         let of_operations = file.operations.iter().map(|(key, table)| (key, &table.publishes));
         let of_crons = file.crons.iter().map(|(key, table)| (key, &table.publishes));
-        let mut publishers = BTreeMap::new();
+        let mut publishers: BTreeMap<String, Vec<EventType>> = BTreeMap::new();
         for (emitter, events) in file.publishers.iter().chain(of_operations).chain(of_crons) {
             if subscribers.iter().any(|subscriber| subscriber.name == *emitter.get_ref()) {
                 return Err((emitter.span(), "a subscriber has this name too: rename the publisher".to_owned()));
@@ -184,6 +192,10 @@ impl Subscribers {
                 let problem = "another publisher, operation or cron schedule has this name too: rename one";
                 return Err((emitter.span(), problem.to_owned()));
             }
+        }
+        let offered = roles::offered(&file, service)?;
+        if !offered.is_empty() {
+            publishers.entry(Roles::OPERATOR.to_owned()).or_default().extend(offered.iter().flat_map(Offered::types));
         }
         Ok(Self {
             has_library,
@@ -194,6 +206,8 @@ impl Subscribers {
             crons: file.crons.iter().map(library::cron).collect::<Result<_, _>>()?,
             schemas: file.schemas.iter().map(schema).collect::<Result<_, _>>()?,
             requests: library::requests(&file)?,
+            roles: roles::roles(&file, &offered, service)?,
+            offered,
             tables: file.tables,
             flows: file.flows,
             text: text.replace("\r\n", "\n"),
@@ -277,12 +291,7 @@ fn plain_subscriber(key: &Spanned<String>, table: &Table, service: &str) -> Resu
 
 fn subscriber(name: String, address: Address, table: &Table, service: &str) -> Result<Subscriber, Located> {
     let (event, default) = (event_type(&table.event)?, Policy::default());
-    if let Some(major) = table.older_majors.iter().find(|major| !(1..event.major).contains(major.get_ref())) {
-        return Err((major.span(), format!("{} is no older major version of {event}", major.get_ref())));
-    }
-    let mut older_majors: Vec<u16> = table.older_majors.iter().map(|major| *major.get_ref()).collect();
-    older_majors.sort_unstable();
-    older_majors.dedup();
+    let older_majors = older_majors(&table.older_majors, &event)?;
     let first = duration(table.backoff.as_ref(), default.backoff.first)?;
     let longest = duration(table.backoff_max.as_ref(), default.backoff.longest.max(first))?;
     Ok(Subscriber {
@@ -307,6 +316,16 @@ fn subscriber(name: String, address: Address, table: &Table, service: &str) -> R
         resets: table.reset.as_ref().is_some_and(|reset| *reset.get_ref()),
         step: None,
     })
+}
+
+fn older_majors(listed: &[Spanned<u16>], event: &EventType) -> Result<Vec<u16>, Located> {
+    if let Some(major) = listed.iter().find(|major| !(1..event.major).contains(major.get_ref())) {
+        return Err((major.span(), format!("{} is no older major version of {event}", major.get_ref())));
+    }
+    let mut majors: Vec<u16> = listed.iter().map(|major| *major.get_ref()).collect();
+    majors.sort_unstable();
+    majors.dedup();
+    Ok(majors)
 }
 
 fn fairness(table: &Table) -> Result<Option<Fairness>, Located> {
@@ -349,11 +368,14 @@ fn event_type(text: &Spanned<String>) -> Result<EventType, Located> {
 }
 
 fn own_events(names: &[Spanned<String>], service: &str) -> Result<Vec<EventType>, Located> {
-    let own = |name| match event_type(name)? {
+    names.iter().map(|name| own_event(name, service)).collect()
+}
+
+fn own_event(name: &Spanned<String>, service: &str) -> Result<EventType, Located> {
+    match event_type(name)? {
         event if event.domain == service => Ok(event),
         event => Err((name.span(), format!("{service} cannot publish {event}, which belongs to {}", event.domain))),
-    };
-    names.iter().map(own).collect()
+    }
 }
 
 fn duration(text: Option<&Spanned<String>>, default: Duration) -> Result<Duration, Located> {

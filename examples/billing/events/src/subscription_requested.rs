@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// A customer chose a plan.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Event)]
-#[event(domain = "subscriptions", name = "subscription_requested", key = subscription_id, entry)]
+#[event(domain = "subscriptions", name = "subscription_requested", key = subscription_id, entry, rests)]
 pub struct SubscriptionRequested {
     /// The subscription.
     pub subscription_id: uuid::Uuid,

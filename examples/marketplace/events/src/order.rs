@@ -36,7 +36,7 @@ pub struct OrderCompleted {
 
 /// The customer wants the order cancelled.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Event)]
-#[event(domain = "checkout", key = order_id)]
+#[event(domain = "checkout", key = order_id, offered)]
 pub struct CancellationRequested {
     /// The order.
     pub order_id: Uuid,

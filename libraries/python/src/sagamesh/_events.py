@@ -38,6 +38,7 @@ class EventInfo:
     key: str
     outcome: list[str]
     undone_by: str | None
+    marks: frozenset[str] = frozenset()
     upcasts: dict[type["Event"], Callable[[Any], "Event"]] = field(default_factory=dict)
     downcasts: dict[type["Event"], Callable[[Any], "Event"]] = field(default_factory=dict)
 
@@ -74,6 +75,9 @@ class Event(Model):
         failure: bool = False,
         undo: bool = False,
         undone_by: "str | type[Event] | None" = None,
+        rests: bool = False,
+        after_end: bool = False,
+        offered: bool = False,
     ) -> None:
         """Declares the event.
 
@@ -88,6 +92,9 @@ class Event(Model):
             failure: Its flow can no longer succeed.
             undo: It undoes an effect.
             undone_by: It reports an effect, and this event has to follow if the flow fails.
+            rests: Its flow rests here until someone outside acts, such as a webhook or a person.
+            after_end: It is expected after its flow has ended, as a refund or a reopening is.
+            offered: An operator may publish it.
         """
         super().__init_subclass__()
         cls.__event__, cls.__event_key__ = None, key or cls.__event_key__
@@ -96,13 +103,18 @@ class Event(Model):
         name = name or snake_case(re.sub(r"V\d+$", "", cls.__name__))
         check_name(service, f"{cls.__name__}: the service")
         check_name(name, f"{cls.__name__}: the name")
+        if rests and end:
+            remedy = "remove `rests`, and mark the events that may follow with `after_end`"
+            raise DeclarationError(f"{cls.__name__}: a flow that has ended waits for nobody: {remedy}")
         if isinstance(undone_by, type):
             undone_by = info(undone_by).qualified_name
         elif undone_by and "." not in undone_by:
             undone_by = f"{service}.{snake_case(undone_by)}"
         roles = {"entry": entry, "effect": undone_by, "failure": failure, "undo": undo, "end": end}
         outcome = [role for role, is_set in roles.items() if is_set] or ["note"]
-        cls.__event__ = EventInfo(service, name, major, revision, cls.__event_key__, outcome, undone_by)
+        given = {"rests": rests, "after_end": after_end, "offered": offered}
+        marks = frozenset(mark for mark, is_set in given.items() if is_set)
+        cls.__event__ = EventInfo(service, name, major, revision, cls.__event_key__, outcome, undone_by, marks)
 
     @classmethod
     def __pydantic_init_subclass__(cls, **options: Any) -> None:

@@ -1,4 +1,4 @@
-"""Flows: which events are expected after which. Tools read them, and no service acts on them."""
+"""The names and deadlines of flows. Tools read them, and no service acts on them."""
 
 from collections.abc import Sequence
 from dataclasses import KW_ONLY, dataclass
@@ -22,7 +22,14 @@ class Step:
     """The service that owes the step; by default the publisher of the first expected event."""
 
 
-def describe_flow(name: str, entry: type[Event], ends: Sequence[type[Event]], steps: Sequence[Step]) -> dict[str, Any]:
+def describe_flow(
+    name: str, entry: type[Event], ends: Sequence[type[Event]], steps: Sequence[Step], within: timedelta | None
+) -> dict[str, Any]:
+    if within is not None:
+        if not ends:
+            raise DeclarationError(f"the flow {name} has a deadline and no end: list its `ends`")
+        # A flow's deadline is stored as the step from its entry event to its ends.
+        steps = [Step(entry, ends, within=within), *steps]
     return {
         "name": name,
         "entry": info(entry).qualified_name,

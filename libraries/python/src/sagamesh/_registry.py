@@ -30,6 +30,7 @@ class Registry(Generic[Db]):
         self._redos: list[Redo] = []
         self._flows: list[dict[str, Any]] = []
         self._recordings: dict[str, Recording] = {}
+        self._routes: dict[str, str] = {}
         self._tables: list[dict[str, Any]] = []
         self._is_mounted = False
         self._is_draining = False
@@ -76,6 +77,12 @@ class Registry(Generic[Db]):
             requests={it.name: offer for it in emitters if type(it) is Emitter and (offer := self._requests(it.name))},
             tables=self._tables,
             flows=self._flows,
+            roles=present(
+                rests=[info(event).type for event in self._marked("rests")],
+                after_end=[info(event).type for event in self._marked("after_end")],
+                offered=[_offer(event) for event in self._offered()],
+                routes=self._routes,
+            ),
             **describe_types(emitters),
         )
 
@@ -84,10 +91,22 @@ class Registry(Generic[Db]):
         recording, redo = self._recordings.get(publisher), any(it.name == publisher for it in self._redos)
         return present(recorded=recording and True, redo=redo or None, personal=recording and list(recording.personal))
 
+    def _offered(self) -> list[type[Event]]:
+        """The events that an operator may publish."""
+        return self._marked("offered")
+
+    def _marked(self, mark: str) -> list[type[Event]]:
+        """The newest version of each event with this mark. Its marks count for all versions."""
+        oldest_first = sorted(self._published(), key=lambda event: info(event).major)
+        newest = {info(event).name: event for event in oldest_first}
+        return [event for event in newest.values() if mark in info(event).marks]
+
     def _published(self) -> list[type[Event]]:
-        """The versions that handlers publish, and the newest of each event in the module that none does."""
+        """The versions that handlers publish, and the newest of each other event that is in the module or offered."""
         events = [event for emitter in self._emitters.values() for event in emitter.publishes]
         declared = [it for it in vars(self._module).values() if _is_event(it)] if self._module else []
+        consumed = [it.event for it in self._emitters.values() if isinstance(it, Consumer)]
+        declared += [event for event in consumed if "offered" in info(event).marks]
         for event in sorted(declared, key=lambda it: -info(it).major):
             if info(event).service == self.name and all(info(it).name != info(event).name for it in events):
                 events.append(event)
@@ -104,6 +123,12 @@ def _is_event(value: object) -> bool:
 
 def _types(events: Iterable[type[Event]]) -> list[str]:
     return list(dict.fromkeys(info(version).type for event in events for version in published_versions(event)))
+
+
+def _offer(event: type[Event]) -> dict[str, Any]:
+    declared = info(event)
+    older = sorted({info(version).major for version in published_versions(event)} - {declared.major})
+    return {"event": declared.type, "key": declared.key, "revision": declared.revision, "older_majors": older}
 
 
 def _emitter(emitter: Emitter, **fields: Any) -> dict[str, Any]:

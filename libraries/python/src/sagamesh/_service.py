@@ -2,7 +2,7 @@
 
 import inspect
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from pathlib import Path
 from types import ModuleType
 from typing import Any, Concatenate, ParamSpec, TypeVar, Unpack
@@ -191,6 +191,7 @@ class Service(Registry[Db]):
         self,
         name: str,
         *events: type[P],
+        route: str | None = None,
         recorded: bool = False,
         personal: Sequence[str] = (),
         secret: Sequence[str] = (),
@@ -198,12 +199,15 @@ class Service(Registry[Db]):
         """Declares a name under which existing code publishes `events` in its own transactions.
 
         Args:
+            route: The route in which it publishes, such as `"POST /webhook"`. Tools name it when a flow waits for it.
             recorded: Stores the request in which it publishes, for captures. The application needs the middleware.
             personal: The fields of the request that get pseudonyms, besides those that an event marks as personal.
             secret: The fields whose values are never stored, besides those that are named like a password or a token.
         """
         emitter = Emitter(name, tuple(it for event in events for it in events_in(self.publisher, event)))
         self._register(emitter)
+        if route:
+            self._routes[name] = route
         if recorded:
             self._recordings[name] = Recording(personal, secret)
         return Publisher(self, emitter, self._recordings.get(name))
@@ -217,9 +221,22 @@ class Service(Registry[Db]):
         """
         self._tables.append({"name": table, "keys": dict(keys or {}), "personal": personal})
 
-    def flow(self, name: str, *, entry: type[Event], ends: Sequence[type[Event]], steps: Sequence[Step] = ()) -> None:
-        """Declares what is expected after what, so that `meshctl flows stuck` can name the late step."""
-        self._flows.append(describe_flow(name, entry, ends, steps))
+    def flow(
+        self,
+        name: str,
+        *,
+        entry: type[Event],
+        ends: Sequence[type[Event]],
+        within: timedelta | None = None,
+        steps: Sequence[Step] = (),
+    ) -> None:
+        """Gives a flow a name and deadlines. `meshctl flows` and the observer follow it without this too.
+
+        Args:
+            within: The flow is stuck if it has not ended this long after its entry event.
+            steps: Finer deadlines.
+        """
+        self._flows.append(describe_flow(name, entry, ends, steps, within))
 
     def read_saga(self, saga: type[S], key: str | int | UUID, db: Db | None = None) -> S | None:
         """The state of `key`, or `None` before its first step.

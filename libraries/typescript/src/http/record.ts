@@ -10,6 +10,8 @@ const CREDENTIAL = /passw|passphrase|secret|csrf|credential|authorization|(token
 const REDACTED = "redacted";
 
 export interface PublisherOptions {
+  /** The route in which it publishes, such as `"POST /webhook"`. Tools name it when a flow waits for such a request. */
+  route?: string;
   /** Stores the request in which it publishes, for captures. The route needs the middleware `recordRequests`. */
   recorded?: boolean;
   /** The fields of the request that get pseudonyms in a capture, besides those that an event marks as personal. */

@@ -8,6 +8,7 @@ pub(crate) mod unsynced;
 
 use std::collections::BTreeSet;
 
+use contracts::Roles;
 use serde_json::Value;
 
 use super::compatible::{problems, unmet};
@@ -19,8 +20,12 @@ use crate::project::contracts::folder::{ContractFolder, SchemaFile};
 /// The field of a need that lists the headers which the consumer reads.
 const HEADERS: &str = "x-headers";
 
-/// Checks the folders together, and returns every finding.
+/// Checks the folders together as if no event had a mark, and returns every finding.
 pub fn all(folders: &[ContractFolder]) -> Vec<Finding> {
+    with_roles(folders, &Roles::default())
+}
+
+fn with_roles(folders: &[ContractFolder], roles: &Roles) -> Vec<Finding> {
     let mut findings = Vec::new();
     for folder in folders {
         findings.extend(schemas(folder));
@@ -32,7 +37,7 @@ pub fn all(folders: &[ContractFolder]) -> Vec<Finding> {
         flows: folders.iter().flat_map(|folder| folder.catalogue.flows.clone()).collect(),
     };
     if !together.services.is_empty() {
-        findings.extend(graph::all(&together));
+        findings.extend(graph::with_roles(&together, roles));
     }
     findings
 }
@@ -50,12 +55,14 @@ pub(crate) fn pointer(folder: &ContractFolder, finding: &Finding) -> Option<Stri
 }
 
 /// Checks `own` together with the mesh's other contracts. Findings that concern only the others are left to their owners.
-pub(super) fn among(own: &[ContractFolder], mut others: Vec<ContractFolder>) -> Vec<Finding> {
+pub(super) fn among(own: &[ContractFolder], mut others: Vec<ContractFolder>, roles: &Roles) -> Vec<Finding> {
     let is_own =
         |name: &str| own.iter().flat_map(|folder| &folder.catalogue.services).any(|entry| entry.service == name);
     others.iter_mut().for_each(|folder| folder.catalogue.services.retain(|entry| !is_own(&entry.service)));
-    let theirs = all(&others);
-    let mut findings = all(&[own, &others].concat());
+    let mut their_roles = roles.clone();
+    their_roles.retain(|name| !is_own(Roles::owner(name)));
+    let theirs = with_roles(&others, &their_roles);
+    let mut findings = with_roles(&[own, &others].concat(), roles);
     findings.retain(|finding| !theirs.contains(finding));
     findings
 }

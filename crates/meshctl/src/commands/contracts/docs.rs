@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Write};
 
+use contracts::Roles;
 use contracts::catalogue::ServiceEntry;
 use serde::Serialize;
 use serde_json::Value;
@@ -28,6 +29,7 @@ struct EventDoc {
     service: String,
     about: String,
     outcome: Vec<contracts::OutcomeKind>,
+    marks: Vec<&'static str>,
     undone_by: Option<String>,
     key: String,
     said_by: Vec<String>,
@@ -48,12 +50,12 @@ struct FieldDoc {
 }
 
 /// Builds the reference for the events in the folders.
-pub(super) fn page(folders: &[ContractFolder]) -> Page {
+pub(super) fn page(folders: &[ContractFolder], roles: &Roles) -> Page {
     let services: Vec<ServiceEntry> = folders.iter().flat_map(|folder| folder.catalogue.services.clone()).collect();
     let graph = Graph::new(&Catalogue { services, flows: Vec::new() });
     let of = |folder: &ContractFolder| -> Vec<EventDoc> {
         let newest = folder.facts().into_iter().filter_map(|(event, major)| folder.newest(event, major));
-        newest.map(|file| describe(file, &graph, folders)).collect()
+        newest.map(|file| describe(file, &graph, roles, folders)).collect()
     };
     Page { facts: folders.iter().flat_map(of).collect() }
 }
@@ -74,7 +76,7 @@ pub(super) fn asyncapi(title: &str, folders: &[ContractFolder]) -> Value {
     contracts::asyncapi::document(title, schemas, &services)
 }
 
-fn describe(file: &SchemaFile, graph: &Graph, folders: &[ContractFolder]) -> EventDoc {
+fn describe(file: &SchemaFile, graph: &Graph, roles: &Roles, folders: &[ContractFolder]) -> EventDoc {
     let node: Option<&FactNode> = graph.fact(&file.fact);
     let name =
         |publisher: &crate::commands::graph::model::Publisher| format!("{}/{}", publisher.service, publisher.name);
@@ -83,11 +85,13 @@ fn describe(file: &SchemaFile, graph: &Graph, folders: &[ContractFolder]) -> Eve
     let needs = folders.iter().flat_map(|folder| &folder.needs).filter(|(_, of, _)| *of == event_type);
     let needs: Vec<(&str, &Value)> = needs.map(|(service, _, need)| (service.as_str(), need)).collect();
     collect("", &file.schema, &needs, &mut members);
+    let marks = roles.marks().into_iter().filter(|(_, events)| events.contains(&file.fact));
     EventDoc {
         name: spoken(&file.fact),
         service: file.fact.split('.').next().unwrap_or_default().to_owned(),
         about: text(&file.schema, "description"),
         outcome: node.map(|node| node.outcome.clone()).unwrap_or_default(),
+        marks: marks.map(|(mark, _)| mark).collect(),
         undone_by: node.and_then(|node| node.undone_by.clone()),
         key: text(&file.schema["x-event"], "key"),
         said_by: graph.publishers_of(&file.fact).map(name).collect(),
@@ -146,7 +150,8 @@ impl fmt::Display for Page {
 
 impl fmt::Display for EventDoc {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let parts: Vec<&str> = self.outcome.iter().map(|part| crate::commands::graph::word(*part)).collect();
+        let mut parts: Vec<&str> = self.outcome.iter().map(|part| crate::commands::graph::word(*part)).collect();
+        parts.extend(&self.marks);
         writeln!(f, "## {}\n\n{}\n", self.name, self.about)?;
         writeln!(f, "- On the wire: `{}`, revision {}, ordered by `{}`", self.event_type, self.revision, self.key)?;
         if !parts.is_empty() {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use contracts::Roles;
 use envelope::Timestamp;
 use serde_json::{Value, json};
 
@@ -434,7 +435,9 @@ fn a_waiver_applies_until_it_expires_and_is_then_an_error() {
 
 #[test]
 fn the_reference_lists_each_field_and_its_readers() {
-    let page = docs::page(&[Contracts::new().read()]).to_string();
+    let mut roles = Roles::default();
+    roles.rests.insert(EVENT.to_owned());
+    let page = docs::page(&[Contracts::new().read()], &roles).to_string();
     let expected = "\
 # Events
 
@@ -443,7 +446,7 @@ fn the_reference_lists_each_field_and_its_readers() {
 A parcel was booked.
 
 - On the wire: `parcels.booked.v1`, revision 1, ordered by `parcel_id`
-- Part: entry
+- Part: entry, rests
 - Published by: parcels/book
 - Consumed by: scales/weigh
 

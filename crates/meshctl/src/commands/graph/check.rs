@@ -1,13 +1,14 @@
 //! Checks a catalogue for defects, using only its files. Does no I/O.
 
+pub(crate) mod marks;
 mod names;
 mod undo;
 
 use std::collections::BTreeSet;
 use std::fmt;
 
-use contracts::OutcomeKind;
 use contracts::catalogue::Reaction;
+use contracts::{OutcomeKind, Roles};
 use flows::display_name;
 use serde::Serialize;
 
@@ -65,15 +66,22 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Runs all checks, and returns the findings in rule order.
+/// Like [`with_roles`], for a catalogue whose events have no marks.
 pub fn all(catalogue: &Catalogue) -> Vec<Finding> {
+    with_roles(catalogue, &Roles::default())
+}
+
+/// Runs all checks, and returns the findings in rule order.
+pub fn with_roles(catalogue: &Catalogue, roles: &Roles) -> Vec<Finding> {
     let graph = Graph::new(catalogue);
     let mut findings = names::check(catalogue, &graph);
     findings.extend(endless_cycles(&graph));
-    findings.extend(unconsumed(&graph));
+    findings.extend(unconsumed(&graph, roles));
     findings.extend(unpublished(&graph));
-    findings.extend(undo::check(&graph));
+    findings.extend(undo::check(&graph, roles));
     findings.extend(flows(&graph));
+    findings.extend(unending(&graph, roles));
+    findings.extend(marks::check(&graph, roles));
     findings
 }
 
@@ -87,13 +95,16 @@ fn endless_cycles(graph: &Graph) -> Vec<Finding> {
     endless.map(finding).collect()
 }
 
-/// Events without a subscriber. Only a failure needs one: any other event may be published for other teams.
-fn unconsumed(graph: &Graph) -> Vec<Finding> {
+/// Events without a subscriber. Only a failure in an open flow needs one: any other may be published for other teams.
+fn unconsumed(graph: &Graph, roles: &Roles) -> Vec<Finding> {
     let mut findings = Vec::new();
     for event in graph.facts.iter().filter(|event| graph.subscribers_of(&event.fact).next().is_none()) {
+        if event.is(OutcomeKind::End) || roles.rests.contains(&event.fact) || roles.after_end.contains(&event.fact) {
+            continue;
+        }
         if event.is(OutcomeKind::Failure) {
             findings.push(Finding::error("unheard-failure", &event.fact, "this failure event has no subscriber"));
-        } else if !event.is(OutcomeKind::End) && !event.is(OutcomeKind::Undo) {
+        } else if !event.is(OutcomeKind::Undo) {
             findings.push(Finding::warning("unheard-fact", &event.fact, "no service here subscribes to it"));
         }
     }
@@ -139,28 +150,58 @@ fn following<'a>(graph: &'a Graph, edges: &Edges<'a>, event: &'a str) -> BTreeSe
     found
 }
 
+fn recurs(graph: &Graph, events: &BTreeSet<&str>) -> bool {
+    let mut subscribers = events.iter().flat_map(|event| graph.subscribers_of(event));
+    subscribers.any(|subscriber| subscriber.at_most_per_key == Some(Reaction::RECURRING))
+}
+
+/// Finds the flows without declared steps that would all be stuck: they neither end, nor rest, nor recur.
+fn unending(graph: &Graph, roles: &Roles) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let edges = graph.edges_in_flow();
+    let marked = graph.facts.iter().filter(|event| event.is(OutcomeKind::End)).map(|event| &event.fact);
+    let ends: BTreeSet<&String> = marked.chain(graph.flows.iter().flat_map(|flow| &flow.terminal)).collect();
+    for entry in graph.facts.iter().filter(|event| event.is(OutcomeKind::Entry)) {
+        let has_steps = graph.flows.iter().any(|flow| flow.entry == entry.fact && !flow.steps.is_empty());
+        let reached = following(graph, &edges, &entry.fact);
+        let settles = ends.iter().copied().chain(&roles.rests).any(|event| reached.contains(event.as_str()));
+        // Without any end, the flow's other services are probably another team's.
+        if ends.is_empty() || has_steps || settles || recurs(graph, &reached) {
+            continue;
+        }
+        let detail = "no subscriber leads from it to an end: if its flow waits for a request, mark the event at which \
+                      it waits with `rests`";
+        findings.push(Finding::warning("no-end", &entry.fact, detail));
+    }
+    findings
+}
+
 /// Checks that the services can carry out the declared flows.
 fn flows(graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
     let edges = graph.edges();
+    // A webhook, an approval or a cancellation may arrive at any point of a flow.
+    let requested: BTreeSet<&str> = graph.continuations().flat_map(|event| following(graph, &edges, event)).collect();
     for flow in &graph.flows {
-        let is_entry = graph.fact(&flow.entry).is_some_and(|event| event.is(OutcomeKind::Entry));
-        if !is_entry {
+        if !graph.is_entry(&flow.entry) {
             findings.push(Finding::error("flow-entry", &flow.name, format!("{} is not an entry event", flow.entry)));
         }
         findings.extend(names::of_flow(graph, flow));
         let reached = following(graph, &edges, &flow.entry);
-        // A recurring flow may end only by a later request, such as a cancellation.
-        let mut subscribers = reached.iter().flat_map(|event| graph.subscribers_of(event));
-        let recurs = subscribers.any(|subscriber| subscriber.at_most_per_key == Some(Reaction::RECURRING));
-        let is_reached = |end: &str| reached.contains(end) || recurs && graph.publishers_of(end).next().is_some();
+        // A recurring flow may end by any later request, even one that publishes an entry event.
+        let is_recurring = recurs(graph, &reached);
+        let is_reached = |end: &str| {
+            reached.contains(end)
+                || requested.contains(end)
+                || is_recurring && graph.publishers_of(end).next().is_some()
+        };
         for end in flow.terminal.iter().filter(|end| !is_reached(end)) {
             findings.push(Finding::error("flow-end", &flow.name, format!("{end} cannot be reached from its entry")));
         }
         for step in &flow.steps {
             let openers = std::iter::once(&step.after).chain(&step.given);
             let triggers: BTreeSet<&str> = openers.flat_map(|event| following(graph, &edges, event)).collect();
-            let is_trigger = |event: &String| triggers.contains(event.as_str());
+            let is_trigger = |event: &String| triggers.contains(event.as_str()) || requested.contains(event.as_str());
             let settles = |emits: &[String]| emits.iter().any(|emitted| step.expect.contains(emitted));
             let able = graph.speakers.iter().filter(|publisher| publisher.service == step.owner);
             let mut able = able.filter(|publisher| publisher.on.as_ref().is_none_or(is_trigger));

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use contracts::OutcomeKind;
 use contracts::flow::Flow;
+use contracts::{OutcomeKind, Roles};
 use serde::Serialize;
 
 use super::paths::{Edges, components};
@@ -65,7 +65,8 @@ pub struct Cycle {
     pub facts: Vec<String>,
     /// The bounded reactions that end the cycle; empty if there are none.
     pub ended_by: Vec<Bound>,
-    /// Whether the cycle is no loop: removing the bounded and the recurring reactions leaves no cycle.
+    /// Whether the cycle is no loop: removing the bounded and the recurring reactions, and the links to new flows,
+    /// leaves no cycle.
     pub ends: bool,
 }
 
@@ -85,13 +86,14 @@ pub struct Bound {
 impl Graph {
     /// The graph of a catalogue.
     pub fn new(catalogue: &Catalogue) -> Self {
-        let publishers = publishers(catalogue);
-        Self {
+        let mut graph = Self {
             facts: facts(catalogue),
-            cycles: cycles(&publishers),
-            speakers: publishers,
+            speakers: publishers(catalogue),
+            cycles: Vec::new(),
             flows: catalogue.flows.clone(),
-        }
+        };
+        graph.cycles = cycles(&graph);
+        graph
     }
 
     /// The event of this name, `<domain>.<event>`.
@@ -122,6 +124,38 @@ impl Graph {
     /// The edges from each event to the events that it may cause.
     pub(super) fn edges(&self) -> Edges<'_> {
         edges(&self.speakers, |_| true)
+    }
+
+    /// Like [`Self::edges`], within one flow.
+    pub(super) fn edges_in_flow(&self) -> Edges<'_> {
+        self.without_links(self.edges())
+    }
+
+    /// Like [`Self::edges`], and from each event at which a flow rests to the events with which it may go on.
+    pub(super) fn edges_over_rests<'a>(&'a self, roles: &'a Roles) -> Edges<'a> {
+        let mut edges = self.edges();
+        for event in &roles.rests {
+            edges.entry(event).or_default().extend(self.continuations());
+        }
+        edges
+    }
+
+    /// The events with which a request, a timer or an operator may continue a flow, whichever it is.
+    pub(super) fn continuations(&self) -> impl Iterator<Item = &str> {
+        let actions = self.speakers.iter().filter(|publisher| publisher.on.is_none());
+        actions.flat_map(|action| &action.emits).map(String::as_str).filter(|event| !self.is_entry(event))
+    }
+
+    /// Removes the edges into entry events, since a subscriber that publishes one starts a flow of its own.
+    fn without_links<'a>(&self, mut edges: Edges<'a>) -> Edges<'a> {
+        for caused in edges.values_mut() {
+            caused.retain(|event| !self.is_entry(event));
+        }
+        edges
+    }
+
+    pub(super) fn is_entry(&self, event: &str) -> bool {
+        self.fact(event).is_some_and(|event| event.is(OutcomeKind::Entry))
     }
 }
 
@@ -184,14 +218,16 @@ fn edges(publishers: &[Publisher], keep: impl Fn(&Publisher) -> bool) -> Edges<'
     edges
 }
 
-fn cycles(publishers: &[Publisher]) -> Vec<Cycle> {
-    let unbounded = components(&edges(publishers, |publisher| publisher.at_most_per_key.is_none()));
+fn cycles(graph: &Graph) -> Vec<Cycle> {
+    let publishers = &graph.speakers;
+    let unbounded = edges(publishers, |publisher| publisher.at_most_per_key.is_none());
+    let unbounded = components(&graph.without_links(unbounded));
     let cycle = |events: Vec<&str>| Cycle {
         ended_by: publishers.iter().filter_map(|publisher| bound(publisher, &events)).collect(),
         ends: !unbounded.iter().any(|rest| rest.iter().any(|event| events.contains(event))),
         facts: events.into_iter().map(str::to_owned).collect(),
     };
-    components(&edges(publishers, |_| true)).into_iter().map(cycle).collect()
+    components(&graph.edges()).into_iter().map(cycle).collect()
 }
 
 fn bound(publisher: &Publisher, cycle: &[&str]) -> Option<Bound> {

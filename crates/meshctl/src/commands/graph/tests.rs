@@ -1,5 +1,7 @@
 //! Tests the drawing and the checks of `meshctl graph`.
 
+mod roles;
+
 use std::path::Path;
 
 use events::catalogue::ServiceEntry;
@@ -89,15 +91,14 @@ fn a_valid_third_party_catalogue_has_no_errors() {
 #[test]
 fn an_endless_cycle_is_found_and_one_bound_ends_it() {
     let mut carrier = carrier();
-    // A parcel that was taken is booked again, for ever.
-    let mut again = parcels();
-    again["reactions"].as_array_mut().unwrap().push(on("book-again", "carrier.taken", &["parcels.booked"]));
+    // A parcel that was delivered is taken again, for ever.
+    carrier["reactions"].as_array_mut().unwrap().push(on("take-again", "parcels.delivered", &["carrier.taken"]));
     assert_eq!(
-        wrong(&catalogue(vec![again.clone(), carrier.clone()])),
-        [pair("endless-cycle", "carrier.taken, parcels.booked")]
+        wrong(&catalogue(vec![parcels(), carrier.clone()])),
+        [pair("endless-cycle", "carrier.taken, parcels.delivered")]
     );
-    carrier["reactions"][0]["at_most_per_key"] = json!(3);
-    assert_eq!(wrong(&catalogue(vec![again, carrier])), []);
+    carrier["reactions"][1]["at_most_per_key"] = json!(3);
+    assert_eq!(wrong(&catalogue(vec![parcels(), carrier])), []);
 }
 
 #[test]
@@ -117,16 +118,16 @@ fn a_recurring_cycle_is_no_error_and_hides_no_loop_beside_it() {
     assert_eq!(wrong(&recurring), []);
     assert!(Graph::new(&recurring).to_string().ends_with("cycle of Booked: recurs through Booked of parcels/renew\n"));
 
+    let mut carrier = carrier();
+    carrier["reactions"].as_array_mut().unwrap().push(on("take-again", "carrier.taken", &["carrier.taken"]));
     parcels["reactions"].as_array_mut().unwrap().push(on("book-again", "carrier.taken", &["parcels.booked"]));
-    assert_eq!(wrong(&catalogue(vec![parcels, carrier()])), [pair("endless-cycle", "carrier.taken, parcels.booked")]);
+    assert_eq!(wrong(&catalogue(vec![parcels, carrier])), [pair("endless-cycle", "carrier.taken, parcels.booked")]);
 }
 
 #[test]
-fn a_flow_may_end_with_its_entry_and_a_recurring_one_with_a_later_request() {
+fn a_flow_may_end_with_its_entry_or_with_a_later_request() {
     let (begun, ended, recurring) = ("plans.begun", "plans.ended", contracts::catalogue::Reaction::RECURRING);
-    for (bound, end, expected) in
-        [(3, begun, vec![]), (3, ended, vec![pair("flow-end", "plan")]), (recurring, ended, vec![])]
-    {
+    for (bound, end) in [(3, begun), (3, ended), (recurring, ended)] {
         let mut plans = catalogue(vec![json!({
             "service": "plans",
             "facts": [
@@ -139,7 +140,7 @@ fn a_flow_may_end_with_its_entry_and_a_recurring_one_with_a_later_request() {
         plans.flows =
             serde_json::from_value(json!([{ "name": "plan", "entry": begun, "terminal": [end], "steps": [] }]))
                 .unwrap();
-        assert_eq!(wrong(&plans), expected);
+        assert_eq!(wrong(&plans), []);
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use contracts::OutcomeKind;
 use contracts::catalogue::Reaction;
+use contracts::{OutcomeKind, Roles};
 use flows::display_name;
 
 use super::check::Finding;
@@ -28,8 +28,11 @@ impl fmt::Display for Graph {
 }
 
 fn row(publisher: &Publisher) -> [String; 3] {
-    let on =
-        publisher.on.as_deref().map_or("request or timer".to_owned(), |event| format!("on {}", display_name(event)));
+    let on = match &publisher.on {
+        Some(event) => format!("on {}", display_name(event)),
+        None if publisher.name == Roles::OPERATOR => "an operator".to_owned(),
+        None => "request or timer".to_owned(),
+    };
     let published: Vec<String> = publisher.emits.iter().map(|event| display_name(event)).collect();
     let publishes = if published.is_empty() {
         "publishes nothing".to_owned()
@@ -75,6 +78,8 @@ pub(super) fn cycles(f: &mut fmt::Formatter<'_>, cycles: &[Cycle]) -> fmt::Resul
         let bounds: Vec<String> = cycle.ended_by.iter().map(bound).collect();
         let ended = if !cycle.ends {
             "nothing ends it".to_owned()
+        } else if bounds.is_empty() {
+            "each round starts a flow of its own; if they never cease, the limit on hops stops them".to_owned()
         } else if cycle.ended_by.iter().any(|bound| bound.at_most_per_key == Reaction::RECURRING) {
             format!("recurs through {}", bounds.join("; "))
         } else {

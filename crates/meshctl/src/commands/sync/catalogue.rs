@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use contracts::catalogue::{FactEntry, Reaction, ServiceEntry};
+use contracts::Roles;
+use contracts::catalogue::{Action, FactEntry, Reaction, ServiceEntry};
 use contracts::description::{ServiceDescription, SubscriberDescription};
 use envelope::EventType;
 use serde_json::{Value, json};
@@ -62,8 +63,11 @@ fn entry(
     let mut reactions = reactions.collect::<anyhow::Result<Vec<_>>>()?;
     keep_order(&mut reactions, &before.reactions, |reaction| reaction.subscriber.clone());
     let declares_all = project.service(name).is_ok_and(|service| service.subscribers.is_some());
-    let mut actions =
-        if service.actions.is_empty() && !declares_all { before.actions.clone() } else { service.actions.clone() };
+    let is_request = |action: &Action| action.name != Roles::OPERATOR;
+    let mut actions = service.actions.clone();
+    if !declares_all && !actions.iter().any(is_request) {
+        actions.extend(before.actions.iter().filter(|action| is_request(action)).cloned());
+    }
     keep_order(&mut actions, &before.actions, |action| action.name.clone());
     let mut entry = ServiceEntry { service: name.clone(), facts: Vec::new(), actions, reactions, needs: before.needs };
 

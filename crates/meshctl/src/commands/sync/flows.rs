@@ -25,6 +25,11 @@ pub(super) fn plan(
 ) -> anyhow::Result<()> {
     let mut flows: Vec<Flow> = Vec::new();
     for flow in services.iter().flat_map(|service| &service.flows) {
+        anyhow::ensure!(
+            flow.steps.iter().all(|step| !step.expect.is_empty()),
+            "the flow `{}` has a deadline for no event: list its ends, and in Rust call `within` after `ends_with`",
+            flow.name
+        );
         match flows.iter().find(|other| other.name == flow.name) {
             Some(other) => anyhow::ensure!(other == flow, "two different flows are named `{}`: rename one", flow.name),
             None => flows.push(flow.clone()),

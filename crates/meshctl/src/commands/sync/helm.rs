@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use contracts::Roles;
 use contracts::description::ServiceDescription;
 use serde_json::{Value, json};
 
@@ -10,7 +11,7 @@ use super::plan::Plan;
 use super::schemas::Schemas;
 use super::sidecar::schemas_table;
 use crate::base::json;
-use crate::project::catalogue::FLOWS;
+use crate::project::catalogue::{FLOWS, ROLES};
 use crate::project::nats::Config;
 use crate::project::{Program, Project, Service};
 
@@ -140,10 +141,12 @@ fn provisioning(
         services.iter().map(|other| other.service.as_str()).chain(project.service_names().filter(has_values)).collect();
     let is_ours = |flow: &&Value| is_of(flow, name) || releases.iter().all(|other| !is_of(flow, other));
     let flows: Vec<Value> = flows.as_array().into_iter().flatten().filter(is_ours).cloned().collect();
+    let roles = plan.json::<Roles>(&project.contracts.join(ROLES))?.unwrap_or_default().of_service(name);
     let contracts = [
         ("catalogue", read(&format!("catalogue/{name}.json"))?),
         ("flows", (!flows.is_empty()).then(|| flows.into())),
         ("personal", read("personal.json")?),
+        ("roles", (!roles.is_empty()).then(|| json!(roles))),
     ];
     let contracts: Config = contracts.into_iter().filter_map(|(part, value)| Some((part.to_owned(), value?))).collect();
     Ok(text + &block(1, "contracts", &contracts))

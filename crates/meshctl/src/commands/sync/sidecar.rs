@@ -14,7 +14,7 @@ use super::plan::Plan;
 use super::schemas::{self, Schemas};
 use crate::base::json::read_json;
 use crate::base::outcome::Failure;
-use crate::project::subscribers::{SCHEMAS, Subscribers, schema_path};
+use crate::project::subscribers::{Offered, SCHEMAS, Subscribers, schema_path};
 use crate::project::{Project, Service};
 
 /// Marks a generated file, so that no other is removed.
@@ -26,10 +26,21 @@ pub(super) fn describe_all(project: &Project) -> anyhow::Result<Vec<ServiceDescr
     for service in &project.services {
         let Service { name, subscribers: Some(file), describe: None, .. } = service else { continue };
         let declared = Subscribers::read(file, name)?;
-        let events = declared.emitters().into_keys().map(|it| event(project, it)).collect::<anyhow::Result<_>>()?;
+        let events = declared.emitters().into_keys().map(|it| event(project, it));
+        let events: Vec<EventDescription> = events.collect::<anyhow::Result<_>>()?;
+        if let Some(problem) = declared.offered.iter().find_map(|offered| wrong_key(offered, &events)) {
+            return Err(Failure::usage(format!("{}: {problem}", file.display())));
+        }
         described.push(describe(name, declared, events));
     }
     Ok(described)
+}
+
+/// The sidecar gets schemas without `x-event`, so an offer repeats its event's key.
+fn wrong_key(offered: &Offered, events: &[EventDescription]) -> Option<String> {
+    let event = events.iter().find(|event| event.entry.event_type == offered.event)?;
+    let key = event.schema["x-event"]["key"].as_str().filter(|key| *key != offered.key)?;
+    Some(format!("the schema of {} has another key than its offer: set `key = {key:?}`", offered.event))
 }
 
 pub(super) fn describe(name: &str, declared: Subscribers, events: Vec<EventDescription>) -> ServiceDescription {
@@ -38,6 +49,7 @@ pub(super) fn describe(name: &str, declared: Subscribers, events: Vec<EventDescr
     let mut service = ServiceDescription::default();
     (service.events, service.personal) = (events, declared.personal().cloned().collect());
     (service.service, service.database, service.flows) = (name.to_owned(), true, declared.flows);
+    service.roles = declared.roles;
     for subscriber in declared.subscribers {
         let mut described = SubscriberDescription::default();
         (described.name, described.hears) = (subscriber.name, subscriber.event.to_string());

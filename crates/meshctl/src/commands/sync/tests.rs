@@ -2,6 +2,7 @@
 
 mod hand_written;
 mod key_order;
+mod roles;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use contracts::Roles;
 use contracts::catalogue::ServiceEntry;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -10,7 +11,7 @@ use serde_json::Value;
 
 use crate::base::json;
 use crate::base::outcome::Failure;
-use crate::project::catalogue::{Catalogue, FLOWS};
+use crate::project::catalogue::{Catalogue, FLOWS, ROLES};
 
 /// The file that lists the fields with personal data.
 pub(crate) const PERSONAL: &str = "personal.json";
@@ -54,7 +55,7 @@ impl ContractFiles {
         for (part, extension) in [("catalogue", "json"), ("schemas", "json"), ("waivers", "md")] {
             read.add_below(&folder.join(part), extension)?;
         }
-        for file in [FLOWS, PERSONAL].into_iter().filter(|file| folder.join(file).is_file()) {
+        for file in [FLOWS, PERSONAL, ROLES].into_iter().filter(|file| folder.join(file).is_file()) {
             read.add(file)?;
         }
         for need in read.catalogue()?.services.iter().flat_map(|entry| entry.needs.values()) {
@@ -112,6 +113,11 @@ impl ContractFiles {
             None => self.json(FLOWS)?.unwrap_or_default(),
         };
         Ok(Catalogue { services, flows })
+    }
+
+    /// The marks of events and the routes of actions. Contracts that an earlier release has written have none.
+    pub(crate) fn roles(&self) -> anyhow::Result<Roles> {
+        Ok(self.json(ROLES)?.unwrap_or_default())
     }
 
     /// The names of the fields that hold personal data.

@@ -76,7 +76,7 @@ pub(super) struct SagaTable {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct OperationTable {
-    route: Spanned<String>,
+    pub(super) route: Spanned<String>,
     #[serde(default)]
     pub(super) publishes: Vec<Spanned<String>>,
     /// For readers of the file: the program says with each request whether it is recorded.
@@ -160,19 +160,29 @@ pub(super) fn step(saga: &str, key: &Spanned<String>, table: &Table, service: &s
 }
 
 pub(super) fn operation((key, table): (&Spanned<String>, &OperationTable)) -> Result<Operation, Located> {
-    let route = table.route.get_ref();
-    let is_method = |method: &str| !method.is_empty() && method.bytes().all(|byte| byte.is_ascii_uppercase());
-    if !route.split_once(" /").is_some_and(|(method, _)| is_method(method)) {
-        return Err((table.route.span(), format!("{route:?} is no route, such as \"POST /trips/{{id}}/cancel\"")));
-    }
+    check_route(&table.route)?;
     let OperationTable { only_publishes, personal, .. } = table;
     Ok(Operation { name: name(key)?, only_publishes: *only_publishes, personal: personal.clone() })
 }
 
-pub(super) fn requests(file: &File) -> Result<BTreeMap<String, Requests>, Located> {
-    if let Some(key) = file.requests.keys().find(|key| !file.publishers.contains_key(*key)) {
+pub(super) fn check_route(text: &Spanned<String>) -> Result<(), Located> {
+    let route = text.get_ref();
+    let is_method = |method: &str| !method.is_empty() && method.bytes().all(|byte| byte.is_ascii_uppercase());
+    if !route.split_once(" /").is_some_and(|(method, _)| is_method(method)) {
+        return Err((text.span(), format!("{route:?} is no route, such as \"POST /trips/{{id}}/cancel\"")));
+    }
+    Ok(())
+}
+
+pub(super) fn check_publisher(file: &File, key: &Spanned<String>) -> Result<(), Located> {
+    if !file.publishers.contains_key(key) {
         return Err((key.span(), format!("{:?} is no publisher: add it to [publishers]", key.get_ref())));
     }
+    Ok(())
+}
+
+pub(super) fn requests(file: &File) -> Result<BTreeMap<String, Requests>, Located> {
+    file.requests.keys().try_for_each(|key| check_publisher(file, key))?;
     Ok(file.requests.iter().map(|(key, requests)| (key.get_ref().clone(), requests.clone())).collect())
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use contracts::Roles;
 use serde_json::Value;
 
 use super::keywords;
@@ -114,7 +115,7 @@ fn about(file: &SchemaFile, folder: &ContractFolder) -> Vec<Problem> {
         problems.push((
             KEY,
             format!("/x-event/{key}"),
-            format!("x-event has no key `{key}`: {}", advice(key, EVENT_KEYS)),
+            format!("x-event has no key `{key}`: {}", about_advice(key, EVENT_KEYS)),
         ));
     }
     for (key, example) in [("outcome", "note"), ("personal", "email")] {
@@ -127,7 +128,7 @@ fn about(file: &SchemaFile, folder: &ContractFolder) -> Vec<Problem> {
         }
     }
     for (pointer, role) in names(&file.schema, "/x-event/outcome").filter(|(_, role)| !OUTCOMES.contains(role)) {
-        problems.push((NAME, pointer, format!("`{role}` is no outcome: {}", advice(role, OUTCOMES))));
+        problems.push((NAME, pointer, format!("`{role}` is no outcome: {}", about_advice(role, OUTCOMES))));
     }
     // A stream may still hold the fields of older versions.
     let versions = folder.schemas.iter().filter(|other| other.fact == file.fact);
@@ -155,6 +156,14 @@ fn about(file: &SchemaFile, folder: &ContractFolder) -> Vec<Problem> {
         problems.push((NAME, "/x-event/undone_by".to_owned(), problem));
     }
     problems
+}
+
+/// The advice for an unknown word in `x-event`.
+fn about_advice(word: &str, known: [&str; 6]) -> String {
+    if Roles::default().marks().iter().any(|(mark, _)| *mark == word) {
+        return format!("list the event under `{word}` in the table [roles] of subscribers.toml");
+    }
+    advice(word, known)
 }
 
 /// Checks the words that validators ignore when they are misspelt, and that the house rules do not cover.

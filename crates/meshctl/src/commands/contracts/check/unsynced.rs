@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use contracts::Roles;
 use contracts::catalogue::ServiceEntry;
 use envelope::EventType;
 
@@ -15,6 +16,7 @@ const RULE: &str = "unsynced";
 /// Builds nothing, so only `sync --check` notices a change to the code of a Rust service.
 pub(crate) fn check(project: &Project, catalogue: &Catalogue) -> anyhow::Result<Vec<Finding>> {
     let mut findings = Vec::new();
+    let roles = project.roles()?;
     for service in &project.services {
         let name = &service.name;
         match (catalogue.services.iter().find(|entry| entry.service == *name), &service.subscribers) {
@@ -26,7 +28,7 @@ pub(crate) fn check(project: &Project, catalogue: &Catalogue) -> anyhow::Result<
                 let detail = format!("{FILE} lists it, and the catalogue does not: run `meshctl sync`");
                 findings.push(Finding::error(RULE, name, detail));
             }
-            (Some(entry), Some(file)) if !agree(&Subscribers::read(file, name)?, entry, catalogue) => {
+            (Some(entry), Some(file)) if !agree(&Subscribers::read(file, name)?, entry, catalogue, &roles) => {
                 let detail = format!("{} differs from the catalogue: run `meshctl sync`", file.display());
                 findings.push(Finding::error(RULE, name, detail));
             }
@@ -36,7 +38,7 @@ pub(crate) fn check(project: &Project, catalogue: &Catalogue) -> anyhow::Result<
     Ok(findings)
 }
 
-fn agree(declared: &Subscribers, entry: &ServiceEntry, catalogue: &Catalogue) -> bool {
+fn agree(declared: &Subscribers, entry: &ServiceEntry, catalogue: &Catalogue, roles: &Roles) -> bool {
     let same = |types: &[EventType], emits: &[String]| {
         types.iter().map(EventType::qualified_name).collect::<BTreeSet<_>>() == emits.iter().cloned().collect()
     };
@@ -57,4 +59,5 @@ fn agree(declared: &Subscribers, entry: &ServiceEntry, catalogue: &Catalogue) ->
         && (declared.subscribers.len(), declared.publishers.len()) == (entry.reactions.len(), entry.actions.len())
         && declared.emitters().into_keys().all(|event| entry.facts.iter().any(|known| known.event_type == *event))
         && declared.flows.iter().all(|flow| catalogue.flows.contains(flow))
+        && declared.roles.marks() == roles.of_service(&entry.service).marks()
 }

@@ -1,15 +1,18 @@
 //! Finds effects that would not be undone when their flow fails.
 
-use contracts::OutcomeKind;
+use contracts::{OutcomeKind, Roles};
 use flows::display_name;
 
 use super::Finding;
-use crate::commands::graph::model::{FactNode, Graph};
+use crate::commands::graph::model::{FactNode, Graph, Publisher};
 use crate::commands::graph::paths::{Edges, reachable};
 
 /// Checks that for every path from an entry through an effect to a failure, the effect's undo is reachable from the failure.
-pub(super) fn check(graph: &Graph) -> Vec<Finding> {
-    let edges = graph.edges();
+pub(super) fn check(graph: &Graph, roles: &Roles) -> Vec<Finding> {
+    let edges = graph.edges_over_rests(roles);
+    // A failure that is expected after the end calls for neither an undo nor another end.
+    let is_failure = |event: &&FactNode| event.is(OutcomeKind::Failure) && !roles.after_end.contains(&event.fact);
+    let failures: Vec<&FactNode> = graph.facts.iter().filter(is_failure).collect();
     let mut findings = Vec::new();
     for effect in graph.facts.iter().filter(|event| event.is(OutcomeKind::Effect)) {
         let Some(undo) = effect.undone_by.as_deref() else {
@@ -29,19 +32,27 @@ pub(super) fn check(graph: &Graph) -> Vec<Finding> {
                 let detail = format!("its undo event {undo} is not declared as an undo");
                 findings.push(Finding::error("undo-missing", &effect.fact, detail));
             }
-            Some(_) => findings.extend(unreachable(graph, &edges, effect, undo)),
+            Some(_) => findings.extend(unreachable(graph, &edges, &failures, effect, undo)),
         }
     }
-    findings.extend(dead_ends(graph, &edges));
+    findings.extend(dead_ends(graph, &edges, &failures));
     findings
 }
 
-fn unreachable(graph: &Graph, edges: &Edges<'_>, effect: &FactNode, undo: &str) -> Vec<Finding> {
-    let after = reachable(&effect.fact, edges);
-    let failures =
-        graph.facts.iter().filter(|event| event.is(OutcomeKind::Failure) && after.contains(event.fact.as_str()));
-    let stranded = failures.filter(|failure| failure.fact != undo && !reachable(&failure.fact, edges).contains(undo));
-    stranded
+fn unreachable(
+    graph: &Graph,
+    edges: &Edges<'_>,
+    failures: &[&FactNode],
+    effect: &FactNode,
+    undo: &str,
+) -> Vec<Finding> {
+    // The failure of a linked flow does not undo the effects of the flow that started it.
+    let after = reachable(&effect.fact, &graph.edges_in_flow());
+    failures
+        .iter()
+        .filter(|failure| after.contains(failure.fact.as_str()))
+        .filter(|failure| failure.fact != undo && !reachable(&failure.fact, edges).contains(undo))
+        .filter(|failure| !ends_the_undoing(graph, edges, failure, undo))
         .map(|failure| {
             let detail = format!(
                 "after {} nothing leads to {}, which undoes it",
@@ -53,14 +64,25 @@ fn unreachable(graph: &Graph, edges: &Edges<'_>, effect: &FactNode, undo: &str) 
         .collect()
 }
 
+/// Whether a failure is the end that reports a compensation, rather than its cause: it is published after the undo,
+/// together with it, or upon an earlier failure, which is checked by itself.
+fn ends_the_undoing(graph: &Graph, edges: &Edges<'_>, failure: &FactNode, undo: &str) -> bool {
+    let is_compensating = |publisher: &Publisher| {
+        let consumed = publisher.on.as_deref().and_then(|event| graph.fact(event));
+        publisher.emits.iter().any(|event| event == undo) || consumed.is_some_and(|it| it.is(OutcomeKind::Failure))
+    };
+    let follows_undo = reachable(undo, edges).contains(failure.fact.as_str());
+    failure.is(OutcomeKind::End) && (follows_undo || graph.publishers_of(&failure.fact).all(is_compensating))
+}
+
 /// Finds failures from which no terminal event is reachable. Skipped if the catalogue has no terminal events.
-fn dead_ends(graph: &Graph, edges: &Edges<'_>) -> Vec<Finding> {
+fn dead_ends(graph: &Graph, edges: &Edges<'_>, failures: &[&FactNode]) -> Vec<Finding> {
     let ends: Vec<&str> =
         graph.facts.iter().filter(|event| event.is(OutcomeKind::End)).map(|event| event.fact.as_str()).collect();
     if ends.is_empty() {
         return Vec::new();
     }
-    let failures = graph.facts.iter().filter(|event| event.is(OutcomeKind::Failure) && !event.is(OutcomeKind::End));
+    let failures = failures.iter().filter(|event| !event.is(OutcomeKind::End));
     let consumed = failures.filter(|event| graph.subscribers_of(&event.fact).next().is_some());
     consumed
         .filter(|failure| {

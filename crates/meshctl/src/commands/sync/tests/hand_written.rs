@@ -256,3 +256,19 @@ fn the_contract_check_finds_an_unsynced_service_and_a_misspelt_need() {
     ];
     assert_eq!(found(), expected.map(|(is_error, rule, subject)| (is_error, rule, subject.to_owned())));
 }
+
+#[test]
+fn an_event_that_only_operators_publish_is_released_and_allowed() {
+    let notes = Notes::unsynced();
+    let offer = |key: &str| format!("[roles]\noffered = [{{ event = \"notes.filed.v1\", key = \"{key}\" }}]\n");
+    notes.0.write(TOML, &offer("email"));
+    assert!(notes.sync().unwrap_err().ends_with("has another key than its offer: set `key = \"id\"`"));
+
+    notes.0.write(TOML, &offer("id"));
+    notes.sync().unwrap();
+    assert_eq!(notes.0.json("contracts/roles.json"), json!({ "offered": ["notes.filed"] }));
+    let actions = json!([{ "name": "operator-act", "emits": ["notes.filed"] }]);
+    assert_eq!(notes.0.json("contracts/catalogue/notes.json")["actions"], actions);
+    assert!(notes.0.json("contracts/schemas/lock.json")["notes.filed/v1/r1.schema.json"].is_string());
+    assert_eq!(notes.0.json("nats/users.json")["users"][0]["permissions"]["publish"]["allow"][0], "evt.notes.>");
+}
