@@ -20,6 +20,12 @@ pub enum Extension {
     RebuildShow,
     /// Runs a redrive and rolls it back.
     DeadRehearse,
+    /// Lists what an operator can do in a flow.
+    ActList,
+    /// Tries an act, and changes nothing.
+    ActPreview,
+    /// Carries an act out.
+    ActApply,
 }
 
 impl Extension {
@@ -32,6 +38,9 @@ impl Extension {
         Self::RebuildStart,
         Self::RebuildShow,
         Self::DeadRehearse,
+        Self::ActList,
+        Self::ActPreview,
+        Self::ActApply,
     ];
 
     /// The end of the subject.
@@ -45,6 +54,9 @@ impl Extension {
             Self::RebuildStart => "rebuild.start",
             Self::RebuildShow => "rebuild.show",
             Self::DeadRehearse => "dead.rehearse",
+            Self::ActList => "act.list",
+            Self::ActPreview => "act.preview",
+            Self::ActApply => "act.apply",
         }
     }
 }

@@ -6,6 +6,7 @@
 //! A request with an unknown field is refused, so that a misspelt filter cannot select everything. A reply may have unknown
 //! fields, so that a tool can read a newer service.
 
+pub mod act;
 pub mod dead;
 mod endpoint;
 pub mod explain;

@@ -163,6 +163,7 @@ pub mod patience {
 /// Support for `meshctl relay`, which delivers to programs in other languages. Not part of the API.
 #[doc(hidden)]
 pub mod remote {
+    pub use crate::handler::act::offer::{RemoteOffer, SchemaCheck};
     #[cfg(feature = "cron")]
     pub use crate::handler::cron::check_schedule;
     pub use crate::handler::remote::health::{Condition, HealthCheck, ProgramHealth};

@@ -16,9 +16,19 @@ export interface StateType {
   readonly options: { upcasts?: Record<number, (stored: never) => unknown> };
 }
 
-/** Converts a stored state to the saga's type, or gives the initial one for null. */
-export function load(saga: StateType, stored: unknown, storedVersion: number): unknown {
-  const what = `the stored state of the saga ${saga.name}`;
+/** A state has a field that its type lacks. */
+export class DroppedField extends Reject {
+  readonly field: string;
+
+  constructor(field: string, message: string) {
+    super(message);
+    this.field = field;
+  }
+}
+
+/** Converts a stored state to the saga's type, or gives the initial one for null. Errors call it `noun`. */
+export function load(saga: StateType, stored: unknown, storedVersion: number, noun = "the stored state"): unknown {
+  const what = `${noun} of the saga ${saga.name}`;
   if (stored !== null && storedVersion > saga.version) {
     // No rejection, since a newer replica may be on its way.
     throw new Error(`${what} has version ${storedVersion}, and this build knows only version ${saga.version}`);
@@ -37,7 +47,8 @@ export function load(saga: StateType, stored: unknown, storedVersion: number): u
   // After an upcast, fields may be dropped on purpose. Without one, the saga would forget what it has done.
   const dropped = storedVersion === saga.version ? droppedField(json, complete) : undefined;
   if (dropped !== undefined) {
-    throw new Reject(
+    throw new DroppedField(
+      dropped,
       `${what} has \`${dropped}\`, which this build would drop: set \`version: ${saga.version + 1}\` and add an upcast`,
     );
   }

@@ -1,5 +1,6 @@
 //! The API that service code uses: subscribers, timers, transactions and failures.
 
+pub(crate) mod act;
 pub(crate) mod call;
 #[cfg(feature = "cron")]
 pub(crate) mod cron;

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use control::act::EMITTER;
 use futures_util::future::try_join_all;
 use ordering::recovery::{Missed, redo};
 use time::OffsetDateTime;
@@ -98,12 +99,16 @@ impl Recovery {
         if unchecked_until.is_some() {
             self.hold_stale_keys(&redoer, &deleted).await?;
         }
+        let (of_acts, lost): (Vec<_>, Vec<_>) = lost.into_iter().partition(|event| event.emitter == EMITTER);
+        let of_acts: Vec<u64> = of_acts.iter().map(|event| event.sequence).collect();
+        redoer.acts.begin(redoer.events(&of_acts).await?).await?;
         let floor = state.consumer.map_or(0, |consumer| consumer.acknowledged);
         let mut next = Checkpoint::of(&state, &subscribers.registry);
         let unconfirmed = state.consumer.map(|consumer| consumer.delivered).filter(|_| !missed.is_empty());
         if self.stream.is_consumed_externally() {
             // Only the external program can redo its transactions, so their events are held until it does.
             redo(lost, Vec::new(), true, &redoer).await?;
+            redoer.acts.finish().await?;
             return match missed.first().filter(|_| is_rollback) {
                 Some(first) => self.rewind(&redoer.fence.incarnation, &state, first).await,
                 None => Ok(Checkpoint { unconfirmed, ..next }),
@@ -120,10 +125,11 @@ impl Recovery {
             next.unconfirmed = unconfirmed;
         } else {
             // Some were acknowledged, but it is unknown which. Deliver them all now, ahead of later events of their keys.
-            let lanes: Vec<_> =
-                lanes(open, self.concurrency).into_iter().map(|lane| deliver_in_order(&redoer, lane)).collect();
+            let count = if redoer.acts.is_waiting() { 1 } else { self.concurrency };
+            let lanes: Vec<_> = lanes(open, count).into_iter().map(|lane| deliver_in_order(&redoer, lane)).collect();
             try_join_all(lanes).await?;
         }
+        redoer.acts.finish().await?;
         Ok(next)
     }
 

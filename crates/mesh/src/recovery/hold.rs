@@ -23,6 +23,15 @@ pub(super) struct Cause {
     pub(super) letter: Option<i64>,
 }
 
+/// Says what is held besides a transaction's events and their keys.
+pub(super) enum Subject {
+    Events,
+    /// The delivery that it handled, with its key.
+    Delivery(Cause),
+    /// The key of what an operator's act had changed.
+    Key(String),
+}
+
 /// Holds the events of a transaction that has diverged. `now` says what it does instead.
 pub(super) async fn hold(
     database: Database,
@@ -33,7 +42,7 @@ pub(super) async fn hold(
     now: String,
 ) -> Result<(), RecoveryError> {
     let detail = Diverged::new(&Vec::from_iter(events.iter().map(sent::published)), now).to_string();
-    with_detail(database, context, fence, events, cause, detail).await
+    with_detail(database, context, fence, events, cause.map_or(Subject::Events, Subject::Delivery), detail).await
 }
 
 /// Records the events, the dead letter and the hold in one transaction.
@@ -42,7 +51,7 @@ pub(super) async fn with_detail(
     context: Arc<ServiceContext>,
     fence: Arc<Fence>,
     events: Vec<StoredEvent>,
-    cause: Option<Cause>,
+    subject: Subject,
     detail: String,
 ) -> Result<(), RecoveryError> {
     let Some(first) = events.first() else { return Ok(()) };
@@ -55,7 +64,7 @@ pub(super) async fn with_detail(
     for event in &events {
         sent::record(&mut tx, &fence, event).await?;
     }
-    let letter = store_dead_letter(&mut tx, &context, first, cause.as_ref(), &detail).await?;
+    let letter = store_dead_letter(&mut tx, &context, first, &subject, &detail).await?;
     held::insert(&mut tx, letter, &published).await?;
     sent::restore_key(&mut tx, first).await?;
     tx.commit().await?;
@@ -68,21 +77,34 @@ async fn store_dead_letter<'a>(
     tx: &mut Tx,
     context: &ServiceContext,
     first: &'a StoredEvent,
-    cause: Option<&Cause>,
+    subject: &Subject,
     detail: &str,
 ) -> sqlx::Result<(Uuid, &'a str)> {
-    if let Some(Cause { subscriber, incoming, letter }) = cause {
+    if let Subject::Delivery(Cause { subscriber, incoming, letter }) = subject {
         let is_kept = match letter {
             Some(id) => mark(tx, *id, detail).await?,
-            None => insert(tx, context, subscriber.name(), incoming, detail).await?,
+            None => insert(tx, context, subscriber.name(), incoming, incoming.key(), detail).await?,
         };
         if is_kept {
             return Ok((incoming.id(), subscriber.name()));
         }
     }
     let incoming = Incoming::new(first.raw().clone(), first.sequence(), first.stored_at(), false);
-    insert(tx, context, first.emitter(), &incoming, detail).await?;
+    let key = if let Subject::Key(key) = subject { key } else { incoming.key() };
+    insert(tx, context, first.emitter(), &incoming, key, detail).await?;
     Ok((incoming.id(), first.emitter()))
+}
+
+/// Makes a dead letter of a saga's step that would run without a lost correction of its state.
+pub(super) async fn behind_correction(
+    database: Database,
+    context: Arc<ServiceContext>,
+    Cause { subscriber, incoming, .. }: Cause,
+) -> sqlx::Result<()> {
+    let detail = "it follows a correction of its saga's state that was lost; settle that first, and redrive this";
+    let mut tx = Tx::begin_root(&database, &context, subscriber.name(), incoming.id()).await?;
+    insert(&mut tx, &context, subscriber.name(), &incoming, incoming.key(), detail).await?;
+    tx.commit().await
 }
 
 async fn insert(
@@ -90,13 +112,14 @@ async fn insert(
     context: &ServiceContext,
     subscriber: &str,
     incoming: &Incoming,
+    key: &str,
     detail: &str,
 ) -> sqlx::Result<bool> {
     let letter = DeadLetter {
         subscriber,
         event_id: incoming.id(),
         event_type: &incoming.event_type_text(),
-        key: incoming.key(),
+        key,
         correlation_id: incoming.metadata().ok().map(|metadata| metadata.correlation_id),
         state: State::Dead,
         reason: DIVERGED,

@@ -5,6 +5,7 @@
 //! connection to a new incarnation of the database stops all work until one replica has compared it with the stream after the
 //! checkpoint. [`ordering::recovery`] decides what is redone, and in which order.
 
+mod acts;
 mod checkpoint;
 mod compare;
 mod hold;
@@ -43,6 +44,7 @@ use crate::nats::stream::{Consumption, Stream, StreamError};
 use crate::outbox::held;
 use crate::postgres::task_lease::{self, Task};
 use crate::store::postgres::SqlInbox;
+use acts::LostActs;
 use record::Record;
 use redo::Redoer;
 use sent::Fence;
@@ -262,7 +264,9 @@ impl Recovery {
         let delivery = Delivery::new(inbox, Arc::clone(&self.context), self.newer_version_wait).paced(true);
         // The retry of a subscriber that has opted out of the key's order must not hold back the others.
         delivery.order_setting.mark_as_stored(subscribers.key_order.clone());
+        let fence = Arc::new(fence);
         Redoer {
+            acts: LostActs::new(database.clone(), Arc::clone(&self.context), Arc::clone(&fence), self.sagas.clone()),
             database,
             delivery,
             stream: &self.stream,
@@ -270,7 +274,7 @@ impl Recovery {
             replay: self.replay.clone(),
             program: self.program.clone(),
             only_publishing: &self.only_publishing,
-            fence: Arc::new(fence),
+            fence,
         }
     }
 }

@@ -12,6 +12,7 @@ use sqlx::PgPool;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
+use super::acts::LostActs;
 use super::hold::{self, Cause};
 use super::rehearsal::{self, Rehearsal};
 use super::sent::{self, Fence};
@@ -47,6 +48,7 @@ pub(super) struct Redoer<'a> {
     pub(super) program: Option<Arc<dyn Program>>,
     pub(super) only_publishing: &'a [&'static str],
     pub(super) fence: Arc<Fence>,
+    pub(super) acts: LostActs,
 }
 
 impl Work for Redoer<'_> {
@@ -54,6 +56,10 @@ impl Work for Redoer<'_> {
     type State = Row;
 
     async fn repeat(&self, step: &Step) -> Result<Result<(), String>, RecoveryError> {
+        self.acts.redo_due().await?;
+        if step.cause.as_ref().is_some_and(|cause| self.acts.holds_back(cause)) {
+            return Ok(Err("follows a correction of its saga's state that is not redone".to_owned()));
+        }
         let events = self.events(&step.sequences).await?;
         let ended = match self.cause(step, &events).await? {
             Some(cause) if cause.subscriber.is_absent() => {
@@ -69,6 +75,10 @@ impl Work for Redoer<'_> {
     }
 
     async fn handle_quietly(&self, missed: &Missed) -> Result<bool, RecoveryError> {
+        self.acts.redo_due().await?;
+        if self.acts.holds_back(missed) {
+            return Ok(false);
+        }
         let Some(cause) = self.delivery_of(missed).await? else { return Ok(false) };
         Ok(outcome(self.handle(cause, Vec::new()).await)?.is_ok())
     }
@@ -85,6 +95,7 @@ impl Work for Redoer<'_> {
             Some(found) => found.clone(),
             None => table::read(self.database.pool(), saga, &key).await?.unwrap_or_else(|| rehearsal::blank(key)),
         };
+        let Some(found) = self.acts.rehearse(saga, found, missed.sequence).await? else { return Ok(None) };
         let (events, timeout) = (self.events(sequences).await?, subscriber.policy().timeout);
         let incoming = self.as_seed_of(&events, missed.subscriber, incoming);
         let rehearsal = Rehearsal { subscriber, incoming, saga, found, events };
@@ -114,7 +125,14 @@ impl Work for Redoer<'_> {
 impl Redoer<'_> {
     /// Delivers as the consumer does, but parks a delivery that needs a retry, because the broker may not redeliver it.
     pub(super) async fn deliver(&self, missed: &Missed) -> Result<(), RecoveryError> {
-        let Some(Cause { subscriber, incoming, .. }) = self.delivery_of(missed).await? else { return Ok(()) };
+        self.acts.redo_due().await?;
+        let Some(cause) = self.delivery_of(missed).await? else { return Ok(()) };
+        if self.acts.holds_back(missed) {
+            let holding = hold::behind_correction(self.database.clone(), Arc::clone(self.context()), cause);
+            let held = tokio::spawn(self.context().links.bound(holding)).await;
+            return Ok(held.map_err(|error| RecoveryError::Outage(error.to_string()))??);
+        }
+        let Cause { subscriber, incoming, .. } = cause;
         let delivered = self.delivery.deliver(&subscriber, &incoming, &mut Next::on_arrival(&incoming)).await;
         let why = "it was not settled during the recovery of the database";
         if delivered.verdict.is_settled()
@@ -133,7 +151,7 @@ impl Redoer<'_> {
         self.subscribers.registry.named(name).cloned()
     }
 
-    async fn events(&self, sequences: &[u64]) -> Result<Vec<StoredEvent>, RecoveryError> {
+    pub(super) async fn events(&self, sequences: &[u64]) -> Result<Vec<StoredEvent>, RecoveryError> {
         let mut events = Vec::new();
         for &sequence in sequences {
             let message = self.stream.at(sequence).await?;

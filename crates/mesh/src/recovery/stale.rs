@@ -9,8 +9,9 @@ use envelope::{RawMessage, Timestamp, headers};
 use replay::StoredEvent;
 use time::OffsetDateTime;
 
+use super::hold::{self, Subject};
 use super::redo::Redoer;
-use super::{Recovery, RecoveryError, hold, record};
+use super::{Recovery, RecoveryError, record};
 
 const DETAIL: &str = "this event was deleted from the stream, probably by an erasure that the database has lost, so the rows \
                       of its key may be stale; check them, and repeat the erasure or discard this";
@@ -47,7 +48,7 @@ impl Recovery {
         for event in sent.into_iter().filter_map(Sent::into_event) {
             let (database, context, fence) =
                 (redoer.database.clone(), Arc::clone(&self.context), Arc::clone(&redoer.fence));
-            let holding = hold::with_detail(database, context, fence, vec![event], None, DETAIL.to_owned());
+            let holding = hold::with_detail(database, context, fence, vec![event], Subject::Events, DETAIL.to_owned());
             let held = tokio::spawn(self.context.links.bound(holding)).await;
             held.map_err(|error| RecoveryError::Outage(error.to_string()))??;
         }

@@ -173,6 +173,24 @@ impl Service {
         library: Option<Library>,
         tables: Vec<Table>,
     ) -> BoxFuture<'static, ExitCode> {
+        let complete = move |service| {
+            let service = library.into_iter().fold(service, Self::with_library);
+            tables.into_iter().fold(service, Self::capture)
+        };
+        Self::completed_sidecar_main(name, build, arguments, subscribers, events, Box::new(complete))
+    }
+
+    /// Like [`Service::declared_sidecar_main`]. `complete` adds the program's other declarations to the service.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn completed_sidecar_main(
+        name: &'static str,
+        build: &'static str,
+        arguments: Vec<OsString>,
+        subscribers: Option<Vec<RemoteSubscriber>>,
+        events: Option<serde_json::Value>,
+        complete: Box<dyn FnOnce(Self) -> Self + Send>,
+    ) -> BoxFuture<'static, ExitCode> {
         Box::pin(async move {
             let mut migrations = Migrator::DEFAULT;
             // The relay must ignore the program's own migration history, which may have the default name.
@@ -183,8 +201,7 @@ impl Service {
                 Some(subscribers) => subscribers.into_iter().fold(service, Self::subscribe_remote),
                 None => service.with_external_consumer(),
             };
-            let service = library.into_iter().fold(service, Self::with_library);
-            let service = tables.into_iter().fold(service, Self::capture);
+            let service = complete(service);
             match cli::parse_arguments(name, build, [name.into()].into_iter().chain(arguments)) {
                 Ok(invocation) => startup::invoke(service, invocation).await,
                 Err(code) => code,

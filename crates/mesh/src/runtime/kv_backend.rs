@@ -15,6 +15,7 @@ use crate::base::errors::Refused;
 use crate::base::lifecycle::Check;
 use crate::base::patience;
 use crate::delivery::Registry;
+use crate::handler::act::ActRules;
 use crate::handler::kv::Kv;
 use crate::maintenance::kv_upkeep;
 use crate::nats::Broker;
@@ -88,6 +89,14 @@ impl Backend for KvService {
         let erasures = Erasures::new(KvEraser::new(inbox.clone(), &self.buckets), context, &self.registry);
         lifecycle.spawn_essential("erasures", erasures.run(Arc::clone(broker), lifecycle.soft().clone()));
         let replayer = Replayer::new(inbox.clone(), context, self.registry, in_sandbox);
-        Parts { inbox, replayer, mesh: None, rebuilder: None, routes: axum::Router::new(), openapi: None }
+        Parts {
+            inbox,
+            replayer,
+            mesh: None,
+            rebuilder: None,
+            act_rules: ActRules::default(),
+            routes: axum::Router::new(),
+            openapi: None,
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! The service builders, the command line, and the start-up that wires the other modules together.
 
+mod acts;
 pub(crate) mod cli;
 pub(crate) mod description;
 pub(crate) mod embedded;

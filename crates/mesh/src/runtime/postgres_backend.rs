@@ -117,7 +117,7 @@ impl Backend for Service {
         Ok(())
     }
 
-    fn spawn(self, config: &Config, pools: Pools, process: &Process, broker: &Arc<Broker>) -> Parts<Redriver> {
+    fn spawn(mut self, config: &Config, pools: Pools, process: &Process, broker: &Arc<Broker>) -> Parts<Redriver> {
         let Process { role, context, lifecycle } = process;
         let (handover, handed) = Handover::new();
         let sessions = Sessions::over(pools.work.clone(), context.links.clone());
@@ -152,6 +152,7 @@ impl Backend for Service {
         let tables = schema::Tables::of(self.name, &self.migrations);
         lifecycle.spawn_essential("upkeep", upkeep::run(mesh.clone(), Arc::clone(broker), tables));
         let replayer = self.replayer(&mesh, *role == Role::Sandbox);
+        let act_rules = self.take_act_rules();
         let inbox = SqlInbox::new(database, Arc::clone(context)).replaying(*role == Role::Sandbox);
         let rebuilder = Rebuilder::new(inbox.clone(), self.registry.clone(), broker);
         if *role == Role::Serve {
@@ -166,6 +167,7 @@ impl Backend for Service {
             inbox,
             rebuilder: Some(rebuilder),
             replayer,
+            act_rules,
             routes: http::guard(routes.with_state(mesh.clone()), context),
             openapi: self.openapi.filter(|_| *role == Role::Serve),
             mesh: Some(mesh),

@@ -17,6 +17,7 @@ use crate::admin::replay::state::State;
 use crate::admin::replay::tables::Table;
 use crate::base::clock::{SharedClock, System};
 use crate::delivery::Registry;
+use crate::handler::act::offer::RemoteOffer;
 use crate::handler::call::CallSubscriber;
 #[cfg(feature = "cron")]
 use crate::handler::cron::Cron;
@@ -71,7 +72,9 @@ pub struct Service {
     tables: Vec<Table>,
     pub(crate) records_requests: bool,
     /// The personal fields of requests and captured tables.
-    personal: Vec<&'static str>,
+    pub(super) personal: Vec<&'static str>,
+    /// The events that a sidecar's program offers to operators.
+    pub(super) remote_offers: Vec<RemoteOffer>,
     /// The operations with [`Operation::ONLY_PUBLISHES`].
     pub(super) only_publishing: Vec<&'static str>,
     timer_names: Vec<&'static str>,
@@ -107,6 +110,7 @@ impl Service {
             tables: Vec::new(),
             records_requests: true,
             personal: Vec::new(),
+            remote_offers: Vec::new(),
             only_publishing: Vec::new(),
             timer_names: Vec::new(),
             has_external_consumer: false,
@@ -204,13 +208,17 @@ impl Service {
     /// Serves `operation` on `POST path`, and declares the events that it publishes.
     #[must_use]
     pub fn post<O: Operation>(self, path: &str, operation: O) -> Self {
-        self.operation::<O>().routes(Router::new().route(path, http::post(operation)))
+        self.operation::<O>()
+            .route_of(O::NAME, &format!("POST {path}"))
+            .routes(Router::new().route(path, http::post(operation)))
     }
 
     /// Serves `operation` on `PUT path`, and declares the events that it publishes.
     #[must_use]
     pub fn put<O: Operation>(self, path: &str, operation: O) -> Self {
-        self.operation::<O>().routes(Router::new().route(path, http::put(operation)))
+        self.operation::<O>()
+            .route_of(O::NAME, &format!("PUT {path}"))
+            .routes(Router::new().route(path, http::put(operation)))
     }
 
     /// Declares the events published by an operation that is served through [`Service::routes`].
@@ -226,7 +234,16 @@ impl Service {
         self
     }
 
-    /// Declares an event of this service that no `publishes![]` lists yet. Its schema is a draft until one does.
+    /// Declares the route, such as `POST /webhook`, at which the application serves a [publisher](Service::publisher) or an
+    /// [operation](Service::operation). Tools name it when a flow waits for such a request.
+    #[must_use]
+    pub fn route_of(mut self, name: &'static str, route: &str) -> Self {
+        self.declared.routes.push((name, route.to_owned()));
+        self
+    }
+
+    /// Declares an event of this service that no `publishes![]` lists. Its schema is a draft until one does, unless the
+    /// event is `offered` to operators.
     #[must_use]
     pub fn event<E: Contract>(mut self) -> Self {
         self.declared.events.push(publishes![E]);

@@ -25,6 +25,7 @@ use crate::base::patience;
 use crate::base::telemetry::Telemetry;
 use crate::consumer::{self, Consumer, DurableError};
 use crate::delivery::{Delivery, Inbox, Registry};
+use crate::handler::act::ActRules;
 use crate::handler::mesh::Mesh;
 use crate::handler::rate::Rate;
 use crate::http;
@@ -132,6 +133,7 @@ pub(crate) struct Parts<S: DeadLetterStore> {
     pub(super) replayer: Replayer<S::Inbox>,
     pub(super) mesh: Option<Mesh>,
     pub(super) rebuilder: Option<Arc<Rebuilder>>,
+    pub(super) act_rules: ActRules,
     pub(super) routes: Router,
     pub(super) openapi: Option<serde_json::Value>,
 }
@@ -253,7 +255,7 @@ pub(super) async fn connect<B: Backend>(
 
 /// Spawns the tasks that every process of its role has. Each ends at the lifecycle's soft token.
 pub(super) fn spawn<S: DeadLetterStore>(
-    Parts { inbox, replayer, mesh, rebuilder, .. }: Parts<S>,
+    Parts { inbox, replayer, mesh, rebuilder, act_rules, .. }: Parts<S>,
     registry: Registry<HandlerContext<S>>,
     config: &ProcessConfig,
     Process { role, context, lifecycle }: &Process,
@@ -274,8 +276,15 @@ pub(super) fn spawn<S: DeadLetterStore>(
     let store = S::new(registry, delivery.clone());
     lifecycle.spawn_essential("operations", Arc::clone(&store).run_operations(soft.clone()));
     lifecycle.spawn_essential("releases", Arc::clone(&store).run_releases(soft.clone()));
-    let handler =
-        Control { context: Arc::clone(context), lifecycle: lifecycle.clone(), store, replayer, mesh, rebuilder };
+    let handler = Control {
+        context: Arc::clone(context),
+        lifecycle: lifecycle.clone(),
+        store,
+        replayer,
+        mesh,
+        rebuilder,
+        act_rules,
+    };
     lifecycle.spawn_essential("control", control::run(Arc::new(handler), Arc::clone(broker)));
     if !consumed.is_empty() {
         let (readiness, concurrency) = (lifecycle.readiness().clone(), config.concurrency as usize);

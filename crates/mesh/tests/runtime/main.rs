@@ -5,6 +5,7 @@
 #![expect(clippy::unwrap_used, reason = "shared helpers fail a test by panicking, as tests do")]
 #![expect(clippy::panic, reason = "some tests need a handler that panics")]
 
+mod acts;
 mod background;
 mod calls;
 mod capture;
@@ -27,6 +28,7 @@ mod guides;
 mod janitor;
 mod kv;
 mod library;
+mod links;
 mod outbox;
 #[expect(dead_code, reason = "the system tests use the rest")]
 mod probe;

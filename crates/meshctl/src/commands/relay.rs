@@ -12,6 +12,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::Args;
+use mesh::Service;
 
 use crate::base::outcome::{Failure, Outcome, exit_code};
 
@@ -49,9 +50,14 @@ pub async fn run_if_asked() -> Option<ExitCode> {
     }
     let variable = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
     Some(match settings::read(&name, variable) {
-        Ok(settings::Sidecar { subscribers, events, library, tables }) => {
-            let (name, build, arguments) = (name.leak(), env!("CARGO_PKG_VERSION"), arguments.collect());
-            mesh::Service::library_sidecar_main(name, build, arguments, subscribers, events, library, tables).await
+        Ok(settings::Sidecar { subscribers, events, library, tables, offers, personal }) => {
+            let complete = Box::new(move |service| {
+                let service = library.into_iter().fold(service, Service::with_library);
+                tables.into_iter().fold(service, Service::capture).with_remote_acts(offers, personal)
+            });
+            let build = env!("CARGO_PKG_VERSION");
+            Service::completed_sidecar_main(name.leak(), build, arguments.collect(), subscribers, events, complete)
+                .await
         }
         Err(error) => exit_code(Err(error)),
     })

@@ -6,7 +6,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from . import _answers, _deliveries
+from . import _acts, _answers, _deliveries
 from ._database import run
 from ._effects import Emitter
 from ._errors import Reject, RetryAfter, summary
@@ -51,6 +51,10 @@ async def dispatch(service: Registry[Any], kind: str, name: str, body: Any, requ
     match kind, service._emitters.get(name):
         case "steps", SagaStep(has_transaction=False) as step:
             return _answers.step(step, body)
+        case "offers", _ if event := _acts.find_offer(service, body["type"]):
+            return _acts.check_offer(event, body)
+        case "states", _ if saga := _acts.find_saga(service, name):
+            return _acts.check_state(saga, body)
         case "crons", Cron() as cron:
             work, is_async = _answers.cron(cron, body), inspect.iscoroutinefunction(cron.function)
         case "subscribers", Subscriber(is_call=True) as it:

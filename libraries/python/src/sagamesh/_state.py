@@ -13,8 +13,16 @@ from ._stored import adapter_of, to_stored
 _STATE_BYTES_MAX = 128 * 1024
 
 
-def load(saga: type[S], stored: Any, version: int) -> S:
-    """Reads a stored state, and upcasts it one version at a time."""
+class DroppedField(Reject):
+    """A state has a field that its class lacks."""
+
+    def __init__(self, field: str, message: str) -> None:
+        super().__init__(message)
+        self.field = field
+
+
+def load(saga: type[S], stored: Any, version: int, noun: str = "the stored state") -> S:
+    """Reads a stored state, and upcasts it one version at a time. Errors call it `noun`."""
     declared = saga.__saga__
     if version > declared.version:
         # No rejection: a newer replica can take the retry.
@@ -30,11 +38,12 @@ def load(saga: type[S], stored: Any, version: int) -> S:
     try:
         state = saga.model_validate_json(text)
     except ValidationError as error:
-        raise Reject(f"the stored state cannot be read: {summary(error)}") from None
+        raise Reject(f"{noun} cannot be read: {summary(error)}") from None
     # An upcast may drop fields on purpose. Without one, the saga would forget what it has done.
     if version == declared.version and (field := _dropped(stored, state.model_dump(mode="json", by_alias=True))):
         remedy = f"set `version={version + 1}` and add an upcast"
-        raise Reject(f"the stored state has `{'.'.join(field)}`, which this build would drop: {remedy}")
+        path = ".".join(field)
+        raise DroppedField(path, f"{noun} has `{path}`, which this build would drop: {remedy}")
     return state
 
 

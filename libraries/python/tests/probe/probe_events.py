@@ -23,7 +23,7 @@ class ParcelWeighed(Keyed, service="probe", entry=True, end=True):
     kilos: int
 
 
-class ParcelWeighedV2(Keyed, service="probe", major=2, entry=True, end=True):
+class ParcelWeighedV2(Keyed, service="probe", major=2, entry=True, end=True, offered=True):
     grams: int
 
 
@@ -46,7 +46,7 @@ class PartDone(Keyed, service="probe"):
     part: str
 
 
-class OrderExpired(Keyed, service="probe"):
+class OrderExpired(Keyed, service="probe", offered=True):
     pass
 
 

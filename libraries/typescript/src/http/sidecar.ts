@@ -1,5 +1,6 @@
 // Answers the sidecar's requests, below /mesh/.
 
+import { checkOffer, checkState, findOffer, type OfferRequest, type StateRequest } from "../acts.ts";
 import { checkSynchronous, recorder, type Effect } from "../effects.ts";
 import { Reject, RetryAfter } from "../errors.ts";
 import { Outage, reasonOf } from "../failure.ts";
@@ -57,6 +58,12 @@ async function dispatch<Db>(registry: Registry<Db>, kind: string, name: string, 
       200,
       await traced("delivery", name, (body as StepRequest).event, () => runStep(step, body as StepRequest)),
     );
+
+  const offered = kind === "offers" && findOffer(registry, (body as OfferRequest).type);
+  if (offered) return json(200, checkOffer(registry.service, offered, body as OfferRequest));
+
+  const saga = kind === "states" && registry.sagas.get(name);
+  if (saga) return json(200, checkState(saga, body as StateRequest));
 
   const cron = kind === "crons" && registry.crons.get(name);
   if (cron) return json(200, { effects: runCron(cron, new Date((body as { due: string }).due)) });

@@ -18,16 +18,17 @@ export const WorkRequested = probeEvent("work_requested", { how: z.string() }, {
 export const BatchRequested = probeEvent("batch_requested", { how: z.string() }, { entry });
 export const WorkDone = probeEvent("work_done", {}, { end });
 export const WeighedInKilos = probeEvent("parcel_weighed", { kilos: z.int() }, { entry, end });
-export const ParcelWeighed = probeEvent("parcel_weighed", { grams: z.int() }, { entry, end, major: 2 }).from(
-  WeighedInKilos,
-  {
-    upcast: ({ id, kilos }) => ({ id, grams: kilos * 1000 }),
-    downcast: ({ id, grams }) => ({ id, kilos: Math.floor(grams / 1000) }),
-  },
-);
+export const ParcelWeighed = probeEvent(
+  "parcel_weighed",
+  { grams: z.int() },
+  { entry, end, major: 2, offered: true },
+).from(WeighedInKilos, {
+  upcast: ({ id, kilos }) => ({ id, grams: kilos * 1000 }),
+  downcast: ({ id, grams }) => ({ id, kilos: Math.floor(grams / 1000) }),
+});
 export const OrderPlaced = probeEvent("order_placed", { phone: personal(z.string()), wait_ms: z.int() }, { entry });
 export const PartDone = probeEvent("part_done", { part: z.string() });
-export const OrderExpired = probeEvent("order_expired", {});
+export const OrderExpired = probeEvent("order_expired", {}, { offered: true });
 export const OrderCompleted = probeEvent("order_completed", {}, { end });
 export const OrderCancelled = probeEvent("order_cancelled", {}, { end });
 export const PartUndone = probeEvent("part_undone", { part: z.string() });

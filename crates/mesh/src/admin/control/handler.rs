@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use control::act::Choices;
 use control::dead::{self, Details, LIMIT_MAX, ListRequest, Page, Preview, PreviewRequest};
-use control::explain::{ASKED_MAX, ExplainReply, ExplainRequest, Explained};
+use control::explain::{ASKED_MAX, ExplainReply, ExplainRequest};
 use control::operation::{self, Action, Operations, StopRequest};
 use control::rehearsal::RehearseRequest;
 use control::saga::SagasRequest;
@@ -13,12 +14,14 @@ use control::{Endpoint, Extension, Reply};
 use replay::protocol::{CaptureRequest, FLOWS_MAX};
 use serde::Serialize;
 
+use super::acts::Acts;
 use super::request::{Refused, read};
-use super::{blockers, outbox, rebuild, sagas, subscribers};
+use super::{blockers, joins, outbox, rebuild, sagas, subscribers};
 use crate::admin::rebuild::Rebuilder;
 use crate::admin::replay::Replayer;
 use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Lifecycle;
+use crate::handler::act::ActRules;
 use crate::handler::mesh::Mesh;
 use crate::outbox::{report, schedule};
 use crate::store::DeadLetterStore;
@@ -36,6 +39,7 @@ pub(crate) struct Control<S: DeadLetterStore> {
     pub(crate) mesh: Option<Mesh>,
     /// None without a database.
     pub(crate) rebuilder: Option<Arc<Rebuilder>>,
+    pub(crate) act_rules: ActRules,
 }
 
 impl<S: DeadLetterStore> Control<S> {
@@ -92,8 +96,18 @@ impl<S: DeadLetterStore> Control<S> {
             Extension::RebuildStart => self.reply(rebuild::start(rebuilder()?, read(body)?).await?),
             Extension::RebuildShow => self.reply(rebuild::show(rebuilder()?, read(body)?).await?),
             Extension::DeadRehearse => self.reply(store.rehearse(&read::<RehearseRequest>(body)?.filter).await?),
+            Extension::ActList if self.mesh.is_none() => self.reply(Choices::default()),
+            Extension::ActList => self.reply(self.acts()?.list(read(body)?).await?),
+            Extension::ActPreview => self.reply(self.acts()?.preview(read(body)?).await?),
+            Extension::ActApply => self.reply(self.acts()?.apply(read(body)?).await?),
             _ => Err(Refused::NotFound(format!("this service has no endpoint {}", extension.name()))),
         }
+    }
+
+    fn acts(&self) -> Result<Acts<'_>, Refused> {
+        let no_outbox = || Refused::Bad("a service without a database has no events, timers or sagas".to_owned());
+        let mesh = self.mesh.as_ref().ok_or_else(no_outbox)?;
+        Ok(Acts { mesh, rules: &self.act_rules, sagas: &self.replayer.state.sagas })
     }
 
     fn reply(&self, content: impl Serialize) -> Result<Bytes, Refused> {
@@ -127,14 +141,21 @@ impl<S: DeadLetterStore> Control<S> {
         if events.len() + keys.len() > ASKED_MAX {
             return Err(Refused::Bad(format!("at most {ASKED_MAX} events and keys in one request")));
         }
-        let mut deliveries = self.store.deliveries(&events).await.map_err(|error| Refused::failed(&*error))?;
-        let blocked = blockers::explain(self.store.records(), &mut deliveries).await?;
-        subscribers::explain_pauses(&*self.store, &mut deliveries).await?;
-        let (unpublished, scheduled) = match self.mesh.as_ref().map(Mesh::pool) {
-            Some(pool) => (report::unpublished(pool, &keys).await?, schedule::of_flows(pool, &keys).await?),
-            None => (Vec::new(), Vec::new()),
-        };
-        Ok(ExplainReply { explained: Explained { deliveries, unpublished, scheduled }, blocked })
+        let mut reply = ExplainReply::default();
+        reply.deliveries = self.store.deliveries(&events).await.map_err(|error| Refused::failed(&*error))?;
+        reply.blocked = blockers::explain(self.store.records(), &mut reply.deliveries).await?;
+        subscribers::explain_pauses(&*self.store, &mut reply.deliveries).await?;
+        reply.is_complete = true;
+        if let Some(pool) = self.mesh.as_ref().map(Mesh::pool) {
+            // An event moves from the schedule to the outbox, so the other order could miss it in both.
+            let (scheduled, has_all_scheduled) = schedule::of_flows(pool, &keys).await?;
+            let (unpublished, has_all_unpublished) = report::unpublished(pool, &keys).await?;
+            reply.scheduled = scheduled;
+            reply.unpublished = unpublished;
+            reply.is_complete = has_all_scheduled && has_all_unpublished;
+            reply.joins = joins::open(pool, &self.replayer.state.sagas, &events, &keys).await?;
+        }
+        Ok(reply)
     }
 
     async fn list(&self, request: ListRequest) -> Result<Page, Refused> {

@@ -1,7 +1,10 @@
-//! Serves the control protocol at `mesh.ctl.<service>.<endpoint>`, through the NATS service API so that `nats micro` finds it too.
+//! Serves the control protocol at `mesh.ctl.<service>.<endpoint>`, through the NATS service API so that `nats micro`
+//! finds it too.
 
+mod acts;
 mod blockers;
 mod handler;
+mod joins;
 mod outbox;
 mod rebuild;
 mod request;
@@ -15,10 +18,11 @@ use async_nats::Client;
 use async_nats::service::endpoint::Endpoint as Requests;
 use async_nats::service::{Request, Service, ServiceExt, error};
 use bytes::Bytes;
+use control::act::APPLIES_AT_ONCE;
 use control::{Endpoint, Extension};
 use futures_util::StreamExt;
 pub(crate) use handler::Control;
-use request::Refused;
+use request::{Refused, line};
 
 use crate::base::clock::jittered;
 use crate::nats::{Broker, fit};
@@ -104,11 +108,16 @@ fn semantic(build: &str) -> String {
     }
 }
 
-/// Answers one endpoint's requests in turn, so that a flood of them delays no other endpoint. Only the steps of a replay run two at a
-/// time, which `meshctl explore --races` overlaps.
+/// Answers one endpoint's requests in turn, so that a flood of them delays no other endpoint. The steps of a replay run
+/// two at a time, which `meshctl explore --races` overlaps. Acts run several at a time, because each waits for the
+/// relay.
 async fn answer_all<S: DeadLetterStore>(route: Route, requests: Requests, control: &Arc<Control<S>>, client: &Client) {
     let lifecycle = &control.lifecycle;
-    let at_once = if matches!(route, Route::Endpoint(Endpoint::Replay)) { 2 } else { 1 };
+    let at_once = match route {
+        Route::Endpoint(Endpoint::Replay) => 2,
+        Route::Extension(Extension::ActApply) => APPLIES_AT_ONCE,
+        _ => 1,
+    };
     let answer = |request: Request| async move {
         let (control, body) = (Arc::clone(control), request.message.payload.clone());
         // This future is dropped with its client, and a transaction must not be dropped half-way.
@@ -126,16 +135,21 @@ async fn answer_all<S: DeadLetterStore>(route: Route, requests: Requests, contro
     requests.take_until(lifecycle.soft().cancelled()).for_each_concurrent(at_once, answer).await;
 }
 
-/// Truncates a reply to fit `max_payload`. Capture and replay replies must be exact, so they fail instead.
+/// Truncates a reply to fit `max_payload`. Replies about captures, replays and acts must be exact, so they fail.
 fn bounded(route: Route, answer: Bytes, client: &Client) -> Result<Bytes, Refused> {
-    if matches!(route, Route::Endpoint(Endpoint::Capture | Endpoint::Replay)) && answer.len() > client.max_payload() {
+    let is_exact = matches!(
+        route,
+        Route::Endpoint(Endpoint::Capture | Endpoint::Replay)
+            | Route::Extension(Extension::ActList | Extension::ActPreview)
+    );
+    if is_exact && answer.len() > client.max_payload() {
         return Err(Refused::too_large(client.max_payload()));
     }
     fit(answer, client).map_err(Refused::too_large)
 }
 
 async fn respond(request: &Request, answer: Result<Bytes, Refused>) {
-    let answer = answer.map_err(|refused| error::Error { status: refused.to_string(), code: refused.code() });
+    let answer = answer.map_err(|refused| error::Error { status: line(&refused.to_string()), code: refused.code() });
     if let Err(error) = request.respond(answer).await {
         tracing::debug!(%error, "a control request could not be answered");
     }

@@ -2,6 +2,8 @@
 
 use serde::de::DeserializeOwned;
 
+use crate::handler::failure::Failure;
+use crate::outbox::PublishError;
 use crate::store::operation::OperationError;
 
 const LINE_CHARS_MAX: usize = 1_000;
@@ -40,13 +42,31 @@ impl Refused {
 
     pub(super) fn failed(error: &(dyn std::error::Error + 'static)) -> Self {
         tracing::warn!(error, "a control request failed");
-        Self::Failed(line(&crate::base::errors::describe(error)))
+        Self::Failed(crate::base::errors::describe(error))
     }
 }
 
 impl From<sqlx::Error> for Refused {
     fn from(error: sqlx::Error) -> Self {
         Self::failed(&error)
+    }
+}
+
+impl From<Failure> for Refused {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Reject(_) => Self::Bad(failure.to_string()),
+            _ => Self::Failed(failure.to_string()),
+        }
+    }
+}
+
+impl From<PublishError> for Refused {
+    fn from(error: PublishError) -> Self {
+        match error {
+            PublishError::Held { .. } => Self::Conflict(error.to_string()),
+            _ => Self::Bad(error.to_string()),
+        }
     }
 }
 
@@ -68,10 +88,10 @@ impl From<OperationError> for Refused {
 /// Parses a request body. An empty body is read as `{}`.
 pub(super) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
     let body = if body.is_empty() { b"{}" } else { body };
-    serde_json::from_slice(body).map_err(|error| Refused::Bad(line(&format!("the request cannot be read: {error}"))))
+    serde_json::from_slice(body).map_err(|error| Refused::Bad(format!("the request cannot be read: {error}")))
 }
 
 /// Fits an error into a header: one line, of bounded length, because an error may quote a request of any size.
-fn line(text: &str) -> String {
+pub(super) fn line(text: &str) -> String {
     text.replace(['\r', '\n'], " ").chars().take(LINE_CHARS_MAX).collect()
 }

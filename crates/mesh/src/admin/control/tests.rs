@@ -16,6 +16,7 @@ use crate::admin::replay::Replayer;
 use crate::base::clock::System;
 use crate::base::lifecycle::{Check, Lifecycle};
 use crate::delivery::{Delivery, Registry};
+use crate::handler::act::ActRules;
 use crate::handler::mesh::Mesh;
 use crate::postgres::schema;
 use crate::store::postgres::SqlInbox;
@@ -52,7 +53,15 @@ async fn replica(client: &Client, pool: &PgPool) -> (Lifecycle, Uuid, JoinHandle
     let replayer = Replayer::new(inbox.clone(), mesh.context(), Registry::default(), false);
     let delivery = Delivery::new(inbox, Arc::clone(mesh.context()), Duration::ZERO);
     let (context, store) = (Arc::clone(mesh.context()), Redriver::new(Registry::default(), delivery));
-    let control = Control { context, lifecycle: lifecycle.clone(), store, replayer, mesh: Some(mesh), rebuilder: None };
+    let control = Control {
+        context,
+        lifecycle: lifecycle.clone(),
+        store,
+        replayer,
+        mesh: Some(mesh),
+        rebuilder: None,
+        act_rules: ActRules::default(),
+    };
     let serving = lifecycle.spawn("control", serve(client.clone(), Arc::new(control)));
     (lifecycle, instance, serving)
 }
@@ -183,7 +192,9 @@ async fn explain_reports_the_stored_state_of_events_and_keys() {
          insert into mesh.outbox (bucket_group, event_id, subject, event_type, partition_key, key_version, headers, payload,
                                   created_at, attempts, last_error)
          values ({group}, '{5}', 's', 'shop.paid.v1', 'k1', 1, '[]', '', now() - interval '10 s', 2, 'no stream'),
-                ({group}, '{6}', 's', 'shop.paid.v1', 'k2', 1, '[]', '', now(), 0, null);",
+                ({group}, '{6}', 's', 'shop.paid.v1', 'k2', 1, '[]', '', now(), 0, null),
+                ({group}, '{6}', 's', 'shop.asked.v1', 'k1:part', 1,
+                 '[[\"ce-correlationid\",\"{flow}\"],[\"ce-causationid\",\"{0}\"]]', '', now(), 0, null);",
         id(1),
         id(2),
         id(3),
@@ -192,6 +203,7 @@ async fn explain_reports_the_stored_state_of_events_and_keys() {
         id(6),
         id(7),
         group = crate::outbox::bucket_group(envelope::bucket("k1")),
+        flow = envelope::ids::flow("k1"),
     );
     sqlx::raw_sql(AssertSqlSafe(rows)).execute(database.pool()).await.unwrap();
     let question = json!({ "events": (1..=9).map(id).collect::<Vec<_>>(), "keys": ["k1"] });
@@ -209,7 +221,10 @@ async fn explain_reports_the_stored_state_of_events_and_keys() {
     assert_eq!((&deliveries[2]["reason"], &deliveries[2]["error"]), (&json!("rejected"), &json!("no such account")));
     assert_eq!(deliveries[3]["behind"], id(3).to_string());
     assert_eq!((&deliveries[4]["attempts"], &deliveries[4]["error"]), (&json!(2), &json!("deadlock")));
-    let [waiting] = &answer["unpublished"].as_array().unwrap()[..] else { panic!("{answer}") };
+    let [waiting, part] = &answer["unpublished"].as_array().unwrap()[..] else { panic!("{answer}") };
+    // The second has a key that the question did not name, and is found by its flow.
+    assert_eq!((&part["flow_id"], &part["caused_by"]), (&json!(envelope::ids::flow("k1")), &json!(id(1))));
+    assert_eq!(answer["is_complete"], true);
     assert_eq!(
         (&waiting["key"], &waiting["dead"], &waiting["error"]),
         (&json!("k1"), &json!(false), &json!("no stream"))

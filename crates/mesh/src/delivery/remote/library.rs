@@ -24,7 +24,8 @@ use crate::handler::fairness::Fairness;
 use crate::handler::rate::Rate;
 use crate::handler::remote::RemoteSubscriber;
 use crate::handler::remote::effects::{self, Allowed, Answered};
-use crate::handler::remote::library::{Answer, EVENT, Endpoint, JSON, Program, Role};
+use crate::handler::remote::library::{Answer, CHECK_WITHIN, EVENT, Endpoint, JSON, Program, Role};
+use crate::handler::saga::check::StateType;
 use crate::handler::saga::outline::SagaOutline;
 use crate::handler::saga::remote::{self as saga, ClaimedStep, ReadState, RemoteSaga, Stepped, Turn};
 use crate::handler::saga::table::Row;
@@ -94,7 +95,7 @@ impl Registry {
         program: &Arc<dyn Program>,
         subscribers: Vec<(RemoteSubscriber, Role)>,
     ) -> Vec<SagaOutline> {
-        let sagas = sagas(&subscribers);
+        let sagas = sagas(program, &subscribers);
         for (subscriber, role) in subscribers {
             let (kind, batch, saga) = match role {
                 Role::Claim { batch, .. } => ("subscribers", batch.get(), None),
@@ -114,15 +115,19 @@ impl Registry {
     }
 }
 
-fn sagas(subscribers: &[(RemoteSubscriber, Role)]) -> Vec<Arc<RemoteSaga>> {
+fn sagas(program: &Arc<dyn Program>, subscribers: &[(RemoteSubscriber, Role)]) -> Vec<Arc<RemoteSaga>> {
     let mut sagas: Vec<RemoteSaga> = Vec::new();
     for (subscriber, role) in subscribers {
         let Role::Step { saga: name, version, key, .. } = *role else { continue };
         let step = saga::step_outline(subscriber, key);
         match sagas.iter_mut().find(|saga| saga.outline.name == name) {
             Some(saga) => saga.outline.steps.push(step),
-            // Tools find the personal fields in the catalogue.
-            None => sagas.push(RemoteSaga::new(SagaOutline { name, personal: &[], steps: vec![step] }, version)),
+            None => {
+                let state_type = StateType::Remote(Endpoint::new(program, "states", name, CHECK_WITHIN));
+                // Tools find the personal fields in the catalogue.
+                let outline = SagaOutline { name, personal: &[], state_type, steps: vec![step] };
+                sagas.push(RemoteSaga::new(outline, version));
+            }
         }
     }
     sagas.into_iter().map(Arc::new).collect()

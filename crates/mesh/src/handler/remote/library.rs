@@ -27,6 +27,11 @@ pub(crate) const JSON: &str = "application/vnd.mesh+json";
 
 /// The status with which a library says that its database is unavailable.
 const UNAVAILABLE: u16 = 503;
+/// The status with which a library says that it does not have a path.
+const NOT_FOUND: u16 = 404;
+
+/// The time for a program to check a value against its type.
+pub(crate) const CHECK_WITHIN: Duration = Duration::from_secs(5);
 
 /// The declarations of a program on a library.
 pub struct Library {
@@ -178,6 +183,16 @@ impl Endpoint {
     ) -> Result<Answer, Failure> {
         let request = self.request(media_type, key, body, trace);
         ProgramHealth::guard(self.program.health().map(Arc::as_ref), &[key], request).await
+    }
+
+    /// Has the program check a value that an operator has given. A value that does not fit is a rejection.
+    pub(crate) async fn check<T: DeserializeOwned>(&self, body: String) -> Result<T, Failure> {
+        let answer = self.post(JSON, Uuid::nil(), body, None).await?;
+        if answer.status == NOT_FOUND {
+            let remedy = "upgrade its library, run `meshctl sync`, and deploy both";
+            return Err(Failure::Reject(anyhow!("the program does not answer {}: {remedy}", self.path)));
+        }
+        answer.json()
     }
 
     /// Posts CloudEvents as one list. Each has one of `keys`.

@@ -2,6 +2,7 @@
 //!
 //! Delivery knows nothing of sagas. A pure step is a batch subscriber, and a step that takes a `Tx` is a plain one.
 
+pub(crate) mod check;
 pub(crate) mod codec;
 pub(crate) mod definition;
 pub(crate) mod effects;

@@ -2,12 +2,14 @@
 
 use envelope::RawMessage;
 
+use super::check::StateType;
 use super::definition::{PureStep, Saga, Step, StepVisitor, TxStep};
 
 #[derive(Clone)]
 pub(crate) struct SagaOutline {
     pub(crate) name: &'static str,
     pub(crate) personal: &'static [&'static str],
+    pub(crate) state_type: StateType,
     pub(crate) steps: Vec<StepOutline>,
 }
 
@@ -26,12 +28,13 @@ impl SagaOutline {
     }
 
     /// The names of the steps that find a state by another field than their event's key.
-    pub(super) fn keyed_by_field(&self) -> Vec<&'static str> {
+    pub(crate) fn keyed_by_field(&self) -> Vec<&'static str> {
         self.steps.iter().filter(|step| step.is_keyed_by_field).map(|step| step.subscriber).collect()
     }
 
     pub(crate) fn of<S: Saga>() -> Self {
-        let mut outline = Self { name: S::NAME, personal: S::PERSONAL, steps: Vec::new() };
+        let mut outline =
+            Self { name: S::NAME, personal: S::PERSONAL, state_type: StateType::of::<S>(), steps: Vec::new() };
         S::visit_steps(&mut outline);
         outline
     }

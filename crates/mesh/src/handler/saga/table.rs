@@ -15,15 +15,15 @@ pub(crate) struct Row {
 }
 
 /// The writes of one subscriber's steps.
-pub(super) struct Changes<'a> {
-    pub(super) saga: &'static str,
-    pub(super) subscriber: &'static str,
+pub(crate) struct Changes<'a> {
+    pub(crate) saga: &'static str,
+    pub(crate) subscriber: &'static str,
     /// The saga's subscribers that find a state by another field than their event's key.
-    pub(super) keyed_by_field: Vec<&'static str>,
+    pub(crate) keyed_by_field: Vec<&'static str>,
     /// The new rows, and whether each has ended.
-    pub(super) rows: Vec<(&'a Row, bool)>,
+    pub(crate) rows: Vec<(&'a Row, bool)>,
     /// Each event's occurrence id with the row that its step found, in the order of the steps.
-    pub(super) found: &'a [(Uuid, Row)],
+    pub(crate) found: &'a [(Uuid, Row)],
 }
 
 pub(crate) async fn read(db: impl PgExecutor<'_>, saga: &str, key: &str) -> sqlx::Result<Option<Row>> {
@@ -37,7 +37,7 @@ pub(crate) async fn read(db: impl PgExecutor<'_>, saga: &str, key: &str) -> sqlx
 }
 
 /// Like [`read`], and tells whether the saga had ended at its last step. The row may have a UUID key in the other case.
-pub(super) async fn read_with_end(db: impl PgExecutor<'_>, saga: &str, key: &str) -> sqlx::Result<Option<(Row, bool)>> {
+pub(crate) async fn read_with_end(db: impl PgExecutor<'_>, saga: &str, key: &str) -> sqlx::Result<Option<(Row, bool)>> {
     let select = sqlx::query!(
         r#"
         select key, state::text, version, steps, quiet_from is not null as "has_ended!"
@@ -52,7 +52,7 @@ pub(super) async fn read_with_end(db: impl PgExecutor<'_>, saga: &str, key: &str
 
 /// Locks and loads the states of `keys`. A missing row is created, because `for update` would not make two first steps wait for
 /// each other. The fixed order keeps two batches from deadlocking.
-pub(super) async fn lock(db: &mut PgConnection, saga: &str, keys: &[String]) -> sqlx::Result<Vec<Row>> {
+pub(crate) async fn lock(db: &mut PgConnection, saga: &str, keys: &[String]) -> sqlx::Result<Vec<Row>> {
     let upsert = sqlx::query_as!(
         Row,
         r#"
@@ -71,7 +71,7 @@ pub(super) async fn lock(db: &mut PgConnection, saga: &str, keys: &[String]) -> 
 ///
 /// Each `(select $n)` hides an array's length. PostgreSQL would otherwise plan again for every short batch, which takes longer than
 /// running it.
-pub(super) async fn save(db: &mut PgConnection, changes: &Changes<'_>) -> sqlx::Result<()> {
+pub(crate) async fn save(db: &mut PgConnection, changes: &Changes<'_>) -> sqlx::Result<()> {
     let (events, found): (Vec<Uuid>, Vec<&Row>) = changes.found.iter().map(|(event, row)| (*event, row)).unzip();
     let (rows, ended): (Vec<&Row>, Vec<bool>) = changes.rows.iter().copied().unzip();
     let (found, rows) = (Columns::of(&found), Columns::of(&rows));
@@ -151,7 +151,7 @@ pub(super) async fn remove(db: &mut PgConnection, saga: &str, keys: &[&str]) -> 
 
 /// Cancels the events that `subscribers` have scheduled about `keys`, except those that were caused by `spared`. The `between` is
 /// for the planner, as in [`remove`].
-pub(super) async fn cancel_scheduled(
+pub(crate) async fn cancel_scheduled(
     db: &mut PgConnection,
     subscribers: &[&str],
     keys: &[String],

@@ -2,10 +2,11 @@
 
 pub(crate) mod firing;
 pub(crate) mod scheduler;
+pub(crate) mod timers;
 
 use std::time::Duration;
 
-use control::explain::Scheduled;
+use control::explain::{Scheduled, ScheduledRow};
 use envelope::{Metadata, Timestamp, ids};
 use sqlx::{PgConnection, PgPool};
 use time::OffsetDateTime;
@@ -106,17 +107,17 @@ pub(crate) async fn remove(connection: &mut PgConnection, key: &str, event_id: U
     remove.execute(connection).await.map(drop)
 }
 
-/// The scheduled events of the flows that start from these keys, earliest first.
-pub(crate) async fn of_flows(pool: &PgPool, keys: &[String]) -> sqlx::Result<Vec<Scheduled>> {
+/// The scheduled events of the flows that start from these keys, earliest first, and whether those are all.
+pub(crate) async fn of_flows(pool: &PgPool, keys: &[String]) -> sqlx::Result<(Vec<ScheduledRow>, bool)> {
     if keys.is_empty() {
-        return Ok(Vec::new());
+        return Ok((Vec::new(), true));
     }
     let flows: Vec<Uuid> = keys.iter().map(|key| ids::flow(key)).collect();
     // Without the `offset`, the planner may walk the index of all due times to avoid a sort.
-    sqlx::query!(
+    let rows = sqlx::query!(
         r#"
-        select flow_id, event, due_at, cause_id, emitter
-        from (select flow_id, event, due_at, cause_id, emitter from mesh.scheduled
+        select flow_id, event, partition_key, due_at, cause_id, emitter
+        from (select flow_id, event, partition_key, due_at, cause_id, emitter from mesh.scheduled
               where (flow_id::text <> partition_key and flow_id = any ($1))
                  or (flow_id::text = partition_key and partition_key = any ($1::uuid[]::text[]))
               offset 0) s
@@ -125,15 +126,20 @@ pub(crate) async fn of_flows(pool: &PgPool, keys: &[String]) -> sqlx::Result<Vec
         &flows,
         LISTED_MAX,
     )
-    .map(|row| Scheduled {
-        flow_id: row.flow_id,
-        event: row.event,
-        due_at: row.due_at.into(),
-        caused_by: row.cause_id,
-        emitter: row.emitter,
+    .map(|row| ScheduledRow {
+        event: Scheduled {
+            flow_id: row.flow_id,
+            event: row.event,
+            due_at: row.due_at.into(),
+            caused_by: row.cause_id,
+            emitter: row.emitter,
+        },
+        key: Some(row.partition_key),
     })
     .fetch_all(pool)
-    .await
+    .await?;
+    let is_complete = (rows.len() as i64) < LISTED_MAX;
+    Ok((rows, is_complete))
 }
 
 #[cfg(test)]
@@ -161,8 +167,8 @@ mod tests {
             insert.bind(event).bind(key).bind(ids::flow(root)).execute(database.pool()).await.unwrap();
         }
         for (root, expected) in [(&*one, &["own", "other_key"][..]), (&two, &["other_flow"]), ("BK-7", &["code"])] {
-            let listed = of_flows(database.pool(), &[root.to_owned()]).await.unwrap();
-            assert_eq!(listed.iter().map(|it| &it.event).collect::<Vec<_>>(), expected);
+            let (listed, _) = of_flows(database.pool(), &[root.to_owned()]).await.unwrap();
+            assert_eq!(listed.iter().map(|it| &it.event.event).collect::<Vec<_>>(), expected);
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Promotes a lagging PostgreSQL replica, and tests that the service redoes the transactions that were lost.
 
+mod acts;
 mod external;
 mod in_flight;
 mod inherited;
@@ -23,6 +24,7 @@ use super::until_status;
 use super::wallet::{BALANCE, bill, deposit, open, start, start_with, wallet};
 use crate::fixtures::ask::Ask;
 use crate::fixtures::foreign::from_source;
+use crate::fixtures::links::{STARTED, StartAnother};
 use crate::fixtures::schedules::AnswerLater;
 use crate::probe::{AnswerOpened, Opened, SERVICE, service};
 use crate::world::{PATIENCE, World, config, execute};
@@ -101,15 +103,18 @@ async fn a_lost_call_reuses_its_key_and_a_scheduled_event_is_not_republished() {
     bed.world.until_published().await;
     writer.stop().await.unwrap();
     let replica = bed.lagging().await;
-    let running = bed.world.run(service().subscribe(AnswerLater).subscribe_call(ask.clone())).await;
-    bed.until_settled(2).await;
-    execute(bed.world.pool(), "update mesh.scheduled set due_at = now()").await;
+    let running =
+        bed.world.run(service().subscribe(AnswerLater).subscribe(StartAnother).subscribe_call(ask.clone())).await;
     bed.until_settled(3).await;
+    execute(bed.world.pool(), "update mesh.scheduled set due_at = now()").await;
+    bed.until_settled(4).await;
 
     bed.fail_over(replica).await;
     assert_eq!((bed.world.count(NOTICED).await, bed.world.count(LETTERS).await), (1, 0));
     assert_eq!(bed.world.count("select count(*) from mesh.scheduled").await, 0);
     assert_eq!(bed.published_versions(1).await[1..], [paid(2), paid(3)]);
+    assert_eq!(bed.published_versions(STARTED.as_u128()).await, [paid(1)], "the started flow begins once");
+    assert_eq!(bed.world.count("select count(*) from mesh.inbox where subscriber = 'played'").await, 1);
     let key = ask.calls()[0].0;
     assert_eq!(ask.calls(), [(key, 1), (key, 2)], "the repeated call is not numbered as a first attempt");
     running.stop().await.unwrap();

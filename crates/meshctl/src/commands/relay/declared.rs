@@ -9,18 +9,23 @@ use std::sync::Arc;
 use anyhow::{Context, anyhow};
 use futures_util::future::BoxFuture;
 use jsonschema::Validator;
-use mesh::remote::{Post, ProgramHealth, RepliedEvent, ReplyEvent, Transport};
+use mesh::remote::{Post, ProgramHealth, RemoteOffer, RepliedEvent, ReplyEvent, Transport};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::base::json::read_json;
 use crate::base::output::say;
-use crate::project::subscribers::{Subscribers, schema_path};
+use crate::project::subscribers::{Offered, Subscribers, schema_path};
 
 /// The schemas of the events that the service publishes. The default accepts every body.
 #[derive(Clone, Default)]
-pub(super) struct Schemas(Arc<BTreeMap<String, Validator>>);
+pub(super) struct Schemas(Arc<BTreeMap<String, Schema>>);
+
+struct Schema {
+    json: Value,
+    validator: Validator,
+}
 
 /// Returns the schemas, and the rows of `mesh.declared_event`. `file` is where the declarations come from, if from a file.
 pub(super) fn read(declared: &Subscribers, file: Option<&str>) -> anyhow::Result<(Schemas, Value)> {
@@ -32,8 +37,8 @@ pub(super) fn read(declared: &Subscribers, file: Option<&str>) -> anyhow::Result
         if let Some(schema) = &schema {
             let validator = jsonschema::options().should_validate_formats(true).build(schema);
             let validator = validator.map_err(|error| anyhow!("{error}"));
-            validators
-                .insert(event_type.to_string(), validator.with_context(|| format!("the schema of {event_type}"))?);
+            let validator = validator.with_context(|| format!("the schema of {event_type}"))?;
+            validators.insert(event_type.to_string(), Schema { json: schema.clone(), validator });
         } else {
             say(format_args!("warning: the bodies of {event_type} are not checked: deploy what `meshctl sync` writes"));
         }
@@ -44,9 +49,22 @@ pub(super) fn read(declared: &Subscribers, file: Option<&str>) -> anyhow::Result
 }
 
 impl Schemas {
+    pub(super) fn offer(&self, offered: &Offered) -> RemoteOffer {
+        let event_type = offered.event.to_string();
+        let schemas = self.clone();
+        RemoteOffer {
+            event: offered.event.clone(),
+            revision: offered.revision,
+            older_majors: offered.older_majors.clone(),
+            key_field: offered.key.clone(),
+            schema: self.0.get(&event_type).map(|schema| schema.json.clone()).unwrap_or_default(),
+            problem: Box::new(move |body| schemas.problem(&event_type, body)),
+        }
+    }
+
     pub(super) fn problem(&self, event_type: &str, data: &RawValue) -> Option<String> {
         // The runtime refuses an undeclared type, and a body that no event may have, with a better message.
-        let validator = self.0.get(event_type)?;
+        let Schema { validator, .. } = self.0.get(event_type)?;
         let body: Value = serde_json::from_slice(&envelope::encode_body(&data).ok()?).ok()?;
         let error = validator.validate(&body).err()?;
         let path = error.instance_path().to_string().replace('/', ".");

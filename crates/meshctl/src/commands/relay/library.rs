@@ -9,7 +9,6 @@ use mesh::remote::{
     RouteRequest,
 };
 use reqwest::header::CONTENT_TYPE;
-use reqwest::{Client, redirect};
 use serde_json::value::RawValue;
 
 use super::declared::Schemas;
@@ -38,8 +37,7 @@ impl Program for LibraryProgram {
     fn request(&self, request: RouteRequest) -> BoxFuture<'_, anyhow::Result<(u16, String)>> {
         Box::pin(async move {
             let RouteRequest { method, target, rerun, media_type, body } = request;
-            let client = Client::builder().no_proxy().redirect(redirect::Policy::none()).build()?;
-            let request = client.request(method.parse()?, below(&self.webhook.url, &target)?);
+            let request = self.webhook.clients.unpooled.request(method.parse()?, below(&self.webhook.url, &target)?);
             let request = media_type.into_iter().fold(request, |request, it| request.header(CONTENT_TYPE, it));
             let response = request.header("mesh-rerun", rerun).body(body).send().await?;
             let (status, text) = (response.status().as_u16(), response.text().await?);

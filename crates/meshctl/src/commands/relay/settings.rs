@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use mesh::remote::{Library, Mode, ProgramHealth, RemoteSubscriber, Transport};
+use mesh::remote::{Library, Mode, ProgramHealth, RemoteOffer, RemoteSubscriber, Transport};
 use mesh::{Policy, Table};
 use reqwest::Url;
 use serde_json::Value;
@@ -28,6 +28,9 @@ pub(super) struct Sidecar {
     pub(super) events: Option<Value>,
     pub(super) library: Option<Library>,
     pub(super) tables: Vec<Table>,
+    pub(super) offers: Vec<RemoteOffer>,
+    /// The names of the program's personal fields, which an operator's correction must keep out of the stream.
+    pub(super) personal: Vec<&'static str>,
 }
 
 /// The settings that all requests to the program share.
@@ -59,6 +62,8 @@ pub(super) fn read(service: &str, variable: impl Fn(&str) -> Option<String>) -> 
         program.as_ref().filter(|_| !is_replay).map(|url| health_of(url, signer.clone(), declared.has_library));
     let sender =
         Sender { program, signer, health: health.transpose()?, schemas: schemas.unwrap_or_default(), is_replay };
+    let offers = declared.offered.iter().map(|offered| sender.schemas.offer(offered)).collect();
+    let personal = declared.personal().map(|name| &*name.clone().leak()).collect();
     let (mut subscribers, mut of_library) = (Vec::new(), Vec::new());
     for subscriber in std::mem::take(&mut declared.subscribers) {
         match declared.is_of_library(&subscriber).then(|| library::role(&declared, &subscriber)) {
@@ -74,7 +79,7 @@ pub(super) fn read(service: &str, variable: impl Fn(&str) -> Option<String>) -> 
         let webhook = sender.webhook("the library", Address::Path(String::new()), Policy::DEFAULT, false)?;
         library = Some(library::new(declared, LibraryProgram { webhook, schemas: sender.schemas }, of_library));
     }
-    Ok(Sidecar { subscribers: Some(subscribers), events, library, tables })
+    Ok(Sidecar { subscribers: Some(subscribers), events, library, tables, offers, personal })
 }
 
 /// The runtime's names live as long as the process.

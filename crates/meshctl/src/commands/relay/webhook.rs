@@ -46,7 +46,7 @@ pub(super) struct Webhook {
 pub(super) struct Clients {
     pooled: Client,
     /// Opens a connection for each request.
-    unpooled: Client,
+    pub(super) unpooled: Client,
     /// When a connection last returned to the pool.
     pooled_at: Mutex<Option<Instant>>,
 }

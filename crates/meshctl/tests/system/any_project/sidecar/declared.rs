@@ -8,6 +8,7 @@ use testkit::wait;
 use tokio::net::TcpSocket;
 
 use super::scripted::Scripted;
+use super::suite::acts;
 use super::{PATIENCE, execute, until};
 
 const REQUESTED: &str = "contracts/schemas/notes.note_requested/v1/r1.schema.json";
@@ -78,17 +79,34 @@ async fn bodies_are_checked_as_a_validator_does(world: &Scripted) {
     }
 }
 
+/// Without a library, the schema alone decides what an operator may publish.
+async fn an_offered_event_is_checked_by_its_schema(world: &Scripted) {
+    let apply = async |key: &str| {
+        let act = acts::act(key, json!({ "do": "publish", "event": "notes.note_taken", "body": "{}" }));
+        acts::ask(&world.nats, "mesh.ctl.notes.act.apply", &acts::applying(&act)).await
+    };
+    let refusal = apply("longer").await.unwrap_err();
+    assert!(refusal.contains("the schema of notes.note_taken.v1 refuses this body: body.key"), "{refusal}");
+    apply("act").await.unwrap();
+    let body =
+        "select string_agg(convert_from(payload, 'utf8'), ' ') from mesh.outbox_sent where partition_key = 'act'";
+    until(&world.pool, body, r#"{"key":"act"}"#).await;
+}
+
 #[tokio::test]
 async fn an_undeclared_event_or_a_wrong_body_stops_in_its_own_service() {
     let mut world = Scripted::new("mode = 'reply'").await;
     world.project.replace(REQUESTED, r#""properties": {"#, FIELDS);
     world.project.replace(TAKEN, "{1,128}", "{1,3}");
+    let offered = "[roles]\noffered = [{ event = 'notes.note_taken.v1', key = 'key' }]\n\n[publishers]";
+    world.project.replace("apps/notes/subscribers.toml", "[publishers]", offered);
     world.project.expect(0, "sync --redraft notes.note_requested --redraft notes.note_taken").await;
     world.listen();
     let _sidecar = world.sidecar();
     until(&world.pool, "select count(*) from mesh.declaration", 1).await;
     types_and_emitters_are_checked(&world).await;
     bodies_are_checked_as_a_validator_does(&world).await;
+    an_offered_event_is_checked_by_its_schema(&world).await;
 
     world.publish(&["long"]).await;
     let named = "event 1 of the reply: the schema of notes.note_taken.v1 refuses this body: body.key";

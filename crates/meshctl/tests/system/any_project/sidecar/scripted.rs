@@ -23,7 +23,8 @@ pub(super) struct Scripted {
     address: SocketAddr,
     /// Bound, so that the port stays ours, but refusing connections until [`Scripted::listen`].
     socket: Option<TcpSocket>,
-    _servers: (Nats, Postgres),
+    pub(super) nats: Nats,
+    _postgres: Postgres,
 }
 
 pub(super) struct Script {
@@ -60,7 +61,8 @@ impl Scripted {
             project,
             address: socket.local_addr().unwrap(),
             socket: Some(socket),
-            _servers: (nats, postgres),
+            nats,
+            _postgres: postgres,
         }
     }
 

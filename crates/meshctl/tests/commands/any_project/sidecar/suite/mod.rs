@@ -1,5 +1,6 @@
 //! The checks that every adapter of the libraries has to pass, on the service `probe` that each library has in `tests/probe`.
 
+pub(crate) mod acts;
 pub(crate) mod deliveries;
 mod handlers;
 pub(crate) mod language;
@@ -44,6 +45,8 @@ pub(crate) async fn keeps_every_guarantee(probe: &Probe, replica: &mut Replica) 
     deliveries::only_signed_requests_are_served(replica).await;
     repairs::a_rehearsal_commits_nothing_and_a_redrive_once(probe).await;
     repairs::both_versions_are_read_and_rebuilt(probe, replica).await;
+    acts::an_offered_event_is_checked_and_dual_published(probe).await;
+    acts::a_correction_is_checked_and_the_next_step_finds_it(probe, replica).await;
     deliveries::a_kill_at_any_step_has_one_effect(probe, replica).await;
     deliveries::lost_connections_are_replaced(probe, replica).await;
 }

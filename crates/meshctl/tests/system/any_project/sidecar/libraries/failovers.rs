@@ -3,9 +3,9 @@
 use serde_json::json;
 
 use crate::any_project::sidecar::execute;
-use crate::any_project::sidecar::suite::orders::{CANCELLED, COMPLETED, begin, expire, finish};
+use crate::any_project::sidecar::suite::orders::{CANCELLED, begin, expire, finish};
 use crate::any_project::sidecar::suite::probe::Probe;
-use crate::any_project::sidecar::suite::{Adapter, PG, PSYCOPG, loans};
+use crate::any_project::sidecar::suite::{Adapter, PG, PSYCOPG, acts, loans};
 
 /// The states, deadlines and rows of all keys but `drift`, whose redo publishes another event than its request did.
 const STORED: &str = "select ((select jsonb_object_agg(key, state) from mesh.saga_state where key <> 'drift'),
@@ -23,10 +23,15 @@ async fn lost_work_is_redone_and_goes_on(adapter: Adapter) {
     for id in ["open", "late"] {
         begin(&probe, &replica, id).await;
     }
+    // An operator takes part `a` back. Without that, the redone part `b` would complete the order.
+    let parts = r#"{"status":"open","waiting":["a","b"],"done":[],"refused":[]}"#;
+    acts::correct(&probe, "open", &["parts"], parts).await;
+    finish(&replica, "open", "b").await;
+    probe.until("select state::jsonb #> '{parts,done}' from mesh.saga_state where key = 'open'", r#"["b"]"#).await;
     expire(&probe, "late").await;
     replica.expect(202, "/parcels/parcel/weight", &[], json!({ "grams": 1_000 })).await;
     probe.until_stored("parcel", "weight | parcel_weighed parcel_weighed").await;
-    let reply = loans::ask(&replica, "loan", "ok").await;
+    let reply = loans::ask(&replica, "loan", "insured").await;
     loans::ask(&replica, "drift", "drift").await;
     for id in ["loan", "drift"] {
         loans::until_offered(&probe, id).await;
@@ -37,6 +42,7 @@ async fn lost_work_is_redone_and_goes_on(adapter: Adapter) {
     probe.postgres.fail_over(standby).await.unwrap();
     probe.until("select count(recovered_at) from mesh.history", 1).await;
     probe.until(STORED, before).await;
+    probe.assert_stored("policy-loan", "| loan_insured").await;
     // The offer has published nothing, so it has no original time.
     let dated =
         format!("select string_agg(kind, ' ' order by kind) from probe_row where key = 'loan' and at < '{lost_at}'");
@@ -47,11 +53,11 @@ async fn lost_work_is_redone_and_goes_on(adapter: Adapter) {
     assert_eq!(probe.value("select count(*) from probe_row where kind = 'loan' and key = 'drift'").await, "0");
 
     probe.until("select mesh.awaits_recovery()", false).await;
-    let retried = loans::ask(&replica, "loan", "ok").await;
+    let retried = loans::ask(&replica, "loan", "insured").await;
     assert_eq!((&retried.body, retried.header("idempotency-replayed")), (&reply.body, "true"));
     loans::sign(&probe, &replica, "loan", "loan").await;
-    finish(&replica, "open", "b").await;
-    probe.until_stored("open", COMPLETED).await;
+    finish(&replica, "open", "a").await;
+    probe.until_stored("open", "| order_placed part_done part_done part_done order_completed").await;
     probe.assert_stored("late", CANCELLED).await;
 }
 
