@@ -48,13 +48,13 @@ enum Verb {
     Sync(SyncFiles),
     /// Run the project on this machine: NATS, PostgreSQL and the services in mesh.toml
     Dev(Dev),
-    /// Start the project, send its demo requests and print each flow; exits 1 unless all flows finish
+    /// Start the project, send its demo requests and print each flow; exits 1 unless all flows finish or rest
     Demo(Demo),
     #[command(flatten)]
     Shop(shop::Verb),
-    /// List flows, show their timelines, and explain why they are stuck
+    /// List flows, show their timelines, explain why they are stuck, and repair them
     #[command(subcommand)]
-    Flows(flows::Verb),
+    Flows(FlowsVerb),
     /// Serve the web page that shows every flow and why it is stuck, with a JSON API and metrics
     Observer(observer::Config),
     /// Save flows of a running mesh to a file
@@ -107,6 +107,15 @@ enum Verb {
     },
 }
 
+/// The subcommands of `flows`. Programs match on [`flows::Verb`] exhaustively, so the acts are not among its variants.
+#[derive(Debug, Subcommand)]
+enum FlowsVerb {
+    #[command(flatten)]
+    Read(flows::Verb),
+    #[command(flatten)]
+    Act(Box<flows::act::Verb>),
+}
+
 impl Cli {
     /// Parses this process's command line, with the project's services and subscribers in any spelling that `new` takes.
     /// Exits on a usage error.
@@ -148,7 +157,10 @@ impl Cli {
             Verb::Erase(erase) => erase.run(&selection, format).await,
             Verb::Subscribers(command) => command.run(&selection.resolve()?, format).await,
             Verb::Reconcile(reconcile) => reconcile.run(&selection.resolve()?, format).await,
-            Verb::Flows(command) => command.run_in(&selection.resolve()?, selection.project()?.as_ref(), format).await,
+            Verb::Flows(FlowsVerb::Read(command)) => {
+                command.run_in(&selection.resolve()?, selection.project()?.as_ref(), format).await
+            }
+            Verb::Flows(FlowsVerb::Act(command)) => command.run(&selection, format).await,
             Verb::Observer(config) => crate::commands::observer::run(&config, &selection, format).await,
             Verb::Capture(capture) => capture.run(&selection, format).await,
             Verb::Replay(replay) => replay.run(&selection, format).await,
@@ -175,6 +187,26 @@ mod tests {
     #[test]
     fn the_clap_definition_is_valid() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn an_act_needs_its_flows_and_a_reason() {
+        for (line, is_accepted) in [
+            ("publish Cancel A B --because why", true),
+            ("publish Cancel --state stuck --data {} --because why", true),
+            ("fire Expired A --key A:1 --dry-run", true),
+            ("correct A --set a=1 --unset b --because why", true),
+            ("publish Cancel A", false),
+            ("publish Cancel --because why", false),
+            ("publish Cancel A --state stuck --because why", false),
+            ("publish Cancel A --data [] --because why", false),
+            ("unschedule Expired --since 1h --key A --because why", false),
+            ("correct A --because why", false),
+            ("correct A --set phone=[masked] --because why", false),
+        ] {
+            let parsed = Cli::try_parse_from(["meshctl", "flows"].into_iter().chain(line.split(' ')));
+            assert_eq!(parsed.is_ok(), is_accepted, "{line}: {parsed:?}");
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@ pub(crate) mod credentials;
 pub(crate) mod dead_letters;
 pub mod heartbeat;
 pub(crate) mod jetstream;
+pub(crate) mod message;
 pub mod operation;
 pub(crate) mod reader;
 pub(crate) mod replicas;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use envelope::Timestamp;
+use envelope::{Timestamp, ids};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
@@ -72,10 +72,10 @@ pub enum GapCause {
     Unread,
 }
 
-/// One flow: its events, and what the services read and did.
+/// One flow and those that it has started: their events, and what the services read and did.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Flow {
-    /// The correlation id of its events.
+    /// Its id. The events of linked flows may have other correlation ids.
     pub id: Uuid,
     /// The state that each service's handlers read, by service. [`state`](crate::state) converts it without rounding.
     pub states: BTreeMap<String, Value>,
@@ -171,9 +171,21 @@ impl Flow {
         self.event(event.metadata().causation_id?)
     }
 
-    /// The events whose cause is not in the flow, as when its beginning has expired.
+    /// Whether it begins with an event by which another flow has started it.
+    pub fn is_started_by_another(&self) -> bool {
+        self.events.first().is_some_and(|first| self.comes_from_another(first))
+    }
+
+    /// Whether an event is about the flow's own key, and its headers name another flow as that of its cause.
+    fn comes_from_another(&self, event: &StoredEvent) -> bool {
+        let metadata = event.metadata();
+        metadata.started_by().unwrap_or(metadata.correlation_id) != self.id && ids::flow(&metadata.key) == self.id
+    }
+
+    /// The events whose cause is neither in the flow nor in the one that started it, as when its beginning has expired.
     pub fn orphans(&self) -> impl Iterator<Item = &StoredEvent> {
-        self.events.iter().filter(|event| event.metadata().causation_id.is_some() && self.cause_of(event).is_none())
+        let caused = self.events.iter().filter(|event| event.metadata().causation_id.is_some());
+        caused.filter(|event| self.cause_of(event).is_none() && !self.comes_from_another(event))
     }
 
     /// The sections of a service's state.

@@ -3,6 +3,10 @@
 use envelope::{DecodeError, Event, Metadata, RawMessage, Timestamp, decode_peeked, peek};
 use uuid::Uuid;
 
+/// The name and the emitter of the built-in event that records an operator's act. The crate `control` has its format.
+const ACT_RECORD: &str = "mesh_operator_acted";
+const ACT_EMITTER: &str = "operator-act";
+
 /// An event with its exact bytes and its position in the stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredEvent {
@@ -64,6 +68,11 @@ impl StoredEvent {
     /// Whether it was scheduled, and so published later than the transaction of its [`emitter`](Self::emitter).
     pub fn is_scheduled(&self) -> bool {
         self.metadata.is_scheduled()
+    }
+
+    /// Whether it is the record of an operator's act. No contract describes such an event, and no subscriber gets it.
+    pub fn is_act_record(&self) -> bool {
+        self.metadata.event_type.name == ACT_RECORD && self.emitter() == ACT_EMITTER && !self.metadata.is_external()
     }
 
     /// Its id.

@@ -44,6 +44,7 @@ impl Pseudonyms {
         if self.fields.is_empty() {
             return Ok(());
         }
+        let is_linked = flow.is_started_by_another();
         let (rewriter, mut occurrences) = (self.rewriter(flow), BTreeMap::new());
         for event in &mut flow.events {
             let rewritten = rewriter.event(event)?;
@@ -67,7 +68,10 @@ impl Pseudonyms {
         for id in flow.deliveries.iter_mut().map(|delivery| &mut delivery.event).chain(of_turns) {
             *id = occurrences.get(&*id).copied().unwrap_or(*id);
         }
-        flow.id = flow.events.first().map_or(flow.id, |event| event.metadata().correlation_id);
+        flow.id = match flow.events.first().map(StoredEvent::metadata) {
+            Some(first) if is_linked => ids::flow(&first.key),
+            first => first.map_or(flow.id, |first| first.correlation_id),
+        };
         Ok(())
     }
 

@@ -108,6 +108,11 @@ fn likely_cause(first: &Difference, captured: &Flow, header: Option<&Header>, se
     if captured.orphans().next().is_some() {
         return Some("the file lacks earlier events of this flow, which the services had handled".to_owned());
     }
+    if captured.is_started_by_another() {
+        return Some(format!(
+            "if {service} has not changed: another flow started this one, and its rows are missing; capture that flow"
+        ));
+    }
     let has_state = services.get(service)?.as_ref().is_some_and(|description| description.has_state);
     let mut gaps = header.iter().flat_map(|header| &header.gaps);
     let why = match header {

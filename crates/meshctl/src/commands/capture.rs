@@ -1,6 +1,7 @@
 //! `capture`: saves flows of a running mesh to a file. It reads the stream and asks the services, and changes nothing.
 
 pub(crate) mod output;
+mod families;
 mod parts;
 mod segments;
 mod select;
@@ -33,7 +34,7 @@ pub(crate) use select::Wanted;
 /// The arguments of `capture`.
 #[derive(Debug, Clone, Args)]
 #[command(group = clap::ArgGroup::new("which").required(true).multiple(true)
-    .args(["flows", "dead", "since", "state", "anomalous", "fact", "service", "sample"]))]
+    .args(["flows", "dead", "since", "state", "anomalous", "fact", "service", "cause", "sample"]))]
 pub struct Capture {
     /// The flows, each by its id or by the key that started it
     #[arg(value_name = "FLOW", conflicts_with = "Selector")]

@@ -91,6 +91,9 @@ pub fn observer(stream: &str) -> User {
         "subscriber.list",
         "subscriber.pause",
         "subscriber.resume",
+        "act.list",
+        "act.preview",
+        "act.apply",
     ];
     let mut publish: Vec<String> = reads.chain(consumers).map(|request| format!("$JS.API.{request}")).collect();
     publish.extend(endpoints.map(|endpoint| format!("mesh.ctl.*.{endpoint}")));

@@ -2,6 +2,7 @@
 
 mod flows;
 mod owners;
+mod repairs;
 mod sidecar;
 mod subscribers;
 mod travel;

@@ -63,6 +63,9 @@ pub(super) struct EventLine {
     /// Positions by `<service>/<name>`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) turns: BTreeMap<String, usize>,
+    /// The flow with which it is replayed, if its header names another.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) flow: Option<Uuid>,
     sequence: u64,
     stored_at: Timestamp,
     headers: BTreeMap<String, HeaderValues>,
@@ -125,6 +128,7 @@ impl From<StoredEvent> for EventLine {
             data_base64: data.is_none().then(|| STANDARD.encode(&body)),
             data,
             turns: BTreeMap::new(),
+            flow: None,
             sequence: event.sequence(),
             stored_at: event.stored_at(),
             headers: grouped.into_iter().map(|(name, all)| (name, values(all))).collect(),

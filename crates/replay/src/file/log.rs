@@ -15,7 +15,7 @@ use super::{FileError, at, in_full};
 use crate::{Capture, StoredEvent};
 
 /// The fields of a line of `flows tail --json`, and the CloudEvents attribute that each is.
-const TAIL_FIELDS: [(&str, &str); 7] = [
+const TAIL_FIELDS: [(&str, &str); 8] = [
     ("id", "id"),
     ("type", "type"),
     ("time", "time"),
@@ -23,6 +23,7 @@ const TAIL_FIELDS: [(&str, &str); 7] = [
     ("flow_id", "correlationid"),
     ("caused_by", "causationid"),
     ("occurrence_id", "occurrenceid"),
+    ("started_by", "startedby"),
 ];
 /// The probe event that `meshctl doctor` asks each service to publish. It belongs to no flow.
 const ROUTE_PROBE: &str = "route_probed";

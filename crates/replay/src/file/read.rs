@@ -9,7 +9,7 @@ use serde::Deserialize;
 use uuid::Uuid;
 
 use super::flows::Flows;
-use super::line::{DeliveryLine, EndLine, HeaderLine, Kind, StateLine, parse};
+use super::line::{DeliveryLine, EndLine, EventLine, HeaderLine, Kind, StateLine, parse};
 use super::text::Records;
 use super::{Counts, FORMAT, FileError, at, log};
 use crate::{Capture, Header, StoredEvent};
@@ -146,7 +146,10 @@ fn next_line(lines: &mut Records<'_>) -> Result<Vec<u8>, FileError> {
 fn flow_of(kind: Kind, line: &[u8]) -> Option<Uuid> {
     match kind {
         Kind::State => serde_json::from_slice(line).ok().map(|state: StateLine| state.flow),
-        Kind::Event => serde_json::from_slice(line).ok().map(|event: StoredEvent| event.metadata().correlation_id),
+        Kind::Event => {
+            let line: EventLine = serde_json::from_slice(line).ok()?;
+            line.flow.or_else(|| Some(StoredEvent::try_from(line).ok()?.metadata().correlation_id))
+        }
         Kind::Capture | Kind::Delivery | Kind::End => None,
     }
 }

@@ -47,6 +47,20 @@ fn a_capture_is_read_back_however_it_was_saved() {
 }
 
 #[test]
+fn the_record_of_an_act_is_replayed_before_an_event_that_overtook_it() {
+    let events = vec![
+        event(1, "trips.requested", "request", None, "{}"),
+        event(2, "trips.called_off", "operator-act", Some(3), "{}"),
+        about("act-3", 3, "trips.mesh_operator_acted", "operator-act", None, b"{}"),
+    ];
+    let read = parsed(text(&Flow { id: FLOW, events, ..Flow::default() })).unwrap().flows.remove(0);
+    let services = [("trips".to_owned(), Some(crate::protocol::Description::default()))].into();
+    let inputs = crate::inputs(&read, &services, &std::collections::BTreeSet::new());
+    let ids = |input: &Vec<crate::StoredEvent>| Vec::from_iter(input.iter().map(crate::StoredEvent::id));
+    assert_eq!(Vec::from_iter(inputs.iter().map(ids)), [vec![id(1)], vec![id(3), id(2)]]);
+}
+
+#[test]
 fn any_body_comes_back_byte_for_byte() {
     let pieces: [&[u8]; 12] = [b"{", b"}", b"\"a\"", b":", b"1.0", b",", b"\n", b"\r", b" ", b"\xff", b"null", b"{}"];
     let mut random = fastrand::Rng::with_seed(1);

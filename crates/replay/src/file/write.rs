@@ -48,6 +48,7 @@ pub fn write_flow(out: &mut impl Write, flow: &Flow, counts: &mut Counts) -> io:
         let mut written = EventLine::from(event.clone());
         let turns = flow.turns.iter().filter(|turn| Some(turn.event) == first);
         written.turns = turns.map(|turn| (format!("{}/{}", turn.service, turn.name), turn.position)).collect();
+        written.flow = Some(flow.id).filter(|id| *id != event.metadata().correlation_id);
         line(out, &written)?;
         counts.events += 1;
         for delivery in flow.deliveries.iter().filter(|delivery| Some(delivery.event) == first) {

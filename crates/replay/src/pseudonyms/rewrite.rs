@@ -10,11 +10,23 @@ use crate::personal::tokens::{self, Kind, Token};
 use crate::personal::{PersonalValues, Scope};
 use crate::{StoredEvent, state};
 
-/// The fields of a captured state that hold a name from the service's code, by which a replay finds a call, a table or a route.
-const CODE_NAMES: [&[u8]; 5] =
-    [br#""mesh.subscriber""#, br#""mesh.table""#, br#""mesh.route""#, br#""mesh.method""#, br#""mesh.media_type""#];
-/// The field of a captured saga state that holds its key, which has to match the key in the events however short it is.
+/// The fields of a captured state, or of an act's record, that hold a name from the code. A replay finds a call, a
+/// table, a route or a saga by it.
+const CODE_NAMES: [&[u8]; 7] = [
+    br#""mesh.subscriber""#,
+    br#""mesh.table""#,
+    br#""mesh.route""#,
+    br#""mesh.method""#,
+    br#""mesh.media_type""#,
+    br#""mesh.saga""#,
+    br#""mesh.did""#,
+];
+/// The field of a captured saga state or an act's record that holds a key. It has to match the events' however short it
+/// is.
 const SAGA_KEY: &[u8] = br#""mesh.key""#;
+/// The field of a correction's record with a hash of the former state. A guess could be tested against it, and no
+/// replay needs it.
+const STATE_DIGEST: &[u8] = br#""mesh.digest""#;
 
 pub(super) struct Rewriter<'a> {
     pub(super) fields: &'a BTreeSet<String>,
@@ -53,6 +65,7 @@ impl Rewriter<'_> {
         for token in tokens::scan(json, self.fields) {
             let rewritten = match token.kind {
                 Kind::String if CODE_NAMES.contains(&name) && !token.is_personal => Some(token.bytes.to_vec()),
+                Kind::String if name == STATE_DIGEST => Some(br#""""#.to_vec()),
                 Kind::String if name == SAGA_KEY => {
                     Some(Value::from(self.text(&token.text(), Scope::Key)).to_string().into_bytes())
                 }

@@ -41,6 +41,21 @@ fn a_personal_value_is_gone_from_bodies_keys_states_and_errors_and_stays_equal_t
 }
 
 #[test]
+fn the_record_of_an_act_loses_the_values_that_it_quotes_and_its_digest() {
+    let record = |guest: &str, digest: &str| {
+        let act = json!({ "mesh.key": guest, "mesh.found": { "mesh.digest": digest } });
+        json!({ "mesh.because": format!("{guest} has called"), "mesh.act": act }).to_string()
+    };
+    let events = vec![
+        event(1, "trips.requested", "", None, &json!({ "guest": GUEST }).to_string()),
+        event(2, "trips.mesh_operator_acted", "operator-act", None, &record(GUEST, "5d0c1f7be2a4")),
+    ];
+    let mut flow = Flow { events, ..Flow::default() };
+    pseudonyms(1).apply(&mut flow).unwrap();
+    assert_eq!(flow.events[1].raw().body, record(&pseudonyms(1).of(GUEST), "").into_bytes());
+}
+
+#[test]
 fn all_of_a_personal_object_is_replaced_in_its_own_shape_and_nothing_beside_it() {
     let guest = json!({ "mail": "Ann.Lee@example.org", "born": "1990-04-12", "phones": [5550123], "vip": true });
     let after = replaced(1, json!({ "a": "kept", "guest": guest, "z": ["kept", 7] }).to_string().as_bytes());

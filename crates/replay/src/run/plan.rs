@@ -96,6 +96,10 @@ pub fn inputs(flow: &Flow, services: &Services, actions: &BTreeSet<String>) -> V
 /// The action that produces an event in a replay; none for one that a subscriber in the sandbox has to publish.
 fn publisher(flow: &Flow, event: &StoredEvent, services: &Services, actions: &BTreeSet<String>) -> Option<Action> {
     let Some(description) = services.get(event.service()) else { return Some(Action::Inject) };
+    if event.is_act_record() && description.is_some() {
+        // An act changes what the runtime stores, so it needs no state of the service's own.
+        return Some(Action::Redo);
+    }
     if event.is_scheduled() && description.is_some() {
         // Nothing in the replay schedules an event whose cause has left the stream, as that of a monthly renewal has.
         let is_orphan = event.metadata().causation_id.is_some() && flow.cause_of(event).is_none();

@@ -144,6 +144,11 @@ impl<'a> Schedule<'a> {
         if step.action == Action::Redo && self.open.iter().any(schedules_it) {
             return false;
         }
+        // An operator acts on a flow that has come to rest. A correction in between would meet a state that nobody was
+        // shown.
+        if event.is_act_record() && !self.open.is_empty() {
+            return false;
+        }
         step.action == Action::Deliver
             || self.captured.cause_of(event).is_none_or(|cause| replayed.event(cause.id()).is_some())
     }

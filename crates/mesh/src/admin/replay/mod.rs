@@ -23,6 +23,7 @@ use uuid::Uuid;
 
 use crate::base::context::ServiceContext;
 use crate::delivery::{Delivery, ErasedSubscriber, HeldMessages, Incoming, Next, Registry, RetryCause, Verdict};
+use crate::handler::act;
 use crate::handler::replayable::Redo;
 use crate::handler::tx::Tx;
 use crate::http::record::Record;
@@ -194,6 +195,10 @@ impl<I: Records> Replayer<I> {
         let Some(pool) = self.delivery.inbox.pool() else { return Ok(Reply::Unknown) };
         if event.is_scheduled() {
             return self.fire(pool, event).await;
+        }
+        if event.is_act_record() {
+            let is_redone = act::replay(pool, &self.delivery.context, &self.state.sagas, event).await?;
+            return Ok(if is_redone { Reply::Done } else { Reply::Unknown });
         }
         let is_refusal = |problem: &Problem| problem.status().is_client_error();
         match self.run_again(pool, event).await {

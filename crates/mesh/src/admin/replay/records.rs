@@ -92,6 +92,7 @@ pub(super) async fn published(
             from mesh.outbox_sent where event_id between r.low and r.high offset 0
         ) s
         where strpos(s.headers, '["ce-correlationid","' || r.flow || '"]') > 0
+           or strpos(s.headers, '["ce-startedby","' || r.flow || '"]') > 0
         "#,
         &ids,
         &lows,
@@ -100,8 +101,9 @@ pub(super) async fn published(
     .fetch_all(pool)
     .await?;
     for row in rows {
-        let is_it = |flow: &Vec<StoredEvent>| flow.first().is_some_and(|it| it.metadata().correlation_id == row.flow);
-        if let Some(index) = flows.iter().position(is_it) {
+        // The headers of linked flows may name one flow, so a row can be listed for several.
+        let has_header = |flow: &[StoredEvent]| flow.iter().any(|it| it.metadata().correlation_id == row.flow);
+        for (index, _) in flows.iter().enumerate().filter(|(_, flow)| has_header(flow)) {
             let sequence = row.stream_sequence.unsigned_abs();
             found.entry(index).or_default().push(Published { id: row.event_id, sequence, at: row.at });
         }

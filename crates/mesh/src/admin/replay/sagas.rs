@@ -1,10 +1,11 @@
 //! Saga state in a capture. It travels inside the service's state, so it gets the same pseudonyms.
 //!
 //! A capture holds each state as the flow first found it, and again wherever another flow changed it in between. A replay
-//! computes the rest, so that it tests the steps.
+//! computes the rest, so that it tests the steps and carries out an operator's corrections.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use control::act::{Done, NewValue, Record};
 use envelope::json::Json;
 use replay::protocol::Part;
 use replay::{StoredEvent, state};
@@ -46,9 +47,14 @@ pub(super) async fn export(
     flow: &[StoredEvent],
 ) -> anyhow::Result<Vec<Snapshot>> {
     let (mut snapshots, mut left_at) = (Vec::new(), HashMap::new());
+    let corrections: HashSet<_> = flow.iter().filter_map(repeatable_correction).collect();
     for StepInput { event_id, subscriber, saga, row } in found(pool, sagas, flow).await? {
-        // More steps than the flow's previous one left mean that another flow came between.
-        let left = left_at.insert((saga, row.key.clone()), row.steps + 1);
+        let mut steps = row.steps + 1;
+        while corrections.contains(&(saga.clone(), row.key.clone(), steps)) {
+            steps += 1;
+        }
+        // More steps than the flow has left mean that something came between which a replay cannot compute.
+        let left = left_at.insert((saga, row.key.clone()), steps);
         if left.is_none_or(|left| left < row.steps) {
             let json = row.state.map(|json| Json::parse(json.as_bytes())).transpose()?;
             let value = json.as_ref().map(state::from_json);
@@ -56,6 +62,14 @@ pub(super) async fn export(
         }
     }
     Ok(snapshots)
+}
+
+/// The saga, the key and the number of steps at which an operator corrected a state, if the record has all the new values.
+fn repeatable_correction(event: &StoredEvent) -> Option<(String, String, i64)> {
+    let Done::Corrected { saga, key, found, changes } = Record::read(event.metadata(), &event.raw().body)?.done else {
+        return None;
+    };
+    changes.iter().all(|change| change.to != NewValue::Withheld).then_some((saga, key, found.steps))
 }
 
 /// Lists the state that each step of the flow found, in order. A step that has not committed would find the current one.

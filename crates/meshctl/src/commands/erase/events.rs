@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use anyhow::{Context, bail};
 use envelope::Subject;
+use flows::links::Links;
 use flows::{Kinds, RecordedEvent, Timeline};
 use replay::erasure::{self, Messages, Record, Search};
 use serde_json::json;
@@ -28,6 +29,8 @@ pub(super) struct Events {
     keys: BTreeMap<Uuid, bool>,
     messages: Vec<Selected>,
     flows: BTreeMap<Uuid, Vec<RecordedEvent>>,
+    /// The wanted flows that have events which stay, each with the other flow that their headers name.
+    entangled: BTreeSet<(Uuid, Uuid)>,
     info: StreamInfo,
 }
 
@@ -38,14 +41,22 @@ struct Selected {
 }
 
 impl Events {
-    pub(super) async fn find(broker: &Broker, search: &mut Search<'_>) -> anyhow::Result<Self> {
+    pub(super) async fn find(broker: &Broker, kinds: &Kinds, search: &mut Search<'_>) -> anyhow::Result<Self> {
         let info = broker.stream_info(STREAM).await;
         let info = info.map_err(|error| error.during(format!("cannot read the stream {STREAM}")))?;
         if info.config["deny_delete"] == true {
             bail!("the stream {STREAM} has deny_delete, so no event can be erased from it");
         }
         let head = info.state.first_seq..info.state.last_seq + 1;
-        let mut events = Self { head, keys: BTreeMap::new(), messages: Vec::new(), flows: BTreeMap::new(), info };
+        let mut events = Self {
+            head,
+            keys: BTreeMap::new(),
+            messages: Vec::new(),
+            flows: BTreeMap::new(),
+            entangled: BTreeSet::new(),
+            info,
+        };
+        let mut links = Links::default();
         let (mut scan, mut read) = (Scan::whole(broker, STREAM).await?, 0);
         let mut progress = Progress::new("searching the stream", scan.total());
         while let Some(message) = scan.next().await?.filter(|_| !search.found.is_too_large()) {
@@ -61,7 +72,10 @@ impl Events {
             if let Some(key) = event.as_ref().map(|event| &event.metadata.key).filter(|key| search.resembles(key)) {
                 *events.keys.entry(erasure::key_id(key)).or_insert(true) &= is_selected;
             }
+            let linked_flow = event.as_ref().map(|event| links.place(kinds, &event.metadata).flow_id);
             if !is_selected {
+                let wanted = linked_flow.filter(|linked| search.request.query.flows.contains(linked));
+                events.entangled.extend(wanted.zip(flow));
                 events.head.end = events.head.end.min(sequence);
                 continue;
             }
@@ -104,6 +118,11 @@ impl Events {
         let flows = self.flows.iter().filter_map(|(id, events)| Timeline::of(*id, events.clone(), kinds, clock::now()));
         let flows = flows.filter(|flow| flow.state.is_open());
         let mut open: Vec<String> = flows.map(|flow| format!("flow {} is {}", flow.flow_id, flow.state)).collect();
+        // Services find their records by the headers, so a flow that was started without `start_flow` cannot be erased
+        // alone.
+        open.extend(self.entangled.iter().map(|(flow, starter)| {
+            format!("flow {flow} has events under the id of flow {starter}, which stay unless that is erased too")
+        }));
         for consumer in consumers::infos(broker, STREAM).await? {
             if let Some(name) = consumer.durable_name()
                 && self.messages.iter().any(|message| message.may_wait_for(&consumer))

@@ -93,7 +93,7 @@ impl<'a> Stores<'a> {
         let (request, calls) = (Request { query: plan.query.clone(), order: None, cursor: None }, plan.visits(None));
         let mut search = Search::within(&request, plan.scope())?;
         let ((services, seen), events) =
-            tokio::join!(self.ask(&calls, |_| true), Events::find(self.broker, &mut search));
+            tokio::join!(self.ask(&calls, |_| true), Events::find(self.broker, &self.kinds, &mut search));
         let events = events?;
         side_streams::visit(self.broker, &services, &mut search).await?;
         let mut open = events.open(self.broker, &self.kinds).await?;

@@ -17,11 +17,13 @@ use crate::declarations::Declarations;
 /// The state of one saga, as `flows show` prints it.
 #[derive(Debug, Serialize)]
 pub(super) struct ShownSaga {
-    service: String,
-    saga: String,
-    key: String,
+    pub(super) service: String,
+    pub(super) saga: String,
+    pub(super) key: String,
     version: i32,
-    ended: bool,
+    /// A correction names it, and is refused if the state has changed since.
+    pub(super) revision: String,
+    pub(super) ended: bool,
     state: Json,
 }
 
@@ -37,10 +39,11 @@ pub(super) async fn of(broker: &Broker, timeline: &ExactTimeline, declarations: 
     for json in timeline.bodies.values().map(Json::to_string).chain(states.iter().map(|(_, it)| it.state.clone())) {
         values.learn(json.as_bytes(), fields);
     }
-    let shown = |(service, SagaState { saga, key, version, ended, state })| {
+    let shown = |(service, SagaState { saga, key, version, ended, state }): (String, SagaState)| {
+        let revision = control::act::revision(version, &state);
         let mut state = Json::parse(state.as_bytes()).unwrap_or_default();
         values.mask_json(&mut state, fields);
-        ShownSaga { service, saga, key: values.mask(&key, Scope::Key), version, ended, state }
+        ShownSaga { service, saga, key: values.mask(&key, Scope::Key), version, revision, ended, state }
     };
     states.into_iter().map(shown).collect()
 }

@@ -58,7 +58,7 @@ impl Contracts {
     pub(crate) fn check(&self, path: &Path, capture: &Capture, mut findings: Findings) -> anyhow::Result<Findings> {
         for flow in &capture.flows {
             let line = |event: &StoredEvent| capture.lines.get(&event.id()).copied().unwrap_or_default();
-            for event in &flow.events {
+            for event in flow.events.iter().filter(|event| !event.is_act_record()) {
                 let (name, line) = (event.metadata().event_type.to_string(), line(event));
                 // Skip an event that was dead-lettered in production: it may have been captured because it is unreadable.
                 if failed(flow, event) {

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use crate::client::broker::{Broker, service_error};
 use crate::client::jetstream::ConsumerInfo;
-use crate::commands::capture::spool::event_at;
+use crate::client::message::event_at;
 use crate::commands::dev::replica::Replica;
 use crate::commands::flows::read::STREAM;
 

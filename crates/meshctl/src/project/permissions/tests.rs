@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use control::Extension;
 use serde_json::json;
 
 use super::*;
@@ -41,6 +42,23 @@ fn a_user_is_limited_to_its_own_event_subjects_and_inbox() {
         let inboxes = |subject: &&String| subject.starts_with("_INBOX") || subject.starts_with('>');
         let inboxes: Vec<_> = user.permissions.subscribe.allow.iter().filter(inboxes).collect();
         assert_eq!(inboxes, [&inbox], "{}", user.name);
+    }
+}
+
+#[test]
+fn only_the_operator_and_the_observer_may_ask_for_an_act_and_neither_may_publish_its_events() {
+    let mut users = derived();
+    users.iter_mut().filter(|user| user.name != OPERATOR).for_each(|user| extend_to_every_role(user, "EVT"));
+    users.push(observer("EVT"));
+    let allowed = |subject: &str| {
+        let may = |user: &&User| user.permissions.publish.allow.iter().any(|it| nats_rules::covers(it, subject));
+        Vec::from_iter(users.iter().filter(may).map(|user| user.name.as_str()))
+    };
+    for endpoint in [Extension::ActList, Extension::ActPreview, Extension::ActApply] {
+        assert_eq!(allowed(&format!("mesh.ctl.orders.{}", endpoint.name())), [OPERATOR, OBSERVER], "{endpoint:?}");
+    }
+    for event in [control::act::EVENT, "order_cancelled"] {
+        assert_eq!(allowed(&format!("evt.orders.{event}.v1.7")), ["orders"], "{event}");
     }
 }
 

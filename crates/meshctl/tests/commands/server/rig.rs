@@ -76,6 +76,8 @@ pub(super) async fn refuses(operator: &Broker, payments: &Broker) {
         ("$JS.API.DIRECT.GET.EVT", json!({ "seq": 1 }).to_string()),
         ("$JS.ACK.EVT.orders.1.1.1.1.0", String::new()),
         ("mesh.ctl.orders.redrive", String::new()),
+        ("mesh.ctl.orders.act.apply", String::new()),
+        ("mesh.ctl.payments.act.apply", String::new()),
     ];
     for (subject, body) in attempts {
         let refused = payments.request(subject, body.into_bytes()).await.unwrap_err();

@@ -171,6 +171,7 @@ async fn a_deploy_user_declares_its_own_service_only() {
         "$JS.API.STREAM.CREATE.KV_inbox_flights",
         "mesh.ctl._declarations.helm/default/mesh.record",
         "mesh.ctl.trips.dead.discard",
+        "mesh.ctl.trips.act.apply",
         "evt.trips.trip_requested.v1.0",
     ] {
         assert!(deploying.request(subject, Vec::new()).await.unwrap_err().is_refused(), "{subject}");

@@ -3,6 +3,7 @@
 //! One set of checks runs against every adapter: the ORMs here, and the plain drivers in the quick tests. What no adapter takes
 //! part in runs once, in one of the languages.
 
+mod acts;
 mod failovers;
 mod generated;
 mod languages;
@@ -11,6 +12,7 @@ mod packages;
 mod released;
 mod replays;
 mod sagas;
+mod tickets;
 
 use super::suite::deliveries::a_bad_delivery_does_not_fail_its_batch;
 use super::suite::{self, Adapter, DJANGO, DRIZZLE, PG, PRISMA, PSYCOPG, SQLALCHEMY};

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::acts;
 use crate::any_project::sidecar::execute;
 use crate::any_project::sidecar::suite::probe::{Probe, Replica};
 use crate::any_project::sidecar::suite::{DJANGO, DRIZZLE, SQLALCHEMY, loans, orders};
@@ -20,9 +21,9 @@ async fn capture(probe: &Probe, keys: &str) -> Vec<String> {
     explored.lines().filter_map(|line| Some(line.trim().split_once(" did not run")?.0.to_owned())).collect()
 }
 
-/// A flow with a call that records its result, steps that run SQL, and a request that continues it.
+/// A flow with a call that records its result and starts a flow, steps that run SQL, and a request that continues it.
 async fn grant_loan(probe: &Probe, replica: &Replica) {
-    loans::ask(replica, "loan", "ok").await;
+    loans::ask(replica, "loan", "insured").await;
     loans::until_offered(probe, "loan").await;
     loans::sign(probe, replica, "loan", "loan").await;
 }
@@ -51,16 +52,18 @@ async fn a_request_with_a_row_and_a_deadline_replays_and_explore_finds_a_bug_in_
 async fn a_saga_and_a_route_of_express_replay_and_a_change_in_a_step_shows() {
     let probe = Probe::new(DRIZZLE, &["PROBE_ROUTES"]).await;
     let replica = probe.start().await;
-    orders::begin(&probe, &replica, "late").await;
-    orders::expire(&probe, "late").await;
+    acts::repair_orders(&probe, &replica).await;
     grant_loan(&probe, &replica).await;
     execute(&probe.pool, "insert into probe_row values (1000, 'desk', 'a/1', '')").await;
     let hold = json!({ "id": "seat", "guest": "Ann Smith" });
     replica.expect(202, "/desks/a%2F1/holds", &[("authorization", "Bearer hunter2")], hold).await;
     probe.until_stored("seat", "confirmed hold | seat_held hold_confirmed").await;
-    assert_eq!(capture(&probe, "late loan seat").await, [""; 0]);
+    assert_eq!(capture(&probe, "fired edited first loan seat").await, [""; 0]);
     let file = probe.project.read("flow.jsonl");
     assert!(file.contains(r#""guest":"#) && !file.contains("Ann Smith") && !file.contains("hunter2"), "{file}");
+    assert_eq!(file.matches(r#""mesh.who":"ann""#).count(), 4, "{file}");
+    assert!(!file.contains(&orders::phone("edited")), "{file}");
+    acts::records_are_erased_with_their_flow(&probe).await;
 
     // The bug forgets to undo a part.
     let replayed = probe.project.expect(1, "replay flow.jsonl").await.out;

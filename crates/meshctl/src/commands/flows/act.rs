@@ -1,0 +1,136 @@
+//! `flows publish`, `fire`, `unschedule` and `correct`: an operator's acts on flows. Each is previewed and confirmed,
+//! and then the owning service carries it out.
+
+mod batch;
+mod chosen;
+mod correct;
+mod entry;
+mod event_name;
+mod possible;
+mod publish;
+mod schedule;
+
+use clap::{Args, Subcommand};
+use control::act::TEXT_CHARS_MAX;
+
+use crate::base::clock;
+use crate::base::confirm::confirm;
+use crate::base::outcome::{Failure, Outcome};
+use crate::base::output::{Format, say};
+use crate::client::broker::Broker;
+use crate::client::operation::Order;
+use crate::client::selection::Selection;
+use crate::declarations;
+use crate::project::permissions::OPERATOR;
+use batch::Batch;
+pub(super) use possible::possible;
+use schedule::Change;
+
+/// The exit codes section of each subcommand's `--help`.
+const EXIT_CODES: &str = "Exit codes:
+  0  every act is applied, or would be with --dry-run
+  1  an act was refused, no flow was selected, or the prompt was declined
+  2  the command line cannot be used
+  3  the service did not answer: repeat the command with the --operation-id that it printed";
+
+/// The subcommands of `flows` that change a flow.
+#[derive(Debug, Clone, Subcommand)]
+pub(crate) enum Verb {
+    /// Publish an event that its service offers to operators, such as a cancellation
+    #[command(after_help = EXIT_CODES)]
+    Publish {
+        #[command(flatten)]
+        act: publish::Publish,
+        #[command(flatten)]
+        request: Request,
+    },
+    /// Make a scheduled event due now
+    #[command(after_help = EXIT_CODES)]
+    Fire {
+        #[command(flatten)]
+        act: schedule::Scheduled,
+        #[command(flatten)]
+        request: Request,
+    },
+    /// Cancel a scheduled event
+    #[command(after_help = EXIT_CODES)]
+    Unschedule {
+        #[command(flatten)]
+        act: schedule::Scheduled,
+        #[command(flatten)]
+        request: Request,
+    },
+    /// Change some values of a saga's state; no step runs, and no handler is told
+    #[command(after_help = EXIT_CODES)]
+    Correct {
+        #[command(flatten)]
+        act: correct::Correct,
+        #[command(flatten)]
+        request: Request,
+    },
+}
+
+/// The flags that all acts share.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Request {
+    /// The reason to record, such as a ticket. Every service can read it, so leave out personal data
+    #[arg(long, value_name = "TEXT", required_unless_present = "dry_run")]
+    because: Option<String>,
+    #[command(flatten)]
+    order: Order,
+}
+
+impl Verb {
+    pub(crate) async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+        let request = self.checked_request()?;
+        let broker = Broker::connect(&selection.resolve()?, OPERATOR).await?;
+        let declarations = declarations::of_mesh(&broker, selection.project()?.as_ref()).await?;
+        let id = request.order.operation_id.unwrap_or_else(clock::draw_id);
+        let mut batch = match &self {
+            Self::Publish { act, .. } => act.plan(id, &broker, &declarations).await?,
+            Self::Fire { act, .. } => act.plan(Change::Fire, id, &broker, &declarations).await?,
+            Self::Unschedule { act, .. } => act.plan(Change::Unschedule, id, &broker, &declarations).await?,
+            Self::Correct { act, .. } => act.plan(id, &broker, &declarations).await?,
+        };
+        batch.preview(&broker, &declarations.personal_fields).await?;
+        request.carry_out(&broker, batch, format).await
+    }
+
+    /// Checks the flags that clap cannot, before anything is read.
+    fn checked_request(&self) -> anyhow::Result<&Request> {
+        let (Self::Publish { request, .. }
+        | Self::Fire { request, .. }
+        | Self::Unschedule { request, .. }
+        | Self::Correct { request, .. }) = self;
+        for (flag, text) in [("--who", Some(&request.order.who)), ("--because", request.because.as_ref())] {
+            if text.is_some_and(|text| text.trim().is_empty() || text.chars().count() > TEXT_CHARS_MAX) {
+                return Err(Failure::usage(format!("{flag} is recorded, and takes 1 to {TEXT_CHARS_MAX} characters")));
+            }
+        }
+        if request.order.yes && matches!(self, Self::Correct { act, .. } if act.revision.is_none()) {
+            return Err(Failure::usage(
+                "--yes needs --revision, so that the correction applies only to the state that you have seen; \
+                 `flows show` and --dry-run print it",
+            ));
+        }
+        Ok(request)
+    }
+}
+
+impl Request {
+    async fn carry_out(&self, broker: &Broker, mut batch: Batch, format: Format) -> anyhow::Result<Outcome> {
+        let count = batch.pending();
+        if let Some(because) = self.because.as_deref().filter(|_| !self.order.dry_run && count > 0) {
+            say(batch.to_string().trim_end());
+            if !confirm(&broker.mesh, &batch.question(), count, self.order.yes)? {
+                say("nothing was done");
+                return Ok(Outcome::No);
+            }
+            // The id is printed first, because an act may be applied even if the command is interrupted.
+            say(format_args!("operation {}", batch.operation_id));
+            batch.apply(broker, &self.order.who, because).await;
+        }
+        format.print(&batch)?;
+        batch.outcome()
+    }
+}

@@ -1,0 +1,127 @@
+//! Selects the flows of an act, by name or by filter, and reads what a request needs of each.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use control::act::{Act, Action};
+use flows::Timeline;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use replay::StoredEvent;
+use replay::personal::PersonalValues;
+use uuid::Uuid;
+
+use crate::base::outcome::Failure;
+use crate::base::output::say;
+use crate::client::broker::Broker;
+use crate::client::message::event_at;
+use crate::commands::flows::list::Selector;
+use crate::commands::flows::name::FlowName;
+use crate::commands::flows::read;
+use crate::declarations::Declarations;
+
+/// How many flows are read, or asked about, at a time.
+pub(super) const FLOWS_AT_ONCE: usize = 16;
+
+/// Selects flows by name or by filter.
+#[derive(Debug, Clone, Args)]
+pub(super) struct Which {
+    /// The flows, each by the key that started it or by its id; or else select them with the filters
+    #[arg(value_name = "FLOW", required_unless_present = "Selector", conflicts_with = "Selector")]
+    flows: Vec<FlowName>,
+    /// The key of the event if that is not the flow's own, such as that of a part; for one flow only
+    #[arg(long, value_name = "KEY", conflicts_with = "Selector")]
+    pub(super) key: Option<String>,
+    #[command(flatten)]
+    selector: Selector,
+}
+
+/// A flow to act on.
+#[derive(Debug)]
+pub(super) struct Chosen {
+    pub(super) flow_id: Uuid,
+    /// The key that started it, else its id.
+    pub(super) name: String,
+    /// `None` if the stream has none of its events. They may have expired while it still waits for a scheduled one.
+    pub(super) timeline: Option<Timeline>,
+    /// Its first and its last event, with their headers as they were published.
+    ends: Vec<StoredEvent>,
+    /// The personal values that are known of it.
+    pub(super) personal: PersonalValues,
+}
+
+impl Which {
+    pub(super) fn is_by_filter(&self) -> bool {
+        self.flows.is_empty()
+    }
+
+    /// The flows, each once. Those of a filter are oldest first.
+    pub(super) async fn read(&self, broker: &Broker, declarations: &Declarations) -> anyhow::Result<Vec<Chosen>> {
+        if self.key.is_some() && self.flows.len() > 1 {
+            return Err(Failure::usage("--key takes one flow"));
+        }
+        if self.is_by_filter() {
+            let mut timelines = self.selector.flows_of(broker, declarations).await?;
+            timelines.sort_by_key(|timeline| timeline.started_at);
+            say(format_args!("flows selected by {}: {}", self.selector, timelines.len()));
+            let chosen = stream::iter(timelines).map(|timeline| Chosen::of(broker, timeline, declarations));
+            return chosen.buffered(FLOWS_AT_ONCE).try_collect().await;
+        }
+        let mut seen = BTreeSet::new();
+        let mut chosen = Vec::new();
+        for name in self.flows.iter().filter(|name| seen.insert(name.id())) {
+            chosen.push(Chosen::named(broker, name, declarations).await?);
+        }
+        Ok(chosen)
+    }
+}
+
+impl Chosen {
+    pub(super) async fn named(broker: &Broker, name: &FlowName, declarations: &Declarations) -> anyhow::Result<Self> {
+        match read::find(broker, name, declarations).await? {
+            Some(found) => Self::of(broker, found.timeline, declarations).await,
+            None => Ok(Self {
+                flow_id: name.id(),
+                name: name.to_string(),
+                timeline: None,
+                ends: Vec::new(),
+                personal: PersonalValues::for_masking(),
+            }),
+        }
+    }
+
+    async fn of(broker: &Broker, timeline: Timeline, declarations: &Declarations) -> anyhow::Result<Self> {
+        let mut events = timeline.facts.iter().filter(|event| !event.is_act());
+        let mut ends = Vec::new();
+        for end in [events.next(), events.next_back()].into_iter().flatten() {
+            ends.extend(event_at(broker, end.stream_sequence).await?.and_then(Result::ok));
+        }
+        // A timeline that a filter has selected has no bodies.
+        let mut personal = PersonalValues::for_masking();
+        let bodies = timeline.facts.iter().map(|event| event.data.to_string().into_bytes());
+        for body in bodies.chain(ends.iter().map(|event| event.raw().body.clone())) {
+            personal.learn(&body, &declarations.personal_fields);
+        }
+        Ok(Self { flow_id: timeline.flow_id, name: timeline.name(), timeline: Some(timeline), ends, personal })
+    }
+
+    /// The request for an action, with the flow's context.
+    pub(super) fn act(&self, action: Action) -> Act {
+        Act::new(self.flow_id, self.ends.iter().map(StoredEvent::metadata), action)
+    }
+
+    /// The ids under which services know the flow. Without `start_flow`, a linked flow's headers name the one that
+    /// started it.
+    pub(super) fn header_ids(&self) -> BTreeSet<Uuid> {
+        self.ends.iter().map(|event| event.metadata().correlation_id).chain([self.flow_id]).collect()
+    }
+
+    /// Whether one of its events is about this key.
+    pub(super) fn has_event_about(&self, key: &str) -> bool {
+        self.timeline.iter().flat_map(|timeline| &timeline.facts).any(|event| event.key == key)
+    }
+
+    /// Whether the stream has the record of this act.
+    pub(super) fn has_record(&self, act_id: Uuid) -> bool {
+        self.timeline.iter().flat_map(|timeline| &timeline.facts).any(|event| event.id == act_id)
+    }
+}
