@@ -24,7 +24,7 @@ const NAME_CHARS_MAX: usize = 64;
 pub enum Role {
     /// May look, with personal fields masked.
     Viewer,
-    /// May also see personal fields, redrive and discard.
+    /// May also see personal fields, redrive, discard, pause, and act on flows.
     Operator,
 }
 
@@ -38,7 +38,7 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// Whether they may redrive and discard.
+    /// Whether they may change anything.
     pub fn is_operator(&self) -> bool {
         self.role == Role::Operator
     }

@@ -5,12 +5,16 @@ use std::time::Duration;
 
 use async_nats::jetstream;
 use async_trait::async_trait;
+use contracts::Roles;
 use contracts::catalogue::ServiceEntry;
 use contracts::flow::Flow;
-use flows::{Evidence, Heartbeat, Timeline};
-use serde_json::Value;
+use flows::{Evidence, Heartbeat, Silence, Survey, Timeline};
+use serde_json::{Value, json};
 
 use crate::view::Finding;
+
+/// The stream of events.
+pub(crate) const STREAM: &str = "EVT";
 
 /// A connection to a mesh. `meshctl` implements it with the code of its own commands.
 #[async_trait]
@@ -24,8 +28,33 @@ pub trait MeshClient: std::fmt::Debug + Send + Sync {
     /// Reads the declarations that are installed in the mesh.
     async fn declarations(&self) -> anyhow::Result<Declarations>;
 
-    /// Asks the services that owe these flows a step about their deliveries. One that takes longer than `timeout` has
-    /// not answered.
+    /// Reads the declarations together with the roles of their events. By default there are no roles.
+    async fn declarations_and_roles(&self) -> anyhow::Result<(Declarations, Roles)> {
+        Ok((self.declarations().await?, Roles::default()))
+    }
+
+    /// Sends a survey's requests, and adds their outcomes to it. A service that takes longer than `timeout` has not answered.
+    ///
+    /// By default it uses [`control`](Self::control), which cannot tell a service that is down from one that is slow.
+    async fn survey(&self, survey: &mut Survey<'_>, timeout: Duration) {
+        for (service, requests) in survey.requests() {
+            for request in requests {
+                let reply =
+                    match tokio::time::timeout(timeout, self.control(&service, "explain", &json!(request))).await {
+                        Ok(Ok(reply)) => serde_json::from_value(reply).map_err(|error| error.to_string()),
+                        Ok(Err(error)) => Err(error.to_string()),
+                        Err(elapsed) => Err(elapsed.to_string()),
+                    };
+                let is_silent = reply.is_err();
+                survey.add(&service, &request, reply.map_err(Silence::Unanswered));
+                if is_silent {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Asks the services that owe these flows a step about their deliveries. The observer itself uses [`survey`](Self::survey).
     async fn evidence(
         &self,
         timelines: &[Timeline],
@@ -33,6 +62,11 @@ pub trait MeshClient: std::fmt::Debug + Send + Sync {
         heartbeats: &BTreeMap<String, Vec<Heartbeat>>,
         timeout: Duration,
     ) -> BTreeMap<String, Evidence>;
+
+    /// Whether a service that sends no heartbeat is down, and not merely busy. By default its silence is enough.
+    async fn is_down(&self, _service: &str) -> bool {
+        true
+    }
 
     /// Calls a control endpoint of a service.
     async fn control(&self, service: &str, endpoint: &str, request: &Value) -> Result<Value, ControlError>;

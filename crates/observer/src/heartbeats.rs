@@ -1,6 +1,6 @@
 //! The last heartbeat of each running process.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-/// Heartbeats come each second. A process that misses three is gone.
+/// Heartbeats come each second. A process that misses three is no longer listed.
 const GONE_AFTER: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
@@ -20,6 +20,8 @@ pub(crate) struct Heartbeats {
     beats: Mutex<BTreeMap<Uuid, Beat>>,
     /// Dead-letter counts by service. A service without a database omits them from its heartbeat, so the observer polls it.
     counted: Mutex<BTreeMap<String, Vec<Handler>>>,
+    /// The services without a heartbeat that have given no other sign of life either.
+    down: Mutex<BTreeSet<String>>,
     listening_since: Instant,
 }
 
@@ -48,12 +50,23 @@ pub(crate) struct Details {
 
 impl Heartbeats {
     pub(crate) fn new() -> Self {
-        Self { beats: Mutex::default(), counted: Mutex::default(), listening_since: Instant::now() }
+        Self {
+            beats: Mutex::default(),
+            counted: Mutex::default(),
+            down: Mutex::default(),
+            listening_since: Instant::now(),
+        }
     }
 
-    /// Whether the observer has listened long enough to conclude that a service without a heartbeat is down.
-    pub(crate) fn are_complete(&self) -> bool {
+    /// Whether a service is known not to run. One in another language may send heartbeats and answer no requests, so the
+    /// observer must have listened for a while.
+    pub(crate) fn is_down(&self, service: &str) -> bool {
         self.listening_since.elapsed() >= GONE_AFTER
+            && self.down.lock().unwrap_or_else(PoisonError::into_inner).contains(service)
+    }
+
+    pub(crate) fn set_down(&self, down: BTreeSet<String>) {
+        *self.down.lock().unwrap_or_else(PoisonError::into_inner) = down;
     }
 
     /// Records a message from `mesh.ops.<service>` if it is a heartbeat. Operational events use the same subject.
@@ -62,6 +75,7 @@ impl Heartbeats {
         let Ok(heartbeat) = Heartbeat::deserialize(&message) else { return };
         // NATS permissions protect the subject but not the body, so the two must name the same service.
         if message["kind"] == "heartbeat" && subject.strip_prefix("mesh.ops.") == Some(&heartbeat.service) {
+            self.down.lock().unwrap_or_else(PoisonError::into_inner).remove(&heartbeat.service);
             let details = Details::deserialize(&message).unwrap_or_default();
             let mut beats = self.beats.lock().unwrap_or_else(PoisonError::into_inner);
             beats.retain(|_, beat| beat.received.elapsed() < GONE_AFTER);

@@ -15,10 +15,13 @@ mod pages;
 mod query;
 mod sync;
 
+mod waits;
+
 mod state;
 
 mod heartbeats;
 mod metrics;
+mod previews;
 mod store;
 
 mod access;

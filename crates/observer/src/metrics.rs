@@ -11,6 +11,7 @@ type Metric = (&'static str, &'static str);
 
 const FLOWS: Metric = ("observer_flows", "Flows by kind and state");
 const OVERDUE: Metric = ("observer_overdue_flows", "Late and stuck flows by cause, and by the service that has to act");
+const WAITING: Metric = ("observer_waiting_flows", "Open flows that are on time, by what they wait for");
 const BLOCKED: Metric = ("observer_blocked_flows", "Flows in any state whose cause is a dead letter");
 const PARTS: Metric = ("observer_overdue_parts", "Parts of the late, stuck and blocked flows");
 const ANSWERED: Metric = ("observer_overdue_parts_answered", "Parts of those flows that have their answer");
@@ -71,6 +72,9 @@ impl Metrics {
             let service = ("service", category.service.as_deref().unwrap_or_default());
             if let Some(cause) = category.overdue_cause() {
                 add(OVERDUE, &[kind, state, ("cause", cause), service], *flows as f64);
+            }
+            if let Some(cause) = category.timely_cause() {
+                add(WAITING, &[kind, ("cause", cause), service], *flows as f64);
             }
             if category.cause.as_deref() == Some(DEAD_LETTER) {
                 add(BLOCKED, &[kind, state, ("cause", DEAD_LETTER), service], *flows as f64);

@@ -1,5 +1,6 @@
 //! The HTML pages. Each renders what the JSON API returns, so a page can show nothing that its caller may not read.
 
+mod act;
 mod dead;
 mod format;
 mod graph;
@@ -33,6 +34,7 @@ pub(crate) fn router(observer: Observer) -> Router {
         .route("/search", get(search))
         .route("/graph", get(graph))
         .route("/services", get(services))
+        .merge(act::routes())
         .merge(dead::routes())
         .merge(subscriber::routes())
         .route("/assets/{name}", get(web::asset))
@@ -42,9 +44,10 @@ pub(crate) fn router(observer: Observer) -> Router {
 
 async fn overview(State(observer): State<Observer>, page: Page) -> Response {
     page.show("overview.html", async {
-        let summary = observer.summary().await?;
-        let (rate, latency) = (plot::rate(&summary.minutes), plot::latency(&summary.minutes));
-        Ok(context! { summary => Serde(summary), rate => Serde(rate), latency => Serde(latency) })
+        let summary = observer.overview().await?;
+        let minutes = &summary.summary.minutes;
+        let (rate, latency) = (plot::rate(minutes), plot::latency(minutes));
+        Ok(context! { summary => Serde(&summary), rate => Serde(rate), latency => Serde(latency) })
     })
     .await
 }

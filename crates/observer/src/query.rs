@@ -1,5 +1,6 @@
 //! The methods of [`crate::Observer`] that answer requests. Roles and masking are enforced here, for the API and the pages.
 
+mod act;
 mod dead;
 mod filter;
 mod flow;
@@ -8,8 +9,11 @@ mod mask;
 mod overview;
 mod paging;
 mod parts;
+mod related;
+mod sagas;
 mod services;
 mod subscriber;
+mod waits;
 
 pub use filter::{DeadFilter, FlowFilter};
 pub(crate) use filter::{parameter, parse};

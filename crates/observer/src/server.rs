@@ -37,8 +37,9 @@ impl Server {
         let listener =
             TcpListener::bind(config.listen).await.with_context(|| format!("cannot listen on {}", config.listen))?;
         let address = listener.local_addr()?;
-        let (store, declarations) = tokio::try_join!(Store::open(&config.database_url), mesh.declarations())?;
-        let observer = Observer::new(mesh, store, declarations)?;
+        let (store, (declarations, roles)) =
+            tokio::try_join!(Store::open(&config.database_url), mesh.declarations_and_roles())?;
+        let observer = Observer::new(mesh, store, declarations, &roles)?;
         if config.rebuild {
             sync::reset(&observer, "requested").await.context("cannot empty the observer's database")?;
         }

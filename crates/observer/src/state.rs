@@ -1,6 +1,6 @@
 //! The state that the background tasks and the request handlers share.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -8,10 +8,11 @@ use std::time::Duration;
 use async_nats::connection::State;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use contracts::Roles;
 use control::Endpoint;
 use control::dead::{LIMIT_MAX, Page, Summary};
 use envelope::Timestamp;
-use flows::{Diagnoser, Diagnosis, Evidence, Kinds, Timeline, is_dead_letter};
+use flows::{Kinds, is_dead_letter};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use tokio::sync::{Semaphore, broadcast};
@@ -22,6 +23,7 @@ use crate::client::{Declarations, MeshClient};
 use crate::clock;
 use crate::heartbeats::Heartbeats;
 use crate::metrics::Metrics;
+use crate::previews::Previews;
 use crate::store::{Changes, Store};
 use crate::view::{Freshness, Status};
 
@@ -33,7 +35,7 @@ const CAPTURES_AT_ONCE: usize = 2;
 const DEAD_PAGES_MAX: usize = 10;
 
 /// Raised when a build derives other rows from the same events, so that the flows that an older one stored are corrected.
-const DERIVATION: u32 = 3;
+const DERIVATION: u32 = 4;
 
 /// A running observer. The JSON API and the pages call the same methods of it.
 #[derive(Debug, Clone)]
@@ -46,6 +48,7 @@ pub struct Shared {
     pub(crate) store: Store,
     pub(crate) heartbeats: Heartbeats,
     pub(crate) metrics: Metrics,
+    pub(crate) previews: Previews,
     pub(crate) changes: broadcast::Sender<Changed>,
     pub(crate) captures: Semaphore,
     pub(crate) shutdown: CancellationToken,
@@ -71,11 +74,12 @@ pub(crate) struct Model {
 }
 
 impl Model {
-    fn new(declarations: Declarations) -> Self {
+    fn new(declarations: Declarations, roles: &Roles) -> Self {
         let Declarations { services, flows, personal_fields, .. } = &declarations;
-        let events: Vec<_> = services.iter().map(|service| &service.facts).collect();
-        let digest = STANDARD.encode(Sha256::digest(serde_json::json!([DERIVATION, flows, events]).to_string()));
-        Self { kinds: Kinds::new(services, flows, personal_fields.clone()), digest, declarations }
+        let kinds = Kinds::new(services, flows, personal_fields.clone()).with_roles(roles);
+        // The kinds that are derived from the catalogue depend on its subscribers too.
+        let inputs = serde_json::json!([DERIVATION, flows, services, roles]);
+        Self { kinds, digest: STANDARD.encode(Sha256::digest(inputs.to_string())), declarations }
     }
 }
 
@@ -88,7 +92,12 @@ impl Deref for Observer {
 }
 
 impl Observer {
-    pub(crate) fn new(mesh: Arc<dyn MeshClient>, store: Store, declarations: Declarations) -> anyhow::Result<Self> {
+    pub(crate) fn new(
+        mesh: Arc<dyn MeshClient>,
+        store: Store,
+        declarations: Declarations,
+        roles: &Roles,
+    ) -> anyhow::Result<Self> {
         let status =
             Status { state: Freshness::CatchingUp, sequence: 0, behind: 0, read_at: None, error: None, reset: None };
         Ok(Self(Arc::new(Shared {
@@ -96,11 +105,12 @@ impl Observer {
             store,
             heartbeats: Heartbeats::new(),
             metrics: Metrics::new()?,
+            previews: Previews::default(),
             changes: broadcast::Sender::new(CHANGES_BUFFERED),
             captures: Semaphore::new(CAPTURES_AT_ONCE),
             shutdown: CancellationToken::new(),
             started_at: clock::now(),
-            model: Mutex::new(Arc::new(Model::new(declarations))),
+            model: Mutex::new(Arc::new(Model::new(declarations, roles))),
             status: Mutex::new(status),
         })))
     }
@@ -123,10 +133,10 @@ impl Observer {
         Arc::clone(&self.model.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    pub(crate) fn set_declarations(&self, mut declarations: Declarations) {
+    pub(crate) fn set_declarations(&self, mut declarations: Declarations, roles: &Roles) {
         // Stored events keep their personal fields when the declarations that marked them are lost or replaced.
         declarations.personal_fields.extend(self.model().declarations.personal_fields.iter().cloned());
-        *self.model.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(Model::new(declarations));
+        *self.model.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(Model::new(declarations, roles));
     }
 
     /// Reports a committed write to the metrics and to the live listeners.
@@ -144,23 +154,7 @@ impl Observer {
         let _ = self.changes.send(changed);
     }
 
-    /// Why each of these flows has not finished, according to the services' current replies.
-    pub(crate) async fn explain(&self, timelines: &[Timeline], timeout: Duration) -> Vec<Vec<Diagnosis>> {
-        let model = self.model();
-        let services = &model.declarations.services;
-        let (mut evidence, mut otherwise) = (BTreeMap::new(), Evidence::default());
-        if self.is_connected() {
-            let beats = self.heartbeats.by_service().into_iter();
-            let heartbeats = beats.map(|(name, beats)| (name, beats.into_iter().map(|beat| beat.heartbeat).collect()));
-            evidence = self.mesh.evidence(timelines, services, &heartbeats.collect(), timeout).await;
-        } else {
-            otherwise.unasked = Some("NATS is down".to_owned());
-        }
-        let diagnoser = Diagnoser::new(services, &evidence, &otherwise);
-        timelines.iter().map(|timeline| diagnoser.diagnose(timeline)).collect()
-    }
-
-    /// A service's dead letters, of one flow or of any, and whether those are all. Each request may take `timeout`.
+    /// A service's dead letters, of the flow that their headers name or of any, and whether those are all. Each request may take `timeout`.
     pub(crate) async fn dead_letters_of(
         &self,
         service: &str,

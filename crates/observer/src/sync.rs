@@ -13,6 +13,7 @@ use control::dead::LIMIT_MAX;
 use control::heartbeat::Handler;
 use flows::Timeline;
 use futures_util::StreamExt;
+use futures_util::future::join_all;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -41,6 +42,7 @@ pub(crate) fn spawn(observer: &Observer, retention: Duration) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(ingest::run(observer.clone()));
     tasks.spawn(repeat(observer.clone(), "listen to heartbeats", every(1_000), listen));
+    tasks.spawn(repeat(observer.clone(), "check on silent services", every(1_000), check_silent_services));
     tasks.spawn(repeat(observer.clone(), "count dead letters", every(3_000), count_dead_letters));
     tasks.spawn(repeat(observer.clone(), "find flows with dead letters", every(3_000), |observer| async move {
         dead_letters::mark_flows(&observer).await.map(|()| false)
@@ -79,6 +81,21 @@ async fn listen(observer: Observer) -> More {
     while let Some(message) = messages.next().await {
         observer.heartbeats.record(&message.subject, &message.payload);
     }
+    Ok(false)
+}
+
+/// Finds out which of the services that send no heartbeat are down. Silence proves nothing, since load delays heartbeats too.
+async fn check_silent_services(observer: Observer) -> More {
+    if !observer.is_connected() {
+        return Ok(false);
+    }
+    let running = observer.heartbeats.by_service();
+    let mut silent = Vec::from_iter(observer.model().declarations.services.iter().map(|entry| entry.service.clone()));
+    silent.retain(|service| !running.contains_key(service));
+    let checks: Vec<_> = silent.iter().map(|service| observer.mesh.is_down(service)).collect();
+    let verdicts = join_all(checks).await;
+    let down = silent.into_iter().zip(verdicts).filter_map(|(service, is_down)| is_down.then_some(service));
+    observer.heartbeats.set_down(down.collect());
     Ok(false)
 }
 
@@ -126,11 +143,12 @@ async fn explain(observer: Observer) -> More {
     if flows.is_empty() {
         return Ok(false);
     }
+    let read_to = observer.store.checkpoint().await?.stream_sequence;
     let derived = observer.store.derived(&flows, &model.kinds, now).await?;
     let timelines: Vec<Timeline> = derived.into_iter().map(|flow| flow.timeline).collect();
-    let whys = observer.explain(&timelines, EXPLAIN_TIMEOUT).await;
-    let explained = timelines.iter().zip(&whys);
-    let explanations = explained.map(|(flow, whys)| (flow.flow_id, Explanation::new(flow, whys, now))).collect();
+    let waits = observer.waits(&timelines, read_to, &model, EXPLAIN_TIMEOUT).await?;
+    let explained = timelines.iter().zip(&waits);
+    let explanations = explained.map(|(flow, waits)| (flow.flow_id, Explanation::new(flow, waits, now))).collect();
     let mut writer = observer.store.write().await?;
     writer.derive(&observer.model().kinds, &flows, explanations).await?;
     observer.announce(writer.commit().await?);
@@ -139,7 +157,8 @@ async fn explain(observer: Observer) -> More {
 
 async fn reload_declarations(observer: Observer) -> More {
     if observer.is_connected() {
-        observer.set_declarations(observer.mesh.declarations().await?);
+        let (declarations, roles) = observer.mesh.declarations_and_roles().await?;
+        observer.set_declarations(declarations, &roles);
     }
     Ok(false)
 }

@@ -2,8 +2,10 @@
 //!
 //! Events are named `<domain>.<event>` throughout, with their major version only in fields called `event_type`.
 
+mod act;
 mod dead;
 mod flow;
+mod links;
 mod mesh;
 mod subscriber;
 
@@ -11,8 +13,10 @@ use envelope::Timestamp;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+pub use act::*;
 pub use dead::*;
 pub use flow::*;
+pub use links::*;
 pub use mesh::*;
 pub use subscriber::*;
 

@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use async_nats::jetstream;
 use async_trait::async_trait;
+use contracts::Roles;
 use contracts::catalogue::ServiceEntry;
-use flows::{Evidence, Heartbeat, Timeline};
+use flows::{Evidence, Heartbeat, Survey, Timeline};
 use observer::{Access, Config, ControlError, MeshClient, Server};
 use serde_json::Value;
 use tracing_subscriber::EnvFilter;
 
 use super::capture::{self, Wanted};
 use super::flows::evidence;
+use super::flows::presence::{self, Presence};
 use super::graph::check;
 use crate::base::outcome::{Failure, Outcome};
 use crate::base::output::{Format, say};
@@ -81,7 +83,11 @@ impl MeshClient for Client {
     }
 
     async fn declarations(&self) -> anyhow::Result<observer::Declarations> {
-        let Declarations { catalogue, personal_fields } =
+        Ok(self.declarations_and_roles().await?.0)
+    }
+
+    async fn declarations_and_roles(&self) -> anyhow::Result<(observer::Declarations, Roles)> {
+        let Declarations { catalogue, personal_fields, roles, .. } =
             declarations::of_mesh(&self.broker, self.project.as_ref()).await?;
         let finding = |finding: check::Finding| observer::view::Finding {
             rule: finding.rule.to_owned(),
@@ -89,8 +95,14 @@ impl MeshClient for Client {
             subject: finding.subject,
             detail: finding.detail,
         };
-        let findings = check::all(&catalogue).into_iter().map(finding).collect();
-        Ok(observer::Declarations { services: catalogue.services, flows: catalogue.flows, personal_fields, findings })
+        let findings = check::with_roles(&catalogue, &roles).into_iter().map(finding).collect();
+        let declarations =
+            observer::Declarations { services: catalogue.services, flows: catalogue.flows, personal_fields, findings };
+        Ok((declarations, roles))
+    }
+
+    async fn survey(&self, survey: &mut Survey<'_>, timeout: Duration) {
+        evidence::ask_all(&self.broker, survey, timeout).await;
     }
 
     async fn evidence(
@@ -100,7 +112,11 @@ impl MeshClient for Client {
         heartbeats: &BTreeMap<String, Vec<Heartbeat>>,
         timeout: Duration,
     ) -> BTreeMap<String, Evidence> {
-        evidence::gather_with(&self.broker, timelines, services, heartbeats, timeout).await.by_service
+        evidence::gather_with(&self.broker, timelines, services, heartbeats, timeout).await
+    }
+
+    async fn is_down(&self, service: &str) -> bool {
+        presence::of(&self.broker, service).await != Presence::Running
     }
 
     async fn control(&self, service: &str, endpoint: &str, request: &Value) -> Result<Value, ControlError> {

@@ -1,9 +1,10 @@
 //! Runs the observer's browser tests, which are in `crates/observer/browser`, against a `dev` run.
 
+mod playwright;
+
 use std::ffi::OsString;
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use async_nats::{ConnectOptions, HeaderMap, jetstream};
@@ -12,10 +13,9 @@ use meshctl::permissions::{OPERATOR, inbox_prefix};
 use meshctl::target::DevRecord;
 use serde_json::{Value, json};
 use sqlx::Connection;
-use testkit::{install, wait};
+use testkit::wait;
 use uuid::Uuid;
 
-const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../observer");
 const MARKUP: &str = "</pre><script>alert(1)</script><b>bold";
 /// A key has no spaces or quotation marks.
 const HOSTILE_KEY: &str = "<img/src=x/onerror=alert(2)>";
@@ -67,21 +67,9 @@ impl Browser<'_> {
 
     /// Runs the tests that these Playwright arguments select. Fails if they select none.
     pub(crate) async fn test(&self, selection: &[&str], seeded: &Value) {
-        let read = |name: &str| fs::read_to_string(Path::new(PACKAGE).join(name)).unwrap();
-        let (manifest, lock) = (read("package.json"), read("package-lock.json"));
-        let (chromium, node, packages) =
-            tokio::try_join!(install::chromium(), install::node(), install::node_packages(&manifest, &lock)).unwrap();
-        let results = tempfile::tempdir().unwrap();
-        let mut playwright = Command::new(node);
-        playwright.arg(packages.join("@playwright/test/cli.js")).arg("test").args(selection);
-        playwright.arg("--config").arg(Path::new(PACKAGE).join("browser")).arg("--output").arg(results.path());
-        playwright.env("NODE_PATH", packages).env("CHROMIUM", chromium).env("FORCE_COLOR", "0");
-        playwright.env("MESHCTL", env!("CARGO_BIN_EXE_meshctl")).env("MESH_STATE_DIR", self.state);
-        playwright.env("PROJECT", self.project).env("SEEDED", seeded.to_string());
-        let output = playwright.envs(self.environment.clone()).current_dir(self.folder).output().unwrap();
-        let report = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-        println!("{report}");
-        assert!(output.status.success(), "browser tests of {} failed", self.project);
+        let mut environment = self.environment.clone();
+        environment.extend([("PROJECT", self.project.into()), ("SEEDED", seeded.to_string().into())]);
+        playwright::run(selection, self.folder, self.state, environment).await;
     }
 }
 

@@ -19,8 +19,9 @@ use crate::prefix::PathPrefix;
 use crate::query::{DeadFilter, FlowFilter, Paging, parameter, parse};
 use crate::state::Observer;
 use crate::view::{
-    Action, ActionRequest, DeadLetterDetail, DeadLetters, FlowList, Graph, Lookup, Operation, PauseRequest, Preview,
-    PreviewRequest, Problem, Services, Status, SubscriberState, Summary, TimelinePage,
+    ActChoices, ActConfirmation, ActOperation, ActRequest, Action, ActionRequest, DeadLetterDetail, DeadLetters,
+    FlowList, Graph, Lookup, Operation, Overview, PauseRequest, Preview, PreviewRequest, Problem, Services, Status,
+    SubscriberState, TimelinePage,
 };
 
 type Reply<T> = Result<Json<T>, Error>;
@@ -31,7 +32,7 @@ type Who = Extension<Caller>;
     info(title = "Sagamesh observer", description = "The flows, services and dead letters of a mesh."),
     paths(
         status, summary, flows, flow, capture, lookup, graph, services, dead, dead_letter, preview, redrive, discard,
-        operation, subscriber, set_paused, live::live
+        operation, subscriber, set_paused, act_choices, preview_acts, act_operation, apply_acts, live::live
     ),
     components(schemas(Problem)),
     security((), ("token" = [])),
@@ -65,6 +66,9 @@ pub(super) fn router() -> Router<Observer> {
         .route("/flows", get(flows))
         .route("/flows/{id}", get(flow))
         .route("/flows/{id}/capture", get(capture))
+        .route("/flows/{id}/acts", get(act_choices))
+        .route("/acts", post(preview_acts))
+        .route("/acts/{id}", get(act_operation).post(apply_acts))
         .route("/lookup", get(lookup))
         .route("/graph", get(graph))
         .route("/services", get(services))
@@ -92,9 +96,9 @@ async fn status(State(observer): State<Observer>) -> Json<Status> {
 }
 
 /// Returns counts, the last hour and the services
-#[utoipa::path(get, path = "/summary", responses((status = OK, description = "The overview", body = Summary)))]
-async fn summary(State(observer): State<Observer>) -> Reply<Summary> {
-    observer.summary().await.map(Json)
+#[utoipa::path(get, path = "/summary", responses((status = OK, description = "The overview", body = Overview)))]
+async fn summary(State(observer): State<Observer>) -> Reply<Overview> {
+    observer.overview().await.map(Json)
 }
 
 /// Lists flows, newest first
@@ -111,6 +115,7 @@ async fn flows(State(observer): State<Observer>, caller: Who, RawQuery(query): R
         ("cursor" = Option<String>, Query, description = "A cursor of another page of the timeline"),
         ("event" = Option<uuid::Uuid>, Query, description = "Without a cursor: an event that the page is to have"),
         ("limit" = Option<u32>, Query, description = "The messages on a page: at most, and by default, 1,000"),
+        ("elsewhere" = Option<String>, Query, description = "The `elsewhere_cursor` of another reply"),
     ),
     responses((status = OK, description = "The flow", body = TimelinePage)))]
 async fn flow(
@@ -223,6 +228,47 @@ async fn operation(
     Path((service, id)): Path<(String, String)>,
 ) -> Reply<Operation> {
     observer.operation(&caller, &service, parse("id", &id)?).await.map(Json)
+}
+
+/// Returns the acts that are possible on a flow; for operators
+#[utoipa::path(get, path = "/flows/{id}/acts",
+    params(("id" = String, Path, description = "The flow's id, or the key that it started from")),
+    responses((status = OK, description = "The choices", body = ActChoices)))]
+async fn act_choices(State(observer): State<Observer>, caller: Who, Path(id): Path<String>) -> Reply<ActChoices> {
+    observer.act_choices(&caller, Some(&id), None).await.map(Json)
+}
+
+/// Previews an act on one flow or on many; for operators
+#[utoipa::path(post, path = "/acts", request_body = ActRequest,
+    responses((status = OK, description = "What it would do", body = ActOperation)))]
+async fn preview_acts(
+    State(observer): State<Observer>,
+    caller: Who,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Reply<ActOperation> {
+    observer.preview_acts(&caller, &request(&caller, &headers, &body)?).await.map(Json)
+}
+
+/// Returns a preview, or the progress of its acts; for operators
+#[utoipa::path(get, path = "/acts/{id}", params(("id" = uuid::Uuid, Path)),
+    responses((status = OK, description = "The acts", body = ActOperation)))]
+async fn act_operation(State(observer): State<Observer>, caller: Who, Path(id): Path<String>) -> Reply<ActOperation> {
+    observer.act_operation(&caller, parse("id", &id)?).map(Json)
+}
+
+/// Starts to apply the acts of a preview; for operators
+#[utoipa::path(post, path = "/acts/{id}", params(("id" = uuid::Uuid, Path)), request_body = ActConfirmation,
+    responses((status = OK, description = "The acts", body = ActOperation)))]
+async fn apply_acts(
+    State(observer): State<Observer>,
+    caller: Who,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Reply<ActOperation> {
+    let confirmation = request(&caller, &headers, &body)?;
+    observer.apply_acts(&caller, parse("id", &id)?, &confirmation).map(Json)
 }
 
 /// Reads the body of an operator's request. A viewer gets 403 whatever the body is.

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use flows::fold_alike;
+use flows::{fold_alike, fold_rounds};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -85,7 +85,11 @@ pub(super) fn draw(page: &TimelinePage) -> Timeline<'_> {
     let (detail, events) = (&page.detail, &page.detail.events);
     let by_id: HashMap<Uuid, &Event> = events.iter().map(|event| (event.id, event)).collect();
     let cause_of = |event: &Event| by_id.get(&event.caused_by?).copied();
-    let groups = fold_alike(events.iter().map(|it| Some((&it.event, &it.handler, cause_of(it).map(|it| &it.event)))));
+    let is_act = |event: &Event| page.acts.iter().any(|act| act.event_id == event.id);
+    let groups = fold_rounds(events.iter().map(|event| {
+        let likeness = (&event.event, &event.handler, cause_of(event).map(|cause| &cause.event));
+        ((!is_act(event)).then_some(likeness), event.key == detail.flow.key)
+    }));
     let row_of: HashMap<Uuid, usize> =
         groups.iter().enumerate().flat_map(|(row, group)| group.iter().map(move |at| (events[*at].id, row))).collect();
     let firsts = || groups.iter().map(|group| &events[group[0]]);

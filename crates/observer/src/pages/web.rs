@@ -49,6 +49,7 @@ fn environment() -> Environment<'static> {
     environment.add_filter("duration", format::duration);
     environment.add_filter("ago", format::ago);
     environment.add_filter("event_name", |event: &str| flows::display_name(event));
+    environment.add_filter("json", |value: Value| serde_json::to_string_pretty(&value).unwrap_or_default());
     // The addresses of the assets change with their content, so browsers can keep them.
     let mut hasher = DefaultHasher::new();
     ASSETS.map(|(name, _)| file(&format!("assets/{name}"))).hash(&mut hasher);

@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::filter::{DeadFilter, service_name};
@@ -26,6 +27,7 @@ use crate::view::{
 
 /// One frozen service must not hold up the list of the others for long.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
+const PLACE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The reply to `dead.list`.
 #[derive(Deserialize)]
@@ -56,10 +58,13 @@ impl Observer {
         self.require_nats()?;
         let subscribing = self.services().services.into_iter().filter(|service| !service.subscribers.is_empty());
         let services = filter.service.clone().map_or_else(|| subscribing.map(|it| it.name).collect(), |one| vec![one]);
-        let wanted = json!({ "subscriber": filter.subscriber, "flow": filter.flow });
-        let request = json!({ "filter": wanted, "limit": LIMIT_MAX, "cursor": filter.cursor });
-        let ask = |service| tokio::time::timeout(LIST_TIMEOUT, self.ask::<Page>(service, "dead.list", &request));
-        let pages = join_all(services.iter().map(String::as_str).map(ask).collect::<Vec<_>>()).await;
+        let flows = match filter.flow {
+            Some(flow) => self.store.header_flows(flow).await?.into_iter().map(Some).collect(),
+            None => vec![None],
+        };
+        let asked: Vec<_> =
+            services.iter().map(|it| timeout(LIST_TIMEOUT, self.dead_page(it, &flows, filter))).collect();
+        let pages = join_all(asked).await;
         let (mut letters, mut more, mut unavailable) = (Vec::new(), Vec::new(), Vec::new());
         for (service, page) in services.iter().cloned().zip(pages) {
             match page {
@@ -75,12 +80,38 @@ impl Observer {
         Ok(DeadLetters { total: letters.len() as u64, groups: groups(letters, &mask), more, unavailable })
     }
 
+    /// One service's dead letters, newest first. It knows them by the flows of their headers, and `None` stands for any.
+    async fn dead_page(&self, service: &str, flows: &[Option<Uuid>], filter: &DeadFilter) -> Result<Page, Error> {
+        let mut all = Page { letters: Vec::new(), next_cursor: None };
+        for flow in flows {
+            let wanted = json!({ "subscriber": filter.subscriber, "flow": flow });
+            let request = json!({ "filter": wanted, "limit": LIMIT_MAX, "cursor": filter.cursor });
+            let page: Page = self.ask(service, "dead.list", &request).await?;
+            all.letters.extend(page.letters);
+            all.next_cursor = all.next_cursor.max(page.next_cursor);
+        }
+        self.place(&mut all.letters).await;
+        all.letters.retain(|letter| filter.flow.is_none() || letter.flow_id == filter.flow);
+        Ok(all)
+    }
+
+    /// Gives dead letters the flows that their events belong to. They can be listed while the observer's database is down.
+    async fn place(&self, letters: &mut [DeadLetter]) {
+        let events: Vec<Uuid> = letters.iter().map(|letter| letter.event_id).collect();
+        let moved =
+            timeout(PLACE_TIMEOUT, self.store.moved(&events)).await.ok().and_then(Result::ok).unwrap_or_default();
+        for letter in letters {
+            letter.flow_id = moved.flow_of(letter.event_id, letter.flow_id);
+        }
+    }
+
     /// A dead letter with its attempts and its message.
     ///
     /// # Errors
     /// When there is none of this number, or its service does not answer.
     pub async fn dead_letter(&self, caller: &Caller, service: &str, id: i64) -> Result<DeadLetterDetail, Error> {
-        let shown: Shown = self.ask(service, "dead.show", &json!({ "id": id })).await?;
+        let mut shown: Shown = self.ask(service, "dead.show", &json!({ "id": id })).await?;
+        self.place(std::slice::from_mut(&mut shown.letter)).await;
         let body = STANDARD.decode(&shown.payload_base64).unwrap_or_default();
         let mut mask = self.mask_of(caller, shown.letter.flow_id.into_iter().collect()).await?;
         mask.learn(&body);

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use envelope::ids;
-use flows::{Cause, FlowState, Since, display_name};
+use flows::{FlowState, Since, Wait, display_name};
 use utoipa::IntoParams;
 use uuid::Uuid;
 
@@ -32,6 +32,9 @@ pub struct FlowFilter {
     event: Option<String>,
     /// A context value that an event of the flow has: `tenant=acme`.
     pub(super) context: Option<String>,
+    /// The flow that started it, by its id or key.
+    #[param(value_type = Option<String>)]
+    pub(super) started_by: Option<Uuid>,
     /// Whether the flow has an anomaly.
     anomalous: Option<bool>,
     /// Started then or later: `15m`, `2h`, `7d`, or an instant in RFC 3339.
@@ -77,7 +80,7 @@ impl FlowFilter {
                         filter.state.push(one_of(&name, word.trim(), FlowState::ALL, FlowState::as_str)?);
                     }
                 }
-                "cause" => filter.cause = Some(one_of(&name, &value, Cause::codes(), |code| code)?.to_owned()),
+                "cause" => filter.cause = Some(one_of(&name, &value, Wait::codes(), |code| code)?.to_owned()),
                 "kind" => filter.kind = Some(value),
                 "service" => filter.service = Some(value),
                 "type" => filter.event = Some(value),
@@ -85,6 +88,7 @@ impl FlowFilter {
                     return Err(Error::invalid(&name, "only one value can be given"));
                 }
                 "context" => filter.context = Some(context_pair(&value)?),
+                "started_by" => filter.started_by = Some(ids::flow(&value)),
                 "anomalous" => filter.anomalous = Some(parse(&name, &value)?),
                 "since" => filter.since = Some(parse(&name, &value)?),
                 "until" => filter.until = Some(parse(&name, &value)?),
@@ -97,12 +101,17 @@ impl FlowFilter {
                 _ => {
                     return Err(unknown(
                         &name,
-                        "state, kind, cause, service, type, context, anomalous, since, until, limit, cursor",
+                        "state, kind, cause, service, type, context, started_by, anomalous, since, until, limit, cursor",
                     ));
                 }
             }
         }
         Ok(filter)
+    }
+
+    /// The same selection, whichever of its pages was shown.
+    pub(super) fn without_paging(self) -> Self {
+        Self { limit: None, cursor: None, ..self }
     }
 
     pub(super) fn matches(&self, category: &Category) -> bool {

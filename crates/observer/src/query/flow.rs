@@ -3,25 +3,27 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use contracts::catalogue::ServiceEntry;
-use control::saga::{SagaState, SagaStates};
+use control::act::Record;
+use control::saga::SagaState;
 use envelope::{Timestamp, ids};
-use flows::{Blocked, BlockedDelivery, Blockers, Delivered, Diagnosis, Timeline, TimelineEvent, display_name};
+use flows::acts::Recorded;
+use flows::{Blocked, BlockedDelivery, Delivered, Timeline, TimelineEvent, Waits, display_name};
 use futures_util::future::join_all;
 use serde::Deserialize;
 use serde_json::json;
 use uuid::Uuid;
 
-use super::list::row;
+use super::list::{not_found, row};
 use super::mask::{Mask, without_key};
 use super::paging::Paging;
 use super::parts::{blocked_delivery, expected_step, masked, step_parts};
+use super::{sagas, waits};
 use crate::access::Caller;
 use crate::clock;
 use crate::error::Error;
 use crate::state::{Model, Observer};
 use crate::store::{Derived, Explanation, FlowRecord, MessagePage, Row};
-use crate::view::{Delivery, Event, ExpectedStep, FailedDelivery, FlowDetail, Saga, Time, TimelinePage, Why};
+use crate::view::{self, Delivery, Event, ExpectedStep, FailedDelivery, FlowDetail, RecordedAct, Time, TimelinePage};
 
 /// How long a page waits for a service.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -43,6 +45,18 @@ struct Context<'a> {
     mask: &'a Mask,
     deliveries: &'a [(String, Delivered)],
     version: Version,
+}
+
+/// The services' reports about one flow, unmasked.
+struct Reports {
+    waits: Waits,
+    /// Each with its service.
+    deliveries: Vec<(String, Delivered)>,
+    blocked: Vec<view::BlockedDelivery>,
+    /// Each with its service.
+    sagas: Vec<(String, SagaState)>,
+    failed: Vec<FailedDelivery>,
+    uncounted: Vec<String>,
 }
 
 /// The version of a dual-published event whose type, headers and body are shown.
@@ -79,36 +93,33 @@ impl Observer {
         paging: &Paging,
     ) -> Result<TimelinePage, Error> {
         let (status, model, flow_id) = (self.status(), self.model(), ids::flow(name.trim()));
-        let (limit, now) = (paging.checked_limit()?, clock::now());
+        let now = clock::now();
+        let read_to = self.store.checkpoint().await?.stream_sequence;
         let flow = self.store.derived(&[flow_id], &model.kinds, now).await?.pop().ok_or_else(|| not_found(name))?;
-        let is_shortened = version == Version::Newest && paging.limit.is_none() && flow.event_count > UNPAGED_MAX;
-        let mut page = self.page(flow_id, paging, if is_shortened { PAGE_FOR_PEOPLE } else { limit }).await?;
-        // The mask is built after the page is read, so that it knows every body on it. A page may quote a personal value from
-        // another page.
-        let mut mask = self.mask_of(caller, [flow_id].into()).await?;
+        let mut page = self.page(&flow, paging, version).await?;
+        let relations = self.relations(flow_id, &flow.timeline.name(), paging.elsewhere).await?;
+        // The mask is built after the page is read, so that it knows every body on it and on the other pages.
+        let mut mask = self.mask_of(caller, relations.flows().into_iter().chain([flow_id]).collect()).await?;
         let related = fold(&mut page, flow_id, &model, now);
         let shown = on_page(&related, &page);
-        let (mut whys, (deliveries, blocked), scheduled, sagas, (failed, uncounted)) = tokio::join!(
-            self.explain(std::slice::from_ref(&flow.timeline), ASK_TIMEOUT),
-            self.deliveries(&shown, &model),
-            self.scheduled(&flow.timeline, &model),
-            self.sagas(&related, &model, &mut mask),
-            self.failed(&flow.timeline, &model, ASK_TIMEOUT)
-        );
-        let mut whys = whys.pop().unwrap_or_default();
-        Blockers::new(&blocked).name(&mut whys);
-        let record = record(&flow, &whys, &failed, &model, now);
-        let Derived { mut timeline, has_unmatched_parts, .. } = flow;
-        let parts = timeline.parts().iter().map(|parts| step_parts(parts, &whys, &mask)).collect();
-        timeline.expect_scheduled(scheduled, now);
+        let Reports { waits, deliveries, blocked, sagas, failed, uncounted } =
+            self.reports(&flow.timeline, read_to, &related, &shown, &model).await?;
+        // An error may quote a personal value of a saga's state.
+        sagas.iter().for_each(|(_, saga)| mask.learn(saga.state.as_bytes()));
         let (page, mask, model, deliveries) = (&page, &mask, &*model, &*deliveries);
+        let whys = waits.why();
+        let record = record(&flow, &waits, &failed, model, now);
+        let Derived { mut timeline, has_unmatched_parts, .. } = flow;
+        let parts = timeline.parts().iter().map(|parts| step_parts(parts, &whys, mask)).collect();
+        timeline.expect_scheduled(waits.scheduled.clone(), now);
         let context = Context { timeline: &timeline, related: &related, page, model, mask, deliveries, version };
+        let acts = shown.iter().filter_map(|event| context.act(event)).collect();
         let events: Vec<Event> = shown.into_iter().map(|event| context.event(event)).collect();
         let expected: Vec<ExpectedStep> = timeline.expected.iter().map(expected_step).collect();
         let detail = FlowDetail {
             status,
             flow: row(record, mask, now),
-            why: whys.into_iter().map(|found| why(found, mask)).collect(),
+            why: whys.into_iter().map(|found| waits::why(found, mask)).collect(),
             lanes: lanes(&events, &expected),
             events,
             expected,
@@ -119,16 +130,42 @@ impl Observer {
         };
         Ok(TimelinePage {
             detail,
+            verdict: waits.verdict.as_str().to_owned(),
+            waits: waits::waits(&waits, mask),
+            related: relations.shown(mask, model),
+            acts,
             parts,
             has_unmatched_parts,
             failed: failed.into_iter().map(|failed| masked(failed, mask)).collect(),
-            blocked: blocked.into_iter().map(blocked_delivery).collect(),
+            blocked,
             uncounted,
-            sagas,
+            sagas: sagas.into_iter().map(|(service, state)| sagas::shown(service, state, mask)).collect(),
             previous_cursor: page.previous.map(|at| at.to_string()),
             next_cursor: page.next.map(|at| at.to_string()),
             last_cursor: page.last.map(|at| at.to_string()),
         })
+    }
+
+    /// Asks the services about a flow. `shown` are the page's events, and `related` also has their causes.
+    async fn reports(
+        &self,
+        timeline: &Timeline,
+        read_to: u64,
+        related: &[TimelineEvent],
+        shown: &[&TimelineEvent],
+        model: &Model,
+    ) -> Result<Reports, Error> {
+        let (waits, (deliveries, blocked), sagas, dead_letters) = tokio::join!(
+            self.waits(std::slice::from_ref(timeline), read_to, model, ASK_TIMEOUT),
+            self.deliveries(shown, model),
+            self.saga_states(related, model, ASK_TIMEOUT),
+            self.failed(timeline, model, ASK_TIMEOUT)
+        );
+        let waits = waits?.swap_remove(0);
+        let (failed, uncounted) = dead_letters?;
+        let moved = self.store.moved(&Vec::from_iter(blocked.iter().map(|it| it.blocked.blocker.event_id))).await?;
+        let blocked = blocked.into_iter().map(|delivery| blocked_delivery(delivery, &moved)).collect();
+        Ok(Reports { waits, deliveries, blocked, sagas, failed, uncounted })
     }
 
     /// The flow's id, and a file for `meshctl replay`. Personal fields hold pseudonyms for every role.
@@ -145,51 +182,15 @@ impl Observer {
         }
     }
 
-    async fn page(&self, flow_id: Uuid, paging: &Paging, limit: u32) -> sqlx::Result<MessagePage> {
+    async fn page(&self, flow: &Derived, paging: &Paging, version: Version) -> Result<MessagePage, Error> {
+        let flow_id = flow.timeline.flow_id;
+        let is_shortened = version == Version::Newest && paging.limit.is_none() && flow.event_count > UNPAGED_MAX;
+        let limit = if is_shortened { PAGE_FOR_PEOPLE } else { paging.checked_limit()? };
         let cursor = match (paging.cursor, paging.event) {
             (None, Some(event_id)) => self.store.cursor_of(flow_id, event_id, limit).await?,
             (cursor, _) => cursor.unwrap_or_default(),
         };
-        self.store.messages(flow_id, cursor, limit).await
-    }
-
-    /// The events that the running services have scheduled in the flow.
-    async fn scheduled(&self, timeline: &Timeline, model: &Model) -> Vec<flows::Scheduled> {
-        let request = json!({ "keys": [timeline.flow_id] });
-        let answers = self.answering(model).filter(|entry| timeline.may_have_scheduled(entry)).map(async |entry| {
-            let answer = tokio::time::timeout(ASK_TIMEOUT, self.mesh.control(&entry.service, "explain", &request));
-            Vec::<flows::Scheduled>::deserialize(&answer.await.ok()?.ok()?["scheduled"]).ok()
-        });
-        join_all(answers.collect::<Vec<_>>()).await.into_iter().flatten().flatten().collect()
-    }
-
-    /// The saga states that these events have touched. The mask learns their personal values, which an error may quote.
-    async fn sagas(&self, events: &[TimelineEvent], model: &Model, mask: &mut Mask) -> Vec<Saga> {
-        let answers = self.answering(model).map(async |entry| {
-            let request = json!(flows::saga_question(events, entry)?);
-            let answer = tokio::time::timeout(ASK_TIMEOUT, self.mesh.control(&entry.service, "explain", &request));
-            let SagaStates { sagas } = SagaStates::deserialize(&answer.await.ok()?.ok()?).ok()?;
-            Some(sagas.into_iter().map(|state| (entry.service.clone(), state)).collect::<Vec<_>>())
-        });
-        let states: Vec<_> = join_all(answers.collect::<Vec<_>>()).await.into_iter().flatten().flatten().collect();
-        states.iter().for_each(|(_, it)| mask.learn(it.state.as_bytes()));
-        let shown = |(service, SagaState { saga, key, version, ended, state })| Saga {
-            service,
-            saga,
-            key: mask.text(&key),
-            version,
-            ended,
-            state: mask.body(state.as_bytes()),
-        };
-        states.into_iter().map(shown).collect()
-    }
-
-    /// The services that are running, or may be.
-    fn answering<'m>(&self, model: &'m Model) -> std::vec::IntoIter<&'m ServiceEntry> {
-        let running = self.heartbeats.by_service();
-        let may_answer =
-            |entry: &&ServiceEntry| running.contains_key(&entry.service) || !self.heartbeats.are_complete();
-        Vec::from_iter(model.declarations.services.iter().filter(may_answer)).into_iter()
+        Ok(self.store.messages(flow_id, cursor, limit).await?)
     }
 
     /// The delivery states that the running services report for the events that they subscribe to, and those that are blocked.
@@ -221,6 +222,24 @@ impl Observer {
 }
 
 impl Context<'_> {
+    /// The act that an event of the page records.
+    fn act(&self, event: &TimelineEvent) -> Option<RecordedAct> {
+        if !event.is_act() {
+            return None;
+        }
+        let row = self.page.rows.iter().find(|row| row.stream_sequence == event.stream_sequence)?;
+        let record = Record::read(&row.metadata()?, &row.body)?;
+        let Recorded { who, at, because, what, details, .. } = Recorded::new(self.timeline.flow_id, event.time, record);
+        Some(RecordedAct {
+            event_id: event.id,
+            who: self.mask.text(&who),
+            at: Time(at),
+            reason: self.mask.text(&because),
+            what,
+            details: details.iter().map(|detail| self.mask.text(detail)).collect(),
+        })
+    }
+
     fn event(&self, event: &TimelineEvent) -> Event {
         let Self { timeline, related, page, model, mask, deliveries, version } = self;
         let newer = event.twins.last().filter(|_| *version == Version::Newest);
@@ -238,10 +257,11 @@ impl Context<'_> {
             reason: delivery.reason.as_deref().map(|reason| mask.text(reason)),
             error: delivery.error.as_deref().map(|error| mask.text(error)),
         };
+        let act = self.act(event);
         Event {
             id: event.id,
             event: event.qualified_name().to_owned(),
-            name: display_name(event.qualified_name()),
+            name: if act.is_some() { "Operator's act".to_owned() } else { display_name(event.qualified_name()) },
             event_type: newer.map_or(&event.event_type, |newer| &newer.event_type).clone(),
             service: event.service.clone(),
             handler: event.speaker.clone(),
@@ -253,7 +273,10 @@ impl Context<'_> {
             caused_by: related.iter().find(is_cause).map(|cause| cause.id),
             depth: event.depth,
             setback: timeline.kind.as_ref().is_some_and(|kind| model.kinds.is_setback(kind, event.qualified_name())),
-            summary: mask.summary(body, &event.key, &model.declarations.personal_fields),
+            summary: match act {
+                Some(act) => format!("{} {}", act.who, act.what),
+                None => mask.summary(body, &event.key, &model.declarations.personal_fields),
+            },
             headers: row.into_iter().flat_map(Row::headers).map(|(name, value)| mask.header(name, value)).collect(),
             body: row.map(|row| mask.body(&row.body)).unwrap_or_default(),
             duplicates: event.duplicates.len(),
@@ -282,22 +305,10 @@ fn on_page<'a>(events: &'a [TimelineEvent], page: &MessagePage) -> Vec<&'a Timel
 }
 
 /// The flow's row according to the services' current replies.
-fn record(flow: &Derived, whys: &[Diagnosis], failed: &[FailedDelivery], model: &Model, now: Timestamp) -> FlowRecord {
-    let record = FlowRecord::new(flow, &model.kinds, Some(Explanation::new(&flow.timeline, whys, now)), now);
+fn record(flow: &Derived, waits: &Waits, failed: &[FailedDelivery], model: &Model, now: Timestamp) -> FlowRecord {
+    let record = FlowRecord::new(flow, &model.kinds, Some(Explanation::new(&flow.timeline, waits, now)), now);
     let Some(failed) = failed.first().filter(|_| !record.category.is_open) else { return record };
     FlowRecord::new(flow, &model.kinds, Some(Explanation::of_closed(&record, Some(failed.service.clone()))), now)
-}
-
-fn why(Diagnosis { why, blocker, .. }: Diagnosis, mask: &Mask) -> Why {
-    Why {
-        cause: why.cause.code().to_owned(),
-        text: mask.text(&why.cause.text_behind(&why.service, blocker.as_ref())),
-        subscriber: why.cause.subscriber().map(str::to_owned),
-        error: why.cause.error().map(|error| mask.text(error)),
-        needs_operator: why.cause.needs_a_person_behind(blocker.as_ref()),
-        service: why.service,
-        expect: why.expect,
-    }
 }
 
 fn lanes(events: &[Event], expected: &[ExpectedStep]) -> Vec<String> {
@@ -310,8 +321,4 @@ fn lanes(events: &[Event], expected: &[ExpectedStep]) -> Vec<String> {
         }
     }
     lanes
-}
-
-fn not_found(name: &str) -> Error {
-    Error::NotFound(format!("there is no flow {name:?}: it is unknown, has expired, or has not been read yet"))
 }

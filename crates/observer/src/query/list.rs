@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use envelope::{Timestamp, ids};
-use flows::{Cause, FlowState};
+use flows::{FlowState, Wait};
 use uuid::Uuid;
 
 use super::filter::{FlowFilter, cursor};
@@ -32,29 +32,17 @@ impl Observer {
     /// # Errors
     /// When the database is unavailable.
     pub async fn flow_list(&self, caller: &Caller, filter: &FlowFilter) -> Result<FlowList, Error> {
-        let (status, now) = (self.status(), clock::now());
-        let mut snapshot = self.store.snapshot().await?;
-        let categories = snapshot.categories().await?;
-        let matching = || categories.iter().filter(|counted| filter.matches(&counted.category));
-        let since = filter.since.map_or(clock::at(i64::MIN), |since| since.before(now));
-        let until = match filter.until {
-            Some(until) => ListPosition { started_at: until.before(now), flow_id: Uuid::nil() },
-            None => ListPosition { started_at: clock::at(i64::MAX), flow_id: Uuid::max() },
-        };
-        let before = filter.cursor.map_or(until, |cursor| cursor.min(until));
+        let status = self.status();
         let limit = filter.limit.unwrap_or(PAGE);
-        let ids: Vec<i64> = matching().map(|counted| counted.id).collect();
-        let mut flows = match &filter.context {
-            Some(pair) => snapshot.page_in_context(pair, &ids, since, before, i64::from(limit) + 1).await?,
-            None => snapshot.page(&ids, since, before, i64::from(limit) + 1).await?,
-        };
-        drop(snapshot);
+        let (mut flows, categories) = self.matching(filter, usize::from(limit) + 1).await?;
+        let matching = || categories.iter().filter(|counted| filter.matches(&counted.category));
         let has_more = flows.len() > usize::from(limit);
         flows.truncate(usize::from(limit));
         let last = flows.last().filter(|_| has_more);
         let next_cursor =
             last.map(|last| cursor(ListPosition { started_at: last.started_at.into(), flow_id: last.flow_id }));
-        let is_counted = filter.since.is_none() && filter.until.is_none() && filter.context.is_none();
+        let is_counted =
+            filter.since.is_none() && filter.until.is_none() && filter.context.is_none() && filter.started_by.is_none();
         let tally =
             |it: &FlowRecord| Tally { answered: it.parts_answered.unsigned_abs(), total: it.parts.unsigned_abs() };
         let parts = flows.iter().filter(|flow| flow.parts > 0).map(|it| (it.flow_id.to_string(), tally(it))).collect();
@@ -66,6 +54,31 @@ impl Observer {
             choices: choices(&categories),
         };
         Ok(FlowList { page, parts })
+    }
+
+    /// The newest flows that match, and all categories at the same instant.
+    pub(super) async fn matching(
+        &self,
+        filter: &FlowFilter,
+        limit: usize,
+    ) -> sqlx::Result<(Vec<FlowRecord>, Vec<Counted>)> {
+        let now = clock::now();
+        let mut snapshot = self.store.snapshot().await?;
+        let categories = snapshot.categories().await?;
+        let ids: Vec<i64> = categories.iter().filter(|it| filter.matches(&it.category)).map(|it| it.id).collect();
+        let since = filter.since.map_or(clock::at(i64::MIN), |since| since.before(now));
+        let until = match filter.until {
+            Some(until) => ListPosition { started_at: until.before(now), flow_id: Uuid::nil() },
+            None => ListPosition { started_at: clock::at(i64::MAX), flow_id: Uuid::max() },
+        };
+        let before = filter.cursor.map_or(until, |cursor| cursor.min(until));
+        let limit = i64::try_from(limit).unwrap_or(i64::MAX);
+        let flows = match (filter.started_by, filter.context.as_deref()) {
+            (Some(starter), context) => snapshot.page_started_by(starter, context, &ids, since, before, limit).await?,
+            (None, Some(pair)) => snapshot.page_in_context(pair, &ids, since, before, limit).await?,
+            (None, None) => snapshot.page(&ids, since, before, limit).await?,
+        };
+        Ok((flows, categories))
     }
 
     /// The flows that a flow id, an event id or a key belongs to.
@@ -127,6 +140,10 @@ pub(super) fn row(flow: FlowRecord, mask: &Mask, now: Timestamp) -> FlowRow {
     }
 }
 
+pub(super) fn not_found(name: &str) -> Error {
+    Error::NotFound(format!("there is no flow {name:?}: it is unknown, has expired, or has not been read yet"))
+}
+
 fn choices(categories: &[Counted]) -> Choices {
     fn distinct<'a>(values: impl Iterator<Item = &'a String>) -> Vec<String> {
         values.collect::<BTreeSet<_>>().into_iter().cloned().collect()
@@ -135,7 +152,7 @@ fn choices(categories: &[Counted]) -> Choices {
     Choices {
         states: FlowState::ALL.map(|state| state.as_str().to_owned()).into(),
         kinds: distinct(all().filter_map(|category| category.kind.as_ref())),
-        causes: Cause::codes().into_iter().map(str::to_owned).collect(),
+        causes: Wait::codes().into_iter().map(str::to_owned).collect(),
         events: distinct(all().flat_map(|category| &category.events)),
         services: distinct(all().filter_map(|category| category.service.as_ref())),
     }

@@ -37,11 +37,14 @@ impl Observer {
         Mask::new(self.model().declarations.personal_fields.clone())
     }
 
-    /// A mask that knows the personal values of these flows.
+    /// A mask that knows the personal values of these flows, and of those that started them, which their events may quote.
     pub(super) async fn mask_of(&self, caller: &Caller, flows: BTreeSet<Uuid>) -> Result<Mask, Error> {
         let mut mask = self.mask(caller);
         if mask.is_active() && !flows.is_empty() {
-            let flows = Vec::from_iter(flows);
+            let mut flows = Vec::from_iter(flows);
+            let links = self.store.starters(&flows).await?;
+            let starts = Vec::from_iter(flows.iter().flat_map(|flow| links.starters(*flow)));
+            flows.extend(starts.iter().flat_map(|link| [link.started_by, link.header_flow]));
             self.store.bodies(&flows, |body| mask.learn(body)).await?;
         }
         Ok(mask)

@@ -9,7 +9,7 @@ use crate::clock;
 use crate::error::Error;
 use crate::state::Observer;
 use crate::store::{Activity, Category, Counted, Series, latency, minute_of};
-use crate::view::{CauseCount, Graph, GraphEdge, GraphEvent, KindCount, Minute, StateCount, Summary, Time};
+use crate::view::{CauseCount, Graph, GraphEdge, GraphEvent, KindCount, Minute, Overview, StateCount, Summary, Time};
 
 const MINUTES_SHOWN: i64 = 60;
 /// The minutes that the graph's rates are taken over, the current one included.
@@ -21,6 +21,14 @@ impl Observer {
     /// # Errors
     /// When the database is unavailable.
     pub async fn summary(&self) -> Result<Summary, Error> {
+        Ok(self.overview().await?.summary)
+    }
+
+    /// Like [`Observer::summary`], with what the flows that are on time wait for.
+    ///
+    /// # Errors
+    /// When the database is unavailable.
+    pub async fn overview(&self) -> Result<Overview, Error> {
         let (status, last) = (self.status(), minute_of(clock::now()));
         let first = last - MINUTES_SHOWN + 1;
         let (categories, activity) = (self.store.categories().await?, self.store.activity(first, last).await?);
@@ -30,21 +38,19 @@ impl Observer {
             count: by_state.get(state.as_str()).copied().unwrap_or_default(),
         };
         let kinds = sums(&categories, |category| Some((category.kind.clone(), category.state.clone()))).into_iter();
-        let causes = sums(&categories, |it| Some((it.overdue_cause()?.to_owned(), it.service.clone()))).into_iter();
-        let mut causes: Vec<_> = causes.map(|((cause, service), count)| CauseCount { cause, service, count }).collect();
-        causes.sort_by_key(|cause| Reverse(cause.count));
         let services = self.services().services;
-        Ok(Summary {
+        let summary = Summary {
             status,
             total: by_state.values().sum(),
             states: FlowState::ALL.map(state).into(),
             kinds: kinds.map(|((kind, state), count)| KindCount { kind, state, count }).collect(),
-            causes,
+            causes: by_cause(&categories, Category::overdue_cause),
             minutes: (first..=last).map(|at| minute(at, &activity)).collect(),
             latency: latency(&activity),
             dead_letters: services.iter().map(|service| service.dead_letters).sum(),
             services,
-        })
+        };
+        Ok(Overview { summary, waiting: by_cause(&categories, Category::timely_cause) })
     }
 
     /// The declared graph, with current rates and failures.
@@ -104,6 +110,15 @@ impl Observer {
         }
         Ok(rates)
     }
+}
+
+/// The flows that have such a cause, by cause and service, most frequent first.
+fn by_cause(categories: &[Counted], cause: fn(&Category) -> Option<&str>) -> Vec<CauseCount> {
+    let sums = sums(categories, |category| Some((cause(category)?.to_owned(), category.service.clone())));
+    let mut causes =
+        Vec::from_iter(sums.into_iter().map(|((cause, service), count)| CauseCount { cause, service, count }));
+    causes.sort_by_key(|cause| Reverse(cause.count));
+    causes
 }
 
 fn sums<'a, K: Ord>(categories: &'a [Counted], key: impl Fn(&'a Category) -> Option<K>) -> BTreeMap<K, u64> {

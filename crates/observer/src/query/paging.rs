@@ -17,6 +17,8 @@ pub struct Paging {
     pub event: Option<Uuid>,
     /// The messages on a page, from 1 to 1,000. Duplicates and further versions of an event count.
     pub limit: Option<u32>,
+    /// A cursor of the events about the flow's key in other flows.
+    pub elsewhere: Option<u64>,
 }
 
 impl Paging {
@@ -31,6 +33,7 @@ impl Paging {
                 "cursor" => paging.cursor = Some(parse(&name, &value)?),
                 "event" => paging.event = Some(parse(&name, &value)?),
                 "limit" => paging.limit = Some(parse(&name, &value)?),
+                "elsewhere" => paging.elsewhere = Some(parse(&name, &value)?),
                 _ => {}
             }
         }

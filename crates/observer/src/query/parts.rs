@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 
 use super::mask::Mask;
 use crate::state::{Model, Observer};
+use crate::store::Moved;
 use crate::view::{BlockedDelivery, Blocker, ExpectedStep, FailedDelivery, OpenPart, StepParts, Tally};
 
 impl Observer {
@@ -17,19 +18,22 @@ impl Observer {
         timeline: &Timeline,
         model: &Model,
         timeout: Duration,
-    ) -> (Vec<FailedDelivery>, Vec<String>) {
-        let running = self.heartbeats.by_service();
+    ) -> sqlx::Result<(Vec<FailedDelivery>, Vec<String>)> {
+        let header_flows = self.store.header_flows(timeline.flow_id).await?;
         let mut asked = Vec::new();
         for entry in &model.declarations.services {
             if entry.reactions.iter().any(|reaction| timeline.has(&reaction.on)) {
-                let may_answer = running.contains_key(&entry.service) || !self.heartbeats.are_complete();
-                let listed = self.dead_letters_of(&entry.service, Some(timeline.flow_id), timeout);
-                asked.push(async move { (&entry.service, if may_answer { listed.await } else { Default::default() }) });
+                asked.extend(header_flows.iter().map(|flow| async move {
+                    (&entry.service, self.dead_letters_of(&entry.service, Some(*flow), timeout).await)
+                }));
             }
         }
-        let (mut failed, mut uncounted) = (Vec::new(), Vec::new());
-        for (service, (letters, is_complete)) in join_all(asked).await {
+        let mut failed = Vec::new();
+        let mut uncounted = Vec::new();
+        for (service, (mut letters, is_complete)) in join_all(asked).await {
             uncounted.extend((!is_complete).then(|| service.clone()));
+            let moved = self.store.moved(&Vec::from_iter(letters.iter().map(|letter| letter.event_id))).await?;
+            letters.retain(|letter| moved.flow_of(letter.event_id, letter.flow_id) == Some(timeline.flow_id));
             failed.extend(letters.into_iter().map(|letter| FailedDelivery {
                 service: service.clone(),
                 id: letter.id,
@@ -39,7 +43,8 @@ impl Observer {
                 error: letter.detail,
             }));
         }
-        (failed, uncounted)
+        uncounted.dedup();
+        Ok((failed, uncounted))
     }
 }
 
@@ -47,9 +52,10 @@ pub(super) fn masked(failed: FailedDelivery, mask: &Mask) -> FailedDelivery {
     FailedDelivery { key: mask.text(&failed.key), error: mask.text(&failed.error), ..failed }
 }
 
-pub(super) fn blocked_delivery(delivery: flows::BlockedDelivery) -> BlockedDelivery {
+pub(super) fn blocked_delivery(delivery: flows::BlockedDelivery, moved: &Moved) -> BlockedDelivery {
     let flows::BlockedDelivery { service, blocked, .. } = delivery;
     let flows::Blocker { id, subscriber, event_id, event_type, flow_id, why } = blocked.blocker;
+    let flow_id = moved.flow_of(event_id, flow_id);
     let blocker = Blocker { id, subscriber, event_id, event_type, flow_id, why };
     BlockedDelivery { service, subscriber: blocked.subscriber, event_id: blocked.event_id, blocker }
 }

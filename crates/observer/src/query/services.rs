@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use contracts::catalogue::ServiceEntry;
 
 use crate::heartbeats::Beat;
-use crate::state::Observer;
+use crate::state::{Model, Observer};
 use crate::view::{Instance, Service, Services, Subscriber, Time};
 
 impl Observer {
@@ -16,19 +16,25 @@ impl Observer {
         for entry in declared {
             beats.entry(entry.service.clone()).or_default();
         }
-        let silence_is_down = self.is_connected() && self.heartbeats.are_complete();
         let describe = |(name, beats): (String, Vec<Beat>)| {
             let entry = declared.iter().find(|entry| entry.service == name);
-            service(name, entry, &beats, silence_is_down)
+            let is_down = self.is_connected() && self.heartbeats.is_down(&name);
+            service(name, entry, &beats, is_down)
         };
         Services { status: self.status(), services: beats.into_iter().map(describe).collect() }
     }
+
+    /// The services that are running, or may be.
+    pub(super) fn answering<'m>(&self, model: &'m Model) -> std::vec::IntoIter<&'m ServiceEntry> {
+        let services = model.declarations.services.iter();
+        Vec::from_iter(services.filter(|entry| !self.heartbeats.is_down(&entry.service))).into_iter()
+    }
 }
 
-fn service(name: String, entry: Option<&ServiceEntry>, beats: &[Beat], silence_is_down: bool) -> Service {
+fn service(name: String, entry: Option<&ServiceEntry>, beats: &[Beat], is_down: bool) -> Service {
     let instances: Vec<Instance> = beats.iter().map(instance).collect();
     let health = match instances.as_slice() {
-        [] if silence_is_down => "down",
+        [] if is_down => "down",
         [] => "unknown",
         running if running.iter().any(|instance| !instance.problems.is_empty()) => "degraded",
         _ => "up",

@@ -2,27 +2,33 @@
 
 use std::collections::BTreeSet;
 
-use envelope::{FlowContext, Timestamp};
+use envelope::{FlowContext, Metadata, Timestamp};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::read::Snapshot;
-use super::{FlowRecord, ListPosition, Message};
+use super::{FlowRecord, ListPosition};
 
-/// Records the context of these messages. Their flows must have been derived.
-pub(super) async fn insert(connection: &mut PgConnection, messages: &[Message]) -> sqlx::Result<()> {
-    let mut rows = BTreeSet::new();
-    for Message { metadata, .. } in messages {
+/// The context values of some events, each as its flow and `name=value`.
+#[derive(Debug, Default)]
+pub(super) struct Values(BTreeSet<(Uuid, String)>);
+
+impl Values {
+    pub(super) fn add(&mut self, metadata: &Metadata) {
         let context = FlowContext::of(metadata);
         // Another producer's value may be too long for an index, which must not stop the observer.
         if context.check().is_ok() {
-            rows.extend(context.iter().map(|(name, value)| (metadata.correlation_id, format!("{name}={value}"))));
+            self.0.extend(context.iter().map(|(name, value)| (metadata.correlation_id, format!("{name}={value}"))));
         }
     }
-    if rows.is_empty() {
+}
+
+/// Records these values. Their flows must have been derived.
+pub(super) async fn insert(connection: &mut PgConnection, values: Values) -> sqlx::Result<()> {
+    if values.0.is_empty() {
         return Ok(());
     }
-    let (flows, pairs): (Vec<Uuid>, Vec<String>) = rows.into_iter().unzip();
+    let (flows, pairs): (Vec<Uuid>, Vec<String>) = values.0.into_iter().unzip();
     let insert = sqlx::query(
         "insert into observer.flow_context as x (flow_id, pair, started_at)
          select new.flow_id, new.pair, f.started_at from unnest($1, $2) as new (flow_id, pair)

@@ -3,7 +3,7 @@
 //! A new event therefore costs the same time and memory in a flow of any length. The parts of a long flow can be matched only on
 //! all its events, so a new event only schedules that, after a pause that grows with the flow.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 use envelope::{Timestamp, ids};
 use flows::{Kinds, Outline, RecordedEvent, Timeline};
@@ -11,7 +11,7 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::events::{self, MESSAGES_MAX, Message, Row};
-use super::signed;
+use super::{neighbours, signed};
 
 /// The messages that are added to an outline at a time.
 const CHUNK: u32 = 500;
@@ -56,55 +56,67 @@ pub(super) struct Outlined {
     outline: Outline,
 }
 
-/// Calls `take` with each short flow among `messages`, which are all that their flows have, and returns the ids of those flows.
-/// Under load most flows are such, and reading them back would cost as much as storing them.
-pub(super) fn each_new<'a>(
-    messages: impl Iterator<Item = &'a Message>,
-    kinds: &Kinds,
-    now: Timestamp,
-    take: impl FnMut(Derived),
-) -> HashSet<Uuid> {
+/// The short flows among `messages`, which are all that their flows have.
+fn by_flow(messages: &[&Message]) -> BTreeMap<Uuid, Vec<RecordedEvent>> {
     let mut flows: BTreeMap<Uuid, Vec<RecordedEvent>> = BTreeMap::new();
     for Message { stream_sequence, stored_at, metadata, raw } in messages {
         let event = RecordedEvent::from_parts(*stream_sequence, *stored_at, metadata.clone(), &raw.body);
         flows.entry(metadata.correlation_id).or_default().push(event.without_body());
     }
     flows.retain(|_, events| events.len() < MESSAGES_MAX);
-    let ids = flows.keys().copied().collect();
-    flows.into_iter().filter_map(|(flow_id, events)| Derived::short(flow_id, events, kinds, now)).for_each(take);
-    ids
+    flows
 }
 
 /// Calls `take` with each of these distinct flows that has events, except the long ones with parts that `may_wait`.
+///
+/// `new` has all messages of some of the flows. Under load most flows are new, and reading them back would cost as much as
+/// storing them.
 pub(super) async fn each(
     connection: &mut PgConnection,
     flows: &[Uuid],
+    new: &[&Message],
     kinds: &Kinds,
     now: Timestamp,
     may_wait: impl Fn(Uuid) -> bool,
     mut take: impl FnMut(Derived),
 ) -> sqlx::Result<Remainder> {
-    let (mut long, mut remainder) = (Vec::new(), Remainder::default());
-    events::by_flow(&mut *connection, flows, |flow_id, rows| {
+    let starts = neighbours::starts(connection, flows, now).await?;
+    let short = |flow_id: Uuid, mut events: Vec<RecordedEvent>| {
+        events.extend(starts.get(&flow_id).into_iter().flatten().cloned());
+        Derived::short(flow_id, events, kinds, now)
+    };
+    // An anomaly may be a gap that other flows' events fill. That is rare, so those are not read beforehand.
+    let mut anomalous = Vec::new();
+    let mut take_unless_anomalous = |flow: Derived| match flow.timeline.anomalies.as_slice() {
+        [] => take(flow),
+        _ => anomalous.push((flow.timeline.flow_id, flow.timeline.name())),
+    };
+    let new = by_flow(new);
+    let stored: Vec<Uuid> = flows.iter().copied().filter(|flow_id| !new.contains_key(flow_id)).collect();
+    new.into_iter().filter_map(|(flow_id, events)| short(flow_id, events)).for_each(&mut take_unless_anomalous);
+    let mut long = Vec::new();
+    events::by_flow(&mut *connection, &stored, |flow_id, rows| {
         if rows.len() == MESSAGES_MAX {
             long.push(flow_id);
-        } else if let Some(flow) = Derived::short(flow_id, without_bodies(&rows), kinds, now) {
-            take(flow);
+        } else if let Some(flow) = short(flow_id, without_bodies(&rows)) {
+            take_unless_anomalous(flow);
         }
     })
     .await?;
+    for (flow_id, key) in anomalous {
+        let mut rows = events::range(connection, flow_id, 0, MESSAGES_MAX as u32).await?;
+        rows.extend(neighbours::about_key(connection, &key).await?);
+        short(flow_id, without_bodies(&rows)).into_iter().for_each(&mut take);
+    }
+    let mut remainder = Remainder::default();
     for flow_id in long {
         let mut flow = Outlined::load(connection, flow_id).await?;
         let has_advanced = flow.catch_up(connection).await?;
-        let (event_count, has_parts) = (flow.outline.event_count(), flow.outline.has_parts(kinds));
-        if has_parts && may_wait(flow_id) {
-            remainder.postponed.push((flow_id, signed(event_count / EVENTS_PER_MS_OF_PAUSE)));
+        if flow.outline.has_parts(kinds) && may_wait(flow_id) {
+            remainder.postponed.push((flow_id, signed(flow.outline.event_count() / EVENTS_PER_MS_OF_PAUSE)));
         } else {
-            let (sample, has_unmatched_parts) =
-                if has_parts { flow.matched(connection).await? } else { (flow.sample(connection).await?, false) };
-            if let Some(timeline) = flow.outline.timeline(flow_id, sample, kinds, now) {
-                take(Derived { timeline, event_count, has_unmatched_parts });
-            }
+            let starts = starts.get(&flow_id).cloned().unwrap_or_default();
+            flow.derive(connection, starts, kinds, now).await?.into_iter().for_each(&mut take);
         }
         remainder.outlines.extend(has_advanced.then_some(flow));
     }
@@ -141,6 +153,30 @@ impl Outlined {
         }
     }
 
+    /// `starts` are the events with which the flow has started others.
+    async fn derive(
+        &self,
+        connection: &mut PgConnection,
+        starts: Vec<RecordedEvent>,
+        kinds: &Kinds,
+        now: Timestamp,
+    ) -> sqlx::Result<Option<Derived>> {
+        let (mut sample, has_unmatched_parts) = if self.outline.has_parts(kinds) {
+            self.matched(connection).await?
+        } else {
+            (self.sample(connection).await?, false)
+        };
+        if let Some(key) = sample.iter().map(|it| it.metadata.key.clone()).find(|key| ids::flow(key) == self.flow_id) {
+            sample.extend(without_bodies(&neighbours::about_key(connection, &key).await?));
+        }
+        sample.extend(starts);
+        let Some(mut timeline) = self.outline.timeline(self.flow_id, sample, kinds, now) else { return Ok(None) };
+        let event_count = self.outline.event_count();
+        // A delivery of an event outside the sample may still move the flow.
+        timeline.unread = event_count.checked_sub(timeline.facts.len() as u64).filter(|unread| *unread > 0);
+        Ok(Some(Derived { timeline, event_count, has_unmatched_parts }))
+    }
+
     async fn sample(&self, connection: &mut PgConnection) -> sqlx::Result<Vec<RecordedEvent>> {
         let query = sqlx::query_as(
             "(select * from observer.event where flow_id = $1 order by stream_sequence limit $2)
@@ -158,7 +194,7 @@ impl Outlined {
     /// The messages on which parts are matched, and whether the flow has older ones. Of those, only the milestones are added.
     async fn matched(&self, connection: &mut PgConnection) -> sqlx::Result<(Vec<RecordedEvent>, bool)> {
         let query = sqlx::query_as(
-            "select flow_id, stream_sequence, stored_at, headers, ''::bytea as body from observer.event
+            "select flow_id, stream_sequence, stored_at, cause_flow, headers, ''::bytea as body from observer.event
              where flow_id = $1 and stream_sequence <= $2 order by stream_sequence desc limit $3",
         );
         let query = query.bind(self.flow_id).bind(signed(self.read_to)).bind(signed(MATCHED_MAX as u64));

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use envelope::{Metadata, RawMessage, Timestamp, ids};
 use flows::RecordedEvent;
+use flows::links::Placement;
 use futures_util::TryStreamExt;
 use sqlx::{FromRow, PgConnection, PgExecutor};
 use time::OffsetDateTime;
@@ -28,10 +29,11 @@ pub(crate) struct Message {
 /// An event as the table holds it.
 #[derive(Debug, FromRow)]
 pub(crate) struct Row {
-    flow_id: Uuid,
+    pub(crate) flow_id: Uuid,
     #[sqlx(try_from = "i64")]
     pub(crate) stream_sequence: u64,
     stored_at: OffsetDateTime,
+    cause_flow: Option<Uuid>,
     headers: Vec<u8>,
     pub(crate) body: Vec<u8>,
 }
@@ -41,19 +43,33 @@ impl Row {
         str::from_utf8(&self.headers).unwrap_or_default().split('\n').filter_map(|line| line.split_once(": "))
     }
 
+    /// The envelope as it was published.
+    pub(crate) fn metadata(&self) -> Option<Metadata> {
+        Metadata::from_headers(self.headers()).ok()
+    }
+
+    /// The event, in the flow that it belongs to.
     pub(crate) fn event(&self) -> Option<RecordedEvent> {
-        let metadata = Metadata::from_headers(self.headers()).ok()?;
+        let mut metadata = self.metadata()?;
+        Placement::new(self.flow_id, self.cause_flow).apply(&mut metadata);
         Some(RecordedEvent::from_parts(self.stream_sequence, self.stored_at.into(), metadata, &self.body))
     }
 }
 
-pub(super) async fn insert(connection: &mut PgConnection, messages: &[Message]) -> sqlx::Result<()> {
+/// The column `other_key` of an event that has been placed.
+pub(super) fn other_key(metadata: &Metadata) -> Option<String> {
+    (ids::flow(&metadata.key) != metadata.correlation_id).then(|| storable(&metadata.key))
+}
+
+/// Inserts messages to which their placements have been applied.
+pub(super) async fn insert(
+    connection: &mut PgConnection,
+    messages: &[Message],
+    placements: &[Placement],
+) -> sqlx::Result<()> {
     fn column<'a, T>(messages: &'a [Message], value: impl Fn(&'a Message) -> T) -> Vec<T> {
         messages.iter().map(value).collect()
     }
-    let other_key = |Message { metadata, .. }: &Message| {
-        (ids::flow(&metadata.key) != metadata.correlation_id).then(|| storable(&metadata.key))
-    };
     let headers = |message: &Message| {
         // The client keeps headers in a hash map. Sorted, they read the same after a rebuild.
         let mut lines: Vec<_> = message.raw.headers.iter().map(|(name, value)| format!("{name}: {value}")).collect();
@@ -61,16 +77,17 @@ pub(super) async fn insert(connection: &mut PgConnection, messages: &[Message]) 
         lines.join("\n").into_bytes()
     };
     sqlx::query(
-        "insert into observer.event (flow_id, stream_sequence, event_id, stored_at, other_key, headers, body)
-         select * from unnest($1, $2, $3, $4, $5, $6, $7)",
+        "insert into observer.event (flow_id, stream_sequence, event_id, stored_at, other_key, headers, body, cause_flow)
+         select * from unnest($1, $2, $3, $4, $5, $6, $7, $8)",
     )
     .bind(column(messages, |message| message.metadata.correlation_id))
     .bind(column(messages, |message| signed(message.stream_sequence)))
     .bind(column(messages, |message| message.metadata.id))
     .bind(column(messages, |message| message.stored_at.as_offset()))
-    .bind(column(messages, other_key))
+    .bind(column(messages, |message| other_key(&message.metadata)))
     .bind(column(messages, headers))
     .bind(column(messages, |message| message.raw.body.as_slice()))
+    .bind(Vec::from_iter(placements.iter().map(|placement| placement.cause_flow)))
     .execute(connection)
     .await
     .map(drop)
@@ -85,7 +102,7 @@ pub(super) async fn by_flow(
     let mut rows = sqlx::query_as::<_, Row>(
         "select e.* from unnest($1) with ordinality as wanted (flow_id, place)
          cross join lateral (
-             select flow_id, stream_sequence, stored_at, headers, body from observer.event
+             select flow_id, stream_sequence, stored_at, cause_flow, headers, body from observer.event
              where flow_id = wanted.flow_id order by stream_sequence limit $2
          ) e
          order by wanted.place",

@@ -6,7 +6,7 @@ use futures_util::TryStreamExt;
 use sqlx::{FromRow, PgExecutor, PgTransaction};
 use uuid::Uuid;
 
-use super::{Activity, Counted, Derived, FlowRecord, Row, Store, derive, events, storable};
+use super::{Activity, Counted, Derived, FlowRecord, Row, Store, derive, events, neighbours, signed, storable};
 
 /// A position in the sort order of flow lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,14 +83,22 @@ impl Store {
 
     /// These distinct flows as they stand at `now`, in any order.
     pub(crate) async fn derived(&self, flows: &[Uuid], kinds: &Kinds, now: Timestamp) -> sqlx::Result<Vec<Derived>> {
+        if flows.is_empty() {
+            return Ok(Vec::new());
+        }
         let (mut connection, mut derived) = (self.pool.acquire().await?, Vec::new());
-        derive::each(&mut connection, flows, kinds, now, |_| false, |flow| derived.push(flow)).await?;
+        derive::each(&mut connection, flows, &[], kinds, now, |_| false, |flow| derived.push(flow)).await?;
         Ok(derived)
     }
 
-    /// Calls `take` with the body of every message of these flows, one at a time.
+    /// Calls `take` with the body of every message that is in these flows or names one in its header, one at a time.
     pub(crate) async fn bodies(&self, flows: &[Uuid], mut take: impl FnMut(&[u8])) -> sqlx::Result<()> {
-        let query = sqlx::query_scalar::<_, Vec<u8>>("select body from observer.event where flow_id = any ($1)");
+        let query = sqlx::query_scalar::<_, Vec<u8>>(
+            "select body from observer.event where flow_id = any ($1)
+             union all
+             select e.body from observer.moved_event m join observer.event e using (flow_id, stream_sequence)
+             where m.header_flow = any ($1) and m.flow_id <> all ($1)",
+        );
         let mut bodies = query.bind(flows).fetch(&self.pool);
         while let Some(body) = bodies.try_next().await? {
             take(&body);
@@ -116,6 +124,21 @@ impl Store {
         .bind(storable(key))
         .fetch_all(&self.pool)
         .await
+    }
+
+    /// The latest messages about a flow's key that are in other flows and come before the stream sequence `before`.
+    pub(crate) async fn elsewhere(&self, key: &str, before: u64, limit: u32) -> sqlx::Result<Vec<Row>> {
+        neighbours::about_key_before(&self.pool, key, before, limit).await
+    }
+
+    /// Those of these flows that have had an event, or have started a flow, after this stream sequence.
+    pub(crate) async fn changed_after(&self, flows: &[Uuid], stream_sequence: u64) -> sqlx::Result<Vec<Uuid>> {
+        let query = sqlx::query_scalar(
+            "select id from unnest($1) as wanted (id)
+             where exists (select from observer.event where flow_id = id and stream_sequence > $2)
+                 or exists (select from observer.link where started_by = id and stream_sequence > $2)",
+        );
+        query.bind(flows).bind(signed(stream_sequence)).fetch_all(&self.pool).await
     }
 
     pub(crate) async fn activity(&self, from_minute: i64, to_minute: i64) -> sqlx::Result<Vec<Activity>> {

@@ -1,6 +1,6 @@
 //! Writes to the read model. Each is one transaction that holds the lock on the checkpoint.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use envelope::Timestamp;
 use flows::Kinds;
@@ -8,8 +8,8 @@ use sqlx::{PgConnection, Postgres, Transaction};
 use uuid::Uuid;
 
 use super::activity::{Deltas, MINUTES_KEPT};
-use super::{Category, Checkpoint, Explanation, FlowRecord, Message, Series, Store};
-use super::{context, derive, events, minute_of, read, signed};
+use super::{Category, Checkpoint, Explanation, FlowRecord, Message, Row, Series, Store};
+use super::{context, derive, events, links, minute_of, read, relink, signed};
 use crate::clock;
 
 /// The flows that one transaction expires or derives again, so that it does not hold up the stream for long.
@@ -59,17 +59,24 @@ impl Writer {
         Ok(self.changes)
     }
 
-    /// Adds events, and derives their flows again.
-    pub(crate) async fn append(&mut self, kinds: &Kinds, messages: &[Message]) -> sqlx::Result<()> {
-        events::insert(&mut self.transaction, messages).await?;
-        for message in messages {
+    /// Adds events to the flows that they belong to, and derives those again.
+    pub(crate) async fn append(&mut self, kinds: &Kinds, mut messages: Vec<Message>) -> sqlx::Result<()> {
+        let published = Vec::from_iter(messages.iter().map(|message| (message.stream_sequence, &message.metadata)));
+        let placements = links::place(&mut self.transaction, kinds, &published).await?;
+        let mut flows = BTreeSet::new();
+        let mut contexts = context::Values::default();
+        for (message, placement) in messages.iter_mut().zip(&placements) {
+            placement.apply(&mut message.metadata);
+            flows.insert(placement.flow_id);
+            // The start of another flow may be the answer that a flow waits for.
+            flows.extend(placement.link.as_ref().map(|link| link.started_by));
+            contexts.add(&message.metadata);
             self.activity.add(message.stored_at, Series::Published, message.metadata.event_type.to_string(), 1);
         }
-        let mut flows: Vec<Uuid> = messages.iter().map(|message| message.metadata.correlation_id).collect();
-        flows.sort_unstable();
-        flows.dedup();
-        self.derive_or_postpone(kinds, &flows, HashMap::new(), messages).await?;
-        context::insert(&mut self.transaction, messages).await?;
+        events::insert(&mut self.transaction, &messages, &placements).await?;
+        let flows = Vec::from_iter(flows);
+        self.derive_or_postpone(kinds, &flows, HashMap::new(), &messages).await?;
+        context::insert(&mut self.transaction, contexts).await?;
         // A duplicate changes a flow's page and not its row.
         self.changes.flows.extend(flows);
         Ok(())
@@ -89,7 +96,7 @@ impl Writer {
     pub(crate) async fn reset(&mut self, reason: &str) -> sqlx::Result<()> {
         let truncate = sqlx::query(
             "truncate observer.flow, observer.category, observer.event, observer.outline, observer.activity,
-                      observer.flow_context",
+                      observer.flow_context, observer.link, observer.moved_event",
         );
         truncate.execute(&mut *self.transaction).await?;
         sqlx::query(
@@ -125,17 +132,15 @@ impl Writer {
         let stored = read::flows_by_id(&mut *self.transaction, flows).await?;
         let stored: HashMap<Uuid, FlowRecord> = stored.into_iter().map(|flow| (flow.flow_id, flow)).collect();
         let (now, mut derived) = (self.now, Vec::new());
-        let mut take = |flow: derive::Derived| {
+        let take = |flow: derive::Derived| {
             let id = flow.timeline.flow_id;
             let explanation = explanations.remove(&id).or_else(|| stored.get(&id)?.explanation());
             let flow = FlowRecord::new(&flow, kinds, explanation, now);
             derived.extend(Some(flow).filter(|flow| stored.get(&id) != Some(flow)));
         };
-        let of_new_flows = appended.iter().filter(|message| !stored.contains_key(&message.metadata.correlation_id));
-        let done = derive::each_new(of_new_flows, kinds, now, &mut take);
-        let others: Vec<Uuid> = flows.iter().copied().filter(|id| !done.contains(id)).collect();
+        let new = Vec::from_iter(appended.iter().filter(|it| !stored.contains_key(&it.metadata.correlation_id)));
         let may_wait = |id| !appended.is_empty() && stored.contains_key(&id);
-        let remainder = derive::each(&mut self.transaction, &others, kinds, now, may_wait, take);
+        let remainder = derive::each(&mut self.transaction, flows, &new, kinds, now, may_wait, take);
         let derive::Remainder { outlines, postponed } = remainder.await?;
         for outline in outlines {
             outline.save(&mut self.transaction).await?;
@@ -170,7 +175,10 @@ impl Writer {
                 .fetch_all(&mut *self.transaction)
                 .await?;
         let next = if signed(flows.len() as u64) > FLOWS_AT_ONCE { flows.pop() } else { None };
-        self.derive(kinds, &flows, HashMap::new()).await?;
+        let mut split = relink::split(&mut self.transaction, kinds, &flows).await?;
+        split.flows.extend(flows);
+        self.derive(kinds, &Vec::from_iter(split.flows), HashMap::new()).await?;
+        context::insert(&mut self.transaction, split.contexts).await?;
         let update = sqlx::query("update observer.checkpoint set declarations = $1, rederive_from = $2");
         update.bind(digest).bind(next).execute(&mut *self.transaction).await.map(drop)
     }
@@ -192,8 +200,45 @@ impl Writer {
         Ok(signed(expired.len() as u64) == FLOWS_AT_ONCE)
     }
 
+    /// Deletes these flows, their links, and the events of other flows whose headers name them, as the stream has done.
+    pub(crate) async fn erase(&mut self, kinds: &Kinds, flows: &[Uuid]) -> sqlx::Result<()> {
+        let query = sqlx::query_scalar(
+            "with moved as (delete from observer.moved_event where header_flow = any ($1) returning flow_id, stream_sequence),
+                  events as (
+                      delete from observer.event e using moved
+                      where (e.flow_id, e.stream_sequence) = (moved.flow_id, moved.stream_sequence)
+                  ),
+                  links as (delete from observer.link where flow_id = any ($1)),
+                  starts as (delete from observer.link where started_by = any ($1) and flow_id <> all ($1))
+             select distinct flow_id from moved where flow_id <> all ($1)",
+        );
+        let shortened: Vec<Uuid> = query.bind(flows).fetch_all(&mut *self.transaction).await?;
+        let query = sqlx::query_scalar(
+            "select id from unnest($1) as wanted (id) where not exists (select from observer.event where flow_id = id)",
+        );
+        let emptied: Vec<Uuid> = query.bind(&shortened).fetch_all(&mut *self.transaction).await?;
+        self.delete(&[flows, &emptied].concat()).await?;
+        self.derive_afresh(kinds, &shortened).await
+    }
+
+    /// Derives flows that have lost events, whose outlines and context values may still quote those.
+    async fn derive_afresh(&mut self, kinds: &Kinds, flows: &[Uuid]) -> sqlx::Result<()> {
+        let forget = sqlx::query(
+            "with outlines as (delete from observer.outline where flow_id = any ($1))
+             delete from observer.flow_context where flow_id = any ($1)",
+        );
+        forget.bind(flows).execute(&mut *self.transaction).await?;
+        self.derive(kinds, flows, HashMap::new()).await?;
+        let mut contexts = context::Values::default();
+        events::by_flow(&mut *self.transaction, flows, |_, rows| {
+            rows.iter().filter_map(Row::event).for_each(|event| contexts.add(&event.metadata));
+        })
+        .await?;
+        context::insert(&mut self.transaction, contexts).await
+    }
+
     /// Deletes these flows with their events, and the counts that are no longer shown.
-    pub(crate) async fn delete(&mut self, flows: &[Uuid]) -> sqlx::Result<()> {
+    async fn delete(&mut self, flows: &[Uuid]) -> sqlx::Result<()> {
         sqlx::query(
             "with gone as (delete from observer.flow where flow_id = any ($1) returning category)
              update observer.category c set flows = c.flows - g.flows
@@ -205,6 +250,7 @@ impl Writer {
         sqlx::query(
             "with events as (delete from observer.event where flow_id = any ($1)),
                   outlines as (delete from observer.outline where flow_id = any ($1)),
+                  moved as (delete from observer.moved_event where flow_id = any ($1)),
                   contexts as (delete from observer.flow_context where flow_id = any ($1)),
                   minutes as (delete from observer.activity where minute <= $2)
              delete from observer.category where flows = 0",
@@ -213,6 +259,7 @@ impl Writer {
         .bind(minute_of(self.now) - MINUTES_KEPT)
         .execute(&mut *self.transaction)
         .await?;
+        links::delete_unused(&mut self.transaction, flows).await?;
         self.changes.flows.extend(flows);
         Ok(())
     }
@@ -259,18 +306,22 @@ async fn upsert(connection: &mut PgConnection, flows: &[FlowRecord]) -> sqlx::Re
     }
     // `unnest` would flatten an array of arrays, so the events that a flow waits for travel as one text.
     sqlx::query(
-        "insert into observer.flow
-         select flow_id, category, started_at, duration_ms, last_sequence, event_count, due_at, explain_at, key,
-                last_event, string_to_array(waiting_for, ' '), parts, parts_answered
-         from unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) as f (
+        "insert into observer.flow (
              flow_id, category, started_at, duration_ms, last_sequence, event_count, due_at, explain_at, key,
-             last_event, waiting_for, parts, parts_answered
+             last_event, waiting_for, parts, parts_answered, state_by_evidence
+         )
+         select flow_id, category, started_at, duration_ms, last_sequence, event_count, due_at, explain_at, key,
+                last_event, string_to_array(waiting_for, ' '), parts, parts_answered, state_by_evidence
+         from unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14) as f (
+             flow_id, category, started_at, duration_ms, last_sequence, event_count, due_at, explain_at, key,
+             last_event, waiting_for, parts, parts_answered, state_by_evidence
          )
          on conflict (flow_id) do update set
              category = excluded.category, started_at = excluded.started_at, duration_ms = excluded.duration_ms,
              last_sequence = excluded.last_sequence, event_count = excluded.event_count, due_at = excluded.due_at,
              explain_at = excluded.explain_at, key = excluded.key, last_event = excluded.last_event,
-             waiting_for = excluded.waiting_for, parts = excluded.parts, parts_answered = excluded.parts_answered",
+             waiting_for = excluded.waiting_for, parts = excluded.parts, parts_answered = excluded.parts_answered,
+             state_by_evidence = excluded.state_by_evidence",
     )
     .bind(column(flows, |flow| flow.flow_id))
     .bind(column(flows, |flow| flow.category.id()))
@@ -285,6 +336,7 @@ async fn upsert(connection: &mut PgConnection, flows: &[FlowRecord]) -> sqlx::Re
     .bind(column(flows, |flow| flow.waiting_for.join(" ")))
     .bind(column(flows, |flow| flow.parts))
     .bind(column(flows, |flow| flow.parts_answered))
+    .bind(column(flows, |flow| flow.state_by_evidence.as_deref()))
     .execute(connection)
     .await
     .map(drop)

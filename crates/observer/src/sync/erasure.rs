@@ -24,8 +24,9 @@ async fn answer(observer: &Observer, body: &[u8]) -> anyhow::Result<Answer> {
     let next = observer.store.search_page(&mut search).await?;
     if let (Some(order), None) = (&request.order, &next) {
         tracing::info!(erasure = %order.id, who = order.who, reason = order.reason, "an erasure was requested");
+        observer.previews.erase(&request.query.flows);
         let mut writer = observer.store.write().await?;
-        writer.delete(&Vec::from_iter(request.query.flows.iter().copied())).await?;
+        writer.erase(&observer.model().kinds, &Vec::from_iter(request.query.flows.iter().copied())).await?;
         observer.announce(writer.commit().await?);
     }
     Ok(Answer::Page { found: search.found, sightings: search.sightings.into(), next })

@@ -91,10 +91,11 @@ async fn write(observer: &Observer, checkpoint: &mut Checkpoint, batch: Option<B
         return Ok(false);
     }
     (checkpoint.stream_sequence, checkpoint.stored_at_ns) = (batch.last_sequence, batch.last_stored_at_ns);
-    writer.append(&observer.model().kinds, &batch.events).await?;
+    let count = batch.events.len();
+    writer.append(&observer.model().kinds, batch.events).await?;
     writer.advance(checkpoint).await?;
     let changes = writer.commit().await?;
-    observer.metrics.events(batch.events.len());
+    observer.metrics.events(count);
     report(observer, checkpoint, batch.pending);
     observer.announce(changes);
     Ok(true)

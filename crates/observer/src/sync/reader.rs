@@ -14,9 +14,9 @@ use futures_util::StreamExt;
 use time::OffsetDateTime;
 use tokio::time::{sleep, timeout};
 
+use crate::client::STREAM;
 use crate::store::{Checkpoint, Message};
 
-const STREAM: &str = "EVT";
 const BATCH_MESSAGES: usize = 4_000;
 const BATCH_BYTES: usize = 4 << 20;
 const LONG_POLL: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{Header, Status, Time};
+use super::{Header, RecordedAct, Related, Status, Time};
 
 /// One page of flows, newest first.
 #[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
@@ -15,7 +15,7 @@ pub struct FlowPage {
     pub status: Status,
     /// The flows.
     pub flows: Vec<FlowRow>,
-    /// Flows on all pages; null with a time or context filter, for which no count is kept.
+    /// Flows on all pages; null with a filter by time, context or starter, for which no count is kept.
     pub total: Option<u64>,
     /// The `cursor` of the next page.
     pub next_cursor: Option<String>,
@@ -152,7 +152,7 @@ pub struct FlowRow {
     pub kind: Option<String>,
     /// `running`, `compensating`, `late`, `stuck`, `completed`, `cancelled` or `undeclared`.
     pub state: String,
-    /// Whether a step is still expected.
+    /// Whether it has not finished.
     pub open: bool,
     /// Whether it has an anomaly.
     pub anomalous: bool,
@@ -183,7 +183,7 @@ pub struct FlowDetail {
     pub flow: FlowRow,
     /// The terminal events that it has.
     pub ended_with: Vec<String>,
-    /// Why it has not finished: one entry for each step that holds up the others.
+    /// Why it has not finished: the deliveries and outbox rows that hold it up, or where it has stopped.
     pub why: Vec<Why>,
     /// The services that publish, consume or owe one of its events, in order of appearance.
     pub lanes: Vec<String>,
@@ -224,6 +224,15 @@ pub struct TimelinePage {
     /// The flow.
     #[serde(flatten)]
     pub detail: FlowDetail,
+    /// `closed`, `moving`, `resting`, `blocked` (it needs a person), `stalled` (nothing can move it) or `unknown`.
+    pub verdict: String,
+    /// All that it is known to wait for, the main wait first.
+    pub waits: Vec<Wait>,
+    /// Its ties to other flows.
+    #[serde(flatten)]
+    pub related: Related,
+    /// The operators' acts that the page's events record.
+    pub acts: Vec<RecordedAct>,
     /// Its open steps that have parts.
     pub parts: Vec<StepParts>,
     /// Whether it is so long that only the parts among its latest events are matched.
@@ -242,6 +251,28 @@ pub struct TimelinePage {
     pub next_cursor: Option<String>,
     /// The `cursor` of the page with the latest events, unless that is this one.
     pub last_cursor: Option<String>,
+}
+
+/// One thing that a flow waits for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct Wait {
+    /// `scheduled`, `join`, `undo`, `request`, `linked`, or a cause as in `why`.
+    pub cause: String,
+    /// The service that it is about.
+    pub service: String,
+    /// The events of which one would end the wait, as far as they are known.
+    pub expect: Vec<String>,
+    /// The wait as `meshctl flows show` words it.
+    pub text: String,
+    /// Further lines about it.
+    pub notes: Vec<String>,
+    /// When the first scheduled event is due.
+    pub due_at: Option<Time>,
+    /// The routes that could send the request.
+    pub routes: Vec<String>,
+    /// Its position in `why`, if it is about a delivery or an outbox.
+    pub why: Option<usize>,
 }
 
 /// Why a step is open.

@@ -102,7 +102,8 @@ pub struct Services {
 pub struct Service {
     /// Its name.
     pub name: String,
-    /// `up`, `degraded` (an instance has a problem), `down` (no heartbeat) or `unknown` (NATS is down, or the observer has just started).
+    /// `up`, `degraded` (an instance has a problem), `down` (no sign of life) or `unknown` (no heartbeat arrives, but it
+    /// may be busy; NATS is down, or the observer has just started).
     pub health: String,
     /// Events that have not been delivered to it yet.
     pub lag: Option<u64>,
@@ -216,4 +217,15 @@ pub struct Finding {
     pub subject: String,
     /// A description of the defect.
     pub detail: String,
+}
+
+/// The overview, and what the flows that are on time wait for.
+#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct Overview {
+    /// Counts, the last hour and the services.
+    #[serde(flatten)]
+    pub summary: Summary,
+    /// The open flows that are neither late nor stuck, by their main wait, most frequent first.
+    pub waiting: Vec<CauseCount>,
 }

@@ -192,7 +192,7 @@ function openLinkedEvent() {
 
 /** @param {KeyboardEvent} event */
 function focusSearch(event) {
-  const isTyping = event.target instanceof Element && event.target.matches("input, select");
+  const isTyping = event.target instanceof Element && event.target.matches("input, select, textarea");
   if (event.key !== "/" || isTyping || event.ctrlKey || event.metaKey) return;
   event.preventDefault();
   document.getElementById("q")?.focus();

@@ -88,7 +88,7 @@ async fn other_hosts_and_origins_are_refused(api: &Api) {
 async fn every_documented_route_needs_a_token(api: &Api) {
     let document = api.get("openapi.json").await;
     let paths = document["paths"].as_object().unwrap();
-    assert_eq!(paths.len(), 16);
+    assert_eq!(paths.len(), 19);
     for (path, operations) in paths {
         let path = format!("/api/v1{}", path.replace("{id}", "order-1").replace("{service}", "orders"));
         let method = if operations["post"].is_null() { Method::GET } else { Method::POST };

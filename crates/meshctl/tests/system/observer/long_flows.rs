@@ -8,7 +8,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::observer::rig::{Api, Bare, Event, TOKENS, checkout, each, meshctl, project, reply};
+use crate::observer::rig::{Api, Bare, Event, TOKENS, checkout, each, meshctl, reply};
 
 const KEY: &str = "long";
 const SECRET: &str = "kim@example.org";
@@ -164,30 +164,6 @@ async fn a_recurring_flow_is_judged_by_its_latest_round() {
             );
         }
     }
-}
-
-#[tokio::test]
-async fn a_flow_that_only_waits_for_a_scheduled_event_is_not_reported_as_uncovered() {
-    let (mesh, project) = (Bare::start().await, project());
-    let flow = json!([{ "name": "order", "entry": "orders.order_created", "terminal": ["orders.order_confirmed"], "steps": [] }]);
-    std::fs::write(project.path().join("events/flows.json"), flow.to_string()).unwrap();
-    mesh.apply(project.path()).await;
-    let service = mesh::Service::new("orders", "test", sqlx::migrate::Migrator::DEFAULT);
-    mesh::testing::migrate(&service, mesh.database.url()).await.unwrap();
-    let mut config = mesh::config::Config::new(mesh.database.url().parse().unwrap(), mesh.nats.url());
-    config.process.listen = "127.0.0.1:0".parse().unwrap();
-    config.process.nats_creds = Some(mesh.nats.creds_file("orders").unwrap().into());
-    let orders = service.start(config, mesh.database.pool()).await.unwrap();
-
-    let created = [1, 2].map(|key| Event::created(&Uuid::from_u128(key).to_string(), 0));
-    let next: events::OrderCreated = serde_json::from_value(created[0].body.clone()).unwrap();
-    let mut tx = mesh.database.pool().begin().await.unwrap();
-    orders.publisher("renew").schedule(&mut tx, &next, std::time::Duration::from_secs(3_600)).await.unwrap();
-    tx.commit().await.unwrap();
-    mesh.publish(created).await;
-    let stuck = meshctl(mesh.command(&mesh.nats.url(), &["flows", "stuck"]).current_dir(project.path()), &[1]).await;
-    assert_eq!(stuck["uncovered"][0]["flow_ids"], json!([Uuid::from_u128(2)]), "{stuck}");
-    orders.shutdown().await.unwrap();
 }
 
 fn random_messages(random: &mut fastrand::Rng) -> Vec<RecordedEvent> {

@@ -148,11 +148,16 @@ pub(crate) struct Bare {
 
 impl Bare {
     pub(crate) async fn start() -> Self {
-        let mut users = Declaration::load(&checkout().join("nats")).unwrap().users;
+        Self::of(&checkout()).await
+    }
+
+    /// The same with the declarations and users of another project.
+    pub(crate) async fn of(project: &Path) -> Self {
+        let mut users = Declaration::load(&project.join("nats")).unwrap().users;
         users.push(permissions::observer("EVT"));
         let (nats, database) = tokio::join!(Nats::start(NatsOptions::new().users(nats_users(&users))), database());
         let bare = Self { nats: nats.unwrap(), database };
-        bare.apply(&checkout()).await;
+        bare.apply(project).await;
         bare
     }
 

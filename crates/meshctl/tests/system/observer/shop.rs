@@ -187,8 +187,8 @@ async fn a_flow_is_shown_and_captured(api: &Api, order: &str) {
 
 /// Payments skips an order that it has charged before: no error, no retry, no dead letter, and no event.
 async fn a_handler_that_skips_shows_in_the_metrics(shop: &Shop, api: &Api, charged: &str) {
-    let mut again = Event::created(charged, 121);
-    again.metadata.correlation_id = Uuid::from_u128(1);
+    let mut again = Event::created(&Uuid::from_u128(1).to_string(), 121);
+    again.body["order_id"] = json!(charged);
     again.publish(&shop.connect("orders").await).await;
     let line = r#"observer_overdue_flows{kind="order",state="stuck",cause="nothing_emitted",service="payments"} 1"#;
     let metrics = api.until_text("/metrics", &[line]).await;

@@ -1,4 +1,5 @@
 {{- /*
+A flow is stuck when its deadline has passed, or when nothing can move it. One that rests is not.
 A late flow counts too when its handler published nothing: waiting cannot help it, and a timer may cancel it before it is ever stuck.
 So does a flow in any state whose cause is a dead letter, since it may have no deadline or look finished.
 Two pods report the same flows during a rollout, and one that is rebuilding reports flows that finished long ago.

@@ -1,0 +1,36 @@
+//! Presents what a flow waits for.
+
+use flows::{Diagnosis, Waits};
+
+use super::mask::Mask;
+use crate::view::{Time, Wait, Why};
+
+pub(super) fn waits(waits: &Waits, mask: &Mask) -> Vec<Wait> {
+    let mut positions = 0..;
+    let shown = |wait: &flows::Wait| Wait {
+        cause: wait.code().to_owned(),
+        service: wait.service().to_owned(),
+        expect: wait.expect().to_vec(),
+        text: mask.text(&wait.to_string()),
+        notes: wait.notes().iter().map(|note| mask.text(note)).collect(),
+        due_at: if let flows::Wait::Scheduled { due_at, .. } = wait { Some(Time(*due_at)) } else { None },
+        routes: match wait {
+            flows::Wait::Request { routes, .. } => routes.iter().map(ToString::to_string).collect(),
+            _ => Vec::new(),
+        },
+        why: wait.diagnosis().and_then(|_| positions.next()),
+    };
+    waits.waits.iter().map(shown).collect()
+}
+
+pub(super) fn why(Diagnosis { why, blocker, .. }: Diagnosis, mask: &Mask) -> Why {
+    Why {
+        cause: why.cause.code().to_owned(),
+        text: mask.text(&why.cause.text_behind(&why.service, blocker.as_ref())),
+        subscriber: why.cause.subscriber().map(str::to_owned),
+        error: why.cause.error().map(|error| mask.text(error)),
+        needs_operator: why.cause.needs_a_person_behind(blocker.as_ref()),
+        service: why.service,
+        expect: why.expect,
+    }
+}

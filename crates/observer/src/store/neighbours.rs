@@ -1,0 +1,76 @@
+//! The events of other flows that a flow's state depends on: those with which it has started flows, and those about its key.
+
+use std::collections::HashMap;
+
+use envelope::{Metadata, Timestamp, headers};
+use flows::RecordedEvent;
+use flows::links::Link;
+use sqlx::types::Json;
+use sqlx::{PgConnection, PgExecutor};
+use uuid::Uuid;
+
+use super::{Row, signed, storable};
+
+/// The most messages about a flow's key that fill the gaps in its sequence.
+const ABOUT_KEY_MAX: u32 = 1_000;
+
+/// For each of these flows, one event of each name with which it has started another.
+///
+/// They are made from the links, because a step stays answered when the flow that answered it has expired.
+pub(super) async fn starts(
+    connection: &mut PgConnection,
+    flows: &[Uuid],
+    now: Timestamp,
+) -> sqlx::Result<HashMap<Uuid, Vec<RecordedEvent>>> {
+    let query = sqlx::query_scalar::<_, Json<Link>>(
+        "select distinct on (started_by, content ->> 'event') content from observer.link where started_by = any ($1)",
+    );
+    let mut starts: HashMap<Uuid, Vec<RecordedEvent>> = HashMap::new();
+    for Json(link) in query.bind(flows).fetch_all(connection).await? {
+        starts.entry(link.started_by).or_default().extend(start(&link, now));
+    }
+    Ok(starts)
+}
+
+fn start(link: &Link, now: Timestamp) -> Option<RecordedEvent> {
+    let metadata = Metadata {
+        id: link.event_id,
+        source: String::new(),
+        event_type: format!("{}.v1", link.event).parse().ok()?,
+        time: now,
+        key: link.flow_id.to_string(),
+        revision: 1,
+        correlation_id: link.flow_id,
+        causation_id: link.caused_by,
+        sequence: 0,
+        emitter: String::new(),
+        hops: 0,
+        trace: None,
+        occurrence_id: None,
+        extensions: vec![(headers::CE_STARTEDBY.to_owned(), link.started_by.to_string())],
+    };
+    Some(RecordedEvent::from_parts(0, now, metadata, b""))
+}
+
+/// The latest messages about a flow's key that are in other flows.
+pub(super) async fn about_key(connection: &mut PgConnection, key: &str) -> sqlx::Result<Vec<Row>> {
+    about_key_before(connection, key, u64::MAX, ABOUT_KEY_MAX).await
+}
+
+/// Up to `limit` such messages before the stream sequence `before`, the latest first.
+pub(super) async fn about_key_before(
+    executor: impl PgExecutor<'_>,
+    key: &str,
+    before: u64,
+    limit: u32,
+) -> sqlx::Result<Vec<Row>> {
+    sqlx::query_as(
+        "select * from observer.event where other_key = $1 and stream_sequence < $2
+         order by stream_sequence desc limit $3",
+    )
+    .bind(storable(key))
+    .bind(signed(before))
+    .bind(i64::from(limit))
+    .fetch_all(executor)
+    .await
+}
