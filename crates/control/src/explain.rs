@@ -16,11 +16,11 @@ pub const FAILED_AFTER_CLAIM: &str = "failed_after_claim";
 pub struct ExplainRequest {
     /// Events that the service may have consumed.
     pub events: Vec<Uuid>,
-    /// Keys for which it may have events in its outbox.
+    /// Keys for which it may have events in its outbox. Each also stands for the flow that starts from it.
     pub keys: Vec<String>,
 }
 
-/// The reply.
+/// The part of the [reply](ExplainReply) that every release gives.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Explained {
     /// Every known delivery of the events. One that is missing has not begun.
@@ -33,14 +33,69 @@ pub struct Explained {
 }
 
 /// The whole reply.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+///
+/// Its lists are read in the order in which work moves: deliveries, scheduled events, the outbox. So an event that a
+/// handled delivery has published is in a complete reply, or was in the stream before the reply was sent.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct ExplainReply {
-    /// The part that every release gives.
-    #[serde(flatten)]
-    pub explained: Explained,
+    /// Every known delivery of the events. One that is missing has not begun.
+    pub deliveries: Vec<Delivered>,
     /// The parked deliveries of the events that wait for an earlier one of their key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub blocked: Vec<Blocked>,
+    /// Events that are scheduled in the keys' flows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub scheduled: Vec<ScheduledRow>,
+    /// Events of the keys, and of their flows, that are committed and not yet in the stream.
+    pub unpublished: Vec<OutboxRow>,
+    /// The open joins of the saga states that have one of the keys, or that a step for one of the events has used.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub joins: Vec<OpenJoin>,
+    /// Whether `scheduled` and `unpublished` have all events of the flows. They may be cut at a limit, and release
+    /// 0.2.0 searches its outbox only by key.
+    #[serde(default)]
+    pub is_complete: bool,
+}
+
+/// A scheduled event with its key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScheduledRow {
+    /// The event.
+    #[serde(flatten)]
+    pub event: Scheduled,
+    /// Its key. Release 0.2.0 does not give it.
+    pub key: Option<String>,
+}
+
+/// An event in the outbox, with its place in a flow.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct OutboxRow {
+    /// The event.
+    #[serde(flatten)]
+    pub event: Unpublished,
+    /// The flow that has published it; for the first event of a linked flow, the flow that starts that one. Release
+    /// 0.2.0 does not give it.
+    pub flow_id: Option<Uuid>,
+    /// The event that caused it.
+    pub caused_by: Option<Uuid>,
+}
+
+/// A join in a saga's state that still waits for some of its parts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenJoin {
+    /// The saga's name.
+    pub saga: String,
+    /// The key of the state.
+    pub key: String,
+    /// Those of the request's events whose steps have used the state.
+    pub events: Vec<Uuid>,
+    /// The first few parts without an answer. A join in a personal field names none.
+    pub open: Vec<String>,
+    /// The number of parts that have answered.
+    pub answered: usize,
+    /// The number of all parts.
+    pub total: usize,
 }
 
 /// A parked delivery that waits for an earlier one of its key.

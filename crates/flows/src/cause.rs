@@ -1,6 +1,7 @@
-//! Diagnoses why a step of a flow is still open.
+//! Says what is known of the deliveries of an open flow.
 
 mod diagnosis;
+mod findings;
 mod lane;
 mod text;
 
@@ -20,14 +21,16 @@ use super::questions::questions;
 use super::summary::signature;
 use super::timeline::{Timeline, TimelineEvent};
 
-pub use diagnosis::{Diagnoser, Diagnosis};
+pub use diagnosis::Diagnoser;
+pub(crate) use diagnosis::Examined;
+pub use findings::Diagnosis;
 
-/// Why one step is open, and which service owes it.
+/// Why an event has not come, and in which service.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Why {
-    /// The service that owes the step, or an earlier one whose failed delivery holds it up.
+    /// The service that has the delivery or the event, or that owes the step.
     pub service: String,
-    /// Any of these settles it, `<domain>.<event>`.
+    /// The events that the step expects, `<domain>.<event>`; without a step, those that the subscriber may publish.
     pub expect: Vec<String>,
     /// The cause.
     #[serde(flatten, serialize_with = "with_code")]
@@ -56,7 +59,7 @@ pub enum Cause {
         /// Whether the relay has exhausted its retries.
         given_up: bool,
     },
-    /// The event has not been delivered to the subscriber yet.
+    /// The delivery is in flight: the subscriber has not received the event, or is handling it.
     NotReached {
         /// The subscriber.
         subscriber: String,
@@ -98,11 +101,11 @@ pub enum Cause {
         /// The last error.
         error: String,
     },
-    /// The subscriber handled it and published nothing: by a rule that names a reason, or by mistake.
+    /// The subscriber handled it and published nothing.
     NothingEmitted {
         /// The subscriber.
         subscriber: String,
-        /// The rule, if there was one.
+        /// The reason, if it gave one.
         reason: Option<String>,
     },
     /// No subscriber of the service publishes the expected event in reaction to the events so far.
@@ -117,7 +120,7 @@ pub enum Cause {
     },
 }
 
-/// Why the open steps of a flow are open. A step that waits for another open step of the flow is left out.
+/// Why a flow is open, as [`Diagnoser::diagnose`] finds it.
 pub fn of(timeline: &Timeline, services: &[ServiceEntry], evidence: impl Fn(&str) -> Evidence) -> Vec<Why> {
     explain(timeline, services, evidence)
 }
@@ -178,6 +181,10 @@ fn from_service(known: &Delivered, waits: Option<&Retry>) -> Cause {
             reason: known.reason.clone().unwrap_or_default(),
             error,
         },
+        // An outside call is counted before it is made, so a first attempt without an error is still running.
+        ("retrying", _) if attempt <= 1 && error.is_empty() && waits.is_none() => {
+            Cause::NotReached { subscriber, pending: None }
+        }
         ("retrying", _) => Cause::Retrying {
             subscriber,
             attempt: waits.map_or(attempt, |retry| retry.attempt.max(attempt)),
@@ -278,11 +285,6 @@ impl Cause {
             Self::NotReached { .. } | Self::SubscriberDown | Self::ParkedBehind { .. } => String::new(),
         };
         format!("{} {} {}", self.code(), self.subscriber().unwrap_or_default(), signature(&detail))
-    }
-
-    /// Whether work on the step is pending somewhere. The other causes only find that none is.
-    fn is_obstacle(&self) -> bool {
-        !matches!(self, Self::NothingEmitted { .. } | Self::NoSubscriber { .. } | Self::Unknown { .. })
     }
 
     /// Whether it holds even when the evidence is incomplete. The other causes are inferred from what is absent.

@@ -1,8 +1,10 @@
 //! An event as the stream recorded it.
 
 use async_nats::jetstream::Message;
-use envelope::{DecodeError, Metadata, RawMessage, Timestamp, fingerprint, peek_stored};
+use envelope::{DecodeError, Metadata, RawMessage, Timestamp, fingerprint, headers, peek_stored};
 use serde_json::Value;
+
+use crate::links;
 
 /// The event that a service publishes for `meshctl doctor`, to show that its events arrive.
 pub const ROUTE_PROBED: &str = "route_probed";
@@ -56,7 +58,8 @@ impl RecordedEvent {
     pub fn without_body(mut self) -> Self {
         self.data = Value::Null;
         self.metadata.trace = None;
-        self.metadata.extensions.retain(|(name, _)| name == envelope::headers::CE_SCHEDULED);
+        let kept = [headers::CE_SCHEDULED, headers::CE_STARTEDBY, links::CAUSE_FLOW];
+        self.metadata.extensions.retain(|(name, _)| kept.contains(&name.as_str()));
         self.metadata.extensions.shrink_to_fit();
         self
     }
@@ -64,6 +67,13 @@ impl RecordedEvent {
     /// Whether it is a probe of `meshctl doctor`, which belongs to no flow.
     pub fn is_probe(&self) -> bool {
         self.metadata.event_type.name == ROUTE_PROBED
+    }
+
+    /// Whether its flow may lack its cause. That of a scheduled event may have expired, that of a link is in another
+    /// flow, and the record of an act may reach the stream after the event that the act has published.
+    pub(crate) fn may_lack_cause(&self) -> bool {
+        let metadata = &self.metadata;
+        metadata.is_scheduled() || links::is_caused_elsewhere(metadata) || control::act::is_of_act(metadata)
     }
 
     /// The name of the event without its version, `<domain>.<event>`.
@@ -106,6 +116,16 @@ pub fn raw_message(message: &Message) -> RawMessage {
 pub fn display_name(event: &str) -> String {
     let name = event.split('.').nth(1).unwrap_or(event);
     name.split('_').map(capitalised).collect()
+}
+
+/// `PayoutSent or PayoutDeclined of payouts`, or only the service if there are no events.
+pub(crate) fn any_of_service(events: &[String], service: &str) -> String {
+    if events.is_empty() { service.to_owned() } else { format!("{} of {service}", any_of(events)) }
+}
+
+/// `PayoutSent or PayoutDeclined`.
+pub(crate) fn any_of(events: &[String]) -> String {
+    events.iter().map(|event| display_name(event)).collect::<Vec<_>>().join(" or ")
 }
 
 /// The service that publishes an event: `orders` for `orders.order_created`.

@@ -1,112 +1,128 @@
-//! Finds the deliveries and keys on which each open part of a flow depends.
+//! Lists the deliveries on which a flow may depend, and finds the open step and the part that each would answer.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{HashMap, HashSet};
 
 use contracts::catalogue::{Reaction, ServiceEntry};
+use uuid::Uuid;
 
-use crate::event::service_of;
 use crate::lineage::Lineage;
 use crate::matching::Scope;
 use crate::parts::Parts;
 use crate::progress::Expected;
 use crate::timeline::{Timeline, TimelineEvent};
 
-/// The leads of one open step.
+/// The delivery of one of a flow's events to a subscriber.
+#[derive(Clone, Copy)]
+pub(crate) struct Delivery<'a> {
+    pub(crate) service: &'a str,
+    pub(crate) reaction: &'a Reaction,
+    pub(crate) event: &'a TimelineEvent,
+    /// The position of the event in the flow.
+    pub(crate) at: usize,
+}
+
+impl<'a> Delivery<'a> {
+    /// The deliveries that may publish an event, and have published none that the timeline has.
+    pub(crate) fn without_outcome(timeline: &'a Timeline, services: &'a [ServiceEntry]) -> Vec<Self> {
+        let mut subscribers: HashMap<&str, Vec<(&str, &Reaction)>> = HashMap::new();
+        for entry in services {
+            // A subscriber need not declare what it publishes, so only a service without events is sure to publish
+            // none.
+            for reaction in entry.reactions.iter().filter(|it| !it.emits.is_empty() || !entry.facts.is_empty()) {
+                subscribers.entry(&reaction.on).or_default().push((&entry.service, reaction));
+            }
+        }
+        let outcome =
+            |event: &'a TimelineEvent| Some((event.caused_by?, event.service.as_str(), event.speaker.as_str()));
+        let outcomes: HashSet<(Uuid, &str, &str)> = timeline.facts.iter().filter_map(outcome).collect();
+        let mut found = Vec::new();
+        for (at, event) in timeline.facts.iter().enumerate() {
+            for &(service, reaction) in subscribers.get(event.qualified_name()).into_iter().flatten() {
+                let delivery = Self { service, reaction, event, at };
+                let subscriber = reaction.subscriber.as_str();
+                let has_outcome = delivery.ids().any(|id| outcomes.contains(&(id, service, subscriber)));
+                found.extend((!has_outcome && delivery.is_consumed()).then_some(delivery));
+            }
+        }
+        found
+    }
+
+    /// The ids by which an effect may name the event as its cause.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = Uuid> {
+        self.event.twins.iter().map(|version| version.id).chain([self.event.id, self.event.occurrence_id])
+    }
+
+    /// Whether the subscriber reads one of the major versions in which the event was published.
+    fn is_consumed(&self) -> bool {
+        let event = self.event;
+        self.reaction.types().any(|it| it == event.event_type || event.twins.iter().any(|twin| twin.event_type == it))
+    }
+}
+
+/// The open steps of a flow.
 pub(crate) struct Inquiry<'a> {
+    pub(crate) steps: Vec<OpenStep<'a>>,
+}
+
+/// An open step, with the part that each event of the flow is about.
+pub(crate) struct OpenStep<'a> {
     pub(crate) step: &'a Expected,
     pub(crate) parts: Option<Parts>,
-    /// One for each open part, in their order; at least one.
-    pub(crate) open: Vec<Leads<'a>>,
-    /// Those that concern every part.
-    pub(crate) common: Leads<'a>,
-    /// The events from which subscribers lead to the step's answer.
-    upstream: BTreeSet<&'a str>,
+    scopes: Vec<Scope>,
+    /// The position of each open part among the open ones, by its number.
+    positions: HashMap<usize, usize>,
 }
 
-/// Where an answer may be held up.
-#[derive(Default)]
-pub(crate) struct Leads<'a> {
-    /// Deliveries to the owner's subscribers that may publish it.
-    pub(crate) direct: Vec<Candidate<'a>>,
-    /// Deliveries, in any service, that may lead to one of those.
-    pub(crate) indirect: Vec<Candidate<'a>>,
-    /// The keys under which it may be in the owner's outbox.
-    pub(crate) keys: BTreeSet<&'a str>,
-}
-
-/// The delivery of an event to a subscriber.
-pub(crate) struct Candidate<'a> {
-    pub(crate) service: &'a str,
-    pub(crate) subscriber: &'a str,
-    pub(crate) event: &'a TimelineEvent,
+/// An open step, by its position in an [`Inquiry`].
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Place {
+    pub(crate) step: usize,
+    /// One of its open parts. `None` stands for the whole step.
+    pub(crate) part: Option<usize>,
 }
 
 impl<'a> Inquiry<'a> {
-    /// One for each open step.
-    pub(crate) fn all(timeline: &'a Timeline, services: &'a [ServiceEntry]) -> Vec<Self> {
+    pub(crate) fn new(timeline: &'a Timeline) -> Self {
         let lineage = Lineage::new(timeline.flow_id, &timeline.facts);
-        timeline.expected.iter().map(|step| Self::new(step, timeline, &lineage, services)).collect()
+        let open = |step: &'a Expected| {
+            let matching = step.matching(&lineage, &timeline.ended_with);
+            let positions = matching.open().enumerate().map(|(position, (number, _))| (number, position)).collect();
+            OpenStep { step, parts: Parts::of(step, &matching), scopes: matching.scopes(), positions }
+        };
+        let mut steps: Vec<OpenStep<'a>> = timeline.expected.iter().map(open).collect();
+        // A step that some parts have answered says most about a delivery.
+        steps.sort_by_key(|open| open.parts.as_ref().is_none_or(|parts| parts.tally.answered == 0));
+        Self { steps }
     }
 
-    fn new(step: &'a Expected, timeline: &'a Timeline, lineage: &Lineage<'_>, services: &'a [ServiceEntry]) -> Self {
-        let matching = step.matching(lineage, &timeline.ended_with);
-        let places: HashMap<usize, usize> = matching.open().enumerate().map(|(at, (number, _))| (number, at)).collect();
-        let mut open: Vec<Leads<'a>> = (0..places.len().max(1)).map(|_| Leads::default()).collect();
-        let (mut common, direct, upstream) = (Leads::default(), direct(step, services), upstream(step, services));
-        for (event, scope) in timeline.facts.iter().zip(matching.scopes()) {
-            let leads = match scope {
-                Scope::All => &mut common,
-                Scope::Part(number) if places.contains_key(&number) => &mut open[places[&number]],
-                Scope::Part(_) | Scope::None => continue,
-            };
-            let name = event.qualified_name();
-            let candidate = |&(service, reaction): &(&'a str, &'a Reaction)| {
-                (reaction.on == name).then_some(Candidate { service, subscriber: &reaction.subscriber, event })
-            };
-            leads.direct.extend(direct.iter().filter_map(candidate));
-            leads.indirect.extend(upstream.iter().filter_map(candidate));
-            leads.keys.insert(&event.key);
-        }
-        let upstream = upstream.iter().map(|(_, reaction)| reaction.on.as_str()).collect();
-        Self { step, parts: Parts::of(step, &matching), open, common, upstream }
+    /// The step that a delivery would answer.
+    pub(crate) fn place_of(&self, delivery: &Delivery<'_>) -> Option<Place> {
+        let mut owed = self.steps.iter().enumerate().filter(|(_, open)| open.is_owed_by(delivery));
+        owed.find_map(|(step, open)| match open.scopes[delivery.at] {
+            Scope::All => Some(Place { step, part: None }),
+            Scope::Part(number) => {
+                let position = *open.positions.get(&number)?;
+                Some(Place { step, part: open.parts.is_some().then_some(position) })
+            }
+            Scope::None => None,
+        })
     }
 
-    /// Whether the answer to another step can lead to the answer to this one.
-    pub(crate) fn follows(&self, other: &Self) -> bool {
-        owed(other.step).any(|event| self.upstream.contains(event))
+    /// The step that an event with this name and key would answer.
+    pub(crate) fn place_of_event(&self, event: &str, key: &str) -> Option<Place> {
+        let step = self.steps.iter().position(|open| open.step.expect.iter().any(|expected| expected == event))?;
+        let parts = self.steps[step].parts.as_ref();
+        Some(Place { step, part: parts.and_then(|parts| parts.open.iter().position(|part| part.key == key)) })
     }
 }
 
-/// The expected events that the step's owner publishes.
-fn owed(step: &Expected) -> impl Iterator<Item = &str> {
-    step.expect.iter().map(String::as_str).filter(|event| service_of(event) == step.owner)
-}
-
-fn reactions(services: &[ServiceEntry]) -> impl Iterator<Item = (&str, &Reaction)> {
-    services.iter().flat_map(|entry| entry.reactions.iter().map(|reaction| (entry.service.as_str(), reaction)))
-}
-
-/// The owner's subscribers that may take the step.
-fn direct<'a>(step: &Expected, services: &'a [ServiceEntry]) -> Vec<(&'a str, &'a Reaction)> {
-    let owned = || reactions(services).filter(|(service, _)| *service == step.owner);
-    let declared = Vec::from_iter(owned().filter(|(_, it)| it.emits.iter().any(|event| step.expect.contains(event))));
-    if !declared.is_empty() {
-        return declared;
-    }
-    // A subscriber need not declare what it publishes. In that case it is matched by the event that opens the step.
-    owned().filter(|(_, it)| it.emits.is_empty() && step.because_of.contains(&it.on)).collect()
-}
-
-/// The subscribers whose events lead to the step's answer, through any number of others.
-fn upstream<'a>(step: &'a Expected, services: &'a [ServiceEntry]) -> Vec<(&'a str, &'a Reaction)> {
-    let (mut wanted, mut found) = (BTreeSet::from_iter(owed(step)), Vec::new());
-    loop {
-        let leading = reactions(services).filter(|(_, it)| it.emits.iter().any(|event| wanted.contains(&**event)));
-        let leading: Vec<_> = leading.collect();
-        if leading.len() == found.len() {
-            return found;
-        }
-        wanted.extend(leading.iter().map(|(_, reaction)| reaction.on.as_str()));
-        found = leading;
+impl OpenStep<'_> {
+    fn is_owed_by(&self, Delivery { service, reaction, .. }: &Delivery<'_>) -> bool {
+        let is_able = match reaction.emits.as_slice() {
+            // A subscriber that does not declare what it publishes is matched by the event that opens the step.
+            [] => self.step.because_of.contains(&reaction.on),
+            emits => emits.iter().any(|event| self.step.expect.contains(event)),
+        };
+        is_able && *service == self.step.owner
     }
 }

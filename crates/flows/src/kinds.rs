@@ -1,21 +1,27 @@
-//! The declared kinds of flows, each with the events that mean that it will not succeed.
+//! The kinds of flows: those that are declared, and one for each other entry event of the catalogue.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+mod prospects;
+mod setbacks;
 
-use contracts::OutcomeKind;
+use std::collections::BTreeSet;
+
 use contracts::catalogue::ServiceEntry;
 use contracts::flow::{Flow, Step};
+use contracts::{OutcomeKind, Roles};
 
-use crate::event::service_of;
+use crate::graph::{Graph, marked, undos};
+use prospects::Prospects;
+pub(crate) use setbacks::openers;
+use setbacks::{compensations, events_of, setbacks};
 
-/// How long an undo may take that no step declares. It is the default of a step.
-const UNDO_WITHIN: Duration = Duration::from_secs(30);
-
-/// The declared kinds of flows, prepared once for any number of timelines.
+/// The kinds of flows, prepared once for any number of timelines.
 #[derive(Debug, Clone, Default)]
 pub struct Kinds {
     kinds: Vec<Kind>,
+    declared: Vec<Flow>,
+    pub(crate) services: Vec<ServiceEntry>,
+    pub(crate) roles: Roles,
+    pub(crate) graph: Graph,
     /// Fields that summaries leave out.
     pub(super) personal_fields: BTreeSet<String>,
 }
@@ -28,16 +34,38 @@ pub(super) struct Kind {
     pub(super) setbacks: BTreeSet<String>,
     /// For each effect, the steps that its `undone_by` implies: one for each setback that may call for the undo, ends first.
     pub(super) compensations: Vec<Vec<Step>>,
+    pub(super) failures: BTreeSet<String>,
+    pub(super) undos: BTreeSet<String>,
+    pub(super) rests: BTreeSet<String>,
+    pub(super) after_end: BTreeSet<String>,
+    /// The ends that are not declared for this kind, and that another kind leads to. About another key, they end
+    /// nothing here.
+    pub(super) shared_ends: BTreeSet<String>,
+    pub(super) prospects: Prospects,
 }
 
 impl Kinds {
-    /// The kinds of a mesh with this catalogue.
+    /// The kinds of a mesh with this catalogue. An entry event that begins none of `flows` gets a kind without steps,
+    /// which any `end` of the catalogue ends.
     pub fn new(services: &[ServiceEntry], flows: &[Flow], personal_fields: BTreeSet<String>) -> Self {
-        let kind = |flow: &Flow| {
-            let setbacks = setbacks(flow, services);
-            Kind { flow: flow.clone(), compensations: compensations(flow, services, &setbacks), setbacks }
-        };
-        Self { kinds: flows.iter().map(kind).collect(), personal_fields }
+        let graph = Graph::new(services);
+        let kinds =
+            Self { declared: flows.to_vec(), services: services.to_vec(), graph, personal_fields, ..Self::default() };
+        kinds.with_roles(&Roles::default())
+    }
+
+    /// The same kinds, with the roles that the catalogue has no place for.
+    #[must_use]
+    pub fn with_roles(mut self, roles: &Roles) -> Self {
+        self.roles = roles.clone();
+        let flows = self.declared.iter().cloned().chain(self.undeclared());
+        self.kinds = flows.map(|flow| self.kind_of(flow)).collect();
+        self
+    }
+
+    /// The flow of each kind, the declared ones first.
+    pub fn flows(&self) -> impl Iterator<Item = &Flow> {
+        self.kinds.iter().map(|kind| &kind.flow)
     }
 
     /// Whether this event is a failure or a compensation in the kind of this name.
@@ -45,14 +73,57 @@ impl Kinds {
         self.kinds.iter().any(|known| known.flow.name == kind && known.setbacks.contains(event))
     }
 
+    /// Whether this event is expected after an end.
+    pub fn is_after_end(&self, event: &str) -> bool {
+        self.roles.after_end.contains(event)
+    }
+
     /// The kind that this event begins.
     pub(super) fn begun_by(&self, event: &str) -> Option<&Kind> {
         self.kinds.iter().find(|kind| kind.flow.entry == event)
     }
 
-    /// Whether any kind of flow names this event.
+    /// Whether any kind of flow names this event, or can go on with it.
     pub fn mentions(&self, event: &str) -> bool {
-        self.kinds.iter().any(|kind| events_of(&kind.flow).any(|named| named == event))
+        self.kinds.iter().any(|kind| events_of(&kind.flow).any(|named| named == event) || kind.goes_on_with(event))
+    }
+
+    /// A flow for each entry event that has none. `trips.trip_requested` begins a `trip`, if that name is free.
+    fn undeclared(&self) -> Vec<Flow> {
+        let mut entries = marked(&self.services, OutcomeKind::Entry);
+        entries.retain(|entry| self.declared.iter().all(|flow| flow.entry != *entry));
+        let flow = |entry: &String| {
+            let short = subject_of(entry);
+            let is_taken = self.declared.iter().any(|flow| flow.name == short)
+                || entries.iter().any(|other| other != entry && subject_of(other) == short);
+            let name = if is_taken { entry } else { short };
+            Flow { name: name.to_owned(), entry: entry.clone(), terminal: Vec::new(), steps: Vec::new() }
+        };
+        entries.iter().map(flow).collect()
+    }
+
+    fn kind_of(&self, mut flow: Flow) -> Kind {
+        let services = &self.services;
+        let mut shared_ends = BTreeSet::new();
+        if flow.terminal.is_empty() {
+            flow.terminal.extend(marked(services, OutcomeKind::End));
+            let mut others = marked(services, OutcomeKind::Entry);
+            others.remove(&flow.entry);
+            let is_shared = |end: &&String| others.iter().any(|entry| self.graph.leads_to(entry, end));
+            shared_ends.extend(flow.terminal.iter().filter(is_shared).cloned());
+        }
+        let setbacks = setbacks(&flow, services);
+        Kind {
+            compensations: compensations(&flow, services, &setbacks),
+            prospects: Prospects::new(&flow, &setbacks, services, &self.roles, &self.graph),
+            failures: marked(services, OutcomeKind::Failure),
+            undos: undos(services),
+            rests: self.roles.rests.clone(),
+            after_end: self.roles.after_end.clone(),
+            shared_ends,
+            setbacks,
+            flow,
+        }
     }
 }
 
@@ -62,75 +133,20 @@ impl Kind {
         let mut steps = self.flow.steps.iter().chain(self.compensations.iter().flatten());
         steps.any(|step| openers(step).chain(&step.expect).any(|named| named == event))
     }
-}
 
-fn compensations(flow: &Flow, services: &[ServiceEntry], setbacks: &BTreeSet<String>) -> Vec<Vec<Step>> {
-    let declared = services.iter().flat_map(|entry| &entry.facts);
-    let undos: BTreeMap<String, &String> =
-        declared.filter_map(|it| Some((it.event_type.qualified_name(), it.undone_by.as_ref()?))).collect();
-    let is_cause = |event: &&String| flow.terminal.contains(event) || undos.values().all(|undo| undo != event);
-    let mut causes: Vec<&String> = setbacks.iter().filter(is_cause).collect();
-    causes.sort_by_key(|event| !flow.terminal.contains(event));
-    // A step that accepts another event of the same service in place of the undo allows the effect to stay.
-    let is_optional = |undo: &String| {
-        let offering = flow.steps.iter().filter(|step| step.expect.contains(undo));
-        offering.flat_map(|step| &step.expect).any(|other| other != undo && service_of(other) == service_of(undo))
-    };
-    let steps = |(effect, undo): (&String, &&String)| {
-        let step = |cause: &&String| Step {
-            after: effect.clone(),
-            given: Some((*cause).clone()),
-            expect: vec![(*undo).clone()],
-            within: UNDO_WITHIN,
-            owner: service_of(undo).to_owned(),
-        };
-        causes.iter().filter(|cause| **cause != effect).map(step).collect()
-    };
-    undos.iter().filter(|(_, undo)| !is_optional(undo)).map(steps).collect()
-}
-
-fn events_of(flow: &Flow) -> impl Iterator<Item = &String> {
-    flow.steps.iter().flat_map(|step| openers(step).chain(&step.expect)).chain(&flow.terminal)
-}
-
-pub(super) fn openers(step: &Step) -> impl Iterator<Item = &String> {
-    std::iter::once(&step.after).chain(&step.given)
-}
-
-/// The events that mean that a flow will not succeed: the catalogue's failures and compensations, and those that the steps imply.
-fn setbacks(flow: &Flow, services: &[ServiceEntry]) -> BTreeSet<String> {
-    let declared = || services.iter().flat_map(|entry| &entry.facts);
-    let marked = |part| {
-        declared().filter(move |event| event.outcome.contains(&part)).map(|event| event.event_type.qualified_name())
-    };
-    let undos: BTreeSet<String> =
-        marked(OutcomeKind::Undo).chain(declared().filter_map(|event| event.undone_by.clone())).collect();
-    let effects: BTreeSet<String> = marked(OutcomeKind::Effect).collect();
-    let mut setbacks: BTreeSet<String> = marked(OutcomeKind::Failure).chain(undos.iter().cloned()).collect();
-    let is_undeclared = |name: &str| declared().all(|event| event.event_type.qualified_name() != name);
-    setbacks.extend(events_of(flow).filter(|event| is_undeclared(event) && looks_like_setback(flow, event)).cloned());
-    // Add the events that trigger a compensation, other than the effect that is compensated.
-    let compensations = flow.steps.iter().filter(|step| step.expect.iter().all(|event| undos.contains(event)));
-    let unexplained = compensations.filter(|step| !openers(step).any(|event| setbacks.contains(event)));
-    let trigger = |step| openers(step).filter(|event| !effects.contains(*event) && **event != flow.entry).last();
-    let triggers: Vec<String> = unexplained.filter_map(trigger).cloned().collect();
-    setbacks.extend(triggers);
-    // If a flow has only one terminal event, that event also marks success.
-    if flow.terminal.len() > 1 {
-        let after_setback = flow.steps.iter().filter(|step| openers(step).any(|event| setbacks.contains(event)));
-        let ends = after_setback.filter(|step| step.expect.len() == 1).flat_map(|step| &step.expect);
-        let ends: Vec<String> = ends.filter(|end| flow.terminal.contains(end)).cloned().collect();
-        setbacks.extend(ends);
+    pub(super) fn is_terminal(&self, event: &str) -> bool {
+        self.flow.terminal.iter().any(|end| end == event)
     }
-    setbacks
+
+    /// Whether this event can advance a flow that has begun, make it give up, or lead to an undo.
+    pub(super) fn goes_on_with(&self, event: &str) -> bool {
+        let Prospects { advancing, giving_up, undoing, .. } = &self.prospects;
+        event != self.flow.entry && [advancing, giving_up, undoing].iter().any(|events| events.contains(event))
+    }
 }
 
-/// Guesses whether an event that the catalogue lacks is a setback. It is if it is the `given` of a step that expects a
-/// non-terminal event, or if it leads only to terminal events that are such a `given`.
-fn looks_like_setback(flow: &Flow, event: &str) -> bool {
-    let is_join = |step: &&Step| step.expect.iter().all(|owed| flow.terminal.contains(owed));
-    let is_given = |step: &Step, event: &str| step.given.as_deref() == Some(event) && step.after != event;
-    let given = |event: &str| flow.steps.iter().filter(|step| !is_join(step)).any(|step| is_given(step, event));
-    let mut only = flow.steps.iter().filter(|step| step.after == event && step.given.is_none()).peekable();
-    given(event) || only.peek().is_some() && only.all(|step| is_join(&step) && step.expect.iter().all(|end| given(end)))
+/// The name of an event without its domain and its last word.
+fn subject_of(event: &str) -> &str {
+    let name = event.split_once('.').map_or(event, |(_domain, name)| name);
+    name.rsplit_once('_').map_or(name, |(subject, _verb)| subject)
 }

@@ -1,21 +1,25 @@
 //! The state of a flow and why it has not finished, for `meshctl flows` and the observer.
 //!
-//! [`Timeline::of`] derives a flow from its events, the declared [`Kinds`] and the time. For an open flow, [`questions`]
-//! says what to ask the services, and a [`Diagnoser`] turns their [`Evidence`] into a [`Cause`] for each open step. A step opens
-//! once for each occurrence of its event, and [`Timeline::parts`] says which of those are open.
-//! Nothing here does I/O or reads a clock.
+//! [`Timeline::of`] derives a flow from its events, the [`Kinds`] and the time. A [`Survey`] says what to ask the
+//! services, and turns their replies into the [`Waits`] of each flow. Declared steps only add deadlines and name parts:
+//! a step opens once for each occurrence of its event, and [`Timeline::parts`] says which of those are open. Nothing
+//! here does I/O or reads a clock.
 
+pub mod acts;
 mod alike;
 mod anomaly;
 mod blocker;
 pub mod cause;
+mod course;
 mod dead_letter;
 mod event;
 mod evidence;
+mod graph;
 mod heartbeat;
 mod inquiry;
 mod kinds;
 mod lineage;
+pub mod links;
 mod matching;
 mod occurrence;
 mod outline;
@@ -29,8 +33,9 @@ pub mod state;
 pub mod summary;
 pub mod timeline;
 mod timeline_event;
+mod waits;
 
-pub use alike::fold_alike;
+pub use alike::{fold_alike, fold_rounds};
 pub use blocker::{BlockedDelivery, Blockers};
 pub use cause::{Cause, Diagnoser, Diagnosis, Why};
 pub use control::explain::{Blocked, Blocker, Delivered, Scheduled};
@@ -49,6 +54,7 @@ pub use since::Since;
 pub use state::FlowState;
 pub use summary::{signature, summary};
 pub use timeline::{Timeline, TimelineEvent};
+pub use waits::{Route, Silence, Silent, Survey, Verdict, Wait, Waits};
 
 #[cfg(test)]
 mod tests;

@@ -71,10 +71,8 @@ impl Outline {
             self.add_number(message);
             if occurrences.insert(occurrence(message)) {
                 self.add_event(message);
-                let missing = message
-                    .metadata
-                    .causation_id
-                    .filter(|cause| !seen.contains(cause) && !message.metadata.is_scheduled());
+                let cause = message.metadata.causation_id;
+                let missing = cause.filter(|cause| !seen.contains(cause) && !message.may_lack_cause());
                 if let Some(cause) = missing.filter(|_| self.missing_causes.len() < ANOMALIES_MAX) {
                     self.missing_causes.insert(cause, message.qualified_name());
                 }
@@ -103,17 +101,19 @@ impl Outline {
         self.firsts.values().chain(self.lasts.values()).copied().chain(others.into_iter().flatten()).collect()
     }
 
-    /// Whether an event that the flow's steps name has occurred more than once. Its parts can then be matched only on all events.
+    /// Whether an event that the flow's steps name, or at which it rests, has occurred more than once. Its parts can
+    /// then be matched only on all events.
     pub fn has_parts(&self, kinds: &Kinds) -> bool {
         let repeated = || self.firsts.iter().filter(|(event, first)| self.lasts.get(*event) != Some(first));
         let mut begun = self.firsts.keys().filter_map(|event| kinds.begun_by(event));
-        begun.any(|kind| repeated().any(|(event, _)| kind.has_step_with(event)))
+        begun.any(|kind| repeated().any(|(event, _)| kind.has_step_with(event) || kind.rests.contains(event)))
     }
 
     /// The whole flow's state and anomalies, with the events of `sample` only.
     ///
     /// The sample must have the [milestones](Self::milestones), and may have any other messages up to the last event. If the
-    /// flow [has parts](Self::has_parts), only those in the sample are judged.
+    /// flow [has parts](Self::has_parts), only those in the sample are judged. Events of other flows count as in
+    /// [`Timeline::of`].
     pub fn timeline(
         &self,
         flow_id: Uuid,
@@ -121,18 +121,22 @@ impl Outline {
         kinds: &Kinds,
         now: Timestamp,
     ) -> Option<Timeline> {
+        let elsewhere = Vec::from_iter(sample.iter().filter(|it| it.metadata.correlation_id != flow_id).cloned());
         let timeline = Timeline::of(flow_id, sample, kinds, now)?;
+        // The sample may lack the reopening between two earlier ends, so only the latest round is judged.
         let mut anomalies = Vec::from_iter(anomaly::several_ends(&timeline.ended_with));
-        if let Some(kind) = timeline.facts.iter().find_map(|event| kinds.begun_by(event.qualified_name())) {
-            let count = |event: &String| self.counts.get(event).copied().unwrap_or_default();
-            let repeated = |end: &String| anomaly::repeated_end(end, count(end), count(&kind.flow.entry));
-            anomalies.extend(timeline.ended_with.iter().filter_map(repeated));
+        if let Some(kind) = timeline.kind_in(kinds) {
+            let count_of = |event: &str| self.counts.get(event).copied().unwrap_or_default();
+            let repeated = |end: &String| anomaly::repeated_end(kind, end, count_of(end), count_of);
+            anomalies.extend(kind.flow.terminal.iter().filter_map(repeated));
         }
         anomalies.extend(self.contradictions.iter().cloned());
         anomalies.extend(self.missing_causes.iter().map(|(cause, event)| anomaly::missing_cause(event, *cause)));
         for (service, keys) in &self.numbers {
-            let gaps = keys.values().flat_map(|ranges| ranges.windows(2));
-            anomalies.extend(gaps.map(|pair| anomaly::gap(service, pair[0].1 + 1, pair[1].0 - 1)));
+            for (key, ranges) in keys {
+                let gaps = |pair: &[(u64, u64)]| anomaly::gaps(service, key, pair[0].1 + 1, pair[1].0 - 1, &elsewhere);
+                anomalies.extend(ranges.windows(2).flat_map(gaps));
+            }
         }
         Some(Timeline { anomalies, ..timeline })
     }
@@ -146,7 +150,9 @@ impl Outline {
         if event.metadata.is_scheduled() {
             self.last_scheduled = Some(sequence);
         }
-        self.latest = self.latest.max(Some((event.metadata.time.unix_millis(), sequence)));
+        if !control::act::is_record(&event.metadata) {
+            self.latest = self.latest.max(Some((event.metadata.time.unix_millis(), sequence)));
+        }
         if is_about_own_key(event) {
             self.first_of_own_key.get_or_insert(sequence);
             *self.counts.entry(event.qualified_name()).or_default() += 1;

@@ -11,7 +11,7 @@ use crate::matching::{Matching, Part};
 use crate::progress::Expected;
 
 /// The most names in one line.
-const NAMES_MAX: usize = 3;
+pub(crate) const NAMES_MAX: usize = 3;
 
 /// An open step that has opened more than once, or for another key than the flow's own.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -5,23 +5,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use contracts::catalogue::ServiceEntry;
 use uuid::Uuid;
 
-use crate::inquiry::Inquiry;
+use crate::inquiry::Delivery;
 use crate::timeline::Timeline;
 
-/// For each service that owes these flows a step, or has a delivery that leads to one: the occurrence ids and the keys to ask it about.
+/// For each service that may move one of these flows: the occurrence ids and the keys to ask it about.
 pub fn questions(timelines: &[Timeline], services: &[ServiceEntry]) -> BTreeMap<String, (Vec<Uuid>, Vec<String>)> {
-    let mut asked: BTreeMap<String, (BTreeSet<Uuid>, BTreeSet<String>)> = BTreeMap::new();
-    for inquiry in timelines.iter().flat_map(|timeline| Inquiry::all(timeline, services)) {
-        for leads in inquiry.open.iter().chain([&inquiry.common]) {
-            let (_, keys) = asked.entry(inquiry.step.owner.clone()).or_default();
-            keys.extend(leads.keys.iter().map(|key| (*key).to_owned()));
-            for candidate in leads.direct.iter().chain(&leads.indirect) {
-                asked.entry(candidate.service.to_owned()).or_default().0.insert(candidate.event.occurrence_id);
-            }
+    let mut asked: BTreeMap<&str, (BTreeSet<Uuid>, BTreeSet<&str>)> = BTreeMap::new();
+    for timeline in timelines.iter().filter(|timeline| timeline.state.is_open()) {
+        let involved = services.iter().filter(|entry| timeline.may_have_scheduled(entry));
+        let mut involved: BTreeSet<&str> = involved.map(|entry| entry.service.as_str()).collect();
+        for delivery in Delivery::without_outcome(timeline, services) {
+            asked.entry(delivery.service).or_default().0.insert(delivery.event.occurrence_id);
+            involved.insert(delivery.service);
+        }
+        for service in involved {
+            let keys = timeline.facts.iter().filter(|event| !event.is_act()).map(|event| event.key.as_str());
+            asked.entry(service).or_default().1.extend(keys);
         }
     }
-    let listed = |(service, (events, keys)): (String, (BTreeSet<Uuid>, BTreeSet<String>))| {
-        (service, (events.into_iter().collect(), keys.into_iter().collect()))
+    let listed = |(service, (events, keys)): (&str, (BTreeSet<Uuid>, BTreeSet<&str>))| {
+        (service.to_owned(), (events.into_iter().collect(), keys.into_iter().map(str::to_owned).collect()))
     };
     asked.into_iter().map(listed).collect()
 }

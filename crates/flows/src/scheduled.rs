@@ -18,7 +18,8 @@ impl Timeline {
         !entry.facts.is_empty() && self.facts.iter().any(took_part)
     }
 
-    /// Lists the flow's scheduled events as expected. They do not change its state, which follows from its declaration.
+    /// Lists the flow's scheduled events as expected. They do not change its state. Nobody owes them, so a text should
+    /// show them as [waits](crate::Wait::Scheduled) instead.
     pub fn expect_scheduled(&mut self, scheduled: impl IntoIterator<Item = Scheduled>, now: Timestamp) {
         for Scheduled { event, due_at, caused_by, .. } in scheduled.into_iter().filter(|it| it.flow_id == self.flow_id)
         {

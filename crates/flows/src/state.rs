@@ -3,10 +3,10 @@
 use std::fmt;
 
 use clap::ValueEnum;
-use contracts::flow::Flow;
 use envelope::Timestamp;
 use serde::Serialize;
 
+use super::course::Course;
 use super::kinds::Kind;
 use super::progress::Expected;
 use super::timeline_event::TimelineEvent;
@@ -15,19 +15,19 @@ use super::timeline_event::TimelineEvent;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, ValueEnum)]
 #[serde(rename_all = "snake_case")]
 pub enum FlowState {
-    /// A step is open, and none is late
+    /// It is open, and nothing is late
     Running,
     /// The same, after a failure or a cancellation
     Compensating,
     /// A step is overdue
     Late,
-    /// Its deadline has passed
+    /// Its deadline has passed, or nothing can move it
     Stuck,
     /// It ended successfully
     Completed,
     /// It ended after a failure, and everything is compensated
     Cancelled,
-    /// Its first event is not in the stream any more, or begins no declared flow
+    /// Its first event is not in the stream any more, or is no entry event
     Undeclared,
 }
 
@@ -68,22 +68,24 @@ impl fmt::Display for FlowState {
     }
 }
 
-/// The state at `now` of a flow with these events, open steps and terminal events.
+/// The state at `now` of a flow with these events and open steps.
 pub(super) fn of(
-    kind: Option<&Kind>,
+    kind: &Kind,
+    course: &Course,
     events: &[TimelineEvent],
     expected: &[Expected],
-    ended_with: &[String],
     now: Timestamp,
 ) -> FlowState {
-    let (Some(Kind { flow, setbacks, .. }), Some(first)) = (kind, events.first()) else { return FlowState::Undeclared };
-    let is_set_back = events.iter().any(|event| setbacks.contains(event.qualified_name()));
-    if expected.is_empty() && !ended_with.is_empty() {
+    let is_set_back = course.is_set_back(kind, events);
+    if expected.is_empty() && course.is_over() {
         return if is_set_back { FlowState::Cancelled } else { FlowState::Completed };
     }
-    if deadline_in_ms(flow, first.time, now).is_some_and(|left| left < 0) {
+    let is_late = expected.iter().any(|step| step.due_in_ms < 0);
+    let is_past_deadline = deadline_in_ms(kind, course, events, now).is_some_and(|left| left < 0);
+    // A flow that has ended may get a refund long after its deadline, and has the time of that step for it.
+    if is_past_deadline && (is_late || course.ends.is_empty()) {
         FlowState::Stuck
-    } else if expected.iter().any(|step| step.due_in_ms < 0) {
+    } else if is_late {
         FlowState::Late
     } else if is_set_back {
         FlowState::Compensating
@@ -92,8 +94,8 @@ pub(super) fn of(
     }
 }
 
-/// The time until the deadline of a flow that began at `started_at`; negative when it has passed.
-pub(super) fn deadline_in_ms(flow: &Flow, started_at: Timestamp, now: Timestamp) -> Option<i64> {
-    let deadline = i64::try_from(flow.deadline()?.as_millis()).ok()?;
-    Some(deadline.saturating_sub(now.unix_millis() - started_at.unix_millis()))
+/// The time until the deadline of a flow's latest round; negative when it has passed.
+pub(super) fn deadline_in_ms(kind: &Kind, course: &Course, events: &[TimelineEvent], now: Timestamp) -> Option<i64> {
+    let deadline = i64::try_from(kind.flow.deadline()?.as_millis()).ok()?;
+    Some(deadline.saturating_sub(now.unix_millis() - events.get(course.round)?.time.unix_millis()))
 }

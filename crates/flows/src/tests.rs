@@ -1,6 +1,9 @@
 //! Tests flows with parts, in the shapes that users give them.
 
 mod causes;
+mod desk;
+mod rounds;
+mod waits;
 
 use std::time::Duration;
 

@@ -1,8 +1,9 @@
 //! The timeline of one flow, derived from its events alone.
 
+mod ending;
 mod text;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use contracts::flow::Flow;
 use envelope::{Timestamp, ids};
@@ -10,17 +11,19 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::anomaly;
+use super::course::Course;
 use super::event::{RecordedEvent, service_of};
-use super::kinds::Kinds;
+use super::kinds::{Kind, Kinds};
 use super::lineage::Lineage;
 use super::matching::{Matching, Rule};
 use super::occurrence::{Occurrence, fold};
 use super::parts::Parts;
-use super::progress::{self, Expected};
+use super::progress::{Expected, Progress};
 use super::state::{self, FlowState};
 use super::summary::summary;
 
 pub use super::timeline_event::TimelineEvent;
+pub use ending::Ending;
 pub use text::{Text, section};
 
 /// One flow.
@@ -28,13 +31,13 @@ pub use text::{Text, section};
 pub struct Timeline {
     /// The correlation id of all its events; of an order flow, the order.
     pub flow_id: Uuid,
-    /// Which declared kind of flow it is, by the event that it begins with.
+    /// Which kind of flow it is, by the event that it begins with.
     pub kind: Option<String>,
     /// Its state.
     pub state: FlowState,
     /// Whether it has ended and nothing is owed any more.
     pub finished: bool,
-    /// The events that end it, `<domain>.<event>`, first one first.
+    /// The events that end it, `<domain>.<event>`, first one first. Those before a reopening do not count.
     pub ended_with: Vec<String>,
     /// When its first event happened.
     pub started_at: Timestamp,
@@ -59,35 +62,63 @@ impl Timeline {
     }
 
     /// The timeline of the flow `flow_id` at `now`. `None` when none of the events belongs to the flow.
+    ///
+    /// Events of other flows do not enter it. Those about its key fill the gaps in that key's sequence, and those with
+    /// which it has started other flows answer its steps.
     pub fn of(flow_id: Uuid, all_events: Vec<RecordedEvent>, kinds: &Kinds, now: Timestamp) -> Option<Self> {
-        let mut all_events: Vec<RecordedEvent> =
-            all_events.into_iter().filter(|event| event.metadata.correlation_id == flow_id).collect();
-        all_events.sort_by_key(|event| event.stream_sequence);
-        let occurrences = fold(all_events);
+        let (mut own, elsewhere): (Vec<_>, Vec<_>) =
+            all_events.into_iter().partition(|event| event.metadata.correlation_id == flow_id);
+        own.sort_by_key(|event| event.stream_sequence);
+        let occurrences = fold(own);
         let started_at = occurrences.first()?.event.metadata.time;
         let events = entries(&occurrences, started_at, kinds);
-        let kind = events.iter().find_map(|event| kinds.begun_by(event.qualified_name()));
-        let flow = kind.map(|kind| &kind.flow);
-        let scheduled = occurrences.iter().zip(&events).filter(|(it, _)| it.event.metadata.is_scheduled());
-        let scheduled: BTreeSet<u64> = scheduled.map(|(_, event)| event.first_sequence()).collect();
-        let progress = |kind| progress::of(kind, &Lineage::new(flow_id, &events), &scheduled, now);
-        let (expected, ended_with) = kind.map(progress).unwrap_or_default();
-        let mut found = Vec::from_iter(anomaly::several_ends(&ended_with));
-        found.extend(flow.into_iter().flat_map(|flow| repeated_ends(flow, &events)));
-        found.extend(anomalies(flow_id, &events, &scheduled));
-        Some(Self {
+        let steps = events.iter().filter(|event| !event.is_act());
+        let mut timeline = Self {
             flow_id,
-            kind: flow.map(|flow| flow.name.clone()),
-            state: state::of(kind, &events, &expected, &ended_with, now),
-            finished: !ended_with.is_empty() && expected.is_empty(),
-            duration_ms: events.iter().map(|event| event.delay_ms).max().unwrap_or_default(),
-            anomalies: found,
+            kind: None,
+            state: FlowState::Undeclared,
+            finished: false,
+            ended_with: Vec::new(),
             started_at,
-            ended_with,
-            expected,
+            duration_ms: steps.map(|event| event.delay_ms).max().unwrap_or_default(),
             facts: events,
+            expected: Vec::new(),
+            anomalies: Vec::new(),
             unread: None,
-        })
+        };
+        if let Some(kind) = timeline.kind_in(kinds) {
+            timeline.follow(kind, &occurrences, &elsewhere, now);
+        }
+        timeline.anomalies.extend(contradictions(&occurrences, &timeline.facts));
+        timeline.anomalies.extend(misnumbered(flow_id, &timeline.facts, &elsewhere));
+        Some(timeline)
+    }
+
+    /// The kind that its first entry event begins.
+    pub(crate) fn kind_in<'k>(&self, kinds: &'k Kinds) -> Option<&'k Kind> {
+        self.facts.iter().find_map(|event| kinds.begun_by(event.qualified_name()))
+    }
+
+    /// Sets all that depends on the flow's kind.
+    fn follow(&mut self, kind: &Kind, occurrences: &[Occurrence], elsewhere: &[RecordedEvent], now: Timestamp) {
+        let events = &self.facts;
+        let scheduled = occurrences.iter().zip(events).filter(|(it, _)| it.event.metadata.is_scheduled());
+        let scheduled: BTreeSet<u64> = scheduled.map(|(_, event)| event.first_sequence()).collect();
+        let started = started(self.flow_id, occurrences, elsewhere);
+        let mut course = Course::of(kind, self.flow_id, events);
+        if course.ends.is_empty()
+            && let Some(end) = started.iter().find(|it| kind.is_terminal(it) && !kind.shared_ends.contains(*it))
+        {
+            course.end(kind, end, events.len());
+        }
+        let progress = Progress { kind, course: &course, flow_id: self.flow_id, events, now };
+        self.expected = progress.open_steps(&scheduled, &started);
+        self.state = state::of(kind, &course, events, &self.expected, now);
+        self.finished = !self.state.is_open();
+        self.anomalies.extend(anomaly::several_ends(&course.clash));
+        self.anomalies.extend(repeated_ends(kind, events));
+        self.kind = Some(kind.flow.name.clone());
+        self.ended_with = course.ends;
     }
 
     /// The parts of its open steps, for those steps that have any. Call it before [`Timeline::expect_scheduled`], whose entries
@@ -118,8 +149,9 @@ impl Timeline {
 
     /// How long after `now` its state changes if no further event comes. `now` is the time that it was derived for.
     pub fn next_change_in_ms(&self, kinds: &Kinds, now: Timestamp) -> Option<i64> {
-        let kind = self.facts.iter().find_map(|event| kinds.begun_by(event.qualified_name()))?;
-        let deadline = state::deadline_in_ms(&kind.flow, self.started_at, now);
+        let kind = self.kind_in(kinds).filter(|_| self.state.is_open())?;
+        let course = Course::of(kind, self.flow_id, &self.facts);
+        let deadline = state::deadline_in_ms(kind, &course, &self.facts, now).filter(|left| *left >= 0);
         let left = match self.state {
             FlowState::Running | FlowState::Compensating => {
                 self.expected.iter().map(|step| step.due_in_ms).chain(deadline).min()
@@ -189,19 +221,27 @@ fn depth(event: &RecordedEvent, by_id: &HashMap<Uuid, &RecordedEvent>) -> usize 
     depth
 }
 
-/// The events at the stream sequences `scheduled` may have waited for longer than the stream keeps their causes.
-fn anomalies(flow_id: Uuid, events: &[TimelineEvent], scheduled: &BTreeSet<u64>) -> Vec<String> {
-    let mut found = Vec::new();
-    for event in events {
-        found.extend(
-            event
-                .conflicts
-                .iter()
-                .map(|other| anomaly::conflict(event.qualified_name(), event.stream_sequence, *other)),
-        );
-        found.extend(missing_cause(event).filter(|_| !scheduled.contains(&event.first_sequence())));
+/// The names of the events with which a flow has started others.
+fn started(flow_id: Uuid, occurrences: &[Occurrence], elsewhere: &[RecordedEvent]) -> BTreeSet<String> {
+    if elsewhere.is_empty() {
+        return BTreeSet::new();
     }
-    found.extend(misnumbered(flow_id, events));
+    let own: HashSet<Uuid> = occurrences.iter().flat_map(Occurrence::messages).map(|it| it.metadata.id).collect();
+    let is_started = |event: &&RecordedEvent| {
+        event.metadata.causation_id.is_some_and(|cause| own.contains(&cause))
+            || event.metadata.started_by() == Some(flow_id)
+    };
+    elsewhere.iter().filter(is_started).map(RecordedEvent::qualified_name).collect()
+}
+
+/// The events that have two bodies, or lack their cause.
+fn contradictions(occurrences: &[Occurrence], events: &[TimelineEvent]) -> Vec<String> {
+    let mut found = Vec::new();
+    for (occurrence, event) in occurrences.iter().zip(events) {
+        let conflict = |other: &u64| anomaly::conflict(event.qualified_name(), event.stream_sequence, *other);
+        found.extend(event.conflicts.iter().map(conflict));
+        found.extend(missing_cause(event).filter(|_| !occurrence.event.may_lack_cause()));
+    }
     found
 }
 
@@ -213,13 +253,18 @@ fn missing_cause(event: &TimelineEvent) -> Option<String> {
 }
 
 /// The ends that recur about one key. A flow that fans out may end once for each of its keys.
-fn repeated_ends(flow: &Flow, events: &[TimelineEvent]) -> Vec<String> {
-    let entries = events.iter().filter(|event| event.qualified_name() == flow.entry).count() as u64;
-    let mut counts: BTreeMap<(&str, &str), u64> = BTreeMap::new();
-    for end in events.iter().filter(|event| flow.terminal.iter().any(|end| end == event.qualified_name())) {
-        *counts.entry((end.qualified_name(), &end.key)).or_default() += 1;
+fn repeated_ends(kind: &Kind, events: &[TimelineEvent]) -> Vec<String> {
+    let mut names: HashMap<&str, u64> = HashMap::new();
+    let mut ends: BTreeMap<(&str, &str), u64> = BTreeMap::new();
+    for event in events {
+        let name = event.qualified_name();
+        *names.entry(name).or_default() += 1;
+        if kind.is_terminal(name) {
+            *ends.entry((name, &event.key)).or_default() += 1;
+        }
     }
-    let repeated = counts.into_iter().filter_map(|((end, _), count)| anomaly::repeated_end(end, count, entries));
+    let count_of = |name: &str| names.get(name).copied().unwrap_or_default();
+    let repeated = ends.into_iter().filter_map(|((end, _), count)| anomaly::repeated_end(kind, end, count, count_of));
     Vec::from_iter(repeated.collect::<BTreeSet<_>>())
 }
 
@@ -227,7 +272,7 @@ fn repeated_ends(flow: &Flow, events: &[TimelineEvent]) -> Vec<String> {
 ///
 /// A gap lies between two numbers that were seen: events before the first may belong to an earlier flow, or have expired. Gaps
 /// count only for the flow's own key, since other flows publish events about other keys too.
-fn misnumbered(flow_id: Uuid, events: &[TimelineEvent]) -> Vec<String> {
+fn misnumbered(flow_id: Uuid, events: &[TimelineEvent], elsewhere: &[RecordedEvent]) -> Vec<String> {
     let mut numbers: BTreeMap<(&str, &str), Vec<u64>> = BTreeMap::new();
     for event in events {
         numbers.entry((event.service.as_str(), event.key.as_str())).or_default().extend(event.key_sequences());
@@ -240,7 +285,7 @@ fn misnumbered(flow_id: Uuid, events: &[TimelineEvent]) -> Vec<String> {
                 0 => found.push(anomaly::repeated_number(service, pair[0])),
                 1 => {}
                 _ if ids::flow(key) != flow_id => {}
-                _ => found.push(anomaly::gap(service, pair[0] + 1, pair[1] - 1)),
+                _ => found.extend(anomaly::gaps(service, key, pair[0] + 1, pair[1] - 1, elsewhere)),
             }
         }
     }

@@ -1,5 +1,6 @@
 //! One event of a timeline, with its versions and copies.
 
+use control::act;
 use envelope::Timestamp;
 use serde::Serialize;
 use serde_json::Value;
@@ -61,6 +62,11 @@ impl TimelineEvent {
     #[doc(hidden)]
     pub fn fact(&self) -> &str {
         self.qualified_name()
+    }
+
+    /// Whether it is the record of an operator's act. A record stands in the timeline, and is no step of the flow.
+    pub fn is_act(&self) -> bool {
+        self.speaker == act::EMITTER && self.qualified_name().split('.').nth(1) == Some(act::EVENT)
     }
 
     /// The stream sequence of its last version. A subscriber whose watermark has passed it has received the event.

@@ -7,12 +7,11 @@ use control::subscriber::PAUSED;
 use terminal::{Escaped, seconds};
 
 use super::{Cause, Why};
-use crate::event::display_name;
+use crate::event::any_of_service;
 
 impl fmt::Display for Why {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let owed: Vec<String> = self.expect.iter().map(|event| display_name(event)).collect();
-        write!(f, "{} of {}: {}", owed.join(" or "), self.service, self.cause)
+        write!(f, "{}: {}", any_of_service(&self.expect, &self.service), self.cause)
     }
 }
 
@@ -25,10 +24,10 @@ impl fmt::Display for Cause {
                 error.iter().try_for_each(|error| write!(f, ": {}", Escaped(error)))
             }
             Self::NotReached { subscriber, pending: Some(pending) } => {
-                write!(f, "not reached: {subscriber} has not received it; the service's backlog is {pending} events")
+                write!(f, "in flight: {subscriber} has not handled it yet; the service's backlog is {pending} events")
             }
             Self::NotReached { subscriber, pending: None } => {
-                write!(f, "not reached: {subscriber} has not received it")
+                write!(f, "in flight: {subscriber} has not handled it yet")
             }
             Self::SubscriberDown => f.write_str("subscriber down: no process of the service answers"),
             Self::Retrying { subscriber, attempt: 0, attempts_max: None, error, .. } => {
@@ -56,10 +55,12 @@ impl fmt::Display for Cause {
                 write!(f, "handled, nothing published: {subscriber} decided so ({})", Escaped(reason))
             }
             Self::NothingEmitted { subscriber, reason: None } => {
-                write!(f, "handled, nothing published: {subscriber} has a bug, or a rule is missing")
+                write!(f, "handled, nothing published: {subscriber} gave no reason")
             }
-            Self::NoSubscriber { actions } if actions.is_empty() => f.write_str("no subscriber publishes it"),
-            Self::NoSubscriber { actions } => write!(f, "no subscriber publishes it, only {}", actions.join(", ")),
+            Self::NoSubscriber { actions } if actions.is_empty() => f.write_str("no subscriber is about to publish it"),
+            Self::NoSubscriber { actions } => {
+                write!(f, "only a request or a timer can publish it now: {}", actions.join(", "))
+            }
             Self::Unknown { missing } => write!(f, "unknown: {}", Escaped(missing)),
         }
     }

@@ -59,7 +59,13 @@ fn each_open_part_has_the_cause_of_its_own_delivery_and_the_join_is_not_blamed()
 #[test]
 fn a_failing_delivery_is_blamed_also_in_a_service_that_has_no_declared_step() {
     let timeline = wide(3, |part| format!("o:{part}")).timeline(&[JOIN], &services());
-    assert_eq!(diagnosed(&timeline, &[(3, "retrying")]), ["Done of bank: retrying: pay failed 2 times: no"]);
+    assert_eq!(diagnosed(&timeline, &[(3, "retrying")]), ["Paid of bank for o:1: retrying: pay failed 2 times: no"]);
+}
+
+#[test]
+fn the_answers_that_a_join_has_counted_are_no_cause_while_another_is_retried() {
+    let timeline = wide(3, |part| format!("o:{part}")).timeline(&[JOIN, "bank.paid > shop.done"], &services());
+    assert_eq!(diagnosed(&timeline, &[(3, "retrying")]), ["Paid of bank for o:1: retrying: pay failed 2 times: no"]);
 }
 
 /// The nanoseconds for which this thread has had a processor. Unlike elapsed time, they do not grow with the machine's load.

@@ -3,12 +3,14 @@
 use std::collections::{BTreeSet, HashSet};
 use std::fmt;
 
+use control::act;
 use envelope::ids;
 use terminal::{Escaped, duration, table};
 use uuid::Uuid;
 
 use super::{Timeline, TimelineEvent};
-use crate::alike::fold_alike;
+use crate::acts::Recorded;
+use crate::alike::{fold_alike, fold_rounds};
 use crate::event::display_name;
 use crate::parts::{Parts, some_of};
 use crate::progress::Expected;
@@ -62,23 +64,28 @@ impl<'a> Text<'a> {
         let few = self.parts.iter().filter(|step| step.open.len() <= UNFOLDED_MAX);
         let open: HashSet<Uuid> = few.flat_map(|step| &step.open).map(|part| part.event_id).collect();
         let likenesses = events.iter().map(|event| {
-            let is_folded = self.is_folded && !open.contains(&event.id);
-            is_folded.then_some((&event.event_type, &event.speaker, &event.because_of))
+            let is_folded = self.is_folded && !open.contains(&event.id) && !event.is_act();
+            let likeness = is_folded.then_some((&event.event_type, &event.speaker, &event.because_of));
+            (likeness, ids::flow(&event.key) == self.timeline.flow_id)
         });
         let row = |group: Vec<usize>| self.row(&Vec::from_iter(group.into_iter().map(|at| &events[at])));
-        fold_alike(likenesses).into_iter().map(row).collect()
+        fold_rounds(likenesses).into_iter().map(row).collect()
     }
 
     /// The line of one event, or of several like ones.
     fn row(&self, events: &[&TimelineEvent]) -> [String; 5] {
         let (first, last) = (events[0], events[events.len() - 1]);
+        if let Some(act) = Recorded::of(self.timeline.flow_id, first) {
+            let phrase = (self.mask)(&act.phrase());
+            return [offset(first), first.service.clone(), "(operator)".to_owned(), phrase, String::new()];
+        }
         let mut name = format!("{}{}", "  ".repeat(first.depth), display_name(first.qualified_name()));
         let keys = events.iter().map(|event| event.key.as_str());
         let keys: BTreeSet<&str> = keys.filter(|key| ids::flow(key) != self.timeline.flow_id).collect();
         let keys = (!keys.is_empty()).then(|| format!("[{}]", (self.mask)(&some_of(keys.into_iter(), 1))));
         let phrase = events.iter().all(|event| event.phrase == first.phrase).then(|| first.phrase.clone());
         let about = Vec::from_iter(keys.into_iter().chain(phrase)).join(" ");
-        let mut remarks = why(first);
+        let mut remarks = self.why(first);
         if events.len() > 1 {
             name += &format!(" x {}", events.len());
             remarks.push(format!("the last at {}", offset(last)));
@@ -86,6 +93,23 @@ impl<'a> Text<'a> {
             remarks.extend(unusual(first));
         }
         [offset(first), first.service.clone(), name, about.trim_end().to_owned(), remarks.join(", ")]
+    }
+
+    /// The handler and the cause.
+    fn why(&self, event: &TimelineEvent) -> Vec<String> {
+        if event.speaker == act::EMITTER {
+            return vec!["by an operator".to_owned()];
+        }
+        let is_entry = self.timeline.kind.is_some() && self.timeline.facts[0].id == event.id;
+        let mut parts = vec![event.speaker.clone()];
+        match (&event.because_of, event.caused_by) {
+            (Some(cause), _) => parts.push(format!("because of {}", display_name(cause))),
+            (None, Some(_)) if is_entry => parts.push("because of an event of another flow".to_owned()),
+            (None, Some(_)) => parts.push("because of an event that is not here".to_owned()),
+            (None, None) => {}
+        }
+        parts.retain(|part| !part.is_empty());
+        parts
     }
 
     /// A line for each open step. Like scheduled events share one.
@@ -113,6 +137,8 @@ impl fmt::Display for Text<'_> {
         let width = rows.iter().map(|[delay, ..]| delay.len()).max().unwrap_or_default();
         rows.iter_mut().for_each(|[delay, ..]| *delay = format!("{delay:>width$}"));
         f.write_str(&table("  ", rows))?;
+        let acts = Vec::from_iter(timeline.facts.iter().filter_map(|event| Recorded::of(timeline.flow_id, event)));
+        section(f, "operators' acts", acts.iter().map(|act| (self.mask)(&act.to_string())))?;
         section(f, "still expected", self.expected().into_iter())?;
         section(f, "anomalies", timeline.anomalies.iter().cloned())?;
         let unread = timeline.unread.map(|unread| {
@@ -134,7 +160,7 @@ pub fn section(f: &mut fmt::Formatter<'_>, title: &str, lines: impl ExactSizeIte
 }
 
 fn state(timeline: &Timeline) -> String {
-    let events = timeline.facts.len();
+    let events = timeline.facts.iter().filter(|event| !event.is_act()).count();
     let copies: usize = timeline.facts.iter().map(|event| event.duplicates.len()).sum();
     let ends: Vec<String> = timeline.ended_with.iter().map(|event| display_name(event)).collect();
     let mut state = match (timeline.finished, ends.is_empty()) {
@@ -153,18 +179,6 @@ fn state(timeline: &Timeline) -> String {
 fn offset(event: &TimelineEvent) -> String {
     let sign = if event.delay_ms < 0 { "" } else { "+" };
     format!("{sign}{}", duration(event.delay_ms))
-}
-
-/// The handler and the cause.
-fn why(event: &TimelineEvent) -> Vec<String> {
-    let mut parts = vec![event.speaker.clone()];
-    match (&event.because_of, event.caused_by) {
-        (Some(cause), _) => parts.push(format!("because of {}", display_name(cause))),
-        (None, Some(_)) => parts.push("because of an event that is not here".to_owned()),
-        (None, None) => {}
-    }
-    parts.retain(|part| !part.is_empty());
-    parts
 }
 
 fn unusual(event: &TimelineEvent) -> Vec<String> {

@@ -1,40 +1,68 @@
 //! Reads the state of the outbox for operators: backlog, leases and failed events.
 
-use std::collections::BTreeSet;
-
-use control::explain::Unpublished;
+use control::explain::{OutboxRow, Unpublished};
 use control::outbox::{BackingOff, Dead, Group, Outbox};
+use envelope::ids;
 use sqlx::PgPool;
 
 use super::status;
-use crate::outbox;
 
 /// The maximum number of unpublished events listed.
 const LISTED_MAX: i64 = 500;
 
-/// Lists the unpublished events of these keys. It scans the keys' groups, which hold only unsent rows.
-pub(crate) async fn unpublished(pool: &PgPool, keys: &[String]) -> sqlx::Result<Vec<Unpublished>> {
-    let groups: BTreeSet<i16> = keys.iter().map(|key| outbox::bucket_group(envelope::bucket(key))).collect();
-    let groups: Vec<i16> = groups.into_iter().collect();
-    sqlx::query_as!(
-        Unpublished,
+/// A longer outbox is searched only by key, because a row has its flow only in the text of its headers.
+const SEARCHED_BY_FLOW_MAX: i64 = 10_000;
+
+/// Lists the unpublished events of these keys and of their flows, and says whether those are all.
+pub(crate) async fn unpublished(pool: &PgPool, keys: &[String]) -> sqlx::Result<(Vec<OutboxRow>, bool)> {
+    if keys.is_empty() {
+        return Ok((Vec::new(), true));
+    }
+    let is_short = sqlx::query_scalar!(
+        r#"select not exists (select from mesh.outbox offset $1) as "is_short!""#,
+        SEARCHED_BY_FLOW_MAX
+    );
+    let is_short = is_short.fetch_one(pool).await?;
+    let flows: Vec<String> = keys.iter().map(|key| ids::flow(key).to_string()).collect();
+    let select = sqlx::query!(
         r#"
-        select event_id as "event_id!", event_type as "event_type!", partition_key as "key!", false as "dead!",
-               attempts as "attempts!", last_error as error,
+        select event_id as "event_id!", event_type as "event_type!", partition_key as "key!", dead as "dead!",
+               attempts as "attempts!", error, flow as "flow!",
+               left(split_part(headers, '["ce-causationid","', 2), 36) as "cause!",
                extract(epoch from clock_timestamp() - created_at)::float8 as "waiting_seconds!"
-        from mesh.outbox where bucket_group = any($1) and partition_key = any($2)
-        union all
-        select event_id, event_type, partition_key, true, attempts, error,
-               extract(epoch from clock_timestamp() - created_at)::float8
-        from mesh.outbox_dead where bucket_group = any($1) and partition_key = any($2)
-        order by 7 desc limit $3
+        from (select event_id, event_type, partition_key, false as dead, attempts, last_error as error, created_at,
+                     headers
+              from mesh.outbox
+              union all
+              select event_id, event_type, partition_key, true, attempts, error, created_at, headers
+              from mesh.outbox_dead) unsent
+        cross join lateral (
+            select left(coalesce(nullif(split_part(headers, '["ce-startedby","', 2), ''),
+                                 split_part(headers, '["ce-correlationid","', 2)), 36) as flow) of_headers
+        where partition_key = any ($1) or ($2 and flow = any ($3))
+        order by created_at limit $4
         "#,
-        &groups,
         keys,
+        is_short,
+        &flows,
         LISTED_MAX,
-    )
-    .fetch_all(pool)
-    .await
+    );
+    let select = select.map(|row| OutboxRow {
+        event: Unpublished {
+            event_id: row.event_id,
+            event_type: row.event_type,
+            key: row.key,
+            dead: row.dead,
+            attempts: row.attempts,
+            error: row.error,
+            waiting_seconds: row.waiting_seconds,
+        },
+        flow_id: row.flow.parse().ok(),
+        caused_by: row.cause.parse().ok(),
+    });
+    let rows = select.fetch_all(pool).await?;
+    let is_complete = is_short && (rows.len() as i64) < LISTED_MAX;
+    Ok((rows, is_complete))
 }
 
 /// The maximum number of failing keys listed, oldest first.
