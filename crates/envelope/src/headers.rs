@@ -41,6 +41,8 @@ pub const CE_OCCURRENCEID: &str = "ce-occurrenceid";
 pub const CE_SCHEDULED: &str = "ce-scheduled";
 /// The point in time for which the event, or else the nearest of its causes, was scheduled. Readers see it as an extension.
 pub const CE_DUETIME: &str = "ce-duetime";
+/// On an event that starts a flow of its own, the id of its cause's flow. It is not inherited. Readers see it as an extension.
+pub const CE_STARTEDBY: &str = "ce-startedby";
 /// Precedes the name of each value of a [`FlowContext`](crate::FlowContext). Readers see those as extensions.
 pub const CE_CONTEXT_PREFIX: &str = "ce-ctx";
 /// The id that another producer gave to an event, when that is not a UUID. Readers add it, as an extension.

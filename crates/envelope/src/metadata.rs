@@ -170,6 +170,11 @@ impl Metadata {
         self.extension(headers::CE_SCHEDULED).is_some()
     }
 
+    /// The flow from which a handler started this event's flow, if this is the event that it started it with.
+    pub fn started_by(&self) -> Option<Uuid> {
+        self.extension(headers::CE_STARTEDBY)?.parse().ok()
+    }
+
     /// Whether the producer is outside the mesh: its source is not `urn:mesh:<service>`.
     pub fn is_external(&self) -> bool {
         headers::is_external(&self.source)

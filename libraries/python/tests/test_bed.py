@@ -99,6 +99,29 @@ def test_a_request_takes_a_context_and_only_committed_events_are_shown(start_bed
     assert bed.sql(f"{headers} from mesh.outbox order by seq") == [(True, True), (True, False)]
 
 
+def test_the_events_that_start_a_flow_are_shown(start_bed: StartBed) -> None:
+    mesh = Service("shop", Psycopg())
+
+    @mesh.saga
+    class Waitlist(Saga):
+        @step()
+        def ordered(self, effects: Effects[Stocked], event: Ordered) -> None:
+            effects.publish(Stocked(name=event.name))
+            effects.start_flow(Stocked(name="next"))
+
+    @mesh.subscriber()
+    def pass_on(tx: Tx[Stocked], event: Ordered) -> None:
+        tx.start_flow(Stocked(name="next"))
+
+    saga = SagaTest(Waitlist)
+    saga.deliver(Ordered(name="pen"))
+    assert (saga.published_names, saga.started) == (["stocked", "stocked"], [Stocked(name="next")])
+    bed = start_bed(mesh)
+    assert bed.deliver(Ordered(name="pen")).started == [Stocked(name="next")]
+    headers = "select headers like '%ce-startedby%', strpos(headers, mesh.flow_id('next')::text) > 0"
+    assert bed.sql(f"{headers} from mesh.outbox") == [(True, True)]
+
+
 def test_explore_fails_outside_a_project(tmp_path: Path) -> None:
     with pytest.raises(AssertionError, match=r"(?s)`meshctl explore` failed.*cannot read .*mesh\.toml"):
         explore(project=tmp_path)

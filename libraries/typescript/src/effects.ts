@@ -49,6 +49,8 @@ export interface Publishing<Declared extends AnyEvent = never> {
 
 /** The effects that are committed with a handler's claim. */
 export interface Effects<Declared extends AnyEvent = never> extends Publishing<Declared> {
+  /** Publishes the event as the first of a flow of its own, which has its key. The tools link the two flows. */
+  startFlow<E extends AnyEvent>(event: IfDeclared<E, Declared>, data: Input<E>): void;
   /** Publishes the event after a delay, or at a time. */
   schedule<E extends AnyEvent>(event: IfDeclared<E, Declared>, data: Input<E>, when: Duration | Date): void;
   /** Cancels the scheduled events of this name and key. One may be on its way already. */
@@ -75,7 +77,7 @@ type Staged = Version & { key: string; older?: Version[]; context?: Context };
 
 /** An effect as the protocol has it. */
 export type Effect =
-  | ({ do: "publish" } & Staged)
+  | ({ do: "publish"; starts_flow?: true } & Staged)
   | ({ do: "schedule"; delay_ms?: number; due_at?: string } & Staged)
   | { do: "cancel"; event: string; key: string };
 
@@ -124,6 +126,7 @@ export function recorder(emitter: Emitter, seed: string, inherited: Context = {}
   const effects: Effects<AnyEvent> = {
     context,
     publish: (event, data) => add({ do: "publish", ...stage(event as AnyEvent, data) }),
+    startFlow: (event, data) => add({ do: "publish", ...stage(event as AnyEvent, data), starts_flow: true }),
     schedule(event, data, when) {
       const due = when instanceof Date ? { due_at: when.toISOString() } : { delay_ms: milliseconds(when) };
       add({ do: "schedule", ...stage(event as AnyEvent, data), ...due });

@@ -65,6 +65,13 @@ mesh.operation("POST /notes", z.undefined(), { publishes: [Undone, Noted], conte
 });
 mesh.subscriber("note", Signed, { publishes: [Undone, Noted] }, note);
 
+const [Freed, Held] = [named("freed"), named("held")];
+const waitlist = mesh.saga("waitlist", order).on(Freed, { publishes: [Held] }, (_, effects, freed) => {
+  effects.publish(Held, freed);
+  effects.startFlow(Held, { id: "next" });
+});
+mesh.subscriber("pass-on", Freed, { publishes: [Held] }, (tx) => tx.startFlow(Held, { id: "next" }));
+
 const project = mkdtempSync(join(tmpdir(), "bed-"));
 writeFileSync(
   join(project, "mesh.toml"),
@@ -128,6 +135,15 @@ await test("the test kit", async (t) => {
       [true, true],
       [true, false],
     ]);
+  });
+
+  await t.test("shows the events that start a flow", async () => {
+    const saga = new SagaTest(waitlist).deliver(Freed, { id: "seat" });
+    assert.deepEqual(saga.publishedNames, ["held", "held"]);
+    assert.deepEqual(saga.started(Held), [{ id: "next" }]);
+    assert.deepEqual((await bed.deliver(Freed, { id: "seat" })).started(Held), [{ id: "next" }]);
+    const headers = "headers like '%ce-startedby%', strpos(headers, mesh.flow_id('next')::text) > 0";
+    assert.deepEqual(await rows(`select ${headers} from mesh.outbox where partition_key = 'next'`), [[true, true]]);
   });
 
   await t.test("explores no other project than the test's", async () => {

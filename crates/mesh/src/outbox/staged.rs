@@ -27,6 +27,9 @@ pub enum PublishError {
     /// A batch handler must name the cause of each event, with [`Tx::publish_for`](crate::Tx::publish_for).
     #[error("the event does not say which event of the batch caused it: use `publish_for`")]
     NoCause,
+    /// Only a request that has published nothing yet can choose its flow.
+    #[error("the transaction has its flow already: call `continue_flow_of` in a request, before it publishes")]
+    HasFlow,
     /// The flow looks like a loop.
     #[error("the event would be {hops} hops from the start of its flow, which looks like a loop")]
     TooManyHops {

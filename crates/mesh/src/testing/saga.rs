@@ -54,12 +54,13 @@ struct Encoded {
     event_type: EventType,
     key: String,
     body: Vec<u8>,
+    starts_flow: bool,
 }
 
 impl Encoded {
     fn new(event: &dyn AnyEvent) -> anyhow::Result<Self> {
         let (event_type, key) = event.type_and_key();
-        Ok(Self { event_type, key, body: event.body()? })
+        Ok(Self { event_type, key, body: event.body()?, starts_flow: false })
     }
 
     fn decode<E: Event>(&self) -> Option<E> {
@@ -176,6 +177,12 @@ impl<S: Saga> SagaTest<S> {
         self.published.iter().filter_map(Encoded::decode).collect()
     }
 
+    /// The published events of type `E` that have started a flow of their own, in order.
+    #[must_use]
+    pub fn started<E: Event>(&self) -> Vec<E> {
+        self.published.iter().filter(|event| event.starts_flow).filter_map(Encoded::decode).collect()
+    }
+
     /// The names of all published events, such as `trip_confirmed`, in order.
     #[must_use]
     pub fn published_names(&self) -> Vec<&str> {
@@ -201,7 +208,7 @@ impl<S: Saga> SagaTest<S> {
 
     fn propagate(&mut self, event: Encoded) -> anyhow::Result<()> {
         let mut queue = VecDeque::from([(event, 0)]);
-        while let Some((Encoded { event_type, key, body }, hops)) = queue.pop_front() {
+        while let Some((Encoded { event_type, key, body, .. }, hops)) = queue.pop_front() {
             ensure!(hops <= HOPS_MAX, "the saga loops on {event_type}");
             self.delivered += 1;
             let root = super::root_metadata(event_type, key, Uuid::from_u128(self.delivered));
@@ -230,7 +237,7 @@ impl<S: Saga> SagaTest<S> {
         T::run(&mut state, &mut effects, &received).map_err(|failure| anyhow!("{} failed: {failure}", T::NAME))?;
         let (_, state) = codec::encode(&state).context(T::NAME)?;
         for effect in &effects.list {
-            if let Effect::Publish(event) | Effect::Schedule(event, _) = effect {
+            if let Effect::Publish(event) | Effect::StartFlow(event) | Effect::Schedule(event, _) = effect {
                 let event = event.type_and_key().0.qualified_name();
                 let is_declared = step.declared.as_ref().is_none_or(|names| names.contains(&event));
                 ensure!(is_declared, "{} published {event}: add it to the step's `publishes![]`", T::NAME);
@@ -253,6 +260,7 @@ impl<S: Saga> SagaTest<S> {
     fn apply(&mut self, effect: Effect) -> anyhow::Result<()> {
         match effect {
             Effect::Publish(event) => self.published.push(Encoded::new(&*event)?),
+            Effect::StartFlow(event) => self.published.push(Encoded { starts_flow: true, ..Encoded::new(&*event)? }),
             Effect::Schedule(event, due) => {
                 let due = self.time_of(due);
                 let position = self.scheduled.partition_point(|(other, _)| *other <= due);

@@ -141,7 +141,7 @@ impl Explore {
             let subscribers = description.iter().flat_map(|it| &it.subscribers);
             report.subscribers_not_reached.extend(subscribers.map(|(name, _)| format!("{service}/{name}")));
         }
-        let declared = checks.catalogue.services.iter().flat_map(|entry| &entry.facts);
+        let declared = checks.judge.catalogue.services.iter().flat_map(|entry| &entry.facts);
         report.events_not_reached.extend(declared.map(|event| event.event_type.qualified_name()));
         for Explored { report: flow, reached, .. } in flows {
             report.subscribers_not_reached.retain(|name| !reached.subscribers.contains(name));
@@ -160,7 +160,7 @@ impl Explore {
         if self.files.is_empty() {
             return Ok(vec![("the demo".into(), demo::capture_all(project, !self.no_build).await?)]);
         }
-        let contracts = Contracts::of(project, &checks.catalogue)?;
+        let contracts = Contracts::of(project, &checks.judge.catalogue)?;
         let read = |file: &PathBuf| {
             let capture = read_whole(file)?;
             let listed = capture.header.iter().flat_map(|header| &header.gaps).map(ToString::to_string);

@@ -26,6 +26,7 @@ use crate::commands::dev::Signals;
 use crate::project::catalogue::Catalogue;
 use crate::project::{Program, Project, programs};
 use against::Comparison;
+use judge::Judge;
 pub(crate) use report::Report;
 use report::{FailedRun, FileReport, Run};
 use sandbox::{Load, Servers};
@@ -139,8 +140,9 @@ impl Replay {
         if self.keep && self.files.len() > 1 {
             return Err(Failure::usage("--keep takes one file"));
         }
-        let (catalogue, running) = (project.catalogue()?, self.running(project)?);
-        let contracts = contracts::Contracts::of(project, &catalogue)?;
+        let judge = Judge::of(project)?;
+        let running = self.running(project)?;
+        let contracts = contracts::Contracts::of(project, &judge.catalogue)?;
         let mut files = Vec::new();
         for path in &self.files {
             let source = Source::open(path)?;
@@ -156,17 +158,14 @@ impl Replay {
                 let part = part?;
                 report.add_part(&part);
                 findings = contracts.check(path, &part, findings)?;
-                undeclared += part
-                    .flows
-                    .iter()
-                    .filter(|it| !self.mutate.is_empty() && !judge::is_declared(it, &catalogue))
-                    .count();
+                undeclared +=
+                    part.flows.iter().filter(|it| !self.mutate.is_empty() && judge.flows(it).is_empty()).count();
             }
             report.add_findings(findings);
             if undeclared > 0 {
-                report.gaps.push(format!(
-                    "flows.json does not say how {undeclared} of the flows end: only dead letters count"
-                ));
+                report
+                    .gaps
+                    .push(format!("no declaration says how {undeclared} of the flows end: only dead letters count"));
             }
             files.push((report, source));
         }
@@ -175,11 +174,11 @@ impl Replay {
         }
         let sources = Vec::from_iter(files.iter().map(|(_, source)| source));
         let (mut servers, rows) =
-            self.start(&running, &sources, &self.options(&catalogue, 0)).await.map_err(did_not_start)?;
+            self.start(&running, &sources, &self.options(&judge.catalogue, 0)).await.map_err(did_not_start)?;
         let (mut reports, mut last) = (Vec::new(), None);
         for (mut report, source) in files {
             drop(last.take());
-            last = self.replay_file(&mut servers, &catalogue, &source, &mut report).await?;
+            last = self.replay_file(&mut servers, &judge, &source, &mut report).await?;
             reports.push(report);
         }
         Ok((Report::new(reports).with_rows(rows), last.filter(|_| self.keep).map(|mesh| (mesh, servers))))
@@ -229,7 +228,7 @@ impl Replay {
     async fn replay_file(
         &self,
         servers: &mut Servers,
-        catalogue: &Catalogue,
+        judge: &Judge,
         source: &Source,
         report: &mut FileReport,
     ) -> anyhow::Result<Option<SteppedMesh>> {
@@ -240,7 +239,7 @@ impl Replay {
         for number in 0..times {
             drop(last.take());
             let mesh = last.insert(servers.open().await.map_err(did_not_start)?);
-            let options = self.options(catalogue, first_seed.wrapping_add(number));
+            let options = self.options(&judge.catalogue, first_seed.wrapping_add(number));
             let mut run = report.begin_run(options.mutations.map(|mutations| mutations.seed));
             let mut update =
                 source.header.clone().filter(|_| self.update).map(|it| Update::new(source, it)).transpose()?;
@@ -248,7 +247,7 @@ impl Replay {
                 for flow in &part?.flows {
                     let replayed =
                         replay::run(mesh, flow, &options).await.map_err(|error| failed(&source.path, error))?;
-                    assess(&mut run, source, (flow, &replayed), catalogue, mesh);
+                    assess(&mut run, source, (flow, &replayed), judge, mesh);
                     if let Some(update) = &mut update {
                         update.add(&replayed.into_expectation(flow, mesh.services()))?;
                     }
@@ -287,22 +286,16 @@ pub(super) fn actions(catalogue: &Catalogue) -> BTreeSet<String> {
 }
 
 /// Adds a flow to its run. A mutated run is judged by the flow's declaration, and any other by its capture.
-fn assess(
-    run: &mut Run,
-    source: &Source,
-    (captured, replayed): (&Flow, &Replayed),
-    catalogue: &Catalogue,
-    mesh: &SteppedMesh,
-) {
+fn assess(run: &mut Run, source: &Source, (captured, replayed): (&Flow, &Replayed), judge: &Judge, mesh: &SteppedMesh) {
     if let Some(seed) = run.seed {
-        let problems = judge::problems(captured, &replayed.flow, catalogue, mesh.services());
+        let problems = judge.problems(captured, &replayed.flow, mesh.services());
         if !problems.is_empty() {
             run.failed.push(FailedRun { seed, flow_id: captured.id, problems, steps: replayed.steps.clone() });
         }
     } else {
         let mut report = FlowReport::new(captured, source.header.as_ref(), replayed, mesh.services());
-        report.captured_state = judge::state(captured, catalogue);
-        report.replayed_state = judge::state(&replayed.flow, catalogue);
+        report.captured_state = judge.state(captured);
+        report.replayed_state = judge.state(&replayed.flow);
         run.add(&source.path, report);
     }
 }

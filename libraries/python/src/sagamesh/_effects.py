@@ -110,6 +110,10 @@ class Effects(Generic[Publishes]):
         for event in events:
             self.publish(event)
 
+    def start_flow(self, event: Publishes) -> None:
+        """Publishes `event` as the first of a flow of its own, which has its key. The tools link the two flows."""
+        self._add(Effect({"do": "publish", **self._encode(event), "starts_flow": True}, event))
+
     def schedule(self, event: Publishes, due: timedelta | datetime) -> None:
         """Publishes `event` after a delay, or at a time that has a time zone."""
         when: dict[str, Any]

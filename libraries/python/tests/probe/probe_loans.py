@@ -29,6 +29,10 @@ class LoanGranted(Keyed, service="probe", end=True):
     pass
 
 
+class LoanInsured(Keyed, service="probe", entry=True, end=True):
+    pass
+
+
 class Score(BaseModel):
     score: int
 
@@ -48,9 +52,11 @@ def declare(mesh: Service[Any], rows: Any) -> None:
     def ask_again(tx: Tx[Any, LoanAsked], asked: LoanAsked) -> Reply:
         return ask_loan(tx, LoanAsked(id=asked.id, how="drifted") if asked.how == "drift" else asked)
 
-    def record_score(tx: Tx[Any, LoanScored], asked: LoanAsked, result: Score) -> None:
+    def record_score(tx: Tx[Any, LoanScored | LoanInsured], asked: LoanAsked, result: Score) -> None:
         rows.add(tx.db, "score", asked.id, str(result.score))
         tx.publish(LoanScored(id=asked.id, how=asked.how))
+        if asked.how == "insured":
+            tx.start_flow(LoanInsured(id=f"policy-{asked.id}"))
         refuse_until_fixed(tx.db, asked, "record")
 
     @mesh.call(record=record_score, rate_limit="100/s")

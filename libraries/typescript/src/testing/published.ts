@@ -78,6 +78,12 @@ export class Published {
     return this.#bodies("publish", event);
   }
 
+  /** The bodies of those published events of one type that have started a flow of their own. */
+  started<E extends AnyEvent>(event: E): Data<E>[] {
+    const starting = this.effects.filter((effect) => effect.do === "publish" && effect.starts_flow);
+    return this.#bodies("publish", event, starting);
+  }
+
   /** The bodies of the scheduled events of one type. */
   scheduled<E extends AnyEvent>(event: E): Data<E>[] {
     return this.#bodies("schedule", event);
@@ -89,8 +95,8 @@ export class Published {
     return this.effects.flatMap((effect) => (effect.do === "cancel" && effect.event === name ? [effect.key] : []));
   }
 
-  #bodies<E extends AnyEvent>(action: "publish" | "schedule", event: E): Data<E>[] {
-    return this.effects.flatMap((effect) => {
+  #bodies<E extends AnyEvent>(action: "publish" | "schedule", event: E, effects = this.effects): Data<E>[] {
+    return effects.flatMap((effect) => {
       const version = effect.do === action && readable(effect, event, this.#service);
       return version ? [decode(event, version.type, version.data, this.#service) as Data<E>] : [];
     });

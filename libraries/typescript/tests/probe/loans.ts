@@ -11,6 +11,7 @@ const LoanScored = event("loan_scored", loan, { key: "id" });
 const LoanExpired = event("loan_expired", loan, { key: "id" });
 const LoanSigned = event("loan_signed", z.object({ id: z.string(), loan: z.string() }), { key: "id" });
 const LoanGranted = event("loan_granted", z.object({ id: z.string() }), { key: "id", end: true });
+const LoanInsured = event("loan_insured", z.object({ id: z.string() }), { key: "id", entry: true, end: true });
 
 export function loans<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): void {
   async function ask(tx: Tx<Db, typeof LoanAsked>, asked: z.output<typeof loan>) {
@@ -28,11 +29,12 @@ export function loans<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): void {
   mesh.call(
     "score-loan",
     LoanAsked,
-    { publishes: [LoanScored], result: z.object({ score: z.int() }), rateLimit: "100/s" },
+    { publishes: [LoanScored, LoanInsured], result: z.object({ score: z.int() }), rateLimit: "100/s" },
     async () => ({ score: 7 }),
     async (tx, asked, { score }) => {
       await add(tx.db, "score", asked.id, String(score));
       tx.publish(LoanScored, asked);
+      if (asked.how === "insured") tx.startFlow(LoanInsured, { id: `policy-${asked.id}` });
       await refuseUntilFixed(tx.db, asked, "record");
     },
   );

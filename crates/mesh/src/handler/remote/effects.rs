@@ -37,6 +37,8 @@ pub(crate) struct SentEffect {
     older: Vec<SentVersion>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     context: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    starts_flow: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     delay_ms: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -85,6 +87,7 @@ impl Allowed<'_> {
 
     fn effect(self, sent: &SentEffect) -> anyhow::Result<Effect> {
         ensure!(is_plain(&sent.key), "the key must be 1 to 128 visible ASCII characters without % and \"");
+        ensure!(!sent.starts_flow || matches!(sent.kind, Kind::Publish), "only `publish` can have `starts_flow`");
         Ok(match (sent.kind, &sent.event, sent.delay_ms, sent.due_at) {
             (Kind::Publish, _, None, None) => Effect::Publish(self.event(sent)?),
             (Kind::Schedule, _, None, Some(time)) => Effect::Schedule(self.event(sent)?, time.into()),
@@ -118,6 +121,7 @@ impl Allowed<'_> {
             );
         }
         event.context.clone_from(&sent.context);
+        event.starts_flow = sent.starts_flow;
         Ok(event)
     }
 

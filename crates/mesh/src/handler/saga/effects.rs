@@ -22,6 +22,7 @@ pub struct Effects {
 #[derive(Debug)]
 pub(crate) enum Effect {
     Publish(Box<dyn AnyEvent>),
+    StartFlow(Box<dyn AnyEvent>),
     Schedule(Box<dyn AnyEvent>, Due),
     /// Cancels the scheduled events of a type and key.
     Cancel(EventType, String),
@@ -47,6 +48,11 @@ impl Effects {
     /// Publishes each event, such as one for each part of a [`Join`](crate::Join).
     pub fn publish_all(&mut self, events: impl IntoIterator<Item: Event>) {
         events.into_iter().for_each(|event| self.publish(event));
+    }
+
+    /// Publishes an event as the first of a flow of its own, as [`Tx::start_flow`] does.
+    pub fn start_flow(&mut self, event: impl Event) {
+        self.list.push(Effect::StartFlow(Box::new(event)));
     }
 
     /// Publishes an event later, as [`Tx::schedule`] does. If it has the saga's key, a later step that ends the saga cancels it.
@@ -75,6 +81,7 @@ impl Effects {
         for effect in &self.list {
             match effect {
                 Effect::Publish(event) => event.publish_in(tx)?,
+                Effect::StartFlow(event) => event.start_flow_in(tx)?,
                 Effect::Schedule(event, due) => event.schedule_in(tx, *due).await?,
                 Effect::Cancel(event_type, key) => _ = schedule::cancel(tx, &event_type.qualified_name(), key).await?,
             }
@@ -92,6 +99,8 @@ pub trait AnyEvent: Send + Sync {
     #[doc(hidden)]
     fn publish_in(&self, tx: &mut Tx) -> Result<(), Failure>;
     #[doc(hidden)]
+    fn start_flow_in(&self, tx: &mut Tx) -> Result<(), Failure>;
+    #[doc(hidden)]
     fn schedule_in<'a>(&'a self, tx: &'a mut Tx, due: Due) -> BoxFuture<'a, Result<(), Failure>>;
 }
 
@@ -106,6 +115,10 @@ impl<E: Event> AnyEvent for E {
 
     fn publish_in(&self, tx: &mut Tx) -> Result<(), Failure> {
         Ok(tx.publish(self).map(drop)?)
+    }
+
+    fn start_flow_in(&self, tx: &mut Tx) -> Result<(), Failure> {
+        Ok(tx.start_flow(self).map(drop)?)
     }
 
     fn schedule_in<'a>(&'a self, tx: &'a mut Tx, due: Due) -> BoxFuture<'a, Result<(), Failure>> {

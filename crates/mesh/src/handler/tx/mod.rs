@@ -1,9 +1,11 @@
 //! [`Tx`], a database transaction that also publishes events through the outbox.
 
+pub(crate) mod acting;
 mod begin;
 mod clean_up;
 mod context;
 pub(crate) mod deferred;
+mod links;
 mod origin;
 pub(crate) mod publisher;
 mod repeat;
@@ -126,8 +128,8 @@ impl Tx {
         }
     }
 
-    /// Makes this transaction's events continue the flow that `cause` belongs to. This is for timers: a request or a delivery
-    /// already has its cause. Call it before [`Tx::publish`] and [`Tx::derive_id`].
+    /// Makes this transaction's events continue the flow that `cause` belongs to. This is for timers: a delivery already has
+    /// its cause, and a request calls [`Tx::continue_flow_of`]. Call it before [`Tx::publish`] and [`Tx::derive_id`].
     ///
     /// Ids are derived from the cause. A timer that publishes in a flow more than once must pass the event that it published
     /// last: a second event with the same cause is treated as a duplicate of the first.
@@ -149,16 +151,16 @@ impl Tx {
     /// cannot be a header value, would be more than [`HOPS_MAX`](envelope::HOPS_MAX) hops from its root, is published from
     /// a batch (use [`Tx::publish_for`] there), or has a key that is held after a rollback of the database.
     pub fn publish<E: Event>(&mut self, event: &E) -> Result<Uuid, PublishError> {
-        let lineage = Lineage {
-            origin: &self.origin,
-            emitter: &self.emitter,
-            ordinal: self.told(&self.origin),
-            trace: self.trace.clone(),
-            due: None,
-        };
-        let (id, staged) = self.stage(event, &lineage)?;
+        let newest = Self::metadata::<E>(&self.context, event.key(), &self.next_lineage(None))?;
+        self.publish_as(event, newest)
+    }
+
+    /// Stages the next event of the transaction's own origin, with this metadata for its current version.
+    fn publish_as<E: Event>(&mut self, event: &E, newest: Metadata) -> Result<Uuid, PublishError> {
+        let published = Cause::from(&newest);
+        let (id, staged) = self.stage_as(event, newest)?;
         if let Origin::Root { first, .. } = &mut self.origin {
-            first.get_or_insert(id);
+            first.get_or_insert(published);
         }
         self.keep(staged, self.origin.seed());
         Ok(id)
@@ -185,7 +187,10 @@ impl Tx {
 
     /// Returns the event's id and its outbox rows: the dual-published versions, oldest first, then the current version.
     fn stage<E: Event>(&self, event: &E, lineage: &Lineage<'_>) -> Result<(Uuid, Vec<StagedEvent>), PublishError> {
-        let mut newest = Self::metadata::<E>(&self.context, event.key(), lineage)?;
+        self.stage_as(event, Self::metadata::<E>(&self.context, event.key(), lineage)?)
+    }
+
+    fn stage_as<E: Event>(&self, event: &E, mut newest: Metadata) -> Result<(Uuid, Vec<StagedEvent>), PublishError> {
         let request = self.repeat.request_digest.as_ref().filter(|_| newest.causation_id.is_none());
         newest.extensions.extend(request.map(|digest| (REQUEST_DIGEST.to_owned(), digest.clone())));
         let (id, staged) = Self::versions(event, &newest)?;

@@ -30,8 +30,10 @@ pub(crate) enum Origin {
     Root {
         /// The generated id.
         id: Uuid,
-        /// The id of the first event, once there is one.
-        first: Option<Uuid>,
+        /// The first event, once there is one.
+        first: Option<Cause>,
+        /// The flow that the request continues. Without one, each event is in the flow of its key.
+        continued: Option<Uuid>,
         context: FlowContext,
     },
     /// The handling of an event, or a timer tick that continues a flow.
@@ -63,7 +65,16 @@ impl From<&Metadata> for Origin {
 impl Origin {
     /// A request without a context, whose first event gets this id.
     pub(crate) fn root(id: Uuid) -> Self {
-        Self::Root { id, first: None, context: FlowContext::new() }
+        Self::Root { id, first: None, continued: None, context: FlowContext::new() }
+    }
+
+    /// The flow that the transaction is in, once it has one.
+    pub(super) fn flow(&self) -> Option<Uuid> {
+        match self {
+            Self::Root { continued, first, .. } => continued.or(first.as_ref().map(|first| first.correlation_id)),
+            Self::Reaction { cause, .. } => Some(cause.correlation_id),
+            Self::Batch => None,
+        }
     }
 
     pub(super) fn context(&self) -> &FlowContext {
@@ -89,6 +100,12 @@ impl Origin {
             Self::Batch => None,
         }
     }
+}
+
+/// The id of the flow that begins with this key. Consumers reject an event whose correlation id is nil.
+pub(super) fn flow_of(key: &str) -> Result<Uuid, PublishError> {
+    let flow = Some(ids::flow(key)).filter(|flow| !flow.is_nil());
+    flow.ok_or_else(|| PublishError::RootKey { key: key.to_owned() })
 }
 
 /// The inputs from which one event's id and position in its flow are derived.
@@ -118,11 +135,9 @@ impl Lineage<'_> {
         let derived = |seed| ids::derive(seed, self.emitter, self.ordinal);
         let place = match self.origin {
             Origin::Batch => return Err(PublishError::NoCause),
-            Origin::Root { id, first, .. } => {
-                // Consumers reject an event whose correlation id is nil.
-                let flow = Some(ids::flow(key)).filter(|flow| !flow.is_nil());
-                let correlation_id = flow.ok_or_else(|| PublishError::RootKey { key: key.to_owned() })?;
-                match *first {
+            Origin::Root { id, first, continued, .. } => {
+                let correlation_id = continued.map_or_else(|| flow_of(key), Ok)?;
+                match first.as_ref().map(|first| first.event_id) {
                     None => FlowPosition { occurrence: *id, correlation_id, causation_id: None, hops: 0 },
                     cause => FlowPosition { occurrence: derived(*id), correlation_id, causation_id: cause, hops: 1 },
                 }

@@ -6,7 +6,7 @@ use envelope::{Event, EventType, FlowContext};
 use sqlx::{Postgres, Transaction};
 use uuid::Uuid;
 
-use super::origin::{Lineage, Origin};
+use super::origin::{Lineage, Origin, flow_of};
 use super::scheduling::{self, OutboxError};
 use super::{Tx, admit_request, repeat};
 use crate::base::context::ServiceContext;
@@ -41,6 +41,8 @@ pub struct Publisher {
     /// `<service>/<name>`.
     emitter: Arc<str>,
     flow_context: FlowContext,
+    /// The key or id of the flow that its events continue.
+    continued: Option<Arc<str>>,
 }
 
 impl Publisher {
@@ -49,6 +51,7 @@ impl Publisher {
             emitter: format!("{}/{name}", context.name).into(),
             context: Arc::clone(context),
             flow_context: FlowContext::new(),
+            continued: None,
         }
     }
 
@@ -56,6 +59,12 @@ impl Publisher {
     #[must_use]
     pub fn with_context(&self, context: FlowContext) -> Self {
         Self { flow_context: context, ..self.clone() }
+    }
+
+    /// Returns a publisher whose events join the flow that began with `key`, as after [`Tx::continue_flow_of`].
+    #[must_use]
+    pub fn with_flow_of(&self, key: &str) -> Self {
+        Self { continued: Some(key.into()), ..self.clone() }
     }
 
     /// Inserts an event, which the relay sees only if `tx` commits. Returns its id.
@@ -112,7 +121,9 @@ impl Publisher {
         due: Option<Due>,
         stage: impl FnOnce(&Lineage<'_>) -> Result<T, PublishError>,
     ) -> Result<T, PublishError> {
-        let origin = Origin::Root { id: self.context.clock.draw_id(), first: None, context: self.flow_context.clone() };
+        let id = self.context.clock.draw_id();
+        let continued = self.continued.as_deref().map(flow_of).transpose()?;
+        let origin = Origin::Root { id, first: None, continued, context: self.flow_context.clone() };
         stage(&Lineage { origin: &origin, emitter: &self.emitter, ordinal: 0, trace: trace::current_context(), due })
     }
 }

@@ -58,7 +58,8 @@ impl Tx {
         let mut tx = Self::begin_root(database, context, event.emitter(), event.occurrence()).await?;
         if let Some(event_id) = metadata.causation_id {
             let hops = metadata.hops.saturating_sub(1);
-            tx.continue_flow(Cause { event_id, correlation_id: metadata.correlation_id, hops });
+            let correlation_id = metadata.started_by().unwrap_or(metadata.correlation_id);
+            tx.continue_flow(Cause { event_id, correlation_id, hops });
         }
         tx.replace_context(FlowContext::of(metadata));
         Ok(tx)

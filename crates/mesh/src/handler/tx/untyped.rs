@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use envelope::{EventType, FlowContext, Metadata, ids};
 
+use super::links::move_to_own_flow;
 use super::origin::Lineage;
 use super::scheduling::OutboxError;
 use super::{Tx, repeat};
@@ -18,6 +19,8 @@ pub(crate) struct UntypedEvent {
     pub(crate) older: Vec<UntypedVersion>,
     /// The values that it adds to the inherited context.
     pub(crate) context: BTreeMap<String, String>,
+    /// Whether it is published as by [`Tx::start_flow`].
+    pub(crate) starts_flow: bool,
 }
 
 /// One major version of an event, with an encoded body.
@@ -29,7 +32,7 @@ pub(crate) struct UntypedVersion {
 
 impl UntypedEvent {
     pub(crate) fn new(newest: UntypedVersion, key: String) -> Self {
-        Self { newest, key, older: Vec::new(), context: BTreeMap::new() }
+        Self { newest, key, older: Vec::new(), context: BTreeMap::new(), starts_flow: false }
     }
 }
 
@@ -62,19 +65,22 @@ impl Tx {
         self.keep_unless_held(staged.versions)
     }
 
-    fn next_lineage(&self, due: Option<Due>) -> Lineage<'_> {
+    pub(super) fn next_lineage(&self, due: Option<Due>) -> Lineage<'_> {
         let (ordinal, trace) = (self.told(&self.origin), self.trace.clone());
         Lineage { origin: &self.origin, emitter: &self.emitter, ordinal, trace, due }
     }
 
     fn stage_untyped(&self, event: UntypedEvent, lineage: &Lineage<'_>) -> Result<Waiting, PublishError> {
-        let UntypedEvent { newest, key, older, context } = event;
+        let UntypedEvent { newest, key, older, context, starts_flow } = event;
         let mut metadata = Self::metadata_of(&self.context, newest.event_type.clone(), newest.revision, key, lineage)?;
         if !context.is_empty() {
             let added = context.into_iter().map(|(name, value)| (format!("ce-ctx{name}"), value));
             let headers: BTreeMap<_, _> = metadata.extensions.drain(..).chain(added).collect();
             metadata.extensions.extend(headers);
             FlowContext::of(&metadata).check()?;
+        }
+        if starts_flow {
+            move_to_own_flow(&mut metadata, lineage.origin)?;
         }
         let stage = |UntypedVersion { event_type, revision, body }| {
             let id = ids::of_major(metadata.occurrence(), event_type.major);

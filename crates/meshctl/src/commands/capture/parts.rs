@@ -8,8 +8,9 @@ use replay::protocol::{CAPTURE, CaptureReply, CaptureRequest, Part};
 use replay::{Ending, Flow, GapCause, StoredEvent};
 
 use super::segments;
-use super::spool::{Searched, SpooledFlow, event_at};
+use super::spool::{Searched, SpooledFlow};
 use crate::client::broker::{Broker, RequestError};
+use crate::client::message::event_at;
 use crate::client::{control, services};
 
 /// Marks a request that was not sent, because the server would refuse its size.
@@ -151,9 +152,11 @@ fn has_all_of(flow: &Flow, service: &str, answer: &Answer) -> bool {
 }
 
 /// Fetches the events that an outbox lists and a flow lacks. Returns whether there were any.
+///
+/// An outbox lists events by their headers, which do not tell linked flows apart. So those rely on the stream alone.
 async fn fetch_published(broker: &Broker, batch: &mut [SpooledFlow], answers: &[Vec<Answer>]) -> anyhow::Result<bool> {
     let mut any = false;
-    for (index, SpooledFlow { flow, .. }) in batch.iter_mut().enumerate() {
+    for (index, SpooledFlow { flow, .. }) in batch.iter_mut().enumerate().filter(|(_, found)| !found.is_linked()) {
         for published in parts(answers.iter().map(|each| &each[index])).flat_map(|part| &part.published) {
             if flow.event(published.id).is_none()
                 && let Some(Ok(event)) = event_at(broker, published.sequence).await?
@@ -188,11 +191,12 @@ fn note_no_answer(found: &mut SpooledFlow, service: &str, why: &str) {
 
 fn note_missing_events(found: &mut SpooledFlow, answers: &[(&String, &Answer)], all_answer: bool) {
     let flow = &found.flow;
-    let listed: Vec<_> = parts(answers.iter().map(|(_, answer)| *answer)).flat_map(|part| &part.published).collect();
+    let usable = parts(answers.iter().map(|(_, answer)| *answer)).filter(|_| !found.is_linked());
+    let listed: Vec<_> = usable.flat_map(|part| &part.published).collect();
     let orphan = flow.orphans().next().map(|event| format!("the cause of {}", event.metadata().event_type));
     let gone = listed.iter().find(|row| flow.event(row.id).is_none()).map(|row| format!("event {}", row.id));
-    let begins_late =
-        flow.events.first().map(StoredEvent::metadata).filter(|it| it.sequence > 1 && ids::flow(&it.key) == flow.id);
+    let first = flow.events.first().map(StoredEvent::metadata).filter(|_| !flow.is_started_by_another());
+    let begins_late = first.filter(|it| it.sequence > 1 && ids::flow(&it.key) == flow.id);
     let earlier = begins_late.map(|first| format!("what came before {}", first.event_type));
     if let Some(what) = orphan.or(gone).or(earlier) {
         found.gaps.push((GapCause::Expired, None, format!("{what} has expired, or is otherwise not in the stream")));

@@ -9,7 +9,7 @@ use ::control::Endpoint;
 use ::control::dead::{Details, ShowRequest};
 use async_nats::jetstream::consumer::DeliverPolicy;
 use envelope::{RawMessage, Timestamp, ids};
-use flows::Timeline;
+use flows::{Kinds, Timeline};
 use replay::StoredEvent;
 use serde_json::json;
 use uuid::Uuid;
@@ -21,11 +21,14 @@ use crate::client::broker::{Broker, RequestError};
 use crate::client::control::{self, Received};
 use crate::commands::flows::list::Selector;
 use crate::commands::flows::read;
+use crate::declarations::{Declarations, store};
 
 const EVERYTHING: &str = "evt.>";
 /// The maximum number of messages to scan after a flow's start for its events on other keys; this takes a fraction of a second.
 /// Later events are located through the services' outboxes.
 const READ_FOR_OTHER_KEYS: u64 = 20_000;
+/// The same for linked flows, whose later requests no outbox can locate.
+const READ_FOR_LINKS: u64 = 1_000_000;
 /// The search for a flow's first event starts this long before the timestamp in its id. Greater clock skew only slows the search.
 const CLOCK_SKEW_MARGIN: Duration = Duration::from_secs(2);
 /// For more flows than this, one pass over the stream is quicker than a pass over each one's bucket.
@@ -42,8 +45,10 @@ pub(crate) enum Wanted {
 
 impl Wanted {
     pub(super) async fn read(&self, broker: &Broker) -> anyhow::Result<Spool> {
+        // A capture needs no declarations. Without them, only `start_flow` links flows.
+        let kinds = installed_kinds(broker).await.unwrap_or_default();
         let mut spool = match self {
-            Self::Named { flows, dead, all } => named(broker, flows, dead, *all).await?,
+            Self::Named { flows, dead, all } => named(broker, kinds, flows, dead, *all).await?,
             Self::Selected { selector, sample } => {
                 let mut flows = selector.flows(broker).await?;
                 if let Some(size) = sample {
@@ -51,14 +56,19 @@ impl Wanted {
                 }
                 let none = || Failure::usage("no flow is selected; `meshctl flows list` takes the same flags");
                 let start_sequence = flows.iter().filter_map(first_sequence).min().ok_or_else(none)?;
-                let mut spool = Spool::new(flows.into_iter().map(|flow| flow.flow_id))?;
+                let mut spool = Spool::new(flows.into_iter().map(|flow| flow.flow_id), kinds)?;
                 spool.read(broker, EVERYTHING, DeliverPolicy::ByStartSequence { start_sequence }, u64::MAX).await?;
                 spool
             }
         };
-        spool.close();
+        spool.close()?;
         Ok(spool)
     }
+}
+
+async fn installed_kinds(broker: &Broker) -> anyhow::Result<Kinds> {
+    let contracts = store::contracts(broker, &store::read(broker).await?).await?;
+    Ok(Declarations::of(&contracts)?.kinds())
 }
 
 fn first_sequence(flow: &Timeline) -> Option<u64> {
@@ -79,7 +89,7 @@ fn keep_sample(flows: &mut Vec<Timeline>, size: usize) {
     say(format_args!("selected flows: {selected}, shapes: {}", counts.len()));
 }
 
-async fn named(broker: &Broker, flows: &[String], dead: &[String], all: bool) -> anyhow::Result<Spool> {
+async fn named(broker: &Broker, kinds: Kinds, flows: &[String], dead: &[String], all: bool) -> anyhow::Result<Spool> {
     // Normalise ids to lower case.
     let key = |name: &String| name.trim().parse().map_or_else(|_| name.clone(), |id: Uuid| id.to_string());
     let mut wanted: Vec<(Uuid, String)> = flows.iter().map(key).map(|key| (ids::flow(&key), key)).collect();
@@ -90,13 +100,13 @@ async fn named(broker: &Broker, flows: &[String], dead: &[String], all: bool) ->
         wanted.push((flow, if is_own_key { letter.summary.key.clone() } else { flow.to_string() }));
         letters.push(letter);
     }
-    let mut spool = Spool::new(wanted.iter().map(|(flow, _)| *flow))?;
+    let mut spool = Spool::new(wanted.iter().map(|(flow, _)| *flow), kinds)?;
     if all || wanted.len() > BUCKET_PASSES_MAX {
         spool.read(broker, EVERYTHING, DeliverPolicy::All, u64::MAX).await?;
     } else {
         let mut others = Vec::new();
         for (flow, key) in &wanted {
-            if !read_beginning(broker, &mut spool, *flow).await? {
+            if !read_beginning(broker, &mut spool, *flow).await? || spool.has_links() {
                 spool.read(broker, &own_subjects(key), read::since(*flow), u64::MAX).await?;
                 others.push(*flow);
             }
@@ -105,12 +115,12 @@ async fn named(broker: &Broker, flows: &[String], dead: &[String], all: bool) ->
     }
     // A dead letter can outlive its event in the stream, so add the event from the dead letter.
     letters.into_iter().filter_map(into_event).try_for_each(|event| spool.add(&event))?;
-    match wanted.iter().find(|(flow, _)| spool.first(*flow).is_none()) {
-        Some((_, key)) => {
-            Err(Failure::usage(format!("the stream has no event of flow {key:?}: it is unknown, or has expired")))
-        }
-        None => Ok(spool),
+    if let Some((_, key)) = wanted.iter().find(|(flow, _)| spool.first(*flow).is_none()) {
+        return Err(Failure::usage(format!("the stream has no event of flow {key:?}: it is unknown, or has expired")));
     }
+    // An act's record has a key of its own, and an id that leads no outbox to it.
+    spool.read(broker, ::flows::acts::RECORDS, DeliverPolicy::All, u64::MAX).await?;
+    Ok(spool)
 }
 
 /// Searches for a flow's first event from the timestamp in its id. Uses no subject filter, for which the server would load the
@@ -126,15 +136,15 @@ async fn read_beginning(broker: &Broker, spool: &mut Spool, flow: Uuid) -> anyho
 
 /// Searches the other keys for flows whose own keys were already searched.
 async fn read_other_keys(broker: &Broker, spool: &mut Spool, flows: &[Uuid]) -> anyhow::Result<()> {
+    let limit = if spool.has_links() { READ_FOR_LINKS } else { READ_FOR_OTHER_KEYS };
     // A flow with no event under its own key could start anywhere. `None` sorts first, so `min` selects it.
     let (from, most) = match flows.iter().map(|flow| spool.first(*flow)).min() {
         None => return Ok(()),
-        Some(Some(start_sequence)) => (DeliverPolicy::ByStartSequence { start_sequence }, READ_FOR_OTHER_KEYS),
+        Some(Some(start_sequence)) => (DeliverPolicy::ByStartSequence { start_sequence }, limit),
         Some(None) => (DeliverPolicy::All, u64::MAX),
     };
-    if !spool.read(broker, EVERYTHING, from, most).await? {
-        flows.iter().for_each(|flow| spool.mark(*flow, Searched::OwnKey));
-    }
+    let searched = if spool.read(broker, EVERYTHING, from, most).await? { Searched::All } else { Searched::OwnKey };
+    flows.iter().for_each(|flow| spool.mark(*flow, searched));
     Ok(())
 }
 

@@ -1,22 +1,23 @@
 //! Buffers the selected flows' events on disk, indexed by flow, so that memory does not grow with their bodies.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
 use anyhow::Context;
 use async_nats::HeaderMap;
 use async_nats::jetstream::consumer::DeliverPolicy;
-use async_nats::jetstream::stream::RawMessageErrorKind;
-use envelope::{RawMessage, Timestamp, headers, ids};
+use envelope::{Timestamp, headers, ids};
+use flows::Kinds;
+use flows::links::Links;
 use replay::protocol::FLOWS_MAX;
 use replay::{Flow, GapCause, StoredEvent};
 use uuid::Uuid;
 
+use super::families::Families;
 use crate::base::output::Progress;
 use crate::client::broker::Broker;
 use crate::client::reader::Scan;
-use crate::commands::flows::read;
 
 /// The size of the events in one request to a service: a quarter of the server's default maximum payload.
 const BATCH_BYTES: usize = 256 << 10;
@@ -42,14 +43,20 @@ pub(super) enum Searched {
 }
 
 impl SpooledFlow {
+    /// Whether it has started another flow, or another has started it.
+    pub(super) fn is_linked(&self) -> bool {
+        let mut events = self.flow.events.iter().map(StoredEvent::metadata);
+        events.any(|event| event.correlation_id != self.flow.id || event.started_by().is_some())
+    }
+
     /// Reads the subjects of the flow's own key, from its first event to the end of the stream.
     pub(super) async fn search_own_key(&mut self, broker: &Broker) -> anyhow::Result<()> {
         let Some(first) = self.flow.events.first() else { return Ok(()) };
-        let (mut spool, from) =
-            (Spool::new([self.flow.id])?, DeliverPolicy::ByStartSequence { start_sequence: first.sequence() });
+        let mut spool = Spool::new([self.flow.id], Kinds::default())?;
+        let from = DeliverPolicy::ByStartSequence { start_sequence: first.sequence() };
         spool.read(broker, &own_subjects(&first.metadata().key), from, u64::MAX).await?;
         self.flow.events.iter().try_for_each(|event| spool.add(event))?;
-        spool.close();
+        spool.close()?;
         self.flow.events = spool.next_batch()?.into_iter().flatten().flat_map(|found| found.flow.events).collect();
         self.searched = Searched::OwnKey;
         Ok(())
@@ -61,10 +68,15 @@ pub(super) fn own_subjects(key: &str) -> String {
     format!("evt.*.*.*.{}", envelope::bucket(key))
 }
 
+/// The stream sequence of an event, its offset in the file and its length.
+type Position = (u64, u64, usize);
+
 #[derive(Debug, Default)]
 struct Entry {
-    /// Stream sequence, offset in the file and length of each event.
-    events: Vec<(u64, u64, usize)>,
+    /// The events whose headers name the flow. Once the spool is closed, those that are captured with it.
+    events: Vec<Position>,
+    /// The stream sequence of the event with which another flow has started it.
+    started_at: Option<u64>,
     searched: Searched,
     /// Whether `events` includes the first event of the flow's own key.
     has_root: bool,
@@ -74,16 +86,26 @@ struct Entry {
 pub(super) struct Spool {
     file: File,
     end: u64,
+    kinds: Kinds,
+    selected: HashSet<Uuid>,
+    /// The selected flows, and those that are linked to them.
     entries: HashMap<Uuid, Entry>,
+    has_links: bool,
     /// The remaining flows, oldest first.
     order: VecDeque<Uuid>,
 }
 
 impl Spool {
-    pub(super) fn new(flows: impl IntoIterator<Item = Uuid>) -> anyhow::Result<Self> {
+    pub(super) fn new(flows: impl IntoIterator<Item = Uuid>, kinds: Kinds) -> anyhow::Result<Self> {
         let file = tempfile::tempfile().context("cannot make a temporary file")?;
-        let entries = flows.into_iter().map(|flow| (flow, Entry::default())).collect();
-        Ok(Self { file, end: 0, entries, order: VecDeque::new() })
+        let selected = HashSet::from_iter(flows);
+        let entries = selected.iter().map(|flow| (*flow, Entry::default())).collect();
+        Ok(Self { file, end: 0, kinds, selected, entries, has_links: false, order: VecDeque::new() })
+    }
+
+    /// Whether a selected flow was seen to start another, or to be started by one.
+    pub(super) fn has_links(&self) -> bool {
+        self.has_links
     }
 
     pub(super) fn len(&self) -> usize {
@@ -92,7 +114,8 @@ impl Spool {
 
     /// The lowest stream sequence found for a flow.
     pub(super) fn first(&self, flow: Uuid) -> Option<u64> {
-        self.entries.get(&flow)?.events.iter().map(|(sequence, ..)| *sequence).min()
+        let entry = self.entries.get(&flow)?;
+        entry.events.iter().map(|(sequence, ..)| *sequence).chain(entry.started_at).min()
     }
 
     pub(super) fn has_root(&self, flow: Uuid) -> bool {
@@ -103,8 +126,9 @@ impl Spool {
         self.entries.entry(flow).or_default().searched = searched;
     }
 
-    /// Stores an event of a selected flow, unless it is already stored.
+    /// Stores an event of a selected or linked flow, unless it is already stored.
     pub(super) fn add(&mut self, event: &StoredEvent) -> anyhow::Result<()> {
+        self.follow_link(event);
         let Some(entry) = self.entries.get_mut(&event.metadata().correlation_id) else { return Ok(()) };
         if entry.events.iter().all(|(sequence, ..)| *sequence != event.sequence()) {
             let bytes = serde_json::to_vec(event)?;
@@ -116,6 +140,16 @@ impl Spool {
             self.end += bytes.len() as u64;
         }
         Ok(())
+    }
+
+    /// If the event links a known flow to another, stores the events of both from now on.
+    fn follow_link(&mut self, event: &StoredEvent) {
+        let Some(link) = Links::default().place(&self.kinds, event.metadata()).link else { return };
+        if self.entries.contains_key(&link.header_flow) || self.entries.contains_key(&link.flow_id) {
+            self.has_links = true;
+            self.entries.entry(link.header_flow).or_default();
+            self.entries.entry(link.flow_id).or_default().started_at.get_or_insert(event.sequence());
+        }
     }
 
     /// Reads the matching subjects to the end of the stream. Returns false, and reads nothing, if they hold more than `most`
@@ -160,9 +194,7 @@ impl Spool {
             let info = message.info().map_err(|error| anyhow::anyhow!("a delivery without its sequence: {error}"))?;
             if message.headers.as_ref().is_none_or(|headers| self.may_want(headers)) {
                 let (raw, stored_at) = (flows::raw_message(&message), Timestamp::from_offset(info.published));
-                if let Ok(event) = StoredEvent::new(raw, info.stream_sequence, stored_at)
-                    && self.entries.contains_key(&event.metadata().correlation_id)
-                {
+                if let Ok(event) = StoredEvent::new(raw, info.stream_sequence, stored_at) {
                     self.add(&event)?;
                 }
             }
@@ -171,20 +203,48 @@ impl Spool {
         Ok(())
     }
 
-    /// Prefilters by the correlation id header, since most messages belong to other flows. A foreign producer's event may lack
-    /// the header, and passes.
+    /// Prefilters by the headers that name a flow, since most messages belong to other flows. A foreign producer's event may
+    /// lack the correlation id, and passes.
     fn may_want(&self, all: &HeaderMap) -> bool {
-        let mut named =
-            all.iter().filter(|(name, _)| AsRef::<str>::as_ref(*name).eq_ignore_ascii_case(headers::CE_CORRELATIONID));
-        let flow = named.next().and_then(|(_, values)| values.first()?.as_str().parse().ok());
-        flow.is_none_or(|flow: Uuid| self.entries.contains_key(&flow))
+        let value = |wanted: &str| {
+            let (_, values) = all.iter().find(|(name, _)| AsRef::<str>::as_ref(*name).eq_ignore_ascii_case(wanted))?;
+            Some(values.first()?.as_str())
+        };
+        let is_known = |flow: Uuid| self.entries.contains_key(&flow);
+        value(headers::CE_CORRELATIONID).and_then(|id| id.parse().ok()).is_none_or(is_known)
+            || value(headers::CE_STARTEDBY).and_then(|id| id.parse().ok()).is_some_and(is_known)
+            || value(headers::CE_SUBJECT).map(ids::flow).is_some_and(is_known)
     }
 
     /// Finishes reading. After this, `next_batch` returns the flows, oldest first.
-    pub(super) fn close(&mut self) {
+    pub(super) fn close(&mut self) -> anyhow::Result<()> {
+        if self.has_links {
+            self.group_families()?;
+        }
         let mut firsts: Vec<_> = self.entries.keys().filter_map(|flow| Some((self.first(*flow)?, *flow))).collect();
         firsts.sort_unstable();
         self.order = firsts.into_iter().map(|(_, flow)| flow).collect();
+        Ok(())
+    }
+
+    /// Gives each event to the selected flow with which it is replayed, and drops the others.
+    fn group_families(&mut self) -> anyhow::Result<()> {
+        let mut positions = Vec::from_iter(self.entries.values_mut().flat_map(|entry| entry.events.drain(..)));
+        positions.sort_unstable();
+        let mut families = Families::new(self.selected.iter().copied());
+        for position in positions {
+            if let Some(family) = families.place(&self.kinds, self.load(position)?.metadata()) {
+                self.entries.entry(family).or_default().events.push(position);
+            }
+        }
+        self.entries.retain(|_, entry| !entry.events.is_empty());
+        Ok(())
+    }
+
+    fn load(&self, (_, offset, length): Position) -> anyhow::Result<StoredEvent> {
+        let mut line = vec![0; length];
+        self.file.read_exact_at(&mut line, offset).context("cannot read a temporary file")?;
+        Ok(serde_json::from_slice(&line)?)
     }
 
     /// Returns as many flows as fit into one request to a service.
@@ -195,10 +255,8 @@ impl Spool {
             let Entry { mut events, searched, .. } = self.entries.remove(&id).unwrap_or_default();
             events.sort_unstable();
             let mut flow = Flow { id, ..Flow::default() };
-            for (_, offset, length) in events {
-                let mut line = vec![0; length];
-                self.file.read_exact_at(&mut line, offset).context("cannot read a temporary file")?;
-                let event: StoredEvent = serde_json::from_slice(&line)?;
+            for position @ (.., length) in events {
+                let event = self.load(position)?;
                 // Deduplicate republished events.
                 if flow.event(event.id()).is_none() {
                     flow.events.push(event);
@@ -211,20 +269,7 @@ impl Spool {
     }
 }
 
-fn raw(subject: &str, headers: &HeaderMap, body: &[u8]) -> RawMessage {
-    let lines =
-        headers.iter().flat_map(|(name, values)| values.iter().map(|value| (name.to_string(), value.to_string())));
-    RawMessage { subject: subject.to_owned(), headers: lines.collect(), body: body.to_vec() }
-}
-
-/// Reads the message at a stream sequence. Returns `None` if there is none, and an inner error if it is not an event.
-pub(crate) async fn event_at(broker: &Broker, sequence: u64) -> anyhow::Result<Option<anyhow::Result<StoredEvent>>> {
-    match broker.jetstream.get_stream_no_info(read::STREAM).await?.get_raw_message(sequence).await {
-        Ok(message) => {
-            let raw = raw(&message.subject, &message.headers, &message.payload);
-            Ok(Some(StoredEvent::new(raw, sequence, Timestamp::from_offset(message.time)).map_err(Into::into)))
-        }
-        Err(error) if error.kind() == RawMessageErrorKind::NoMessageFound => Ok(None),
-        Err(error) => Err(error).with_context(|| format!("cannot read message {sequence} of the stream")),
-    }
-}
+#[cfg(test)]
+pub(crate) mod story;
+#[cfg(test)]
+mod tests;

@@ -1,25 +1,23 @@
 //! The checks at the end of every interleaving: the flow's declaration, and the project's queries in `checks/<service>/`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use contracts::OutcomeKind;
-use flows::display_name;
-use replay::{Flow, Services, StoredEvent};
+use flows::TimelineEvent;
+use replay::{Flow, StoredEvent};
 use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, Column, Connection, PgConnection, Row};
 
 use super::calls::Calls;
 use super::database::{Database, Snapshot};
-use super::effects::Effects;
+use super::effects::{Effects, Passes};
 use super::runner::Runner;
 use super::settings::Settings;
 use crate::base::json::entries;
 use crate::base::outcome::Failure;
 use crate::base::text;
-use crate::commands::replay::judge;
+use crate::commands::replay::judge::{self, Judge, Judged, Trial, is_setback};
 use crate::project::Project;
-use crate::project::catalogue::Catalogue;
 use crate::project::contracts::folder::ContractFolder;
 
 const FOLDER: &str = "checks";
@@ -29,7 +27,7 @@ const CREATE_EVENTS: &str = "create temporary table flow_event (name text, key t
 const INSERT_EVENTS: &str = "insert into flow_event select * from unnest($1, $2, $3::jsonb[])";
 
 pub(super) struct Checks {
-    pub(super) catalogue: Catalogue,
+    pub(super) judge: Judge,
     pub(super) calls: Calls,
     effects: Effects,
     queries: Vec<Query>,
@@ -72,10 +70,10 @@ impl Checks {
             }
             queries.push(Query { service, file, sql });
         }
-        let catalogue = project.catalogue()?;
-        let Settings { calls, repeatable } = Settings::read(project, &catalogue)?;
-        let effects = Effects::new(&catalogue, key_fields(project)?, repeatable);
-        Ok(Self { catalogue, calls: Calls::new(calls), effects, queries, not_run })
+        let judge = Judge::of(project)?;
+        let Settings { calls, repeatable } = Settings::read(project, &judge.catalogue)?;
+        let effects = Effects::new(&judge.catalogue, key_fields(project)?, repeatable);
+        Ok(Self { judge, calls: Calls::new(calls), effects, queries, not_run })
     }
 
     /// The files of the queries.
@@ -99,32 +97,61 @@ impl Checks {
     }
 
     /// The terminal events, effects and undos that were published too often, as by a join that fires twice.
-    pub(super) fn miscounted(&self, captured: &Flow, flow: &Flow, ends: &[String]) -> Vec<String> {
-        let counts = counts(flow);
-        let repeated = ends.iter().filter(|end| counts[*end] > 1);
-        let repeated = repeated.map(|end| format!("it ended {} times with {}", counts[end], display_name(end)));
-        repeated.chain(self.effects.in_excess(captured, flow)).collect()
+    pub(super) fn miscounted(&self, captured: &Flow, flow: &Flow, trial: &Trial<'_>) -> Vec<String> {
+        let repeated = trial.flows.iter().flat_map(|it| it.named(it.ending.repeated_ends.clone()));
+        repeated.chain(self.effects.in_excess(captured, flow, &self.passes(trial))).collect()
     }
 
-    /// Checks that the flow has one end and no open step, and that a cancelled one has undone its effects.
-    pub(super) fn declared(&self, captured: &Flow, flow: &Flow, running: &Services) -> Vec<String> {
-        let mut problems = judge::problems(captured, flow, &self.catalogue, running);
-        let Some(timeline) = judge::declared(flow, &self.catalogue) else { return problems };
-        let mut outcomes =
-            timeline.ended_with.iter().filter_map(|end| self.catalogue.event(end)).flat_map(|end| &end.outcome);
-        if outcomes.any(|outcome| matches!(outcome, OutcomeKind::Undo | OutcomeKind::Failure)) {
-            for effect in counts(flow).keys() {
-                let Some(undo) = self.catalogue.event(effect).and_then(|it| it.undone_by.as_ref()) else { continue };
-                let can_undo = undo.split_once('.').is_some_and(|(service, _)| running.contains_key(service));
-                let mut keys = self.effects.keys_not_undone(flow, effect, undo);
-                if can_undo && !(keys.is_empty() && timeline.is_undone(effect, undo)) {
-                    keys.retain(|key| *key != flow.events[0].metadata().key);
-                    let keys = if keys.is_empty() { String::new() } else { format!(" for {}", keys.join(" and ")) };
-                    problems.push(format!("{} is not undone by {}{keys}", display_name(effect), display_name(undo)));
-                }
+    /// An effect may occur again in another flow, and after each event that reopens its own.
+    fn passes(&self, trial: &Trial<'_>) -> Passes {
+        let mut passes = Passes::new();
+        let mut number = 0;
+        for flow in &trial.flows {
+            number += 1;
+            for event in &flow.timeline.facts {
+                let name = event.qualified_name();
+                number += usize::from(self.judge.kinds.is_after_end(name) && !self.effects.is_effect(name));
+                passes.insert(event.occurrence_id, number);
             }
         }
+        passes
+    }
+
+    /// Checks that each flow has one end and no open step, or else rests, and that a cancelled one has undone its effects.
+    pub(super) fn declared(&self, flow: &Flow, trial: &Trial<'_>) -> Vec<String> {
+        let mut problems = judge::failures(flow);
+        for judged in &trial.flows {
+            let undos = self.not_undone(flow, judged, trial);
+            problems.extend(judged.named(trial.unfinished(judged).into_iter().chain(undos)));
+        }
         problems
+    }
+
+    fn not_undone(&self, flow: &Flow, judged: &Judged<'_>, trial: &Trial<'_>) -> Vec<String> {
+        let timeline = &judged.timeline;
+        if !timeline.ended_with.iter().any(|end| is_setback(end, &self.judge.catalogue)) {
+            return Vec::new();
+        }
+        let names = BTreeSet::from_iter(timeline.facts.iter().map(TimelineEvent::qualified_name));
+        // Only the timeline knows which effects are of a round that succeeded, and so may stay.
+        if names.iter().any(|name| self.judge.kinds.is_after_end(name)) {
+            return trial
+                .owed_undos(judged)
+                .into_iter()
+                .map(|(effect, undo)| judge::not_undone(effect, undo))
+                .collect();
+        }
+        let is_own = |event: &&StoredEvent| timeline.facts.iter().any(|own| own.occurrence_id == event.occurrence());
+        let own = Flow { events: flow.events.iter().filter(is_own).cloned().collect(), ..Flow::default() };
+        let problem = |effect: &str| {
+            let undo = self.judge.catalogue.event(effect)?.undone_by.as_ref()?;
+            let mut keys = self.effects.keys_not_undone(&own, effect, undo);
+            let is_undone = keys.is_empty() && timeline.is_undone(effect, undo);
+            keys.retain(|key| *key != timeline.facts[0].key);
+            let keys = if keys.is_empty() { String::new() } else { format!(" for {}", keys.join(" and ")) };
+            (!is_undone && trial.must_undo(judged, effect, undo)).then(|| judge::not_undone(effect, undo) + &keys)
+        };
+        names.into_iter().filter_map(problem).collect()
     }
 
     /// Runs a service's queries on a snapshot of its database.
@@ -221,26 +248,5 @@ fn occurrences(flow: &Flow) -> impl Iterator<Item = &StoredEvent> {
     flow.events.chunk_by(|one, next| one.occurrence() == next.occurrence()).filter_map(<[_]>::last)
 }
 
-/// How often each event occurs, by `<domain>.<event>`.
-fn counts(flow: &Flow) -> BTreeMap<String, usize> {
-    let mut counts = BTreeMap::new();
-    occurrences(flow).for_each(|event| *counts.entry(event.metadata().event_type.qualified_name()).or_default() += 1);
-    counts
-}
-
 #[cfg(test)]
-mod tests {
-    use super::has_statement;
-
-    #[test]
-    fn a_statement_is_found_exactly_where_it_stands_outside_comments() {
-        let blanks = [" ", "\r\n", ";", "-- select /*\n", "/* select -- */", "/* é /* select */ select */"];
-        let mut random = fastrand::Rng::with_seed(7);
-        for _ in 0..200 {
-            let mut parts: Vec<_> = (0..random.usize(..6)).map(|_| blanks[random.usize(..blanks.len())]).collect();
-            assert!(!has_statement(&parts.concat()), "{parts:?}");
-            parts.insert(random.usize(..=parts.len()), "select");
-            assert!(has_statement(&parts.concat()), "{parts:?}");
-        }
-    }
-}
+mod tests;

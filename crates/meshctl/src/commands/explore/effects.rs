@@ -1,6 +1,6 @@
 //! Counts the effects of a flow and their undos, by key. No I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use contracts::OutcomeKind;
 use contracts::catalogue::Reaction;
@@ -32,6 +32,9 @@ pub(super) struct Effects {
 /// How often an event occurs, by key.
 type Counts<'a> = BTreeMap<&'a str, usize>;
 
+/// For each occurrence, the number of the pass through a flow in which it lies.
+pub(super) type Passes = HashMap<Uuid, usize>;
+
 impl Effects {
     pub(super) fn new(
         catalogue: &Catalogue,
@@ -52,13 +55,18 @@ impl Effects {
         effects
     }
 
+    pub(super) fn is_effect(&self, event: &str) -> bool {
+        self.undos.contains_key(event)
+    }
+
     /// The effects and undos that occur too often, which no later step can make up for.
-    pub(super) fn in_excess(&self, captured: &Flow, flow: &Flow) -> Vec<String> {
+    pub(super) fn in_excess(&self, captured: &Flow, flow: &Flow, passes: &Passes) -> Vec<String> {
         let mut by_round = BTreeMap::<_, usize>::new();
         for event in first_versions(&flow.events) {
             let name = event.metadata().event_type.qualified_name();
-            if self.undos.contains_key(&name) && !self.repeatable.contains(&name) {
-                *by_round.entry((name, &event.metadata().key, self.round(flow, event))).or_default() += 1;
+            if self.is_effect(&name) && !self.repeatable.contains(&name) {
+                let round = (passes.get(&event.occurrence()), self.round(flow, event));
+                *by_round.entry((name, &event.metadata().key, round)).or_default() += 1;
             }
         }
         let twice = by_round.into_iter().filter(|(_, count)| *count > 1);
@@ -150,7 +158,7 @@ mod tests {
         let events =
             |flow: &str| flow.split(' ').zip(1..).map(|(it, id)| sample(id, name(it), &it[1..], "{}")).collect();
         let [captured, flow] = ["+a", flow].map(|flow| Flow { events: events(flow), ..Flow::default() });
-        let problems = effects.in_excess(&captured, &flow);
+        let problems = effects.in_excess(&captured, &flow, &Passes::new());
         problems.iter().map(|problem| problem.split(';').next().unwrap().to_owned()).collect()
     }
 

@@ -84,7 +84,7 @@ impl<'a> Explorer<'a> {
         Limits { budget, rounds }: Limits,
         ids: Ids,
     ) -> Self {
-        let mut steps = Steps::new(captured, &runner.services, &actions(&checks.catalogue), rounds, ids);
+        let mut steps = Steps::new(captured, &runner.services, &actions(&checks.judge.catalogue), rounds, ids);
         steps.keep_key_orders(&runner.key_orders);
         let start = Vec::from_iter(steps.services.iter().map(|it| start.get(it).cloned().unwrap_or_default()));
         let states = (0..start.len()).map(|content| ServiceState { content, ..ServiceState::default() }).collect();

@@ -15,7 +15,6 @@ use super::search::{Searched, search};
 use super::stalls;
 use super::steps::Step;
 use crate::base::output::Progress;
-use crate::commands::replay::judge;
 
 /// The length of the progress bar.
 const PERMILLE: u32 = 1_000;
@@ -108,7 +107,7 @@ impl Exploration<'_> {
         let report = FlowReport {
             flow_id: flow.id,
             key: flow.events.first().map(|event| event.metadata().key.clone()).unwrap_or_default(),
-            captured_state: judge::state(flow, &self.checks.catalogue),
+            captured_state: self.checks.judge.state(flow),
             began: None,
             orders: interleavings.all(),
             // The count lacks a stall, and a failure of an earlier walk if a limit has ended the last.
@@ -127,7 +126,7 @@ impl Exploration<'_> {
     }
 
     async fn search(&mut self, flow: &Flow, start: &Snapshots, ids: Ids) -> anyhow::Result<Search> {
-        let runs_unaided = stalls::runs_unaided(flow, &self.checks.catalogue, &self.runner.services);
+        let runs_unaided = stalls::runs_unaided(flow, &self.checks.judge, &self.runner.services);
         let mut explorer = Explorer::new(self.runner, self.checks, (flow, start), self.limits, ids);
         let (start, mut bar) = (explorer.start(), Progress::new("exploring", PERMILLE.into()));
         let progress = &mut |done: f64| bar.at((done * f64::from(PERMILLE)) as u64);
@@ -175,7 +174,8 @@ impl Exploration<'_> {
 
     /// The problem that no interleaving ends as the capture does. One with several ends, or with more rounds, sets no goal.
     fn missed_ending(&self, flow: &Flow, reached: &Reached) -> Option<String> {
-        let [end] = <[String; 1]>::try_from(judge::ends(flow, &self.checks.catalogue)).ok()?;
+        let captured = self.checks.judge.flows(flow).into_iter().next()?;
+        let [end] = <[String; 1]>::try_from(captured.timeline.ended_with).ok()?;
         let mut rounds = BTreeMap::<_, usize>::new();
         for metadata in first_versions(&flow.events).filter(|it| it.is_scheduled()).map(replay::StoredEvent::metadata) {
             *rounds.entry((metadata.event_type.to_string(), &metadata.key)).or_default() += 1;

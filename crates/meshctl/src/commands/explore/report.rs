@@ -168,7 +168,11 @@ impl fmt::Display for FlowReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.captured_state {
             Some(state) => writeln!(f, "flow {}, captured as {}", self.flow_id, Escaped(state))?,
-            None => writeln!(f, "flow {}: flows.json does not declare it, so its end is not checked", self.flow_id)?,
+            None => writeln!(
+                f,
+                "flow {}: it has no entry event, or no event is an end, so its end is not checked",
+                self.flow_id
+            )?,
         }
         let ([orders, failed, steps], gaps) =
             ([self.orders, self.failed_orders, self.steps_run].map(HumanCount), self.gaps());

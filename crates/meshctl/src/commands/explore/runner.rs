@@ -156,7 +156,10 @@ impl Runner {
             // A scheduled event whose cause has left the stream waits in no table.
             Reply::Failed(why) if !task.events[0].is_scheduled() => ran.error = Some(why),
             Reply::Failed(_) | Reply::Unknown => {
-                self.not_redone.insert(format!("{}/{}", task.service, task.name));
+                // An operator's event has no handler that could run again.
+                if !task.events[0].is_act_record() {
+                    self.not_redone.insert(format!("{}/{}", task.service, task.name));
+                }
                 ran.events.published.clone_from(&task.events);
             }
             _ if ran.events.published.is_empty() => {

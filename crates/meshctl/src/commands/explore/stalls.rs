@@ -3,79 +3,97 @@
 //! A deadline or a cancellation ends a stalled flow cleanly, which hides a join that never fires. So the flow is also explored without
 //! them, if its catalogue shows that it needs neither them nor anything else from outside in order to succeed.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use contracts::OutcomeKind;
-use contracts::flow::Flow as Declaration;
+use contracts::Roles;
+use contracts::catalogue::Reaction;
+use contracts::flow::Step;
+use flows::TimelineEvent;
 use replay::{Flow, Services, StoredEvent};
 
-use crate::commands::replay::judge;
+use crate::commands::replay::judge::{self, Judge, Judged, Trial, is_setback};
 use crate::project::catalogue::Catalogue;
 
-/// Whether running subscribers lead from the flow's first event to its success, with no request, timer or other publisher.
-pub(super) fn runs_unaided(captured: &Flow, catalogue: &Catalogue, running: &Services) -> bool {
-    let Some(declaration) = declaration(captured, catalogue) else { return false };
-    let actions = || catalogue.services.iter().flat_map(|entry| &entry.actions);
-    let reactions =
-        || catalogue.services.iter().filter(|it| running.contains_key(&it.service)).flat_map(|it| &it.reactions);
-    let needed = towards_success(declaration, catalogue);
-    !needed.is_empty()
-        && needed.iter().all(|event| {
-            reactions().any(|it| it.emits.contains(event)) && !actions().any(|it| it.emits.contains(event))
-        })
+const STALLS: &str = "it stalls here: every event is handled, and only a deadline or a further request ends the flow";
+
+/// Whether subscribers alone lead the captured flow to its success, or one that it has started.
+pub(super) fn runs_unaided(captured: &Flow, judge: &Judge, running: &Services) -> bool {
+    judge.flows(captured).iter().any(|flow| flow.kind.runs_unaided(&judge.catalogue, running))
 }
 
-/// The problems of an undisturbed flow in which nothing more happens, while these events wait and the first is due after a time.
-pub(super) fn stall(
-    captured: &Flow,
-    flow: &Flow,
-    catalogue: &Catalogue,
-    (waiting, due_in): (&[&StoredEvent], Option<Duration>),
-) -> Vec<String> {
-    let Some((declaration, timeline)) = declaration(captured, catalogue).zip(judge::declared(flow, catalogue)) else {
-        return Vec::new();
-    };
-    let (needed, name) =
-        (towards_success(declaration, catalogue), |it: &StoredEvent| it.metadata().event_type.qualified_name());
-    if !timeline.ended_with.is_empty() || waiting.iter().any(|event| needed.contains(&name(event))) {
-        return Vec::new();
+/// An undisturbed run in which nothing more happens.
+pub(super) struct Standstill<'a> {
+    pub(super) catalogue: &'a Catalogue,
+    pub(super) running: &'a Services,
+    pub(super) trial: Trial<'a>,
+    /// The scheduled events.
+    pub(super) waiting: &'a [&'a StoredEvent],
+    /// The time after which the first of them is due.
+    pub(super) due_in: Option<Duration>,
+}
+
+impl Standstill<'_> {
+    /// The problems of each flow that has stalled.
+    pub(super) fn problems(&self) -> Vec<String> {
+        let stalled = self.trial.flows.iter().filter(|flow| self.should_move(flow) && self.has_stalled(flow));
+        let problems =
+            |flow: &Judged<'_>| flow.named([STALLS.to_owned()].into_iter().chain(flow.open_steps().map(judge::owed)));
+        stalled.flat_map(problems).collect()
     }
-    let has_succeeded = judge::ends(captured, catalogue).iter().any(|end| !is_setback(end, catalogue));
-    let has_setback = flow.events.iter().any(|event| is_setback(&name(event), catalogue));
-    let is_late = timeline.expected.iter().any(|open| {
-        let mut steps =
-            declaration.steps.iter().filter(|it| it.expect == open.expect && open.because_of.contains(&it.after));
-        steps.any(|step| due_in.is_none_or(|due_in| step.within < due_in))
-    });
-    // A capture that did not succeed may be of a participant that never answers, which is what the deadline is for.
-    let can_end = |service: &str| declaration.terminal.iter().any(|end| end.split('.').next() == Some(service));
-    let all_have_answered = timeline.expected.iter().all(|open| can_end(&open.owner));
-    let has_stalled = if has_succeeded { is_late || !has_setback } else { is_late && all_have_answered };
-    let stalls = "it stalls here: every event is handled, and only a deadline or a further request ends the flow";
-    let problems = [stalls.to_owned()].into_iter().chain(timeline.expected.iter().map(judge::owed));
-    problems.filter(|_| has_stalled).collect()
-}
 
-fn declaration<'a>(captured: &Flow, catalogue: &'a Catalogue) -> Option<&'a Declaration> {
-    let first = captured.events.first()?.metadata().event_type.qualified_name();
-    catalogue.flows.iter().find(|flow| flow.entry == first)
-}
+    /// Whether a flow is open, and waits neither for someone outside nor for a scheduled event on its way to success.
+    fn should_move(&self, flow: &Judged<'_>) -> bool {
+        let is_needed = |event: &&StoredEvent| flow.kind.needed.contains(&event.metadata().event_type.qualified_name());
+        self.trial.lacks_end(flow)
+            && flow.kind.runs_unaided(self.catalogue, self.running)
+            && !self.trial.waits(flow)
+            && !self.waiting.iter().any(is_needed)
+    }
 
-fn is_setback(event: &str, catalogue: &Catalogue) -> bool {
-    let mut outcomes = catalogue.event(event).into_iter().flat_map(|event| &event.outcome);
-    outcomes.any(|outcome| matches!(outcome, OutcomeKind::Undo | OutcomeKind::Failure))
-}
-
-/// The successful ends, and the events after the entry that can lead to one.
-fn towards_success(declaration: &Declaration, catalogue: &Catalogue) -> BTreeSet<String> {
-    let mut next = Vec::from_iter(declaration.terminal.iter().filter(|end| !is_setback(end, catalogue)));
-    let mut needed = BTreeSet::new();
-    while let Some(event) = next.pop() {
-        if *event != declaration.entry && needed.insert(event.clone()) {
-            let reactions = catalogue.services.iter().flat_map(|entry| &entry.reactions);
-            next.extend(reactions.filter(|it| it.emits.contains(event)).map(|it| &it.on));
+    fn has_stalled(&self, flow: &Judged<'_>) -> bool {
+        let declaration = &flow.kind.declaration;
+        let mut captured_ends = self.trial.as_captured(flow).into_iter().flat_map(|it| &it.timeline.ended_with);
+        let has_succeeded = captured_ends.any(|end| !is_setback(end, self.catalogue));
+        // A capture that did not succeed may be of a participant that never answers, which is what the deadline is for.
+        let can_end = |service: &str| declaration.terminal.iter().any(|end| Roles::owner(end) == service);
+        let spans_flow = |step: &Step| {
+            step.after == declaration.entry && step.expect.iter().all(|event| declaration.terminal.contains(event))
+        };
+        if declaration.steps.iter().all(spans_flow) {
+            let all_have_answered = self.silent_services(flow).into_iter().all(can_end);
+            return (has_succeeded || all_have_answered) && !self.has_grace_period(flow);
+        }
+        let is_late = flow.open_steps().any(|open| {
+            let mut steps =
+                declaration.steps.iter().filter(|it| it.expect == open.expect && open.because_of.contains(&it.after));
+            steps.any(|step| self.due_in.is_none_or(|due_in| step.within < due_in))
+        });
+        if has_succeeded {
+            is_late || !flow.timeline.facts.iter().any(|event| is_setback(event.qualified_name(), self.catalogue))
+        } else {
+            is_late && flow.open_steps().all(|open| can_end(&open.owner))
         }
     }
-    needed
+
+    /// Whether a handler has scheduled an event after a setback, and so lets the flow wait on purpose.
+    fn has_grace_period(&self, flow: &Judged<'_>) -> bool {
+        let events = flow.timeline.facts.iter();
+        let mut since_setback = events.skip_while(|event| !is_setback(event.qualified_name(), self.catalogue));
+        since_setback.any(|cause| self.waiting.iter().any(|event| event.metadata().causation_id == Some(cause.id)))
+    }
+
+    /// The services with a subscriber that got an event on the way to success, and published nothing.
+    fn silent_services(&self, flow: &Judged<'_>) -> Vec<&str> {
+        let events = &flow.timeline.facts;
+        let is_silent = |reaction: &Reaction| {
+            let is_answered = |asked: &TimelineEvent| {
+                let is_asked = |id| id == asked.id || asked.twins.iter().any(|version| version.id == id);
+                events.iter().any(|it| it.caused_by.is_some_and(is_asked) && it.speaker == reaction.subscriber)
+            };
+            reaction.emits.iter().any(|event| flow.kind.needed.contains(event))
+                && !events.iter().filter(|event| event.qualified_name() == reaction.on).all(is_answered)
+        };
+        let services = self.catalogue.services.iter().filter(|entry| entry.reactions.iter().any(is_silent));
+        services.map(|entry| entry.service.as_str()).collect()
+    }
 }

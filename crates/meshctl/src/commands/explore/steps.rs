@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use envelope::Metadata;
+use envelope::{Metadata, ids};
 use nats_rules::KeyOrder;
 use replay::{Flow, Services, StoredEvent};
 use uuid::Uuid;
@@ -62,7 +62,7 @@ struct Subscriber {
 struct Input {
     step: Step,
     events: Vec<StoredEvent>,
-    /// The occurrence that has to be published first.
+    /// The occurrence that has to be published first: its cause, or the start of the linked flow that it is about.
     cause: Option<Uuid>,
     /// The previous request. Requests keep their captured order, because a client may have waited for each reply.
     after: Option<Step>,
@@ -102,6 +102,7 @@ impl Steps {
             let step = Step { action: Action::Input(index), service: steps.add_service(events[0].service()) };
             let cause = flow.cause_of(&events[0]).map(StoredEvent::occurrence);
             let after = if cause.is_none() { last_request.replace(step) } else { None };
+            let cause = cause.or_else(|| start_of_linked_flow(flow, &events[0]));
             let foreign = flow.cause_of(&events[0]).filter(|cause| cause.service() != events[0].service());
             let certain = || steps.inputs.iter().filter(|input| input.is_certain);
             let is_certain = !running.contains_key(events[0].service())
@@ -196,6 +197,8 @@ impl Steps {
                 && it.after.is_none_or(is_done)
                 && it.cause.is_none_or(is_published)
                 && self.captured_before(it).all(is_done)
+                // An operator acts on a flow at rest. At any other moment a correction would meet a state that nobody was shown.
+                && (pending.is_empty() || !it.events[0].is_act_record())
         };
         let is_first =
             |step: &Step| !histories[step.service].failing.contains(step) && !self.waits(*step, pending, order);
@@ -275,6 +278,14 @@ impl Steps {
     fn metadata(&self, event: usize) -> &Metadata {
         self.events[event].metadata()
     }
+}
+
+/// The event with which a handler has started the flow of a later request. No client knows of that flow before.
+fn start_of_linked_flow(flow: &Flow, request: &StoredEvent) -> Option<Uuid> {
+    let linked = Some(request.metadata().correlation_id).filter(|id| *id != flow.id)?;
+    let first = flow.events.iter().find(|event| ids::flow(&event.metadata().key) == linked)?;
+    let is_earlier = first.sequence() < request.sequence() && flow.cause_of(first).is_some();
+    is_earlier.then(|| first.occurrence())
 }
 
 #[cfg(test)]

@@ -45,7 +45,7 @@ class Result(Published):
             if effect.event is None:
                 self.cancelled.append((effect.json["event"], effect.json["key"]))
             elif effect.due is None:
-                self.published.append(effect.event)
+                self._note_published(effect, effect.event)
             else:
                 self.scheduled.append((effect.event, effect.due))
 

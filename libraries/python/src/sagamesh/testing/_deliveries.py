@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Any, TypeVar
 from uuid import UUID
 
-from .._effects import Envelope
+from .._effects import Effect, Envelope
 from .._events import Event, consumed_versions, decode, encode, info, key_of, older_versions, published_versions
 from .._handlers import Consumer
 from .._registry import Registry
@@ -21,6 +21,8 @@ E = TypeVar("E", bound=Event)
 class Published:
     published: list[Event] = field(default_factory=list, kw_only=True)
     """The published events, in order."""
+    started: list[Event] = field(default_factory=list, kw_only=True)
+    """Those of them that have started a flow of their own."""
 
     @property
     def published_names(self) -> list[str]:
@@ -29,6 +31,11 @@ class Published:
 
     def published_of(self, event: type[E]) -> list[E]:
         return [it for it in self.published if isinstance(it, event)]
+
+    def _note_published(self, effect: Effect, event: Event) -> None:
+        self.published.append(event)
+        if effect.json.get("starts_flow"):
+            self.started.append(event)
 
 
 def deliveries(

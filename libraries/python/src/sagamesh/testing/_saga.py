@@ -147,7 +147,7 @@ class SagaTest(Published, Generic[S]):
             cancelled = (key, effect.json["event"])
             self._scheduled = [it for it in self._scheduled if (it[1], info(type(it[2])).qualified_name) != cancelled]
         elif effect.due is None:
-            self.published.append(effect.event)
+            self._note_published(effect, effect.event)
             return effect.event
         else:
             due = self.now + effect.due if isinstance(effect.due, timedelta) else effect.due

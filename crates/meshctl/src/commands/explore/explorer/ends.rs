@@ -2,16 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use flows::display_name;
 use replay::Flow;
 
 use super::{Explorer, State};
 use crate::commands::explore::events::name_of;
 use crate::commands::explore::executor::Outcome;
 use crate::commands::explore::search::{Choice, System, Verdict};
-use crate::commands::explore::stalls;
+use crate::commands::explore::stalls::Standstill;
 use crate::commands::explore::steps::Step;
-use crate::commands::replay::judge;
+use crate::commands::replay::judge::{Judged, Trial, names};
 
 /// The endings, events and subscribers that any interleaving of a flow got to.
 #[derive(Debug, Default)]
@@ -63,27 +62,29 @@ impl Explorer<'_> {
         if !problems.is_empty() {
             return Ok(self.reached.verdict("a step fails".to_owned(), problems));
         }
-        let (flow, catalogue) = (self.interleaving(path).flow, &self.checks.catalogue);
+        let flow = self.interleaving(path).flow;
+        let checks = self.checks;
+        let running = self.executor.runner.services.clone();
+        let trial = checks.judge.trial(self.captured, &flow, &running);
         let services = || state.services.iter().map(|state| &self.states[*state]);
         let failing = Vec::from_iter(services().flat_map(|it| &it.history.failing).map(|step| self.taker(*step)));
         let waiting = services().flat_map(|it| &it.history.scheduled).map(|event| &self.executor.steps.events[*event]);
         let waiting = Vec::from_iter(waiting);
         if self.is_undisturbed {
             let due_in = services().filter_map(|it| self.executor.contents[it.content].next_due_in).min();
-            let stall = failing.is_empty().then(|| stalls::stall(self.captured, &flow, catalogue, (&waiting, due_in)));
+            let catalogue = &checks.judge.catalogue;
+            let standstill = Standstill { catalogue, running: &running, trial, waiting: &waiting, due_in };
+            let stall = failing.is_empty().then(|| standstill.problems());
             return Ok(Verdict { ending: 0, problems: stall.unwrap_or_default() });
         }
         let waiting = Vec::from_iter(waiting.into_iter().map(name_of));
-        let ends = judge::ends(&flow, catalogue);
-        let mut ending = Vec::from_iter(ends.iter().map(|end| display_name(end))).join(" and ");
-        if ends.is_empty() {
-            ending += "no terminal event";
-        }
-        problems.extend(self.checks.miscounted(self.captured, &flow, &ends));
+        let ends = trial.flows.first().map(|main| main.timeline.ended_with.clone()).unwrap_or_default();
+        let mut ending = describe(&trial);
+        problems.extend(checks.miscounted(self.captured, &flow, &trial));
         if !waiting.is_empty() || failing.iter().any(|it| self.reached.lacks_result.contains(it)) {
             ending += ", cut short";
         } else if failing.is_empty() {
-            problems.extend(self.checks.declared(self.captured, &flow, &self.executor.runner.services));
+            problems.extend(checks.declared(&flow, &trial));
             problems.extend(self.queries(state, &flow).await?);
         } else {
             ending += ", while a call keeps failing";
@@ -91,7 +92,7 @@ impl Explorer<'_> {
         if let [caller] = &failing[..] {
             let open = self.reached.left_open.entry(caller.clone()).or_default();
             open.extend(ends.is_empty().then(|| "it has no terminal event".to_owned()));
-            open.extend(self.checks.declared(self.captured, &flow, &self.executor.runner.services));
+            open.extend(checks.declared(&flow, &trial));
         }
         self.reached.recurring.extend(waiting);
         self.reached.ends.extend(ends);
@@ -114,4 +115,20 @@ impl Explorer<'_> {
         }
         Ok(problems)
     }
+}
+
+/// How the main flow has ended, and in which ways those that it has started.
+fn describe(trial: &Trial<'_>) -> String {
+    const NO_END: &str = "no terminal event";
+    let ending = |flow: &Judged<'_>| match (&flow.ending.rests_at[..], &flow.timeline.ended_with[..]) {
+        ([.., rest], _) => format!("rests at {}", flows::display_name(rest)),
+        ([], []) => NO_END.to_owned(),
+        ([], ends) => names(ends, " and "),
+    };
+    let Some((main, started)) = trial.flows.split_first() else { return NO_END.to_owned() };
+    let started = BTreeSet::from_iter(started.iter().map(ending));
+    if started.is_empty() {
+        return ending(main);
+    }
+    format!("{} (started flows: {})", ending(main), Vec::from_iter(started).join(", "))
 }

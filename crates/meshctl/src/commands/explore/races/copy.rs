@@ -15,11 +15,12 @@ use uuid::fmt::Hyphenated;
 use crate::commands::explore::calls::{differences, rewrite};
 use crate::commands::explore::runner::Task;
 
-const RENAMED_HEADERS: [&str; 6] = [
+const RENAMED_HEADERS: [&str; 7] = [
     headers::CE_ID,
     headers::CE_OCCURRENCEID,
     headers::CE_CAUSATIONID,
     headers::CE_CORRELATIONID,
+    headers::CE_STARTEDBY,
     headers::CE_SUBJECT,
     headers::CE_PARTITIONKEY,
 ];

@@ -32,10 +32,10 @@ pub(crate) async fn sign(probe: &Probe, replica: &Replica, id: &str, spelled: &s
     );
 }
 
-/// The loan's id is in capitals, and the signature has it in lower case.
+/// The loan's id is in capitals, and the signature has it in lower case. Its insurance is a flow of its own.
 pub(super) async fn a_webhook_continues_the_flow_and_finds_its_saga(probe: &Probe, replica: &Replica) {
     let id = "0198C0DE-0000-7000-8000-00000000ABCD";
-    ask(replica, id, "ok").await;
+    ask(replica, id, "insured").await;
     until_offered(probe, id).await;
     assert_eq!(probe.value(&format!("select note from probe_row where kind = 'score' and key = '{id}'")).await, "7");
     let flow = id.to_lowercase();
@@ -43,6 +43,11 @@ pub(super) async fn a_webhook_continues_the_flow_and_finds_its_saga(probe: &Prob
     let in_flow =
         format!(r#"select count(*) from mesh.outbox_sent where strpos(headers, '"ce-correlationid","{flow}"') > 0"#);
     probe.until(&in_flow, 4).await;
+    let linked = format!(
+        r#"select count(*) from mesh.outbox_sent where strpos(headers, '"ce-startedby","{flow}"') > 0
+           and strpos(headers, '"ce-correlationid","' || mesh.flow_id('policy-{id}')) > 0"#
+    );
+    probe.until(&linked, 1).await;
     assert_eq!(
         probe.value("select string_agg(name, ' ') from mesh.subscriber where next_start_at > '2000-01-01'").await,
         "score-loan"
