@@ -77,7 +77,8 @@ async fn a_subscription_is_billed_shown_with_masked_state_and_replayed() {
         dev.post("subscriptions", "/subscriptions", json!({ "email": EMAIL, "cents": 900, "period_seconds": 1 })).await;
     let id = reply["subscription_id"].as_str().unwrap();
     dev.post("charges", &format!("/subscriptions/{id}/card"), json!({})).await;
-    let shown = dev.shown(id, |shown| shown.contains("InvoicePaid") && shown.contains("owes ChargeRequested")).await;
+    let shown =
+        dev.shown(id, |shown| shown.contains("InvoicePaid") && shown.contains("scheduled: ChargeRequested")).await;
     assert!(shown.contains(r#""email":"[masked]""#) && !shown.contains(EMAIL), "{shown}");
 
     let declined = shown.lines().find(|line| line.contains(r#""declines":1"#)).unwrap();
@@ -88,7 +89,10 @@ async fn a_subscription_is_billed_shown_with_masked_state_and_replayed() {
     dev.shown(id, |shown| {
         let count = |event: &str| shown.matches(&format!("  {event} ")).count();
         // The transfer's flow has the remaining payment.
-        count("SubscriptionEnded") == 1 && count("InvoicePaid") + 1 == count("InvoiceIssued") && !shown.contains("owes")
+        count("SubscriptionEnded") == 1
+            && count("InvoicePaid") + 1 == count("InvoiceIssued")
+            && !shown.contains("owes")
+            && !shown.contains("waits for")
     })
     .await;
 

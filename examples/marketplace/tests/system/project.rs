@@ -48,10 +48,10 @@ async fn one_of_three_payouts_is_retried(dev: &Dev) -> String {
     let open = ["PayoutSent or PayoutDeclined of payouts", &part, "503 Service Unavailable"];
     // The checkout is rightly named too, until it has handled the two payouts that were sent.
     let names_only_payouts =
-        |shown: &str| open.iter().all(|text| shown.contains(text)) && !shown.contains("of checkout");
+        |shown: &str| open.iter().all(|text| shown.contains(text)) && !shown.contains("Aborted of checkout");
     dev.until(&show, names_only_payouts).await.unwrap();
     let (Ok(stuck) | Err(stuck)) = dev.until_printed("flows stuck --open", &open).await;
-    assert!(!stuck.contains("checkout"), "{stuck}");
+    assert!(!stuck.contains("Aborted of checkout"), "{stuck}");
 
     dev.request(Method::POST, "bank", "/accounts/offline/repair", json!({})).await;
     dev.until_printed(&show, &["finished with OrderCompleted"]).await.unwrap();

@@ -151,7 +151,7 @@ async fn the_payment_can_be_read(dev: &Dev, charged: Uuid) {
 async fn the_expiry_is_expected(dev: &Dev, booking: Uuid) {
     dev.gateway.until(booking, |account| account.requests > 0).await;
     let shown = dev.run(&format!("flows show {booking}")).await;
-    assert!(shown.contains("bookings owes BookingExpired; due in 14"), "{shown}");
+    assert!(shown.contains("BookingExpired of bookings is due in 14"), "{shown}");
     let url = format!("{}/api/v1/flows/{booking}", dev.text("/observer/http_url"));
     let observed = wait::until("the observer", PATIENCE, || async {
         let flow: Value = http().get(&url).send().await.unwrap().json().await.unwrap();

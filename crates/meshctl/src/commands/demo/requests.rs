@@ -15,15 +15,18 @@ use crate::base::output::say;
 use crate::client::broker::Broker;
 use crate::client::reader::Following;
 use crate::client::target::Target;
-use crate::commands::demo_run::DemoRun;
+use crate::commands::demo_run::{DemoRun, all_handled};
 use crate::commands::dev::mesh::DevMesh;
 use crate::commands::flows;
 use crate::commands::flows::exact::ExactTimeline;
+use crate::declarations::{self, Declarations};
 use crate::project::permissions::OPERATOR;
 use crate::project::{DemoRequest, FILE, Project};
 
 /// If no event arrives within this time, the request is assumed to have published none.
 const FIRST_EVENT_WITHIN: Duration = Duration::from_secs(3);
+/// How long to wait for the services to handle all events, before a flow is read.
+const HANDLED_WITHIN: Duration = Duration::from_secs(5);
 /// How long a request, and then its flow, may take on a busy machine.
 const FINISHED_WITHIN: Duration = Duration::from_secs(30);
 
@@ -38,6 +41,8 @@ struct Sent {
     title: String,
     /// None for a request that published no event.
     timeline: Option<ExactTimeline>,
+    /// Whether its flow rests until someone outside acts.
+    rests: bool,
 }
 
 /// Rejects a project without demo requests, before anything is built.
@@ -51,20 +56,24 @@ pub(super) fn check(project: &Project) -> anyhow::Result<()> {
 pub(super) async fn send_all(project: &Project, mesh: &DevMesh) -> anyhow::Result<DemoRun<Report>> {
     let target = mesh.target();
     let broker = Broker::connect(&target, OPERATOR).await?;
+    let declarations = declarations::of_mesh(&broker, Some(project)).await?;
     let mut requests = Vec::new();
     for request in &project.demo.requests {
         say(format_args!("sending a request: {}", request.title));
         let mut events = Following::from_now_on(&broker, "evt.>").await?;
         send(request, &target).await.with_context(|| format!("the request `{}`", request.title))?;
-        let timeline = match tokio::time::timeout(FIRST_EVENT_WITHIN, events.next()).await {
-            Ok(first) => finished(&broker, RecordedEvent::read(&first?)?.metadata.correlation_id).await?,
-            Err(_) => None,
-        };
-        requests.push(Sent { title: request.title.clone(), timeline });
+        let mut sent = Sent { title: request.title.clone(), timeline: None, rests: false };
+        if let Ok(flow_id) = tokio::time::timeout(FIRST_EVENT_WITHIN, requested_flow(&mut events)).await {
+            let flow_id = flow_id?;
+            sent.rests = ends_or_rests(&broker, flow_id, &declarations).await == Some(Halt::Rests);
+            sent.timeline = flows::exact_timeline(&broker, flow_id, &declarations).await?;
+        }
+        requests.push(sent);
     }
     let report = Report { requests };
-    let flows: Vec<Uuid> = report.timelines().map(|timeline| timeline.flow_id).collect();
-    let passed = !flows.is_empty() && report.timelines().all(|timeline| timeline.finished);
+    let last_of_each = report.last_of_each_flow();
+    let flows: Vec<Uuid> = last_of_each.iter().map(|(timeline, _)| timeline.flow_id).collect();
+    let passed = !flows.is_empty() && last_of_each.iter().all(|(timeline, rests)| timeline.finished || *rests);
     Ok(DemoRun { report, passed, to_replay: flows.last().copied(), flows })
 }
 
@@ -83,23 +92,55 @@ async fn send(request: &DemoRequest, target: &Target) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Waits until the flow has no outstanding step and returns its timeline. On timeout, returns the timeline so far.
-async fn finished(broker: &Broker, flow_id: Uuid) -> anyhow::Result<Option<ExactTimeline>> {
-    let finished = wait::until("the end of the flow", FINISHED_WITHIN, || async {
-        match flows::exact_timeline(broker, flow_id).await {
-            Ok(Some(timeline)) if !timeline.state.is_open() => Ok(timeline),
-            _ => Err("an open flow"),
+/// The flow of the next event that a request has published. Those of subscribers belong to earlier requests.
+async fn requested_flow(events: &mut Following) -> anyhow::Result<Uuid> {
+    loop {
+        let metadata = RecordedEvent::read(&events.next().await?)?.metadata;
+        if metadata.causation_id.is_none() {
+            return Ok(metadata.correlation_id);
         }
-    });
-    match finished.await {
-        Ok(timeline) => Ok(Some(timeline)),
-        Err(_) => flows::exact_timeline(broker, flow_id).await,
     }
 }
 
+/// How a flow has come to a halt.
+#[derive(Debug, PartialEq, Eq)]
+enum Halt {
+    Ended,
+    Rests,
+}
+
+/// Waits until a flow has ended or rests, and all events are handled; `None` if that takes too long.
+///
+/// Without declared steps, a flow counts as finished while its subscribers may still add to it.
+async fn ends_or_rests(broker: &Broker, flow_id: Uuid, declarations: &Declarations) -> Option<Halt> {
+    let halted = wait::until("the end of the flow", FINISHED_WITHIN, || async {
+        // A consumer that no process serves must not hold up the demo.
+        let _ = wait::until("all events to be handled", HANDLED_WITHIN, || all_handled(broker)).await;
+        let Ok(Some(timeline)) = flows::exact_timeline(broker, flow_id, declarations).await else {
+            return Err("no timeline".to_owned());
+        };
+        if !timeline.state.is_open() {
+            return Ok(Halt::Ended);
+        }
+        let may_rest = declarations.roles.rests.iter().any(|event| timeline.has(event));
+        if may_rest && flows::rests(broker, flow_id, declarations).await.unwrap_or(false) {
+            return Ok(Halt::Rests);
+        }
+        Err("an open flow".to_owned())
+    });
+    halted.await.ok()
+}
+
 impl Report {
-    fn timelines(&self) -> impl Iterator<Item = &ExactTimeline> {
-        self.requests.iter().filter_map(|sent| sent.timeline.as_ref())
+    /// Each flow as its last request has left it, and whether it rests. A later request may continue a flow.
+    fn last_of_each_flow(&self) -> Vec<(&ExactTimeline, bool)> {
+        let mut flows: Vec<(&ExactTimeline, bool)> = Vec::new();
+        for sent in &self.requests {
+            let Some(timeline) = &sent.timeline else { continue };
+            flows.retain(|(earlier, _)| earlier.flow_id != timeline.flow_id);
+            flows.push((timeline, sent.rests));
+        }
+        flows
     }
 }
 
@@ -112,8 +153,14 @@ impl fmt::Display for Report {
                 None => writeln!(f, "It published no event.\n")?,
             }
         }
-        let finished = self.timelines().filter(|timeline| timeline.finished).count();
-        writeln!(f, "{finished} of {} flows finished.", self.timelines().count())
+        let flows = self.last_of_each_flow();
+        let finished = flows.iter().filter(|(timeline, _)| timeline.finished).count();
+        write!(f, "{finished} of {} flows finished.", flows.len())?;
+        match flows.iter().filter(|(_, rests)| *rests).count() {
+            0 => writeln!(f),
+            1 => writeln!(f, " 1 rests until someone outside acts."),
+            resting => writeln!(f, " {resting} rest until someone outside acts."),
+        }
     }
 }
 

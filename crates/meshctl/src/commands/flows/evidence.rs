@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ::control::explain::{ExplainReply, Explained, FAILED_AFTER_CLAIM};
+use ::control::explain::{ExplainReply, ExplainRequest, FAILED_AFTER_CLAIM};
+use ::mesh::patience;
 use contracts::catalogue::ServiceEntry;
+use flows::links::Links;
 use flows::{
-    BlockedDelivery, Blockers, Evidence, Heartbeat, Scheduled, Timeline, TimelineEvent, display_name, is_dead_letter,
-    questions,
+    BlockedDelivery, Evidence, Heartbeat, Kinds, Silence, Survey, Timeline, TimelineEvent, display_name, is_dead_letter,
 };
 pub use flows::{Delivered, Evidence as Sight, Unpublished};
 use futures_util::future::join_all;
@@ -19,28 +20,13 @@ use super::unhandled::FailedDelivery;
 use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError};
 use crate::client::{STREAM, control, heartbeat, services};
 
-/// The maximum number of events, and of keys, in one request: half of a service's limit.
-const REQUEST_ITEMS_MAX: usize = 200;
+/// The maximum number of events in one request. The errors of their deliveries have to fit into one reply.
+const REQUEST_EVENTS_MAX: usize = 200;
 
 /// How long a finished flow waits for a service that owes it nothing.
 const DELIVERIES_WITHIN: Duration = Duration::from_secs(2);
 
-/// Asks a flow's services for the events that they have scheduled in it. Services that do not answer are skipped.
-pub(super) async fn scheduled(broker: &Broker, timeline: &Timeline, services: &[ServiceEntry]) -> Vec<Scheduled> {
-    let question = json!({ "keys": [timeline.flow_id] });
-    let asked = services.iter().filter(|entry| timeline.may_have_scheduled(entry));
-    let answers = join_all(asked.map(|entry| control::ask_for(broker, &entry.service, "explain", &question))).await;
-    answers.into_iter().flatten().flat_map(|answer: Explained| answer.scheduled).collect()
-}
-
-/// The services' replies about some flows.
-#[derive(Debug, Default)]
-pub(crate) struct Replies {
-    pub(crate) by_service: BTreeMap<String, Evidence>,
-    pub(crate) blockers: Blockers,
-}
-
-/// The failed and the blocked deliveries of one flow, whether or not a step waits for them.
+/// The failed and the blocked deliveries of one flow, whether or not it waits for them.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Deliveries {
     /// Its dead letters.
@@ -56,39 +42,61 @@ pub(super) struct Deliveries {
     pub(super) uncounted: BTreeSet<String>,
 }
 
-/// Asks a flow's consumers about all its events.
-pub(super) async fn deliveries(broker: &Broker, timeline: &Timeline, services: &[ServiceEntry]) -> Deliveries {
-    let answers = services.iter().map(async |ServiceEntry { service, reactions, .. }| {
-        let consumed = timeline.facts.iter().filter(|event| reactions.iter().any(|it| it.on == event.qualified_name()));
-        let (events, mut evidence) = (Vec::from_iter(consumed.map(|event| event.occurrence_id)), Evidence::default());
-        let mut blocked = Vec::new();
-        let asked = ask(broker, service, (&events, &[]), DELIVERIES_WITHIN, (&mut evidence, &mut blocked)).await;
-        (service.clone(), asked.is_ok(), evidence.deliveries, blocked)
+/// Asks the consumers of these events about them.
+pub(super) async fn deliveries<'a>(
+    broker: &Broker,
+    events: impl IntoIterator<Item = &'a TimelineEvent>,
+    services: &[ServiceEntry],
+) -> Deliveries {
+    let events: Vec<&TimelineEvent> = events.into_iter().collect();
+    let answers = services.iter().map(|ServiceEntry { service, reactions, .. }| {
+        let consumed = events.iter().filter(|event| reactions.iter().any(|it| it.on == event.qualified_name()));
+        let consumed: Vec<Uuid> = consumed.map(|event| event.occurrence_id).collect();
+        let request = |events: &[Uuid]| ExplainRequest { events: events.to_vec(), keys: Vec::new() };
+        let requests = consumed.chunks(REQUEST_EVENTS_MAX).map(request).collect();
+        ask(broker, service, requests, patience::limit(DELIVERIES_WITHIN))
     });
-    let events: BTreeMap<Uuid, &TimelineEvent> = timeline.facts.iter().map(|it| (it.occurrence_id, it)).collect();
+    let events: BTreeMap<Uuid, &TimelineEvent> = events.iter().map(|it| (it.occurrence_id, *it)).collect();
     let mut found = Deliveries::default();
-    for (service, is_complete, deliveries, blocked) in join_all(answers.collect::<Vec<_>>()).await {
-        found.blocked.extend(blocked);
-        for Delivered { event_id, subscriber, state, reason, error, .. } in deliveries {
-            let (Some(event), reason) = (events.get(&event_id), reason.unwrap_or_default()) else { continue };
+    for (entry, replies) in services.iter().zip(join_all(answers).await) {
+        for (_, reply) in replies {
+            match reply {
+                Ok(reply) => found.add(&entry.service, reply, &events),
+                Err(_) => found.uncounted.extend([entry.service.clone()]),
+            }
+        }
+    }
+    found
+}
+
+impl Deliveries {
+    fn add(&mut self, service: &str, reply: ExplainReply, events: &BTreeMap<Uuid, &TimelineEvent>) {
+        self.blocked.extend(reply.blocked.into_iter().map(|blocked| BlockedDelivery::new(service, blocked)));
+        for Delivered { event_id, subscriber, state, reason, error, .. } in reply.deliveries {
+            let Some(event) = events.get(&event_id) else { continue };
+            let reason = reason.unwrap_or_default();
             if reason == FAILED_AFTER_CLAIM {
-                found.warnings.push(format!(
+                self.warnings.push(format!(
                     "{service}/{subscriber} failed on {} after its claim was committed, so its work may be incomplete; \
                      the sidecar's log has the error, under {event_id}",
                     display_name(event.qualified_name())
                 ));
             } else if is_dead_letter(&state, &reason) {
-                let (service, key, event) = (service.clone(), event.key.clone(), event.qualified_name().to_owned());
-                let error = error.unwrap_or_default();
-                found.failed.push(FailedDelivery { service, subscriber, event, event_id, key, reason, error });
+                self.failed.push(FailedDelivery {
+                    service: service.to_owned(),
+                    subscriber,
+                    event: event.qualified_name().to_owned(),
+                    event_id,
+                    key: event.key.clone(),
+                    reason,
+                    error: error.unwrap_or_default(),
+                });
             }
         }
-        found.uncounted.extend((!is_complete).then_some(service));
     }
-    found
 }
 
-/// Listens for heartbeats, then queries the services on which the open steps of these flows depend.
+/// Listens for heartbeats, then queries the services that may move the open ones among these flows.
 ///
 /// # Errors
 /// When subscribing to heartbeats fails. A service that does not answer is recorded in its evidence instead.
@@ -97,42 +105,74 @@ pub async fn gather(
     timelines: &[Timeline],
     services: &[ServiceEntry],
 ) -> anyhow::Result<BTreeMap<String, Evidence>> {
-    Ok(replies(broker, timelines, services).await?.by_service)
-}
-
-/// Like [`gather`], with the blockers.
-pub(super) async fn replies(
-    broker: &Broker,
-    timelines: &[Timeline],
-    services: &[ServiceEntry],
-) -> anyhow::Result<Replies> {
-    if timelines.iter().all(|timeline| timeline.expected.is_empty()) {
-        return Ok(Replies::default());
+    if !timelines.iter().any(|timeline| timeline.state.is_open()) {
+        return Ok(BTreeMap::new());
     }
     Ok(gather_with(broker, timelines, services, &heartbeat::heartbeats(broker).await?, ANSWER_WITHIN).await)
 }
 
-/// Like [`replies`], for a caller that already has the heartbeats. `timeout` applies to each request.
+/// Like [`gather`], for a caller that already has the heartbeats. `timeout` applies to each request.
 pub(crate) async fn gather_with(
     broker: &Broker,
     timelines: &[Timeline],
     services: &[ServiceEntry],
     heartbeats: &BTreeMap<String, Vec<Heartbeat>>,
     timeout: Duration,
-) -> Replies {
-    let answers = questions(timelines, services).into_iter().map(|(service, (events, keys))| async move {
-        let mut evidence = Evidence::of_heartbeats(heartbeats.get(&service).map_or(&[], Vec::as_slice));
-        let mut blocked = Vec::new();
-        if let Err(error) = ask(broker, &service, (&events, &keys), timeout, (&mut evidence, &mut blocked)).await {
-            note_failure(&mut evidence, &error);
+) -> BTreeMap<String, Evidence> {
+    let kinds = Kinds::new(services, &[], BTreeSet::new());
+    let links = Links::default();
+    let mut survey = Survey::new(&kinds, &links, timelines, heartbeats);
+    ask_all(broker, &mut survey, timeout).await;
+    survey.into_evidence()
+}
+
+/// Sends a survey's requests, and adds the replies to it. `timeout` applies to each request.
+pub(crate) async fn ask_all(broker: &Broker, survey: &mut Survey<'_>, timeout: Duration) {
+    ask_all_but(broker, survey, timeout, &BTreeSet::new()).await;
+}
+
+/// Like [`ask_all`], where the services `down` are known not to answer.
+pub(super) async fn ask_all_but(broker: &Broker, survey: &mut Survey<'_>, timeout: Duration, down: &BTreeSet<String>) {
+    let mut answers = Vec::new();
+    for (service, requests) in survey.requests() {
+        if down.contains(&service) {
+            survey.add(&service, &ExplainRequest::default(), Err(Silence::NobodyListens));
+        } else {
+            answers.push(async move { (ask(broker, &service, requests, timeout).await, service) });
         }
-        if !evidence.alive && has_no_control_endpoints(broker, &service).await {
-            evidence.unasked = Some("according to its consumer's metadata, it answers no control requests".to_owned());
+    }
+    for (replies, service) in join_all(answers).await {
+        for (request, reply) in replies {
+            survey.add(&service, &request, reply);
         }
-        ((service, evidence), blocked)
-    });
-    let (by_service, blocked): (BTreeMap<_, _>, Vec<Vec<_>>) = join_all(answers).await.into_iter().unzip();
-    Replies { by_service, blockers: Blockers::new(blocked.iter().flatten()) }
+    }
+}
+
+/// Sends the requests one after the other, until one fails.
+async fn ask(
+    broker: &Broker,
+    service: &str,
+    requests: Vec<ExplainRequest>,
+    timeout: Duration,
+) -> Vec<(ExplainRequest, Result<ExplainReply, Silence>)> {
+    let mut replies = Vec::new();
+    for request in requests {
+        let question = json!(request);
+        let reply = match tokio::time::timeout(timeout, control::ask_for(broker, service, "explain", &question)).await {
+            Ok(Ok(reply)) => Ok(reply),
+            Ok(Err(RequestError::NobodyListens(_))) if has_no_control_endpoints(broker, service).await => Err(
+                Silence::Unanswered("according to its consumer's metadata, it answers no control requests".to_owned()),
+            ),
+            Ok(Err(error)) => Err(silence(&error)),
+            Err(_) => Err(Silence::Unanswered("it has not answered in time".to_owned())),
+        };
+        let has_failed = reply.is_err();
+        replies.push((request, reply));
+        if has_failed {
+            break;
+        }
+    }
+    replies
 }
 
 /// Whether a service answers no control requests by design, as may be the case for one in another language.
@@ -140,41 +180,12 @@ async fn has_no_control_endpoints(broker: &Broker, service: &str) -> bool {
     broker.consumer_info(STREAM, service).await.is_ok_and(|info| !services::should_answer(&info.config["metadata"]))
 }
 
-async fn ask(
-    broker: &Broker,
-    service: &str,
-    (events, keys): (&[Uuid], &[String]),
-    timeout: Duration,
-    (evidence, all_blocked): (&mut Evidence, &mut Vec<BlockedDelivery>),
-) -> Result<(), RequestError> {
-    let (mut events, mut keys) = (events.chunks(REQUEST_ITEMS_MAX), keys.chunks(REQUEST_ITEMS_MAX));
-    let late =
-        |_| RequestError::NoAnswer { subject: control::subject(service, "explain"), why: "timed out".to_owned() };
-    loop {
-        let (some_events, some_keys) = (events.next(), keys.next());
-        if some_events.is_none() && some_keys.is_none() {
-            return Ok(());
-        }
-        let question = json!({ "events": some_events.unwrap_or_default(), "keys": some_keys.unwrap_or_default() });
-        let answer = tokio::time::timeout(timeout, control::ask_for(broker, service, "explain", &question));
-        let ExplainReply { explained, blocked } = answer.await.map_err(late)??;
-        let Explained { deliveries, unpublished, scheduled } = explained;
-        all_blocked.extend(blocked.into_iter().map(|blocked| BlockedDelivery::new(service, blocked)));
-        evidence.deliveries.extend(deliveries);
-        scheduled.iter().for_each(|event| event.explain(&mut evidence.deliveries));
-        evidence.unpublished.extend(unpublished.into_iter().map(Unpublished::from));
-        (evidence.alive, evidence.explained) = (true, true);
+/// Only the server can tell that no process is connected. After any other failure the service may be running.
+fn silence(error: &RequestError) -> Silence {
+    match error {
+        RequestError::NobodyListens(_) => Silence::NobodyListens,
+        other => Silence::Unanswered(other.to_string()),
     }
-}
-
-/// Records a failed request. Earlier answers stay valid, but the evidence is no longer complete.
-fn note_failure(evidence: &mut Evidence, error: &RequestError) {
-    // The service is running, but its database is unavailable or its build replies in another format.
-    evidence.alive |= matches!(error, RequestError::Api { .. } | RequestError::Unreadable { .. });
-    evidence.explained = false;
-    // A service that also sends no heartbeat is down, which is a sufficient cause.
-    let is_down = !evidence.alive && !matches!(error, RequestError::Refused(_));
-    evidence.unasked = (!is_down).then(|| error.to_string());
 }
 
 #[cfg(test)]
@@ -182,22 +193,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failed_request_marks_the_evidence_incomplete() {
-        let after = |alive: bool, error: RequestError| {
-            let mut evidence = Sight { alive, explained: alive, ..Sight::default() };
-            note_failure(&mut evidence, &error);
-            assert!(!evidence.explained);
-            (evidence.alive, evidence.unasked)
-        };
-        let nobody = || RequestError::NobodyListens("mesh.ctl.orders.explain".to_owned());
-        assert_eq!(after(false, nobody()), (false, None));
-        assert_eq!(after(true, nobody()), (true, Some("nobody answers on mesh.ctl.orders.explain".to_owned())));
-        let api = RequestError::Api { code: 500, description: "the database is unavailable".to_owned() };
-        assert_eq!(after(false, api), (true, Some("the database is unavailable (500)".to_owned())));
-        let subject = "mesh.ctl.orders.explain".to_owned();
-        let newer = RequestError::Unreadable { subject, why: "missing field `deliveries`".to_owned() };
-        assert!(after(false, newer).0, "it has answered");
-        let refused = RequestError::Refused("permissions violation".to_owned());
-        assert_eq!(after(false, refused), (false, Some("the server refused it: permissions violation".to_owned())));
+    fn a_service_that_is_slow_or_fails_is_not_taken_for_absent() {
+        let subject = || "mesh.ctl.orders.explain".to_owned();
+        assert_eq!(silence(&RequestError::NobodyListens(subject())), Silence::NobodyListens);
+        for (error, words) in [
+            (
+                RequestError::NoAnswer { subject: subject(), why: "timed out".to_owned() },
+                "no answer on mesh.ctl.orders.explain: timed out",
+            ),
+            (
+                RequestError::Api { code: 500, description: "the database is unavailable".to_owned() },
+                "the database is unavailable (500)",
+            ),
+            (RequestError::Refused("permissions violation".to_owned()), "the server refused it: permissions violation"),
+        ] {
+            assert_eq!(silence(&error), Silence::Unanswered(words.to_owned()));
+        }
     }
 }

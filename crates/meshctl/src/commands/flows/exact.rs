@@ -29,7 +29,7 @@ pub(crate) struct ExactTimeline {
 
 impl ExactTimeline {
     pub(super) fn new(mut timeline: Timeline, bodies: Bodies, personal_fields: &BTreeSet<String>) -> Self {
-        for event in &mut timeline.facts {
+        for event in timeline.facts.iter_mut().filter(|event| !event.is_act()) {
             if let Some(body) = bodies.get(&event.newest_sequence()) {
                 event.phrase = of_json(body, &event.key, personal_fields);
             }

@@ -1,20 +1,25 @@
-//! `flows list`: recent flows and their states.
+//! `flows list`: recent flows, their states and what they wait for.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 
 use clap::Args;
+use clap::builder::PossibleValuesParser;
 use envelope::Timestamp;
-use flows::{Expected, FlowState, Kinds, Parts, Tally, Timeline, display_name};
+use flows::links::Links;
+use flows::{Expected, FlowState, Parts, Tally, Timeline, Verdict, Wait, Waits, display_name};
 use serde::Serialize;
 use uuid::Uuid;
 
 use super::scan::{self, Scanned, Since};
 use super::unhandled::{self, Unhandled};
+use super::waiting::Seen;
 use crate::base::clock;
 use crate::base::outcome::Outcome;
 use crate::base::output::{Format, duration};
 use crate::client::broker::Broker;
+use crate::declarations::{self, Declarations};
+use crate::project::Project;
 
 /// The default page size.
 const PAGE: usize = 50;
@@ -34,9 +39,12 @@ pub(crate) struct Selector {
     /// Only flows with this event: OrderCancelled, or orders.order_cancelled
     #[arg(long = "type", value_name = "EVENT")]
     fact: Option<String>,
-    /// Only flows in which this service published an event or has an outstanding step
+    /// Only flows in which this service published an event, or that wait for it
     #[arg(long)]
     service: Option<String>,
+    /// Only open flows that wait for this
+    #[arg(long, value_name = "CODE", value_parser = PossibleValuesParser::new(Wait::codes()))]
+    cause: Option<String>,
 }
 
 /// The arguments of `flows list`.
@@ -50,6 +58,13 @@ pub struct List {
     /// Continue before this stream sequence, which the previous page printed
     #[arg(long, value_name = "SEQUENCE")]
     before: Option<u64>,
+}
+
+/// A flow, with its waits if it is open and the services were asked. Its state is the one that these give.
+#[derive(Debug)]
+struct Selected {
+    timeline: Timeline,
+    waits: Option<Waits>,
 }
 
 /// One page of flows.
@@ -68,14 +83,14 @@ struct Page {
 
 /// One row of the list.
 #[derive(Debug, Serialize)]
-pub(super) struct Summary {
-    pub(super) flow_id: Uuid,
+struct Summary {
+    flow_id: Uuid,
     /// The key that started the flow.
     key: String,
     kind: Option<String>,
-    pub(super) state: FlowState,
+    state: FlowState,
     anomalous: bool,
-    pub(super) started_at: Timestamp,
+    started_at: Timestamp,
     /// The time from the flow's first event to its last.
     duration_ms: i64,
     /// The time since the flow's first event.
@@ -87,42 +102,61 @@ pub(super) struct Summary {
     /// How far its leading step with parts has come.
     #[serde(skip_serializing_if = "Option::is_none")]
     parts: Option<Tally>,
+    verdict: Verdict,
+    waits: Vec<Wait>,
+    /// The flow that has started it last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    started_by: Option<Uuid>,
+    /// That flow's key, or its id if it began before the window.
     #[serde(skip)]
-    waiting_for: Option<Expected>,
+    starter: Option<String>,
+    /// The flows that it has started.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    started: Vec<Uuid>,
     anomalies: Vec<String>,
-    /// The number of parked or dead deliveries. `state` does not reflect them, because it is derived from the stream alone.
+    /// The number of parked or dead deliveries. `state` does not reflect them.
     dead_letters: usize,
 }
 
 impl List {
-    pub(super) async fn run(self, broker: &Broker, kinds: &Kinds, format: Format) -> anyhow::Result<Outcome> {
+    pub(super) async fn run(
+        self,
+        broker: &Broker,
+        declarations: &Declarations,
+        format: Format,
+    ) -> anyhow::Result<Outcome> {
         let now = clock::now();
-        let scanned = scan::of_kinds(broker, kinds, self.selector.since.before(now), now).await?;
-        let mut page = self.page(scanned, now);
-        if !page.flows.is_empty() {
-            page.count_dead_letters(unhandled::of_mesh(broker).await);
+        let kinds = declarations.kinds();
+        let (scanned, links) = scan::with_links(broker, &kinds, self.selector.since.before(now), now).await?;
+        let Scanned { mut flows, as_of, begun_earlier } = scanned;
+        let seen = Seen::new(&kinds, &declarations.catalogue.services, &links, as_of, &flows);
+        let starters = flows.iter().filter(|flow| !links.started(flow.flow_id).is_empty());
+        let starters: HashMap<Uuid, String> = starters.map(|flow| (flow.flow_id, flow.name())).collect();
+
+        flows.retain(|flow| self.selector.may_want(flow) && self.before.is_none_or(|it| first_sequence(flow) < it));
+        if !self.selector.needs_waits() {
+            // The services are asked about this page only, and one more flow shows that there is a next.
+            flows.sort_by_key(|flow| std::cmp::Reverse(first_sequence(flow)));
+            flows.truncate(self.limit.saturating_add(1));
         }
+        let mut selected = self.selector.by_waits(broker, flows, &seen).await?;
+        selected.sort_by_key(|it| std::cmp::Reverse(first_sequence(&it.timeline)));
+        let has_more = selected.len() > self.limit;
+        selected.truncate(self.limit);
+        let next = selected.last().filter(|_| has_more).map(|it| first_sequence(&it.timeline));
+
+        let mut unhandled = if selected.is_empty() { Unhandled::default() } else { unhandled::of_mesh(broker).await };
+        unhandled.assign_to(selected.iter().map(|it| &it.timeline), &links);
+        let flows = selected.into_iter().map(|it| Summary::new(it, &links, &starters, now)).collect();
+        let mut page = Page { as_of, flows, next, begun_earlier, uncounted: BTreeSet::new() };
+        page.count_dead_letters(unhandled);
         format.print(&page)?;
         Ok(Outcome::Yes)
     }
+}
 
-    fn page(&self, scanned: Scanned, now: Timestamp) -> Page {
-        let Scanned { flows, as_of, begun_earlier } = scanned;
-        let first_sequence = |flow: &Timeline| flow.facts.first().map_or(0, |event| event.stream_sequence);
-        let mut flows: Vec<Timeline> = flows.into_iter().filter(|flow| self.selector.wants(flow)).collect();
-        flows.sort_by_key(|flow| std::cmp::Reverse(first_sequence(flow)));
-        flows.retain(|flow| self.before.is_none_or(|before| first_sequence(flow) < before));
-        let next =
-            (flows.len() > self.limit).then(|| flows.get(self.limit.saturating_sub(1)).map(first_sequence)).flatten();
-        flows.truncate(self.limit);
-        Page {
-            as_of,
-            flows: flows.iter().map(|flow| Summary::new(flow, now)).collect(),
-            next,
-            begun_earlier,
-            uncounted: BTreeSet::new(),
-        }
-    }
+fn first_sequence(flow: &Timeline) -> u64 {
+    flow.facts.first().map_or(0, |event| event.stream_sequence)
 }
 
 impl Page {
@@ -139,28 +173,67 @@ impl Page {
 }
 
 impl Selector {
-    /// The selected flows.
+    /// The selected flows, without the bodies of their events.
     pub(crate) async fn flows(&self, broker: &Broker) -> anyhow::Result<Vec<Timeline>> {
-        let now = clock::now();
-        let mut flows = scan::since(broker, self.since.before(now), now).await?.flows;
-        flows.retain(|flow| self.wants(flow));
-        Ok(flows)
+        self.flows_of(broker, &declarations::of_mesh(broker, Project::find(None)?.as_ref()).await?).await
     }
 
-    fn wants(&self, flow: &Timeline) -> bool {
-        let of_service = |service: &String| {
-            flow.facts.iter().any(|event| event.service == *service)
-                || flow.expected.iter().any(|step| step.owner == *service)
-        };
+    /// Like [`Selector::flows`], with declarations that are already loaded.
+    pub(crate) async fn flows_of(&self, broker: &Broker, declarations: &Declarations) -> anyhow::Result<Vec<Timeline>> {
+        let now = clock::now();
+        let kinds = declarations.kinds();
+        let (Scanned { mut flows, as_of, .. }, links) =
+            scan::with_links(broker, &kinds, self.since.before(now), now).await?;
+        let seen = Seen::new(&kinds, &declarations.catalogue.services, &links, as_of, &flows);
+        flows.retain(|flow| self.may_want(flow));
+        if !self.needs_waits() {
+            return Ok(flows);
+        }
+        Ok(self.by_waits(broker, flows, &seen).await?.into_iter().map(|it| it.timeline).collect())
+    }
+
+    /// Whether the selection depends on the services' replies. They can change one open state into another.
+    fn needs_waits(&self) -> bool {
+        self.cause.is_some() || self.service.is_some() || self.state.iter().any(|state| state.is_open())
+    }
+
+    /// Whether the events of a flow allow it to be selected. They decide, unless the selection [needs
+    /// waits](Self::needs_waits).
+    fn may_want(&self, flow: &Timeline) -> bool {
         let has = |name: &String| {
             flow.facts
                 .iter()
                 .any(|event| event.qualified_name() == name || display_name(event.qualified_name()) == *name)
         };
-        (self.state.is_empty() || self.state.contains(&flow.state))
+        let may_be = |state: &FlowState| *state == flow.state || state.is_open() && flow.state.is_open();
+        (self.state.is_empty() || self.state.iter().any(may_be))
             && (!self.anomalous || !flow.anomalies.is_empty())
             && self.fact.as_ref().is_none_or(has)
+    }
+
+    /// Asks what the open flows wait for, and applies the filters that depend on it.
+    async fn by_waits(&self, broker: &Broker, flows: Vec<Timeline>, seen: &Seen<'_>) -> anyhow::Result<Vec<Selected>> {
+        let (open, closed): (Vec<Timeline>, Vec<Timeline>) = flows.into_iter().partition(|flow| flow.state.is_open());
+        let all_waits = seen.waits(broker, &open).await?;
+        let mut selected: Vec<Selected> =
+            closed.into_iter().map(|timeline| Selected { timeline, waits: None }).collect();
+        for (timeline, waits) in open.into_iter().zip(all_waits) {
+            selected.push(Selected { timeline: Timeline { state: waits.state, ..timeline }, waits: Some(waits) });
+        }
+        selected.retain(|flow| self.wants(flow));
+        Ok(selected)
+    }
+
+    fn wants(&self, Selected { timeline, waits }: &Selected) -> bool {
+        let waits = || waits.iter().flat_map(|it| &it.waits);
+        let of_service = |service: &String| {
+            timeline.facts.iter().any(|event| event.service == *service)
+                || timeline.expected.iter().any(|step| step.owner == *service)
+                || waits().any(|wait| wait.service() == service)
+        };
+        (self.state.is_empty() || self.state.contains(&timeline.state))
             && self.service.as_ref().is_none_or(of_service)
+            && self.cause.as_ref().is_none_or(|cause| waits().any(|wait| wait.code() == cause))
     }
 }
 
@@ -170,14 +243,17 @@ impl fmt::Display for Selector {
         self.state.iter().try_for_each(|state| write!(f, " --state {state}"))?;
         self.fact.iter().try_for_each(|name| write!(f, " --type {name}"))?;
         self.service.iter().try_for_each(|service| write!(f, " --service {service}"))?;
+        self.cause.iter().try_for_each(|cause| write!(f, " --cause {cause}"))?;
         f.write_str(if self.anomalous { " --anomalous" } else { "" })
     }
 }
 
 impl Summary {
-    pub(super) fn new(flow: &Timeline, now: Timestamp) -> Self {
-        let parts = flow.parts();
-        let leading = Parts::leading(&parts);
+    /// `starters` has the keys of the flows that have started others.
+    fn new(selected: Selected, links: &Links, starters: &HashMap<Uuid, String>, now: Timestamp) -> Self {
+        let Selected { timeline: flow, waits } = selected;
+        let mut events = flow.facts.iter().filter(|event| !event.is_act());
+        let started_by = links.starters(flow.flow_id).last().map(|link| link.started_by);
         Self {
             flow_id: flow.flow_id,
             key: flow.name(),
@@ -187,22 +263,33 @@ impl Summary {
             started_at: flow.started_at,
             duration_ms: flow.duration_ms,
             age_ms: now.unix_millis() - flow.started_at.unix_millis(),
-            facts: flow.facts.len(),
-            first_sequence: flow.facts.first().map_or(0, |event| event.stream_sequence),
-            last_fact: flow.facts.last().map(|event| event.qualified_name().to_owned()),
+            facts: events.clone().count(),
+            first_sequence: first_sequence(&flow),
+            last_fact: events.next_back().map(|event| event.qualified_name().to_owned()),
             expected: flow.expected.clone(),
-            parts: leading.map(|parts| parts.tally),
-            waiting_for: leading.map(|parts| &parts.step).or(flow.expected.first()).cloned(),
+            parts: Parts::leading(&flow.parts()).map(|parts| parts.tally),
+            verdict: waits.as_ref().map_or(Verdict::Closed, |it| it.verdict),
+            waits: waits.map(|it| it.waits).unwrap_or_default(),
+            started_by,
+            starter: started_by.map(|id| starters.get(&id).cloned().unwrap_or_else(|| id.to_string())),
+            started: links.started(flow.flow_id).iter().map(|link| link.flow_id).collect(),
             anomalies: flow.anomalies.clone(),
             dead_letters: 0,
         }
     }
 
+    /// Its main wait in a few words. `flows show` has the details, such as errors.
     fn waits_for(&self) -> String {
-        let Some(step) = &self.waiting_for else { return String::new() };
-        let events: Vec<String> = step.expect.iter().map(|event| display_name(event)).collect();
+        let Some(wait) = self.waits.first() else { return String::new() };
+        let events: Vec<String> = wait.expect().iter().map(|event| display_name(event)).collect();
         let parts = self.parts.map(|tally| format!(", {tally}")).unwrap_or_default();
-        format!("waits for {} of {}{parts}", events.join(" or "), step.owner)
+        let code = wait.code();
+        match wait {
+            Wait::Scheduled { .. } | Wait::Linked { .. } => wait.to_string(),
+            Wait::Request { .. } => format!("waits for {wait}"),
+            _ if events.is_empty() => format!("waits in {} ({code})", wait.service()),
+            _ => format!("waits for {} of {}{parts} ({code})", events.join(" or "), wait.service()),
+        }
     }
 }
 
@@ -227,19 +314,21 @@ impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let time = if self.state.is_open() { self.age_ms } else { self.duration_ms };
         let last = self.last_fact.as_deref().map(display_name).unwrap_or_default();
-        let odd = if self.anomalous { ", anomalous" } else { "" };
-        let dead = match self.dead_letters {
-            0 => String::new(),
-            1 => ", 1 dead letter".to_owned(),
-            more => format!(", {more} dead letters"),
-        };
-        let line = format!(
-            "{:<12}  {:>10}  {} events, last {last}{odd}{dead}  {}",
-            self.state,
-            duration(time),
-            self.facts,
-            self.waits_for()
-        );
+        let mut remarks = Vec::from_iter(counted(self.facts, "event").map(|events| format!("{events}, last {last}")));
+        remarks.extend(self.starter.iter().map(|starter| format!("started by {starter}")));
+        remarks.extend(counted(self.started.len(), "flow").map(|flows| format!("started {flows}")));
+        remarks.extend(self.anomalous.then(|| "anomalous".to_owned()));
+        remarks.extend(counted(self.dead_letters, "dead letter"));
+        let line = format!("{:<12}  {:>10}  {}  {}", self.state, duration(time), remarks.join(", "), self.waits_for());
         f.write_str(line.trim_end())
+    }
+}
+
+/// `1 flow`, `2 flows`, or nothing for none.
+fn counted(count: usize, noun: &str) -> Option<String> {
+    match count {
+        0 => None,
+        1 => Some(format!("1 {noun}")),
+        _ => Some(format!("{count} {noun}s")),
     }
 }

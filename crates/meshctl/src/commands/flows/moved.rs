@@ -43,6 +43,5 @@ pub mod phrase {
 
 /// The timeline of a flow.
 pub mod timeline {
-    pub(crate) use flows::timeline::section;
     pub use flows::{Timeline, TimelineEvent as TimelineFact};
 }

@@ -1,24 +1,36 @@
-//! Finds the events of one flow in the stream.
+//! Finds the events of one flow in the stream, with those about its key in other flows.
 
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use async_nats::jetstream::consumer::DeliverPolicy;
+use envelope::json::Json;
 use envelope::{Timestamp, ids};
-use flows::RecordedEvent;
+use flows::links::Links;
+use flows::{Kinds, RecordedEvent, Timeline};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::exact::{self, Bodies};
+use super::exact::{self, Bodies, ExactTimeline};
 use super::name::FlowName;
+use crate::base::clock;
 use crate::base::output::Progress;
 use crate::client::broker::Broker;
 use crate::client::reader::Scan;
+use crate::declarations::{self, Declarations};
+use crate::project::Project;
 
 /// The single stream that carries all events.
 pub const STREAM: &str = crate::client::STREAM;
 
+/// The maximum number of events to scan for a flow's events on other keys. This many take a second or two.
+pub(super) const OTHER_KEYS_SCAN_MAX: u64 = 100_000;
+
 /// How far the clock that generated an id may be ahead of the server's.
 const CLOCK_OFFSET: Duration = Duration::from_secs(3_600);
+
+/// How long before the time in an event's id the search for its causes begins.
+const CAUSES_MARGIN: Duration = Duration::from_secs(60);
 
 /// The events of a flow, including duplicates.
 #[derive(Debug, Clone, PartialEq)]
@@ -32,14 +44,73 @@ pub struct FlowEvents {
 #[doc(hidden)]
 pub use FlowEvents as Found;
 
+/// One flow and its surroundings, as far as the stream was read. Each event names the flow that [`Links`] has placed it
+/// in.
+#[derive(Debug, Default)]
+pub(super) struct Reading {
+    pub(super) flow_id: Uuid,
+    /// Its events, those about its key in other flows, and those that it has caused in other flows.
+    pub(super) events: Vec<RecordedEvent>,
+    pub(super) bodies: Bodies,
+    pub(super) links: Links,
+    /// The events of each flow that it has started, without their bodies.
+    pub(super) started: BTreeMap<Uuid, Vec<RecordedEvent>>,
+    /// The keys from which the ids of other flows are derived.
+    keys: HashMap<Uuid, String>,
+    /// The last stream sequence that was read.
+    pub(super) as_of: u64,
+    /// See [`FlowEvents::unread`].
+    pub(super) unread: Option<u64>,
+    /// Whether the events that led to its start were read. Only they show which flow of a chain has started it.
+    pub(super) has_causes: bool,
+}
+
+impl Reading {
+    pub(super) fn new(flow_id: Uuid) -> Self {
+        Self { flow_id, ..Self::default() }
+    }
+
+    /// Takes the next event of the stream, and keeps it if it concerns the flow.
+    pub(super) fn add(&mut self, kinds: &Kinds, mut event: RecordedEvent, body: impl FnOnce() -> Json) {
+        let placement = self.links.relabel(kinds, &mut event.metadata);
+        let flow_of_key = ids::flow(&event.metadata.key);
+        let begins = placement.link.is_some() || event.metadata.causation_id.is_none();
+        if begins && flow_of_key == placement.flow_id && Uuid::try_parse(&event.metadata.key).is_err() {
+            self.keys.insert(flow_of_key, event.metadata.key.clone());
+        }
+        if self.links.starters(placement.flow_id).iter().any(|link| link.started_by == self.flow_id) {
+            self.started.entry(placement.flow_id).or_default().push(event.clone().without_body());
+        }
+        let came_from = placement.link.map(|link| link.started_by).or(placement.cause_flow);
+        if placement.flow_id == self.flow_id || flow_of_key == self.flow_id || came_from == Some(self.flow_id) {
+            self.bodies.insert(event.stream_sequence, body());
+            self.events.push(event);
+        }
+    }
+
+    /// The flow's timeline; `None` if no event belongs to it.
+    pub(super) fn timeline(&self, kinds: &Kinds, now: Timestamp) -> Option<Timeline> {
+        let timeline = Timeline::of(self.flow_id, self.events.clone(), kinds, now)?;
+        Some(match self.unread {
+            Some(unread) => timeline.without_other_keys(unread),
+            None => timeline,
+        })
+    }
+
+    /// The key of another flow, or its id if its beginning was not read.
+    pub(super) fn name_of(&self, flow_id: Uuid) -> String {
+        self.keys.get(&flow_id).cloned().unwrap_or_else(|| flow_id.to_string())
+    }
+}
+
 /// Finds a flow's stored events, searching at most `most` events of other flows.
 ///
-/// A flow's first event and most later ones have the flow's own key, so they share a bucket, and the flow's id gives its start
-/// time. Any event after the first may also belong to the flow. If the bucket has no event of the flow, the whole stream is
-/// read.
+/// A flow's first event and most later ones have the flow's own key, so they share a bucket, and the flow's id gives
+/// its start time. Any event after the first may also belong to the flow. If the bucket has no event of the flow, the
+/// whole stream is read.
 ///
 /// # Errors
-/// When the stream cannot be read.
+/// When the stream or the declarations cannot be read.
 pub async fn flow(broker: &Broker, flow_id: Uuid, most: u64) -> anyhow::Result<FlowEvents> {
     named(broker, &flow_id.into(), most).await
 }
@@ -47,55 +118,135 @@ pub async fn flow(broker: &Broker, flow_id: Uuid, most: u64) -> anyhow::Result<F
 /// Like [`flow`], by id or by key. A key that is not in its own bucket is searched for only among `most` events.
 ///
 /// # Errors
-/// When the stream cannot be read.
+/// As [`flow`].
 pub async fn named(broker: &Broker, name: &FlowName, most: u64) -> anyhow::Result<FlowEvents> {
-    Ok(with_bodies(broker, name, most).await?.0)
+    let declarations = declarations::of_mesh(broker, Project::find(None)?.as_ref()).await?;
+    let Reading { mut events, unread, .. } = around(broker, &declarations.kinds(), name, most).await?;
+    events.retain(|event| event.metadata.correlation_id == name.id());
+    Ok(FlowEvents { facts: events, unread })
 }
 
-/// Like [`named`], with the exact bodies of the events.
-pub(super) async fn with_bodies(broker: &Broker, name: &FlowName, most: u64) -> anyhow::Result<(FlowEvents, Bodies)> {
-    let (flow_id, mut bodies) = (name.id(), Bodies::new());
-    let mut own = stored(Scan::open(broker, &name.subjects(), since(flow_id)).await?, flow_id, &mut bodies).await?;
-    if name.may_be_derived() && own.iter().all(|event| ids::flow(&event.metadata.key) != flow_id) {
+/// The flow's current timeline; `None` if the stream has none of its events.
+pub(super) async fn find(
+    broker: &Broker,
+    name: &FlowName,
+    declarations: &Declarations,
+) -> anyhow::Result<Option<ExactTimeline>> {
+    let kinds = declarations.kinds();
+    let reading = around(broker, &kinds, name, OTHER_KEYS_SCAN_MAX).await?;
+    let timeline = reading.timeline(&kinds, clock::now());
+    Ok(timeline.map(|timeline| ExactTimeline::new(timeline, reading.bodies, &declarations.personal_fields)))
+}
+
+/// Like [`named`], with the flow's surroundings.
+pub(super) async fn around(broker: &Broker, kinds: &Kinds, name: &FlowName, most: u64) -> anyhow::Result<Reading> {
+    let flow_id = name.id();
+    let mut known = candidates(Scan::open(broker, &name.subjects(), since(flow_id)).await?, flow_id).await?;
+    if name.may_be_derived() && known.iter().all(|(event, _)| ids::flow(&event.metadata.key) != flow_id) {
         // These events are in this bucket by chance; the flow began in another.
-        own.clear();
+        known.clear();
     }
-    let first = own.first().map(|event| event.stream_sequence);
-    let from = first.map_or(DeliverPolicy::All, |start_sequence| DeliverPolicy::ByStartSequence { start_sequence });
-    let everything = Scan::open(broker, "evt.>", from).await?;
-    let total = everything.total();
-    // The limit counts only the messages of other flows, so that a long flow does not exhaust it.
-    if (first.is_some() || name.is_key()) && total.saturating_sub(own.len() as u64) > most {
-        return Ok((FlowEvents { facts: own, unread: Some(total) }, bodies));
+    // The limit counts only the messages of other keys, so that a long flow does not exhaust it.
+    let most = if known.is_empty() && !name.is_key() { u64::MAX } else { most.saturating_add(known.len() as u64) };
+    let mut links = Links::default();
+    let mut events = known.iter().map(|(event, _)| event);
+    let first = events.find(|event| links.place(kinds, &event.metadata).flow_id == flow_id);
+
+    let mut reading = Reading::new(flow_id);
+    let mut scan = Scan::open(broker, "evt.>", first.map_or(DeliverPolicy::All, from_its_causes)).await?;
+    reading.has_causes = scan.total() <= most;
+    if let Some(first) = first.filter(|first| !reading.has_causes && first.metadata.causation_id.is_some()) {
+        scan = Scan::open(broker, "evt.>", from_itself(first)).await?;
     }
-    let events = stored(everything, flow_id, &mut bodies).await?;
-    Ok((FlowEvents { facts: events, unread: None }, bodies))
+    if scan.total() <= most {
+        read_all(scan, known, kinds, &mut reading).await?;
+        return Ok(reading);
+    }
+
+    reading.unread = Some(scan.total());
+    if let Some(first) = first {
+        let records = Scan::open(broker, flows::acts::RECORDS, from_itself(first)).await?;
+        known.extend(candidates(records, flow_id).await?);
+        known.sort_by_key(|(event, _)| event.stream_sequence);
+        known.dedup_by_key(|(event, _)| event.stream_sequence);
+    }
+    for (event, body) in known {
+        reading.add(kinds, event, || body);
+    }
+    Ok(reading)
 }
 
-async fn stored(mut scan: Scan, flow_id: Uuid, bodies: &mut Bodies) -> anyhow::Result<Vec<RecordedEvent>> {
-    let (mut events, mut read) = (Vec::new(), 0);
-    let mut progress = Progress::new("reading the stream", scan.total());
+/// The events of a scan that name the flow in their header or have its key, with their bodies.
+async fn candidates(mut scan: Scan, flow_id: Uuid) -> anyhow::Result<Vec<(RecordedEvent, Json)>> {
+    let mut found = Vec::new();
+    let mut progress = Progress::new("reading the key's events", scan.total());
+    let mut read = 0;
     while let Some(message) = scan.next().await? {
         // A message without an envelope belongs to no flow.
-        if let Some(event) = RecordedEvent::read(&message).ok().filter(|event| event.metadata.correlation_id == flow_id)
+        if let Ok(event) = RecordedEvent::read(&message)
+            && (event.metadata.correlation_id == flow_id || ids::flow(&event.metadata.key) == flow_id)
         {
-            bodies.insert(event.stream_sequence, exact::body(&message));
-            events.push(event);
+            found.push((event, exact::body(&message)));
         }
         read += 1;
         progress.at(read);
     }
-    Ok(events)
+    Ok(found)
 }
 
-/// Where to start reading a flow. A time-ordered id is generated when its flow begins, so no event of the flow is older.
+/// Adds the `known` events that precede a scan, and then the scan's.
+async fn read_all(
+    mut scan: Scan,
+    known: Vec<(RecordedEvent, Json)>,
+    kinds: &Kinds,
+    reading: &mut Reading,
+) -> anyhow::Result<()> {
+    let mut known = known.into_iter();
+    let mut progress = Progress::new("reading the stream", scan.total());
+    let mut read = 0;
+    while let Some(message) = scan.next().await? {
+        if let Ok(event) = RecordedEvent::read(&message) {
+            if reading.as_of == 0 {
+                let earlier = known.by_ref().take_while(|(known, _)| known.stream_sequence < event.stream_sequence);
+                earlier.for_each(|(earlier, body)| reading.add(kinds, earlier, || body));
+            }
+            reading.as_of = event.stream_sequence;
+            reading.add(kinds, event, || exact::body(&message));
+        }
+        read += 1;
+        progress.at(read);
+    }
+    Ok(())
+}
+
+fn from_itself(event: &RecordedEvent) -> DeliverPolicy {
+    DeliverPolicy::ByStartSequence { start_sequence: event.stream_sequence }
+}
+
+/// Starts with the request that an event descends from, whose time is in the event's id.
+fn from_its_causes(event: &RecordedEvent) -> DeliverPolicy {
+    if event.metadata.causation_id.is_none() {
+        return from_itself(event);
+    }
+    let stored_at = event.stored_at.as_offset();
+    let requested_at = made_at(event.metadata.id).map_or(stored_at, |made| made.min(stored_at));
+    DeliverPolicy::ByStartTime { start_time: requested_at - CAUSES_MARGIN }
+}
+
+/// Where to start reading a flow. A time-ordered id is generated when its flow begins, so no event of the flow is
+/// older.
 pub(crate) fn since(flow_id: Uuid) -> DeliverPolicy {
     before(flow_id, CLOCK_OFFSET).unwrap_or(DeliverPolicy::All)
 }
 
 /// Starts delivery `margin` before the timestamp in an id, if it has one.
 pub(crate) fn before(id: Uuid, margin: Duration) -> Option<DeliverPolicy> {
+    let start_time = Timestamp::from_offset(made_at(id)? - margin).as_offset();
+    Some(DeliverPolicy::ByStartTime { start_time })
+}
+
+/// The timestamp in a time-ordered id.
+fn made_at(id: Uuid) -> Option<OffsetDateTime> {
     let made = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ids::millis(id)) * 1_000_000).ok()?;
-    let start_time = Timestamp::from_offset(made - margin).as_offset();
-    matches!(id.get_version_num(), 7 | 8).then_some(DeliverPolicy::ByStartTime { start_time })
+    matches!(id.get_version_num(), 7 | 8).then_some(made)
 }

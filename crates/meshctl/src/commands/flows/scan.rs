@@ -1,10 +1,11 @@
 //! Reads all flows in a time window from the stream.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use async_nats::jetstream::consumer::DeliverPolicy;
 use envelope::{Timestamp, ids};
 pub use flows::Since;
+use flows::links::Links;
 use flows::{Kinds, RecordedEvent, Timeline, TimelineEvent};
 use uuid::Uuid;
 
@@ -43,6 +44,16 @@ pub async fn since(broker: &Broker, start: Timestamp, now: Timestamp) -> anyhow:
 /// # Errors
 /// As [`since`].
 pub async fn of_kinds(broker: &Broker, kinds: &Kinds, start: Timestamp, now: Timestamp) -> anyhow::Result<Scanned> {
+    Ok(with_links(broker, kinds, start, now).await?.0)
+}
+
+/// Like [`of_kinds`], with the links among the flows.
+pub(super) async fn with_links(
+    broker: &Broker,
+    kinds: &Kinds,
+    start: Timestamp,
+    now: Timestamp,
+) -> anyhow::Result<(Scanned, Links)> {
     let mut scan = Scan::open(broker, "evt.>", DeliverPolicy::ByStartTime { start_time: start.as_offset() }).await?;
     let total = scan.total();
     if total > EVENTS_MAX {
@@ -50,7 +61,7 @@ pub async fn of_kinds(broker: &Broker, kinds: &Kinds, start: Timestamp, now: Tim
             "{total} events were stored since then, and at most {EVENTS_MAX} can be scanned: use a later --since"
         )));
     }
-    let mut flows: HashMap<Uuid, Vec<RecordedEvent>> = HashMap::new();
+    let mut sorted = Sorted::default();
     let (mut as_of, mut read) = (0, 0);
     let mut progress = Progress::new("reading the stream", total);
     while let Some(message) = scan.next().await? {
@@ -59,13 +70,38 @@ pub async fn of_kinds(broker: &Broker, kinds: &Kinds, start: Timestamp, now: Tim
         if let Ok(event) = RecordedEvent::read(&message)
             && !event.is_probe()
         {
-            flows.entry(event.metadata.correlation_id).or_default().push(event.without_body());
+            sorted.add(kinds, event.without_body());
         }
         read += 1;
         progress.at(read);
     }
     let window = Window { start, is_whole_stream: !reader::holds_older(broker, start).await?, as_of };
-    Ok(timelines_in_window(flows, kinds, window, now))
+    Ok((timelines_in_window(sorted.flows, kinds, window, now), sorted.links))
+}
+
+/// Events, sorted into their flows.
+#[derive(Debug, Default)]
+pub(crate) struct Sorted {
+    /// A flow also has the events that [`Timeline::of`] needs from other flows: those about its key, and those that it
+    /// has caused.
+    pub(crate) flows: HashMap<Uuid, Vec<RecordedEvent>>,
+    pub(crate) links: Links,
+}
+
+impl Sorted {
+    /// Takes the next event of the stream.
+    pub(crate) fn add(&mut self, kinds: &Kinds, mut event: RecordedEvent) {
+        let placement = self.links.relabel(kinds, &mut event.metadata);
+        let mut others = BTreeSet::from([ids::flow(&event.metadata.key)]);
+        others.extend(placement.link.map(|link| link.started_by).or(placement.cause_flow));
+        others.remove(&placement.flow_id);
+        for other in others {
+            if let Some(events) = self.flows.get_mut(&other) {
+                events.push(event.clone());
+            }
+        }
+        self.flows.entry(placement.flow_id).or_default().push(event);
+    }
 }
 
 /// The part of the stream that was read.
@@ -96,11 +132,11 @@ fn began_before(flow: &Timeline, kinds: &Kinds, window: Window) -> bool {
         let made = i64::try_from(ids::millis(id)).unwrap_or(i64::MAX);
         matches!(id.get_version_num(), 7 | 8).then_some(made < window.start.unix_millis())
     };
-    // A time-ordered flow id decides. Otherwise, a reaction's id has the time of the request that caused it, and a later
-    // request, such as a cancellation, is recognised by being part of a declared flow.
+    // A time-ordered flow id decides. Otherwise, a reaction's id has the time of the request that caused it, and a
+    // later request, such as a webhook or an operator's act, is recognised by being part of a declared flow.
     let is_sequel = |first: &TimelineEvent| match first.caused_by {
         Some(_) => is_earlier(first.occurrence_id).unwrap_or(true),
-        None => kinds.mentions(first.qualified_name()),
+        None => first.is_act() || kinds.mentions(first.qualified_name()),
     };
     is_earlier(flow.flow_id).unwrap_or_else(|| !window.is_whole_stream && flow.facts.first().is_some_and(is_sequel))
 }

@@ -1,25 +1,24 @@
-//! `flows stuck`: groups the stuck flows by cause.
+//! `flows stuck`: reports the flows that will not go on without help, or are overdue.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 
 use clap::Args;
 use contracts::catalogue::ServiceEntry;
 use envelope::Timestamp;
-use flows::{
-    Blocker, Cause, Diagnoser, Evidence, FlowState, OpenPart, Tally, Timeline, Why, display_name, is_dead_letter,
-};
+use flows::{Cause, Timeline, Verdict, Waits, Why, is_dead_letter};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::evidence::{self, Replies};
+use super::groups::{self, Finding, Group};
 use super::scan::{self, Scanned, Since};
 use super::stopped::{self, Stopped};
-use super::uncovered::{self, NAMED, Uncovered, is_uncovered, some_of};
+use super::uncovered::{self, Uncovered, is_uncovered};
 use super::unhandled::{self, Unhandled};
+use super::waiting::Seen;
 use crate::base::clock;
 use crate::base::outcome::Outcome;
-use crate::base::output::{Escaped, Format, duration};
+use crate::base::output::Format;
 use crate::client::broker::Broker;
 use crate::declarations::Declarations;
 
@@ -29,7 +28,7 @@ pub struct Stuck {
     /// Only flows that started since then: 15m, 2h, 7d, or an instant like 2026-01-31T09:30:00Z
     #[arg(long, value_name = "TIME", default_value = "24h")]
     pub(super) since: Since,
-    /// Only this service's outstanding steps
+    /// Only what flows wait for in this service
     #[arg(long)]
     pub(super) service: Option<String>,
     /// Include open flows that are on time
@@ -43,55 +42,25 @@ pub(super) struct Report {
     /// The start of the time window. Flows that began earlier were not checked.
     since: Timestamp,
     /// The number of earlier flows that have an event in the window.
-    begun_earlier: usize,
+    pub(super) begun_earlier: usize,
     as_of: u64,
-    /// The number of stuck flows.
+    /// The number of flows in `groups`.
     flows: usize,
     groups: Vec<Group>,
-    /// Flows whose state is unknown, grouped by the missing declaration.
+    /// Flows that are on time, and of which too little is known to say whether they can still move.
+    unchecked: Vec<Group>,
+    /// Flows of no known kind, grouped by their first event.
     uncovered: Vec<Uncovered>,
     stopped: Vec<Stopped>,
     /// Services whose dead letters could not be read, or only in part.
     uncounted: BTreeSet<String>,
-}
-
-/// Flows that are stuck for the same cause.
-#[derive(Debug, PartialEq, Serialize)]
-pub(super) struct Group {
-    pub(super) service: String,
-    /// Empty for dead letters that no open step explains.
-    pub(super) expect: Vec<String>,
-    /// The cause, as found for the oldest flow.
-    #[serde(flatten)]
-    pub(super) cause: Cause,
-    /// The delivery that blocks the key of the oldest flow. Those of the others have the same subscriber, and wait for the same reason.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    blocker: Option<Blocker>,
-    pub(super) count: usize,
-    pub(super) oldest: Timestamp,
-    pub(super) newest: Timestamp,
-    /// The ids of the oldest hundred flows.
-    pub(super) flow_ids: Vec<Uuid>,
-    /// The keys that started those flows.
-    keys: Vec<String>,
-    /// The parts that have this cause, for those of the flows that have parts.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    parts: Vec<FlowParts>,
+    /// How many of `flows` are there only because of `--open`.
     #[serde(skip)]
-    age_ms: i64,
+    on_time: usize,
+    /// The number of flows in `unchecked`.
+    #[serde(skip)]
+    unchecked_flows: usize,
 }
-
-/// The open parts of one flow in a [`Group`].
-#[derive(Debug, PartialEq, Serialize)]
-struct FlowParts {
-    flow_id: Uuid,
-    #[serde(flatten)]
-    tally: Tally,
-    open: Vec<OpenPart>,
-}
-
-/// One cause of one flow, the delivery that blocks its key, and the parts that it holds up.
-type Finding = (Why, Option<Blocker>, Option<FlowParts>);
 
 impl Stuck {
     pub(super) async fn run(
@@ -100,22 +69,26 @@ impl Stuck {
         declarations: &Declarations,
         format: Format,
     ) -> anyhow::Result<Outcome> {
-        let (now, services) = (clock::now(), &declarations.catalogue.services);
-        let mut scanned = scan::of_kinds(broker, &declarations.kinds(), self.since.before(now), now).await?;
-        let mut unhandled = unhandled::of_mesh(broker).await;
-        unhandled.by_service.retain(|service, _| self.wants(service));
-        unhandled.uncounted.retain(|service| self.wants(service));
-        let dead = dead_letters(&unhandled);
-        // These are reported whatever their state.
-        let mut failed = Vec::from_iter(scanned.flows.extract_if(.., |flow| dead.contains_key(&flow.flow_id)));
-        scanned.flows.retain(|flow| flow.state.is_open() || is_uncovered(flow));
-        super::sleeping::remove(broker, &mut scanned.flows, services, now).await;
-        scanned.flows.append(&mut failed);
-        let (replies, mut stopped) =
-            tokio::try_join!(evidence::replies(broker, &scanned.flows, services), stopped::find(broker))?;
-        stopped.retain(|stopped| self.wants(&stopped.service));
-        let report = self.report(scanned, services, &replies, &dead, now);
-        let report = Report { stopped, uncounted: unhandled.uncounted, ..report };
+        // The time is taken first, so that a slow reading makes no step late.
+        let now = clock::now();
+        let kinds = declarations.kinds();
+        let services = &declarations.catalogue.services;
+        let (scanned, links) = scan::with_links(broker, &kinds, self.since.before(now), now).await?;
+        let Scanned { mut flows, as_of, begun_earlier } = scanned;
+        flows.sort_by_key(|flow| flow.started_at);
+        let seen = Seen::new(&kinds, services, &links, as_of, &flows);
+        let (open, closed): (Vec<Timeline>, Vec<Timeline>) = flows.into_iter().partition(|flow| flow.state.is_open());
+        let (waits, stopped, mut unhandled) =
+            tokio::join!(seen.waits(broker, &open), stopped::find(broker), unhandled::of_mesh(broker));
+        unhandled.assign_to(open.iter().chain(&closed), &links);
+
+        let mut report = self.report(&open, &waits?, &closed, dead_letters(&unhandled), now);
+        let uncovered = closed.iter().filter(|flow| is_uncovered(flow, &kinds, services));
+        report.uncovered = uncovered::groups(uncovered.filter(|flow| self.concerns(flow, services)));
+        report.stopped = stopped?.into_iter().filter(|stopped| self.wants(&stopped.service)).collect();
+        report.uncounted = unhandled.uncounted.into_iter().filter(|service| self.wants(service)).collect();
+        report.begun_earlier = begun_earlier;
+        report.as_of = as_of;
         format.print(&report)?;
         Ok(Outcome::from_answer(report.is_fine()))
     }
@@ -124,7 +97,7 @@ impl Stuck {
         self.service.as_ref().is_none_or(|wanted| wanted == service)
     }
 
-    /// Whether an uncovered flow matches `--service`. Its outstanding steps are unknown, so any service that publishes or
+    /// Whether an uncovered flow matches `--service`. Its waits are unknown, so any service that publishes or
     /// consumes one of its events matches.
     fn concerns(&self, flow: &Timeline, services: &[ServiceEntry]) -> bool {
         let Some(service) = &self.service else { return true };
@@ -133,45 +106,62 @@ impl Stuck {
         flow.facts.iter().any(|event| event.service == *service) || reactions.any(|reaction| flow.has(&reaction.on))
     }
 
-    /// Builds the report of what blocks the open flows, and of the flows that have one of the `dead` letters.
+    /// Builds the report of what holds up the `open` flows, which have these `waits`, and of all flows with `dead`
+    /// letters.
     pub(super) fn report(
         &self,
-        open: Scanned,
-        services: &[ServiceEntry],
-        Replies { by_service, blockers }: &Replies,
-        dead: &HashMap<Uuid, Vec<Why>>,
+        open: &[Timeline],
+        waits: &[Waits],
+        closed: &[Timeline],
+        mut dead: HashMap<Uuid, Vec<Why>>,
         now: Timestamp,
     ) -> Report {
-        let Scanned { mut flows, as_of, begun_earlier } = open;
-        flows.sort_by_key(|flow| flow.started_at.unix_millis());
-        let uncovered =
-            uncovered::groups(flows.iter().filter(|flow| is_uncovered(flow) && self.concerns(flow, services)));
-        let mut explained: Vec<(Timeline, Vec<Finding>)> = Vec::new();
-        let no_evidence = Evidence::default();
-        let diagnoser = Diagnoser::new(services, by_service, &no_evidence);
-        for flow in flows {
-            let (mut diagnoses, mut found) = (diagnoser.diagnose(&flow), Vec::<Finding>::new());
-            blockers.name(&mut diagnoses);
-            for it in diagnoses.into_iter().filter(|it| self.wants(&it.why.service)) {
-                let parts = it.tally.map(|tally| FlowParts { flow_id: flow.flow_id, tally, open: it.parts });
-                found.push((it.why, it.blocker, parts));
+        let mut reported = Vec::new();
+        let mut unchecked = Vec::new();
+        let mut on_time = 0;
+        let open = open.iter().zip(waits.iter().map(Some));
+        for (flow, waits) in open.chain(closed.iter().map(|flow| (flow, None))) {
+            let mut letters = dead.remove(&flow.flow_id).unwrap_or_default();
+            letters.retain(|why| self.wants(&why.service));
+            let is_held_up = !letters.is_empty() || waits.is_some_and(Waits::is_held_up);
+            let is_unknown = waits.is_some_and(|waits| waits.verdict == Verdict::Unknown);
+            if !(is_held_up || self.open || is_unknown) {
+                continue;
             }
-            let sort = |why: &Why| (why.service.clone(), why.cause.signature());
-            let mut known: BTreeSet<_> = found.iter().map(|(why, ..)| sort(why)).collect();
-            let unexplained = dead.get(&flow.flow_id).into_iter().flatten().filter(|why| known.insert(sort(why)));
-            found.extend(unexplained.map(|why| (why.clone(), None, None)));
-            let overdue = matches!(flow.state, FlowState::Late | FlowState::Stuck);
-            // A dead letter or a stopped service can block a flow before any step is late.
-            let blocks = |(why, blocker, _): &Finding| {
-                why.cause.needs_a_person_behind(blocker.as_ref()) || why.cause == Cause::SubscriberDown
-            };
-            if !found.is_empty() && (self.open || overdue || found.iter().any(blocks)) {
-                explained.push((flow, found));
+            let findings = self.findings(waits, letters);
+            if findings.is_empty() {
+                continue;
+            }
+            if is_held_up || self.open {
+                on_time += usize::from(!is_held_up);
+                reported.push((flow, findings));
+            } else {
+                unchecked.push((flow, findings));
             }
         }
-        let (flows, since) = (explained.len(), self.since.before(now));
-        let (groups, stopped, uncounted) = (groups(explained, now), Vec::new(), BTreeSet::new());
-        Report { since, begun_earlier, as_of, flows, groups, uncovered, stopped, uncounted }
+        Report {
+            since: self.since.before(now),
+            begun_earlier: 0,
+            as_of: 0,
+            flows: reported.len(),
+            groups: groups::by_cause(reported, now),
+            unchecked_flows: unchecked.len(),
+            unchecked: groups::by_cause(unchecked, now),
+            uncovered: Vec::new(),
+            stopped: Vec::new(),
+            uncounted: BTreeSet::new(),
+            on_time,
+        }
+    }
+
+    /// The causes among a flow's waits, and those of its dead letters that are of another sort.
+    fn findings(&self, waits: Option<&Waits>, letters: Vec<Why>) -> Vec<Finding> {
+        let mut findings = waits.map(Finding::of_waits).unwrap_or_default();
+        findings.retain(|finding| self.wants(&finding.service));
+        let sort = |finding: &Finding| (finding.service.clone(), finding.signature.clone());
+        let mut known: BTreeSet<_> = findings.iter().map(sort).collect();
+        findings.extend(letters.into_iter().map(Finding::of_why).filter(|finding| known.insert(sort(finding))));
+        findings
     }
 }
 
@@ -195,80 +185,41 @@ fn dead_letters(unhandled: &Unhandled) -> HashMap<Uuid, Vec<Why>> {
 }
 
 impl Report {
-    fn is_fine(&self) -> bool {
+    pub(super) fn is_fine(&self) -> bool {
         self.groups.is_empty() && self.uncovered.is_empty() && self.stopped.is_empty()
     }
 }
 
-/// Groups the flows by cause, largest group first. The flows must be sorted oldest first.
-fn groups(explained: Vec<(Timeline, Vec<Finding>)>, now: Timestamp) -> Vec<Group> {
-    let mut groups: BTreeMap<_, Group> = BTreeMap::new();
-    for (flow, found) in explained {
-        let mut counted = BTreeSet::new();
-        for (why, blocker, parts) in found {
-            let blocked_by = blocker.as_ref().map(|blocker| (blocker.subscriber.clone(), blocker.why.clone()));
-            let signature = (why.service.clone(), why.cause.signature(), why.expect.clone(), blocked_by);
-            let is_new = counted.insert(signature.clone());
-            let group = groups.entry(signature).or_insert_with(|| Group {
-                service: why.service.clone(),
-                expect: why.expect.clone(),
-                cause: why.cause.clone(),
-                blocker,
-                count: 0,
-                oldest: flow.started_at,
-                newest: flow.started_at,
-                flow_ids: Vec::new(),
-                keys: Vec::new(),
-                parts: Vec::new(),
-                age_ms: now.unix_millis() - flow.started_at.unix_millis(),
-            });
-            group.count += usize::from(is_new);
-            group.newest = flow.started_at;
-            if is_new && group.count <= NAMED {
-                group.flow_ids.push(flow.flow_id);
-                group.keys.push(flow.name());
-            }
-            group.parts.extend(parts.filter(|_| group.count <= NAMED));
-        }
-    }
-    let mut groups: Vec<Group> = groups.into_values().collect();
-    groups.sort_by_key(|group| std::cmp::Reverse(group.count));
-    groups
-}
-
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (since, uncovered) = (self.since, self.uncovered.iter().map(|group| group.count).sum::<usize>());
-        if self.is_fine() {
+        let since = self.since;
+        let held_up = self.flows - self.on_time;
+        let uncovered: usize = self.uncovered.iter().map(|group| group.count).sum();
+        if self.is_fine() && self.unchecked.is_empty() {
             writeln!(f, "every flow that began since {since} is on time")?;
         }
-        if self.flows > 0 {
-            writeln!(f, "{} flows that began since {since} are held up", self.flows)?;
-        }
-        if uncovered > 0 {
-            writeln!(f, "{uncovered} flows since {since} are covered by no declaration, and may be stuck")?;
+        for (count, finding) in [
+            (held_up, "held up"),
+            (self.on_time, "open and on time"),
+            (self.unchecked_flows, "not overdue, but could not be checked"),
+            (uncovered, "covered by no declaration, and may be stuck"),
+        ] {
+            match count {
+                0 => {}
+                1 => writeln!(f, "1 flow that began since {since} is {finding}")?,
+                _ => writeln!(f, "{count} flows that began since {since} are {finding}")?,
+            }
         }
         self.stopped.iter().try_for_each(|stopped| writeln!(f, "{stopped}"))?;
         if self.begun_earlier > 0 {
             writeln!(f, "{} flows that began earlier were not checked: use an earlier --since", self.begun_earlier)?;
         }
         unhandled::uncounted(f, &self.uncounted)?;
-        self.groups.iter().try_for_each(|group| write!(f, "\n{group}"))?;
-        self.uncovered.iter().try_for_each(|group| write!(f, "\n{group}"))
-    }
-}
-
-impl fmt::Display for Group {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let owed: Vec<String> = self.expect.iter().map(|event| display_name(event)).collect();
-        let owed = if owed.is_empty() { "a dead letter".to_owned() } else { owed.join(" or ") };
-        writeln!(f, "{} x {owed} of {}, the oldest since {}", self.count, self.service, duration(self.age_ms))?;
-        writeln!(f, "  {}", self.cause.text_behind(&self.service, self.blocker.as_ref()))?;
-        let line = |(flow_id, key): (&Uuid, &String)| {
-            let parts = self.parts.iter().filter(|parts| parts.flow_id == *flow_id);
-            let parts = parts.map(|it| format!(": {}, open: {}", it.tally, Escaped(OpenPart::names(&it.open))));
-            format!("{key}{}", parts.collect::<String>())
-        };
-        some_of(f, &Vec::from_iter(self.flow_ids.iter().zip(&self.keys).map(line)), self.count)
+        self.groups.iter().chain(&self.unchecked).try_for_each(|group| write!(f, "\n{group}"))?;
+        self.uncovered.iter().try_for_each(|group| write!(f, "\n{group}"))?;
+        if held_up > 0 {
+            writeln!(f, "\n`meshctl flows show KEY` has a flow's events, and what an operator can do")?;
+        }
+        Ok(())
     }
 }

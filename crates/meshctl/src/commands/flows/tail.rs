@@ -1,12 +1,13 @@
 //! `flows tail`: prints events as they are stored, one per line.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use clap::Args;
+use control::act;
 use envelope::json::Json;
 use envelope::{DecodeError, Timestamp, ids};
-use flows::{RecordedEvent, display_name, summary};
+use flows::links::{Links, Placement};
+use flows::{Kinds, RecordedEvent, acts, display_name, summary};
 use replay::personal::{PersonalValues, Scope};
 use serde::Serialize;
 use uuid::Uuid;
@@ -17,11 +18,15 @@ use crate::base::outcome::Outcome;
 use crate::base::output::{Escaped, Format, reader_gone, say};
 use crate::client::broker::Broker;
 use crate::client::reader::Following;
+use crate::declarations::Declarations;
+
+/// The links are forgotten after this many events of linked flows, which take about 50 MB.
+const LINKED_EVENTS_MAX: usize = 200_000;
 
 /// The arguments of `flows tail`.
 #[derive(Debug, Clone, Args)]
 pub struct Tail {
-    /// Only this flow's events on its own key; give that key, such as an order id or a booking code, or the flow's id
+    /// Only the events about this key, such as an order id or a booking code; or give a flow's id
     #[arg(long, value_name = "KEY")]
     flow: Option<FlowName>,
     /// Start with the stored events, instead of the next one
@@ -41,7 +46,14 @@ struct Line {
     id: Uuid,
     /// Shared by the major versions of a dual-published event; `None` for a single version.
     occurrence_id: Option<Uuid>,
+    /// The flow that its header names.
     flow_id: Uuid,
+    /// The flow that it belongs to, if that is another.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    linked_flow_id: Option<Uuid>,
+    /// Its header `ce-startedby`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    started_by: Option<Uuid>,
     key: String,
     caused_by: Option<Uuid>,
     #[serde(rename = "type")]
@@ -53,13 +65,35 @@ struct Line {
     fact: String,
     #[serde(skip)]
     summary: String,
+    /// The flow that has started its own with it.
+    #[serde(skip)]
+    starter: Option<Uuid>,
+}
+
+/// Places events among the flows for as long as the command runs.
+#[derive(Debug, Default)]
+struct RecentLinks {
+    links: Links,
+    linked_events: usize,
+}
+
+impl RecentLinks {
+    fn place(&mut self, kinds: &Kinds, event: &RecordedEvent) -> Placement {
+        if self.linked_events >= LINKED_EVENTS_MAX {
+            *self = Self::default();
+        }
+        let placement = self.links.place(kinds, &event.metadata);
+        let is_linked = placement.link.is_some() || placement.flow_id != event.metadata.correlation_id;
+        self.linked_events += usize::from(is_linked);
+        placement
+    }
 }
 
 impl Tail {
     pub(super) async fn run(
         self,
         broker: &Broker,
-        personal: &BTreeSet<String>,
+        declarations: &Declarations,
         format: Format,
     ) -> anyhow::Result<Outcome> {
         let flow_id = self.flow.as_ref().map(FlowName::id);
@@ -68,6 +102,8 @@ impl Tail {
             true => Following::from_the_first(broker, &filter).await?,
             false => Following::from_now_on(broker, &filter).await?,
         };
+        let kinds = declarations.kinds();
+        let mut links = RecentLinks::default();
         let mut left = self.count.unwrap_or(u64::MAX);
         while left > 0 {
             let message = tokio::select! {
@@ -79,11 +115,13 @@ impl Tail {
                 () = reader_gone() => return Ok(Outcome::Yes),
             };
             match RecordedEvent::read(&message) {
-                Ok(event) if flow_id.is_none_or(|flow| flow == event.metadata.correlation_id) => {
-                    format.print_line(&Line::new(event, exact::body(&message), personal))?;
-                    left -= 1;
+                Ok(event) => {
+                    let placement = links.place(&kinds, &event);
+                    if flow_id.is_none_or(|flow| flow == placement.flow_id || flow == ids::flow(&event.metadata.key)) {
+                        format.print_line(&Line::new(event, placement, exact::body(&message), declarations))?;
+                        left -= 1;
+                    }
                 }
-                Ok(_) => {}
                 Err(error) => say(format_args!("{}: {}", message.subject, Escaped(with_causes(&error)))),
             }
         }
@@ -98,9 +136,12 @@ fn with_causes(error: &DecodeError) -> String {
 }
 
 impl Line {
-    fn new(event: RecordedEvent, data: Json, personal: &BTreeSet<String>) -> Self {
+    fn new(event: RecordedEvent, placement: Placement, data: Json, declarations: &Declarations) -> Self {
+        let personal = &declarations.personal_fields;
         let mut summary = summary::of_json(&data, &event.metadata.key, personal);
-        if ids::flow(&event.metadata.key) != event.metadata.correlation_id {
+        if let Some(phrase) = act::is_record(&event.metadata).then(|| acts::phrase(&event.data)).flatten() {
+            summary = phrase;
+        } else if ids::flow(&event.metadata.key) != placement.flow_id {
             let mut values = PersonalValues::for_masking();
             values.learn(data.to_string().as_bytes(), personal);
             summary = format!("[{}] {summary}", values.mask(&event.metadata.key, Scope::Key));
@@ -112,6 +153,9 @@ impl Line {
             id: event.metadata.id,
             occurrence_id: event.metadata.occurrence_id,
             flow_id: event.metadata.correlation_id,
+            linked_flow_id: Some(placement.flow_id).filter(|flow| *flow != event.metadata.correlation_id),
+            started_by: event.metadata.started_by(),
+            starter: placement.link.map(|link| link.started_by),
             caused_by: event.metadata.causation_id,
             event_type: event.metadata.event_type.to_string(),
             service: event.service().to_owned(),
@@ -126,9 +170,11 @@ impl Line {
 
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { stored_at, flow_id, key, service, fact: event, summary, .. } = self;
-        let flow = if ids::flow(key) == *flow_id { key } else { &flow_id.to_string() };
+        let Self { stored_at, key, service, fact: event, summary, .. } = self;
+        let flow_id = self.linked_flow_id.unwrap_or(self.flow_id);
+        let flow = if ids::flow(key) == flow_id { key } else { &flow_id.to_string() };
         let line = format!("{stored_at}  {flow}  {service:<10}  {:<17}  {}", display_name(event), Escaped(summary));
-        f.write_str(line.trim_end())
+        f.write_str(line.trim_end())?;
+        self.starter.iter().try_for_each(|starter| write!(f, "  (started by the flow {starter})"))
     }
 }

@@ -1,5 +1,6 @@
 //! Tests the timelines of `meshctl flows`.
 
+mod desk;
 mod states;
 mod twins;
 mod why;

@@ -1,9 +1,10 @@
-//! Finds and groups the flows for which no declaration defines the next step. Does no I/O.
+//! Finds and groups the flows that begin with no entry event, so that nothing says where they end. Does no I/O.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-use flows::{FlowState, Timeline, TimelineEvent};
+use contracts::catalogue::ServiceEntry;
+use flows::{FlowState, Kinds, Timeline, TimelineEvent};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -15,9 +16,9 @@ const SHOWN: usize = 3;
 /// Flows that lack the same declaration.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Uncovered {
-    /// The declared kind that has no step for these flows; `None` if they are of no declared kind.
+    /// Always null, and kept for programs that read it.
     kind: Option<String>,
-    /// The flows' last event if they have a kind, otherwise their first, as `<domain>.<event>`.
+    /// The flows' first event, as `<domain>.<event>`.
     event: String,
     pub(super) count: usize,
     /// The ids of the oldest hundred flows.
@@ -26,19 +27,26 @@ pub(super) struct Uncovered {
     keys: Vec<String>,
 }
 
-/// Whether the flow is of no declared kind, or has neither ended nor an open step.
-pub(super) fn is_uncovered(flow: &Timeline) -> bool {
-    flow.state == FlowState::Undeclared || flow.state.is_open() && flow.expected.is_empty()
+/// Whether the flow is of no known kind. One whose subscribers start flows, as for an external event, needs none.
+pub(super) fn is_uncovered(flow: &Timeline, kinds: &Kinds, services: &[ServiceEntry]) -> bool {
+    let is_entry = |event: &String| kinds.flows().any(|kind| kind.entry == *event);
+    let mut reactions = services.iter().flat_map(|entry| &entry.reactions);
+    flow.state == FlowState::Undeclared
+        && first_event(flow).is_some()
+        && !reactions.any(|reaction| reaction.emits.iter().any(is_entry) && flow.has(&reaction.on))
+}
+
+fn first_event(flow: &Timeline) -> Option<&TimelineEvent> {
+    flow.facts.iter().find(|event| !event.is_act())
 }
 
 /// Groups uncovered flows, which must be sorted oldest first.
 pub(super) fn groups<'a>(flows: impl Iterator<Item = &'a Timeline>) -> Vec<Uncovered> {
     let mut groups = BTreeMap::new();
     for flow in flows {
-        let event = if flow.kind.is_some() { flow.facts.last() } else { flow.facts.first() };
-        let event = event.map(TimelineEvent::qualified_name).unwrap_or_default();
-        let group = groups.entry((&flow.kind, event)).or_insert_with(|| Uncovered {
-            kind: flow.kind.clone(),
+        let event = first_event(flow).map(TimelineEvent::qualified_name).unwrap_or_default();
+        let group = groups.entry(event).or_insert_with(|| Uncovered {
+            kind: None,
             event: event.to_owned(),
             count: 0,
             flow_ids: Vec::new(),
@@ -56,11 +64,9 @@ pub(super) fn groups<'a>(flows: impl Iterator<Item = &'a Timeline>) -> Vec<Uncov
 impl fmt::Display for Uncovered {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { count, event, .. } = self;
-        match &self.kind {
-            Some(kind) => writeln!(f, "{count} x not covered: the flow {kind} has no step and no end after {event}")?,
-            None => writeln!(f, "{count} x not covered: no declared flow begins with {event}")?,
-        }
-        writeln!(f, "  declare it in flows.json, and run `meshctl streams apply`")?;
+        writeln!(f, "{count} x not covered: no declared flow begins with {event}")?;
+        writeln!(f, "  if it begins a flow, mark it as `entry`, and also as `end` if nothing follows it")?;
+        writeln!(f, "  if it answers one, its request has to continue that flow")?;
         some_of(f, &self.keys, *count)
     }
 }

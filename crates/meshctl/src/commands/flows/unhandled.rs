@@ -1,13 +1,16 @@
 //! Finds the deliveries of flows that have failed. The stream does not show them, so a flow with one may look finished.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::time::Duration;
 
 use control::Endpoint;
 use control::dead::Summary;
+use flows::Timeline;
+use flows::links::Links;
 use futures_util::future::join_all;
 use serde::Serialize;
+use uuid::Uuid;
 
 use crate::base::output::say;
 use crate::client::broker::Broker;
@@ -24,6 +27,24 @@ pub(super) struct Unhandled {
     pub(super) uncounted: BTreeSet<String>,
 }
 
+impl Unhandled {
+    /// Assigns each dead letter to its event's flow. A service knows only the flow that the header names, which may be
+    /// the starter of a linked flow. The links know an event by the id of a version, so `flows` decide where they have
+    /// the event.
+    pub(super) fn assign_to<'a>(&mut self, flows: impl IntoIterator<Item = &'a Timeline>, links: &Links) {
+        let mut by_event: HashMap<Uuid, Vec<&mut Summary>> = HashMap::new();
+        for letter in self.by_service.values_mut().flatten() {
+            letter.flow_id = letter.flow_id.map(|header_flow| links.flow_of_event(header_flow, letter.event_id));
+            by_event.entry(letter.event_id).or_default().push(letter);
+        }
+        for flow in flows {
+            for letter in flow.facts.iter().filter_map(|event| by_event.remove(&event.occurrence_id)).flatten() {
+                letter.flow_id = Some(flow.flow_id);
+            }
+        }
+    }
+}
+
 /// A dead letter of one flow.
 #[derive(Debug, Serialize)]
 pub(super) struct FailedDelivery {
@@ -31,7 +52,7 @@ pub(super) struct FailedDelivery {
     pub(super) subscriber: String,
     /// `<domain>.<event>`.
     pub(super) event: String,
-    pub(super) event_id: uuid::Uuid,
+    pub(super) event_id: Uuid,
     pub(super) key: String,
     pub(super) reason: String,
     pub(super) error: String,

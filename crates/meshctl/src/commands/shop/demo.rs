@@ -12,13 +12,11 @@ use uuid::Uuid;
 use crate::base::clock;
 use crate::base::output::say;
 use crate::client::broker::Broker;
-use crate::client::consumers;
 use crate::client::shop::demo_data::CURRENCY;
 use crate::client::shop::{NewLine, NewOrder, Order, Shop};
-use crate::commands::demo_run::DemoRun;
+use crate::commands::demo_run::{DemoRun, all_handled};
 use crate::commands::dev::mesh::DevMesh;
 use crate::commands::flows;
-use crate::commands::flows::read::STREAM;
 use crate::project::permissions::OPERATOR;
 use report::{Ended, Moved, Report, facts};
 use scenario::{Scenario, UNIT_PRICE};
@@ -114,12 +112,7 @@ impl Stage<'_> {
 
     /// Waits until every service has handled all events, so that nothing changes after the comparison.
     async fn quiet(&self) -> anyhow::Result<()> {
-        let quiet = wait::until("all events to be handled", STEP_WITHIN, || async {
-            let consumers = consumers::infos(&self.broker, STREAM).await.map_err(|error| format!("{error:#}"))?;
-            let busy = consumers.iter().find(|consumer| consumer.durable_name().is_some() && consumer.backlog() > 0);
-            busy.map_or(Ok(()), |consumer| Err(format!("{} is at work", consumer.name)))
-        });
-        Ok(quiet.await?)
+        Ok(wait::until("all events to be handled", STEP_WITHIN, || all_handled(&self.broker)).await?)
     }
 
     async fn holdings(&self, scenario: &Scenario) -> anyhow::Result<Holdings> {

@@ -3,6 +3,7 @@
 use envelope::ids;
 use serde_json::json;
 
+use crate::any_project::flows::publish_after;
 use crate::any_project::travel::{OPERATOR, World};
 
 const REQUESTED: &str = "trips.trip_requested";
@@ -12,7 +13,7 @@ async fn an_act_names_a_stopped_service_and_an_erasure_the_linked_events_that_wo
     let world = World::new(&OPERATOR).await;
     world.expect(0, "travel", "streams apply").await;
     world.publish("BK-1", &[REQUESTED], json!({})).await;
-    world.publish_after(("BK-1", REQUESTED), "BK-2", &[REQUESTED, "trips.trip_confirmed"]).await;
+    publish_after(&world, ("BK-1", REQUESTED), "BK-2", &[REQUESTED, "trips.trip_confirmed"]).await;
 
     let unanswered = world.expect(3, "elsewhere", "flows fire TripFailed BK-1 --because test --yes").await;
     assert!(unanswered.err.contains("nothing was done: trips is down"), "{unanswered:?}");

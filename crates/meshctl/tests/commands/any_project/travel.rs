@@ -1,7 +1,7 @@
 //! A travel agency whose declarations are written by hand, and a server to run it on.
 //!
-//! A trip is keyed by its booking code. Flight and hotel are booked side by side, and both lead to the confirmation. When the
-//! hotel is full, the flight is cancelled and the trip fails.
+//! A trip is keyed by its booking code. Flight and hotel are booked side by side, and both lead to the confirmation.
+//! When the hotel is full, the flight is cancelled and the trip fails.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -181,15 +181,29 @@ impl World {
     }
 
     /// Like [`World::publish`], with the text of each body.
-    pub(crate) async fn publish_bodies(&self, code: &str, events: &[&str], mut body: impl FnMut() -> String) {
+    pub(crate) async fn publish_bodies(&self, code: &str, events: &[&str], body: impl FnMut() -> String) {
+        self.publish_chain(None, code, events, body).await;
+    }
+
+    /// Like [`World::publish_bodies`]. `after` has the key and the name of an earlier event, which causes the first of
+    /// these and gives them its flow.
+    pub(crate) async fn publish_chain(
+        &self,
+        after: Option<(&str, &str)>,
+        code: &str,
+        events: &[&str],
+        mut body: impl FnMut() -> String,
+    ) {
         let stream = jetstream::new(self.nats.admin().await.unwrap());
         let info = stream.request::<_, _, Value>("STREAM.INFO.EVT", &json!({})).await.unwrap();
         let time = Timestamp::from_rfc3339(info["ts"].as_str().unwrap()).unwrap();
-        let (mut cause, mut domains) = (None, Vec::new());
+        let id_of = |code: &str, event: &str| ids::derive_named(ids::flow(code), "test", event);
+        let mut cause = after.map(|(code, event)| id_of(code, event));
+        let mut domains = Vec::new();
         for event in events {
             let event_type: EventType = format!("{event}.v1").parse().unwrap();
             let subject = Subject::new(&event_type, code).unwrap().to_string();
-            let id: Uuid = ids::derive_named(ids::flow(code), "test", event);
+            let id: Uuid = id_of(code, event);
             domains.push(domain(event));
             let metadata = Metadata {
                 id,
@@ -198,7 +212,7 @@ impl World {
                 time,
                 key: code.to_owned(),
                 revision: 1,
-                correlation_id: ids::flow(code),
+                correlation_id: ids::flow(after.map_or(code, |(code, _)| code)),
                 causation_id: cause.replace(id),
                 sequence: domains.iter().filter(|earlier| **earlier == domain(event)).count().try_into().unwrap(),
                 emitter: format!("{}/test@0", domain(event)),

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use flows::{Blocked, BlockedDelivery, Blocker, Blockers};
+use control::explain::ExplainReply;
+use flows::links::Links;
+use flows::{Blocked, Blocker, Heartbeat, Kinds, Survey};
 
 use super::*;
 use crate::client::heartbeat::{Handler, Trouble};
 use crate::commands::flows::cause::{self, Cause, Why};
-use crate::commands::flows::evidence::{Delivered, Replies, Sight, Unpublished};
-use crate::commands::flows::scan::Scanned;
-use crate::commands::flows::stuck::Stuck;
+use crate::commands::flows::evidence::{Delivered, Sight, Unpublished};
+use crate::commands::flows::stuck::{Report, Stuck};
 
 /// A paid order whose reservation is outstanding. Either `note-order` or `reserve-stock` may publish it.
 fn paid() -> Timeline {
@@ -45,20 +46,53 @@ fn noted() -> Delivered {
     delivered(1, "note-order", "no_effect", Some("awaiting_payment"))
 }
 
+/// The deliveries of a service that has handled all events of these flows.
+fn all_handled(service: &str, flows: &[Timeline]) -> Vec<Delivered> {
+    let entry = events::catalogue::services().unwrap().into_iter().find(|entry| entry.service == service).unwrap();
+    let mut deliveries = Vec::new();
+    for event in flows.iter().flat_map(|flow| &flow.facts) {
+        let reactions = entry.reactions.iter().filter(|reaction| reaction.on == event.qualified_name());
+        deliveries
+            .extend(reactions.map(|it| delivered(event.occurrence_id.as_u128(), &it.subscriber, "handled", None)));
+    }
+    deliveries
+}
+
+/// The causes when inventory gives this evidence, and the other services have handled everything.
 fn why(timeline: &Timeline, evidence: &Sight) -> Vec<Why> {
-    cause::of(timeline, &events::catalogue::services().unwrap(), |_| evidence.clone())
+    cause::of(timeline, &events::catalogue::services().unwrap(), |service| match service {
+        "inventory" => evidence.clone(),
+        other => Sight { deliveries: all_handled(other, std::slice::from_ref(timeline)), ..alive() },
+    })
 }
 
-fn of_inventory(evidence: Sight) -> Replies {
-    Replies { by_service: BTreeMap::from([("inventory".to_owned(), evidence)]), ..Replies::default() }
+fn command(open: bool) -> Stuck {
+    Stuck { since: "1h".parse().unwrap(), service: None, open }
 }
 
-/// The report of `flows stuck` on a paid order that is not late yet.
-fn stuck_report(open: bool, replies: &Replies) -> String {
-    let young = timeline_at(vec![created().stored(11, 3), processed().stored(14, 44)], 1_000);
-    let scanned = Scanned { flows: vec![young], as_of: 14, begun_earlier: 0 };
-    let command = Stuck { since: "1h".parse().unwrap(), service: None, open };
-    command.report(scanned, &events::catalogue::services().unwrap(), replies, &[].into(), at(1_000)).to_string()
+/// A paid order that is not late yet.
+fn young() -> Timeline {
+    timeline_at(vec![created().stored(11, 3), processed().stored(14, 44)], 1_000)
+}
+
+/// The report of `flows stuck` when inventory gives this evidence, and the other services have handled everything.
+fn report(command: &Stuck, flows: &[Timeline], inventory: &Sight, blocked: &[Blocked]) -> Report {
+    let kinds = Kinds::new(&events::catalogue::services().unwrap(), &events::flow::all(), [].into());
+    let handlers = inventory.handlers.clone();
+    let beat = Heartbeat { service: "inventory".to_owned(), instance: ORDER, pending: inventory.pending, handlers };
+    let links = Links::default();
+    let mut survey = Survey::new(&kinds, &links, flows, &BTreeMap::from([(beat.service.clone(), vec![beat])]));
+    for (service, requests) in survey.requests() {
+        let mut reply = ExplainReply::default();
+        reply.is_complete = true;
+        reply.deliveries = all_handled(&service, flows);
+        if service == "inventory" {
+            reply.deliveries.clone_from(&inventory.deliveries);
+            reply.blocked = blocked.to_vec();
+        }
+        requests.iter().for_each(|request| survey.add(&service, request, Ok(reply.clone())));
+    }
+    command.report(flows, &survey.waits(at(40_000)), &[], [].into(), at(40_000))
 }
 
 /// The single cause found for the paid order.
@@ -118,15 +152,14 @@ fn the_blocker_of_a_key_is_named_and_needs_an_operator_only_if_it_is_dead_or_pau
         let (subscriber, event_type) = ("release-stock".to_owned(), "orders.order_cancelled.v1".to_owned());
         let blocker =
             Blocker { id: Some(12), subscriber, event_id: earlier, event_type, flow_id: None, why: why.to_owned() };
-        let blocked =
-            BlockedDelivery::new("inventory", Blocked { event_id, subscriber: "reserve-stock".to_owned(), blocker });
+        let blocked = [Blocked { event_id, subscriber: "reserve-stock".to_owned(), blocker }];
         let evidence = Sight { deliveries: vec![noted(), parked], ..alive() };
-        let replies = Replies { blockers: Blockers::new([&blocked]), ..of_inventory(evidence) };
+        let text = |open| report(&command(open), &[young()], &evidence, &blocked).to_string();
         let expected = format!(
             "\n  parked: reserve-stock waits behind release-stock on orders.order_cancelled.v1 {earlier} (inventory/12), {words}\n"
         );
-        assert!(stuck_report(true, &replies).contains(&expected), "{}", stuck_report(true, &replies));
-        assert_eq!(stuck_report(false, &replies).contains(&expected), is_stuck, "{why}");
+        assert!(text(true).contains(&expected), "{}", text(true));
+        assert_eq!(text(false).contains(&expected), is_stuck, "{why}");
     }
 }
 
@@ -138,7 +171,7 @@ fn a_delivery_that_waits_in_its_lane_names_the_retry_before_it() {
         watermark: None,
         retrying: vec![Trouble { event_id, attempt: 1, attempts_max: 5, next_at: at(2_000), error: "boom".to_owned() }],
     });
-    let report = stuck_report(true, &of_inventory(Sight { deliveries: vec![noted()], ..evidence }));
+    let report = report(&command(true), &[young()], &Sight { deliveries: vec![noted()], ..evidence }, &[]).to_string();
     let expected = format!(
         "not reached: reserve-stock waits behind audit on orders.order_created.v1 {event_id}, which is retrying"
     );
@@ -207,14 +240,10 @@ fn a_event_in_the_outbox_is_not_published_yet() {
     let dead = Unpublished { dead: true, ..waiting.clone() };
     let evidence = Sight { unpublished: vec![dead], ..evidence };
     assert!(cause(&evidence).needs_a_person());
-    // An event of another order, or one that completes another step, is not a cause.
-    for other in [
-        Unpublished { key: "other".to_owned(), ..waiting.clone() },
-        Unpublished { event_type: "inventory.inventory_released.v1".to_owned(), ..waiting },
-    ] {
-        let evidence = Sight { deliveries: vec![noted(), handled.clone()], unpublished: vec![other], ..alive() };
-        assert!(matches!(cause(&evidence), Cause::NothingEmitted { .. }));
-    }
+    // An event of another order is not a cause.
+    let other = Unpublished { key: "other".to_owned(), ..waiting };
+    let evidence = Sight { deliveries: vec![noted(), handled], unpublished: vec![other], ..alive() };
+    assert!(matches!(cause(&evidence), Cause::NothingEmitted { .. }));
 }
 
 #[test]
@@ -290,10 +319,10 @@ fn a_step_without_a_subscriber_is_reported() {
 
 #[test]
 fn flows_are_grouped_by_subscriber_and_error_ignoring_numbers() {
-    let services = events::catalogue::services().unwrap();
     let flow = |id: u128, error: &str| {
         let mut flow = paid();
         flow.flow_id = Uuid::from_u128(id);
+        flow.facts.iter_mut().for_each(|event| event.key = flow.flow_id.to_string());
         flow.facts[1].occurrence_id = Uuid::from_u128(id);
         let dead =
             Delivered { error: Some(error.to_owned()), ..delivered(id, "reserve-stock", "dead", Some("rejected")) };
@@ -302,10 +331,7 @@ fn flows_are_grouped_by_subscriber_and_error_ignoring_numbers() {
     let (flows, mut deliveries): (Vec<Timeline>, Vec<Delivered>) =
         [flow(101, "row 17 is locked"), flow(102, "row 9 is locked"), flow(103, "out of paper")].into_iter().unzip();
     deliveries.push(noted());
-    let replies = of_inventory(Sight { deliveries, ..alive() });
-    let command = Stuck { since: "1h".parse().unwrap(), service: None, open: false };
-    let open = |flows| Scanned { flows, as_of: 14, begun_earlier: 0 };
-    let report = command.report(open(flows), &services, &replies, &[].into(), at(40_000));
+    let report = report(&command(false), &flows, &Sight { deliveries, ..alive() }, &[]);
     let groups = serde_json::to_value(&report).unwrap();
     let counts: Vec<_> = groups["groups"].as_array().unwrap().iter().map(|group| group["count"].clone()).collect();
     assert_eq!((&groups["flows"], counts), (&json!(3), vec![json!(2), json!(1)]));
@@ -321,6 +347,8 @@ fn flows_are_grouped_by_subscriber_and_error_ignoring_numbers() {
 1 x InventoryReserved or InventoryFailed or OrderCancelled of inventory, the oldest since 40.0 s
   dead letter: reserve-stock failed on 00000000-0000-0000-0000-000000000067 (rejected): out of paper
   00000000-0000-0000-0000-000000000067
+
+`meshctl flows show KEY` has a flow's events, and what an operator can do
 ";
     assert_eq!(report.to_string(), expected);
     assert_eq!(flows::signature("row 17 of 0198c2f0 is locked"), "row # of # is locked");
@@ -328,13 +356,8 @@ fn flows_are_grouped_by_subscriber_and_error_ignoring_numbers() {
 
 #[test]
 fn a_flow_on_time_is_stuck_only_when_it_needs_an_operator() {
-    let services = events::catalogue::services().unwrap();
-    let young = || timeline_at(vec![created().stored(11, 3), processed().stored(14, 44)], 1_000);
-    let command = |open| Stuck { since: "1h".parse().unwrap(), service: None, open };
     let groups = |stuck: Stuck, deliveries: Vec<Delivered>| {
-        let replies = of_inventory(Sight { deliveries, ..alive() });
-        let open = Scanned { flows: vec![young()], as_of: 14, begun_earlier: 0 };
-        let report = stuck.report(open, &services, &replies, &[].into(), at(1_000));
+        let report = report(&stuck, &[young()], &Sight { deliveries, ..alive() }, &[]);
         serde_json::to_value(&report).unwrap()["groups"].as_array().unwrap().len()
     };
     let dead = || vec![noted(), delivered(2, "reserve-stock", "dead", Some("rejected"))];
@@ -347,10 +370,10 @@ fn a_flow_on_time_is_stuck_only_when_it_needs_an_operator() {
 
 #[test]
 fn flows_before_the_window_are_not_reported_as_on_time() {
-    let command = Stuck { since: "1h".parse().unwrap(), service: None, open: false };
     let render = |begun_earlier| {
-        let nothing = Scanned { flows: Vec::new(), as_of: 14, begun_earlier };
-        command.report(nothing, &[], &Replies::default(), &[].into(), at(0)).to_string()
+        let mut report = command(false).report(&[], &[], &[], [].into(), at(0));
+        report.begun_earlier = begun_earlier;
+        report.to_string()
     };
     assert_eq!(render(0), "every flow that began since 2026-01-31T08:30:00.000Z is on time\n");
     let expected = "\

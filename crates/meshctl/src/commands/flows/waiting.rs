@@ -1,0 +1,131 @@
+//! Asks the services what some flows wait for, and confirms in the stream that a flow which seems stalled has not moved
+//! on.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use ::mesh::patience;
+use async_nats::jetstream::consumer::DeliverPolicy;
+use contracts::catalogue::ServiceEntry;
+use flows::links::Links;
+use flows::{Heartbeat, Kinds, RecordedEvent, Survey, Timeline, Verdict, Waits};
+use futures_util::future::join_all;
+use uuid::Uuid;
+
+use super::evidence;
+use super::presence::{self, Presence};
+use crate::base::clock;
+use crate::client::broker::{ANSWER_WITHIN, Broker};
+use crate::client::heartbeat;
+use crate::client::reader::Scan;
+
+/// The last heartbeat of each process, by service.
+type Heartbeats = BTreeMap<String, Vec<Heartbeat>>;
+
+/// The reading of the stream from which some timelines were derived.
+#[derive(Debug)]
+pub(super) struct Seen<'a> {
+    kinds: &'a Kinds,
+    links: &'a Links,
+    /// The last stream sequence that was read.
+    as_of: u64,
+    /// The linked flows that have finished, each with the deliveries from which an answer to its starter could still
+    /// come.
+    finished: Vec<(Uuid, Vec<Delivery<'a>>)>,
+}
+
+#[derive(Debug)]
+struct Delivery<'a> {
+    service: &'a str,
+    subscriber: &'a str,
+    stream_sequence: u64,
+}
+
+impl<'a> Seen<'a> {
+    /// `flows` must include those that the flows in question have started.
+    pub(super) fn new(
+        kinds: &'a Kinds,
+        services: &'a [ServiceEntry],
+        links: &'a Links,
+        as_of: u64,
+        flows: &[Timeline],
+    ) -> Self {
+        let linked = flows.iter().filter(|flow| flow.finished && !links.starters(flow.flow_id).is_empty());
+        let finished = linked.map(|flow| (flow.flow_id, deliveries_that_publish(flow, services))).collect();
+        Self { kinds, links, as_of, finished }
+    }
+
+    /// The linked flows from which nothing more can come, except through an outbox.
+    pub(super) fn settled(&self, heartbeats: &Heartbeats) -> Vec<Uuid> {
+        let is_settled = |delivery: &Delivery<'_>| {
+            let mut handlers = heartbeats.get(delivery.service).into_iter().flatten().flat_map(|it| &it.handlers);
+            handlers.any(|it| it.subscriber == delivery.subscriber && it.watermark >= Some(delivery.stream_sequence))
+        };
+        let settled = self.finished.iter().filter(|(_, deliveries)| deliveries.iter().all(is_settled));
+        settled.map(|(flow_id, _)| *flow_id).collect()
+    }
+
+    /// The waits of each flow, in their order.
+    ///
+    /// # Errors
+    /// When the heartbeats or the stream cannot be read. A service that does not answer shows in the waits instead.
+    pub(super) async fn waits(&self, broker: &Broker, flows: &[Timeline]) -> anyhow::Result<Vec<Waits>> {
+        let any_is_open = flows.iter().any(|flow| flow.state.is_open());
+        let heartbeats = if any_is_open { heartbeat::heartbeats(broker).await? } else { Heartbeats::new() };
+        let mut survey = Survey::new(self.kinds, self.links, flows, &heartbeats);
+        survey.finished(self.settled(&heartbeats));
+        let silent = survey.requests().into_keys().filter(|service| any_is_open && !heartbeats.contains_key(service));
+        let frozen = frozen_among(broker, silent).await;
+        let now = clock::now();
+        evidence::ask_all_but(broker, &mut survey, patience::limit(ANSWER_WITHIN), &frozen).await;
+        let mut all = survey.waits(now);
+        if all.iter().any(|waits| waits.verdict == Verdict::Stalled) {
+            let moved = self.moved_since(broker).await?;
+            for (flow, waits) in flows.iter().zip(&mut all) {
+                if moved.contains(&flow.flow_id) {
+                    waits.moved_on();
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// The flows that have had an event, or have caused one in another flow, since the stream was read.
+    async fn moved_since(&self, broker: &Broker) -> anyhow::Result<HashSet<Uuid>> {
+        let from = DeliverPolicy::ByStartSequence { start_sequence: self.as_of + 1 };
+        let mut scan = Scan::open(broker, "evt.>", from).await?;
+        let mut links = self.links.clone();
+        let mut moved = HashSet::new();
+        while let Some(message) = scan.next().await? {
+            if let Ok(event) = RecordedEvent::read(&message) {
+                let placement = links.place(self.kinds, &event.metadata);
+                moved.insert(placement.flow_id);
+                moved.extend(placement.link.map(|link| link.started_by).or(placement.cause_flow));
+            }
+        }
+        Ok(moved)
+    }
+}
+
+/// The last delivery of a flow to each subscriber that can publish.
+fn deliveries_that_publish<'a>(flow: &Timeline, services: &'a [ServiceEntry]) -> Vec<Delivery<'a>> {
+    let mut deliveries = Vec::new();
+    for entry in services {
+        for reaction in entry.reactions.iter().filter(|reaction| !reaction.emits.is_empty()) {
+            let last = flow.facts.iter().rfind(|event| event.qualified_name() == reaction.on);
+            deliveries.extend(last.map(|event| Delivery {
+                service: &entry.service,
+                subscriber: &reaction.subscriber,
+                stream_sequence: event.first_sequence(),
+            }));
+        }
+    }
+    deliveries
+}
+
+async fn frozen_among(broker: &Broker, services: impl Iterator<Item = String>) -> BTreeSet<String> {
+    let checks = services.map(|service| async move {
+        let is_frozen = presence::of(broker, &service).await == Presence::Frozen;
+        is_frozen.then_some(service)
+    });
+    join_all(checks).await.into_iter().flatten().collect()
+}
