@@ -132,7 +132,7 @@ pub struct ActOperation {
     pub action: ActKind,
     /// `previewed`, `running` or `finished`.
     pub state: String,
-    /// Who has confirmed it.
+    /// The operator who has confirmed it.
     pub who: Option<String>,
     /// Why.
     pub reason: Option<String>,

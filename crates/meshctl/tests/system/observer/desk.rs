@@ -25,6 +25,7 @@ struct Held {
     guest: String,
     seats: u8,
     /// The order that gets the seats if this one is cancelled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     next: Option<String>,
 }
 
