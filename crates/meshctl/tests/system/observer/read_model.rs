@@ -1,5 +1,6 @@
 //! Tests the read model with synthetic events, so that every count is known beforehand.
 
+use futures_util::StreamExt;
 use serde_json::{Value, json};
 use testkit::StoreCopy;
 
@@ -57,6 +58,24 @@ async fn lists_counts_and_look_ups_agree_with_what_was_published() {
         |series| summary["minutes"].as_array().unwrap().iter().map(|it| it[series].as_u64().unwrap()).sum::<u64>();
     assert_eq!((sum("started"), sum("completed") + sum("cancelled"), sum("events")), (10, 7, 7 * 4 + 4));
     assert_eq!(keys(&api, "cause=subscriber_down&service=payments").await, ["late", "stuck"]);
+    a_silent_service_that_answers_is_not_down(&mesh, &api).await;
+}
+
+async fn a_silent_service_that_answers_is_not_down(mesh: &Bare, api: &Api) {
+    assert_eq!(api.get("services").await["services"][0]["name"], "inventory");
+    api.until("services", |it| it["services"][0]["health"] == "down").await;
+    // This process is too busy for heartbeats, and still answers.
+    let busy = mesh.nats.admin().await.unwrap();
+    let mut requests = busy.subscribe("$SRV.INFO.inventory").await.unwrap();
+    let answer = async {
+        while let Some(request) = requests.next().await {
+            busy.publish(request.reply.unwrap(), "{}".into()).await.unwrap();
+        }
+    };
+    tokio::select! {
+        _ = api.until("services", |it| it["services"][0]["health"] == "unknown") => {}
+        () = answer => panic!("the subscription ended"),
+    }
 }
 
 #[tokio::test]

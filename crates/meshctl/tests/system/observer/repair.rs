@@ -4,7 +4,6 @@
 mod playwright;
 
 use envelope::ids;
-use futures_util::StreamExt;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -41,7 +40,6 @@ async fn flows_without_steps_rest_stall_link_and_are_repaired() {
 
     an_erasure_takes_the_acts_and_the_events_that_name_the_flow(&mesh, &api).await;
     service.stop().await.unwrap();
-    a_silent_service_that_answers_is_not_down(&mesh, &api).await;
 }
 
 async fn preview(api: &Api, request: Value) -> Value {
@@ -163,20 +161,4 @@ async fn an_erasure_takes_the_acts_and_the_events_that_name_the_flow(mesh: &Bare
               + (select count(*) from observer.link where started_by = $1)",
     );
     assert_eq!(left.bind(ids::flow("first")).fetch_one(mesh.database.pool()).await.unwrap(), 0);
-}
-
-async fn a_silent_service_that_answers_is_not_down(mesh: &Bare, api: &Api) {
-    api.until("services", |it| it["services"][0]["health"] == "down").await;
-    // This process is too busy for heartbeats, and still answers.
-    let busy = mesh.nats.admin().await.unwrap();
-    let mut requests = busy.subscribe("$SRV.INFO.desk").await.unwrap();
-    let answer = async {
-        while let Some(request) = requests.next().await {
-            busy.publish(request.reply.unwrap(), "{}".into()).await.unwrap();
-        }
-    };
-    tokio::select! {
-        _ = api.until("services", |it| it["services"][0]["health"] == "unknown") => {}
-        () = answer => panic!("the subscription ended"),
-    }
 }
