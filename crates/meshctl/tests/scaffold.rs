@@ -262,7 +262,19 @@ fn upcast(body: serde_json::Value) -> Result<serde_json::Value, String> {
 }
 "#;
 
-/// Adds one of everything that `new` generates, a GET route and an upcast. `issue-ticket` publishes the new event.
+/// One declared step. The browser tests wait for it to be late.
+const FLOW: &str = r#"
+pub fn trip() -> contracts::Flow {
+    let step = contracts::Step::after::<TripRequested>().expect::<FlightBooked>().or::<FlightRefused>();
+    contracts::Flow::new::<TripRequested>("trip")
+        .step(step.within(std::time::Duration::from_secs(10)))
+        .ends_with::<TripConfirmed>()
+        .ends_with::<TripCancelled>()
+}
+"#;
+
+/// Adds one of everything that `new` generates, a GET route, an upcast and a step.
+/// `issue-ticket` publishes the new event.
 fn grow(travel: &Project) {
     travel.run(0, "meshctl new service mailer --no-database --no-sync");
     travel.run(0, "meshctl new subscriber send-apology --service mailer --on trips.trip_cancelled --no-sync");
@@ -272,13 +284,9 @@ fn grow(travel: &Project) {
     travel.run(0, &format!("meshctl new saga voucher --service hotels {events} --no-sync"));
     travel.run(0, "cargo fmt --check");
 
-    fs::write(travel.0.join("events/src/lib.rs"), travel.read("events/src/lib.rs") + UPCAST).unwrap();
-    let route = r#".routes(axum::Router::new().route("/seats", axum::routing::get(async || "2"))).flow("#;
-    travel.replace("services/trips/src/main.rs", ".flow(", route);
-
-    // The browser tests wait for this step to be late.
-    let step = ".or::<FlightRefused>()";
-    travel.replace("events/src/lib.rs", step, &format!("{step}.within(Duration::from_secs(10))"));
+    fs::write(travel.0.join("events/src/lib.rs"), travel.read("events/src/lib.rs") + UPCAST + FLOW).unwrap();
+    let route = r#".routes(axum::Router::new().route("/seats", axum::routing::get(async || "2")))"#;
+    travel.replace("services/trips/src/main.rs", ".post(", &format!("{route}.flow(events::trip()).post("));
 
     let handler = "services/trips/src/issue_ticket.rs";
     travel.replace(handler, "publishes![]", "publishes![events::TicketIssued]");

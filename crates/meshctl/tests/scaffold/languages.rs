@@ -18,8 +18,11 @@ fn services_in_three_languages_consume_each_others_events() {
     project.run(0, "meshctl new service audit --language python --on TripConfirmed");
     project.run(0, "meshctl new service notes --language python");
     project.run(0, "meshctl new subscriber count-notes --service trips --on audit.note_taken");
-    // The trip now waits for the Python service.
-    project.replace("trips.ts", "steps: [", "steps: [{ after: TripConfirmed, expect: [AuditNoteTaken] },");
+    // With this step, the trip waits for the Python service.
+    let steps = "steps: [{ after: TripConfirmed, expect: [AuditNoteTaken] }]";
+    let ends = "ends: [TripConfirmed, TripCancelled]";
+    let flow = format!("mesh.flow({{ name: 'trip', entry: TripRequested, {ends}, {steps} }});");
+    project.replace("trips.ts", "if (isMain(", &format!("{flow}\nif (isMain("));
     project.run(0, "meshctl sync");
     let demo = project.run(0, "meshctl demo");
     assert!(demo.contains("3 of 3 flows finished") && demo.contains("take-note, because of TripConfirmed"), "{demo}");

@@ -2,8 +2,8 @@ import { isMain, join, Reply, service } from "sagamesh";
 import { postgres } from "sagamesh/pg";
 import { z } from "zod";
 
-import { FlightBooked, FlightRefused, FlightReleased, FlightUnneeded, HotelBooked, HotelRefused } from "./events.ts";
-import { HotelReleased, HotelUnneeded, TripCancelled, TripConfirmed, TripExpired, TripRequested } from "./events.ts";
+import { FlightBooked, FlightRefused, FlightUnneeded, HotelBooked, HotelRefused, HotelUnneeded } from "./events.ts";
+import { TripCancelled, TripConfirmed, TripExpired, TripRequested } from "./events.ts";
 
 export const mesh = service("trips", { db: postgres });
 
@@ -40,23 +40,5 @@ export const trip = mesh
       if (undo.includes("hotel")) effects.publish(HotelUnneeded, event);
     },
   );
-
-// No service acts on the flow: `meshctl flows stuck` uses it to find the step that is late.
-mesh.flow({
-  name: "trip",
-  entry: TripRequested,
-  ends: [TripConfirmed, TripCancelled],
-  steps: [
-    { after: TripRequested, expect: [FlightBooked, FlightRefused] },
-    { after: TripRequested, expect: [HotelBooked, HotelRefused] },
-    { after: FlightBooked, given: HotelBooked, expect: [TripConfirmed, TripCancelled] },
-    { after: FlightRefused, expect: [TripCancelled], within: "10s" },
-    { after: HotelRefused, expect: [TripCancelled], within: "10s" },
-    { after: FlightBooked, given: TripCancelled, expect: [FlightUnneeded] },
-    { after: HotelBooked, given: TripCancelled, expect: [HotelUnneeded] },
-    { after: FlightUnneeded, expect: [FlightReleased] },
-    { after: HotelUnneeded, expect: [HotelReleased] },
-  ],
-});
 
 if (isMain(import.meta)) await mesh.main();

@@ -1,9 +1,9 @@
-//! The events of a trip, and the flow that they make. Doc comments end up in the schemas.
+//! The events of a trip. Their roles, such as `entry` and `end`, let the tools tell a finished trip from a stuck one.
+//! Doc comments end up in the schemas.
 
 use std::num::NonZeroU8;
-use std::time::Duration;
 
-use contracts::{Event, Flow, Step};
+use contracts::Event;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -111,20 +111,4 @@ pub struct FlightReleased {
 pub struct HotelReleased {
     /// The trip.
     pub trip_id: Uuid,
-}
-
-/// The expected order of a trip's events. No service acts on it: `meshctl flows stuck` uses it to find the late step.
-pub fn trip() -> Flow {
-    Flow::new::<TripRequested>("trip")
-        .step(Step::after::<TripRequested>().expect::<FlightBooked>().or::<FlightRefused>())
-        .step(Step::after::<TripRequested>().expect::<HotelBooked>().or::<HotelRefused>())
-        .step(Step::after::<FlightBooked>().given::<HotelBooked>().expect::<TripConfirmed>().or::<TripCancelled>())
-        .step(Step::after::<FlightRefused>().expect::<TripCancelled>().within(Duration::from_secs(10)))
-        .step(Step::after::<HotelRefused>().expect::<TripCancelled>().within(Duration::from_secs(10)))
-        .step(Step::after::<FlightBooked>().given::<TripCancelled>().expect::<FlightUnneeded>())
-        .step(Step::after::<HotelBooked>().given::<TripCancelled>().expect::<HotelUnneeded>())
-        .step(Step::after::<FlightUnneeded>().expect::<FlightReleased>())
-        .step(Step::after::<HotelUnneeded>().expect::<HotelReleased>())
-        .ends_with::<TripConfirmed>()
-        .ends_with::<TripCancelled>()
 }

@@ -9,7 +9,6 @@ fn service() -> Service {
     Service::new("trips", env!("CARGO_PKG_VERSION"), sqlx::migrate!())
         .saga::<trip::Trip>()
         .post("/trips", request_trip::RequestTrip)
-        .flow(events::trip())
 }
 
 #[tokio::main]
