@@ -96,10 +96,13 @@ export function settle<Db>(
 ): Promise<unknown> {
   return transactInTime(database, timeoutMs, async (db) => {
     const claims: ({ seed: string } | null)[] = await call(database, db, "claim_all", JSON.stringify(tickets));
+    const isShared = claims.filter(Boolean).length > 1;
+    const survey = isShared && JSON.stringify(await call(database, db, "survey_session"));
     const effects = [];
     // In turn, because the locks of one transaction do not keep its handlers apart.
     for (const [index, claim] of claims.entries()) {
       effects.push(claim ? await handle({ database, db, ...claim }, index) : []);
+      if (claim && survey) await call(database, db, "reset_session", survey);
     }
     // This also fails if a handler has swallowed an error, which a commit would turn into a silent rollback.
     const applied: Applied = await call(database, db, "apply", JSON.stringify({ effects }));

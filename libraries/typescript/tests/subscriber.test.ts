@@ -20,7 +20,8 @@ const fail = (error: unknown) => () => {
 };
 
 await test("a batch is one claim, the new deliveries in turn, one apply and one commit", async () => {
-  const { mesh, log } = recorded();
+  const { mesh, log, answers } = recorded();
+  answers.survey_session = () => ({ role: "none" });
   mesh.subscriber("work", Asked, { publishes: [Done, Grams] }, async (tx, { id }) => {
     log.push(`begin ${id} for ${tx.context.tenant}`);
     await new Promise(setImmediate);
@@ -53,7 +54,8 @@ await test("a batch is one claim, the new deliveries in turn, one apply and one 
       { do: "schedule", ...scheduled, delay_ms: 90_000 },
     ],
   ];
-  const handled = ["begin a for a-inc", "end a", "begin c for c-inc", "end c"];
+  const reset = { reset_session: { role: "none" } };
+  const handled = [{ survey_session: null }, "begin a for a-inc", "end a", reset, "begin c for c-inc", "end c", reset];
   assert.deepEqual(log, [{ claim_all: ["t1", "duplicate", "t3"] }, ...handled, { apply: { effects } }, "commit"]);
 });
 

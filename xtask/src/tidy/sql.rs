@@ -20,9 +20,13 @@ pub(super) const CURSOR_FILES: [&str; 2] =
 /// The crate that starts and inspects test servers, which may lower their durability.
 pub(super) const SERVERS_OF_TESTS: &str = "crates/testkit/";
 
-/// The migration that passes a handler's stricter `synchronous_commit` on to a shared commit, and the test of that.
-const RAISES_DURABILITY: [&str; 2] =
-    ["migrations/mesh/0028_durability.sql", "crates/mesh/tests/system/consumer/isolation.rs"];
+/// The migrations that pass a handler's stricter `synchronous_commit` on to a shared commit, and the tests of that.
+const RAISES_DURABILITY: [&str; 4] = [
+    "migrations/mesh/0028_durability.sql",
+    "migrations/mesh/0035_library_batches.sql",
+    "crates/mesh/tests/system/consumer/isolation.rs",
+    "crates/mesh/tests/runtime/sql/libraries/batches.rs",
+];
 
 /// The sources whose statements have to be checked at compile time.
 pub(super) const RUNTIME: &str = "crates/mesh/src/";

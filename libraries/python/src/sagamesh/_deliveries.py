@@ -89,10 +89,13 @@ async def _transact(
     try:
         async with transaction(database, _seconds(tickets)) as db:
             claims = await call(database, db, "claim_all", json.dumps(tickets))
-            effects = [
-                await work(db, UUID(claim["seed"])) if claim else []
-                for claim, (_, work) in zip(claims, deliveries, strict=True)
-            ]
+            is_shared = sum(claim is not None for claim in claims) > 1
+            survey = await call(database, db, "survey_session") if is_shared else None
+            effects = []
+            for claim, (_, work) in zip(claims, deliveries, strict=True):
+                effects.append(await work(db, UUID(claim["seed"])) if claim else [])
+                if claim and survey:
+                    await call(database, db, "reset_session", json.dumps(survey))
             applied = await call(database, db, "apply", json.dumps({"effects": effects}))
             if not applied["commit"]:
                 raise Rollback(applied["answer"])

@@ -129,9 +129,10 @@ export class Session<Db> {
   #listen(): () => void {
     const { client } = this;
     const onBreak = (error: Error) => this.abort(this.#outage ?? new Outage(error));
-    const onError = (error: ServerError) => {
+    const onError = (error: ServerError & { severity?: string }) => {
       this.#reported.add(error.code);
-      if (isUnavailable(error.code)) this.#outage ??= new Outage(error);
+      // A panic takes the whole server down, whatever its code.
+      if (isUnavailable(error.code) || error.severity === "PANIC") this.#outage ??= new Outage(error);
     };
     const onReady = ({ status }: { status: string }) => {
       if (!this.#isOpen || status !== "I") return;

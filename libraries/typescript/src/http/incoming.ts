@@ -5,7 +5,7 @@ import type { IncomingMessage } from "node:http";
 
 import type { Context } from "../effects.ts";
 import { BODY_BYTES_MAX, encodeRecord, type PublisherOptions } from "./record.ts";
-import { refusal } from "./signature.ts";
+import { isDirect } from "./signature.ts";
 
 /** Each chunk counts for at least this much, so that a body which comes byte by byte cannot fill the memory. */
 const CHUNK_BYTES_MIN = 64;
@@ -103,6 +103,5 @@ export function caller(): Caller {
 function rerunOf(message: Message): Rerun | undefined {
   const header = message.headers["mesh-rerun"];
   if (process.env.MESH_SANDBOX !== "replay" || typeof header !== "string") return undefined;
-  const isRelayed = refusal({ message, raw: message, body: [] }, Buffer.alloc(0), []) !== undefined;
-  return isRelayed ? undefined : (JSON.parse(decodeURIComponent(header)) as Rerun);
+  return isDirect(message) ? (JSON.parse(decodeURIComponent(header)) as Rerun) : undefined;
 }

@@ -8,8 +8,7 @@ import type { Registry } from "../registry.ts";
 import { Problem } from "../reply.ts";
 import { traced } from "../trace.ts";
 import { header, json, parseJson, readBody, type Request, type Response } from "./message.ts";
-
-const BODY_BYTES_MAX = 256 * 1024;
+import { BODY_BYTES_MAX } from "./record.ts";
 const WAITS_MAX = 4096;
 
 export function render({ reply, replayed }: Executed, headers: Record<string, string> = {}): Response {

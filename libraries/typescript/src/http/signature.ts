@@ -18,12 +18,17 @@ export function secrets(): Buffer[] {
   });
 }
 
+/** Whether the request comes from this machine, and through no proxy or browser. */
+export function isDirect({ socket, headers }: Request["message"]): boolean {
+  const isLoopback = /^(::1$|(::ffff:)?127\.)/.test(socket.remoteAddress ?? "");
+  return isLoopback && RELAYED.every((name) => headers[name] === undefined);
+}
+
 /** Why the request is refused, by the rules of Standard Webhooks, or undefined if it is the sidecar's. */
 export function refusal(request: Request, body: Buffer, keys: Buffer[], now = Date.now()): string | undefined {
   if (keys.length === 0) {
-    const isLoopback = /^(::1$|(::ffff:)?127\.)/.test(request.message.socket.remoteAddress ?? "");
-    const isDirect = isLoopback && RELAYED.every((name) => header(request, name) === undefined);
-    return isDirect ? undefined : "without MESH_WEBHOOK_SECRET, only a sidecar on this machine may post here";
+    if (isDirect(request.message)) return undefined;
+    return "without MESH_WEBHOOK_SECRET, only a sidecar on this machine may post here";
   }
   const [id, timestamp, signatures] = ["id", "timestamp", "signature"].map((name) =>
     header(request, `webhook-${name}`),

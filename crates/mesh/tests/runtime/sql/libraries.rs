@@ -1,5 +1,7 @@
 //! The guards of the SQL functions for libraries, which no correct library runs into.
 
+mod batches;
+
 use envelope::ids;
 use serde_json::{Value, json};
 use sqlx::{Acquire, PgConnection};

@@ -64,15 +64,15 @@ pub(crate) async fn an_offered_event_is_checked_and_dual_published(probe: &Probe
 }
 
 pub(crate) async fn a_correction_is_checked_and_the_next_step_finds_it(probe: &Probe, replica: &Replica) {
-    orders::begin(probe, replica, "mended").await;
+    orders::begin(probe, replica, "fixed").await;
     for (field, json, why) in [("fone", r#""0""#, "has no field `fone`"), ("phone", "7", "the new state")] {
-        let refusal = preview(probe, &correction("mended", &[field], json)).await.unwrap_err();
+        let refusal = preview(probe, &correction("fixed", &[field], json)).await.unwrap_err();
         assert!(refusal.contains(why), "{refusal}");
     }
-    correct(probe, "mended", &["phone"], r#""0170-5551""#).await;
-    orders::finish(replica, "mended", "b").await;
-    probe.until_stored("mended", orders::COMPLETED).await;
-    assert_eq!(probe.value("select state ->> 'phone' from mesh.saga_state where key = 'mended'").await, "0170-5551");
+    correct(probe, "fixed", &["phone"], r#""0170-5551""#).await;
+    orders::finish(replica, "fixed", "b").await;
+    probe.until_stored("fixed", orders::COMPLETED).await;
+    assert_eq!(probe.value("select state ->> 'phone' from mesh.saga_state where key = 'fixed'").await, "0170-5551");
     let leaks = "select count(*) from mesh.outbox_sent where convert_from(payload, 'utf8') like '%0170-5551%'";
     assert_eq!(probe.value(leaks).await, "0");
 }

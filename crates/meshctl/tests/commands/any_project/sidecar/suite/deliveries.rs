@@ -107,8 +107,24 @@ async fn publish_batch(probe: &Probe, replica: &Replica, how: &str) -> String {
     batched.await.unwrap()
 }
 
+/// Makes each handler of a sound batch note the session state that it finds, and then change it.
+const LEAVE_STATE: &str = "
+    create function leave_state() returns trigger language plpgsql as $$
+    begin
+        new.note := concat_ws(' ', 'found', nullif(current_setting('app.' || 'tenant', true), ''), to_regclass('scratch'),
+                              nullif(current_setting('lock_timeout'), '0'));
+        perform set_config('app.tenant', new.key, true), set_config('lock_timeout', '1h', true);
+        create temporary table if not exists scratch (n int) on commit drop;
+        return new;
+    end $$;
+    create trigger leave_state before insert on probe_row
+    for each row when (new.kind = 'work' and new.key like 'batch-ok-%') execute function leave_state()";
+
 pub(crate) async fn a_bad_delivery_does_not_fail_its_batch(probe: &Probe, replica: &Replica) {
+    execute(&probe.pool, LEAVE_STATE).await;
     let prefix = publish_batch(probe, replica, "ok").await;
+    let found = "select string_agg(distinct note, ', ') from probe_row where key like 'batch-ok-%'";
+    assert_eq!(probe.value(found).await, "found", "a handler has seen the session of another");
     let shared =
         format!("select count(*) = 12 and count(distinct transaction) < 12 from probe_row where key like '{prefix}-%'");
     assert_eq!(probe.value(&shared).await, "true");

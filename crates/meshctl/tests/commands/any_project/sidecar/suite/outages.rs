@@ -56,6 +56,7 @@ pub(crate) async fn started_without_a_database(adapter: Adapter) -> (Probe, Repl
 pub(crate) async fn short_ones_use_no_attempt(probe: &Probe, replica: &Replica) {
     a_cut_reply_has_one_effect(probe, replica).await;
     a_crash_of_the_server_is_survived(probe, replica).await;
+    a_panic_in_a_commit_is_an_outage(probe, replica).await;
     a_read_only_database_is_waited_for(probe, replica).await;
     assert!(replica.program.is_running());
 }
@@ -104,6 +105,36 @@ async fn a_crash_of_the_server_is_survived(probe: &Probe, replica: &Replica) {
         assert_no_attempt_used(replica, key).await;
     }
     probe.assert_stored("crashed@request", "|").await;
+}
+
+/// Ends the pause when the server can no longer flush its log, so that the paused commit panics. Waits until it is back.
+async fn fail_flush(probe: &Probe, pause: Pause) {
+    probe.until(PAUSED, 1).await;
+    // A process may end before its limit is set.
+    let forbid_writes = "copy (select pid from pg_stat_activity where pid <> pg_backend_pid())
+                         to program 'xargs -I {} prlimit --pid {} --core=0 --fsize=0; true'";
+    let mut witness = probe.pool.acquire().await.unwrap().detach();
+    probe.postgres.execute(forbid_writes).await.unwrap();
+    drop(pause);
+    let ended = sqlx::query("select pg_sleep(120)").execute(&mut witness).await;
+    assert!(ended.is_err(), "the server has not panicked: is prlimit installed?");
+    let recovered = wait::until("the server's recovery", PATIENCE, || async {
+        let awaits = sqlx::query_scalar("select mesh.awaits_recovery()").fetch_one(&probe.pool).await;
+        if matches!(awaits, Ok(false)) { Ok(()) } else { Err(format!("{awaits:?}")) }
+    });
+    recovered.await.unwrap();
+}
+
+async fn a_panic_in_a_commit_is_an_outage(probe: &Probe, replica: &Replica) {
+    let pause = Pause::begin(probe).await;
+    tokio::join!(replica.expect(503, "/work", &[], work("panic@request", "ok")), fail_flush(probe, pause));
+    probe.assert_stored("panic@request", "|").await;
+
+    let pause = Pause::begin(probe).await;
+    import(&probe.pool, &["panic@commit"]).await;
+    fail_flush(probe, pause).await;
+    probe.until_stored("panic@commit", IMPORTED_ONCE).await;
+    assert_no_attempt_used(replica, "panic@commit").await;
 }
 
 /// The setting holds for new connections, as long as they last. So the program has to replace them to recover.
