@@ -21,6 +21,7 @@ const EMBEDDED: [(&str, &[&str]); 6] = [
             "events/flows.json",
             "events/needs",
             "events/personal.json",
+            "events/roles.json",
             "events/schemas",
             "libraries/python/README.md",
             "libraries/python/pyproject.toml",

@@ -31,7 +31,6 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     ("examples/loyalty", &["envelope", "events", "mesh", "testkit"]),
     ("examples/billing", &["contracts", "mesh", "testkit"]),
     ("examples/marketplace", &["contracts", "mesh", "testkit"]),
-    ("examples/orchestration", &["contracts", "mesh"]),
     ("examples/rentals", &["contracts", "mesh", "testkit"]),
     // `charts` only to test against the server that the charts configure; the shop only with the feature `shop`.
     (

@@ -1,7 +1,7 @@
 //! `capture`: saves flows of a running mesh to a file. It reads the stream and asks the services, and changes nothing.
 
-pub(crate) mod output;
 mod families;
+pub(crate) mod output;
 mod parts;
 mod segments;
 mod select;

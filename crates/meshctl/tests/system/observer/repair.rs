@@ -32,7 +32,9 @@ async fn flows_without_steps_rest_stall_link_and_are_repaired() {
          update observer.checkpoint set declarations = 'the digest of an older build'";
     sqlx::raw_sql(released).execute(mesh.database.pool()).await.unwrap();
     let (_process, api) = mesh.observe(&TOKENS).await;
-    let second = api.until("flows/second", |flow| flow["started_by"][0]["flow"]["key"] == "first").await;
+    // One reply may have the link and not yet the events that moved with it.
+    api.until("flows/second", |flow| flow["started_by"][0]["flow"]["key"] == "first").await;
+    let second = api.get("flows/second").await;
     assert_eq!(
         json!([second["flow"]["state"], second["anomalies"], second["status"]["reset"]]),
         json!(["cancelled", [], null])
