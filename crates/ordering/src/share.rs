@@ -210,9 +210,14 @@ impl<M: Message> Share<M> {
     /// Drops the queued messages of buckets that have another owner now.
     fn release(&mut self, lanes: &mut Lanes<M>, running: impl Iterator<Item = Position>) -> Vec<M> {
         let released = lanes.drain_if(|head| self.releasing.contains(head.position().bucket));
+        // A takeover asks for a redelivery, which queues behind the event if that is running. Such a copy is no attempt.
+        let mut originals = BTreeMap::new();
         for message in &released {
             self.progress.dropped(message.position());
-            self.attempted.extend(message.may_have_run().then_some(message.position().sequence));
+            let sequence = message.position().sequence;
+            let first = *originals.entry(sequence).or_insert(message);
+            let original = if message.is_copy_of(first) { first } else { message };
+            self.attempted.extend(original.may_have_run().then_some(sequence));
         }
         self.releasing = self.releasing & running.map(|position| Buckets::only(position.bucket)).collect();
         self.must_announce |= self.releasing.is_empty();
@@ -332,11 +337,27 @@ impl<M: Message> Share<M> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lanes::tests::Numbered;
+    use crate::lanes::tests::{Numbered, message, redelivered};
 
     fn update(share: &mut Share<Numbered>, now: Instant) -> Announcement {
         let health = Health { can_work: true, is_cut_off: false, is_database_new: false };
         share.update(&mut Lanes::default(), std::iter::empty(), health, now).announcement.unwrap()
+    }
+
+    #[test]
+    fn a_redelivered_copy_of_a_released_event_is_no_attempt() {
+        let position = ConsumerPosition { number: 0, sequence: 0 };
+        let mut share = Share::new(Uuid::nil(), position, false, Instant::now());
+        let mut lanes = Lanes::default();
+        lanes.push(message("a", 1));
+        let running = lanes.start().unwrap();
+        lanes.push(redelivered("a", 1));
+        lanes.push(redelivered("b", 2));
+        lanes.restore(vec![running]);
+
+        share.releasing = Buckets::ALL;
+        assert_eq!(share.release(&mut lanes, std::iter::empty()).len(), 3);
+        assert_eq!(share.attempted, [2]);
     }
 
     /// A newcomer does not listen first if it looks at the consumer between two pull requests of the holder.

@@ -8,6 +8,7 @@ pub(crate) struct Numbered {
     key: String,
     pub(crate) sequence: u64,
     tenant: Option<Tenant>,
+    is_redelivery: bool,
 }
 
 impl Message for Numbered {
@@ -34,19 +35,23 @@ impl Message for Numbered {
     fn merge(&mut self, _: Self) {}
 
     fn may_have_run(&self) -> bool {
-        false
+        self.is_redelivery
     }
 
     fn mark_as_tried(&mut self) {}
 }
 
 pub(crate) fn message(key: &str, sequence: u64) -> Numbered {
-    Numbered { key: key.to_owned(), sequence, tenant: None }
+    Numbered { key: key.to_owned(), sequence, tenant: None, is_redelivery: false }
+}
+
+pub(crate) fn redelivered(key: &str, sequence: u64) -> Numbered {
+    Numbered { is_redelivery: true, ..message(key, sequence) }
 }
 
 /// A message with a key of its own.
 pub(crate) fn of_tenant(id: i64, sequence: u64, running_max: usize) -> Numbered {
-    Numbered { key: sequence.to_string(), sequence, tenant: Some(Tenant { id, running_max }) }
+    Numbered { tenant: Some(Tenant { id, running_max }), ..message(&sequence.to_string(), sequence) }
 }
 
 /// Lanes with one message for each key in the list, numbered from 1.

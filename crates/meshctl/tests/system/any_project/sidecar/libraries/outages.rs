@@ -81,7 +81,7 @@ pub(super) async fn long_ones_fail_no_attempt(probe: &Probe, hung: &Replica) {
     assert_eq!(failed_attempts(&replicas), failed_before);
 }
 
-/// The number of a delivery's attempt would not do, because it also rises when a key moves on to a third replica.
+/// The failures that the sidecars have logged.
 fn failed_attempts(replicas: &[&Replica]) -> usize {
     replicas.iter().map(|replica| replica.sidecar.log_tail(100_000).matches("the handler failed").count()).sum()
 }
