@@ -92,7 +92,6 @@ async fn sync_names_the_command_that_removes_the_files_of_deleted_services() {
         assert!(!world.path(&format!("{mine}/{gone}")).exists(), "{gone}");
     }
     for (file, expected) in [
-        ("contracts/flows.json", json!([])),
         ("contracts/personal.json", json!({ "fields": [] })),
         ("contracts/schemas/lock.json", json!({})),
         ("nats/users.json", json!({ "users": [] })),

@@ -14,13 +14,13 @@ mod replays;
 mod sagas;
 mod tickets;
 
-use super::suite::deliveries::a_bad_delivery_does_not_fail_its_batch;
+use super::suite::deliveries::the_handlers_of_a_batch_are_kept_apart;
 use super::suite::{self, Adapter, DJANGO, DRIZZLE, PG, PRISMA, PSYCOPG, SQLALCHEMY};
 
 async fn keeps_every_guarantee(adapter: Adapter) {
     let (probe, mut replica) = suite::outages::started_without_a_database(adapter).await;
     // Batches come first: a sidecar that has seen slow deliveries, as the other checks cause, is slow to try one.
-    a_bad_delivery_does_not_fail_its_batch(&probe, &replica).await;
+    the_handlers_of_a_batch_are_kept_apart(&probe, &replica).await;
     suite::keeps_every_guarantee(&probe, &mut replica).await;
     suite::outages::short_ones_use_no_attempt(&probe, &replica).await;
 }
@@ -48,7 +48,7 @@ async fn django_keeps_every_guarantee() {
 /// The quick tests have run the other checks on the plain drivers.
 async fn survives_every_outage(adapter: Adapter) {
     let (probe, replica) = suite::outages::started_without_a_database(adapter).await;
-    a_bad_delivery_does_not_fail_its_batch(&probe, &replica).await;
+    the_handlers_of_a_batch_are_kept_apart(&probe, &replica).await;
     suite::outages::short_ones_use_no_attempt(&probe, &replica).await;
     outages::a_standby_is_waited_for(&probe, &replica).await;
     outages::long_ones_fail_no_attempt(&probe, &replica).await;

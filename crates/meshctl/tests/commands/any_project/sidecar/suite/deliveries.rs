@@ -120,11 +120,15 @@ const LEAVE_STATE: &str = "
     create trigger leave_state before insert on probe_row
     for each row when (new.kind = 'work' and new.key like 'batch-ok-%') execute function leave_state()";
 
-pub(crate) async fn a_bad_delivery_does_not_fail_its_batch(probe: &Probe, replica: &Replica) {
+pub(crate) async fn the_handlers_of_a_batch_are_kept_apart(probe: &Probe, replica: &Replica) {
     execute(&probe.pool, LEAVE_STATE).await;
-    let prefix = publish_batch(probe, replica, "ok").await;
+    a_bad_delivery_does_not_fail_its_batch(probe, replica).await;
     let found = "select string_agg(distinct note, ', ') from probe_row where key like 'batch-ok-%'";
     assert_eq!(probe.value(found).await, "found", "a handler has seen the session of another");
+}
+
+pub(crate) async fn a_bad_delivery_does_not_fail_its_batch(probe: &Probe, replica: &Replica) {
+    let prefix = publish_batch(probe, replica, "ok").await;
     let shared =
         format!("select count(*) = 12 and count(distinct transaction) < 12 from probe_row where key like '{prefix}-%'");
     assert_eq!(probe.value(&shared).await, "true");
