@@ -107,17 +107,17 @@ async fn a_crash_of_the_server_is_survived(probe: &Probe, replica: &Replica) {
     probe.assert_stored("crashed@request", "|").await;
 }
 
-/// Ends the pause when the server can no longer flush its log, so that the paused commit panics. Waits until it is back.
+/// Ends the pause when the paused commit can no longer write the log, so that the server panics. Waits until it is back.
 async fn fail_flush(probe: &Probe, pause: Pause) {
     probe.until(PAUSED, 1).await;
-    // A process may end before its limit is set.
-    let forbid_writes = "copy (select pid from pg_stat_activity where pid <> pg_backend_pid())
-                         to program 'xargs -I {} prlimit --pid {} --core=0 --fsize=0; true'";
+    // The server runs the command, because only its own account may limit its processes.
+    let forbid_writes = "copy (select pid from pg_stat_activity where wait_event = 'advisory')
+                         to program 'xargs -I {} prlimit --pid {} --core=0 --fsize=0'";
     let mut witness = probe.pool.acquire().await.unwrap().detach();
     probe.postgres.execute(forbid_writes).await.unwrap();
     drop(pause);
     let ended = sqlx::query("select pg_sleep(120)").execute(&mut witness).await;
-    assert!(ended.is_err(), "the server has not panicked: is prlimit installed?");
+    assert!(ended.is_err(), "the server has not panicked");
     let recovered = wait::until("the server's recovery", PATIENCE, || async {
         let awaits = sqlx::query_scalar("select mesh.awaits_recovery()").fetch_one(&probe.pool).await;
         if matches!(awaits, Ok(false)) { Ok(()) } else { Err(format!("{awaits:?}")) }
