@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_nats::jetstream::stream::LastRawMessageErrorKind;
 use control::explain::ExplainRequest;
-use flows::{FlowState, Heartbeat, Silence, Survey, Timeline, Verdict, Waits};
+use flows::{FlowState, Heartbeat, LastDeliveries, Silence, Survey, Timeline, Verdict, Waits};
 use tokio::time::{Instant, sleep, timeout_at};
 use uuid::Uuid;
 
@@ -39,7 +39,7 @@ impl Observer {
         let started = stalled.iter().flat_map(|flow_id| links.started(*flow_id)).map(|link| link.flow_id);
         let started = Vec::from_iter(started.collect::<HashSet<_>>());
         for flow in self.store.derived(&started, &model.kinds, clock::now()).await? {
-            if !is_settled(&flow.timeline, model, &heartbeats) {
+            if !LastDeliveries::of(&flow.timeline, &model.declarations.services).are_settled(&heartbeats) {
                 doubtful.extend(links.starters(flow.timeline.flow_id).iter().map(|link| link.started_by));
             }
         }
@@ -112,17 +112,4 @@ impl Observer {
             Err(error) => (error.kind() == LastRawMessageErrorKind::NoMessageFound).then_some(0),
         }
     }
-}
-
-/// Whether each subscriber that publishes has settled its deliveries of a flow's events.
-fn is_settled(flow: &Timeline, model: &Model, heartbeats: &BTreeMap<String, Vec<Heartbeat>>) -> bool {
-    model.declarations.services.iter().all(|entry| {
-        let handlers = || heartbeats.get(&entry.service).into_iter().flatten().flat_map(|beat| &beat.handlers);
-        entry.reactions.iter().filter(|reaction| !reaction.emits.is_empty()).all(|reaction| {
-            let Some(last) = flow.facts.iter().rfind(|event| event.qualified_name() == reaction.on) else {
-                return true;
-            };
-            handlers().any(|it| it.subscriber == reaction.subscriber && it.watermark >= Some(last.first_sequence()))
-        })
-    })
 }

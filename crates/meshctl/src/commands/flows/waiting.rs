@@ -7,7 +7,7 @@ use ::mesh::patience;
 use async_nats::jetstream::consumer::DeliverPolicy;
 use contracts::catalogue::ServiceEntry;
 use flows::links::Links;
-use flows::{Heartbeat, Kinds, RecordedEvent, Survey, Timeline, Verdict, Waits};
+use flows::{Heartbeat, Kinds, LastDeliveries, RecordedEvent, Survey, Timeline, Verdict, Waits};
 use futures_util::future::join_all;
 use uuid::Uuid;
 
@@ -30,14 +30,7 @@ pub(super) struct Seen<'a> {
     as_of: u64,
     /// The linked flows that have finished, each with the deliveries from which an answer to its starter could still
     /// come.
-    finished: Vec<(Uuid, Vec<Delivery<'a>>)>,
-}
-
-#[derive(Debug)]
-struct Delivery<'a> {
-    service: &'a str,
-    subscriber: &'a str,
-    stream_sequence: u64,
+    finished: Vec<(Uuid, LastDeliveries<'a>)>,
 }
 
 impl<'a> Seen<'a> {
@@ -50,17 +43,13 @@ impl<'a> Seen<'a> {
         flows: &[Timeline],
     ) -> Self {
         let linked = flows.iter().filter(|flow| flow.finished && !links.starters(flow.flow_id).is_empty());
-        let finished = linked.map(|flow| (flow.flow_id, deliveries_that_publish(flow, services))).collect();
+        let finished = linked.map(|flow| (flow.flow_id, LastDeliveries::of(flow, services))).collect();
         Self { kinds, links, as_of, finished }
     }
 
     /// The linked flows from which nothing more can come, except through an outbox.
     pub(super) fn settled(&self, heartbeats: &Heartbeats) -> Vec<Uuid> {
-        let is_settled = |delivery: &Delivery<'_>| {
-            let mut handlers = heartbeats.get(delivery.service).into_iter().flatten().flat_map(|it| &it.handlers);
-            handlers.any(|it| it.subscriber == delivery.subscriber && it.watermark >= Some(delivery.stream_sequence))
-        };
-        let settled = self.finished.iter().filter(|(_, deliveries)| deliveries.iter().all(is_settled));
+        let settled = self.finished.iter().filter(|(_, deliveries)| deliveries.are_settled(heartbeats));
         settled.map(|(flow_id, _)| *flow_id).collect()
     }
 
@@ -104,22 +93,6 @@ impl<'a> Seen<'a> {
         }
         Ok(moved)
     }
-}
-
-/// The last delivery of a flow to each subscriber that can publish.
-fn deliveries_that_publish<'a>(flow: &Timeline, services: &'a [ServiceEntry]) -> Vec<Delivery<'a>> {
-    let mut deliveries = Vec::new();
-    for entry in services {
-        for reaction in entry.reactions.iter().filter(|reaction| !reaction.emits.is_empty()) {
-            let last = flow.facts.iter().rfind(|event| event.qualified_name() == reaction.on);
-            deliveries.extend(last.map(|event| Delivery {
-                service: &entry.service,
-                subscriber: &reaction.subscriber,
-                stream_sequence: event.first_sequence(),
-            }));
-        }
-    }
-    deliveries
 }
 
 async fn frozen_among(broker: &Broker, services: impl Iterator<Item = String>) -> BTreeSet<String> {
