@@ -37,8 +37,8 @@ const CHECKS: [Check; 10] = [
     Check {
         step: ("the images of generated projects", || own(&["image", "--generated"])),
         inputs: &[
-            "crates/meshctl/templates/python/package/Dockerfile.in",
-            "crates/meshctl/templates/typescript/package/Dockerfile.in",
+            "crates/authoring/templates/python/package/Dockerfile.in",
+            "crates/authoring/templates/typescript/package/Dockerfile.in",
         ],
     },
     Check {
@@ -54,9 +54,9 @@ const CHECKS: [Check; 10] = [
     Check {
         step: ("the packages for npm and PyPI", || own(&["packages", "--debug", "--trial"])),
         inputs: &[
-            "crates/meshctl/src/commands/scaffold/library/vendor.rs",
-            "crates/meshctl/templates/python/",
-            "crates/meshctl/templates/typescript/",
+            "crates/authoring/src/scaffold/library/vendor.rs",
+            "crates/authoring/templates/python/",
+            "crates/authoring/templates/typescript/",
             "libraries/python/pyproject.toml",
             "libraries/runners/",
             "libraries/typescript/package.json",
@@ -71,9 +71,9 @@ const CHECKS: [Check; 10] = [
         step: ("a new project and the tutorial", || test("scaffold")),
         inputs: &[
             "crates/contracts-derive/",
-            "crates/meshctl/src/commands/scaffold",
-            "crates/meshctl/src/commands/sync",
-            "crates/meshctl/templates/",
+            "crates/authoring/src/scaffold",
+            "crates/authoring/src/sync",
+            "crates/authoring/templates/",
             "crates/meshctl/tests/scaffold",
             "docs/tutorial",
         ],

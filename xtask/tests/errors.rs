@@ -60,8 +60,8 @@ const ELSEWHERE: [(&str, &str, &str); 32] = [
     ("crates/mesh/src/outbox/relay/mod.rs", "TurnError", "transient"),
     ("crates/mesh/src/testing/conformance/mod.rs", "Rule", "of tests"),
     ("crates/mesh/src/testing/conformance/mod.rs", "ConformanceError", "of tests"),
-    ("crates/meshctl/src/client/broker.rs", "RequestError", "a cause, with the responder's own message"),
-    ("crates/meshctl/src/base/outcome.rs", "Failure", "carries the texts of `meshctl`, which are on the page"),
+    ("crates/client/src/broker.rs", "RequestError", "a cause, with the responder's own message"),
+    ("crates/cli-base/src/outcome.rs", "Failure", "carries the texts of `meshctl`, which are on the page"),
 ];
 
 /// Messages that are not in an `#[error]` attribute.

@@ -30,6 +30,8 @@ mod sagas;
 mod scheduled;
 mod settlement;
 mod since;
+#[doc(hidden)]
+pub mod sorted;
 pub mod state;
 pub mod summary;
 pub mod timeline;

@@ -3,26 +3,27 @@
 mod help;
 mod names;
 
+use authoring::contracts;
+use authoring::graph::Draw;
+use authoring::scaffold::{Init, New};
+use authoring::sync::SyncFiles;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
+use cli_base::outcome::{EXIT_CODES, Outcome};
+use cli_base::output::Format;
+use client::selection::Selection;
+use explore::Explore;
 use futures_util::future::LocalBoxFuture;
+use sidecar::Relay;
 
-use crate::base::outcome::{EXIT_CODES, Outcome};
-use crate::base::output::Format;
-use crate::client::selection::Selection;
 use crate::commands::capture::Capture;
 use crate::commands::demo::Demo;
 use crate::commands::dev::Dev;
 use crate::commands::doctor::Doctor;
 use crate::commands::erase::Erase;
-use crate::commands::explore::Explore;
-use crate::commands::graph::Draw;
 use crate::commands::reconcile::Reconcile;
-use crate::commands::relay::Relay;
 use crate::commands::replay::Replay;
-use crate::commands::scaffold::{Init, New};
-use crate::commands::sync::SyncFiles;
-use crate::commands::{contracts, dead, flows, nats, outbox, pod, secrets, shop, streams, subscribers};
+use crate::commands::{dead, demo, flows, nats, outbox, pod, secrets, shop, subscribers};
 
 /// Sagamesh: create, run and operate event-driven services on PostgreSQL and NATS JetStream
 #[derive(Debug, Parser)]
@@ -63,7 +64,7 @@ enum Verb {
     #[command(after_help = crate::commands::replay::EXIT_CODES)]
     Replay(Replay),
     /// Run every distinct order of a flow's steps on the real handlers, and race flows against each other
-    #[command(after_help = crate::commands::explore::EXIT_CODES)]
+    #[command(after_help = explore::EXIT_CODES)]
     Explore(Explore),
     /// Draw or check the graph of events, publishers and subscribers
     Graph(Draw),
@@ -130,7 +131,7 @@ impl Cli {
     /// Runs the subcommand.
     ///
     /// # Errors
-    /// Any error of the subcommand; see [`crate::base::outcome::exit_code`].
+    /// Any error of the subcommand; see [`cli_base::outcome::exit_code`].
     pub async fn run(self) -> anyhow::Result<Outcome> {
         self.boxed().await
     }
@@ -164,7 +165,7 @@ impl Cli {
             Verb::Observer(config) => crate::commands::observer::run(&config, &selection, format).await,
             Verb::Capture(capture) => capture.run(&selection, format).await,
             Verb::Replay(replay) => replay.run(&selection, format).await,
-            Verb::Explore(explore) => explore.run(&selection, format).await,
+            Verb::Explore(explore) => explore.run(&selection, format, demo::capture_all).await,
             Verb::Graph(draw) => draw.run_for(&selection, format).await,
             Verb::Contracts(command) => command.run_for(&selection, format).await,
             Verb::Streams(streams) => streams.run(&selection.resolve()?, selection.project()?.as_ref(), format).await,

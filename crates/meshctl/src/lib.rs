@@ -9,58 +9,50 @@
 #[cfg(feature = "shared-features")]
 use shared_features as _;
 
-// The layers, top to bottom: each uses only those below it.
 pub mod cli;
-
 mod commands;
 
+// The public paths, which stay when a module moves to another folder or crate. Code in this crate uses the real paths.
 #[doc(hidden)]
-pub mod declarations;
-
-mod client;
-
+pub use ::project::{self, catalogue, nats as declaration, permissions, source};
 #[doc(hidden)]
-pub mod project;
-
-mod base;
-
-// The public paths, which stay when a module moves between folders. Code in this crate uses the real paths.
-pub use base::outcome;
+pub use ::streams;
 #[doc(hidden)]
-pub use base::{confirm, output};
+pub use authoring::{graph, scaffold, sync};
+pub use cli_base::outcome;
 #[doc(hidden)]
-pub use client::{broker, control, heartbeat as ops, operation, selection, services, shop, target};
+pub use cli_base::{confirm, output};
+#[doc(hidden)]
+pub use client::{broker, control, declarations, heartbeat as ops, operation, selection, services, shop, target};
 #[cfg(feature = "shop")]
 #[doc(hidden)]
 pub use commands::shop::{load, order};
 #[doc(hidden)]
-pub use commands::{
-    capture, dead, demo, doctor, flows, graph, nats, outbox, reconcile, relay, replay, scaffold, streams, sync,
-};
+pub use commands::{capture, dead, demo, doctor, flows, nats, outbox, reconcile, replay};
 #[doc(hidden)]
-pub use project::{catalogue, nats as declaration, permissions, source};
+pub use sidecar as relay;
 
 /// `meshctl contracts`: checks, documents and lists event contracts.
 #[doc(hidden)]
 pub mod contracts {
-    pub use crate::commands::contracts::*;
-    pub use crate::project::contracts::folder;
+    pub use authoring::contracts::*;
+    pub use project::contracts::folder;
 
     /// Checks whether contracts may be released.
     pub mod check {
-        pub use crate::commands::contracts::check::*;
+        pub use authoring::contracts::check::*;
         #[cfg(feature = "shop")]
-        pub use crate::commands::shop_contracts::check as code;
+        pub use authoring::shop_contracts::check as code;
     }
 }
 
 /// `meshctl dev`: runs a whole mesh on this machine.
 #[doc(hidden)]
 pub mod dev {
-    #[cfg(feature = "shop")]
-    pub use crate::client::shop::demo_data;
-    pub use crate::client::state_dir as state;
     pub use crate::commands::dev::*;
+    #[cfg(feature = "shop")]
+    pub use client::shop::demo_data;
+    pub use client::state_dir as state;
 
     /// The services of the shop.
     pub const SERVICES: [&str; 4] = ["orders", "payments", "inventory", "notifications"];

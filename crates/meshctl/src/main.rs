@@ -15,10 +15,10 @@ fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return exit_code(Err(error).context("cannot start the runtime")),
     };
-    if let Some(code) = runtime.block_on(meshctl::project::shop::services::run_if_asked()) {
+    if let Some(code) = runtime.block_on(project::shop::services::run_if_asked()) {
         return code;
     }
-    if let Some(code) = runtime.block_on(meshctl::relay::run_if_asked()) {
+    if let Some(code) = runtime.block_on(sidecar::run_if_asked()) {
         return code;
     }
     exit_code(runtime.block_on(Cli::parse_in_project().run()))

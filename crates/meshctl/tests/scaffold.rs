@@ -202,7 +202,7 @@ async fn a_new_project_runs_grows_and_is_joined_by_a_second_one() {
 
 /// With `BLESS=1`, regenerates two templates by running the example: its services' `describe` output, and a captured flow.
 async fn record(travel: &Project, parent: &Path) {
-    let templates = checkout().join("crates/meshctl/templates/travel");
+    let templates = checkout().join("crates/authoring/templates/travel");
     // `init` wrote these from the descriptions that are being replaced.
     for generated in ["contracts", "nats", "helm"] {
         fs::remove_dir_all(travel.0.join(generated)).unwrap();

@@ -1,6 +1,6 @@
 {{/*
 The `accounts` section for a list of users, each with `name`, `permissions` and its `entries` for the server. It is what
-`meshctl secrets` prints; crates/meshctl/src/project/accounts.rs gives the reasons.
+`meshctl secrets` prints; crates/project/src/accounts.rs gives the reasons.
 */}}
 {{- define "mesh.accounts" -}}
 {{- $accounts := dict -}}

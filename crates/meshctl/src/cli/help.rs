@@ -1,8 +1,7 @@
 //! Groups the subcommands in `meshctl --help` by task. clap has headings for flags only.
 
 use clap::Command;
-
-use crate::project::Project;
+use project::Project;
 
 const SHOP: &str = "Shop";
 

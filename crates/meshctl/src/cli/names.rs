@@ -8,8 +8,7 @@ use std::convert::Infallible;
 
 use clap::{Arg, Command};
 use heck::ToSnakeCase;
-
-use crate::project::Project;
+use project::Project;
 
 /// The names that a project declares.
 pub(super) struct Names {

@@ -1,11 +1,10 @@
 //! `capture`: saves flows of a running mesh to a file. It reads the stream and asks the services, and changes nothing.
 
 mod families;
-pub(crate) mod output;
 mod parts;
 mod segments;
 mod select;
-pub(crate) mod spool;
+mod spool;
 
 use std::fmt;
 use std::io::Read;
@@ -14,20 +13,20 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::Args;
+use cli_base::clock;
+use cli_base::outcome::{Failure, Outcome};
+use cli_base::output::{Format, Progress, say};
+use client::broker::Broker;
+use client::declarations;
+use client::selection::Selection;
+use project::Project;
+use project::permissions::OPERATOR;
 use replay::file::Counts;
 use replay::{Gap, Header, Pseudonyms};
+use sandbox::output::Output;
 use serde::Serialize;
 
-use crate::base::clock;
-use crate::base::outcome::{Failure, Outcome};
-use crate::base::output::{Format, Progress, say};
-use crate::client::broker::Broker;
-use crate::client::selection::Selection;
 use crate::commands::flows::list::Selector;
-use crate::declarations;
-use crate::project::Project;
-use crate::project::permissions::OPERATOR;
-use output::Output;
 use parts::Services;
 pub(crate) use select::Wanted;
 

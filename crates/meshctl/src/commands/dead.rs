@@ -9,12 +9,11 @@ mod select;
 mod show;
 
 use clap::Subcommand;
-
-use crate::base::outcome::Outcome;
-use crate::base::output::Format;
-use crate::client::broker::Broker;
-use crate::client::target::Target;
-use crate::project::permissions::OPERATOR;
+use cli_base::outcome::Outcome;
+use cli_base::output::Format;
+use client::broker::Broker;
+use client::target::Target;
+use project::permissions::OPERATOR;
 
 /// The subcommands of `dead`.
 #[derive(Debug, Clone, Subcommand)]

@@ -7,21 +7,21 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cli_base::outcome::Outcome;
+use cli_base::output::{Format, say};
+use cli_base::signals::Signals;
+use client::broker::Broker;
+use project::Project;
+use project::permissions::OPERATOR;
 use serde::Serialize;
+use streams::Folders;
 use uuid::Uuid;
 
-use crate::base::outcome::Outcome;
-use crate::base::output::{Format, say};
-use crate::client::broker::Broker;
 use crate::commands::capture::{self, Wanted};
 use crate::commands::demo_run::DemoRun;
-use crate::commands::dev::Signals;
 use crate::commands::dev::mesh::{DevMesh, Options};
 use crate::commands::replay::{self, Replay};
 use crate::commands::shop;
-use crate::commands::streams::Folders;
-use crate::project::Project;
-use crate::project::permissions::OPERATOR;
 
 const CAPTURE_FILE: &str = "flow.jsonl";
 
@@ -68,7 +68,7 @@ fn options(logs: &Path, declaration: Folders, build: bool) -> Options {
 }
 
 /// Runs the demo's requests on a mesh of their own, and captures all their flows.
-pub(super) async fn capture_all(project: &Project, build: bool) -> anyhow::Result<::replay::Capture> {
+pub(crate) async fn capture_all(project: &Project, build: bool) -> anyhow::Result<::replay::Capture> {
     requests::check(project)?;
     let folder = testkit::scratch::dir("demo")?;
     let mesh = DevMesh::start_project(project, &options(folder.path(), Folders::default(), build)).await?;
@@ -81,7 +81,7 @@ pub(super) async fn capture_all(project: &Project, build: bool) -> anyhow::Resul
     let file = folder.path().join(CAPTURE_FILE);
     capture_flows(&mesh, project, &flows, &file).await?;
     mesh.stop().await?;
-    replay::source::read_whole(&file)
+    sandbox::source::read_whole(&file)
 }
 
 async fn capture_flows(mesh: &DevMesh, project: &Project, flows: &[Uuid], file: &Path) -> anyhow::Result<()> {

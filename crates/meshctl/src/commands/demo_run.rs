@@ -1,9 +1,8 @@
 //! The end and the result of a demo's requests, for the shop's demo and for any project's.
 
+use client::broker::Broker;
+use client::{STREAM, consumers};
 use uuid::Uuid;
-
-use crate::client::broker::Broker;
-use crate::client::{STREAM, consumers};
 
 pub(crate) struct DemoRun<R> {
     pub(crate) report: R,

@@ -6,28 +6,26 @@ mod detach;
 mod home;
 pub mod mesh;
 mod observer;
-pub(crate) mod ports;
 mod reload;
-pub(crate) mod replica;
-pub mod servers;
 mod sources;
 pub(crate) mod table;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use authoring::sync;
 use clap::{Args, Subcommand};
+use cli_base::outcome::Outcome;
+use cli_base::output::{Format, say};
+use cli_base::signals::Signals;
+use client::state_dir::StateDir;
+use client::target::RunRecord;
 use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
+use project::Project;
+pub use sandbox::users as servers;
+use streams::Folders;
 
-use crate::base::outcome::Outcome;
-use crate::base::output::{Format, say};
-pub(crate) use crate::base::signals::Signals;
-use crate::client::state_dir::StateDir;
-use crate::client::target::RunRecord;
-use crate::commands::streams::Folders;
-use crate::commands::sync;
-use crate::project::Project;
 use mesh::{DevMesh, Options};
 use observer::DevObserver;
 use reload::Reloader;

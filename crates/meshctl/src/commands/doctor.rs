@@ -16,13 +16,12 @@ mod subscribers;
 use std::fmt;
 
 use clap::Args;
+use cli_base::outcome::Outcome;
+use cli_base::output::{Escaped, Format};
+use client::declarations::Submission;
+use client::selection::Selection;
 use serde::Serialize;
-
-use crate::base::outcome::Outcome;
-use crate::base::output::{Escaped, Format};
-use crate::client::selection::Selection;
-use crate::commands::streams::Folders;
-use crate::declarations::Submission;
+use streams::Folders;
 
 pub use finding::Finding;
 

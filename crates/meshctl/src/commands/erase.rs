@@ -10,18 +10,18 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use clap::{ArgGroup, Args};
+use cli_base::clock;
+use cli_base::confirm::confirm;
+use cli_base::outcome::{Failure, Outcome};
+use cli_base::output::{Escaped, Format, say};
+use client::broker::Broker;
+use client::declarations;
+use client::operation;
+use client::selection::Selection;
+use project::permissions::OPERATOR;
 use replay::erasure::{Order, Plan, Query, Request, Search};
 
-use crate::base::clock;
-use crate::base::confirm::confirm;
-use crate::base::outcome::{Failure, Outcome};
-use crate::base::output::{Escaped, Format, say};
-use crate::client::broker::Broker;
-use crate::client::operation;
-use crate::client::selection::Selection;
 use crate::commands::flows::name::FlowName;
-use crate::declarations;
-use crate::project::permissions::OPERATOR;
 use report::Report;
 use stores::Stores;
 

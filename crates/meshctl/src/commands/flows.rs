@@ -21,18 +21,17 @@ mod unhandled;
 mod waiting;
 
 use clap::Subcommand;
+use cli_base::clock;
+use cli_base::outcome::Outcome;
+use cli_base::output::Format;
+use client::broker::Broker;
+use client::declarations::{self, Declarations};
+use client::target::Target;
 use flows::{Timeline, Verdict};
-use uuid::Uuid;
-
-use crate::base::clock;
-use crate::base::outcome::Outcome;
-use crate::base::output::Format;
-use crate::client::broker::Broker;
-use crate::client::target::Target;
-use crate::declarations::{self, Declarations};
-use crate::project::Project;
-use crate::project::permissions::OPERATOR;
+use project::Project;
+use project::permissions::OPERATOR;
 pub use terminal::duration;
+use uuid::Uuid;
 
 use exact::ExactTimeline;
 pub use moved::*;

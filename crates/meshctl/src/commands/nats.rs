@@ -6,19 +6,18 @@ use std::fmt;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use cli_base::json::read_json;
+use cli_base::outcome::Outcome;
+use cli_base::output::Format;
+use client::declarations::{Contracts, Sources};
+use client::selection::Selection;
 use contracts::catalogue::ServiceEntry;
+use project::Project;
+use project::catalogue::Catalogue;
+use project::nats::{Declaration, User, Users};
+use project::permissions;
 use serde::Serialize;
-
-use crate::base::json::read_json;
-use crate::base::outcome::Outcome;
-use crate::base::output::Format;
-use crate::client::selection::Selection;
-use crate::commands::streams::Folder;
-use crate::declarations::{Contracts, Sources};
-use crate::project::Project;
-use crate::project::catalogue::Catalogue;
-use crate::project::nats::{Declaration, User, Users};
-use crate::project::permissions;
+use streams::Folder;
 
 /// The subcommands of `nats`.
 #[derive(Debug, Clone, Subcommand)]

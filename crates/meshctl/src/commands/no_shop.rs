@@ -1,10 +1,11 @@
 //! Replaces `shop` in a build without that feature: it has no commands and no demo.
 
+use cli_base::outcome::Outcome;
+use cli_base::output::Format;
+use client::selection::Selection;
+
 use super::demo_run::DemoRun;
 use super::dev::mesh::DevMesh;
-use crate::base::outcome::Outcome;
-use crate::base::output::Format;
-use crate::client::selection::Selection;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Verb {}

@@ -6,10 +6,20 @@ use std::time::Duration;
 
 use async_nats::jetstream;
 use async_trait::async_trait;
+use cli_base::outcome::{Failure, Outcome};
+use cli_base::output::{Format, say};
+use cli_base::signals::Signals;
+use client::broker::{Broker, RequestError};
+use client::control;
+use client::declarations::{self, Declarations};
+use client::selection::Selection;
+use client::target::Target;
 use contracts::Roles;
 use contracts::catalogue::ServiceEntry;
 use flows::{Evidence, Heartbeat, Survey, Timeline};
 use observer::{Access, Config, ControlError, MeshClient, Server};
+use project::Project;
+use project::permissions::OBSERVER;
 use serde_json::Value;
 use tracing_subscriber::EnvFilter;
 
@@ -17,16 +27,6 @@ use super::capture::{self, Wanted};
 use super::flows::evidence;
 use super::flows::presence::{self, Presence};
 use super::graph::check;
-use crate::base::outcome::{Failure, Outcome};
-use crate::base::output::{Format, say};
-use crate::base::signals::Signals;
-use crate::client::broker::{Broker, RequestError};
-use crate::client::control;
-use crate::client::selection::Selection;
-use crate::client::target::Target;
-use crate::declarations::{self, Declarations};
-use crate::project::Project;
-use crate::project::permissions::OBSERVER;
 
 /// The observer's log filter.
 pub(crate) const LOG_FILTER: &str = "warn,observer=info";

@@ -7,16 +7,15 @@ use std::fmt;
 
 use ::control::Endpoint;
 use clap::{Args, Subcommand};
+use cli_base::outcome::Outcome;
+use cli_base::output::seconds;
+use cli_base::output::{Escaped, Format};
+use client::broker::Broker;
+use client::services;
+use client::target::Target;
+use project::permissions::OPERATOR;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-
-use crate::base::outcome::Outcome;
-use crate::base::output::seconds;
-use crate::base::output::{Escaped, Format};
-use crate::client::broker::Broker;
-use crate::client::services;
-use crate::client::target::Target;
-use crate::project::permissions::OPERATOR;
 
 /// The subcommands of `outbox`.
 #[derive(Debug, Clone, Subcommand)]

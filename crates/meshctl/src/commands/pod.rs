@@ -5,17 +5,16 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::Subcommand;
+use cli_base::outcome::Outcome;
+use cli_base::output::say;
+use cli_base::signals::Signals;
+use client::broker::{ANSWER_WITHIN, Broker};
+use client::declarations::store;
+use client::selection::Selection;
+use client::target::Target;
+use project::permissions::OPERATOR;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::net::TcpStream;
-
-use crate::base::outcome::Outcome;
-use crate::base::output::say;
-use crate::base::signals::Signals;
-use crate::client::broker::{ANSWER_WITHIN, Broker};
-use crate::client::selection::Selection;
-use crate::client::target::Target;
-use crate::declarations::store;
-use crate::project::permissions::OPERATOR;
 
 const PAUSE: Duration = Duration::from_millis(500);
 

@@ -6,16 +6,15 @@ use std::time::Duration;
 use ::control::Endpoint;
 use ::control::outbox::ReconcileRequest;
 use clap::Args;
+use cli_base::outcome::{Failure, Outcome, first_of};
+use cli_base::output::{Escaped, Format, say, seconds};
+use client::broker::Broker;
+use client::target::Target;
+use client::{control, services};
+use project::permissions::OPERATOR;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep};
-
-use crate::base::outcome::{Failure, Outcome, first_of};
-use crate::base::output::{Escaped, Format, say, seconds};
-use crate::client::broker::Broker;
-use crate::client::target::Target;
-use crate::client::{control, services};
-use crate::project::permissions::OPERATOR;
 
 /// The polling interval for a running comparison.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,37 +1,32 @@
 //! `replay`: runs captured flows again in a private sandbox, against the code in the working tree.
 
 mod against;
-pub(super) mod contracts;
-pub(super) mod judge;
 mod report;
-pub(super) mod rows;
-pub(super) mod sandbox;
-pub(super) mod source;
-pub(super) mod stepped;
 mod summary;
 mod written;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
-use replay::{Flow, FlowReport, Header, Mutations, Options, Replayed, RunError, Sandbox};
+use cli_base::clock;
+use cli_base::outcome::{Failure, Outcome};
+use cli_base::output::{Format, Progress};
+use cli_base::signals::Signals;
+use client::selection::Selection;
+use project::catalogue::Catalogue;
+use project::{Program, Project, programs};
+use replay::{Flow, FlowReport, Header, Mutations, Options, Replayed, Sandbox};
+use sandbox::contracts::{Contracts, Findings};
+use sandbox::errors::{did_not_start, failed};
+use sandbox::judge::Judge;
+use sandbox::output::Output;
+use sandbox::servers::{Load, Servers};
+use sandbox::source::Source;
+use sandbox::stepped::SteppedMesh;
 
-use crate::base::clock;
-use crate::base::outcome::{Failure, Outcome};
-use crate::base::output::{Format, Progress};
-use crate::client::selection::Selection;
-use crate::commands::capture::output::Output;
-use crate::commands::dev::Signals;
-use crate::project::catalogue::Catalogue;
-use crate::project::{Program, Project, programs};
 use against::Comparison;
-use judge::Judge;
 pub(crate) use report::Report;
 use report::{FailedRun, FileReport, Run};
-use sandbox::{Load, Servers};
-use source::Source;
-use stepped::SteppedMesh;
 use summary::Markdown;
 use written::written;
 
@@ -113,7 +108,11 @@ impl Replay {
             () = signals.end() => return Err(Failure::unreachable("interrupted before the replay finished")),
         };
         let state = match &kept {
-            Some((mesh, servers)) => Some(servers.announce(mesh, &mut report).await?),
+            Some((mesh, servers)) => {
+                let (running, lock) = servers.announce(mesh).await?;
+                report.sandbox = Some(running);
+                Some(lock)
+            }
             None => None,
         };
         if self.markdown { format.print(&Markdown(&report.summary)) } else { format.print(&report) }?;
@@ -142,7 +141,7 @@ impl Replay {
         }
         let judge = Judge::of(project)?;
         let running = self.running(project)?;
-        let contracts = contracts::Contracts::of(project, &judge.catalogue)?;
+        let contracts = Contracts::of(project, &judge.catalogue)?;
         let mut files = Vec::new();
         for path in &self.files {
             let source = Source::open(path)?;
@@ -152,8 +151,7 @@ impl Replay {
                     path.display()
                 )));
             }
-            let (mut report, mut findings, mut undeclared) =
-                (FileReport::new(&source, format), contracts::Findings::default(), 0);
+            let (mut report, mut findings, mut undeclared) = (FileReport::new(&source, format), Findings::default(), 0);
             for part in source.parts()? {
                 let part = part?;
                 report.add_part(&part);
@@ -268,7 +266,7 @@ impl Replay {
         let has = |mutation| self.mutate.contains(&mutation);
         let (duplicate, reorder, crash) = (has(Mutation::Duplicate), has(Mutation::Reorder), has(Mutation::Crash));
         let mutations = (!self.mutate.is_empty()).then_some(Mutations { duplicate, reorder, crash, seed });
-        Options { actions: actions(catalogue), mutations }
+        Options { actions: catalogue.actions(), mutations }
     }
 }
 
@@ -277,12 +275,6 @@ async fn share_binaries(one: &Project, other: &Project) -> anyhow::Result<bool> 
     let (ours, theirs) = (programs::find(one).await?, programs::find(other).await?);
     let mut binaries = ours.iter().filter(|launch| matches!(launch.service.program, Program::Cargo(_)));
     Ok(binaries.any(|binary| theirs.iter().any(|it| it.serve == binary.serve)))
-}
-
-/// The operations and timers of all services, as `<service>/<name>`.
-pub(super) fn actions(catalogue: &Catalogue) -> BTreeSet<String> {
-    let services = catalogue.services.iter();
-    services.flat_map(|entry| entry.actions.iter().map(|action| format!("{}/{}", entry.service, action.name))).collect()
 }
 
 /// Adds a flow to its run. A mutated run is judged by the flow's declaration, and any other by its capture.
@@ -325,20 +317,5 @@ impl<'a> Update<'a> {
         let stepped = mesh.services().iter().filter_map(|(name, it)| Some((name.clone(), it.as_ref()?.build.clone())));
         self.header.builds.extend(stepped);
         self.output.finish(&self.header).map(drop)
-    }
-}
-
-/// Wraps a start-up error as unreachable. A usage error is passed through unchanged.
-pub(super) fn did_not_start(error: anyhow::Error) -> anyhow::Error {
-    match error.downcast_ref() {
-        Some(Failure::Usage(_)) => error,
-        _ => Failure::unreachable(format!("the sandbox did not start: {error:#}")),
-    }
-}
-
-pub(super) fn failed(file: &Path, error: RunError<anyhow::Error>) -> anyhow::Error {
-    match error {
-        RunError::State(..) => Failure::usage(format!("{}: {error}", file.display())),
-        other => Failure::unreachable(format!("{}: the sandbox did not become idle: {other}", file.display())),
     }
 }

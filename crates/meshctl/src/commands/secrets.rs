@@ -13,13 +13,13 @@ use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
 
 use anyhow::Context;
+use authoring::sync::no_project;
 use clap::{Args, Subcommand, ValueEnum};
+use cli_base::outcome::{Failure, Outcome};
+use client::selection::Selection;
+use project::Project;
 use serde::{Deserialize, Serialize};
 
-use crate::base::outcome::{Failure, Outcome};
-use crate::client::selection::Selection;
-use crate::commands::sync::no_project;
-use crate::project::Project;
 use keyring::{Keyring, Place};
 
 /// The subcommands of `secrets`.

@@ -5,10 +5,10 @@ pub mod load;
 pub mod order;
 
 use clap::Subcommand;
+use cli_base::outcome::Outcome;
+use cli_base::output::Format;
+use client::selection::Selection;
 
-use crate::base::outcome::Outcome;
-use crate::base::output::Format;
-use crate::client::selection::Selection;
 pub(super) use demo::run as run_demo;
 
 #[derive(Debug, Subcommand)]

@@ -8,14 +8,14 @@ mod retire;
 use ::control::subscriber::{PauseRequest, Subscriber};
 use ::control::{Extension, Reply};
 use clap::Subcommand;
+use cli_base::outcome::Outcome;
+use cli_base::output::Format;
+use client::broker::Broker;
+use client::control::Received;
+use client::services;
+use client::target::Target;
+use project::permissions::OPERATOR;
 
-use crate::base::outcome::Outcome;
-use crate::base::output::Format;
-use crate::client::broker::Broker;
-use crate::client::control::Received;
-use crate::client::services;
-use crate::client::target::Target;
-use crate::project::permissions::OPERATOR;
 use named::{NO_REASON, Named};
 pub(crate) use retire::Retirement;
 

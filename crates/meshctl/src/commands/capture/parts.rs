@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::broker::{Broker, RequestError};
+use client::message::event_at;
+use client::{control, services};
 use envelope::{HOPS_MAX, ids};
 use futures_util::future::join_all;
 use replay::protocol::{CAPTURE, CaptureReply, CaptureRequest, Part};
@@ -9,9 +12,6 @@ use replay::{Ending, Flow, GapCause, StoredEvent};
 
 use super::segments;
 use super::spool::{Searched, SpooledFlow};
-use crate::client::broker::{Broker, RequestError};
-use crate::client::message::event_at;
-use crate::client::{control, services};
 
 /// Marks a request that was not sent, because the server would refuse its size.
 const TOO_LARGE: u64 = 413;
@@ -179,7 +179,7 @@ fn merge_part(found: &mut SpooledFlow, service: &str, subscribers: &[String], pa
     flow.deliveries.extend(deliveries.filter(|delivery| delivery.ending != Ending::Handled).cloned());
     if let Some(error) = &part.state_error {
         // The error may quote a personal value, so it goes to the terminal and not into the file.
-        crate::base::output::say(format_args!("flow {}: {service} cannot export its state: {error:?}", flow.id));
+        cli_base::output::say(format_args!("flow {}: {service} cannot export its state: {error:?}", flow.id));
         found.gaps.push((GapCause::NoState, Some(service.to_owned()), format!("{service} could not export its state")));
     }
 }

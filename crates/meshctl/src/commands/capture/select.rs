@@ -8,6 +8,11 @@ use std::time::Duration;
 use ::control::Endpoint;
 use ::control::dead::{Details, ShowRequest};
 use async_nats::jetstream::consumer::DeliverPolicy;
+use cli_base::outcome::Failure;
+use cli_base::output::say;
+use client::broker::{Broker, RequestError};
+use client::control::{self, Received};
+use client::declarations::{Declarations, store};
 use envelope::{RawMessage, Timestamp, ids};
 use flows::{Kinds, Timeline};
 use replay::StoredEvent;
@@ -15,13 +20,8 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::spool::{Searched, Spool, own_subjects};
-use crate::base::outcome::Failure;
-use crate::base::output::say;
-use crate::client::broker::{Broker, RequestError};
-use crate::client::control::{self, Received};
 use crate::commands::flows::list::Selector;
 use crate::commands::flows::read;
-use crate::declarations::{Declarations, store};
 
 const EVERYTHING: &str = "evt.>";
 /// The maximum number of messages to scan after a flow's start for its events on other keys; this takes a fraction of a second.

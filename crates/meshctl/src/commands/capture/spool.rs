@@ -7,6 +7,9 @@ use std::os::unix::fs::FileExt;
 use anyhow::Context;
 use async_nats::HeaderMap;
 use async_nats::jetstream::consumer::DeliverPolicy;
+use cli_base::output::Progress;
+use client::broker::Broker;
+use client::reader::Scan;
 use envelope::{Timestamp, headers, ids};
 use flows::Kinds;
 use flows::links::Links;
@@ -15,9 +18,6 @@ use replay::{Flow, GapCause, StoredEvent};
 use uuid::Uuid;
 
 use super::families::Families;
-use crate::base::output::Progress;
-use crate::client::broker::Broker;
-use crate::client::reader::Scan;
 
 /// The size of the events in one request to a service: a quarter of the server's default maximum payload.
 const BATCH_BYTES: usize = 256 << 10;
@@ -269,7 +269,5 @@ impl Spool {
     }
 }
 
-#[cfg(test)]
-pub(crate) mod story;
 #[cfg(test)]
 mod tests;

@@ -2,15 +2,15 @@
 
 use ::control::Endpoint;
 use clap::Args;
+use cli_base::confirm::confirm;
+use cli_base::outcome::Outcome;
+use cli_base::output::{Format, say};
+use client::broker::Broker;
+use client::operation::{Details, Order};
 use serde_json::{Value, json};
 
 use super::preview::{Preview, Previews};
 use super::select::{DeadLetterId, Filter};
-use crate::base::confirm::confirm;
-use crate::base::outcome::Outcome;
-use crate::base::output::{Format, say};
-use crate::client::broker::Broker;
-use crate::client::operation::{Details, Order};
 
 /// The reason that is recorded when none is given.
 const NO_REASON: &str = "none given";

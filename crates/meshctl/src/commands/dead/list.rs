@@ -5,15 +5,15 @@ use std::fmt;
 use ::control::Endpoint;
 use ::control::dead::{Page, Summary};
 use clap::Args;
+use cli_base::outcome::{Failure, Outcome};
+use cli_base::output::{Format, table};
+use client::broker::Broker;
+use client::control::Received;
+use client::services::{self, Asked, Missing};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::select::Filter;
-use crate::base::outcome::{Failure, Outcome};
-use crate::base::output::{Format, table};
-use crate::client::broker::Broker;
-use crate::client::control::Received;
-use crate::client::services::{self, Asked, Missing};
 
 /// The arguments of `dead list`.
 #[derive(Debug, Clone, Args)]

@@ -4,9 +4,8 @@ use std::fmt;
 
 use ::control::operation::Action;
 use ::control::{Reply, dead};
+use client::control::Received;
 use serde::Serialize;
-
-use crate::client::control::Received;
 
 /// The preview of one service.
 pub(super) type Preview = Received<Reply<dead::Preview>>;

@@ -3,14 +3,13 @@
 use ::control::Endpoint;
 use ::control::operation::{Operations as List, Overview, ShowRequest, StopRequest};
 use clap::Args;
+use cli_base::outcome::Outcome;
+use cli_base::output::Format;
+use client::broker::Broker;
+use client::operation::{Operation as Recorded, Work};
+use client::{control, services};
 use serde_json::json;
 use uuid::Uuid;
-
-use crate::base::outcome::Outcome;
-use crate::base::output::Format;
-use crate::client::broker::Broker;
-use crate::client::operation::{Operation as Recorded, Work};
-use crate::client::{control, services};
 
 /// The arguments of `dead operations`.
 #[derive(Debug, Clone, Args)]

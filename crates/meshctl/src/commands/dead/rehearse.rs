@@ -5,14 +5,13 @@ use std::fmt;
 
 use ::control::rehearsal::{Rehearsal, Rehearsed};
 use ::control::{Extension, Reply};
+use cli_base::outcome::Outcome;
+use cli_base::output::{Escaped, Format};
+use client::broker::Broker;
+use client::control::{self, Received};
+use client::services::{Asked, Missing};
 use serde::Serialize;
 use serde_json::{Value, json};
-
-use crate::base::outcome::Outcome;
-use crate::base::output::{Escaped, Format};
-use crate::client::broker::Broker;
-use crate::client::control::{self, Received};
-use crate::client::services::{Asked, Missing};
 
 #[derive(Serialize)]
 struct Rehearsals {

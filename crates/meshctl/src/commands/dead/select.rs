@@ -5,12 +5,12 @@ use std::str::FromStr;
 
 use ::control::Endpoint;
 use clap::Args;
+use cli_base::outcome::Failure;
+use client::broker::Broker;
+use client::services::{self, Missing};
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
-use crate::base::outcome::Failure;
-use crate::client::broker::Broker;
-use crate::client::services::{self, Missing};
 use crate::commands::flows::name::FlowName;
 
 /// Filters on dead letters. All that are given must match.

@@ -5,14 +5,14 @@ use std::fmt;
 use ::control::dead::{Details, Payload, ShowRequest};
 use ::control::{Endpoint, Reply};
 use clap::Args;
+use cli_base::outcome::Outcome;
+use cli_base::output::{Escaped, Format};
+use client::broker::{Broker, RequestError};
+use client::control::{self, Received};
 use serde_json::{Value, json};
 
 use super::list::not_found;
 use super::select::DeadLetterId;
-use crate::base::outcome::Outcome;
-use crate::base::output::{Escaped, Format};
-use crate::client::broker::{Broker, RequestError};
-use crate::client::control::{self, Received};
 
 /// The error code of a reply for an unknown dead letter.
 const NOT_FOUND: u64 = 404;

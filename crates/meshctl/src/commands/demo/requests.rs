@@ -5,23 +5,23 @@ use std::time::Duration;
 
 use ::flows::RecordedEvent;
 use anyhow::Context;
+use cli_base::clock;
+use cli_base::outcome::Failure;
+use cli_base::output::say;
+use client::broker::Broker;
+use client::declarations::{self, Declarations};
+use client::reader::Following;
+use client::target::Target;
+use project::permissions::OPERATOR;
+use project::{DemoRequest, FILE, Project};
 use serde::Serialize;
 use testkit::wait;
 use uuid::Uuid;
 
-use crate::base::clock;
-use crate::base::outcome::Failure;
-use crate::base::output::say;
-use crate::client::broker::Broker;
-use crate::client::reader::Following;
-use crate::client::target::Target;
 use crate::commands::demo_run::{DemoRun, all_handled};
 use crate::commands::dev::mesh::DevMesh;
 use crate::commands::flows;
 use crate::commands::flows::exact::ExactTimeline;
-use crate::declarations::{self, Declarations};
-use crate::project::permissions::OPERATOR;
-use crate::project::{DemoRequest, FILE, Project};
 
 /// If no event arrives within this time, the request is assumed to have published none.
 const FIRST_EVENT_WITHIN: Duration = Duration::from_secs(3);

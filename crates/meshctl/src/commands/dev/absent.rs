@@ -3,17 +3,17 @@
 //! A developer who removes or renames a subscriber is not rolling back, and expects no deliveries to wait for the old one. The
 //! processes are asked, and not the files, because `dev` does not sync a service in Rust.
 
+use cli_base::output::say;
+use client::STREAM;
+use client::broker::Broker;
+use client::declarations::store;
+use client::replicas::Replicas;
+use client::target::Target;
 use futures_util::future::join_all;
+use project::Project;
+use project::permissions::OPERATOR;
 
-use crate::base::output::say;
-use crate::client::STREAM;
-use crate::client::broker::Broker;
-use crate::client::replicas::Replicas;
-use crate::client::target::Target;
 use crate::commands::subscribers::Retirement;
-use crate::declarations::store;
-use crate::project::Project;
-use crate::project::permissions::OPERATOR;
 
 /// A failure does not end the run, and `doctor` shows what it leaves.
 pub(super) async fn retire(target: &Target, project: &Project) {

@@ -3,16 +3,15 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use cli_base::outcome::{Failure, Outcome};
+use cli_base::output::Format;
+use cli_base::signals::Signals;
+use project::{Project, programs};
+use sandbox::replica::Plan;
+use sandbox::users::create_database;
 use serde_json::json;
 use testkit::{Postgres, PostgresOptions};
 use tokio::sync::oneshot;
-
-use super::Signals;
-use super::replica::Plan;
-use super::servers::create_database;
-use crate::base::outcome::{Failure, Outcome};
-use crate::base::output::Format;
-use crate::project::{Project, programs};
 
 /// Runs until standard input closes, which it also does when the caller crashes.
 pub(super) async fn run(mut project: Project, service: &str) -> anyhow::Result<Outcome> {

@@ -5,16 +5,17 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::Context;
+use cli_base::outcome::{Failure, Outcome};
+use cli_base::output::{Format, say};
+use cli_base::signals::Signals;
+use client::state_dir::StateDir;
+use client::target::RunRecord;
 use rustix::process::{Pid, Signal, kill_process};
 use testkit::{process, wait};
 use tokio::process::{Child, Command};
 
+use super::Dev;
 use super::table::Table;
-use super::{Dev, Signals};
-use crate::base::outcome::{Failure, Outcome};
-use crate::base::output::{Format, say};
-use crate::client::state_dir::StateDir;
-use crate::client::target::RunRecord;
 
 /// Long, because the first start installs the servers and builds the services.
 const READY_WITHIN: Duration = Duration::from_secs(20 * 60);

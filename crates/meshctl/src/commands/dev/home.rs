@@ -5,9 +5,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use cli_base::output::say;
 use testkit::{NatsOptions, PostgresOptions};
-
-use crate::base::output::say;
 
 /// The fallback location when root needs a directory that another account can enter.
 const SYSTEM_CACHE: &str = "/var/cache/event-mesh";

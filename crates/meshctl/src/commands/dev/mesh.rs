@@ -5,22 +5,22 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context;
+use cli_base::output::say;
+use client::broker::Broker;
+use client::declarations::{Submission, store};
+use client::shop::demo_data;
+use client::target::{DevRecord, NatsRecord, Target};
 use futures_util::future::{join_all, try_join_all};
+use project::permissions::{self, OBSERVER, OPERATOR};
+use project::programs::{self, Launch};
+use project::{Project, accounts};
+use sandbox::ports::Port;
+use sandbox::replica::{Plan, Replica, probes};
+use sandbox::users::{create_database, nats_users};
+use streams::Folders;
 use testkit::{ChildProcess, Nats, Postgres};
 
 use super::home::Home;
-use super::ports::Port;
-use super::replica::{Plan, Replica, probes};
-use super::servers::{create_database, nats_users};
-use crate::base::output::say;
-use crate::client::broker::Broker;
-use crate::client::shop::demo_data;
-use crate::client::target::{DevRecord, NatsRecord, Target};
-use crate::commands::streams::{self, Folders};
-use crate::declarations::{Submission, store};
-use crate::project::permissions::{self, OBSERVER, OPERATOR};
-use crate::project::programs::{self, Launch};
-use crate::project::{Project, accounts};
 
 /// How to run a mesh.
 #[derive(Debug, Clone)]

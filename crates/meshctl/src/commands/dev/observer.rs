@@ -4,12 +4,12 @@ use std::fs::File;
 use std::sync::Arc;
 
 use anyhow::Context;
+use client::target::{ObserverRecord, Target};
 use observer::{Config, Server};
+use sandbox::ports::Port;
 use tracing_subscriber::EnvFilter;
 
 use super::mesh::DevMesh;
-use super::ports::Port;
-use crate::client::target::{ObserverRecord, Target};
 use crate::commands::observer::{LOG_FILTER, access, start};
 
 /// The observer's name in `--without`.

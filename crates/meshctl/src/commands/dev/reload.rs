@@ -9,16 +9,16 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
+use authoring::sync::SyncFiles;
+use cli_base::output::say;
+use client::declarations::Submission;
 use futures_util::future::{join_all, try_join_all};
+use project::{FILE, Project, Service};
+use sandbox::replica::{Replica, probes};
 
 use super::absent;
 use super::mesh::{DevMesh, Options};
-use super::replica::{Replica, probes};
 use super::sources::{Sources, hash_of_file};
-use crate::base::output::say;
-use crate::commands::sync::SyncFiles;
-use crate::declarations::Submission;
-use crate::project::{FILE, Project, Service};
 
 /// A change is acted on once two polls in a row agree, since an editor or git writes several files.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

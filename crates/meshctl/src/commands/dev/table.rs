@@ -3,10 +3,9 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use client::target::RunRecord;
+use project::Project;
 use serde::Serialize;
-
-use crate::client::target::RunRecord;
-use crate::project::Project;
 
 /// The record of a run. As text, it shows the addresses and suggests the next commands.
 #[derive(Debug, Serialize)]

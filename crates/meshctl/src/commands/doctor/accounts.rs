@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use client::broker::Broker;
+use client::control;
+
 use super::replies::{PING, Pong};
 use super::{Check, State};
-use crate::client::broker::Broker;
-use crate::client::control;
 
 const NAME: &str = "accounts";
 

@@ -1,13 +1,13 @@
 //! Warns before a NATS certificate expires. Open connections survive the expiry, so the outage would come with the next restart.
 
+use cli_base::clock;
+use client::broker::ANSWER_WITHIN;
+use client::target::Target;
 use serde_json::Value;
 use time::format_description::well_known::Rfc3339;
 use time::{Duration, OffsetDateTime};
 
 use super::{Check, State};
-use crate::base::clock;
-use crate::client::broker::ANSWER_WITHIN;
-use crate::client::target::Target;
 
 const NAME: &str = "certificates";
 /// The same threshold as in the alert `MeshCertificateExpiring`.

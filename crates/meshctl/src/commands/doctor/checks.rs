@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 pub(super) use ::control::status::Report as Status;
+use cli_base::output::seconds;
+use client::broker::RequestError;
+use client::jetstream::{ConsumerInfo, Peer, StreamInfo};
 use serde_json::Value;
+use streams::{Action, Plan, Verdict};
 
 use super::{Check, Finding, State};
-use crate::base::output::seconds;
-use crate::client::broker::RequestError;
-use crate::client::jetstream::{ConsumerInfo, Peer, StreamInfo};
 use crate::commands::outbox::Outbox;
-use crate::commands::streams::{Action, Plan, Verdict};
 
 /// The oldest server version with the features that the mesh uses: atomic batches with deduplication, and consumer reset.
 const OLDEST_SERVER: (u64, u64) = (2, 14);

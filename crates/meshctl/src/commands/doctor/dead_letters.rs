@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use client::broker::{Broker, RequestError};
+use client::dead_letters::{Waiting, waiting};
+
 use super::{Check, State};
-use crate::client::broker::{Broker, RequestError};
-use crate::client::dead_letters::{Waiting, waiting};
 
 const DIVERGED: &str = "diverged";
 

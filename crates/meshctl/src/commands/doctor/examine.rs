@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use ::control::Endpoint;
 use async_nats::HeaderMap;
+use cli_base::outcome::Failure;
+use client::broker::{ANSWER_WITHIN, Broker, RequestError};
+use client::control;
+use client::jetstream::StreamInfo;
+use client::services::{self, Verbs};
+use client::target::Target;
 use futures_util::future::join_all;
+use project::nats::{Config, Declaration};
+use project::permissions::OPERATOR;
 use serde_json::Value;
 
 use super::checks::{self, Status};
 use super::expected::{Expected, Local};
 use super::{Check, Finding, State, accounts, certificates, dead_letters, order, replies, route, subscribers};
-use crate::base::outcome::Failure;
-use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError};
-use crate::client::control;
-use crate::client::jetstream::StreamInfo;
-use crate::client::services::{self, Verbs};
-use crate::client::target::Target;
-use crate::commands::{outbox, streams};
-use crate::project::nats::{Config, Declaration};
-use crate::project::permissions::OPERATOR;
+use crate::commands::outbox;
 
 /// The number of samples of a consumer, and the interval between them.
 const SAMPLES: usize = 10;

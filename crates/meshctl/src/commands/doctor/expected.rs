@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use client::STREAM;
+use client::broker::Broker;
+use client::declarations::{Installed, Record, Submission, store};
+use project::nats::{Config, Declaration};
+use streams::{Plan, Stored};
+
 use super::{Check, Finding, State};
-use crate::client::broker::Broker;
-use crate::commands::flows::read::STREAM;
-use crate::commands::streams::{Plan, Stored};
-use crate::declarations::{Installed, Record, Submission, store};
-use crate::project::nats::{Config, Declaration};
 
 /// The declarations on this machine.
 pub(super) struct Local {

@@ -1,10 +1,10 @@
 //! Reports whether order per key holds across the replicas of a service.
 
+use client::broker::Broker;
 use nats_rules::{ACROSS_REPLICAS, ORDER};
 use serde_json::Value;
 
 use super::{Check, State};
-use crate::client::broker::Broker;
 
 /// `None` for a service with one replica, or without a consumer.
 pub(super) async fn check(broker: &Broker, service: &str, replicas: usize) -> Option<Check> {

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 
+use cli_base::clock;
+use client::broker::Broker;
+use client::control;
 use futures_util::{FutureExt, StreamExt};
 use serde::Deserialize;
 
 use super::{Check, State};
-use crate::base::clock;
-use crate::client::broker::Broker;
-use crate::client::control;
 
 const NAME: &str = "replies";
 pub(super) const PING: &str = "$SRV.PING";
@@ -52,8 +52,8 @@ mod tests {
     use testkit::{Nats, NatsOptions, NatsUser, wait};
 
     use super::*;
-    use crate::client::target::{NatsTls, Target};
-    use crate::project::permissions::OPERATOR;
+    use client::target::{NatsTls, Target};
+    use project::permissions::OPERATOR;
 
     #[tokio::test]
     async fn a_service_with_allow_responses_is_named() {

@@ -5,15 +5,15 @@ use std::time::Duration;
 use ::control::Endpoint;
 use ::control::outbox::Probed;
 use anyhow::Context;
+use client::broker::Broker;
+use client::control;
+use client::reader::Following;
 use envelope::headers::CE_ID;
+use project::nats::Declaration;
 use tokio::time::Instant;
 
 use super::{Check, checks};
-use crate::client::broker::Broker;
-use crate::client::control;
-use crate::client::reader::Following;
 use crate::commands::flows::fact::ROUTE_PROBED;
-use crate::project::nats::Declaration;
 
 /// The timeout for the probe event: longer than the lease of a killed relay.
 const WITHIN: Duration = Duration::from_secs(15);

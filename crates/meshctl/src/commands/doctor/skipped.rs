@@ -9,18 +9,18 @@ use std::ops::RangeInclusive;
 use ::control::Endpoint;
 use ::control::explain::{ExplainRequest, Explained};
 use async_nats::jetstream::consumer::DeliverPolicy;
+use cli_base::output::Escaped;
+use client::broker::Broker;
+use client::jetstream::ConsumerInfo;
+use client::reader::Scan;
+use client::{STREAM, control};
 use flows::RecordedEvent;
 use nats_rules::DeclaredSubscriber;
 use serde_json::json;
+use streams::rewind;
 use uuid::Uuid;
 
 use super::{Check, State};
-use crate::base::output::Escaped;
-use crate::client::broker::Broker;
-use crate::client::jetstream::ConsumerInfo;
-use crate::client::reader::Scan;
-use crate::client::{STREAM, control};
-use crate::commands::streams::rewind;
 
 /// How many of an added subscriber's first events are compared. They cover its rollout.
 const FIRST_EVENTS: usize = 5_000;

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use cli_base::output::Escaped;
+use client::broker::Broker;
+use client::replicas::Replicas;
+use client::{STREAM, dead_letters};
 use nats_rules::DeclaredSubscriber;
 
 use super::{Check, State, skipped};
-use crate::base::output::Escaped;
-use crate::client::broker::Broker;
-use crate::client::replicas::Replicas;
-use crate::client::{STREAM, dead_letters};
 
 /// Has nothing to say of a service without a consumer, or of one whose program consumes without the runtime.
 pub(super) async fn check(broker: &Broker, service: &str, has_database: bool) -> Vec<Check> {

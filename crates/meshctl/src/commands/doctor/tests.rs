@@ -1,13 +1,13 @@
 //! Tests the findings of `meshctl doctor`.
 
+use client::broker::RequestError;
+use client::jetstream::{ConsumerInfo, StreamInfo};
 use serde_json::json;
+use streams::{Action, AssetKind, AssetPlan, Plan};
 
 use super::checks::{self, Status};
 use super::*;
-use crate::client::broker::RequestError;
-use crate::client::jetstream::{ConsumerInfo, StreamInfo};
 use crate::commands::outbox::Outbox;
-use crate::commands::streams::{Action, AssetKind, AssetPlan, Plan};
 
 fn status(ready: bool, checks: &serde_json::Value) -> Status {
     serde_json::from_value(json!({ "service": "orders", "ready": ready, "checks": checks })).unwrap()
@@ -178,8 +178,8 @@ FAILED   stream EVT: missing
 
 #[test]
 fn a_paused_consumer_is_a_warning() {
-    use crate::commands::streams::Verdict;
-    use crate::commands::streams::plan::FieldChange;
+    use streams::Verdict;
+    use streams::plan::FieldChange;
 
     let (live, verdict) = (json!("2200-01-01T00:00:00Z"), Verdict::Note { text: "nothing is delivered".to_owned() });
     let changes = vec![FieldChange { field: "pause_until".to_owned(), live, declared: json!(null), verdict }];

@@ -4,19 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use anyhow::{Context, bail};
+use cli_base::clock;
+use cli_base::output::Progress;
+use client::broker::Broker;
+use client::jetstream::{ConsumerInfo, StreamInfo};
+use client::reader::Scan;
+use client::{STREAM, consumers};
 use envelope::Subject;
 use flows::links::Links;
 use flows::{Kinds, RecordedEvent, Timeline};
 use replay::erasure::{self, Messages, Record, Search};
 use serde_json::json;
 use uuid::Uuid;
-
-use crate::base::clock;
-use crate::base::output::Progress;
-use crate::client::broker::Broker;
-use crate::client::jetstream::{ConsumerInfo, StreamInfo};
-use crate::client::reader::Scan;
-use crate::client::{STREAM, consumers};
 
 /// The size of the server's blocks. It rewrites one for each deleted message.
 const BLOCK_BYTES: u64 = 8 << 20;

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use cli_base::output::Escaped;
+use client::services::Missing;
 use flows::timeline::section;
 use replay::erasure::Similar;
 use serde::Serialize;
 use uuid::Uuid;
 
 use super::stores::Survey;
-use crate::base::output::Escaped;
-use crate::client::services::Missing;
 
 /// The text names this many flows; the JSON has them all.
 const FLOWS_SHOWN: usize = 20;

@@ -1,15 +1,15 @@
 //! Searches the operational events and the services' buckets, and erases from them.
 
 use anyhow::Context;
+use client::broker::Broker;
+use client::reader::Scan;
+use client::services::Asked;
 use envelope::ids;
 use replay::erasure::{Record, Search, SearchResult, strings_of};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::events::delete_message;
-use crate::client::broker::Broker;
-use crate::client::reader::Scan;
-use crate::client::services::Asked;
 
 /// The stream of operational events, which quote keys and errors. A mesh need not have it.
 const OPS: &str = "OPS";

@@ -2,18 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use cli_base::outcome::Failure;
+use cli_base::output::Progress;
+use client::broker::{Broker, RequestError};
+use client::control;
+use client::declarations::Declarations;
+use client::services::{self, Asked, Missing};
 use flows::Kinds;
 use futures_util::future::join_all;
 use replay::erasure::{Answer, Call, IDS_MAX, OBSERVER, Order, Plan, Request, Search, SearchResult, Sightings};
 
 use super::events::Events;
 use super::side_streams;
-use crate::base::outcome::Failure;
-use crate::base::output::Progress;
-use crate::client::broker::{Broker, RequestError};
-use crate::client::control;
-use crate::client::services::{self, Asked, Missing};
-use crate::declarations::Declarations;
 
 /// A value leads to flows, those to their events, and those to the records about them.
 const SEARCHES_MAX: usize = 3;

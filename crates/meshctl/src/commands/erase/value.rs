@@ -2,10 +2,9 @@
 
 use std::path::Path;
 
+use cli_base::outcome::Failure;
+use cli_base::{json, text};
 use replay::personal::Needle;
-
-use crate::base::outcome::Failure;
-use crate::base::{json, text};
 
 /// The characters that cannot be seen, and that no value begins or ends with.
 fn is_invisible(c: char) -> bool {

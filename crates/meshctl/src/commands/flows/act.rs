@@ -11,17 +11,17 @@ mod publish;
 mod schedule;
 
 use clap::{Args, Subcommand};
+use cli_base::clock;
+use cli_base::confirm::confirm;
+use cli_base::outcome::{Failure, Outcome};
+use cli_base::output::{Format, say};
+use client::broker::Broker;
+use client::declarations;
+use client::operation::Order;
+use client::selection::Selection;
 use control::act::TEXT_CHARS_MAX;
+use project::permissions::OPERATOR;
 
-use crate::base::clock;
-use crate::base::confirm::confirm;
-use crate::base::outcome::{Failure, Outcome};
-use crate::base::output::{Format, say};
-use crate::client::broker::Broker;
-use crate::client::operation::Order;
-use crate::client::selection::Selection;
-use crate::declarations;
-use crate::project::permissions::OPERATOR;
 use batch::Batch;
 pub(super) use possible::possible;
 use schedule::Change;

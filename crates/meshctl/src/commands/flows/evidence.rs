@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use ::control::explain::{ExplainReply, ExplainRequest, FAILED_AFTER_CLAIM};
 use ::mesh::patience;
+use client::broker::{ANSWER_WITHIN, Broker, RequestError};
+use client::{STREAM, control, heartbeat, services};
 use contracts::catalogue::ServiceEntry;
 use flows::links::Links;
 use flows::{
@@ -17,8 +19,6 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::unhandled::FailedDelivery;
-use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError};
-use crate::client::{STREAM, control, heartbeat, services};
 
 /// The maximum number of events in one request. The errors of their deliveries have to fit into one reply.
 const REQUEST_EVENTS_MAX: usize = 200;

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use cli_base::output::{Escaped, duration};
 use envelope::Timestamp;
 use flows::{Blocker, Cause, OpenPart, Tally, Timeline, Wait, Waits, Why, display_name};
 use serde::Serialize;
 use uuid::Uuid;
 
 use super::uncovered::{NAMED, some_of};
-use crate::base::output::{Escaped, duration};
 
 /// One cause of one flow.
 #[derive(Debug, Clone, PartialEq, Serialize)]

@@ -5,21 +5,21 @@ use std::fmt;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use cli_base::clock;
+use cli_base::outcome::Outcome;
+use cli_base::output::{Format, duration};
+use client::broker::Broker;
+use client::declarations::{self, Declarations};
 use envelope::Timestamp;
 use flows::links::Links;
 use flows::{Expected, FlowState, Parts, Tally, Timeline, Verdict, Wait, Waits, display_name};
+use project::Project;
 use serde::Serialize;
 use uuid::Uuid;
 
 use super::scan::{self, Scanned, Since};
 use super::unhandled::{self, Unhandled};
 use super::waiting::Seen;
-use crate::base::clock;
-use crate::base::outcome::Outcome;
-use crate::base::output::{Format, duration};
-use crate::client::broker::Broker;
-use crate::declarations::{self, Declarations};
-use crate::project::Project;
 
 /// The default page size.
 const PAGE: usize = 50;

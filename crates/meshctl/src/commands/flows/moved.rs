@@ -9,7 +9,7 @@ pub mod fact {
 
 /// The declared kinds of flows.
 pub mod kinds {
-    use crate::declarations::Declarations;
+    use client::declarations::Declarations;
 
     /// [`flows::Kinds`], made from a mesh's declarations.
     #[derive(Debug, Clone, Default)]

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::client::broker::{ANSWER_WITHIN, Broker, RequestError};
-use crate::client::jetstream::ConsumerInfo;
-use crate::client::{STREAM, services};
+use client::broker::{ANSWER_WITHIN, Broker, RequestError};
+use client::jetstream::ConsumerInfo;
+use client::{STREAM, services};
 
 /// How long to watch for pulls by an idle subscriber that answers no control requests.
 const PULLS_WITHIN: Duration = Duration::from_secs(3);

@@ -4,24 +4,24 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use async_nats::jetstream::consumer::DeliverPolicy;
+use cli_base::clock;
+use cli_base::output::Progress;
+use client::broker::Broker;
+use client::declarations::{self, Declarations};
+use client::reader::Scan;
 use envelope::json::Json;
 use envelope::{Timestamp, ids};
 use flows::links::Links;
 use flows::{Kinds, RecordedEvent, Timeline};
+use project::Project;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::exact::{self, Bodies, ExactTimeline};
 use super::name::FlowName;
-use crate::base::clock;
-use crate::base::output::Progress;
-use crate::client::broker::Broker;
-use crate::client::reader::Scan;
-use crate::declarations::{self, Declarations};
-use crate::project::Project;
 
 /// The single stream that carries all events.
-pub const STREAM: &str = crate::client::STREAM;
+pub const STREAM: &str = client::STREAM;
 
 /// The maximum number of events to scan for a flow's events on other keys. This many take a second or two.
 pub(super) const OTHER_KEYS_SCAN_MAX: u64 = 100_000;

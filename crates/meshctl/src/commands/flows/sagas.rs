@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+use client::broker::Broker;
+use client::control::ask_for;
+use client::declarations::Declarations;
 use control::saga::{SagaState, SagaStates};
 use envelope::json::Json;
 use futures_util::future::join_all;
@@ -10,9 +13,6 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::exact::ExactTimeline;
-use crate::client::broker::Broker;
-use crate::client::control::ask_for;
-use crate::declarations::Declarations;
 
 /// The state of one saga, as `flows show` prints it.
 #[derive(Debug, Serialize)]

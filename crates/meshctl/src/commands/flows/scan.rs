@@ -1,20 +1,20 @@
 //! Reads all flows in a time window from the stream.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use async_nats::jetstream::consumer::DeliverPolicy;
+use cli_base::outcome::Failure;
+use cli_base::output::Progress;
+use client::broker::Broker;
+use client::declarations;
+use client::reader::{self, Scan};
 use envelope::{Timestamp, ids};
 pub use flows::Since;
 use flows::links::Links;
+use flows::sorted::Sorted;
 use flows::{Kinds, RecordedEvent, Timeline, TimelineEvent};
+use project::Project;
 use uuid::Uuid;
-
-use crate::base::outcome::Failure;
-use crate::base::output::Progress;
-use crate::client::broker::Broker;
-use crate::client::reader::{self, Scan};
-use crate::declarations;
-use crate::project::Project;
 
 /// The maximum number of events in one scan. All stay in memory until their timelines are built: about half a gigabyte.
 const EVENTS_MAX: u64 = 1_000_000;
@@ -77,31 +77,6 @@ pub(super) async fn with_links(
     }
     let window = Window { start, is_whole_stream: !reader::holds_older(broker, start).await?, as_of };
     Ok((timelines_in_window(sorted.flows, kinds, window, now), sorted.links))
-}
-
-/// Events, sorted into their flows.
-#[derive(Debug, Default)]
-pub(crate) struct Sorted {
-    /// A flow also has the events that [`Timeline::of`] needs from other flows: those about its key, and those that it
-    /// has caused.
-    pub(crate) flows: HashMap<Uuid, Vec<RecordedEvent>>,
-    pub(crate) links: Links,
-}
-
-impl Sorted {
-    /// Takes the next event of the stream.
-    pub(crate) fn add(&mut self, kinds: &Kinds, mut event: RecordedEvent) {
-        let placement = self.links.relabel(kinds, &mut event.metadata);
-        let mut others = BTreeSet::from([ids::flow(&event.metadata.key)]);
-        others.extend(placement.link.map(|link| link.started_by).or(placement.cause_flow));
-        others.remove(&placement.flow_id);
-        for other in others {
-            if let Some(events) = self.flows.get_mut(&other) {
-                events.push(event.clone());
-            }
-        }
-        self.flows.entry(placement.flow_id).or_default().push(event);
-    }
 }
 
 /// The part of the stream that was read.

@@ -4,6 +4,11 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use clap::Args;
+use cli_base::clock;
+use cli_base::outcome::Outcome;
+use cli_base::output::{Format, say};
+use client::broker::Broker;
+use client::declarations::Declarations;
 use flows::acts::Recorded;
 use flows::timeline::{Text, section};
 use flows::{Diagnosis, Kinds, Parts, Verdict, Wait};
@@ -16,11 +21,6 @@ use super::name::FlowName;
 use super::read::{self, OTHER_KEYS_SCAN_MAX, Reading};
 use super::waiting::Seen;
 use super::{act, evidence, sagas, unhandled};
-use crate::base::clock;
-use crate::base::outcome::Outcome;
-use crate::base::output::{Format, say};
-use crate::client::broker::Broker;
-use crate::declarations::Declarations;
 
 /// The most dead letters, and the most blocked deliveries, that the text of a flow lists.
 const DEAD_LETTERS_SHOWN: usize = 10;

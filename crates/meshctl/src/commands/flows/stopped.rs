@@ -3,12 +3,12 @@
 
 use std::fmt;
 
+use client::broker::Broker;
+use client::{STREAM, consumers};
 use futures_util::future::join_all;
 use serde::Serialize;
 
 use super::presence;
-use crate::client::broker::Broker;
-use crate::client::{STREAM, consumers};
 
 /// A stopped service and its backlog.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

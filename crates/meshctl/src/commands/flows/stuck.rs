@@ -4,6 +4,11 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 
 use clap::Args;
+use cli_base::clock;
+use cli_base::outcome::Outcome;
+use cli_base::output::Format;
+use client::broker::Broker;
+use client::declarations::Declarations;
 use contracts::catalogue::ServiceEntry;
 use envelope::Timestamp;
 use flows::{Cause, Timeline, Verdict, Waits, Why, is_dead_letter};
@@ -16,11 +21,6 @@ use super::stopped::{self, Stopped};
 use super::uncovered::{self, Uncovered, is_uncovered};
 use super::unhandled::{self, Unhandled};
 use super::waiting::Seen;
-use crate::base::clock;
-use crate::base::outcome::Outcome;
-use crate::base::output::Format;
-use crate::client::broker::Broker;
-use crate::declarations::Declarations;
 
 /// The arguments of `flows stuck`.
 #[derive(Debug, Clone, Args)]

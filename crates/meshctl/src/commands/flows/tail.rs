@@ -3,6 +3,11 @@
 use std::fmt;
 
 use clap::Args;
+use cli_base::outcome::Outcome;
+use cli_base::output::{Escaped, Format, reader_gone, say};
+use client::broker::Broker;
+use client::declarations::Declarations;
+use client::reader::Following;
 use control::act;
 use envelope::json::Json;
 use envelope::{DecodeError, Timestamp, ids};
@@ -14,11 +19,6 @@ use uuid::Uuid;
 
 use super::exact;
 use super::name::FlowName;
-use crate::base::outcome::Outcome;
-use crate::base::output::{Escaped, Format, reader_gone, say};
-use crate::client::broker::Broker;
-use crate::client::reader::Following;
-use crate::declarations::Declarations;
 
 /// The links are forgotten after this many events of linked flows, which take about 50 MB.
 const LINKED_EVENTS_MAX: usize = 200_000;

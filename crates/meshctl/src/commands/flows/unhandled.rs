@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::time::Duration;
 
+use cli_base::output::say;
+use client::broker::Broker;
+use client::{dead_letters, services};
 use control::Endpoint;
 use control::dead::Summary;
 use flows::Timeline;
@@ -11,10 +14,6 @@ use flows::links::Links;
 use futures_util::future::join_all;
 use serde::Serialize;
 use uuid::Uuid;
-
-use crate::base::output::say;
-use crate::client::broker::Broker;
-use crate::client::{dead_letters, services};
 
 /// A frozen service must not hold up the report that is about to name it.
 const DISCOVERED_WITHIN: Duration = Duration::from_secs(2);

@@ -5,6 +5,10 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use ::mesh::patience;
 use async_nats::jetstream::consumer::DeliverPolicy;
+use cli_base::clock;
+use client::broker::{ANSWER_WITHIN, Broker};
+use client::heartbeat;
+use client::reader::Scan;
 use contracts::catalogue::ServiceEntry;
 use flows::links::Links;
 use flows::{Heartbeat, Kinds, LastDeliveries, RecordedEvent, Survey, Timeline, Verdict, Waits};
@@ -13,10 +17,6 @@ use uuid::Uuid;
 
 use super::evidence;
 use super::presence::{self, Presence};
-use crate::base::clock;
-use crate::client::broker::{ANSWER_WITHIN, Broker};
-use crate::client::heartbeat;
-use crate::client::reader::Scan;
 
 /// The last heartbeat of each process, by service.
 type Heartbeats = BTreeMap<String, Vec<Heartbeat>>;

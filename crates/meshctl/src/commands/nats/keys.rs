@@ -5,13 +5,12 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cli_base::outcome::Outcome;
+use cli_base::output::Format;
+use client::declarations::Sources;
+use client::seeds::{Key, Seeds};
 use serde::Serialize;
-
-use crate::base::outcome::Outcome;
-use crate::base::output::Format;
-use crate::client::seeds::{Key, Seeds};
-use crate::commands::streams::Folder;
-use crate::declarations::Sources;
+use streams::Folder;
 
 /// The arguments of `nats keys`.
 #[derive(Debug, Clone, Args)]

@@ -5,17 +5,16 @@ use std::fmt;
 use ::control::outbox::{RetryFilter, RetryPreview};
 use ::control::{Endpoint, Reply};
 use clap::Args;
+use cli_base::confirm::confirm;
+use cli_base::outcome::{Failure, Outcome};
+use cli_base::output::{Format, say};
+use client::broker::Broker;
+use client::control::Received;
+use client::operation::{Details, Order};
+use client::services::{self, Asked};
 use serde::Serialize;
 use serde_json::json;
 use uuid::Uuid;
-
-use crate::base::confirm::confirm;
-use crate::base::outcome::{Failure, Outcome};
-use crate::base::output::{Format, say};
-use crate::client::broker::Broker;
-use crate::client::control::Received;
-use crate::client::operation::{Details, Order};
-use crate::client::services::{self, Asked};
 
 /// The arguments of `outbox retry`.
 #[derive(Debug, Clone, Args)]

@@ -5,16 +5,15 @@ use std::fmt;
 use ::control::outbox::{self, Cause, Event, Lease, WhyRequest};
 use ::control::{Endpoint, Reply};
 use clap::Args;
+use cli_base::outcome::Outcome;
+use cli_base::output::seconds;
+use cli_base::output::{Escaped, Format};
+use client::broker::Broker;
+use client::control::Received;
+use client::services;
 use serde::Serialize;
 use serde_json::{Value, json};
 use uuid::Uuid;
-
-use crate::base::outcome::Outcome;
-use crate::base::output::seconds;
-use crate::base::output::{Escaped, Format};
-use crate::client::broker::Broker;
-use crate::client::control::Received;
-use crate::client::services;
 
 /// The arguments of `outbox why`.
 #[derive(Debug, Clone, Args)]

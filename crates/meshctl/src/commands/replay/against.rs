@@ -4,11 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
+use cli_base::output::Escaped;
+use sandbox::rows::{Rows, Unstable};
 use serde::Serialize;
 use uuid::Uuid;
-
-use super::rows::{Rows, Unstable};
-use crate::base::output::Escaped;
 
 /// The most flows, and rows of each build, that the text shows. JSON has all.
 const SHOWN_MAX: usize = 5;

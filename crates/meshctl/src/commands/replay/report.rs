@@ -3,16 +3,16 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use cli_base::output::{Escaped, Format};
 use replay::{Capture, FlowReport};
+use sandbox::contracts::Findings;
+use sandbox::servers::RunningSandbox;
+use sandbox::source::Source;
 use serde::Serialize;
 use uuid::Uuid;
 
 use super::against::Comparison;
-use super::contracts::Findings;
-use super::source::Source;
 use super::summary::Summary;
-use crate::base::output::{Escaped, Format};
-use crate::client::target::DevRecord;
 
 /// The maximum number of flows, or failed runs, that the text shows for one file. JSON has all.
 const SHOWN_MAX: usize = 5;
@@ -30,14 +30,6 @@ pub(crate) struct Report {
     /// The sandbox, with `--keep`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) sandbox: Option<RunningSandbox>,
-}
-
-/// A sandbox that stays up.
-#[derive(Debug, Serialize)]
-pub(super) struct RunningSandbox {
-    pub(super) state_dir: PathBuf,
-    #[serde(flatten)]
-    pub(super) record: DevRecord,
 }
 
 /// The results of one file.

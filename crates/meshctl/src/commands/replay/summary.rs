@@ -3,14 +3,13 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use cli_base::output::Escaped;
 use flows::display_name;
 use indicatif::HumanCount;
 use replay::{Difference, FlowReport};
+use sandbox::judge::FINISHED_WITH;
 use serde::Serialize;
 use uuid::Uuid;
-
-use super::judge::FINISHED_WITH;
-use crate::base::output::Escaped;
 
 /// The most kinds that are listed. A field's path can hold the keys of a map, which would make a kind of every flow.
 const KINDS_MAX: usize = 100;

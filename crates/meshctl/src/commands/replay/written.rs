@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use replay::{Options, Sandbox};
+use sandbox::rows::{Reader, Unstable};
+use sandbox::servers::Servers;
+use sandbox::source::Source;
 use sqlx::{Connection, PgConnection};
 
 use super::against::{REMOVED, Written};
-use super::rows::{Reader, Unstable};
-use super::sandbox::Servers;
-use super::source::Source;
 
 /// Replays a file in a fresh mesh.
 pub(super) async fn written(servers: &mut Servers, source: &Source, options: &Options) -> anyhow::Result<Written> {

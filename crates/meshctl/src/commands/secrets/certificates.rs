@@ -11,12 +11,11 @@ use async_nats::rustls::crypto::ring;
 use async_nats::rustls::pki_types::pem::PemObject;
 use async_nats::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use async_nats::rustls::sign::CertifiedKey;
+use cli_base::outcome::Failure;
+use cli_base::{clock, json};
+use client::seeds::write_private;
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 use time::{Duration, OffsetDateTime};
-
-use crate::base::outcome::Failure;
-use crate::base::{clock, json};
-use crate::client::seeds::write_private;
 
 /// The CA certificate, the servers' certificate and its key.
 pub(super) const FOR_CLIENTS: [&str; 3] = ["ca.crt", "server.crt", "server.key"];

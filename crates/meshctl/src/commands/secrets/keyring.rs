@@ -6,14 +6,14 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use cli_base::json;
+use cli_base::outcome::Failure;
+use client::seeds::{Key, Seeds, write_private};
+use project::permissions::{self, OPERATOR};
 use serde::{Deserialize, Serialize};
 
 use super::users::Admitted;
 use super::{Accounts, Entry, Step};
-use crate::base::json;
-use crate::base::outcome::Failure;
-use crate::client::seeds::{Key, Seeds, write_private};
-use crate::project::permissions::{self, OPERATOR};
 
 const FILE: &str = "mesh.json";
 const VALUES: &str = "values";

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use cli_base::json::read_bytes;
+use cli_base::outcome::Failure;
+use client::seeds::Key;
+use project::accounts;
 use serde_json::{Value, json};
 
 use super::certificates::{FOR_CLIENTS, FOR_ROUTES};
 use super::keyring::{Data, Keyring, Place};
 use super::{Accounts, renewal};
-use crate::base::json::read_bytes;
-use crate::base::outcome::Failure;
-use crate::client::seeds::Key;
-use crate::project::accounts;
 
 /// Renders all objects as one `List`.
 pub(super) fn list(keyring: &Keyring) -> anyhow::Result<Value> {

@@ -7,12 +7,12 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Context;
+use cli_base::json;
+use cli_base::outcome::Failure;
+use client::seeds::write_private;
 
 use super::Step;
 use super::certificates::{self, FOR_CLIENTS, FOR_ROUTES};
-use crate::base::json;
-use crate::base::outcome::Failure;
-use crate::client::seeds::write_private;
 
 const NEXT: &str = "next";
 const OLD: &str = "old";

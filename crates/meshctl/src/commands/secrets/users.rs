@@ -1,13 +1,12 @@
 //! Derives the NATS users that a project adds to a mesh.
 
+use cli_base::outcome::Failure;
+use client::declarations::store;
 use contracts::catalogue::ServiceEntry;
+use project::Project;
+use project::nats::{Declaration, Permissions, User};
+use project::permissions::{self, OPERATOR};
 use serde::{Deserialize, Serialize};
-
-use crate::base::outcome::Failure;
-use crate::declarations::store;
-use crate::project::Project;
-use crate::project::nats::{Declaration, Permissions, User};
-use crate::project::permissions::{self, OPERATOR};
 
 /// A user that the servers admit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,18 +6,18 @@ mod scenario;
 use std::time::Duration;
 
 use anyhow::Context;
+use cli_base::clock;
+use cli_base::output::say;
+use client::broker::Broker;
+use client::shop::demo_data::CURRENCY;
+use client::shop::{NewLine, NewOrder, Order, Shop};
+use project::permissions::OPERATOR;
 use testkit::wait;
 use uuid::Uuid;
 
-use crate::base::clock;
-use crate::base::output::say;
-use crate::client::broker::Broker;
-use crate::client::shop::demo_data::CURRENCY;
-use crate::client::shop::{NewLine, NewOrder, Order, Shop};
 use crate::commands::demo_run::{DemoRun, all_handled};
 use crate::commands::dev::mesh::DevMesh;
 use crate::commands::flows;
-use crate::project::permissions::OPERATOR;
 use report::{Ended, Moved, Report, facts};
 use scenario::{Scenario, UNIT_PRICE};
 

@@ -10,15 +10,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
+use cli_base::outcome::{Failure, Outcome};
+use cli_base::output::duration;
+use cli_base::output::{Format, Live, say};
+use client::broker::Broker;
+use client::selection::Selection;
+use client::shop::Shop;
+use project::permissions::OPERATOR;
 use tokio::time::Instant;
 
-use crate::base::outcome::{Failure, Outcome};
-use crate::base::output::duration;
-use crate::base::output::{Format, Live, say};
-use crate::client::broker::Broker;
-use crate::client::selection::Selection;
-use crate::client::shop::Shop;
-use crate::project::permissions::OPERATOR;
 use goods::Goods;
 use mix::Mix;
 use report::Report;

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use clap::Args;
+use cli_base::clock;
+use cli_base::outcome::Outcome;
+use cli_base::output::{Format, say};
+use client::selection::Selection;
+use client::shop::demo_data;
+use client::shop::{NewLine, NewOrder, Shop};
 use uuid::Uuid;
-
-use crate::base::clock;
-use crate::base::outcome::Outcome;
-use crate::base::output::{Format, say};
-use crate::client::selection::Selection;
-use crate::client::shop::demo_data;
-use crate::client::shop::{NewLine, NewOrder, Shop};
 
 /// The arguments of `order`. The defaults are the demo data of `dev`.
 #[derive(Debug, Clone, Args)]

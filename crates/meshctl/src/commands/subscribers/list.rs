@@ -4,16 +4,15 @@ use std::fmt;
 
 use ::control::subscriber::{Subscriber, Subscribers};
 use ::control::{Extension, Reply};
+use cli_base::outcome::Outcome;
+use cli_base::output::{Escaped, Format, say, table};
+use client::broker::Broker;
+use client::control::Received;
+use client::replicas::Replicas;
+use client::{STREAM, dead_letters, services};
 use futures_util::future::join_all;
 use serde::Serialize;
 use serde_json::json;
-
-use crate::base::outcome::Outcome;
-use crate::base::output::{Escaped, Format, say, table};
-use crate::client::broker::Broker;
-use crate::client::control::Received;
-use crate::client::replicas::Replicas;
-use crate::client::{STREAM, dead_letters, services};
 
 #[derive(Serialize)]
 struct Listed {

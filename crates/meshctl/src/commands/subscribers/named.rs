@@ -2,12 +2,11 @@
 
 use ::control::Extension;
 use clap::Args;
+use client::broker::Broker;
+use client::control;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-
-use crate::client::broker::Broker;
-use crate::client::control;
 
 /// The reason that is recorded when none is given.
 pub(super) const NO_REASON: &str = "none given";

@@ -6,15 +6,15 @@ use std::time::Duration;
 use ::control::rebuild::{Gaps, Preview, PreviewWithGaps, Rebuild, ShowRequest, StartRequest, State};
 use ::control::{Extension, Reply};
 use clap::Args;
+use cli_base::confirm::confirm;
+use cli_base::outcome::{Failure, Outcome};
+use cli_base::output::{Escaped, Format, Progress, say};
+use client::broker::Broker;
+use client::control::Received;
+use client::services;
 use tokio::time::{Instant, sleep};
 
 use super::named::{NO_REASON, Named};
-use crate::base::confirm::confirm;
-use crate::base::outcome::{Failure, Outcome};
-use crate::base::output::{Escaped, Format, Progress, say};
-use crate::client::broker::Broker;
-use crate::client::control::Received;
-use crate::client::services;
 
 const POLL: Duration = Duration::from_millis(250);
 

@@ -7,22 +7,22 @@ use ::control::dead::Preview;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use cli_base::confirm::confirm;
+use cli_base::outcome::Outcome;
+use cli_base::output::{Escaped, Format, say};
+use client::broker::Broker;
+use client::declarations::{Installed, store};
+use client::operation::{Details, Order};
+use client::replicas::Replicas;
+use client::{STREAM, consumers, control, dead_letters};
 use nats_rules::{DECLARATIONS_AGE_MAX, DeclaredSubscriber};
+use project::nats::config::without_server_notes;
+use project::nats::{AssetKind, Config};
 use serde::Serialize;
 use serde_json::json;
+use streams::subscribers;
 
 use super::named::{NO_REASON, Named};
-use crate::base::confirm::confirm;
-use crate::base::outcome::Outcome;
-use crate::base::output::{Escaped, Format, say};
-use crate::client::broker::Broker;
-use crate::client::operation::{Details, Order};
-use crate::client::replicas::Replicas;
-use crate::client::{STREAM, consumers, control, dead_letters};
-use crate::commands::streams::subscribers;
-use crate::declarations::{Installed, store};
-use crate::project::nats::config::without_server_notes;
-use crate::project::nats::{AssetKind, Config};
 
 /// The arguments of `subscribers retire`.
 #[derive(Debug, Clone, Args)]

@@ -1,6 +1,7 @@
 //! Tests which events are captured with a flow that has links.
 
 use replay::file::{self, Counts};
+use sandbox::story;
 
 use super::*;
 
@@ -9,12 +10,12 @@ fn captured(stream: &str, selected: &str) -> Vec<Flow> {
     let catalogue = story::catalogue(&[("held", &["entry"])], &[], &[]);
     let kinds = Kinds::new(&catalogue.services, &[], [].into());
     let mut spool = Spool::new(selected.split(' ').map(ids::flow), kinds).unwrap();
-    for event in story::events(stream) {
+    for event in story::events(stream).unwrap() {
         spool.add(&event).unwrap();
     }
     spool.close().unwrap();
     let header = replay::Header {
-        time: crate::base::clock::now(),
+        time: cli_base::clock::now(),
         selection: String::new(),
         builds: [].into(),
         pseudonyms: Vec::new(),

@@ -3,6 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use cli_base::outcome::{Failure, Outcome};
+use cli_base::output::{Progress, table};
+use client::broker::{Broker, RequestError};
+use client::control::ask_for;
 use control::Extension;
 use control::act::{APPLIES_AT_ONCE, Action, Applied, ApplyRequest, Choices, ListRequest, Preview};
 use flows::acts;
@@ -15,10 +19,6 @@ use uuid::Uuid;
 
 use super::chosen::Chosen;
 use super::entry::{Entry, Status};
-use crate::base::outcome::{Failure, Outcome};
-use crate::base::output::{Progress, table};
-use crate::client::broker::{Broker, RequestError};
-use crate::client::control::ask_for;
 
 /// The acts of one command, with their outcomes so far. They are of one kind, and one service carries them out.
 #[derive(Debug, Serialize)]

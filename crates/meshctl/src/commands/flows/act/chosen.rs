@@ -3,6 +3,11 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use cli_base::outcome::Failure;
+use cli_base::output::say;
+use client::broker::Broker;
+use client::declarations::Declarations;
+use client::message::event_at;
 use control::act::{Act, Action};
 use flows::Timeline;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -10,14 +15,9 @@ use replay::StoredEvent;
 use replay::personal::PersonalValues;
 use uuid::Uuid;
 
-use crate::base::outcome::Failure;
-use crate::base::output::say;
-use crate::client::broker::Broker;
-use crate::client::message::event_at;
 use crate::commands::flows::list::Selector;
 use crate::commands::flows::name::FlowName;
 use crate::commands::flows::read;
-use crate::declarations::Declarations;
 
 /// How many flows are read, or asked about, at a time.
 pub(super) const FLOWS_AT_ONCE: usize = 16;

@@ -4,6 +4,11 @@ use std::collections::BTreeSet;
 
 use anyhow::bail;
 use clap::{ArgGroup, Args};
+use cli_base::outcome::{Failure, Outcome};
+use client::broker::{Broker, RequestError};
+use client::control::ask_for;
+use client::declarations::Declarations;
+use client::services::{Asked, Missing};
 use control::act::{Action, Edit};
 use control::explain::ExplainRequest;
 use control::saga::{SagaState, SagaStates, SagasRequest};
@@ -14,12 +19,7 @@ use uuid::Uuid;
 
 use super::batch::Batch;
 use super::chosen::Chosen;
-use crate::base::outcome::{Failure, Outcome};
-use crate::client::broker::{Broker, RequestError};
-use crate::client::control::ask_for;
-use crate::client::services::{Asked, Missing};
 use crate::commands::flows::name::FlowName;
-use crate::declarations::Declarations;
 
 /// The code with which a service without a database refuses the question about sagas.
 const BAD_REQUEST: u64 = 400;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use client::declarations::Declarations;
 use contracts::Roles;
 use flows::Timeline;
 
 use crate::commands::flows::sagas::ShownSaga;
-use crate::declarations::Declarations;
 
 /// One command line for each act that fits the flow. `scheduled` has its scheduled events, as `<domain>.<event>`.
 pub(in crate::commands::flows) fn possible<'a>(

@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use cli_base::outcome::Failure;
+use client::broker::Broker;
+use client::declarations::Declarations;
 use contracts::Roles;
 use control::act::{Action, Offered};
 use flows::display_name;
@@ -11,9 +14,6 @@ use uuid::Uuid;
 use super::batch::{self, Batch};
 use super::chosen::{Chosen, Which};
 use super::event_name;
-use crate::base::outcome::Failure;
-use crate::client::broker::Broker;
-use crate::declarations::Declarations;
 
 /// The arguments of `flows publish`.
 #[derive(Debug, Clone, Args)]

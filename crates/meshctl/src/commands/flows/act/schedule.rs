@@ -1,6 +1,8 @@
 //! `flows fire` and `flows unschedule`: finds the scheduled events to act on.
 
 use clap::Args;
+use client::broker::Broker;
+use client::declarations::Declarations;
 use contracts::Roles;
 use control::act::{Action, Timer};
 use envelope::ids;
@@ -12,8 +14,6 @@ use uuid::Uuid;
 use super::batch::{self, Batch};
 use super::chosen::{Chosen, FLOWS_AT_ONCE, Which};
 use super::event_name;
-use crate::client::broker::Broker;
-use crate::declarations::Declarations;
 
 /// The arguments of `flows fire` and `flows unschedule`.
 #[derive(Debug, Clone, Args)]

@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 
+use flows::Kinds;
+use project::catalogue::Catalogue;
+
 use super::*;
 use crate::commands::flows::scan::{self, Since};
 use crate::commands::flows::state::FlowState;
-use crate::project::catalogue::Catalogue;
-use flows::Kinds;
 
 fn shop() -> Kinds {
     let Catalogue { services, flows } = Catalogue::built_in().unwrap();

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use client::heartbeat::{Handler, Trouble};
 use control::explain::ExplainReply;
 use flows::links::Links;
 use flows::{Blocked, Blocker, Heartbeat, Kinds, Survey};
 
 use super::*;
-use crate::client::heartbeat::{Handler, Trouble};
 use crate::commands::flows::cause::{self, Cause, Why};
 use crate::commands::flows::evidence::{Delivered, Sight, Unpublished};
 use crate::commands::flows::stuck::{Report, Stuck};

@@ -2,12 +2,12 @@
 
 use std::fmt;
 
+use client::shop::Order;
+use client::shop::demo_data::{CURRENCY, SCALE};
 use serde::Serialize;
 use serde_json::json;
 
 use super::scenario::Scenario;
-use crate::client::shop::Order;
-use crate::client::shop::demo_data::{CURRENCY, SCALE};
 use crate::commands::demo_run::DemoRun;
 use crate::commands::flows::phrase::money;
 use crate::commands::flows::timeline::Timeline;

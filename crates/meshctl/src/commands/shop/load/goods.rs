@@ -1,12 +1,12 @@
 //! Creates dedicated customers and products for one run, so that other activity in the shop cannot change how its orders end.
 
 use anyhow::Context;
+use cli_base::clock;
+use client::shop::demo_data::CURRENCY;
+use client::shop::{NewLine, NewOrder, Shop};
 use uuid::Uuid;
 
 use super::mix::Kind;
-use crate::base::clock;
-use crate::client::shop::demo_data::CURRENCY;
-use crate::client::shop::{NewLine, NewOrder, Shop};
 
 /// The price of one unit, in minor units.
 const PRICE: i64 = 1_999;

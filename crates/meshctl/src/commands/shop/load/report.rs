@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use cli_base::output::duration;
 use serde::Serialize;
 use uuid::Uuid;
 
 use super::mix::Kind;
 use super::send::Sent;
 use super::watch::{EventsByFlow, Seen};
-use crate::base::output::duration;
 
 /// The maximum number of wrong orders, and of refusals, that the report lists.
 const NAMED: usize = 20;

@@ -3,14 +3,14 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use cli_base::outcome::Failure;
+use cli_base::output::say;
+use client::broker::Broker;
+use client::reader::Following;
 use envelope::Timestamp;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-use crate::base::outcome::Failure;
-use crate::base::output::say;
-use crate::client::broker::Broker;
-use crate::client::reader::Following;
 use crate::commands::flows::fact::StoredFact;
 
 /// An event without its body: enough to determine how and when its flow ended.

@@ -4,18 +4,17 @@ use std::path::Path;
 use std::time::Duration;
 
 use async_nats::HeaderMap;
+use client::STREAM;
+use client::broker::Broker;
+use client::target::{NatsTls, Target};
 use envelope::{EventType, Metadata, Subject, Timestamp};
+use project::permissions::OPERATOR;
 use serde_json::json;
 use testkit::{Nats, NatsOptions, wait};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::Watched;
-use crate::client::broker::Broker;
-use crate::client::target::{NatsTls, Target};
-use crate::commands::flows::read::STREAM;
-use crate::commands::streams;
-use crate::project::permissions::OPERATOR;
 
 const WITHIN: Duration = Duration::from_secs(60);
 

@@ -1,0 +1,195 @@
+//! `contracts`: checks, documents and lists event contracts.
+//!
+//! It works from the files alone, in the layout of `events/README.md`, so contracts in another repository or language
+//! get the same checks.
+
+pub mod check;
+pub mod compatible;
+mod docs;
+mod list;
+pub(crate) mod obstacles;
+pub(crate) mod waiver;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use cli_base::clock;
+use cli_base::outcome::{Failure, Outcome};
+use cli_base::output::Format;
+use client::declarations::{Contracts, Declarations, Sources};
+use client::selection::Selection;
+use project::Project;
+use project::contracts::files::ContractFiles;
+use project::contracts::folder::ContractFolder;
+use serde::Serialize;
+
+use crate::graph::Finding;
+
+/// The subcommands of `contracts`.
+#[derive(Debug, Clone, Subcommand)]
+pub enum Verb {
+    /// Check that released files are unchanged, changes are compatible, and samples and needs hold; exits 1 if not
+    Check(Folders),
+    /// Print a Markdown reference of every event: its publishers, subscribers and fields
+    Docs(Docs),
+    /// List the schemas, or print one
+    Schemas(Schemas),
+}
+
+/// The folders to read contracts from.
+#[derive(Debug, Clone, Args)]
+pub struct Folders {
+    /// A folder with schemas/, catalogue/ and needs/; repeat it for projects that consume each other's events [default:
+    /// the project's contracts, else those installed in the running mesh]
+    #[arg(long, value_name = "DIR")]
+    dir: Vec<PathBuf>,
+}
+
+/// The arguments of `contracts docs`.
+#[derive(Debug, Clone, Args)]
+pub struct Docs {
+    /// Print an AsyncAPI document instead of Markdown
+    #[arg(long)]
+    asyncapi: bool,
+    #[command(flatten)]
+    folders: Folders,
+}
+
+/// The arguments of `contracts schemas`.
+#[derive(Debug, Clone, Args)]
+pub struct Schemas {
+    /// Print the newest schema of this event, <domain>.<event> or <domain>.<event>.v<major>
+    #[arg(value_name = "EVENT")]
+    fact: Option<String>,
+    /// Add new files to schemas/lock.json; existing entries do not change
+    #[arg(long, conflicts_with = "fact")]
+    lock: bool,
+    #[command(flatten)]
+    folders: Folders,
+}
+
+/// The result of `contracts check`.
+#[derive(Debug, Serialize)]
+struct Report {
+    ok: bool,
+    facts: usize,
+    services: usize,
+    findings: Vec<Finding>,
+}
+
+/// Runs the subcommand on the `--dir` folders, or else on the project in the working directory.
+///
+/// # Errors
+/// When a folder or a file cannot be read.
+pub fn run(subcommand: Verb, format: Format) -> anyhow::Result<Outcome> {
+    match subcommand.named()? {
+        Some(named) => subcommand.run_on(named, None, format),
+        None => {
+            let sources = Sources::local(Project::find(None)?);
+            subcommand.run_on(sources.contracts()?, sources.project(), format)
+        }
+    }
+}
+
+impl Verb {
+    /// Like [`run`], for the project or mesh that the command line selects.
+    pub(crate) async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+        let sources = match (self.named()?, &self) {
+            (Some(named), _) => return self.run_on(named, None, format),
+            (None, Self::Check(_)) => Sources::find_with_others(selection).await?,
+            (None, _) => Sources::find(selection).await?,
+        };
+        self.run_on(sources.contracts()?, sources.project(), format)
+    }
+
+    /// Reads the contracts in the `--dir` folders, if any are given.
+    fn named(&self) -> anyhow::Result<Option<Contracts>> {
+        let (Self::Check(folders) | Self::Docs(Docs { folders, .. }) | Self::Schemas(Schemas { folders, .. })) = self;
+        let own: Vec<ContractFiles> =
+            folders.dir.iter().map(|path| ContractFiles::named(path)).collect::<Result<_, _>>()?;
+        Ok((!own.is_empty()).then_some(Contracts { own, others: Vec::new() }))
+    }
+
+    fn run_on(self, contracts: Contracts, project: Option<&Project>, format: Format) -> anyhow::Result<Outcome> {
+        let Contracts { own: files, others } = contracts;
+        if let [ContractFiles { path, files, .. }] = files.as_slice()
+            && files.is_empty()
+        {
+            return Err(Failure::usage(format!(
+                "there are no contracts in {}: `meshctl sync` writes them",
+                path.display()
+            )));
+        }
+        let roles = Declarations::of(&[&files[..], &others[..]].concat())?.roles;
+        let read = |all: &[ContractFiles]| all.iter().map(ContractFolder::of).collect::<anyhow::Result<Vec<_>>>();
+        let (own, others) = (read(&files)?, read(&others)?);
+        match self {
+            Self::Check(folders) => {
+                let written = as_written(&files, &[&own[..], &others[..]].concat(), project)?;
+                let mut findings = [check::among(&own, others, &roles), written].concat();
+                if folders.dir.is_empty() {
+                    findings.extend(crate::shop_contracts::check_sources(&own)?);
+                }
+                let report = Report::new(&own, waiver::apply(findings, &files, clock::now())?);
+                format.print(&report)?;
+                return Ok(Outcome::from_answer(report.ok));
+            }
+            Self::Docs(Docs { asyncapi: true, .. }) => {
+                let titles: Vec<&str> = files.iter().map(|files| files.title.as_str()).collect();
+                Format::Json.print(&list::Document(docs::asyncapi(&titles.join(", "), &[own, others].concat())))?;
+            }
+            Self::Docs(_) => format.print(&docs::page(&[own, others].concat(), &roles))?,
+            Self::Schemas(Schemas { lock: true, .. }) => return list::lock(&files, &own, format),
+            Self::Schemas(schemas) => return list::run(&schemas, &[own, others].concat(), format),
+        }
+        Ok(Outcome::Yes)
+    }
+}
+
+/// Checks the keys and names in `files`, whose contents are the first of `folders`.
+fn as_written(
+    files: &[ContractFiles],
+    folders: &[ContractFolder],
+    project: Option<&Project>,
+) -> anyhow::Result<Vec<Finding>> {
+    let mut findings = Vec::new();
+    for (files, folder) in files.iter().zip(folders) {
+        // Installed files may come from a newer build, which knows more keys.
+        if files.path.is_dir() {
+            findings.extend(check::references::schemas(files, folder));
+            findings.extend(check::references::needs(files, folder));
+        }
+        findings.extend(check::references::personal(files, folders, &files.personal_fields()?, &[])?);
+        findings.extend(check::references::unlisted(files, folder)?);
+        if let Some(project) = project.filter(|project| project.contracts == files.path) {
+            findings.extend(check::unsynced::check(project, &folder.catalogue)?);
+        }
+    }
+    Ok(findings)
+}
+
+impl Report {
+    fn new(folders: &[ContractFolder], findings: Vec<Finding>) -> Self {
+        let events: BTreeSet<&str> = folders.iter().flat_map(ContractFolder::facts).map(|(event, _)| event).collect();
+        Self {
+            ok: !findings.iter().any(Finding::is_error),
+            facts: events.len(),
+            services: folders.iter().map(|folder| folder.catalogue.services.len()).sum(),
+            findings,
+        }
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.findings.iter().try_for_each(|finding| writeln!(f, "{finding}"))?;
+        let wrong = self.findings.iter().filter(|finding| finding.is_error()).count();
+        let verdict = if self.ok { "may be released".to_owned() } else { format!("{wrong} error(s)") };
+        write!(f, "{} events of {} services: {verdict}", self.facts, self.services)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,158 @@
+//! `graph`: draws the publishers and subscribers in the catalogue, and checks the graph for defects.
+
+pub mod check;
+mod draw;
+pub mod model;
+mod paths;
+mod text;
+
+use std::fmt;
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+use cli_base::outcome::{Failure, Outcome};
+use cli_base::output::Format;
+use client::declarations::{Declarations, Sources};
+use client::selection::Selection;
+use project::Project;
+use project::catalogue::{self, Catalogue};
+use serde::Serialize;
+
+pub use check::{Finding, Severity};
+pub use model::Graph;
+pub(crate) use text::word;
+
+/// The arguments of `graph`.
+#[derive(Debug, Clone, Args)]
+pub struct Draw {
+    /// A folder with one <service>.json for each service, from any repository; may be repeated [default: the project's
+    /// catalogue, plus those of the other owners in its running mesh]
+    #[arg(long, value_name = "DIR")]
+    catalogue: Vec<PathBuf>,
+    /// The output format; --json is the same as json
+    #[arg(long, value_enum, default_value_t = Shape::Text)]
+    format: Shape,
+    /// Print the findings instead of a drawing; exits 1 if there is an error
+    #[arg(long)]
+    check: bool,
+}
+
+/// The output format of the graph.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Shape {
+    /// Plain text, grouped by service
+    Text,
+    /// A flowchart for Markdown
+    Mermaid,
+    /// For Graphviz
+    Dot,
+    /// Nodes, edges, cycles and findings
+    Json,
+}
+
+/// The result of `graph --check`.
+#[derive(Debug, Serialize)]
+struct Report<'a> {
+    ok: bool,
+    services: usize,
+    facts: usize,
+    cycles: &'a [model::Cycle],
+    findings: &'a [Finding],
+}
+
+/// A Mermaid or Graphviz drawing, which is always printed as text.
+struct Drawn(String);
+
+impl Draw {
+    /// Draws or checks the `--catalogue` folders, or else the catalogue of the project in the working directory.
+    ///
+    /// # Errors
+    /// When the catalogue cannot be read.
+    pub fn run(self, format: Format) -> anyhow::Result<Outcome> {
+        if self.catalogue.is_empty() {
+            return self.draw(&Sources::local(Project::find(None)?).contracts()?.declarations()?, format);
+        }
+        let mut named = Declarations { catalogue: Catalogue::load(&self.catalogue)?, ..Declarations::default() };
+        for folder in &self.catalogue {
+            named.roles.merge(catalogue::roles(folder)?);
+        }
+        self.draw(&named, format)
+    }
+
+    /// Like [`Self::run`], for the project or mesh that the command line selects.
+    pub(crate) async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+        if !self.catalogue.is_empty() {
+            return self.run(format);
+        }
+        self.draw(&Sources::find_with_others(selection).await?.contracts()?.declarations()?, format)
+    }
+
+    fn draw(&self, declarations: &Declarations, format: Format) -> anyhow::Result<Outcome> {
+        let Declarations { catalogue, roles, .. } = declarations;
+        if catalogue.services.is_empty() {
+            return Err(Failure::usage("the project has no catalogue yet: `meshctl sync` writes it"));
+        }
+        let graph = Graph::new(catalogue);
+        let findings = check::with_roles(catalogue, roles);
+        if self.check {
+            let report = Report {
+                ok: !findings.iter().any(Finding::is_error),
+                services: catalogue.services.len(),
+                facts: graph.facts.len(),
+                cycles: &graph.cycles,
+                findings: &findings,
+            };
+            format.print(&report)?;
+            return Ok(Outcome::from_answer(report.ok));
+        }
+        match self.format {
+            Shape::Json => Format::Json.print(&GraphWithFindings { graph: &graph, findings: &findings })?,
+            Shape::Text => format.print(&GraphWithFindings { graph: &graph, findings: &findings })?,
+            Shape::Mermaid => Format::Text.print(&Drawn(draw::mermaid(&graph)))?,
+            Shape::Dot => Format::Text.print(&Drawn(draw::dot(&graph)))?,
+        }
+        Ok(Outcome::Yes)
+    }
+}
+
+/// The graph and its findings.
+#[derive(Serialize)]
+struct GraphWithFindings<'a> {
+    #[serde(flatten)]
+    graph: &'a Graph,
+    findings: &'a [Finding],
+}
+
+impl fmt::Display for GraphWithFindings<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.graph)?;
+        text::findings(f, self.findings)
+    }
+}
+
+impl fmt::Display for Report<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        text::cycles(f, self.cycles)?;
+        text::findings(f, self.findings)?;
+        let errors = self.findings.iter().filter(|finding| finding.is_error()).count();
+        match errors {
+            0 => write!(f, "{} services, {} events: sound", self.services, self.facts),
+            errors => write!(f, "{} services, {} events: {errors} error(s)", self.services, self.facts),
+        }
+    }
+}
+
+impl Serialize for Drawn {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.0)
+    }
+}
+
+impl fmt::Display for Drawn {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests;

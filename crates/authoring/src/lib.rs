@@ -1,0 +1,11 @@
+//! The commands of `meshctl` that write and check a project's files. None of them needs a running mesh.
+//!
+//! [`scaffold`] generates code, [`sync`] derives the contracts and declarations from it, and [`contracts`] and [`graph`] check those.
+//! This crate is a part of `meshctl`, and has no stable interface of its own.
+
+pub mod contracts;
+pub mod graph;
+pub mod scaffold;
+#[cfg_attr(not(feature = "shop"), path = "no_shop_contracts.rs")]
+pub mod shop_contracts;
+pub mod sync;

@@ -1,0 +1,91 @@
+//! `init` and `new`: generate a project, service, event, subscriber or saga as code that compiles, and declare it.
+//!
+//! Both create files and add lines to existing ones. They never overwrite, and write only after checking every file for
+//! conflicts.
+
+mod changes;
+mod event;
+mod foreign;
+mod init;
+mod library;
+mod lookup;
+mod manifest;
+mod name;
+mod saga;
+mod service;
+mod source_file;
+mod subscriber;
+mod workspace;
+
+use anyhow::Context;
+use clap::{Args, Subcommand};
+use cli_base::outcome::Outcome;
+use cli_base::output::Format;
+use client::selection::Selection;
+use project::Project;
+
+use crate::sync::{self, SyncFiles};
+pub use init::Init;
+
+/// The arguments of `new`.
+#[derive(Debug, Clone, Args)]
+pub struct New {
+    #[command(subcommand)]
+    part: Part,
+    /// Only write the code; run `meshctl sync` later to declare it
+    #[arg(long, global = true)]
+    no_sync: bool,
+}
+
+#[derive(Debug, Clone, Subcommand)]
+enum Part {
+    /// Add a service in Rust, TypeScript or Python; outside a project, also create the project
+    Service(service::NewService),
+    /// Add an event that a service may publish
+    Event(event::NewEvent),
+    /// Add a subscriber, with a test
+    Subscriber(subscriber::NewSubscriber),
+    /// Add a saga that waits for several events, with a deadline, compensation and a test
+    Saga(saga::NewSaga),
+}
+
+impl New {
+    /// Writes the code, then runs `sync`.
+    ///
+    /// # Errors
+    /// A usage error when a name is invalid or taken, and any error of `sync`.
+    pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+        let changes = match (&self.part, selection.project()?) {
+            (Part::Service(service), None) => init::around(service)?,
+            (_, None) => return Err(sync::no_project()),
+            (Part::Service(service), Some(project)) => service.changes(&project)?,
+            (Part::Event(event), Some(project)) => event.changes(&project)?,
+            (Part::Subscriber(subscriber), Some(project)) => subscriber.changes(&project)?,
+            (Part::Saga(saga), Some(project)) => saga.changes(&project)?,
+        };
+        let mut report = changes.write()?;
+        if !self.no_sync {
+            let synced = SyncFiles::default().of(&Project::load(&report.root)?).await;
+            report.synced =
+                Some(synced.context("the code is written, and not yet declared: run `meshctl sync` again")?);
+        }
+        format.print(&report)?;
+        Ok(Outcome::Yes)
+    }
+}
+
+/// Replaces each `{{name}}` in a template with its value.
+fn fill(template: &str, values: &[(&str, &str)]) -> String {
+    values.iter().fold(template.to_owned(), |text, (name, value)| text.replace(&["{{", name, "}}"].concat(), value))
+}
+
+/// The text of a file in `templates/`.
+macro_rules! template {
+    ($path:expr) => {
+        include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/templates/", $path))
+    };
+}
+use template;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,99 @@
+//! Generates a new project's `Cargo.toml`. Versions, features and the profiles are copied from the mesh, so that a project
+//! builds with the dependencies that the mesh was tested with.
+
+use std::path::{Path, PathBuf};
+
+use cli_base::outcome::Failure;
+use project::source::{self, Source};
+use toml_edit::{DocumentMut, Item};
+
+use super::{fill, template};
+
+const OURS: &str = include_str!("../../../../Cargo.toml");
+/// The mesh's lock file. Cargo keeps its versions, and drops the packages that the project does not use.
+pub(super) const LOCK: &str = include_str!("../../../../Cargo.lock");
+
+const MESH_CRATES: [&str; 3] = ["contracts", "mesh", "testkit"];
+const THIRD_PARTY: [&str; 9] =
+    ["anyhow", "axum", "schemars", "serde", "serde_json", "sqlx", "tokio", "tracing", "uuid"];
+/// The services' allocator. A project may not depend on it, and Cargo warns about a profile for an absent package.
+const ALLOCATOR: &str = "libmimalloc-sys";
+
+/// Where a project gets the mesh's crates.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    Folder(PathBuf),
+    Git {
+        url: String,
+        revision: Option<String>,
+    },
+    /// A registry, where the runtime is the package `family`, and the others have that prefix.
+    Registry {
+        family: &'static str,
+    },
+}
+
+impl Origin {
+    /// The source given by `--mesh`, or else the one that this program was installed from.
+    pub(super) fn choose(chosen: Option<&str>) -> anyhow::Result<Self> {
+        let Some(chosen) = chosen else {
+            // `cargo xtask release` renames the packages for a registry.
+            if let Some(family) = env!("CARGO_PKG_NAME").strip_suffix("-authoring") {
+                return Ok(Self::Registry { family });
+            }
+            return Ok(match source::installed()? {
+                Source::Git { url, revision } => Self::Git { url, revision: Some(revision) },
+                Source::Archive(folder) | Source::Checkout(folder) => Self::Folder(folder),
+            });
+        };
+        if chosen.contains("://") {
+            let (url, revision) =
+                chosen.rsplit_once('#').map_or((chosen, None), |(url, revision)| (url, Some(revision)));
+            return Ok(Self::Git { url: url.to_owned(), revision: revision.map(str::to_owned) });
+        }
+        let folder = Path::new(chosen).canonicalize().ok();
+        let folder = folder.filter(|folder| folder.join("crates/mesh/Cargo.toml").is_file());
+        folder.map(Self::Folder).ok_or_else(|| {
+            Failure::usage(format!(
+                "--mesh {chosen} has no crates/mesh: name a checkout of Sagamesh, or a git URL with its scheme, such as \
+                 ssh://git@example.org/mesh.git#REVISION"
+            ))
+        })
+    }
+
+    fn dependency(&self, name: &str) -> String {
+        let quoted = |text: &str| toml::Value::from(text).to_string();
+        let place = match self {
+            Self::Folder(folder) => format!("path = {}", quoted(&folder.join("crates").join(name).to_string_lossy())),
+            Self::Git { url, revision: None } => format!("git = {}", quoted(url)),
+            Self::Git { url, revision: Some(revision) } => format!("git = {}, rev = {}", quoted(url), quoted(revision)),
+            Self::Registry { family } => {
+                let package = if name == "mesh" { (*family).to_owned() } else { format!("{family}-{name}") };
+                format!("package = {}, version = {}", quoted(&package), quoted(env!("CARGO_PKG_VERSION")))
+            }
+        };
+        let features = if name == "contracts" { "" } else { ", default-features = false" };
+        format!("{name} = {{ {place}{features} }}")
+    }
+}
+
+pub(super) fn of(project: &str, origin: &Origin) -> String {
+    // Cargo has parsed this text to build the program.
+    let mut ours: DocumentMut = OURS.parse().unwrap_or_default();
+    let shared = &ours["workspace"]["dependencies"];
+    let line = |name| Some(format!("{name} = {}", shared[name].as_value()?.clone().decorated("", "")));
+    let dependencies: Vec<String> = THIRD_PARTY.into_iter().filter_map(line).collect();
+    ours["profile"]["dev"]["package"][ALLOCATOR] = Item::None;
+    ours.retain(|table, _| table == "profile");
+    let profile = ours.to_string();
+    let mesh = MESH_CRATES.map(|name| origin.dependency(name)).join("\n");
+    fill(
+        template!("project/Cargo.toml.in"),
+        &[
+            ("project", project),
+            ("dependencies", &dependencies.join("\n")),
+            ("profile", profile.trim()),
+            ("mesh", &mesh),
+        ],
+    )
+}

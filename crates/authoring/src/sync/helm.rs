@@ -1,0 +1,160 @@
+//! Generates `helm/values/`: each service's values for the chart `service`.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use cli_base::json;
+use contracts::Roles;
+use contracts::description::ServiceDescription;
+use project::catalogue::{FLOWS, ROLES};
+use project::nats::Config;
+use project::{Program, Project, Service};
+use serde_json::{Value, json};
+
+use super::plan::Plan;
+use super::schemas::Schemas;
+use super::sidecar::schemas_table;
+
+pub(super) const FOLDER: &str = "helm/values";
+
+/// The first line of a generated file. Helm merges several files, so a user's own values belong in a second one.
+const MARK: &str =
+    "# Written by `meshctl sync`. Put your own values into a second file, or remove this line to edit this one.";
+
+pub(super) fn plan(
+    plan: &mut Plan,
+    project: &Project,
+    services: &[ServiceDescription],
+    schemas: &Schemas,
+    is_check: bool,
+) -> anyhow::Result<()> {
+    for service in services {
+        let render = |schemas: &Schemas| -> anyhow::Result<String> {
+            Ok(values(&project.name, service)
+                + &sidecar(plan, project, &service.service, schemas)?
+                + &provisioning(plan, project, service, services)?)
+        };
+        let (values, written) = (render(schemas)?, read(plan, project, &service.service)?);
+        // Values that an earlier release has written lack the schemas, and are not out of date for that.
+        if is_check && written == Some(render(&Schemas::new())?) {
+            continue;
+        }
+        if written.is_none_or(|written| written.starts_with(MARK) && written != values) {
+            plan.set(path(project, &service.service), values.into_bytes());
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn path(project: &Project, service: &str) -> PathBuf {
+    project.root.join(FOLDER).join(format!("{service}.yaml"))
+}
+
+/// Whether the service has a values file that `sync` generated and still manages.
+pub(super) fn is_generated(plan: &Plan, project: &Project, service: &str) -> anyhow::Result<bool> {
+    // Also check the service's name, because a copy such as staging.yaml has the marker too.
+    let own_name = format!("\n  service: {}\n", json!(service));
+    Ok(read(plan, project, service)?.is_some_and(|written| written.starts_with(MARK) && written.contains(&own_name)))
+}
+
+fn read(plan: &Plan, project: &Project, service: &str) -> anyhow::Result<Option<String>> {
+    let bytes = plan.bytes(&path(project, service))?;
+    Ok(bytes.map(|bytes| String::from_utf8_lossy(&json::plain(&bytes)).replace("\r\n", "\n")))
+}
+
+fn values(project: &str, service: &ServiceDescription) -> String {
+    // Kubernetes names cannot contain underscores.
+    let name = service.service.replace('_', "-");
+    let database = if service.database { format!("existingSecret: {name}-app") } else { "enabled: false".to_owned() };
+    // An image name must begin and end with a letter or a digit.
+    let project = project.trim_matches(['-', '_']).to_lowercase();
+    format!(
+        "{MARK}\nnameOverride: \"{name}\"\nimage:\n  repository: {project}/{name}\nnats:\n  existingSecret: {name}-nats\n\
+         database:\n  {database}\n"
+    )
+}
+
+/// Renders the values that put the sidecar beside a program in another language; nothing for other services.
+fn sidecar(plan: &Plan, project: &Project, name: &str, schemas: &Schemas) -> anyhow::Result<String> {
+    let Ok(Service { subscribers: Some(file), program: Program::Command { migrate, .. }, env, .. }) =
+        project.service(name)
+    else {
+        return Ok(String::new());
+    };
+    let declared = plan.subscribers(file, name)?;
+    let mut text = declared.text.trim().to_owned();
+    // The pod gets only this text, and checks the bodies that the program publishes against these schemas.
+    let published: Vec<_> = declared.emitters().into_keys().filter_map(|event| schemas.get_key_value(event)).collect();
+    if declared.schemas.is_empty() && !published.is_empty() {
+        text += &schemas_table(published);
+    }
+    let lines: String = text.trim().lines().map(|line| format!("    {line}").trim_end().to_owned() + "\n").collect();
+    let migrate = json!(migrate.as_deref().unwrap_or_default());
+    Ok(format!("sidecar:\n  of: {}\n  migrate: {migrate}\n{}  subscribers: |\n{lines}", json!(name), variables(env)))
+}
+
+/// Renders the `env` of `mesh.toml`. A comment names each variable that a pod cannot take from there.
+fn variables(env: &BTreeMap<String, String>) -> String {
+    let (mut comments, mut lines) = (String::new(), String::new());
+    for (name, value) in env {
+        let quoted = json!(name);
+        if name.starts_with("MESH_") {
+            comments +=
+                &format!("  # {quoted} is left out: the chart's own values set the variables with this prefix.\n");
+        } else if value.contains("{data}") {
+            comments +=
+                &format!("  # {quoted} is left out: a pod has no {{data}} folder, so set it in `sidecar.env`.\n");
+        } else {
+            lines += &format!("    {quoted}: {}\n", json!(value));
+        }
+    }
+    if lines.is_empty() { comments } else { format!("{comments}  env:\n{lines}") }
+}
+
+/// Renders the release's NATS declarations from the project's files. JSON is valid YAML, so values need no further quoting.
+fn provisioning(
+    plan: &Plan,
+    project: &Project,
+    service: &ServiceDescription,
+    services: &[ServiceDescription],
+) -> anyhow::Result<String> {
+    let name = &service.service;
+    let mut text = format!("provisioning:\n  service: {}\n", json!(name));
+    if let Some(consumer) = plan.config(&project.nats.join(format!("consumers/{name}.json")))? {
+        text += &block(1, "consumer", &consumer);
+    }
+    if !service.buckets.is_empty() {
+        text += "  buckets:\n";
+    }
+    for bucket in &service.buckets {
+        let config = plan.config(&project.nats.join(format!("buckets/{bucket}.json")))?;
+        text += &block(2, bucket, &config.unwrap_or_default());
+    }
+    let read = |file: &str| plan.json::<Value>(&project.contracts.join(file));
+    let flows = read(&format!("catalogue/{FLOWS}"))?.or(read(FLOWS)?).unwrap_or_default();
+    // A flow belongs to the service that starts it, so that no other release holds an older copy.
+    let is_of =
+        |flow: &Value, name: &str| flow["entry"].as_str().is_some_and(|entry| entry.starts_with(&format!("{name}.")));
+    // `dev` describes only some of the services.
+    let has_values = |other: &&str| is_generated(plan, project, other).unwrap_or_default();
+    let releases: Vec<&str> =
+        services.iter().map(|other| other.service.as_str()).chain(project.service_names().filter(has_values)).collect();
+    let is_ours = |flow: &&Value| is_of(flow, name) || releases.iter().all(|other| !is_of(flow, other));
+    let flows: Vec<Value> = flows.as_array().into_iter().flatten().filter(is_ours).cloned().collect();
+    let roles = plan.json::<Roles>(&project.contracts.join(ROLES))?.unwrap_or_default().of_service(name);
+    let contracts = [
+        ("catalogue", read(&format!("catalogue/{name}.json"))?),
+        ("flows", (!flows.is_empty()).then(|| flows.into())),
+        ("personal", read("personal.json")?),
+        ("roles", (!roles.is_empty()).then(|| json!(roles))),
+    ];
+    let contracts: Config = contracts.into_iter().filter_map(|(part, value)| Some((part.to_owned(), value?))).collect();
+    Ok(text + &block(1, "contracts", &contracts))
+}
+
+/// Renders a YAML map with one line for each field.
+fn block(depth: usize, key: &str, fields: &Config) -> String {
+    let indent = "  ".repeat(depth);
+    let lines: Vec<String> = fields.iter().map(|(field, value)| format!("\n{indent}  {field}: {value}")).collect();
+    format!("{indent}{key}:{}\n", if lines.is_empty() { " {}".to_owned() } else { lines.concat() })
+}

@@ -1,0 +1,116 @@
+//! Calls the control endpoints of running services, `mesh.ctl.<service>.<endpoint>`.
+
+use std::ops::Deref;
+use std::time::Duration;
+
+use async_nats::{Message, StatusCode};
+use futures_util::StreamExt;
+use mesh::patience;
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value;
+use tokio::time::{Instant, timeout_at};
+
+use crate::broker::{ANSWER_WITHIN, Broker, RequestError, service_error};
+
+/// How long to wait after a reply for the replies of other replicas.
+const STRAGGLERS_WITHIN: Duration = Duration::from_millis(300);
+
+/// A reply that serialises as it was received, so that `--json` passes on the fields of a newer service.
+#[derive(Debug, Serialize)]
+#[serde(transparent)]
+pub(crate) struct Received<T> {
+    pub(crate) json: Value,
+    #[serde(skip)]
+    pub(crate) parsed: T,
+}
+
+impl<T> Deref for Received<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.parsed
+    }
+}
+
+impl<'de, T: DeserializeOwned> Deserialize<'de> for Received<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let json = Value::deserialize(deserializer)?;
+        Ok(Self { parsed: T::deserialize(&json).map_err(D::Error::custom)?, json })
+    }
+}
+
+/// The subject of a service's endpoint.
+pub fn subject(service: &str, endpoint: &str) -> String {
+    format!("mesh.ctl.{service}.{endpoint}")
+}
+
+/// Calls an endpoint on any one replica, with an empty request.
+///
+/// # Errors
+/// See [`RequestError`].
+pub async fn ask<A: DeserializeOwned>(broker: &Broker, service: &str, endpoint: &str) -> Result<A, RequestError> {
+    let subject = subject(service, endpoint);
+    read(&subject, &broker.request(&subject, Vec::new()).await?)
+}
+
+/// Calls an endpoint on any one replica, with a JSON request.
+///
+/// # Errors
+/// As [`ask`].
+pub async fn ask_for<A: DeserializeOwned>(
+    broker: &Broker,
+    service: &str,
+    endpoint: &str,
+    question: &Value,
+) -> Result<A, RequestError> {
+    let subject = subject(service, endpoint);
+    read(&subject, &broker.request(&subject, question.to_string().into_bytes()).await?)
+}
+
+/// Calls an endpoint on every replica. The result is empty when none replies.
+///
+/// # Errors
+/// When the request cannot be sent, or a reply cannot be parsed.
+pub async fn ask_all<A: DeserializeOwned>(
+    broker: &Broker,
+    service: &str,
+    endpoint: &str,
+) -> Result<Vec<A>, RequestError> {
+    ask_everybody(broker, &subject(service, endpoint)).await
+}
+
+/// Collects the replies of every responder on a subject. The result is empty when none replies.
+///
+/// # Errors
+/// As [`ask_all`].
+pub async fn ask_everybody<A: DeserializeOwned>(broker: &Broker, subject: &str) -> Result<Vec<A>, RequestError> {
+    replies(broker, subject).await?.iter().map(|reply| read(subject, &reply.payload)).collect()
+}
+
+/// Like [`ask_everybody`], with the replies as they were received.
+pub(crate) async fn replies(broker: &Broker, subject: &str) -> Result<Vec<Message>, RequestError> {
+    let lost = |why: String| RequestError::NoAnswer { subject: subject.to_owned(), why };
+    let inbox = broker.client.new_inbox();
+    let mut replies = broker.client.subscribe(inbox.clone()).await.map_err(|error| lost(error.to_string()))?;
+    let asked = broker.client.publish_with_reply(subject.to_owned(), inbox, "".into()).await;
+    asked.map_err(|error| lost(error.to_string()))?;
+    let mut answers = Vec::new();
+    let mut deadline = Instant::now() + patience::limit(ANSWER_WITHIN);
+    while let Ok(Some(message)) = timeout_at(deadline, replies.next()).await {
+        if message.status == Some(StatusCode::NO_RESPONDERS) {
+            break;
+        }
+        if let Some(error) = service_error(&message) {
+            return Err(error);
+        }
+        answers.push(message);
+        deadline = Instant::now() + STRAGGLERS_WITHIN;
+    }
+    Ok(answers)
+}
+
+fn read<A: DeserializeOwned>(subject: &str, answer: &[u8]) -> Result<A, RequestError> {
+    serde_json::from_slice(answer)
+        .map_err(|error| RequestError::Unreadable { subject: subject.to_owned(), why: error.to_string() })
+}

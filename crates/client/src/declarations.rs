@@ -1,0 +1,149 @@
+//! Resolves a command's declarations when no flag names them: from the running mesh, else the project, else the shop.
+//!
+//! [`of_mesh`] serves the commands that read a mesh, `Sources` those that also work without one, and `Submission` those that
+//! compare a mesh with what an owner declares.
+
+mod installed;
+mod sources;
+pub(crate) mod store;
+mod submission;
+
+use std::collections::BTreeSet;
+use std::sync::Once;
+
+use cli_base::output::say;
+use contracts::Roles;
+use contracts::catalogue::ServiceEntry;
+use project::catalogue::Catalogue;
+use project::contracts::files::ContractFiles;
+use project::permissions;
+use project::{Project, shop};
+
+use crate::STREAM;
+use crate::broker::Broker;
+pub(crate) use installed::{Installed, Record, asset};
+pub(crate) use sources::{Contracts, Sources};
+pub(crate) use submission::Submission;
+
+/// The event declarations of a mesh, merged from all of its owners.
+#[derive(Debug, Clone, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Declarations {
+    /// Services and flows.
+    pub catalogue: Catalogue,
+    /// The names of the fields that hold personal data.
+    pub personal_fields: BTreeSet<String>,
+    /// The marks of events, and the routes of actions.
+    pub roles: Roles,
+}
+
+/// The declarations of a running mesh.
+///
+/// Uses the declarations that `streams apply` installed. The project is the fallback when nothing is installed, and also adds
+/// services that run without having been installed. The last fallback is the shop, with a notice on standard error.
+///
+/// # Errors
+/// When the mesh does not answer, or a declaration cannot be read.
+pub async fn of_mesh(broker: &Broker, project: Option<&Project>) -> anyhow::Result<Declarations> {
+    let installed = store::read(broker).await?;
+    let own = project.map(files_of).transpose()?;
+    let mut all = running(broker, &installed, own.as_ref()).await?;
+    if all.is_empty() && installed.is_empty() {
+        all.push(fall_back(shop::contracts)?);
+    } else if all.is_empty() {
+        say("no catalogue is installed in this mesh: run `meshctl streams apply` in each project");
+    }
+    let mut declarations = Declarations::of(&all)?;
+    // A field marked as personal since the last `streams apply` counts too.
+    declarations.personal_fields.extend(own.map(|own| own.personal_fields()).transpose()?.unwrap_or_default());
+    Ok(declarations)
+}
+
+impl Declarations {
+    /// The kinds of flows, for deriving timelines.
+    pub fn kinds(&self) -> flows::Kinds {
+        flows::Kinds::new(&self.catalogue.services, &self.catalogue.flows, self.personal_fields.clone())
+            .with_roles(&self.roles)
+    }
+
+    /// Merges contracts. If a service or flow is declared twice, the first declaration wins.
+    pub(crate) fn of(all: &[ContractFiles]) -> anyhow::Result<Self> {
+        let mut joined = Self::default();
+        for files in all {
+            let (Catalogue { mut services, mut flows }, known) = (files.catalogue()?, &mut joined.catalogue);
+            let is_new = |service: &str| known.services.iter().all(|other| other.service != service);
+            services.retain(|entry| is_new(&entry.service));
+            let mut roles = files.roles()?;
+            roles.retain(|name| is_new(Roles::owner(name)));
+            joined.roles.merge(roles);
+            flows.retain(|flow| {
+                known.flows.iter().all(|other| (&other.name, &other.entry) != (&flow.name, &flow.entry))
+            });
+            known.services.extend(services);
+            known.flows.extend(flows);
+            joined.personal_fields.extend(files.personal_fields()?);
+        }
+        Ok(joined)
+    }
+}
+
+fn files_of(project: &Project) -> anyhow::Result<ContractFiles> {
+    ContractFiles::read(&project.name, &project.contracts)
+}
+
+/// The installed contracts, plus those of services that run in the mesh without being installed. A mesh may have been set up by
+/// an earlier release, or by a chart that has only the NATS declarations.
+async fn running(
+    broker: &Broker,
+    installed: &Installed,
+    own: Option<&ContractFiles>,
+) -> anyhow::Result<Vec<ContractFiles>> {
+    let mut all = store::contracts(broker, installed).await?;
+    if let Some(own) = own.filter(|own| !own.files.is_empty() && all.iter().all(|files| files.name != own.name))
+        && (all.is_empty() || adds_a_consumer(broker, own, &all).await?)
+    {
+        all.push(own.clone());
+    }
+    if let Ok(shop) = shop::contracts()
+        && adds_a_consumer(broker, &shop, &all).await?
+    {
+        notify_once("the shop runs in this mesh and has installed no declarations: using the built-in ones");
+        all.push(shop);
+    }
+    Ok(all)
+}
+
+/// Whether the stream has a consumer that `candidate` describes and nothing in `known` does.
+async fn adds_a_consumer(broker: &Broker, candidate: &ContractFiles, known: &[ContractFiles]) -> anyhow::Result<bool> {
+    let known = Declarations::of(known)?.catalogue.services;
+    for entry in candidate.catalogue()?.services {
+        if known.iter().all(|other| other.service != entry.service) && has_consumer(broker, &entry).await {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether the service's consumer exists with matching filters. The name is not enough: many projects have a `payments`.
+async fn has_consumer(broker: &Broker, entry: &ServiceEntry) -> bool {
+    let Ok(info) = broker.consumer_info(STREAM, &entry.service).await else { return false };
+    let mut live = info.filters();
+    live.sort_unstable();
+    live == permissions::filters(entry)
+}
+
+/// Loads one of the shop's declarations as the last resort, and prints a notice.
+fn fall_back<T>(of_shop: fn() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let declared = of_shop()?;
+    notify_once(&format!(
+        "there is no {} here or above, and no mesh with installed declarations: using the shop's",
+        project::FILE
+    ));
+    Ok(declared)
+}
+
+/// Prints only the first notice, because a command may resolve its declarations many times, as `demo` does while it waits.
+fn notify_once(line: &str) {
+    static PRINTED: Once = Once::new();
+    PRINTED.call_once(|| say(line));
+}

@@ -1,0 +1,126 @@
+//! Declarations for the commands that need no mesh: `graph`, `contracts` and `nats`.
+//!
+//! Inside a project these commands use its current files, installed or not. Elsewhere they use the running mesh.
+
+use std::path::Path;
+
+use cli_base::output::say;
+use project::Project;
+use project::contracts::files::ContractFiles;
+use project::nats::Declaration;
+use project::permissions::OPERATOR;
+use project::shop;
+
+use super::{Declarations, Installed, Submission, fall_back, files_of, running, store};
+use crate::broker::Broker;
+use crate::selection::Selection;
+
+/// Where a folder without `mesh.toml` may have contracts.
+const CONTRACTS_HERE: &str = "events";
+
+/// The sources of declarations that are available to a command.
+#[derive(Debug, Default)]
+pub(crate) struct Sources {
+    project: Option<Project>,
+    installed: Installed,
+    /// The contracts of the running mesh.
+    running: Vec<ContractFiles>,
+    /// Whether the command line names the mesh. The mesh is then used even inside an unrelated project.
+    is_named: bool,
+}
+
+/// The contracts that a command works on.
+#[derive(Debug)]
+pub(crate) struct Contracts {
+    pub(crate) own: Vec<ContractFiles>,
+    /// The contracts of the mesh's other owners.
+    pub(crate) others: Vec<ContractFiles>,
+}
+
+impl Sources {
+    /// Uses the project only, without looking for a mesh.
+    pub(crate) fn local(project: Option<Project>) -> Self {
+        Self { project, ..Self::default() }
+    }
+
+    /// Finds the sources. The mesh is queried only outside a project, or when the command line names it.
+    pub(crate) async fn find(selection: &Selection) -> anyhow::Result<Self> {
+        let sources = Self { is_named: selection.names_a_mesh(), ..Self::local(selection.project()?) };
+        if sources.project.is_some() && !sources.is_named { Ok(sources) } else { sources.with_mesh(selection).await }
+    }
+
+    /// Like `find`, but inside a project also queries a running mesh, if any, for its other owners' contracts.
+    pub(crate) async fn find_with_others(selection: &Selection) -> anyhow::Result<Self> {
+        let sources = Self::find(selection).await?;
+        if sources.project.is_none() || sources.is_named {
+            return Ok(sources);
+        }
+        Ok(Self::local(sources.project.clone()).with_mesh(selection).await.unwrap_or_else(|error| {
+            say(format_args!("continuing with only the project's files: {error:#}"));
+            sources
+        }))
+    }
+
+    async fn with_mesh(mut self, selection: &Selection) -> anyhow::Result<Self> {
+        if let Some(target) = selection.resolve_if_any()? {
+            let broker = Broker::connect(&target, OPERATOR).await?;
+            self.installed = store::read(&broker).await?;
+            let own = self.project.as_ref().map(files_of).transpose()?;
+            self.running = running(&broker, &self.installed, own.as_ref()).await?;
+        }
+        Ok(self)
+    }
+
+    /// The project, unless the command line names a mesh in which only other owners have installed declarations.
+    pub(crate) fn project(&self) -> Option<&Project> {
+        let is_foreign =
+            |project: &Project| self.installed.record(&project.name).is_none() && !self.installed.is_empty();
+        self.project.as_ref().filter(|project| !(self.is_named && is_foreign(project)))
+    }
+
+    pub(crate) fn contracts(&self) -> anyhow::Result<Contracts> {
+        let alone = |own| Ok(Contracts { own, others: Vec::new() });
+        if let Some(project) = &self.project {
+            let own = files_of(project)?;
+            let others: Vec<_> = self.running.iter().filter(|files| files.name != own.name).cloned().collect();
+            if self.installed.record(&project.name).is_some() || subscribes_to(&own, &others)? {
+                return Ok(Contracts { own: vec![own], others });
+            }
+            if self.project().is_some() {
+                return alone(vec![own]);
+            }
+        }
+        if !self.is_named && Path::new(CONTRACTS_HERE).join("schemas").is_dir() {
+            return alone(vec![ContractFiles::named(Path::new(CONTRACTS_HERE))?]);
+        }
+        if !self.running.is_empty() {
+            return alone(self.running.clone());
+        }
+        anyhow::ensure!(
+            self.installed.is_empty(),
+            "no contracts are installed in this mesh: run `meshctl streams apply` in each project"
+        );
+        alone(vec![fall_back(shop::contracts)?])
+    }
+
+    /// Streams, buckets, consumers and users.
+    pub(crate) fn declaration(&self) -> anyhow::Result<Declaration> {
+        let is_the_mesh = self.is_named && self.project().is_none() && !self.installed.is_empty();
+        let local = if is_the_mesh { None } else { Submission::local(&[], self.project())? };
+        Ok(local.map_or_else(|| Submission::installed_or_shop(&self.installed), Ok)?.declaration)
+    }
+}
+
+impl Contracts {
+    /// Merges the project's contracts with those of the other owners.
+    pub(crate) fn declarations(self) -> anyhow::Result<Declarations> {
+        Declarations::of(&[self.own, self.others].concat())
+    }
+}
+
+/// Whether a project consumes an event that only the others publish.
+fn subscribes_to(own: &ContractFiles, others: &[ContractFiles]) -> anyhow::Result<bool> {
+    let (own, others) = (own.catalogue()?, Declarations::of(others)?.catalogue);
+    let mut consumed = own.services.iter().flat_map(|entry| &entry.reactions).map(|reaction| &reaction.on);
+    Ok(consumed.any(|event| own.event(event).is_none() && others.event(event).is_some()))
+}

@@ -1,0 +1,95 @@
+//! One owner's declarations, which `streams apply` installs and `streams diff` compares with the mesh.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use project::Project;
+use project::contracts::files::ContractFiles;
+use project::nats::{Declaration, STREAM_FILE};
+use project::shop;
+
+use super::{Installed, fall_back, files_of};
+
+/// The owner of folders that belong to no project, unless `--owner` names one.
+const UNNAMED: &str = "unnamed";
+
+/// The declarations of one owner.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Submission {
+    /// `None` when this is the union of all owners' installed declarations.
+    pub(crate) owner: Option<String>,
+    pub(crate) declaration: Declaration,
+    /// The streams that no file declares. They are created if missing, and otherwise left unchanged.
+    pub(crate) defaults: BTreeSet<String>,
+    pub(crate) contracts: Vec<ContractFiles>,
+}
+
+impl Submission {
+    /// Loads the given folders, else the project, else `nats/` in the working directory. `None` if there is none of these.
+    pub(crate) fn local(folders: &[PathBuf], project: Option<&Project>) -> anyhow::Result<Option<Self>> {
+        let here = PathBuf::from("nats");
+        match (folders, project) {
+            ([], Some(project)) => Self::of_project(project).map(Some),
+            ([], None) if here.join(STREAM_FILE).is_file() => Self::of_folders(&[here], None).map(Some),
+            ([], None) => Ok(None),
+            _ => Self::of_folders(folders, project).map(Some),
+        }
+    }
+
+    /// The fallback when nothing is declared locally: the installed declarations, else the shop's.
+    pub(crate) fn installed_or_shop(installed: &Installed) -> anyhow::Result<Self> {
+        if let Some((declaration, defaults)) = installed.joined() {
+            return Ok(Self { owner: None, declaration, defaults, contracts: Vec::new() });
+        }
+        let (declaration, contracts) = (fall_back(shop::declaration)?, shop::contracts()?);
+        Ok(Self {
+            owner: Some(contracts.name.clone()),
+            declaration,
+            defaults: BTreeSet::new(),
+            contracts: vec![contracts],
+        })
+    }
+
+    /// The submission of a `dev` run. It includes the project's contracts even when `folders` replace its NATS declarations.
+    pub(crate) fn of_run(project: &Project, folders: &[PathBuf]) -> anyhow::Result<Self> {
+        let mut submission =
+            if folders.is_empty() { Self::of_project(project)? } else { Self::of_folders(folders, Some(project))? };
+        if submission.contracts.iter().all(|files| files.name != project.name) {
+            submission.contracts.push(files_of(project)?);
+        }
+        Ok(submission)
+    }
+
+    fn of_project(project: &Project) -> anyhow::Result<Self> {
+        let declaration = project.declaration()?;
+        let is_missing = |file: &str| !project.nats.join(file).is_file();
+        let beside = declaration.side_streams.keys().filter(|name| is_missing(&format!("streams/{name}.json")));
+        let stream = is_missing(STREAM_FILE).then(|| declaration.stream_name().to_owned());
+        let defaults = beside.cloned().chain(stream).collect();
+        Ok(Self { owner: Some(project.name.clone()), declaration, defaults, contracts: vec![files_of(project)?] })
+    }
+
+    /// Loads folders, with the contracts of the projects that they belong to. The owner is the project that declares the stream.
+    fn of_folders(folders: &[PathBuf], known: Option<&Project>) -> anyhow::Result<Self> {
+        let projects: Vec<Project> = folders.iter().filter_map(|folder| project_of(folder, known)).collect();
+        if let ([_], [project]) = (folders, projects.as_slice()) {
+            return Self::of_project(project);
+        }
+        let platform = projects.iter().find(|project| project.nats.join(STREAM_FILE).is_file());
+        let mut contracts: Vec<ContractFiles> = projects.iter().map(files_of).collect::<anyhow::Result<_>>()?;
+        contracts.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(Self {
+            owner: Some(platform.or(projects.first()).map_or(UNNAMED, |project| &project.name).to_owned()),
+            declaration: Declaration::load_all(folders)?,
+            defaults: BTreeSet::new(),
+            contracts,
+        })
+    }
+}
+
+/// The project whose NATS declarations are in this folder.
+fn project_of(folder: &Path, known: Option<&Project>) -> Option<Project> {
+    let folder = folder.canonicalize().ok()?;
+    let above = folder.ancestors().filter_map(|root| Project::load(root).ok());
+    known.cloned().into_iter().chain(above).find(|project| project.nats.canonicalize().is_ok_and(|nats| nats == folder))
+}

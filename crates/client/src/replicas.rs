@@ -1,0 +1,67 @@
+//! Finds out which subscribers the running replicas of a service have.
+//!
+//! A heartbeat names them, in every release. The replies to `status` say whose heartbeats to wait for, so that a late one is not
+//! taken for a missing subscriber.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ::control::status::Report;
+use ::control::{Endpoint, Reply};
+use cli_base::outcome::Failure;
+use flows::Heartbeat;
+use futures_util::StreamExt;
+use tokio::time::{Instant, timeout_at};
+use uuid::Uuid;
+
+use crate::broker::{ANSWER_WITHIN, Broker};
+use crate::control;
+
+/// The subscribers of each replica that consumes. A relay, or the sidecar of a program with its own NATS client, has none.
+#[derive(Debug)]
+pub(crate) struct Replicas(Vec<BTreeSet<String>>);
+
+impl Replicas {
+    /// Takes about a second.
+    ///
+    /// # Errors
+    /// Unreachable when no replica answers, or one of them sends no heartbeat.
+    pub(crate) async fn of(broker: &Broker, service: &str) -> anyhow::Result<Self> {
+        let unknown = |why: &str| Failure::unreachable(format!("cannot tell which subscribers {service} runs: {why}"));
+        let heartbeats = broker.client.subscribe(format!("mesh.ops.{service}")).await;
+        let mut heartbeats = heartbeats.map_err(|error| unknown(&error.to_string()))?;
+        let answers = control::ask_all::<Reply<Report>>(broker, service, Endpoint::Status.name()).await;
+        let answers = answers.map_err(|error| unknown(&error.to_string()))?;
+        if answers.is_empty() {
+            return Err(unknown("no replica answers; start it"));
+        }
+        let deadline = Instant::now() + ANSWER_WITHIN;
+        let mut found: BTreeMap<Uuid, BTreeSet<String>> = BTreeMap::new();
+        while answers.iter().any(|answer| !found.contains_key(&answer.instance)) {
+            let Ok(Some(message)) = timeout_at(deadline, heartbeats.next()).await else {
+                return Err(unknown("a replica sends no heartbeat; try again"));
+            };
+            // Operational events have this subject too.
+            let is_heartbeat = |message: &serde_json::Value| message["kind"] == "heartbeat";
+            let message = serde_json::from_slice(&message.payload).ok().filter(is_heartbeat);
+            if let Some(heartbeat) = message.and_then(|message| serde_json::from_value::<Heartbeat>(message).ok()) {
+                found.insert(heartbeat.instance, heartbeat.handlers.into_iter().map(|it| it.subscriber).collect());
+            }
+        }
+        Ok(Self(found.into_values().filter(|subscribers| !subscribers.is_empty()).collect()))
+    }
+
+    /// The number of replicas that have any subscriber.
+    pub(crate) fn consuming(&self) -> usize {
+        self.0.len()
+    }
+
+    /// The number of replicas that have this subscriber.
+    pub(crate) fn having(&self, subscriber: &str) -> usize {
+        self.0.iter().filter(|subscribers| subscribers.contains(subscriber)).count()
+    }
+
+    /// The subscribers of any replica.
+    pub(crate) fn subscribers(&self) -> BTreeSet<&str> {
+        self.0.iter().flatten().map(String::as_str).collect()
+    }
+}

@@ -1,0 +1,87 @@
+//! A folder with the seeds of NATS users: `<user>.nk`, and during a rotation `<user>.next.nk` or `<user>.old.nk`.
+
+use std::collections::BTreeSet;
+use std::fs::{DirBuilder, File};
+use std::io::Write;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use cli_base::json;
+use nkeys::KeyPair;
+
+use crate::credentials::Credentials;
+
+/// One of a user's keys. The server admits all of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Key {
+    /// The key in use.
+    Current,
+    /// Not in use yet.
+    Next,
+    /// Replaced, but pods may still be connected with it.
+    Old,
+}
+
+impl Key {
+    /// The longer suffixes come first, since they end with the shortest.
+    const ALL: [Self; 3] = [Self::Next, Self::Old, Self::Current];
+
+    fn suffix(self) -> &'static str {
+        match self {
+            Self::Current => ".nk",
+            Self::Next => ".next.nk",
+            Self::Old => ".old.nk",
+        }
+    }
+}
+
+/// The folder.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Seeds<'a>(pub(crate) &'a Path);
+
+impl Seeds<'_> {
+    pub(crate) fn file(self, user: &str, key: Key) -> PathBuf {
+        self.0.join(format!("{user}{}", key.suffix()))
+    }
+
+    /// A user's existing seed files, the current one first.
+    pub(crate) fn files(self, user: &str) -> Vec<PathBuf> {
+        Key::ALL.into_iter().rev().map(|key| self.file(user, key)).filter(|file| file.exists()).collect()
+    }
+
+    /// Generates the seed, unless it exists.
+    pub(crate) fn create(self, user: &str, key: Key) -> anyhow::Result<()> {
+        let file = self.file(user, key);
+        if file.exists() {
+            return Ok(());
+        }
+        write_private(&file, format!("{}\n", KeyPair::new_user().seed().context("cannot make a key")?).as_bytes())
+    }
+
+    /// The users that have a seed in this folder.
+    pub(crate) fn users(self) -> anyhow::Result<BTreeSet<String>> {
+        let user = |file: &PathBuf| {
+            let name = file.file_name()?.to_str()?;
+            Key::ALL.into_iter().find_map(|key| name.strip_suffix(key.suffix())).map(str::to_owned)
+        };
+        Ok(json::entries(self.0)?.iter().filter_map(user).collect())
+    }
+
+    pub(crate) fn public_keys(self, user: &str) -> anyhow::Result<Vec<String>> {
+        self.files(user).iter().map(|file| Ok(Credentials::read(file)?.key.public_key())).collect()
+    }
+}
+
+/// Writes a file atomically. The file and any new parent folders are accessible only to their owner.
+pub(crate) fn write_private(file: &Path, content: &[u8]) -> anyhow::Result<()> {
+    let write = || -> std::io::Result<()> {
+        file.parent().map_or(Ok(()), |folder| DirBuilder::new().recursive(true).mode(0o700).create(folder))?;
+        let partial = file.with_file_name(".partial");
+        let mut out = File::options().write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
+        out.write_all(content)?;
+        out.sync_all()?;
+        std::fs::rename(partial, file)
+    };
+    write().with_context(|| format!("cannot write {}", file.display()))
+}

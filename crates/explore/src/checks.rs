@@ -1,0 +1,252 @@
+//! The checks at the end of every interleaving: the flow's declaration, and the project's queries in `checks/<service>/`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use cli_base::json::entries;
+use cli_base::outcome::Failure;
+use cli_base::text;
+use flows::TimelineEvent;
+use project::Project;
+use project::contracts::folder::ContractFolder;
+use replay::{Flow, StoredEvent};
+use sandbox::judge::{self, Judge, Judged, Trial, is_setback};
+use sqlx::postgres::PgRow;
+use sqlx::{AssertSqlSafe, Column, Connection, PgConnection, Row};
+
+use crate::calls::Calls;
+use crate::database::{Database, Snapshot};
+use crate::effects::{Effects, Passes};
+use crate::runner::Runner;
+use crate::settings::Settings;
+
+const FOLDER: &str = "checks";
+
+/// The events of all services, through which a query compares its own tables with what others did.
+const CREATE_EVENTS: &str = "create temporary table flow_event (name text, key text, data jsonb)";
+const INSERT_EVENTS: &str = "insert into flow_event select * from unnest($1, $2, $3::jsonb[])";
+
+pub(crate) struct Checks {
+    pub(crate) judge: Judge,
+    pub(crate) calls: Calls,
+    effects: Effects,
+    queries: Vec<Query>,
+    /// The files in the folder that do not end in `.sql`.
+    pub(crate) not_run: Vec<String>,
+}
+
+/// A query that returns a row for each violation.
+struct Query {
+    service: String,
+    /// Its path within the project.
+    file: String,
+    sql: String,
+}
+
+impl Checks {
+    pub(crate) fn read(project: &Project) -> anyhow::Result<Self> {
+        let (folder, mut queries, mut not_run) = (project.root.join(FOLDER), Vec::new(), Vec::new());
+        for path in if folder.is_dir() { files_below(&folder)? } else { Vec::new() } {
+            let file = path.strip_prefix(&project.root)?.display().to_string();
+            if !path.extension().is_some_and(|it| it.eq_ignore_ascii_case("sql")) {
+                not_run.push(file);
+                continue;
+            }
+            let service = path.strip_prefix(&folder)?.iter().next().unwrap_or_default().to_string_lossy().into_owned();
+            if !project.service(&service).is_ok_and(|service| service.database) {
+                return Err(Failure::usage(format!(
+                    "{file}: a check belongs in {FOLDER}/SERVICE/, of a service with a database"
+                )));
+            }
+            let bytes = std::fs::read(path).map_err(|error| Failure::usage(format!("cannot read {file}: {error}")))?;
+            let sql = text::decode(&bytes)
+                .map_err(|line| Failure::usage(format!("{file}: line {line}: {}", text::NOT_UTF_8)))?;
+            // PostgreSQL would take all of such a file for its first comment.
+            let sql = if sql.contains('\n') { sql } else { sql.replace('\r', "\n") };
+            if !has_statement(&sql) {
+                return Err(Failure::usage(format!(
+                    "{file} has no query, and so could never fail: write one that returns a row for each violation, or delete it"
+                )));
+            }
+            queries.push(Query { service, file, sql });
+        }
+        let judge = Judge::of(project)?;
+        let Settings { calls, repeatable } = Settings::read(project, &judge.catalogue)?;
+        let effects = Effects::new(&judge.catalogue, key_fields(project)?, repeatable);
+        Ok(Self { judge, calls: Calls::new(calls), effects, queries, not_run })
+    }
+
+    /// The files of the queries.
+    pub(crate) fn files(&self) -> Vec<String> {
+        self.queries.iter().map(|query| query.file.clone()).collect()
+    }
+
+    /// Prepares the databases, and runs each query once, so that a mistake in it shows before the search.
+    pub(crate) async fn prepare(&self, runner: &mut Runner) -> anyhow::Result<()> {
+        self.calls.refuse_unknown(&runner.services)?;
+        for database in runner.databases.values_mut() {
+            sqlx::raw_sql(CREATE_EVENTS).execute(&mut database.connection).await?;
+        }
+        for query @ Query { service, file, .. } in &self.queries {
+            let left_out = || Failure::usage(format!("{file}: {service} has neither the runtime nor a sidecar"));
+            query
+                .run(&mut runner.databases.get_mut(service).ok_or_else(left_out)?.connection, &Flow::default())
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// The terminal events, effects and undos that were published too often, as by a join that fires twice.
+    pub(crate) fn miscounted(&self, captured: &Flow, flow: &Flow, trial: &Trial<'_>) -> Vec<String> {
+        let repeated = trial.flows.iter().flat_map(|it| it.named(it.ending.repeated_ends.clone()));
+        repeated.chain(self.effects.in_excess(captured, flow, &self.passes(trial))).collect()
+    }
+
+    /// An effect may occur again in another flow, and after each event that reopens its own.
+    fn passes(&self, trial: &Trial<'_>) -> Passes {
+        let mut passes = Passes::new();
+        let mut number = 0;
+        for flow in &trial.flows {
+            number += 1;
+            for event in &flow.timeline.facts {
+                let name = event.qualified_name();
+                number += usize::from(self.judge.kinds.is_after_end(name) && !self.effects.is_effect(name));
+                passes.insert(event.occurrence_id, number);
+            }
+        }
+        passes
+    }
+
+    /// Checks that each flow has one end and no open step, or else rests, and that a cancelled one has undone its effects.
+    pub(crate) fn declared(&self, flow: &Flow, trial: &Trial<'_>) -> Vec<String> {
+        let mut problems = judge::failures(flow);
+        for judged in &trial.flows {
+            let undos = self.not_undone(flow, judged, trial);
+            problems.extend(judged.named(trial.unfinished(judged).into_iter().chain(undos)));
+        }
+        problems
+    }
+
+    fn not_undone(&self, flow: &Flow, judged: &Judged<'_>, trial: &Trial<'_>) -> Vec<String> {
+        let timeline = &judged.timeline;
+        if !timeline.ended_with.iter().any(|end| is_setback(end, &self.judge.catalogue)) {
+            return Vec::new();
+        }
+        let names = BTreeSet::from_iter(timeline.facts.iter().map(TimelineEvent::qualified_name));
+        // Only the timeline knows which effects are of a round that succeeded, and so may stay.
+        if names.iter().any(|name| self.judge.kinds.is_after_end(name)) {
+            return trial
+                .owed_undos(judged)
+                .into_iter()
+                .map(|(effect, undo)| judge::not_undone(effect, undo))
+                .collect();
+        }
+        let is_own = |event: &&StoredEvent| timeline.facts.iter().any(|own| own.occurrence_id == event.occurrence());
+        let own = Flow { events: flow.events.iter().filter(is_own).cloned().collect(), ..Flow::default() };
+        let problem = |effect: &str| {
+            let undo = self.judge.catalogue.event(effect)?.undone_by.as_ref()?;
+            let mut keys = self.effects.keys_not_undone(&own, effect, undo);
+            let is_undone = keys.is_empty() && timeline.is_undone(effect, undo);
+            keys.retain(|key| *key != timeline.facts[0].key);
+            let keys = if keys.is_empty() { String::new() } else { format!(" for {}", keys.join(" and ")) };
+            (!is_undone && trial.must_undo(judged, effect, undo)).then(|| judge::not_undone(effect, undo) + &keys)
+        };
+        names.into_iter().filter_map(problem).collect()
+    }
+
+    /// Runs a service's queries on a snapshot of its database.
+    pub(crate) async fn queries(
+        &self,
+        service: &str,
+        database: &mut Database,
+        snapshot: &Snapshot,
+        flow: &Flow,
+    ) -> anyhow::Result<Vec<String>> {
+        let mut problems = Vec::new();
+        for query in self.queries.iter().filter(|query| query.service == service) {
+            database.restore(snapshot).await?;
+            problems.extend(query.run(&mut database.connection, flow).await?);
+        }
+        Ok(problems)
+    }
+}
+
+impl Query {
+    /// Describes the first row that the query returns.
+    async fn run(&self, connection: &mut PgConnection, flow: &Flow) -> anyhow::Result<Option<String>> {
+        let column = |value: fn(&StoredEvent) -> String| Vec::from_iter(occurrences(flow).map(value));
+        let insert = sqlx::query(INSERT_EVENTS)
+            .bind(column(|event| event.metadata().event_type.qualified_name()))
+            .bind(column(|event| event.metadata().key.clone()))
+            .bind(column(|event| String::from_utf8_lossy(&event.raw().body).into_owned()));
+        // A read-only transaction may write to a temporary table.
+        let mut transaction = connection.begin_with("begin read only").await?;
+        insert.execute(&mut *transaction).await?;
+        let rows = sqlx::raw_sql(AssertSqlSafe(self.sql.as_str())).fetch_all(&mut *transaction).await;
+        transaction.rollback().await?;
+        match rows {
+            Err(sqlx::Error::Database(error)) => Err(Failure::usage(format!("{}: {}", self.file, error.message()))),
+            rows => Ok(rows?.first().map(|row| format!("{} returns {}", self.file, describe(row)))),
+        }
+    }
+}
+
+/// The field that is the key of each event with a schema.
+fn key_fields(project: &Project) -> anyhow::Result<BTreeMap<String, String>> {
+    let has_schemas = project.contracts.join("schemas").is_dir();
+    let files = if has_schemas { ContractFolder::read(&project.contracts)?.schemas } else { Vec::new() };
+    Ok(files
+        .iter()
+        .filter_map(|it| Some((it.fact.clone(), it.schema["x-event"]["key"].as_str()?.to_owned())))
+        .collect())
+}
+
+/// The files in a folder and its subfolders, without hidden ones such as `.gitkeep` and those of editors.
+fn files_below(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in entries(folder)? {
+        if entry.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".")) {
+            continue;
+        }
+        files.extend(if entry.is_dir() { files_below(&entry)? } else { vec![entry] });
+    }
+    Ok(files)
+}
+
+/// Whether the text is more than comments, white space and semicolons.
+fn has_statement(sql: &str) -> bool {
+    let (mut rest, mut depth) = (sql, 0_usize);
+    while let Some(first) = rest.chars().next() {
+        rest = if let Some(inside) = rest.strip_prefix("/*") {
+            depth += 1;
+            inside
+        } else if let Some(after) = rest.strip_prefix("*/").filter(|_| depth > 0) {
+            depth -= 1;
+            after
+        } else if depth == 0 && rest.starts_with("--") {
+            rest.split_once('\n').map_or("", |(_, next_line)| next_line)
+        } else if depth > 0 || first.is_whitespace() || first == ';' {
+            &rest[first.len_utf8()..]
+        } else {
+            return true;
+        };
+    }
+    false
+}
+
+/// A row of a query without parameters has every value as text.
+fn describe(row: &PgRow) -> String {
+    let values = row
+        .columns()
+        .iter()
+        .map(|it| format!("{} = {}", it.name(), row.try_get_unchecked(it.ordinal()).unwrap_or("null")));
+    if row.is_empty() { "a row".to_owned() } else { values.collect::<Vec<_>>().join(", ") }
+}
+
+/// A flow's events, each in the newest of its dual-published versions.
+fn occurrences(flow: &Flow) -> impl Iterator<Item = &StoredEvent> {
+    flow.events.chunk_by(|one, next| one.occurrence() == next.occurrence()).filter_map(<[_]>::last)
+}
+
+#[cfg(test)]
+mod tests;

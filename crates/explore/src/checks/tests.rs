@@ -1,0 +1,118 @@
+//! Tests the verdicts on flows that link, rest and reopen in a project that declares no flow, and the reading of queries.
+
+use replay::Services;
+use sandbox::story;
+
+use super::*;
+use crate::stalls::Standstill;
+
+/// An order's seat is booked and then paid. If `is_paid_from_outside`, a webhook reports the payment.
+fn checks(is_paid_from_outside: bool) -> Checks {
+    let events: [(&str, &[&str]); 11] = [
+        ("held", &["entry"]),
+        ("booked", &["effect"]),
+        ("refused", &["failure"]),
+        ("billed", &[]),
+        ("paid", &[]),
+        ("done", &["end"]),
+        ("expired", &[]),
+        ("cancelled", &["failure", "end"]),
+        ("released", &["undo"]),
+        ("refunded", &["undo", "end"]),
+        ("reopened", &[]),
+    ];
+    let payment: &[&str] = if is_paid_from_outside { &["billed"] } else { &["paid"] };
+    let mut reactions: Vec<(&str, &[&str])> = vec![
+        ("held", &["booked", "refused", "expired"]),
+        ("booked", payment),
+        ("paid", &["done"]),
+        ("refused", &["cancelled"]),
+        ("expired", &["cancelled"]),
+        ("cancelled", &["released", "held"]),
+    ];
+    let mut requested = vec!["held"];
+    if is_paid_from_outside {
+        reactions.push(("reopened", &["booked"]));
+        requested.extend(["paid", "refunded", "reopened"]);
+    }
+    let catalogue = story::catalogue(&events, &reactions, &requested).unwrap();
+    let effects = Effects::new(&catalogue, BTreeMap::new(), BTreeSet::new());
+    let judge = Judge::new(catalogue, &story::roles(&["billed"], &["refunded", "reopened"]));
+    Checks { judge, calls: Calls::new(BTreeMap::new()), effects, queries: Vec::new(), not_run: Vec::new() }
+}
+
+fn flow(story: &str) -> Flow {
+    Flow { id: envelope::ids::flow("a"), events: story::events(story).unwrap(), ..Flow::default() }
+}
+
+fn running() -> Services {
+    [("shop".to_owned(), None)].into()
+}
+
+const DONE: &str = "held a a 0, booked a a 1, billed a a 2, paid a a 0, done a a 4";
+const CANCELLED: &str = "held a a 0, booked a a 1, expired a a 1, cancelled a a 3, released a a 4";
+
+#[test]
+fn each_linked_flow_is_judged_on_its_own_and_may_rest_reopen_or_be_refunded() {
+    let checks = checks(true);
+    for (begun, sequel, expected) in [
+        (CANCELLED, "held b a 4, expired b a 6, cancelled b a 7", ""),
+        (CANCELLED, "held b b<a 4, booked b b 6, billed b b 7, paid b b 0, done b b 9", ""),
+        (CANCELLED, "held b a 4, booked b a 6, billed b a 7", ""),
+        ("held a a 0", "booked a a 1, billed a a 2", ""),
+        (DONE, "refunded a a 0, released a a 6", ""),
+        (DONE, "reopened a a 0, booked a a 6, billed a a 7, paid a a 0, done a a 9", ""),
+        (DONE, "done a a 4", "it ended 2 times with Done"),
+        (DONE, "expired a a 1, cancelled a a 6, released a a 7", "it ended in more than one way: Done, Cancelled"),
+        ("held a a 0", "booked a a 1", "it has no terminal event"),
+        (
+            CANCELLED,
+            "held b a 4, booked b a 6, expired b a 6, cancelled b a 8",
+            "in the started flow b: Booked is not undone by Released",
+        ),
+        (
+            "held a a 0, booked a a 1, expired a a 1, cancelled a a 3",
+            "held b a 4, booked b a 5, expired b a 5, cancelled b a 7, released b a 8",
+            "Booked is not undone by Released",
+        ),
+    ] {
+        let run = flow(&format!("{begun}, {sequel}"));
+        let running = running();
+        let trial = checks.judge.trial(&flow(DONE), &run, &running);
+        let problems = [checks.miscounted(&flow(DONE), &run, &trial), checks.declared(&run, &trial)].concat();
+        assert_eq!(problems.join("; "), expected, "{begun}, {sequel}");
+    }
+}
+
+#[test]
+fn a_stall_is_found_without_steps_unless_the_flow_waits_for_a_webhook_or_a_grace_period() {
+    let booked = "held a a 0, booked a a 1";
+    let refused = "held a a 0, refused a a 1";
+    for (is_paid_from_outside, captured, run, deadline_cause, stalls) in [
+        (false, DONE, booked, 1, true),
+        (false, CANCELLED, booked, 1, true),
+        (false, DONE, refused, 1, true),
+        (false, DONE, refused, 2, false),
+        (true, DONE, booked, 1, false),
+    ] {
+        let checks = checks(is_paid_from_outside);
+        let running = running();
+        let trial = checks.judge.trial(&flow(captured), &flow(run), &running);
+        let deadline = story::events(&format!("{run}, expired a a {deadline_cause}")).unwrap().pop().unwrap();
+        let catalogue = &checks.judge.catalogue;
+        let standstill = Standstill { catalogue, running: &running, trial, waiting: &[&deadline], due_in: None };
+        assert_eq!(!standstill.problems().is_empty(), stalls, "{run}, captured as {captured}");
+    }
+}
+
+#[test]
+fn a_statement_is_found_exactly_where_it_stands_outside_comments() {
+    let blanks = [" ", "\r\n", ";", "-- select /*\n", "/* select -- */", "/* é /* select */ select */"];
+    let mut random = fastrand::Rng::with_seed(7);
+    for _ in 0..200 {
+        let mut parts: Vec<_> = (0..random.usize(..6)).map(|_| blanks[random.usize(..blanks.len())]).collect();
+        assert!(!has_statement(&parts.concat()), "{parts:?}");
+        parts.insert(random.usize(..=parts.len()), "select");
+        assert!(has_statement(&parts.concat()), "{parts:?}");
+    }
+}

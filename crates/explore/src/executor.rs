@@ -1,0 +1,172 @@
+//! Runs the steps of one flow on the real services, each once for every content of its service's database.
+//!
+//! The inbox is no part of that content, so a step's results serve all histories that lead to the same rows.
+
+use std::collections::{HashMap, HashSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use replay::{Delivery, Flow, StoredEvent};
+use serde_json::Value;
+
+use crate::calls::Calls;
+use crate::database::Snapshot;
+use crate::events::name_of;
+use crate::runner::{Ran, Refusal, Runner, Task};
+use crate::steps::{Action, Step, Steps};
+
+/// One content of a service's database.
+#[derive(Default)]
+pub(crate) struct Content {
+    pub(crate) snapshot: Snapshot,
+    /// The events that wait in it.
+    pub(crate) scheduled: Vec<usize>,
+    pub(crate) next_due_in: Option<Duration>,
+    /// The deliveries that the snapshot's inbox holds.
+    deliveries: Vec<Step>,
+}
+
+/// One way in which a step went.
+pub(crate) struct Outcome {
+    /// The content after it.
+    pub(crate) to: usize,
+    pub(crate) task: Task,
+    pub(crate) published: Vec<StoredEvent>,
+    /// Whether the service has noted the id of an event that the step published, which must then stay as it is.
+    pub(crate) keeps_ids: bool,
+    /// The tables that it changed.
+    pub(crate) changed: Vec<String>,
+    pub(crate) delivery: Option<Delivery>,
+    pub(crate) problem: Option<String>,
+}
+
+/// All that a step did from one content.
+#[derive(Default)]
+pub(crate) struct Outcomes {
+    /// One for each result of its outside call, or else one unless it was declined.
+    pub(crate) all: Vec<Rc<Outcome>>,
+    pub(crate) calls_outside: bool,
+    pub(crate) declined: Option<String>,
+}
+
+pub(crate) struct Executor<'a> {
+    pub(crate) runner: &'a mut Runner,
+    pub(crate) steps: Steps,
+    pub(crate) contents: Vec<Content>,
+    calls: &'a Calls,
+    captured: &'a Flow,
+    known: HashMap<(usize, String, Vec<usize>), usize>,
+    outcomes: HashMap<(usize, Action), Rc<Outcomes>>,
+    /// The subscribers that call outside, by service and name.
+    callers: HashSet<(String, String)>,
+    /// The subscribers that have had a duplicate.
+    duplicated: HashSet<usize>,
+}
+
+impl<'a> Executor<'a> {
+    /// The first contents are `start`, one for each of the services of `steps`.
+    pub(crate) fn new(
+        runner: &'a mut Runner,
+        (calls, captured): (&'a Calls, &'a Flow),
+        steps: Steps,
+        start: Vec<Snapshot>,
+    ) -> Self {
+        let contents = start.into_iter().map(|snapshot| Content { snapshot, ..Content::default() }).collect();
+        let (known, outcomes, callers, duplicated) = Default::default();
+        Self { runner, steps, contents, calls, captured, known, outcomes, callers, duplicated }
+    }
+
+    /// The outcomes of a step that has run before.
+    pub(crate) fn known(&self, content: usize, step: Step) -> Option<Rc<Outcomes>> {
+        self.outcomes.get(&(content, step.action)).cloned()
+    }
+
+    pub(crate) async fn run(&mut self, content: usize, step: Step) -> anyhow::Result<Rc<Outcomes>> {
+        let (task, mut outcomes) = (self.task(step), Outcomes::default());
+        let (from, earlier) = self.before(content, step).await?;
+        let caller = (task.service.clone(), task.name.clone());
+        if !self.callers.contains(&caller) {
+            match self.runner.run(&from, &task).await? {
+                Ok(ran) => {
+                    self.calls.refuse_unused(&task, &ran)?;
+                    outcomes.all.push(self.outcome((&from, &earlier), step, task.clone(), ran).await?);
+                }
+                Err(Refusal::Declined(why)) => outcomes.declined = Some(why),
+                Err(Refusal::NoCallResult) => drop(self.callers.insert(caller.clone())),
+            }
+        }
+        outcomes.calls_outside = self.callers.contains(&caller);
+        let results: Vec<Value> =
+            if outcomes.calls_outside { self.calls.results(self.captured, &task) } else { Vec::new() };
+        for result in results {
+            let task = Task { call: Some(result), ..task.clone() };
+            if let Ok(ran) = self.runner.run(&from, &task).await? {
+                self.calls.refuse_unreadable(&task, &ran)?;
+                outcomes.all.push(self.outcome((&from, &earlier), step, task, ran).await?);
+            }
+        }
+        Ok(self.outcomes.entry((content, step.action)).or_insert(Rc::new(outcomes)).clone())
+    }
+
+    pub(crate) fn problem(&self, step: Step, error: &str) -> String {
+        let (service, name) = self.steps.taker(step);
+        format!("{service}/{name} fails on {}: {error}", name_of(&self.steps.events_of(step)[0]))
+    }
+
+    fn task(&self, step: Step) -> Task {
+        let ((service, name), events) = (self.steps.taker(step), self.steps.events_of(step).to_vec());
+        let is_delivery = matches!(step.action, Action::Deliver { .. });
+        Task { service: service.to_owned(), name: name.to_owned(), is_delivery, events, call: None, record: None }
+    }
+
+    /// The snapshot from which a step starts, and the deliveries in its inbox. Another history may have left this one there.
+    async fn before(&mut self, content: usize, step: Step) -> anyhow::Result<(Snapshot, Vec<Step>)> {
+        let Content { snapshot, deliveries, .. } = &self.contents[content];
+        let identity = |step: Step| (self.steps.taker(step), self.steps.events_of(step)[0].occurrence());
+        let others = Vec::from_iter(deliveries.iter().copied().filter(|it| identity(*it) != identity(step)));
+        if others.len() == deliveries.len() || !matches!(step.action, Action::Deliver { .. }) {
+            return Ok((snapshot.clone(), deliveries.clone()));
+        }
+        let ((service, subscriber), event) = identity(step);
+        Ok((self.runner.database(service)?.without(snapshot, event, subscriber).await?, others))
+    }
+
+    async fn outcome(
+        &mut self,
+        (from, earlier): (&Snapshot, &[Step]),
+        step: Step,
+        task: Task,
+        Ran { snapshot, events, changed, delivery, error }: Ran,
+    ) -> anyhow::Result<Rc<Outcome>> {
+        let deliveries = Vec::from_iter(earlier.iter().copied().chain(task.is_delivery.then_some(step)));
+        // The inbox stops a duplicate whenever it comes. So one for each subscriber is enough, unless a claim is missing.
+        let repeated = match step.action {
+            _ if snapshot.claims != from.claims + i64::from(task.is_delivery) => deliveries.clone(),
+            Action::Deliver { subscriber, .. } if self.duplicated.insert(subscriber) => vec![step],
+            _ => Vec::new(),
+        };
+        let mut problem = error.map(|error| self.problem(step, &error));
+        for repeated in repeated {
+            if problem.is_none() {
+                let task = self.task(repeated);
+                problem = self.runner.duplicate(&snapshot, &task).await?.map(|effect| self.problem(repeated, &effect));
+            }
+        }
+        let database = self.runner.databases.get(&task.service);
+        let keeps_ids = events.published.iter().map(|event| event.id().to_string()).any(|id| {
+            let is_quoted = |event: &StoredEvent| String::from_utf8_lossy(&event.raw().body).contains(&id);
+            events.published.iter().any(is_quoted) || database.is_some_and(|it| snapshot.contains(&id, it))
+        });
+        let scheduled = Vec::from_iter(events.scheduled.into_iter().map(|event| self.steps.events.add(event)));
+        let identity = (step.service, snapshot.digest.clone(), scheduled.clone());
+        let to = if problem.is_some() {
+            self.contents.len()
+        } else {
+            *self.known.entry(identity).or_insert(self.contents.len())
+        };
+        if to == self.contents.len() {
+            self.contents.push(Content { snapshot, scheduled, next_due_in: events.next_due_in, deliveries });
+        }
+        Ok(Rc::new(Outcome { to, task, published: events.published, keeps_ids, changed, delivery, problem }))
+    }
+}

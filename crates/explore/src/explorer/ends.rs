@@ -1,0 +1,134 @@
+//! Judges the states in which nothing more can happen, and notes what the search has reached.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use replay::Flow;
+use sandbox::judge::{Judged, Trial, names};
+
+use super::{Explorer, State};
+use crate::events::name_of;
+use crate::executor::Outcome;
+use crate::search::{Choice, System, Verdict};
+use crate::stalls::Standstill;
+use crate::steps::Step;
+
+/// The endings, events and subscribers that any interleaving of a flow got to.
+#[derive(Debug, Default)]
+pub(crate) struct Reached {
+    /// The endings in words, by the numbers that verdicts have.
+    pub(crate) endings: Vec<String>,
+    /// The terminal events, as `<domain>.<event>`.
+    pub(crate) ends: BTreeSet<String>,
+    /// The events that were published, likewise.
+    pub(crate) events: BTreeSet<String>,
+    /// The subscribers that ran, as `<service>/<name>`.
+    pub(crate) subscribers: BTreeSet<String>,
+    /// For each subscriber with an outside call, what stays open while that keeps failing.
+    pub(crate) left_open: BTreeMap<String, BTreeSet<String>>,
+    /// The subscribers with an outside call of which no result is known.
+    pub(crate) lacks_result: BTreeSet<String>,
+    /// The scheduled events that would have fired again, by their names for people.
+    pub(crate) recurring: BTreeSet<String>,
+}
+
+impl Reached {
+    pub(super) fn add(&mut self, Outcome { task, published, .. }: &Outcome) {
+        self.subscribers.extend(task.is_delivery.then(|| format!("{}/{}", task.service, task.name)));
+        self.events.extend(published.iter().map(|event| event.metadata().event_type.qualified_name()));
+    }
+
+    fn verdict(&mut self, ending: String, problems: Vec<String>) -> Verdict {
+        let number = self.endings.iter().position(|known| *known == ending).unwrap_or_else(|| {
+            self.endings.push(ending);
+            self.endings.len() - 1
+        });
+        Verdict { ending: number, problems }
+    }
+
+    /// Why some interleavings were not followed to their end.
+    pub(crate) fn cut_short(&self) -> BTreeSet<String> {
+        let calls = self
+            .lacks_result
+            .iter()
+            .map(|it| format!("no capture and no explore.json has a result of the call of {it}"));
+        calls.chain(self.recurring.iter().map(|event| format!("{event} recurs beyond --rounds"))).collect()
+    }
+}
+
+impl Explorer<'_> {
+    pub(super) async fn judge(&mut self, state: &State, path: &[Choice<Step>]) -> anyhow::Result<Verdict> {
+        let mut problems = self.failed_steps(state);
+        problems.extend(self.declined(state).filter(|_| path.is_empty()));
+        if !problems.is_empty() {
+            return Ok(self.reached.verdict("a step fails".to_owned(), problems));
+        }
+        let flow = self.interleaving(path).flow;
+        let checks = self.checks;
+        let running = self.executor.runner.services.clone();
+        let trial = checks.judge.trial(self.captured, &flow, &running);
+        let services = || state.services.iter().map(|state| &self.states[*state]);
+        let failing = Vec::from_iter(services().flat_map(|it| &it.history.failing).map(|step| self.taker(*step)));
+        let waiting = services().flat_map(|it| &it.history.scheduled).map(|event| &self.executor.steps.events[*event]);
+        let waiting = Vec::from_iter(waiting);
+        if self.is_undisturbed {
+            let due_in = services().filter_map(|it| self.executor.contents[it.content].next_due_in).min();
+            let catalogue = &checks.judge.catalogue;
+            let standstill = Standstill { catalogue, running: &running, trial, waiting: &waiting, due_in };
+            let stall = failing.is_empty().then(|| standstill.problems());
+            return Ok(Verdict { ending: 0, problems: stall.unwrap_or_default() });
+        }
+        let waiting = Vec::from_iter(waiting.into_iter().map(name_of));
+        let ends = trial.flows.first().map(|main| main.timeline.ended_with.clone()).unwrap_or_default();
+        let mut ending = describe(&trial);
+        problems.extend(checks.miscounted(self.captured, &flow, &trial));
+        if !waiting.is_empty() || failing.iter().any(|it| self.reached.lacks_result.contains(it)) {
+            ending += ", cut short";
+        } else if failing.is_empty() {
+            problems.extend(checks.declared(&flow, &trial));
+            problems.extend(self.queries(state, &flow).await?);
+        } else {
+            ending += ", while a call keeps failing";
+        }
+        if let [caller] = &failing[..] {
+            let open = self.reached.left_open.entry(caller.clone()).or_default();
+            open.extend(ends.is_empty().then(|| "it has no terminal event".to_owned()));
+            open.extend(checks.declared(&flow, &trial));
+        }
+        self.reached.recurring.extend(waiting);
+        self.reached.ends.extend(ends);
+        Ok(self.reached.verdict(ending, problems))
+    }
+
+    /// The first request that is turned down in a state.
+    fn declined(&self, state: &State) -> Option<String> {
+        self.steps(state).into_iter().find_map(|step| {
+            let outcomes = self.executor.known(self.states[state.services[step.service]].content, step)?;
+            Some(self.executor.problem(step, outcomes.declined.as_ref()?))
+        })
+    }
+
+    async fn queries(&mut self, state: &State, flow: &Flow) -> anyhow::Result<Vec<String>> {
+        let mut problems = Vec::new();
+        for ((service, database), state) in self.executor.runner.databases.iter_mut().zip(&state.services) {
+            let snapshot = &self.executor.contents[self.states[*state].content].snapshot;
+            problems.extend(self.checks.queries(service, database, snapshot, flow).await?);
+        }
+        Ok(problems)
+    }
+}
+
+/// How the main flow has ended, and in which ways those that it has started.
+fn describe(trial: &Trial<'_>) -> String {
+    const NO_END: &str = "no terminal event";
+    let ending = |flow: &Judged<'_>| match (&flow.ending.rests_at[..], &flow.timeline.ended_with[..]) {
+        ([.., rest], _) => format!("rests at {}", flows::display_name(rest)),
+        ([], []) => NO_END.to_owned(),
+        ([], ends) => names(ends, " and "),
+    };
+    let Some((main, started)) = trial.flows.split_first() else { return NO_END.to_owned() };
+    let started = BTreeSet::from_iter(started.iter().map(ending));
+    if started.is_empty() {
+        return ending(main);
+    }
+    format!("{} (started flows: {})", ending(main), Vec::from_iter(started).join(", "))
+}

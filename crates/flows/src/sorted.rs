@@ -1,0 +1,35 @@
+//! Sorts the events of a stream into their flows.
+
+use std::collections::{BTreeSet, HashMap};
+
+use envelope::ids;
+use uuid::Uuid;
+
+use crate::links::Links;
+use crate::{Kinds, RecordedEvent};
+
+/// Events, sorted into their flows.
+#[derive(Debug, Default)]
+pub struct Sorted {
+    /// A flow also has the events that [`Timeline::of`](crate::Timeline::of) needs from other flows: those about its key, and those that it
+    /// has caused.
+    pub flows: HashMap<Uuid, Vec<RecordedEvent>>,
+    /// The links among the flows.
+    pub links: Links,
+}
+
+impl Sorted {
+    /// Takes the next event of the stream.
+    pub fn add(&mut self, kinds: &Kinds, mut event: RecordedEvent) {
+        let placement = self.links.relabel(kinds, &mut event.metadata);
+        let mut others = BTreeSet::from([ids::flow(&event.metadata.key)]);
+        others.extend(placement.link.map(|link| link.started_by).or(placement.cause_flow));
+        others.remove(&placement.flow_id);
+        for other in others {
+            if let Some(events) = self.flows.get_mut(&other) {
+                events.push(event.clone());
+            }
+        }
+        self.flows.entry(placement.flow_id).or_default().push(event);
+    }
+}

@@ -1,0 +1,127 @@
+//! The files of a contracts folder in memory, whether they come from a disk, from a running mesh or from this program.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use cli_base::json;
+use cli_base::outcome::Failure;
+use contracts::Roles;
+use contracts::catalogue::ServiceEntry;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::catalogue::{Catalogue, FLOWS, ROLES};
+
+/// The file that lists the fields with personal data.
+pub(crate) const PERSONAL: &str = "personal.json";
+
+/// One project's contracts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ContractFiles {
+    /// The project.
+    pub(crate) name: String,
+    /// The title of its AsyncAPI document.
+    pub(crate) title: String,
+    /// The folder, or a label for messages when the files are not on disk.
+    pub(crate) path: PathBuf,
+    /// Contents by path below the folder.
+    pub(crate) files: BTreeMap<String, Vec<u8>>,
+}
+
+/// `personal.json`.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Personal {
+    pub(crate) fields: Vec<String>,
+}
+
+impl ContractFiles {
+    /// Reads a folder that the user named, and fails unless it holds contracts.
+    pub(crate) fn named(folder: &Path) -> anyhow::Result<Self> {
+        if !folder.join("schemas").is_dir() && !folder.join("catalogue").is_dir() {
+            return Err(Failure::usage(format!("{} has neither schemas nor a catalogue", folder.display())));
+        }
+        Self::read("events", folder)
+    }
+
+    /// Reads a project's contracts, which may not exist yet.
+    pub(crate) fn read(name: &str, folder: &Path) -> anyhow::Result<Self> {
+        json::refuse_misnamed(folder, &["catalogue", "schemas", "waivers", FLOWS, PERSONAL])?;
+        // Only the title is needed, so a broken file is left for `sync --check` to report.
+        let asyncapi: Value = json::read_json(&folder.join("asyncapi.json")).unwrap_or_default();
+        let title = asyncapi["info"]["title"].as_str().unwrap_or(name).to_owned();
+        let mut read = Self { name: name.to_owned(), title, path: folder.to_owned(), files: BTreeMap::new() };
+        for (part, extension) in [("catalogue", "json"), ("schemas", "json"), ("waivers", "md")] {
+            read.add_below(&folder.join(part), extension)?;
+        }
+        for file in [FLOWS, PERSONAL, ROLES].into_iter().filter(|file| folder.join(file).is_file()) {
+            read.add(file)?;
+        }
+        for need in read.catalogue()?.services.iter().flat_map(|entry| entry.needs.values()) {
+            // Only `meshctl contracts` reads these files, and it reports missing ones.
+            if folder.join(need).is_file() {
+                read.add(need)?;
+            }
+        }
+        Ok(read)
+    }
+
+    fn add(&mut self, name: &str) -> anyhow::Result<()> {
+        self.files.insert(name.to_owned(), json::read_bytes(&self.path.join(name))?);
+        Ok(())
+    }
+
+    fn add_below(&mut self, folder: &Path, extension: &str) -> anyhow::Result<()> {
+        if !folder.is_dir() {
+            return Ok(());
+        }
+        for path in json::entries(folder)? {
+            if path.is_dir() {
+                self.add_below(&path, extension)?;
+            } else if path.extension().is_some_and(|found| found == extension) {
+                let name = path.strip_prefix(&self.path)?.to_string_lossy().into_owned();
+                self.add(&name)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The files below a folder, by their path below it.
+    pub(crate) fn below<'a>(&'a self, folder: &'a str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
+        let files = self.files.iter();
+        files.filter_map(move |(name, bytes)| Some((name.strip_prefix(folder)?.strip_prefix('/')?, bytes.as_slice())))
+    }
+
+    /// Prefixes `problem` with the line of a file at which a JSON Pointer is.
+    pub(crate) fn at(&self, name: &str, pointer: &str, problem: &str) -> String {
+        format!("line {}: {problem}", self.files.get(name).map_or(1, |bytes| json::line_of(bytes, pointer)))
+    }
+
+    /// A file as JSON, if it is there.
+    pub(crate) fn json<T: DeserializeOwned>(&self, name: &str) -> anyhow::Result<Option<T>> {
+        self.files.get(name).map(|bytes| json::parse(bytes, &self.path.join(name))).transpose()
+    }
+
+    /// Services and flows. As for [`Catalogue::read`], `flows.json` may stand in `catalogue/` or beside it.
+    pub(crate) fn catalogue(&self) -> anyhow::Result<Catalogue> {
+        let entries = self.below("catalogue").filter(|(name, _)| *name != FLOWS && !name.contains('/'));
+        let services = entries.map(|(name, bytes)| json::parse(bytes, &self.path.join("catalogue").join(name)));
+        let services: Vec<ServiceEntry> = services.collect::<anyhow::Result<_>>()?;
+        let flows = match self.json(&format!("catalogue/{FLOWS}"))? {
+            Some(flows) => flows,
+            None => self.json(FLOWS)?.unwrap_or_default(),
+        };
+        Ok(Catalogue { services, flows })
+    }
+
+    /// The marks of events and the routes of actions. Contracts that an earlier release has written have none.
+    pub(crate) fn roles(&self) -> anyhow::Result<Roles> {
+        Ok(self.json(ROLES)?.unwrap_or_default())
+    }
+
+    /// The names of the fields that hold personal data.
+    pub(crate) fn personal_fields(&self) -> anyhow::Result<Vec<String>> {
+        Ok(self.json::<Personal>(PERSONAL)?.map(|personal| personal.fields).unwrap_or_default())
+    }
+}

@@ -1,0 +1,70 @@
+//! Builds the environment variables that a project's services start with.
+
+use std::ffi::OsString;
+use std::path::Path;
+
+use anyhow::Context;
+use replay::protocol::SANDBOX_VARIABLE;
+
+use crate::Service;
+
+/// The addresses that a run gives to each service.
+pub(crate) const SET_FOR_EACH_SERVICE: [&str; 9] = [
+    "MESH_NATS_URL",
+    "MESH_NATS_CREDS",
+    "MESH_DATABASE_URL",
+    "MESH_MIGRATION_DATABASE_URL",
+    "MESH_RELAY_DATABASE_URL",
+    "MESH_LISTEN",
+    "MESH_SUBSCRIBERS",
+    "MESH_SUBSCRIBERS_TOML",
+    "MESH_PROGRAM_URL",
+];
+/// `meshctl`'s own variables, which services do not recognize.
+const OF_MESHCTL: [&str; 2] = ["MESH_STATE_DIR", "MESH_ORDERS_URL"];
+/// The placeholder for the run's data folder.
+const DATA: &str = "{data}";
+/// The only variables besides `PATH` that a sandbox inherits. Programs need them to find their own files.
+const FOR_A_SANDBOX: [&str; 7] =
+    ["HOME", "LANG", "LD_LIBRARY_PATH", "NODE_PATH", "PYTHONPATH", "TMPDIR", "VIRTUAL_ENV"];
+/// The proxy variables of HTTP clients. A sandbox points them at port 0, on which nothing can listen.
+const PROXIES: [&str; 6] = ["ALL_PROXY", "HTTP_PROXY", "HTTPS_PROXY", "all_proxy", "http_proxy", "https_proxy"];
+const NOWHERE: &str = "http://127.0.0.1:0";
+
+impl Service {
+    /// For `dev`: the environment of this process, then the service's `env`.
+    pub(crate) fn dev_environment(&self, data: &Path) -> anyhow::Result<Vec<(OsString, OsString)>> {
+        let is_ours = |name: &OsString| SET_FOR_EACH_SERVICE.iter().chain(&OF_MESHCTL).any(|ours| name == ours);
+        let inherited = std::env::vars_os().filter(|(name, _)| !is_ours(name));
+        inherited.map(Ok).chain(self.env.iter().map(|variable| expanded(variable, data))).collect()
+    }
+
+    /// For `replay`: an environment without external addresses, inherited or from `env`, except those in `replay_env`.
+    pub(crate) fn sandbox_environment(&self, data: &Path) -> anyhow::Result<Vec<(OsString, OsString)>> {
+        let inherited = FOR_A_SANDBOX.iter().filter_map(|name| Some((name.into(), std::env::var_os(name)?)));
+        let fixed = PROXIES.map(|name| (name, NOWHERE)).into_iter().chain([(SANDBOX_VARIABLE, "replay")]);
+        let own = self.env.iter().filter(|(name, value)| !is_address(name, value)).chain(&self.replay_env);
+        let given = inherited.chain(fixed.map(|(name, value)| (name.into(), value.into())));
+        given.map(Ok).chain(own.map(|variable| expanded(variable, data))).collect()
+    }
+
+    /// The variables of `env` that a sandbox leaves out, and that `replay_env` does not replace.
+    pub(crate) fn addresses_left_out(&self) -> impl Iterator<Item = &String> {
+        let addresses = self.env.iter().filter(|(name, value)| is_address(name, value)).map(|(name, _)| name);
+        addresses.filter(|name| !self.replay_env.contains_key(*name))
+    }
+}
+
+fn is_address(name: &str, value: &str) -> bool {
+    let has_port = value.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
+    value.contains("://") || has_port || ["URL", "HOST", "ENDPOINT"].iter().any(|end| name.ends_with(end))
+}
+
+/// Expands `{data}` in a value. A value like `{data}/mails/` names a folder, which is created.
+fn expanded((name, value): (&String, &String), data: &Path) -> anyhow::Result<(OsString, OsString)> {
+    let full = value.replace(DATA, &data.to_string_lossy());
+    if value.starts_with(DATA) && value.ends_with('/') {
+        std::fs::create_dir_all(&full).with_context(|| format!("cannot make {full}"))?;
+    }
+    Ok((name.into(), full.into()))
+}

@@ -1,0 +1,250 @@
+//! A project: the folder with `mesh.toml`, and the services, contracts and NATS declarations that it names.
+
+pub mod accounts;
+mod built_in;
+pub mod catalogue;
+pub mod contracts;
+mod demo_body;
+mod demo_headers;
+mod environment;
+mod file;
+pub mod language;
+pub mod nats;
+pub mod permissions;
+pub mod programs;
+#[cfg_attr(not(feature = "shop"), path = "no_shop.rs")]
+pub mod shop;
+pub mod source;
+pub mod subscribers;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use ::contracts::Roles;
+use anyhow::Context;
+use cli_base::json::read_json;
+use cli_base::outcome::Failure;
+use cli_base::output::say;
+
+use catalogue::Catalogue;
+pub use file::{Demo, DemoRequest};
+use nats::{Config, Declaration, Users, folder};
+
+/// The file that makes a folder a project.
+pub const FILE: &str = "mesh.toml";
+
+const DEFAULT_STREAM: &str = include_str!("../../../nats/stream.json");
+const DEFAULT_OPS_STREAM: &str = include_str!("../../../nats/streams/OPS.json");
+
+/// A project. Its paths are absolute.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct Project {
+    /// The folder with `mesh.toml`.
+    pub root: PathBuf,
+    /// Its name.
+    pub name: String,
+    /// The folder with `schemas/`, `catalogue/` and `flows.json`.
+    pub contracts: PathBuf,
+    /// The folder with `stream.json`, `consumers/`, `buckets/` and `users.json`.
+    pub nats: PathBuf,
+    /// Its services, sorted by name.
+    pub services: Vec<Service>,
+    /// The configuration of `meshctl demo`.
+    pub demo: Demo,
+}
+
+/// One service of a project.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Service {
+    /// The domain of its events, its NATS user, its durable consumer and its database.
+    pub name: String,
+    /// How it is run.
+    pub program: Program,
+    /// The port that its first replica gets when that is free.
+    pub port: Option<u16>,
+    /// Whether it gets a database.
+    pub database: bool,
+    /// Whether `meshctl relay` runs beside it, because it publishes through SQL.
+    pub relay: bool,
+    /// The file with the subscribers to which `meshctl relay` posts events.
+    pub subscribers: Option<PathBuf>,
+    /// The command that writes the description of a program on a library. `sync` then generates `subscribers`.
+    pub describe: Option<Vec<String>>,
+    /// The module that `sync` generates, with the types of the events that are published outside `directory`.
+    pub types: Option<PathBuf>,
+    /// The working directory of its commands.
+    pub directory: PathBuf,
+    /// The command that installs its dependencies and builds it, unless Cargo does.
+    pub build: Option<Vec<String>>,
+    /// Its environment variables.
+    pub env: BTreeMap<String, String>,
+    /// Variables that override `env` in a replay.
+    pub replay_env: BTreeMap<String, String>,
+}
+
+/// The program that runs a service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Program {
+    /// A binary of the project's Cargo workspace, by name.
+    Cargo(String),
+    /// Any program, started in the service's directory.
+    Command {
+        /// The program and its arguments.
+        serve: Vec<String>,
+        /// The command that migrates its database, if any.
+        migrate: Option<Vec<String>>,
+    },
+}
+
+impl Project {
+    /// The project in the chosen folder, else the one that the working directory is in.
+    ///
+    /// # Errors
+    /// A usage error when the chosen folder has no `mesh.toml`, or the file has a mistake.
+    pub fn find(chosen: Option<&Path>) -> anyhow::Result<Option<Self>> {
+        if let Some(chosen) = chosen {
+            return Self::load(chosen).map(Some);
+        }
+        let here = std::env::current_dir().context("cannot find the working directory")?;
+        here.ancestors().find(|folder| folder.join(FILE).is_file()).map(Self::load).transpose()
+    }
+
+    /// Like [`Project::find`], and falls back to the shop.
+    ///
+    /// # Errors
+    /// As [`Project::find`].
+    pub fn find_or_shop(chosen: Option<&Path>) -> anyhow::Result<Self> {
+        if let Some(project) = Self::find(chosen)? {
+            return Ok(project);
+        }
+        Self::shop().inspect(|_| say(format_args!("there is no {FILE} here or above: using the example shop")))
+    }
+
+    /// The example shop.
+    ///
+    /// # Errors
+    /// When its files cannot be read, or this program was built without the feature `shop`.
+    pub fn shop() -> anyhow::Result<Self> {
+        shop::project()
+    }
+
+    /// Reads the project in a folder.
+    ///
+    /// # Errors
+    /// A usage error that names file and line.
+    pub fn load(folder: &Path) -> anyhow::Result<Self> {
+        let path = folder.join(FILE);
+        let unreadable = |error: std::io::Error| Failure::usage(format!("cannot read {}: {error}", path.display()));
+        let bytes = std::fs::read(&path).map_err(unreadable)?;
+        Self::parse(&bytes, &folder.canonicalize().map_err(unreadable)?, &path)
+    }
+
+    /// The project that the file `path` with these contents makes of `root`.
+    pub(crate) fn parse(bytes: &[u8], root: &Path, path: &Path) -> anyhow::Result<Self> {
+        file::parse(bytes, root).map_err(|mistake| Failure::usage(format!("{}:{mistake}", path.display())))
+    }
+
+    /// The service of this name.
+    ///
+    /// # Errors
+    /// A usage error that lists the services.
+    pub fn service(&self, name: &str) -> anyhow::Result<&Service> {
+        self.services.iter().find(|service| service.name == name).ok_or_else(|| {
+            let names: Vec<&str> = self.service_names().collect();
+            Failure::usage(format!("{} has no service `{name}`; its services are {}", self.name, names.join(", ")))
+        })
+    }
+
+    pub(crate) fn service_names(&self) -> impl Iterator<Item = &str> {
+        self.services.iter().map(|service| service.name.as_str())
+    }
+
+    /// The services that are built on the library for TypeScript or Python.
+    pub(crate) fn library_services(&self) -> impl Iterator<Item = &Service> {
+        self.services.iter().filter(|service| service.describe.is_some())
+    }
+
+    /// The project without these services.
+    ///
+    /// # Errors
+    /// As [`Project::service`].
+    pub fn without(mut self, names: &[String]) -> anyhow::Result<Self> {
+        names.iter().try_for_each(|name| self.service(name).map(drop))?;
+        self.services.retain(|service| !names.contains(&service.name));
+        Ok(self)
+    }
+
+    /// The events that each service publishes and consumes; empty for a project that has no catalogue yet.
+    ///
+    /// # Errors
+    /// A usage error when a file cannot be read.
+    pub fn catalogue(&self) -> anyhow::Result<Catalogue> {
+        if self.contracts.join("catalogue").is_dir() {
+            Catalogue::read(&self.contracts)
+        } else {
+            Ok(Catalogue::default())
+        }
+    }
+
+    /// The marks of its events and the routes of its actions; empty for a project that has no `roles.json`.
+    ///
+    /// # Errors
+    /// A usage error when the file cannot be read.
+    pub fn roles(&self) -> anyhow::Result<Roles> {
+        catalogue::roles(&self.contracts)
+    }
+
+    /// Streams, consumers, buckets and users. Without `stream.json` the streams are the default ones. A service that
+    /// `users.json` does not list gets the permissions that follow from the catalogue, and so does the operator.
+    ///
+    /// # Errors
+    /// A usage error when a file cannot be read.
+    pub fn declaration(&self) -> anyhow::Result<Declaration> {
+        let (stream, users) = (self.nats.join("stream.json"), self.nats.join("users.json"));
+        let mut side_streams = folder::side_streams(&self.nats.join("streams"))?;
+        let stream: Config = if stream.is_file() {
+            nats::config::read(&stream)?
+        } else {
+            side_streams.entry("OPS".to_owned()).or_insert(serde_json::from_str(DEFAULT_OPS_STREAM)?);
+            serde_json::from_str(DEFAULT_STREAM)?
+        };
+        let mut declaration = Declaration {
+            stream,
+            side_streams,
+            consumers: folder::consumers(&self.nats.join("consumers"))?,
+            buckets: folder::buckets(&self.nats.join("buckets"))?,
+            users: if users.is_file() { read_json::<Users>(&users)?.users } else { Vec::new() },
+        };
+        self.add_missing_users(&mut declaration)?;
+        Ok(declaration)
+    }
+
+    fn add_missing_users(&self, declaration: &mut Declaration) -> anyhow::Result<()> {
+        let listed = self.catalogue()?.services.into_iter().map(|entry| (entry.service.clone(), entry));
+        let mut entries: BTreeMap<_, _> = listed.collect();
+        for service in &self.services {
+            entries.entry(service.name.clone()).or_default().service.clone_from(&service.name);
+        }
+        let entries: Vec<_> = entries.into_values().collect();
+        let buckets: Vec<String> = declaration.buckets.keys().cloned().collect();
+        for user in permissions::users(&entries, declaration.stream_name(), &buckets).users {
+            if !declaration.users.iter().any(|listed| listed.name == user.name) {
+                declaration.users.push(user);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Service {
+    /// Whether it is known to listen on `MESH_LISTEN`, so that a start can wait for it.
+    pub(crate) fn serves_http(&self) -> bool {
+        self.port.is_some() || self.subscribers.is_some() || matches!(self.program, Program::Cargo(_))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,36 @@
+//! Replaces `shop` in a build without that feature: there is no fallback project.
+
+use cli_base::outcome::Failure;
+
+use crate::contracts::files::ContractFiles;
+use crate::nats::Declaration;
+use crate::{FILE, Project};
+
+pub(crate) const IS_BUILT_IN: bool = false;
+
+/// The shop's services, of which this build has none.
+pub mod services {
+    /// Always `None`.
+    pub async fn run_if_asked() -> Option<std::process::ExitCode> {
+        None
+    }
+}
+
+pub(crate) fn project() -> anyhow::Result<Project> {
+    Err(no_project())
+}
+
+pub(crate) fn contracts() -> anyhow::Result<ContractFiles> {
+    Err(no_project())
+}
+
+pub(crate) fn declaration() -> anyhow::Result<Declaration> {
+    Err(no_project())
+}
+
+fn no_project() -> anyhow::Error {
+    Failure::usage(format!(
+        "there is no {FILE} here or above, and this meshctl was built without the shop: name a project with --project, or \
+         make one with `meshctl init`"
+    ))
+}

@@ -1,0 +1,220 @@
+//! Builds and locates the programs of a project's services: Cargo binaries, or those named by `command`.
+
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use anyhow::Context;
+use cli_base::outcome::Failure;
+use cli_base::output::say;
+use serde::Deserialize;
+use tokio::process::Command;
+
+use crate::{FILE, Program, Project, Service};
+
+/// How to run one service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Launch {
+    /// The service.
+    pub service: Service,
+    /// The command that runs it.
+    pub serve: CommandLine,
+    /// The command that migrates its database.
+    pub migrate: Option<CommandLine>,
+    /// The working directory of both.
+    pub directory: PathBuf,
+}
+
+/// A program and its arguments.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CommandLine {
+    /// An absolute path, or a name to look for in the `PATH`.
+    pub program: PathBuf,
+    /// Its arguments.
+    pub arguments: Vec<String>,
+}
+
+impl Launch {
+    /// The launch of `meshctl relay` with this subcommand. `None` unless the service sets `relay`.
+    pub(crate) fn relay(&self, subcommand: &str) -> anyhow::Result<Option<Self>> {
+        if !self.service.relay {
+            return Ok(None);
+        }
+        let program = std::env::current_exe().context("cannot find this program's own file")?;
+        let command = |subcommand: &str| CommandLine {
+            program: program.clone(),
+            arguments: ["relay", &self.service.name, subcommand].map(str::to_owned).into(),
+        };
+        Ok(Some(Self { serve: command(subcommand), migrate: Some(command("migrate")), ..self.clone() }))
+    }
+}
+
+impl CommandLine {
+    /// A command of `mesh.toml`. A path to its program is relative to the service's directory.
+    pub(crate) fn of(service: &Service, words: &[String]) -> Self {
+        let program = if words[0].contains('/') { service.directory.join(&words[0]) } else { words[0].clone().into() };
+        Self { program, arguments: words[1..].to_vec() }
+    }
+}
+
+/// Builds the project's programs, so that the services run the code in the working tree.
+///
+/// # Errors
+/// When the build fails; a usage error when the workspace has no such binary.
+pub async fn build(project: &Project) -> anyhow::Result<Vec<Launch>> {
+    build_commands(&Vec::from_iter(&project.services)).await?;
+    build_binaries(project).await
+}
+
+/// Runs the services' `build` commands. Those that share a directory and a command are built once.
+pub(crate) async fn build_commands(services: &[&Service]) -> anyhow::Result<()> {
+    for service in services {
+        let sharing = services.iter().filter(|it| (&it.directory, &it.build) == (&service.directory, &service.build));
+        let names = Vec::from_iter(sharing.map(|it| it.name.as_str()));
+        let Some(words) = service.build.as_ref().filter(|_| names[0] == service.name) else { continue };
+        let (name, CommandLine { program, arguments }) = (names.join(", "), CommandLine::of(service, words));
+        say(format_args!("building {name}"));
+        let mut command = Command::new(program);
+        command.args(arguments).current_dir(&service.directory).stdin(Stdio::null()).kill_on_drop(true);
+        // Standard output is for this program's own report.
+        let status = command.stdout(std::io::stderr()).status().await;
+        let status = status.with_context(|| format!("cannot run {} in {}", words[0], service.directory.display()))?;
+        anyhow::ensure!(status.success(), "the build of {name} failed ({status})");
+    }
+    Ok(())
+}
+
+/// Like [`build`], for the Cargo binaries only. The other programs may need what `sync` has yet to generate.
+pub(crate) async fn build_binaries(project: &Project) -> anyhow::Result<Vec<Launch>> {
+    let workspace = Workspace::of(project).await?;
+    if let Some(workspace) = &workspace {
+        workspace.build(project).await?;
+    }
+    launches(project, workspace.as_ref())
+}
+
+/// Finds the existing binaries without building.
+///
+/// # Errors
+/// A usage error when one has not been built.
+pub async fn find(project: &Project) -> anyhow::Result<Vec<Launch>> {
+    // Without Cargo, the programs may still be next to this executable.
+    launches(project, Workspace::of(project).await.unwrap_or_default().as_ref())
+}
+
+fn launches(project: &Project, workspace: Option<&Workspace>) -> anyhow::Result<Vec<Launch>> {
+    let directory = match workspace {
+        Some(workspace) => workspace.output()?,
+        None => own_directory()?,
+    };
+    let launch = |service: &Service| {
+        let command = |words: &Vec<String>| CommandLine::of(service, words);
+        let (serve, migrate) = match &service.program {
+            Program::Command { serve, migrate } => (command(serve), migrate.as_ref().map(command)),
+            Program::Cargo(bin) => {
+                let program = directory.join(bin);
+                if !program.is_file() {
+                    let place = directory.display();
+                    return Err(Failure::usage(format!("there is no program `{bin}` in {place}: build it first")));
+                }
+                let migrate = CommandLine { program: program.clone(), arguments: vec!["migrate".to_owned()] };
+                (CommandLine { program, arguments: Vec::new() }, Some(migrate))
+            }
+        };
+        Ok(Launch { service: service.clone(), serve, migrate, directory: service.directory.clone() })
+    };
+    project.services.iter().map(launch).collect()
+}
+
+fn own_directory() -> anyhow::Result<PathBuf> {
+    let own = std::env::current_exe().context("cannot find this program's own file")?;
+    Ok(own.parent().map(Path::to_owned).unwrap_or_default())
+}
+
+fn binaries(project: &Project) -> Vec<&str> {
+    let programs = project.services.iter().map(|service| &service.program);
+    programs.filter_map(|program| if let Program::Cargo(bin) = program { Some(bin.as_str()) } else { None }).collect()
+}
+
+/// The output of `cargo metadata`.
+#[derive(Debug, Deserialize)]
+struct Workspace {
+    packages: Vec<Package>,
+    target_directory: PathBuf,
+}
+
+#[derive(Debug, Deserialize)]
+struct Package {
+    name: String,
+    targets: Vec<Target>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Target {
+    name: String,
+    kind: Vec<String>,
+}
+
+impl Workspace {
+    /// Reads the workspace. `None` if the project has no Cargo binaries or no `Cargo.toml`.
+    async fn of(project: &Project) -> anyhow::Result<Option<Self>> {
+        let has_manifest = project.root.ancestors().any(|folder| folder.join("Cargo.toml").is_file());
+        if binaries(project).is_empty() || !has_manifest {
+            return Ok(None);
+        }
+        let listed = cargo(project).args(["metadata", "--no-deps", "--format-version", "1"]).output().await;
+        let listed = listed.context("cannot run cargo")?;
+        anyhow::ensure!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr).trim_end());
+        serde_json::from_slice(&listed.stdout).context("cannot read what `cargo metadata` printed")
+    }
+
+    /// The directory of the binaries. If `meshctl` was built in the same workspace, this is its own directory, so that a
+    /// release build of `meshctl` runs release builds of the services.
+    fn output(&self) -> anyhow::Result<PathBuf> {
+        let own = own_directory()?;
+        let target = self.target_directory.canonicalize().unwrap_or_else(|_| self.target_directory.clone());
+        Ok(if own.parent() == Some(&target) { own } else { target.join("debug") })
+    }
+
+    async fn build(&self, project: &Project) -> anyhow::Result<()> {
+        let (binaries, output) = (binaries(project), self.output()?);
+        // Cargo writes the profile `dev` to `debug/`, and other profiles to a directory of their own name.
+        let profile = output.file_name().filter(|name| *name != "debug").unwrap_or(OsStr::new("dev"));
+        let mut command = cargo(project);
+        command.arg("build").arg("--profile").arg(profile);
+        let packages = binaries.iter().map(|bin| self.package_of(bin)).collect::<anyhow::Result<Vec<_>>>()?;
+        if profile == "dev" {
+            // Resolving features for the whole workspace reuses the libraries that its tests have compiled.
+            command.arg("--workspace");
+        } else {
+            command.args(packages.iter().flat_map(|package| ["--package", package]));
+        }
+        command.args(binaries.iter().flat_map(|bin| ["--bin", bin]));
+        say(format_args!("building {}", binaries.join(", ")));
+        let status = command.status().await.context("cannot run cargo")?;
+        anyhow::ensure!(status.success(), "the services do not build ({status})");
+        Ok(())
+    }
+
+    fn package_of(&self, bin: &str) -> anyhow::Result<&str> {
+        let is_it = |target: &Target| target.name == bin && target.kind.iter().any(|kind| kind == "bin");
+        let package = self.packages.iter().find(|package| package.targets.iter().any(is_it));
+        package.map(|package| package.name.as_str()).ok_or_else(|| {
+            Failure::usage(format!("the Cargo workspace has no binary `{bin}`: set `bin` or `command` in {FILE}"))
+        })
+    }
+}
+
+fn cargo(project: &Project) -> Command {
+    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    // `cargo run` sets these variables for `meshctl`'s own package. Build scripts that watch them, such as ring's, would see a
+    // change, and nearly everything would be rebuilt.
+    let of_this_package = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(of_this_package)) {
+        command.env_remove(name);
+    }
+    command.current_dir(&project.root).stdin(Stdio::null()).kill_on_drop(true);
+    command
+}

@@ -1,0 +1,405 @@
+//! Parses and validates `subscribers.toml`, in which a program in another language declares what it consumes and publishes.
+
+mod library;
+mod roles;
+
+use std::collections::BTreeMap;
+use std::num::{NonZeroU16, NonZeroU32};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use cli_base::json::read_bytes;
+use cli_base::outcome::Failure;
+use contracts::catalogue::Reaction;
+use contracts::{Flow, Roles};
+use envelope::EventType;
+use mesh::remote::Mode;
+use mesh::{Backoff, ContextKey, Fairness, Policy, Rate};
+use reqwest::Url;
+use serde::Deserialize;
+use serde_json::Value;
+use toml::Spanned;
+
+use crate::file::{Located, parse_toml};
+pub(crate) use library::{Cron, Operation, PROTOCOL, Requests, Saga, Step};
+use library::{CronTable, OperationTable, SagaTable};
+pub(crate) use roles::Offered;
+use roles::RolesTable;
+
+/// The path of the file, for the sidecar.
+pub(crate) const FILE_VARIABLE: &str = "MESH_SUBSCRIBERS";
+/// The program's address, against which the sidecar resolves paths.
+pub(crate) const PROGRAM_VARIABLE: &str = "MESH_PROGRAM_URL";
+/// The file's text, for a container that has no volume for it.
+pub(crate) const TEXT_VARIABLE: &str = "MESH_SUBSCRIBERS_TOML";
+/// The folder beside the file with one schema for each event that the service consumes or publishes.
+pub(crate) const SCHEMAS: &str = "event-schemas";
+
+const DURATION_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+/// The declarations of one service.
+#[derive(Debug)]
+pub(crate) struct Subscribers {
+    /// Whether the program speaks the libraries' protocol, as `protocol` says.
+    pub(crate) has_library: bool,
+    /// The steps of sagas are among them.
+    pub(crate) subscribers: Vec<Subscriber>,
+    /// The events that the program publishes outside a delivery, by emitter. Operations, cron schedules and
+    /// [operators](Roles::OPERATOR) are among them.
+    pub(crate) publishers: BTreeMap<String, Vec<EventType>>,
+    pub(crate) sagas: Vec<Saga>,
+    pub(crate) operations: Vec<Operation>,
+    pub(crate) crons: Vec<Cron>,
+    /// By the name of their publisher.
+    pub(crate) requests: BTreeMap<String, Requests>,
+    pub(crate) tables: Vec<CapturedTable>,
+    pub(crate) flows: Vec<Flow>,
+    pub(crate) roles: Roles,
+    pub(crate) offered: Vec<Offered>,
+    /// Schemas by event type, which `sync` appends for a sidecar that has no [`SCHEMAS`] beside its file.
+    pub(crate) schemas: BTreeMap<EventType, Value>,
+    /// The file, decoded.
+    pub(crate) text: String,
+}
+
+#[derive(Debug)]
+pub(crate) struct Subscriber {
+    pub(crate) name: String,
+    pub(crate) event: EventType,
+    pub(crate) older_majors: Vec<u16>,
+    pub(crate) address: Address,
+    pub(crate) publishes: Vec<EventType>,
+    pub(crate) at_most_per_key: Option<u32>,
+    pub(crate) mode: Mode,
+    pub(crate) policy: Policy,
+    pub(crate) concurrency: NonZeroU16,
+    pub(crate) fairness: Option<Fairness>,
+    pub(crate) rate_limit: Option<Rate>,
+    /// The personal fields of its call's result.
+    pub(crate) personal: Vec<String>,
+    /// The most deliveries in one request.
+    pub(crate) batch: NonZeroU16,
+    pub(crate) read_model: Option<String>,
+    /// Whether it has a reset hook, for a rebuild.
+    pub(crate) resets: bool,
+    /// Present if it is a step of a saga.
+    pub(crate) step: Option<Step>,
+}
+
+/// A table whose rows a capture holds. See [`mesh::Table`].
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CapturedTable {
+    pub(crate) name: String,
+    /// Each column with the field that selects by it.
+    #[serde(default)]
+    pub(crate) keys: BTreeMap<String, String>,
+    #[serde(default)]
+    pub(crate) personal: Vec<String>,
+}
+
+/// Where a subscriber's events are posted.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Address {
+    /// A path of the service's own program.
+    Path(String),
+    Url(Url),
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    protocol: Option<Spanned<u32>>,
+    #[serde(default)]
+    subscribers: BTreeMap<Spanned<String>, Table>,
+    #[serde(default)]
+    sagas: BTreeMap<Spanned<String>, SagaTable>,
+    #[serde(default)]
+    operations: BTreeMap<Spanned<String>, OperationTable>,
+    #[serde(default)]
+    crons: BTreeMap<Spanned<String>, CronTable>,
+    #[serde(default)]
+    publishers: BTreeMap<Spanned<String>, Vec<Spanned<String>>>,
+    #[serde(default)]
+    requests: BTreeMap<Spanned<String>, Requests>,
+    #[serde(default)]
+    tables: Vec<CapturedTable>,
+    #[serde(default)]
+    flows: Vec<Flow>,
+    #[serde(default)]
+    roles: RolesTable,
+    #[serde(default)]
+    schemas: BTreeMap<Spanned<String>, Spanned<String>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Table {
+    event: Spanned<String>,
+    /// A step has none.
+    url: Option<Spanned<String>>,
+    #[serde(default)]
+    publishes: Vec<Spanned<String>>,
+    #[serde(default)]
+    mode: Mode,
+    #[serde(default)]
+    older_majors: Vec<Spanned<u16>>,
+    attempts: Option<NonZeroU32>,
+    backoff: Option<Spanned<String>>,
+    backoff_max: Option<Spanned<String>>,
+    timeout: Option<Spanned<String>>,
+    concurrency: Option<NonZeroU16>,
+    rate_limit: Option<Spanned<String>>,
+    fair_among: Option<Spanned<String>>,
+    rate_for_each: Option<Spanned<String>>,
+    at_most_per_key: Option<u32>,
+    #[serde(default)]
+    recurring: bool,
+    batch: Option<Spanned<NonZeroU16>>,
+    read_model: Option<Spanned<String>>,
+    reset: Option<Spanned<bool>>,
+    /// Only a step has one.
+    key: Option<Spanned<String>>,
+    /// Only a step has one.
+    transaction: Option<Spanned<bool>>,
+    #[serde(default)]
+    personal: Vec<String>,
+}
+
+impl Subscribers {
+    pub(crate) fn read(path: &Path, service: &str) -> anyhow::Result<Self> {
+        Self::parse(&read_bytes(path)?, &path.to_string_lossy(), service)
+    }
+
+    /// An error begins with `origin` and the line.
+    pub(crate) fn parse(bytes: &[u8], origin: &str, service: &str) -> anyhow::Result<Self> {
+        let parsed = parse_toml(bytes, |file, text| Self::checked(file, text, service));
+        parsed.map_err(|mistake| Failure::usage(format!("{origin}:{mistake}")))
+    }
+
+    fn checked(file: File, text: &str, service: &str) -> Result<Self, Located> {
+        let has_library = library::check(&file)?;
+        let subscribers = subscribers(&file, service)?;
+        let of_operations = file.operations.iter().map(|(key, table)| (key, &table.publishes));
+        let of_crons = file.crons.iter().map(|(key, table)| (key, &table.publishes));
+        let mut publishers: BTreeMap<String, Vec<EventType>> = BTreeMap::new();
+        for (emitter, events) in file.publishers.iter().chain(of_operations).chain(of_crons) {
+            if subscribers.iter().any(|subscriber| subscriber.name == *emitter.get_ref()) {
+                return Err((emitter.span(), "a subscriber has this name too: rename the publisher".to_owned()));
+            }
+            if publishers.insert(name(emitter)?, own_events(events, service)?).is_some() {
+                let problem = "another publisher, operation or cron schedule has this name too: rename one";
+                return Err((emitter.span(), problem.to_owned()));
+            }
+        }
+        let offered = roles::offered(&file, service)?;
+        if !offered.is_empty() {
+            publishers.entry(Roles::OPERATOR.to_owned()).or_default().extend(offered.iter().flat_map(Offered::types));
+        }
+        Ok(Self {
+            has_library,
+            subscribers,
+            publishers,
+            sagas: file.sagas.iter().map(library::saga).collect::<Result<_, _>>()?,
+            operations: file.operations.iter().map(library::operation).collect::<Result<_, _>>()?,
+            crons: file.crons.iter().map(library::cron).collect::<Result<_, _>>()?,
+            schemas: file.schemas.iter().map(schema).collect::<Result<_, _>>()?,
+            requests: library::requests(&file)?,
+            roles: roles::roles(&file, &offered, service)?,
+            offered,
+            tables: file.tables,
+            flows: file.flows,
+            text: text.replace("\r\n", "\n"),
+        })
+    }
+
+    /// Whether the library serves this subscriber, and not a route of the program's own.
+    pub(crate) fn is_of_library(&self, subscriber: &Subscriber) -> bool {
+        let has_path = subscriber.address == Address::Path(library::subscriber_path(&subscriber.name));
+        self.has_library && (has_path || subscriber.step.is_some())
+    }
+
+    /// The personal fields of saga states, of requests, of the results of calls and of captured tables.
+    pub(crate) fn personal(&self) -> impl Iterator<Item = &String> {
+        let of_sagas = self.sagas.iter().flat_map(|saga| &saga.personal);
+        let of_calls = self.subscribers.iter().flat_map(|subscriber| &subscriber.personal);
+        let of_operations = self.operations.iter().flat_map(|operation| &operation.personal);
+        let of_routes = self.requests.values().flat_map(|requests| &requests.personal);
+        let of_tables = self.tables.iter().flat_map(|table| &table.personal);
+        of_sagas.chain(of_calls).chain(of_operations).chain(of_routes).chain(of_tables)
+    }
+
+    /// Each event that the service may publish, with the subscribers and publishers that declare it.
+    pub(crate) fn emitters(&self) -> BTreeMap<&EventType, Vec<&str>> {
+        let mut emitters: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let of_subscribers = self.subscribers.iter().map(|subscriber| (&subscriber.name, &subscriber.publishes));
+        for (name, events) in of_subscribers.chain(&self.publishers) {
+            for event in events {
+                emitters.entry(event).or_default().push(name.as_str());
+            }
+        }
+        emitters
+    }
+}
+
+/// The copy of an event's schema beside `file`. Its stem is a valid module name in any language.
+pub(crate) fn schema_path(file: &Path, event_type: &EventType) -> PathBuf {
+    file.with_file_name(SCHEMAS).join(event_type.to_string().replace('.', "_") + ".json")
+}
+
+fn schema((name, text): (&Spanned<String>, &Spanned<String>)) -> Result<(EventType, Value), Located> {
+    let schema = serde_json::from_str(text.get_ref());
+    Ok((event_type(name)?, schema.map_err(|error| (text.span(), format!("this schema is not JSON: {error}")))?))
+}
+
+/// The subscribers, and then the steps of each saga.
+fn subscribers(file: &File, service: &str) -> Result<Vec<Subscriber>, Located> {
+    let plain = file.subscribers.iter().map(|(key, table)| (key, table, None));
+    let steps =
+        file.sagas.iter().flat_map(|(saga, it)| it.steps.iter().map(move |(key, table)| (key, table, Some(saga))));
+    let mut subscribers: Vec<Subscriber> = Vec::new();
+    for (key, table, saga) in plain.chain(steps) {
+        let new = match saga {
+            Some(saga) => library::step(saga.get_ref(), key, table, service)?,
+            None => plain_subscriber(key, table, service)?,
+        };
+        if subscribers.iter().any(|old| old.name == new.name) {
+            return Err((key.span(), "a subscriber or another step has this name too: rename one".to_owned()));
+        }
+        // They share one consumer, so each receives every version that either asks for.
+        let differs = |old: &&Subscriber| (&old.event, &old.older_majors) != (&new.event, &new.older_majors);
+        if let Some(old) = subscribers.iter().filter(|old| old.event.same_event(&new.event)).find(differs) {
+            let problem = format!("{} reads other major versions of this event: give both the same", old.name);
+            return Err((table.event.span(), problem));
+        }
+        subscribers.push(new);
+    }
+    Ok(subscribers)
+}
+
+fn plain_subscriber(key: &Spanned<String>, table: &Table, service: &str) -> Result<Subscriber, Located> {
+    if let Some(field) = &table.key {
+        return Err((field.span(), "only a step of a saga has a `key`: remove it".to_owned()));
+    }
+    if let Some(transaction) = &table.transaction {
+        return Err((transaction.span(), "only a step of a saga has `transaction`: remove it".to_owned()));
+    }
+    let url = table.url.as_ref().ok_or_else(|| (key.span(), "missing field `url`".to_owned()))?;
+    subscriber(name(key)?, address(url.get_ref()).map_err(|problem| (url.span(), problem))?, table, service)
+}
+
+fn subscriber(name: String, address: Address, table: &Table, service: &str) -> Result<Subscriber, Located> {
+    let (event, default) = (event_type(&table.event)?, Policy::default());
+    let older_majors = older_majors(&table.older_majors, &event)?;
+    let first = duration(table.backoff.as_ref(), default.backoff.first)?;
+    let longest = duration(table.backoff_max.as_ref(), default.backoff.longest.max(first))?;
+    Ok(Subscriber {
+        name,
+        event,
+        older_majors,
+        address,
+        publishes: own_events(&table.publishes, service)?,
+        at_most_per_key: table.at_most_per_key.or(table.recurring.then_some(Reaction::RECURRING)),
+        mode: table.mode,
+        policy: Policy {
+            attempts_max: table.attempts.map_or(default.attempts_max, NonZeroU32::get),
+            backoff: Backoff { first, longest },
+            timeout: duration(table.timeout.as_ref(), default.timeout)?,
+        },
+        concurrency: table.concurrency.unwrap_or(NonZeroU16::MIN.saturating_add(15)),
+        fairness: fairness(table)?,
+        rate_limit: table.rate_limit.as_ref().map(rate).transpose()?,
+        personal: table.personal.clone(),
+        batch: table.batch.as_ref().map_or(NonZeroU16::MIN, |batch| *batch.get_ref()),
+        read_model: table.read_model.as_ref().map(self::name).transpose()?,
+        resets: table.reset.as_ref().is_some_and(|reset| *reset.get_ref()),
+        step: None,
+    })
+}
+
+fn older_majors(listed: &[Spanned<u16>], event: &EventType) -> Result<Vec<u16>, Located> {
+    if let Some(major) = listed.iter().find(|major| !(1..event.major).contains(major.get_ref())) {
+        return Err((major.span(), format!("{} is no older major version of {event}", major.get_ref())));
+    }
+    let mut majors: Vec<u16> = listed.iter().map(|major| *major.get_ref()).collect();
+    majors.sort_unstable();
+    majors.dedup();
+    Ok(majors)
+}
+
+fn fairness(table: &Table) -> Result<Option<Fairness>, Located> {
+    let Some(name) = &table.fair_among else {
+        let problem = "`rate_for_each` needs the context value to count by: add `fair_among = \"tenant\"`";
+        return table.rate_for_each.as_ref().map_or(Ok(None), |rate| Err((rate.span(), problem.to_owned())));
+    };
+    // The runtime's names live as long as the process.
+    let key = ContextKey::<String>::checked(name.get_ref().clone().leak()).ok_or_else(|| {
+        (
+            name.span(),
+            format!("{:?} cannot name a context value: use 1 to 17 lower-case letters and digits", name.get_ref()),
+        )
+    })?;
+    let fairness = Fairness::among(key);
+    Ok(Some(table.rate_for_each.as_ref().map(rate).transpose()?.map_or(fairness, |rate| fairness.rate_for_each(rate))))
+}
+
+fn rate(text: &Spanned<String>) -> Result<Rate, Located> {
+    let parts = text.get_ref().split_once('/');
+    match parts.map(|(starts, unit)| (starts.trim().parse().map(NonZeroU32::get), unit.trim())) {
+        Some((Ok(starts), "s")) => Ok(Rate::per_second(starts)),
+        Some((Ok(starts), "min")) => Ok(Rate::per_minute(starts)),
+        Some((Ok(starts), "h")) => Ok(Rate::per_hour(starts)),
+        _ => Err((text.span(), format!("{:?} is no rate, such as \"10/s\", \"30/min\" or \"100/h\"", text.get_ref()))),
+    }
+}
+
+fn name(key: &Spanned<String>) -> Result<String, Located> {
+    let name = key.get_ref();
+    if envelope::is_token(&name.replace('-', "_")) {
+        return Ok(name.clone());
+    }
+    let rule = "begin with a lower-case letter, and use at most 32 lower-case letters, digits, - and _";
+    Err((key.span(), format!("{name:?} cannot name a subscriber or a publisher: {rule}")))
+}
+
+fn event_type(text: &Spanned<String>) -> Result<EventType, Located> {
+    text.get_ref().parse().map_err(|error| (text.span(), format!("{error}")))
+}
+
+fn own_events(names: &[Spanned<String>], service: &str) -> Result<Vec<EventType>, Located> {
+    names.iter().map(|name| own_event(name, service)).collect()
+}
+
+fn own_event(name: &Spanned<String>, service: &str) -> Result<EventType, Located> {
+    match event_type(name)? {
+        event if event.domain == service => Ok(event),
+        event => Err((name.span(), format!("{service} cannot publish {event}, which belongs to {}", event.domain))),
+    }
+}
+
+fn duration(text: Option<&Spanned<String>>, default: Duration) -> Result<Duration, Located> {
+    let Some(text) = text else { return Ok(default) };
+    let parsed = humantime::parse_duration(text.get_ref()).ok();
+    let problem = || (text.span(), format!("{:?} is no duration from 1ms to 24h, such as \"30s\"", text.get_ref()));
+    parsed.filter(|duration| (Duration::from_millis(1)..=DURATION_MAX).contains(duration)).ok_or_else(problem)
+}
+
+fn address(text: &str) -> Result<Address, String> {
+    if text.starts_with('/') { Ok(Address::Path(text.to_owned())) } else { http_url(text).map(Address::Url) }
+}
+
+/// Parses an address that the sidecar can post to. The error omits it, because it may hold a password.
+pub(crate) fn http_url(text: &str) -> Result<Url, String> {
+    let problem = match Url::parse(text) {
+        Ok(url) if url.scheme() == "https" => "the sidecar has no TLS client: post to a proxy that adds TLS",
+        Ok(url) if !url.username().is_empty() || url.password().is_some() => {
+            "the URL has credentials: remove them, and verify the signature instead"
+        }
+        Ok(url) if url.scheme() == "http" => return Ok(url),
+        _ => "a URL begins with http://, and a path with /",
+    };
+    Err(problem.to_owned())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,124 @@
+//! Tests the reading of `mesh.toml`.
+
+use std::fs;
+
+use crate::*;
+
+const TRAVEL: &str = r#"[project]
+name = "travel"
+
+[services.trips]
+port = 8081
+
+[services.audit]
+command = ["python3", "audit.py"]
+database = false
+env = { AUDIT_FILE = "{data}/audit.log" }
+"#;
+
+fn load(text: &(impl AsRef<[u8]> + ?Sized)) -> (tempfile::TempDir, anyhow::Result<Project>) {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join(FILE), text).unwrap();
+    let project = Project::load(folder.path());
+    (folder, project)
+}
+
+#[test]
+fn a_project_loads_with_defaults_in_any_encoding_and_line_ending() {
+    let windows = format!("\u{feff}{}", TRAVEL.replace('\n', "\r\n"));
+    let utf_16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for text in [TRAVEL.into(), TRAVEL.replace('\n', "\r").into(), windows.into(), utf_16] {
+        let (folder, project) = load(&text);
+        let (root, project) = (folder.path().canonicalize().unwrap(), project.unwrap());
+        assert_eq!((&project.contracts, &project.nats), (&root.join("contracts"), &root.join("nats")));
+        let (trips, audit) = (project.service("trips").unwrap(), project.service("audit").unwrap());
+        assert_eq!((&trips.program, trips.port, trips.database), (&Program::Cargo("trips".into()), Some(8081), true));
+        assert!(!audit.database);
+        let env = audit.dev_environment(Path::new("/run")).unwrap();
+        assert!(env.contains(&("AUDIT_FILE".into(), "/run/audit.log".into())));
+    }
+}
+
+#[test]
+fn an_error_in_mesh_toml_names_its_line_and_remedy() {
+    let cases = [
+        ("port =", "prot =", "mesh.toml:5: unknown key `prot`; did you mean `port`?"),
+        ("[services.trips]", "[service.trips]", "mesh.toml:4: unknown key `service`; did you mean `services`?"),
+        ("8081", "\"8081\"", "mesh.toml:5: invalid type: string"),
+        ("services.trips", "services.Trips", "mesh.toml:4: \"Trips\" cannot name a service: begin with"),
+        ("[\"python3\", \"audit.py\"]", "[]", "mesh.toml:8: name the program first"),
+        ("database = false", "bin = \"audit\"", "mesh.toml:9: a service has `bin` or `command`: remove one"),
+        (
+            "database = false",
+            "database = false\nrelay = true",
+            "mesh.toml:10: `relay` goes with `command` and a database",
+        ),
+        ("database = false", "describe = ['a']", "mesh.toml:9: `describe` needs `subscribers`"),
+        ("database = false", "types = 'a.ts'", "mesh.toml:9: `types` goes with `describe`"),
+        (
+            "database = false",
+            "describe = ['a']\nsubscribers = 's'\ntypes = 'a.js'",
+            "mesh.toml:11: `types` names a file",
+        ),
+        ("port = 8081", "relay = true", "mesh.toml:5: `relay` goes with `command`"),
+        ("AUDIT_FILE", "MESH_NATS_URL", "mesh.toml:10: meshctl sets MESH_NATS_URL for each service"),
+        ("name = \"travel\"", "", "mesh.toml:1: missing key `name`"),
+    ];
+    for (right, wrong, expected) in cases {
+        let error = load(&TRAVEL.replace(right, wrong)).1.unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+        assert!(matches!(error.downcast_ref(), Some(Failure::Usage(_))));
+    }
+}
+
+#[test]
+fn an_empty_nats_folder_gets_default_streams_and_users() {
+    let (_folder, project) = load(TRAVEL);
+    let declaration = project.unwrap().declaration().unwrap();
+    assert_eq!(declaration.stream_name(), "EVT");
+    assert_eq!(declaration.side_streams.keys().collect::<Vec<_>>(), ["OPS"]);
+    let users: Vec<&str> = declaration.users.iter().map(|user| user.name.as_str()).collect();
+    assert_eq!(users, ["audit", "trips", "operator"]);
+}
+
+#[test]
+fn only_a_listed_service_can_be_left_out() {
+    let project = load(TRAVEL).1.unwrap();
+    assert_eq!(project.clone().without(&["audit".into()]).unwrap().services.len(), 1);
+    let error = project.without(&["mailer".into()]).unwrap_err();
+    assert_eq!(error.to_string(), "travel has no service `mailer`; its services are audit, trips");
+}
+
+#[test]
+fn a_lookalike_character_is_reported_wherever_it_breaks_the_syntax() {
+    for letter in ['\u{a0}', '\u{2009}', '\u{200b}', '\u{2060}', '“', '’', '–', '＝', '`'] {
+        // TRAVEL is ASCII, and has neither comments nor escapes.
+        for at in 0..TRAVEL.len() {
+            let (before, after) = TRAVEL.split_at(at);
+            let is_in_string = before.matches('"').count() % 2 == 1;
+            let text = format!("{before}{letter}{after}");
+            let mistake =
+                file::parse(text.as_bytes(), Path::new("/")).err().map(|it| it.to_string()).unwrap_or_default();
+            let (line, column) = (before.split('\n').count(), before.rsplit('\n').next().unwrap().len() + 1);
+            let is_named = mistake.starts_with(&format!("{line}: column {column} has"))
+                && mistake.contains(&format!("U+{:04X}", u32::from(letter)));
+            assert_eq!(is_named, !is_in_string, "{text}\n{mistake}");
+        }
+    }
+}
+
+#[test]
+fn a_curly_closing_quote_and_a_wrong_encoding_are_reported() {
+    let curly = load(&TRAVEL.replace("\"travel\"", "\"travel”")).1.unwrap_err().to_string();
+    assert!(curly.ends_with("mesh.toml:2: column 15 has a curly quote (U+201D): replace it with \""), "{curly}");
+    let latin_1 = load(b"[project]\n# Z\xfcrich\n").1.unwrap_err().to_string();
+    assert!(latin_1.ends_with("mesh.toml:2: the text is not UTF-8: save the file as UTF-8"), "{latin_1}");
+}
+
+#[test]
+fn a_bucket_belongs_to_the_service_with_the_longest_matching_name() {
+    let services = ["history", "order_history"];
+    assert_eq!(permissions::bucket_owner("inbox_order_history", services), Some("order_history"));
+    assert_eq!(permissions::bucket_owner("inbox_history", services), Some("history"));
+    assert_eq!(permissions::bucket_owner("inbox_prehistory", services), None);
+}

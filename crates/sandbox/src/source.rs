@@ -1,0 +1,52 @@
+//! A file to replay. A large one is read in parts, so that memory does not grow with it.
+
+use std::fs::File;
+use std::io::BufReader;
+use std::path::{Path, PathBuf};
+
+use cli_base::outcome::Failure;
+use replay::file::{FileError, Parts};
+use replay::{Capture, Header};
+
+/// The size up to which a file is kept in memory. A pipe, which cannot be read twice, has the size 0.
+const WHOLE_BYTES_MAX: u64 = 256 << 10;
+/// The flows of one part.
+const FLOWS_MAX: usize = 20;
+
+pub(crate) struct Source {
+    pub(crate) path: PathBuf,
+    /// None for a plain event log.
+    pub(crate) header: Option<Header>,
+    whole: Option<Capture>,
+}
+
+impl Source {
+    /// Checks the whole file. One that cannot be read in parts may only have been edited, so it is then read at once.
+    pub(crate) fn open(path: &Path) -> anyhow::Result<Self> {
+        let source = Self { path: path.to_owned(), header: None, whole: None };
+        if path.metadata().is_ok_and(|file| file.len() > WHOLE_BYTES_MAX)
+            && let Ok(header) = source.parts().and_then(|mut parts| parts.try_fold(None, |_, part| Ok(part?.header)))
+        {
+            return Ok(Self { header, ..source });
+        }
+        let whole = read_whole(path)?;
+        Ok(Self { header: whole.header.clone(), whole: Some(whole), ..source })
+    }
+
+    pub(crate) fn parts(&self) -> anyhow::Result<Box<dyn Iterator<Item = anyhow::Result<Capture>> + '_>> {
+        if let Some(whole) = &self.whole {
+            return Ok(Box::new(std::iter::once(Ok(whole.clone()))));
+        }
+        let named = |error| unusable(&self.path, &error);
+        let file = File::open(&self.path).map_err(FileError::Io).map_err(named)?;
+        Ok(Box::new(Parts::new(BufReader::new(file), FLOWS_MAX).map_err(named)?.map(move |part| part.map_err(named))))
+    }
+}
+
+pub(crate) fn read_whole(path: &Path) -> anyhow::Result<Capture> {
+    replay::file::read(path).map_err(|error| unusable(path, &error))
+}
+
+fn unusable(path: &Path, error: &FileError) -> anyhow::Error {
+    Failure::usage(format!("{}: {error}", path.display()))
+}

@@ -1,0 +1,104 @@
+//! Holds a program to its declarations: the events of a reply here, and those of `mesh.publish` in the database.
+
+mod constraints;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, anyhow};
+use cli_base::json::read_json;
+use cli_base::output::say;
+use futures_util::future::BoxFuture;
+use jsonschema::Validator;
+use mesh::remote::{Post, ProgramHealth, RemoteOffer, RepliedEvent, ReplyEvent, Transport};
+use project::subscribers::{Offered, Subscribers, schema_path};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+/// The schemas of the events that the service publishes. The default accepts every body.
+#[derive(Clone, Default)]
+pub(crate) struct Schemas(Arc<BTreeMap<String, Schema>>);
+
+struct Schema {
+    json: Value,
+    validator: Validator,
+}
+
+/// Returns the schemas, and the rows of `mesh.declared_event`. `file` is where the declarations come from, if from a file.
+pub(crate) fn read(declared: &Subscribers, file: Option<&str>) -> anyhow::Result<(Schemas, Value)> {
+    let (mut rows, mut validators) = (Vec::new(), BTreeMap::new());
+    for (event_type, emitters) in declared.emitters() {
+        let copy = file.map(|file| schema_path(Path::new(file), event_type)).filter(|path| path.is_file());
+        let schema: Option<Value> = copy.map(|path| read_json(&path)).transpose()?;
+        let schema = schema.or_else(|| declared.schemas.get(event_type).cloned());
+        if let Some(schema) = &schema {
+            let validator = jsonschema::options().should_validate_formats(true).build(schema);
+            let validator = validator.map_err(|error| anyhow!("{error}"));
+            let validator = validator.with_context(|| format!("the schema of {event_type}"))?;
+            validators.insert(event_type.to_string(), Schema { json: schema.clone(), validator });
+        } else {
+            say(format_args!("warning: the bodies of {event_type} are not checked: deploy what `meshctl sync` writes"));
+        }
+        let schema = schema.as_ref().map(constraints::of);
+        rows.push(json!({ "event_type": event_type.to_string(), "emitters": emitters, "schema": schema }));
+    }
+    Ok((Schemas(Arc::new(validators)), rows.into()))
+}
+
+impl Schemas {
+    pub(crate) fn offer(&self, offered: &Offered) -> RemoteOffer {
+        let event_type = offered.event.to_string();
+        let schemas = self.clone();
+        RemoteOffer {
+            event: offered.event.clone(),
+            revision: offered.revision,
+            older_majors: offered.older_majors.clone(),
+            key_field: offered.key.clone(),
+            schema: self.0.get(&event_type).map(|schema| schema.json.clone()).unwrap_or_default(),
+            problem: Box::new(move |body| schemas.problem(&event_type, body)),
+        }
+    }
+
+    pub(crate) fn problem(&self, event_type: &str, data: &RawValue) -> Option<String> {
+        // The runtime refuses an undeclared type, and a body that no event may have, with a better message.
+        let Schema { validator, .. } = self.0.get(event_type)?;
+        let body: Value = serde_json::from_slice(&envelope::encode_body(&data).ok()?).ok()?;
+        let error = validator.validate(&body).err()?;
+        let path = error.instance_path().to_string().replace('/', ".");
+        Some(format!("the schema of {event_type} refuses this body: body{path}: {}", error.masked()))
+    }
+}
+
+/// Dead-letters a delivery whose reply violates a schema.
+pub(crate) struct Checked {
+    pub(crate) transport: Box<dyn Transport>,
+    pub(crate) schemas: Schemas,
+}
+
+impl Transport for Checked {
+    fn send(&self, key: Uuid, event: String) -> BoxFuture<'_, Result<Vec<RepliedEvent>, mesh::Failure>> {
+        self.transport.send(key, event)
+    }
+
+    fn post(&self, post: Post) -> BoxFuture<'_, Result<Vec<ReplyEvent>, mesh::Failure>> {
+        Box::pin(async move {
+            let replied = self.transport.post(post).await?;
+            let problem = |it: &ReplyEvent| self.schemas.problem(&it.event.event_type, &it.event.data);
+            let problem = (1_usize..).zip(&replied).find_map(|(number, it)| Some((number, problem(it)?)));
+            match problem {
+                Some((number, why)) => Err(mesh::Failure::Reject(anyhow!("event {number} of the reply: {why}"))),
+                None => Ok(replied),
+            }
+        })
+    }
+
+    fn probe(&self) -> BoxFuture<'_, anyhow::Result<()>> {
+        self.transport.probe()
+    }
+
+    fn health(&self) -> Option<&Arc<ProgramHealth>> {
+        self.transport.health()
+    }
+}

@@ -1,0 +1,99 @@
+//! Hands the runtime what a program on a library declares.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use mesh::Failure;
+use mesh::remote::{
+    Answer, Library, Mode, Post, Program, ProgramHealth, RemoteCron, RemoteOperation, RemoteSubscriber, Role,
+    RouteRequest,
+};
+use project::subscribers::{Cron, Operation, Step, Subscriber, Subscribers};
+use reqwest::header::CONTENT_TYPE;
+use serde_json::value::RawValue;
+
+use crate::declared::Schemas;
+use crate::webhook::{Webhook, below};
+
+/// How much of a route's refusal is quoted.
+const EXCERPT_CHARS: usize = 500;
+
+pub(crate) struct LibraryProgram {
+    /// Its URL is the program's own.
+    pub(crate) webhook: Webhook,
+    pub(crate) schemas: Schemas,
+}
+
+impl Program for LibraryProgram {
+    fn ask<'a>(
+        &'a self,
+        path: &'a str,
+        media_type: &'static str,
+        post: Post,
+    ) -> BoxFuture<'a, Result<Answer, Failure>> {
+        Box::pin(self.webhook.ask(path, media_type, post))
+    }
+
+    fn request(&self, request: RouteRequest) -> BoxFuture<'_, anyhow::Result<(u16, String)>> {
+        Box::pin(async move {
+            let RouteRequest { method, target, rerun, media_type, body } = request;
+            let request = self.webhook.clients.unpooled.request(method.parse()?, below(&self.webhook.url, &target)?);
+            let request = media_type.into_iter().fold(request, |request, it| request.header(CONTENT_TYPE, it));
+            let response = request.header("mesh-rerun", rerun).body(body).send().await?;
+            let (status, text) = (response.status().as_u16(), response.text().await?);
+            // The beginning of a page says nothing about its error.
+            let text = if text.trim_start().starts_with('<') { "" } else { text.trim() };
+            Ok((status, text.replace(char::is_control, " ").chars().take(EXCERPT_CHARS).collect()))
+        })
+    }
+
+    fn problem(&self, event_type: &str, body: &RawValue) -> Option<String> {
+        self.schemas.problem(event_type, body)
+    }
+
+    fn health(&self) -> Option<&Arc<ProgramHealth>> {
+        self.webhook.health.as_ref()
+    }
+}
+
+pub(crate) fn role(declared: &Subscribers, subscriber: &Subscriber) -> Role {
+    match (&subscriber.step, subscriber.mode) {
+        (Some(Step { saga, key, has_transaction }), _) => Role::Step {
+            saga: leak(saga),
+            version: declared.sagas.iter().find(|it| it.name == *saga).map_or(1, |saga| saga.version),
+            key: key.as_deref().map(leak),
+            has_transaction: *has_transaction,
+        },
+        (None, Mode::Reply) => Role::Call,
+        (None, Mode::Claim) => Role::Claim {
+            batch: subscriber.batch.into(),
+            read_model: subscriber.read_model.as_deref().map(leak),
+            resets: subscriber.resets,
+        },
+    }
+}
+
+pub(crate) fn new(
+    declared: Subscribers,
+    program: LibraryProgram,
+    subscribers: Vec<(RemoteSubscriber, Role)>,
+) -> Library {
+    let Subscribers { operations, crons, mut publishers, requests, .. } = declared;
+    let operation = |Operation { name, only_publishes, .. }| RemoteOperation { name: name.leak(), only_publishes };
+    let cron = |Cron { name, schedule, time_zone }| {
+        let publishes = publishers.remove(&name).unwrap_or_default();
+        RemoteCron { name: name.leak(), schedule, time_zone, publishes }
+    };
+    Library {
+        program: Arc::new(program),
+        subscribers,
+        operations: operations.into_iter().map(operation).collect(),
+        recorded_publishers: requests.into_iter().filter(|(_, it)| it.recorded).map(|(name, _)| name).collect(),
+        crons: crons.into_iter().map(cron).collect(),
+    }
+}
+
+/// The runtime's names live as long as the process.
+fn leak(name: &str) -> &'static str {
+    name.to_owned().leak()
+}

@@ -1,0 +1,224 @@
+//! `streams`: compares the server with the declarations in `nats/`, and applies them.
+
+mod account;
+mod additions;
+mod command;
+mod compare;
+mod copies;
+mod fields;
+mod install;
+mod ownership;
+mod patience;
+pub mod plan;
+mod requirements;
+mod review;
+pub mod rewind;
+mod rules;
+pub(crate) mod subscribers;
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use anyhow::bail;
+use clap::{Args, Subcommand};
+use cli_base::outcome::Outcome;
+use cli_base::output::Format;
+use client::broker::{Broker, RequestError};
+pub use client::consumers::list as consumers;
+use client::consumers::{Listed, put};
+use client::declarations::Sources;
+use client::target::Target;
+use project::Project;
+use project::nats::{Config, Declaration};
+use serde::Serialize;
+use serde_json::Value;
+
+pub(crate) use command::Streams;
+pub(crate) use install::{Stored, compare, install};
+pub use plan::{Action, AssetKind, AssetPlan, Live, Plan};
+use rewind::Rewind;
+pub use rules::Verdict;
+
+/// The subcommands of `streams`.
+#[derive(Debug, Clone, Subcommand)]
+pub enum Verb {
+    /// Show what `apply` would change, field by field; exits 1 if it would refuse
+    Plan(Folders),
+    /// Create and update what is declared, and store the declarations in the mesh; never deletes, and refuses changes
+    /// that would lose events or consumer positions
+    Apply(Folders),
+    /// Show how the server differs from the declarations; exits 1 if it does
+    Diff(Folders),
+    /// Redeliver stored events to a service, for a subscriber that has not had them; its other subscribers skip them as
+    /// duplicates
+    Rewind(Rewind),
+}
+
+/// The folder with the NATS declarations.
+#[derive(Debug, Clone, Default, Args)]
+pub struct Folder {
+    /// The folder with stream.json, buckets/, consumers/ and users.json [default: the project's, else what is installed in the mesh]
+    #[arg(long, value_name = "DIR")]
+    pub dir: Option<PathBuf>,
+}
+
+/// The folders with the NATS declarations of the platform and of other teams.
+#[derive(Debug, Clone, Default, Args)]
+pub struct Folders {
+    /// The folder with stream.json, buckets/, consumers/ and users.json; repeat it for other teams' folders, which need
+    /// only consumers/ or buckets/ [default: the project's, else what is installed in the mesh]
+    #[arg(long, value_name = "DIR")]
+    pub dir: Vec<PathBuf>,
+}
+
+/// The result of `streams apply`.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct Applied {
+    /// Whether the plan was applied. If any change is refused, none is made.
+    pub applied: bool,
+    /// The plan.
+    #[serde(flatten)]
+    pub plan: Plan,
+}
+
+/// Runs the subcommand.
+///
+/// # Errors
+/// When the declaration or the server cannot be read, or the server refuses.
+pub async fn run(verb: Verb, target: &Target, format: Format) -> anyhow::Result<Outcome> {
+    let streams = Streams { verb, owner: command::Owner::default(), patience: patience::WaitOptions::default() };
+    streams.run(target, Project::find(None)?.as_ref(), format).await
+}
+
+impl Folders {
+    /// Reads and merges the folders.
+    ///
+    /// # Errors
+    /// A usage error when they cannot be read or conflict.
+    pub fn load(&self) -> anyhow::Result<Declaration> {
+        if self.dir.is_empty() { load(None) } else { Declaration::load_all(&self.dir) }
+    }
+}
+
+/// Reads the declaration from the chosen folder, else from the project in the working directory, else the shop's.
+///
+/// # Errors
+/// A usage error when the declaration is missing or malformed.
+pub fn load(directory: Option<&Path>) -> anyhow::Result<Declaration> {
+    directory.map_or_else(|| Sources::local(Project::find(None)?).declaration(), Declaration::load)
+}
+
+/// Compares the declaration with the server.
+///
+/// # Errors
+/// When a request to the server fails.
+pub async fn plan(broker: &Broker, declaration: &Declaration) -> anyhow::Result<Plan> {
+    let live = live(broker, declaration).await?;
+    review::plan(broker, &effective(declaration, &live), &live).await
+}
+
+/// The configurations to send: the declared ones, with the replicas and the subscribers that the server keeps.
+fn effective(declaration: &Declaration, live: &Live) -> Declaration {
+    subscribers::merged(copies::kept(&fields::normalised(declaration), live), live)
+}
+
+/// Applies the declaration, or changes nothing if any change would lose data.
+///
+/// # Errors
+/// When the server refuses, or still differs afterwards.
+pub async fn apply(broker: &Broker, declaration: &Declaration) -> anyhow::Result<Applied> {
+    let live = live(broker, declaration).await?;
+    let declaration = &effective(declaration, &live);
+    let plan = review::plan(broker, declaration, &live).await?;
+    if plan.refused().next().is_some() {
+        return Ok(Applied { applied: false, plan });
+    }
+    let stream = declaration.stream_name();
+    for asset in plan.assets.iter().filter(|asset| asset.action != Action::None) {
+        let done = match asset.kind {
+            AssetKind::Stream => {
+                let config = declaration.side_streams.get(&asset.name).unwrap_or(&declaration.stream);
+                apply_stream(broker, asset, &asset.name, config).await
+            }
+            AssetKind::Bucket => {
+                let stream = format!("KV_{}", asset.name);
+                apply_stream(broker, asset, &stream, &declaration.buckets[&asset.name]).await
+            }
+            AssetKind::Consumer => {
+                let action = if asset.action == Action::Create { "create" } else { "update" };
+                put(broker, stream, &asset.name, action, &declaration.consumers[&asset.name]).await
+            }
+        };
+        done.map_err(|error| error.during(asset))?;
+    }
+    additions::take_effect(broker, declaration, &live).await?;
+    let left = self::plan(broker, declaration).await?;
+    if left.changes_anything() {
+        bail!("the server accepted everything and still differs:\n{left}");
+    }
+    Ok(Applied { applied: true, plan })
+}
+
+async fn apply_stream(
+    broker: &Broker,
+    asset: &AssetPlan,
+    stream: &str,
+    config: &Config,
+) -> Result<Value, RequestError> {
+    let verb = if asset.action == Action::Create { "CREATE" } else { "UPDATE" };
+    broker.api(&format!("STREAM.{verb}.{stream}"), config).await
+}
+
+/// Reads the server's current configurations.
+///
+/// # Errors
+/// When a request fails, or the server of a declared consumer does not respond.
+pub async fn live(broker: &Broker, declaration: &Declaration) -> anyhow::Result<Live> {
+    let stream = declaration.stream_name();
+    let mut live = Live { stream: live_stream(broker, stream).await?, ..Live::default() };
+    for name in declaration.side_streams.keys() {
+        let config = live_stream(broker, name).await?;
+        live.side_streams.extend(config.map(|config| (name.clone(), config)));
+    }
+    for name in declaration.buckets.keys() {
+        let config = live_stream(broker, &format!("KV_{name}")).await?;
+        live.buckets.extend(config.map(|config| (name.clone(), config)));
+    }
+    if live.stream.is_none() {
+        return Ok(live);
+    }
+    let listed = Listed::read(broker, stream).await?;
+    listed.has_all_of(declaration)?;
+    for consumer in listed.found {
+        // Skip ephemeral consumers, such as those of meshctl's readers or an observer.
+        if let (Some(name), Some(config)) =
+            (consumer["config"]["durable_name"].as_str(), consumer["config"].as_object())
+        {
+            live.consumers.insert(name.to_owned(), config.clone());
+        }
+    }
+    Ok(live)
+}
+
+/// The configuration of a stream, if there is one.
+async fn live_stream(broker: &Broker, name: &str) -> anyhow::Result<Option<Config>> {
+    match broker.stream_info(name).await {
+        Ok(info) => Ok(info.config.as_object().cloned()),
+        Err(error) if error.is_not_found() => Ok(None),
+        Err(error) => Err(error.during(format!("cannot read the configuration of stream {name}"))),
+    }
+}
+
+impl fmt::Display for Applied {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.plan)?;
+        match (self.applied, self.plan.changes_anything()) {
+            (false, _) => writeln!(f, "nothing was changed, because part of the plan is refused"),
+            (true, false) => writeln!(f, "nothing to do"),
+            (true, true) => writeln!(f, "done"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
