@@ -44,6 +44,9 @@ enum Part {
     /// Add an event that a service may publish
     Event(event::NewEvent),
     /// Add a subscriber, with a test
+    ///
+    /// In Rust it also gets a table. In TypeScript and Python it goes into the file that `describe` in mesh.toml names, where the
+    /// service must be called `mesh`.
     Subscriber(subscriber::NewSubscriber),
     /// Add a saga that waits for several events, with a deadline, compensation and a test
     Saga(saga::NewSaga),

@@ -40,6 +40,14 @@ pub struct Init {
     language: LanguageFlag,
     /// Sagamesh's libraries: a checkout, a git URL with an optional #REVISION, or for TypeScript and Python a folder with a
     /// release's packages [default: what this program was installed from]
+    ///
+    /// By default a Rust project depends on the URL and commit of `cargo install --git`, on the `sagamesh` crates of this version
+    /// if this program came from a registry, or by path on the archive's share/event-mesh/source or on the checkout that built it.
+    /// Failing those, it uses the checkout around the working directory. Other machines and the generated Dockerfile need git or a
+    /// registry. If this program came from npm or pip, a Rust project needs this flag.
+    ///
+    /// A project in TypeScript or Python gets a copy of its library in vendor/: the packed library that came with the npm package,
+    /// the wheel or the archive, and otherwise the source that this program holds.
     #[arg(long, value_name = "PATH_OR_GIT_URL")]
     mesh: Option<String>,
     /// Start with one service of this name instead of the example

@@ -47,6 +47,9 @@ impl LanguageFlag {
 #[derive(Debug, Clone, Args)]
 pub(super) struct NewService {
     /// The service's name; also the domain of its events, its NATS user and its durable consumer
+    ///
+    /// `order-history` and `OrderHistory` both create `order_history`. Within the project, `--service`, `--subscriber`, `--user` and
+    /// `--without` take any of these spellings.
     #[arg(value_parser = parse_name)]
     pub(super) name: Name,
     /// Store its state in NATS key-value buckets; such a service cannot publish
@@ -56,6 +59,10 @@ pub(super) struct NewService {
     #[arg(long, value_name = "PATH_OR_GIT_URL")]
     pub(super) mesh: Option<String>,
     /// The program's language. Any but Rust gets a sidecar, and needs no Cargo [default: the project's]
+    ///
+    /// A service in the language of the project's own package goes into that package. Any other in TypeScript or Python gets a
+    /// package in apps/NAME, with a small flow that `demo` runs, unless you pass `--on`. One in Rust goes into services/NAME, with a
+    /// new Cargo workspace if the project has none.
     #[arg(long, value_enum)]
     language: Option<LanguageFlag>,
     /// For TypeScript and Python: the event that its first subscriber consumes

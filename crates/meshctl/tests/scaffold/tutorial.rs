@@ -3,10 +3,14 @@
 //! - `sh`: runs each line, which has to succeed.
 //! - `console`: repeats the command until it prints the lines below it.
 //! - `text`: reloads the address that is named above it, until the page has these lines.
-//! - any other: changes, adds to, or after the word "Replace" replaces, the file that is named above it.
+//! - `diff`: changes the file that is named above it. A line `@@` separates two changes.
+//! - any other: replaces the saga in the file that is named above it.
+//!
+//! A paragraph that begins with languages in bold limits its block to those. "Undo your change" restores the file of the last
+//! `diff`. Quoted code is only read.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -14,7 +18,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use testkit::wait;
 
-use super::{Project, Run, checkout};
+use super::{Project, Run, checkout, explore_says_what_the_readme_shows};
 
 /// Only a failing test reaches it; a reload starts nine programs.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -22,7 +26,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 struct Block<'a> {
     /// The last code span before the block: a file or an address.
     subject: &'a str,
-    replaces: bool,
+    /// The text since the previous block.
+    prose: &'a str,
     language: &'a str,
     code: &'a str,
 }
@@ -32,59 +37,70 @@ struct Reader<'a> {
     /// Set by `export MESH_STATE_DIR`.
     run: Option<Run<'a>>,
     trip_id: String,
+    /// The file of the last `diff`, and its text before that.
+    changed: Option<(PathBuf, String)>,
 }
 
 #[tokio::test]
 async fn the_tutorial_in_rust_works_as_written() {
-    let (_parent, project, last) = follow("tutorial.md").await;
-    project.replace("services/hotels/src/rooms.rs", "more.div_ceil(2)", "more / 2");
-    has_lines(&project.run(101, &last), "a_party_of_five_is_booked_and_released ... FAILED\nbook-hotel … rooms")
-        .unwrap();
+    let (_parent, project) = init("rust");
+    follow(&project, "**Rust**").await;
 }
 
 #[tokio::test]
 async fn the_tutorial_in_typescript_works_as_written() {
-    let (_parent, project, last) = follow("tutorial-typescript.md").await;
-    project.replace("hotels.ts", "Math.ceil", "Math.floor");
-    has_lines(&project.run(1, &last), "rooms").unwrap();
+    let (_parent, project) = init("typescript");
+    follow(&project, "**TypeScript**").await;
 }
 
 #[tokio::test]
-async fn the_tutorial_in_python_works_as_written() {
-    let (_parent, project, last) = follow("tutorial-python.md").await;
-    project.replace("services/hotels.py", "(trip.guests + 1)", "trip.guests");
-    has_lines(&project.run(1, &last), "rooms").unwrap();
+async fn the_readme_and_the_tutorial_in_python_work_as_written() {
+    let (_parent, project) = init("python");
+    explore_says_what_the_readme_shows(&project);
+    follow(&project, "**Python**").await;
 }
 
-/// Returns the project, and the page's last command.
-async fn follow(page: &str) -> (TempDir, Project, String) {
-    let page = fs::read_to_string(checkout().join("docs").join(page)).unwrap();
-    let blocks = blocks(page.split_once("\n## ").unwrap().1);
-    let (init, folder) = blocks[0].code.trim().split_once("\ncd ").unwrap();
+/// Does what the page's first block says.
+fn init(language: &str) -> (TempDir, Project) {
     let parent = tempfile::tempdir().unwrap();
-    let project = Project::init(parent.path(), folder, init.strip_prefix(&format!("meshctl init {folder}")).unwrap());
+    let project = Project::init(parent.path(), "holiday", &format!("--language {language}"));
+    (parent, project)
+}
 
-    let mut reader = Reader { project: &project, run: None, trip_id: String::new() };
-    for block in &blocks[1..] {
-        reader.follow(block).await;
+/// Follows the rest of the page, as a reader of the language with this label.
+async fn follow(project: &Project, label: &str) {
+    let page = fs::read_to_string(checkout().join("docs/tutorial.md")).unwrap();
+    let blocks = blocks(&page);
+    assert_eq!(blocks[0].code, "meshctl init holiday --language python    # or typescript, or rust\ncd holiday\n");
+
+    let mut reader = Reader { project, run: None, trip_id: String::new(), changed: None };
+    // The second block is a diagram.
+    for block in &blocks[2..] {
+        if block.prose.contains("Undo your change") {
+            let (path, text) = reader.changed.take().unwrap();
+            fs::write(path, text).unwrap();
+        }
+        let paragraph = block.prose.trim_end().rsplit("\n\n").next().unwrap();
+        let is_quote = paragraph.starts_with("<!-- from:");
+        let is_for_others = paragraph.starts_with("**") && !paragraph.contains(label);
+        if !is_quote && !is_for_others {
+            reader.follow(block).await;
+        }
     }
-    drop(reader);
-    (parent, project, blocks.last().unwrap().code.to_owned())
 }
 
 fn blocks(page: &str) -> Vec<Block<'_>> {
     let parts: Vec<&str> = page.split("```").collect();
     let blocks = parts.chunks_exact(2).map(|pair| {
         let (language, code) = pair[1].split_once('\n').unwrap();
-        let mut before = pair[0].rsplit('`').skip(1);
-        let (subject, verb) = (before.next().unwrap_or_default(), before.next().unwrap_or_default());
-        Block { subject, replaces: verb.ends_with("Replace "), language, code }
+        let subject = pair[0].rsplit('`').nth(1).unwrap_or_default();
+        Block { subject, prose: pair[0], language, code }
     });
     blocks.collect()
 }
 
 impl Reader<'_> {
-    async fn follow(&mut self, &Block { subject, replaces, language, code }: &Block<'_>) {
+    async fn follow(&mut self, &Block { subject, language, code, .. }: &Block<'_>) {
         match language {
             "sh" => code.lines().for_each(|line| self.enter(line)),
             "console" => {
@@ -96,19 +112,27 @@ impl Reader<'_> {
                 let load = || String::from_utf8(self.command(&format!("curl {subject}")).output().unwrap().stdout);
                 wait::until(subject, TIMEOUT, || async { has_lines(&load().unwrap(), code) }).await.unwrap();
             }
-            "diff" => {
-                let without = |sign: char| -> String {
-                    code.split_inclusive('\n').filter(|line| !line.starts_with(sign)).map(|line| &line[1..]).collect()
-                };
-                self.project.replace(subject, &without('+'), &without('-'));
-            }
-            _ => {
-                let path = self.project.0.join(subject);
-                let before = if replaces { String::new() } else { fs::read_to_string(&path).unwrap_or_default() };
-                fs::create_dir_all(path.parent().unwrap()).unwrap();
-                fs::write(&path, before + code).unwrap();
-            }
+            "diff" => self.change(subject, code),
+            _ => self.replace_saga(subject, code),
         }
+    }
+
+    fn change(&mut self, file: &str, diff: &str) {
+        self.changed = Some((self.project.0.join(file), self.project.read(file)));
+        for hunk in diff.split("@@\n") {
+            let without = |sign: char| -> String {
+                hunk.split_inclusive('\n').filter(|line| !line.starts_with(sign)).map(|line| &line[1..]).collect()
+            };
+            self.project.replace(file, &without('+'), &without('-'));
+        }
+    }
+
+    /// The old saga begins with the same line as the new one. It ends with the file, or at the `if` that runs the program.
+    fn replace_saga(&self, file: &str, code: &str) {
+        let text = self.project.read(file);
+        let rest = &text[text.find(code.lines().next().unwrap()).unwrap()..];
+        let old = rest.split_once("\nif ").map_or(rest, |(saga, _)| saga);
+        self.project.replace(file, old, code);
     }
 
     fn enter(&mut self, line: &str) {
