@@ -3,6 +3,10 @@
 #
 # Written against version 2.14.2 of that chart. Our tests check these values but do not render the chart, so review the output of `helm
 # template` before you use another version.
+#
+# Install that chart as the release `nats`, and pass its namespace to `meshctl secrets create --nats-namespace`. In the chart
+# `mesh`, turn `server` off, and set `provisioning.streamReplicas` and `maxBytes`. Reload the servers again after you add a
+# service.
 config:
   cluster:
     enabled: true

@@ -1,6 +1,9 @@
 # The shop on existing servers, with monitoring and network policies. Each service has three Secrets: its NATS credentials, its database
 # URL, and the URL of the tables' owner. The databases are those of postgres-cluster.yaml. It needs the Prometheus operator, and a network
 # that enforces policies.
+#
+# Your NATS needs JetStream with `sync_interval: always`, and the mesh's users. The chart `mesh` renders those from the output of
+# `meshctl nats keys`; for a new mesh, set `authorization.accounts=separate`.
 global:
   nats:
     url: nats://nats.nats.svc:4222

@@ -5,6 +5,8 @@ global: {}
 # -- Name of the chart in labels and object names.
 nameOverride: ""
 # -- Full name of the objects. Defaults to one built from the release and the chart.
+# Both names and the release's name are in selectors. To change one, install under the new name, and then uninstall the old
+# release.
 fullnameOverride: ""
 
 image:
@@ -92,6 +94,11 @@ authorization:
 provisioning:
   # -- How the declarations are applied: by a `job` on every install and upgrade, by NACK's custom resources (`nack`), or not at all
   # (`none`).
+  # The Job also runs on a rollback, and the release owns what it applies. Uninstalling leaves all of that in NATS.
+  # Before an upgrade, a hook runs `meshctl streams plan`, and fails the upgrade if a change would be refused. Helm 4 prints the
+  # reason; with Helm 3.17, read the log of the Job `…-plan` within the hour.
+  # NACK needs `jetstream.controlLoop: true`, and its definitions of May 2026. It does not check whether a change loses events, so
+  # run `meshctl streams plan` first. It does not keep a subscriber that a rollback removes.
   mode: job
   # -- For `nack`: the `Account` resource to connect with. Defaults to the controller's own connection.
   nackAccount: ""
@@ -111,6 +118,9 @@ provisioning:
   without: []
   # -- Teams' durable consumers by service name, in the JetStream API's format. `filter_subjects` is required; other fields default to those
   # in `nats/consumers/`.
+  # The team then sets `provisioning.enabled=false` in its own release. Declare each subscriber in the consumer's `metadata`, as
+  # in
+  # `mesh.subscriber.award-points: '{"event":"payments.payment_processed","majors":[1]}'`.
   consumers: {}
   # -- Buckets of services without a database by name, in the format of `nats/buckets/`.
   buckets: {}
@@ -295,6 +305,7 @@ priorityClassName: ""
 extraObjects: []
 
 # The servers of `global.devStack.enabled`.
+# To change the size of a volume, delete its StatefulSet and the volume, with the data.
 devStack:
   # -- Services that get a database, and a Secret that their chart finds. Defaults to the shop's, with `provisioning.shop`.
   # Names added after the first install get no database.

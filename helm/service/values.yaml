@@ -4,6 +4,8 @@ global: {}
 # -- Name of the service in labels and object names. Defaults to the release's name when the chart is installed alone.
 nameOverride: ""
 # -- Full name of the objects. Defaults to one built from the release and the service.
+# Both names and the release's name are in selectors. To change one, install under the new name, and then uninstall the old
+# release.
 fullnameOverride: ""
 
 image:
@@ -88,6 +90,8 @@ provisioning:
   # -- Its `catalogue` entry, `flows`, `roles` and `personal` fields, for the observer and `meshctl`.
   contracts: {}
   # -- Whether a Job applies them before every install, upgrade and rollback. Set it to false if somebody else does.
+  # The Job also declares the subscribers, and installs `contracts`, but no schemas. Uninstalling leaves the consumer and the
+  # buckets.
   enabled: true
   # -- Secret with the credentials for that Job, under `nats.credsKey`. Defaults to `<service>-deploy-nats`, which `meshctl secrets` makes.
   existingSecret: ""
@@ -106,6 +110,7 @@ provisioning:
 migrations:
   # -- How migrations run: in an `initContainer` of every pod, in a `hook` before install and upgrade, or not at all (`disabled`). The hook
   # can use only Secrets that already exist.
+  # Init containers migrate one pod at a time. A failed migration leaves the old pods serving.
   mode: initContainer
   # -- Deadline of the hook in seconds, one retry included. It is below Helm's five minutes, so that the Job fails first and its log says
   # why. Raise Helm's `--timeout` with it.
@@ -270,7 +275,9 @@ revisionHistoryLimit: 5
 startupSeconds: 120
 
 autoscaling:
-  # -- Autoscaler: `none`, `hpa` or `keda`. Read UPGRADING.md before you enable one in a running release.
+  # -- Autoscaler: `none`, `hpa` or `keda`. When you enable one in a running release, the pods can drop to 1 until it raises them, so
+  # choose a quiet time. With Helm 3, or a release that Helm 3 installed, they always drop. With Helm 4, first run `kubectl scale`
+  # with a different count, which takes over the field.
   mode: none
   # -- Minimum pods, at least 1: timers, parked retries and the outbox need a pod even when no event arrives.
   minReplicas: 2
@@ -405,4 +412,5 @@ metrics:
 
 tests:
   # -- Whether `helm test` runs `check`, which verifies the service's credentials, tables and consumer, and changes nothing.
+  # A failed test removes its pod, and Helm 3.17 does not print the log: run `kubectl exec deployment/NAME -- /app check`.
   enabled: true

@@ -2,6 +2,11 @@
 //!
 //! This process prepares programs and images, then re-executes itself in new PID, mount and network namespaces. No network
 //! interface leads out of the namespaces, and everything in them ends with the inner process.
+//!
+//! The node runs Kubernetes 1.34 under the `restricted` standard. Orders arrive during the upgrade, the rollback and the
+//! replacement of a key and the certificates, and each must end once. The runbooks' `kubectl` commands run too, except those for
+//! Prometheus and the observer. Not covered are several nodes, the enforcement of network policies, operators, a registry, arm64,
+//! the Dockerfiles, and the official NATS chart and images.
 
 mod evidence;
 mod given;

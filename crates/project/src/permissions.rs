@@ -135,7 +135,8 @@ fn service<'a>(name: &str, roles: Roles, stream: &str, buckets: impl Iterator<It
         // long a handled event can be redelivered.
         publish.push(format!("$JS.API.STREAM.INFO.{stream}"));
         // To compare its database with the stream, and to read the unsettled events of keys that a replica takes over.
-        // `nats/README.md` explains why nothing narrower works.
+        // Nothing narrower works: a consumer of its own events would always show lag, and a direct get from a stale replica would
+        // look like a loss. It may not create consumers, since a push consumer makes the server publish anywhere.
         publish.push(format!("$JS.API.STREAM.MSG.GET.{stream}"));
     }
     publish.extend(buckets);

@@ -23,8 +23,35 @@ use crate::{Folders, Verb, install};
 const DECLARATIONS_WITHIN: Duration = Duration::from_secs(15);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
+/// The end of `streams --help`.
+const DETAILS: &str = "\
+Format: the files use the JetStream API's format. -1 is unlimited, and a duration is nanoseconds or text such \
+as `14d`. An omitted field has the server's default. Any other difference is drift, except a paused consumer \
+or extra replicas; remove those replicas with `nats stream edit`. In a project, a file may also be the output \
+of `nats stream info --json` or `nats consumer info --json`, but the chart `mesh` needs plain configurations. \
+A project without stream.json creates the default streams only if they are missing.\n\n\
+Sources: `streams`, `graph`, `contracts` and `nats` take their declarations from flags, else from the project, \
+else from what all owners have installed in the mesh. `flows` and `doctor` prefer the installed ones to the \
+project's. The last resort is the example shop, whose declarations are also added if its consumers exist \
+without its catalogue; a note on standard error says so.\n\n\
+Owners: `apply` stores the declarations and contracts under an owner, which is `--owner`, else the project's \
+name, else `unnamed` (pass `--contracts` then). The charts use `helm/NAMESPACE/...`. A stream, bucket or \
+consumer belongs to the first owner that applies it. Others may declare it identically, and need `--take-over` \
+to change it. That prevents mistakes, and is not access control. Another owner's consumer is not drift. An \
+unowned consumer is drift for the stream's owner, and so are contracts that differ from the installed ones.\n\n\
+The store is the stream DECLARATIONS, which is replicated like EVT, and has 16 MiB if the account requires a \
+limit. No service depends on it: if writing fails, `apply` only warns, and the next run restores it. To retire \
+an owner, delete its consumers and run `nats stream purge DECLARATIONS --subject \
+'mesh.ctl._declarations.OWNER.>'`.\n\n\
+Shared or hosted NATS: `plan` names each field that exceeds an account's limit, and services respect \
+`max_request_batch`. For `max_bytes_required`, the chart has `provisioning.maxBytes` and `bucketMaxBytes`. A \
+server-wide `max_ack_pending` is detected only once EVT exists, so declare less, or omit the field. For a \
+JetStream domain behind a leaf node, add `?domain=NAME` to the address, also in the chart's `nats.url`, and \
+use `meshctl nats permissions --domain NAME`.";
+
 /// A subcommand with the flags that all of them share.
 #[derive(Debug, Clone, Args)]
+#[command(after_long_help = DETAILS)]
 pub(crate) struct Streams {
     #[command(subcommand)]
     pub(crate) verb: Verb,

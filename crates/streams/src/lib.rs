@@ -46,11 +46,43 @@ pub enum Verb {
     Plan(Folders),
     /// Create and update what is declared, and store the declarations in the mesh; never deletes, and refuses changes
     /// that would lose events or consumer positions
+    ///
+    /// Nothing changes if any field is refused. That includes a value that the server would reject or silently replace, such as
+    /// overlapping filters; one that a service would not start on, such as an `ack_wait` below 10 s; and one that loses data:
+    /// `storage: memory`, `discard: old`, `persist_mode: async`, or a limit that leaves less than a tenth free. To remove
+    /// `max_bytes` or `max_msgs`, use `nats stream edit`. A bad value that is already on the server only gets a note. Only the
+    /// server checks `mirror`, `sources`, `republish`, `placement`, its storage and overlaps between streams.
+    ///
+    /// The stream has `retention: limits`, because new services, observers and replays reread events. With `discard: new`, a full
+    /// stream refuses events and drops no unread ones. `allow_atomic` gives one disk sync per batch, and `deny_purge` prevents
+    /// accidents. `duplicate_window` is only an optimisation, since inboxes deduplicate.
+    ///
+    /// An inbox bucket needs at least twice the stream's `max_age`, since an event can be republished late, and a bucket of dead
+    /// letters has none. `allow_msg_ttl` and `subject_delete_marker_ttl` let unfinished entries outlive `max_age`, also across a
+    /// restart; the second is added for you, and costs a write per expiry. `allow_direct: false` sends reads to the leader, so
+    /// they are never stale.
+    ///
+    /// A consumer's filters must cover every major version that the service reads, or stored events would be skipped.
+    /// `max_deliver` is unlimited, because the server would drop an event at the limit. `max_ack_pending` bounds the events in
+    /// flight across replicas.
+    ///
+    /// Each subscriber of the service's catalogue entry is declared in the consumer's metadata, as `mesh.subscriber.NAME`, and
+    /// stays there with its filters until `meshctl subscribers retire`. Neither a kept entry nor a consumer without entries is
+    /// drift. Without a catalogue entry, the entries in the consumer's file are used. A consumer with the metadata `mesh.control:
+    /// none` has no runtime, and gets no entries.
+    ///
+    /// A lost consumer is recreated where its `deliver_policy` says, with only the subscribers of the files. Its old position is
+    /// not saved, because after a restore that position would skip events. Each duplicate costs one inbox lookup, and new events
+    /// wait behind the duplicates.
     Apply(Folders),
     /// Show how the server differs from the declarations; exits 1 if it does
     Diff(Folders),
     /// Redeliver stored events to a service, for a subscriber that has not had them; its other subscribers skip them as
     /// duplicates
+    ///
+    /// This is safe while the service runs. It pauses the consumer, waits a second, resets it, never beyond an unacknowledged
+    /// message, and resumes it a second later. If `meshctl` dies meanwhile, the pause expires after ten seconds. A consumer that
+    /// you had paused keeps its deadline.
     Rewind(Rewind),
 }
 

@@ -4,6 +4,10 @@
 //! reconnecting, possibly to a server that was restored with an older stream and has another event at that sequence. A
 //! connection that predates the delivery and never reconnects ends with its server. In a cluster that server is one node, which
 //! forwards acknowledgements to the current leader.
+//!
+//! So restarting all servers from an older store needs no action, though the redelivery costs an attempt for the event that now
+//! has the sequence. If the stream is recreated or restored while a server stays up, no client can prevent a late
+//! acknowledgement.
 
 use std::future::ready;
 use std::sync::Arc;

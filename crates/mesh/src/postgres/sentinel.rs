@@ -7,6 +7,10 @@
 //! A pooler in transaction mode also delays the probe while all its server connections are in use. Its queue is served in
 //! order, so a second connection tells the two cases apart: the first is lost if the second cannot log in, or is answered
 //! before it.
+//!
+//! Behind a busy pooler the process ends no transaction, since others share those backends, and replaces its own connections only
+//! after two minutes without any answer. The server ends the sessions of a cut-off replica by TCP keepalive after 14 seconds.
+//! Behind a proxy or pooler that keeps them open, each holds its locks for up to 30.
 
 use std::collections::VecDeque;
 use std::pin::pin;

@@ -2,6 +2,11 @@
 //!
 //! The stream does not show where an act belongs among the deliveries, but the database does as they are redone. So an
 //! act waits until its subject is back: the scheduled event with its id, or the saga state after as many steps.
+//!
+//! A correction is lost if the state does not come back as it was, or if it set a personal value or one of over 4 KB, which its
+//! record lacks. The state's key is then held, and the lost steps that followed become dead letters. Firing or cancelling a
+//! scheduled event is lost if that event does not come back, and its key is held. Publishing is lost if the event had not reached
+//! the stream, and holds nothing. If only the record had not, the act gets a new one, with the operator `unknown`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -4,6 +4,47 @@
 //! positions was committed before the checkpoint, so any copy of the database that has the checkpoint has that work too. A
 //! connection to a new incarnation of the database stops all work until one replica has compared it with the stream after the
 //! checkpoint. [`ordering::recovery`] decides what is redone, and in which order.
+//!
+//! # Noticing a rollback
+//!
+//! A rollback is an event of the service that the database does not know, or an acknowledged delivery that is not in the inbox. A
+//! restart, a failover without loss and a `pg_dump` are none. Requests wait for the comparison. If NATS is down, they go on after
+//! a plain restart, but get 503 on another timeline, cluster or database, and with `synchronous_commit=off`. A library refuses
+//! requests instead; after what looks like a plain restart, it does so for at most ten seconds from the server's start.
+//!
+//! Work that commits before a rollback is noticed has its events renumbered, or dropped and held where the stream has other
+//! content for their ids. A restored snapshot looks like a restart. So a database that was stopped for longer than the stream's
+//! `max_age` may be reported as incompletely recovered, as may one that restarts just after a message was deleted by hand. Keys
+//! that published in an unchecked span reuse their sequence numbers.
+//!
+//! # Deliveries
+//!
+//! A delivery that published nothing is handled again in the order of its key. It has no original time, so the events that it
+//! schedules are due later. A delivery to a declared subscriber that this build lacks is parked again, or held if it had
+//! published. Deliveries that may still be in flight are left to the consumer; an outside call among them has an attempt above 1,
+//! and one that had been acknowledged after all may follow later events of its key.
+//!
+//! For a program with its own NATS client, the relay rewinds the consumer to the first acknowledged event without a claim, and
+//! holds the events of lost transactions. `mesh.publish` settles such an event when the program publishes it again with an equal
+//! body, and refuses any other on that key. If the consumer starts at `new`, or the user lacks `CONSUMER.RESET`, the recovery is
+//! incomplete and the log has the sequence to resume from.
+//!
+//! # When the order cannot be reconstructed
+//!
+//! The pure steps of a saga are rehearsed to find their order. Plain subscribers, and sagas with a lost step that runs SQL,
+//! cannot be rehearsed. A lost transaction may therefore be held in these cases:
+//!
+//! - It cannot be rehearsed, and had passed a delivery that was parked in the lost span. That delivery is acknowledged, so it
+//!   looks as if it had committed.
+//! - It cannot be rehearsed, and the stream lacks some events of its join. The rest no longer show which answers had counted.
+//! - It cannot be rehearsed, and depended on a parked delivery of another key and flow, or of a paused subscriber. Recovery does
+//!   not work off a backlog on a guess.
+//! - It depended on a transaction none of whose events reached the stream.
+//! - It followed the redrive of a dead letter that published nothing, which the operator may as well have discarded.
+//! - With `mesh.key_order`, it had passed a parked delivery of a subscriber that no replica had. The database has lost that the
+//!   subscriber was taken out of the order.
+//! - It failed a join of more than about 50 parts, and its events do not have the keys of the parts. A search ends after 20,000
+//!   rehearsals, or sooner if others have failed.
 
 mod acts;
 mod checkpoint;

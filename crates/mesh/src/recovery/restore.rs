@@ -1,4 +1,8 @@
 //! Detects a dump that is still being loaded. Transactions redone on partly restored tables would decide wrongly.
+//!
+//! Recovery waits while `pg_restore` is connected, `psql` or a `COPY` writes, an index is being built, or the schema `mesh` lacks
+//! its primary keys. It cannot see a pause of over a second between the steps of a script. A restore of only the data into a
+//! freshly migrated database keeps the empty `mesh.history`, so nothing is compared.
 
 use std::time::Duration;
 

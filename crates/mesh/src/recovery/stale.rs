@@ -2,6 +2,8 @@
 //!
 //! A flow is erased whole. If the database has published one of its events and does not know of the erasure, it may have lost
 //! the flow's end, and nothing in the stream shows that any more.
+//!
+//! A key is held only if its deleted event is among the service's last 100,000, and was not at the start of the stream.
 
 use std::sync::Arc;
 

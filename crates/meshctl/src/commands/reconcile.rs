@@ -22,8 +22,25 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a comparison may make no progress. If its replica has died, the lease must expire before another takes over.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The end of `reconcile --help`.
+const DETAILS: &str = "\
+A service also compares by itself: when it starts or reconnects, when the stream was recreated or has shrunk, \
+after a failure or a repair, and every `MESH_RECONCILE_SECONDS`. A scheduled comparison takes a sample if \
+there are over 10,000 events. The service's NATS user must be allowed to read by sequence, or comparisons time \
+out.\n\n\
+Order is not kept across a loss. Newer events of a key can precede republished ones, also among dead letters. \
+The header `ce-sequence` gives the true order.\n\n\
+A comparison reaches back `MESH_OUTBOX_SENT_RETENTION_DAYS`. It leaves out events within five minutes of the \
+stream's `max_age`, and events that a stream with `discard: old` has evicted. If a message vanishes after it \
+was verified, that is noticed only if a newer one is missing too, or if it was published within two minutes \
+before the last comparison.\n\n\
+A deliberate deletion looks like a loss, so delete the row in `mesh.outbox_sent` first. A server that lost a \
+message may still report its id as a duplicate; the event and its key then wait out the duplicate window of \
+two minutes.";
+
 /// The arguments of `reconcile`.
 #[derive(Debug, Clone, Args)]
+#[command(after_long_help = DETAILS)]
 pub struct Reconcile {
     /// The service [default: all]
     #[arg(long)]

@@ -26,6 +26,11 @@ use keyring::{Keyring, Place};
 #[derive(Debug, Clone, Subcommand)]
 pub(crate) enum Verb {
     /// Generate what the project's mesh lacks: keys of its services, the operator and the observer, and certificates for NATS
+    ///
+    /// The certificates last ten years, and tokens are written to values/ in the folder. To use your own CA, first put ca.crt,
+    /// server.crt and server.key into the folder, for the name nats.NAMESPACE.svc.
+    ///
+    /// Every subcommand prints all objects, and can be repeated. Repeat this one when a service's events change.
     Create {
         #[command(flatten)]
         folder: Folder,
@@ -60,6 +65,12 @@ pub(crate) enum Verb {
         step: Step,
     },
     /// Replace the NATS certificates and their CA, in three steps; wait until the cluster has picked up each step before the next
+    ///
+    /// This covers the certificates for clients and for routes, and works after they have expired. No pod restarts, and no
+    /// connection is closed.
+    ///
+    /// With your own CA, first put ca.crt, server.crt and server.key into next/ in the folder; `add` refuses them if they would
+    /// not work. A client with its own copy of ca.crt needs next/ca.crt appended before `switch`.
     Renew {
         #[command(flatten)]
         folder: Folder,

@@ -1,4 +1,7 @@
 //! Records a handler's bucket writes, to verify after a reconnect that the server still has them.
+//!
+//! If a write is missing or overwritten, the handler runs again. A loss goes unnoticed if there was no disconnect, or if only the
+//! handler's bucket lost writes and another replica has already acted on the inbox entry.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
