@@ -16,7 +16,7 @@ from fastapi import Depends, FastAPI, Header, HTTPException
 from pydantic import BaseModel, Field
 
 from sagamesh import DeclarationError, Problem, Reply, Service
-from sagamesh._operations import wait_seconds
+from sagamesh._operations import dumps_with_raw, wait_seconds
 from sagamesh.asgi import application
 from sagamesh.django import Django, urls
 from sagamesh.django import Tx as DjangoTx
@@ -190,3 +190,10 @@ def test_django_answers_its_own_errors_after_the_rollback(django_shop: tuple[Any
     assert [order(app, name).status for name in ("unknown", "pen")] == [404, 204]
     assert asyncio.run(send(app, "GET /items/pen")).headers["allow"] == "POST"
     assert committed(bed) == (0, 0, 1)
+
+
+def test_raw_json_joins_an_object_as_it_was_written() -> None:
+    fields = {"path": {"id": 'a"}'}, "rerun": None}
+    expected = r'{"path": {"id": "a\"}"}, "rerun": null, "body": {"price":1.10}}'
+    assert dumps_with_raw(fields, "body", '{"price":1.10}') == expected
+    assert dumps_with_raw({}, "body", "null") == '{"body": null}'

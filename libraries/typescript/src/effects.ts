@@ -40,6 +40,7 @@ export interface Envelope {
 export interface Publishing<Declared extends AnyEvent = never> {
   /** Checks the body, and publishes the event if and when the handler's work is committed. */
   publish<E extends AnyEvent>(event: IfDeclared<E, Declared>, data: Input<E>): void;
+  /** The values that the flow inherits, such as `context.tenant`. */
   readonly context: Context;
   /** Adds a value to the context of the events that follow, or replaces one. */
   setContext(name: string, value: string): void;
@@ -62,7 +63,14 @@ export interface Effects<Declared extends AnyEvent = never> extends Publishing<D
 /** A handler's transaction. */
 export interface Tx<Db, Declared extends AnyEvent = never> extends Effects<Declared> {
   /**
-   * The ORM's own transaction. The library commits it. Await every query: once the handler has ended, it refuses them.
+   * The ORM's own transaction. The library commits it, so neither commit nor roll back yourself. A query on any other
+   * client is outside the transaction.
+   *
+   * Await every query. Once the handler has returned or thrown, `db` and everything made from it refuse further use. So
+   * when one branch of a `Promise.all` fails, the other branches commit nothing.
+   *
+   * To go on after a database error, use a savepoint: `db.transaction` in Drizzle, `db.$transaction` in Prisma, or SQL.
+   * Rolling it back also drops the events that you have published, scheduled or cancelled since it began.
    */
   readonly db: Db;
 }

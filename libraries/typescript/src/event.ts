@@ -12,13 +12,18 @@ export type KeyOf<Data> = { [Field in keyof Data]-?: Data[Field] extends string 
   string;
 
 export interface EventOptions<Key extends string = string> {
-  /** The field that says what the event is about. Events with the same key are handled in order. */
+  /**
+   * The field that says what the event is about. Events with the same key are handled in order.
+   *
+   * Its value has 1 to 128 visible ASCII characters, without `%` and `"`. If you declare the field as a UUID, upper and
+   * lower case are the same key.
+   */
   key: Key;
   /** One sentence for the contract; by default the schema's own description. */
   description?: string;
-  /** Its major version, from 1. Raise it for a change that old consumers cannot read, and see `from`. */
+  /** The major version, from 1 (the default) to 999. Raise it for a breaking change, and see `EventType.from`. */
   major?: number;
-  /** Counts the compatible changes within a major version, from 1. */
+  /** The revision within the major version, from 1 (the default) to 999. Raise it when you add an optional field. */
   revision?: number;
   /** It begins a flow. */
   entry?: boolean;
@@ -81,8 +86,13 @@ export class EventType<Name extends string, Schema extends z.ZodObject> implemen
   }
 
   /**
-   * Returns this version together with an older one. Its subscribers also receive that one, through `upcast`. With `downcast`,
-   * each event is published in both versions, as one occurrence. Both functions must be pure.
+   * Returns this version together with an older version. Its subscribers also receive the older events, through
+   * `upcast`. Both functions must be pure.
+   *
+   * While you give a `downcast`, each event is published in both versions, and a subscriber handles only one of the
+   * two. Remove the `downcast` when nobody reads the old version.
+   *
+   * A consumer of generated types writes `WeighedV2.from(Weighed, { upcast })`.
    */
   from<Old extends AnyEvent>(
     older: Old,
@@ -102,7 +112,22 @@ export class EventType<Name extends string, Schema extends z.ZodObject> implemen
   }
 }
 
-/** Declares an event. Its name is `service.event`, or just `event` if only the service that publishes it imports it. */
+/**
+ * Declares an event. Its name is `service.event`, or just `event` if only the service that publishes it imports it.
+ *
+ * The library checks a body when you publish it and when it arrives, and drops the fields that the schema lacks. A
+ * value has to read back equal to what you wrote, or it is refused. These rules follow from that:
+ *
+ * - The schema runs again when the value is read, so convert with `z.codec()` or in the handler, and not with
+ *   `.transform()`. This also holds for a saga's state and a call's result.
+ * - Use JSON's types: `z.iso.datetime()` or `z.coerce.date()` for a time, and `z.int()` for an amount in minor units.
+ * - A `null` travels as a missing field. A nullable field can therefore have no other default, and a list or a record
+ *   cannot hold nulls.
+ * - JavaScript reads integers exactly only up to `Number.MAX_SAFE_INTEGER`, so send a larger integer as a string.
+ *
+ * Describe the event and each field, and avoid floats. Otherwise `meshctl sync` warns and leaves the schema unlocked,
+ * and `meshctl contracts check` fails.
+ */
 export function event<Name extends string, Schema extends z.ZodObject>(
   name: Name,
   schema: Schema,

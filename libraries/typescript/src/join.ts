@@ -179,7 +179,10 @@ export class Join<Part = string> {
 
 /** The type of a join whose parts are always the same: `join(["flight", "hotel"])`. */
 export function join<const Part extends string>(parts: readonly [Part, ...Part[]]): z.ZodType<Join<Part>>;
-/** The type of a join that gets its parts from `start`. They are strings, or of the given type. */
+/**
+ * The type of a join that gets its parts from `start`. The parts are strings, or of the given type. A UUID is the same
+ * part in upper and in lower case.
+ */
 export function join<Part = string>(part?: z.ZodType<Part>): z.ZodType<Join<Part>>;
 export function join(given: readonly string[] | z.ZodType = z.string()): z.ZodType<Join<unknown>> {
   const [part, waiting] = "parse" in given ? [given, null] : [z.string(), [...given]];

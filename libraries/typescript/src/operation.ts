@@ -24,17 +24,24 @@ export interface RequestHead {
 }
 
 export interface OperationOptions<Db, Declared extends AnyEvent, Path> extends PublishOptions<Declared> {
-  /** The name under which its requests are stored; by default the route, as `post-orders-id-cancel`. */
+  /**
+   * The name under which the requests are stored. The default derives from the route, as in `post-orders-id-cancel`, so
+   * set the name before you change the route.
+   */
   name?: string;
   /** Checks and converts the parameters of the path. A request that fails it gets 400. */
   path?: z.ZodType<Path>;
   /** Takes the flow's context from the request. Throw a `Problem` to refuse it. */
   context?: (request: RequestHead) => Context | Promise<Context>;
-  /** For `Prefer: wait=N`: reads the response for the key of `Reply.awaiting`, or gives undefined while there is none. */
+  /**
+   * Answers a client that sends `Prefer: wait=N`, and waits for at most 60 seconds. Return the reply for the key that
+   * you gave to `Reply.awaiting`, or undefined while there is none. The function runs in a transaction that is rolled
+   * back.
+   */
   outcome?: (tx: { db: Db; context: Context }, key: string) => Promise<unknown>;
   /** Promises that it runs no SQL, so that recovery after a failover needs only its events. */
   onlyPublishes?: boolean;
-  /** With false, its requests are not stored for replay. */
+  /** With false, the requests are not stored, and cannot be replayed. The default is true. */
   recorded?: boolean;
 }
 

@@ -16,8 +16,12 @@ export interface Redo {
 /** An operation or a named publisher. */
 export interface Redoable<Db, Declared extends AnyEvent> {
   /**
-   * Says how to repeat a request whose first event was `event`, if the database loses it in a failover. Call the request's own code,
-   * and return its reply. The transaction commits only if it publishes what the stream holds.
+   * Says how to repeat a request whose first event was `event`, if the database loses the request in a failover. Call
+   * the request's own code, and return its reply. The transaction commits only if it publishes what the stream holds.
+   * Without a redo, the key is held for an operator.
+   *
+   * In your rows, write `coalesce(mesh.original_time(), now())` in place of `now()`. `mesh.original_time()` is the time
+   * of the lost transaction while a request or a delivery is redone, and otherwise null.
    */
   redo<E extends Declared>(
     event: E,

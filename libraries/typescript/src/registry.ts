@@ -11,9 +11,33 @@ import type { SagaDefinition, Step } from "./saga.ts";
 import type { PublishOptions, Subscriber } from "./subscriber.ts";
 
 export interface ServiceOptions<Db> {
-  /** An adapter, such as `prisma(client)`, or a function that makes one from the database's URL, such as `postgres`. */
+  /**
+   * An adapter, such as `prisma(client)`, or a function that makes an adapter from the database's URL, such as
+   * `postgres`. The library calls the function at the first use, with `MESH_DATABASE_URL`. A `TestBed` calls it with
+   * the test's database.
+   *
+   * The library watches the adapter's pool, and opens one more connection for its health check:
+   *
+   * - If a connection breaks, or the server is read-only or out of resources, the library reports an outage. An outage
+   *   uses no attempt.
+   * - If a statement has no answer for three seconds, the library asks the server on a new connection. It goes on
+   *   waiting if the statement is running or a pooler is busy.
+   * - Otherwise the connection is silent. The library replaces it and the idle connections, reports an outage, and ends
+   *   the transaction at the server. Your other queries on that pool also fail when their connection is silent, except
+   *   behind a pooler.
+   * - If no connection becomes free in ten seconds, or in the pool's `connectionTimeoutMillis`, a delivery waits and a
+   *   request gets 503.
+   * - If a delivery outlives its `timeout`, the library rolls it back and returns the connection to the pool.
+   *
+   * With Prisma 6's Rust engine, another driver for Prisma, or a `Database` that you write, the library cannot reach
+   * the connection. It still tells outages from failures. But it notices neither silence nor savepoints, and it is up
+   * to the adapter to refuse queries after the handler has ended.
+   */
   db?: Database<Db> | ((url: string) => Database<Db>);
-  /** A file of SQL for `migrate`, which must be safe to repeat. Leave it out if another tool migrates your tables. */
+  /**
+   * A file of SQL that `migrate` applies at every start, so it must be safe to repeat. Leave it out if another tool
+   * migrates your tables. Under Jest, which cannot read `import.meta`, give a path.
+   */
   schema?: URL | string;
   /** Reports a failed handler or request; by default on the standard error. */
   log?: (message: string, error: unknown) => void;

@@ -24,7 +24,7 @@ export interface SagaOptions<State> {
   endsWhen?: (state: State) => boolean;
   /** The field of every event that selects the state, instead of the event's key. */
   key?: string;
-  /** The version of the state's type, from 1. Raise it with every change of that type. */
+  /** The version of the state's type. The default is 1. Raise it with every change of that type, and add an upcast. */
   version?: number;
   /** For each older version, converts its stored JSON to that of the next one. Annotate the parameter. */
   upcasts?: Record<number, (stored: never) => unknown>;
@@ -95,7 +95,10 @@ export class Saga<State, Db = unknown> {
     this.definition = { service: registry.service, name, schema, version, options, steps: [] };
   }
 
-  /** Adds a step for an event, or for each of several. It changes `state` in place, and uses no clock, randomness or I/O. */
+  /**
+   * Adds a step for an event, or for each of several events. The step changes `state` in place. It must be synchronous,
+   * and use no clock, randomness or I/O.
+   */
   on<Consumed extends AnyEvent, Declared extends AnyEvent = never>(
     events: Consumed | readonly Consumed[],
     options: StepOptions<NoInfer<Consumed>, Declared>,
@@ -104,7 +107,13 @@ export class Saga<State, Db = unknown> {
     return this.#add(events, options, run, false);
   }
 
-  /** Adds a step that also runs SQL. Its writes through `tx.db`, the new state and its events are one commit. */
+  /**
+   * Adds a step that also runs SQL, and may be async. Its writes through `tx.db`, the new state and its events are one
+   * commit.
+   *
+   * Recovery after a failover cannot rehearse such a step to find the order of lost deliveries, so prefer `on` for the
+   * answers of a join.
+   */
   onWithTx<Consumed extends AnyEvent, Declared extends AnyEvent = never>(
     events: Consumed | readonly Consumed[],
     options: StepOptions<NoInfer<Consumed>, Declared>,

@@ -30,7 +30,12 @@ function extended<Given extends Type>(type: Given, more: object): Given {
   return z.core.clone(type, Object.defineProperties({}, descriptors) as Given["_zod"]["def"], { parent: true });
 }
 
-/** Marks a field as personal data, which tools mask, captures pseudonymise and `meshctl erase` finds. */
+/**
+ * Marks a field as personal data, which tools mask, captures pseudonymise and `meshctl erase` finds.
+ *
+ * You can use it in an event, a saga's state, a call's result and an operation's body. The mark passes to derived
+ * types, such as `.partial()`.
+ */
 export function personal<Given extends z.ZodType>(type: Given): Given {
   if (definitionOf(type).type !== "object") return extended(type, { [PERSONAL]: true });
   let shape: Record<string, Type> | undefined;

@@ -16,7 +16,7 @@ import { Saga, type SagaOptions } from "./saga.ts";
 import type { Call, CallOptions, Delivery, PublishOptions, SubscriberOptions } from "./subscriber.ts";
 
 export interface CronOptions<Declared extends AnyEvent> extends PublishOptions<Declared> {
-  /** An IANA time zone; UTC. */
+  /** The IANA time zone of the schedule. The default is UTC. */
   timeZone?: string;
 }
 
@@ -29,7 +29,19 @@ export class Service<Db> {
     this.registry = new Registry(name, options);
   }
 
-  /** Handles an event. Its writes through `tx.db` and its events are committed once, however often the event is delivered. */
+  /**
+   * Handles an event in a transaction at READ COMMITTED. Your writes through `tx.db` and your events are committed
+   * once, however often the event is delivered.
+   *
+   * - If the handler returns, the delivery is done.
+   * - If it throws `Reject`, or a body does not fit its type, the event becomes a dead letter.
+   * - If it throws `RetryAfter`, or the database is unavailable, the delivery waits and uses no attempt.
+   * - If it throws anything else, the delivery is retried, and becomes a dead letter after `attempts`.
+   * - If it catches a database error and returns, the delivery is retried too, because PostgreSQL can commit nothing
+   *   after an error. Use a savepoint to go on: see `Tx.db`.
+   *
+   * If `@opentelemetry/api` is installed, each handler runs in a span that continues its event's trace.
+   */
   subscriber<Consumed extends AnyEvent, Declared extends AnyEvent = never>(
     name: string,
     event: Consumed,
@@ -43,8 +55,14 @@ export class Service<Db> {
   }
 
   /**
-   * Calls another system, outside any transaction. The call may repeat; the events of its first success are published once. With
-   * `record`, the call returns a value of the type `result` instead, and `record` writes and publishes in a transaction, once.
+   * Calls another system, outside any transaction. The call may repeat after a crash, so pass on `call.idempotencyKey`.
+   * The events of its first success are published once.
+   *
+   * Publish an event when the other system refuses, and throw when you do not know the outcome. A replay makes no call.
+   *
+   * To write the outcome to your tables, give its Zod type as the option `result`, and pass `record`. The call then
+   * returns the result and publishes nothing, and the sidecar stores the first result. `record` runs like a subscriber
+   * and does the publishing. If `record` fails, it is retried without another call.
    */
   call<Consumed extends AnyEvent, Declared extends AnyEvent = never, Result extends z.ZodType = z.ZodUnknown>(
     name: string,
@@ -67,8 +85,26 @@ export class Service<Db> {
   }
 
   /**
-   * Handles a request in one transaction. One that is repeated with its `Idempotency-Key` gets the first response. The handler
-   * returns a `Reply`, a plain value or nothing, or throws a `Problem`. Without a body, pass `z.undefined()`.
+   * Handles an HTTP request in one transaction. A request that is repeated with its `Idempotency-Key` gets the first
+   * response, and has no second effect. Requests are recorded, so that `meshctl replay` and `explore` can run them.
+   *
+   * The route is like `"POST /trips/{id}/cancel"`, and its parameters are the handler's third argument. For a request
+   * without a body, pass `z.undefined()` as `body`.
+   *
+   * The client gets:
+   *
+   * - 202 for `Reply.accepted`, 201 for `Reply.created`, 200 for a plain value, and 204 if you return nothing. A reply
+   *   cannot hold a `Map`, a `Set` or `NaN`.
+   * - The problem details of a `Problem` that you throw, after a rollback.
+   * - 422 with each invalid field if the body does not fit its type, 400 or 415 if it is not JSON, and 413 if it
+   *   exceeds 256 KiB. The handler does not run.
+   * - 409 after a unique violation, and 503 after a deadlock, a serialization failure or a lock timeout. In these cases
+   *   the handler first runs up to three times in all, so keep outside effects out of it.
+   * - 503 if the database is unavailable or cancels a statement, and 500 for any other error. The cause goes to the
+   *   log.
+   *
+   * A handler that sends no statement for 30 seconds is rolled back. To pause for longer, run `set local
+   * idle_in_transaction_session_timeout`.
    */
   operation<Text extends Route, Body extends z.ZodType, Declared extends AnyEvent = never, Path = PathOf<Text>>(
     route: Text,
@@ -95,7 +131,12 @@ export class Service<Db> {
     return redoable({}, operation, registry.redos);
   }
 
-  /** Declares a saga. `state` must parse `{}`, which gives the state before the first step. Add the steps with `on`. */
+  /**
+   * Declares a saga. Add its steps with `on`.
+   *
+   * `state` is a Zod object in which every field has a default or is optional, because any step can be the first. The
+   * sidecar stores a state for each key, and commits it with the step's events.
+   */
   saga<State extends object>(
     name: string,
     state: z.ZodType<State>,
@@ -120,7 +161,10 @@ export class Service<Db> {
     this.registry.crons.set(name, { ...emitter, schedule, timeZone: options.timeZone ?? "UTC", run });
   }
 
-  /** Declares code that publishes from its own transactions, such as an existing route or an import job. */
+  /**
+   * Declares code that publishes from its own transactions, such as an existing route or an import job. Like an
+   * operation, a publisher has `tx.continueFlow` and `redo`.
+   */
   publisher<Declared extends AnyEvent>(
     name: string,
     publishes: readonly Declared[],

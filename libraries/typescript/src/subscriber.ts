@@ -26,27 +26,27 @@ export interface Call<Declared extends AnyEvent = never> extends Omit<Effects<De
 }
 
 export interface PublishOptions<Declared extends AnyEvent> {
-  /** The events that it may publish or schedule. Any other is a compile error. */
+  /** The events that the handler may publish or schedule. Any other event is a compile error. */
   publishes?: readonly Declared[];
 }
 
 export interface CycleOptions {
-  /** Bounds a cycle of events that it is part of. */
+  /** The most events that the handler publishes for one key. Set it to bound a cycle of events. */
   atMostPerKey?: number;
   /** Says that such a cycle is meant to go on, as a renewal does. */
   recurring?: boolean;
 }
 
 export interface CallOptions<Declared extends AnyEvent = never> extends PublishOptions<Declared>, CycleOptions {
-  /** Attempts before the event becomes a dead letter; 10. */
+  /** The number of attempts before the event becomes a dead letter. The default is 10. */
   attempts?: number;
-  /** The first delay between attempts; 250 ms. */
+  /** The first delay between attempts. The default is 250 ms. */
   backoff?: Duration;
-  /** The longest delay between attempts; a minute. */
+  /** The longest delay between attempts. The default is a minute. */
   backoffMax?: Duration;
-  /** For one attempt, after which its transaction is rolled back; 30 seconds. */
+  /** The time for one attempt, after which its transaction is rolled back. The default is 30 seconds. */
   timeout?: Duration;
-  /** Deliveries in flight on each replica, each of a different key; 16. */
+  /** The most deliveries in flight on each replica, each for a different key. The default is 16. */
   concurrency?: number;
   /** How often the handler may start, across replicas, such as `"50/s"`, `"30/min"` or `"100/h"`. */
   rateLimit?: `${number}/${string}`;
@@ -57,11 +57,18 @@ export interface CallOptions<Declared extends AnyEvent = never> extends PublishO
 }
 
 export interface SubscriberOptions<Db, Declared extends AnyEvent = never> extends CallOptions<Declared> {
-  /** Lets up to so many deliveries share a transaction, one after the other. If one fails, each is repeated alone. At most 256. */
+  /**
+   * Lets up to this many deliveries of different keys share a transaction, which is faster under load. The default is
+   * 1, and the maximum 256.
+   *
+   * Your handler stays the same. It runs for one event after the other, and starts each time as in a transaction of its
+   * own. If it fails for one event, the whole batch is rolled back and each event is delivered alone. The batch uses no
+   * attempt.
+   */
   batch?: number;
-  /** Names the tables that it writes together with other subscribers, so that they are rebuilt together. */
+  /** Give the same name to all subscribers that write the same tables, so that they are rebuilt together. */
   readModel?: string;
-  /** Removes what the read model holds, for `meshctl subscribers rebuild`. */
+  /** Deletes the read model's rows, for `meshctl subscribers rebuild`. The subscriber must publish nothing. */
   reset?: (tx: { db: Db }) => Promise<unknown>;
 }
 

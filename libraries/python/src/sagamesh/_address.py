@@ -23,6 +23,9 @@ def database_url() -> str:
     """`MESH_DATABASE_URL`, spelled so that libpq reads it as the sidecar does.
 
     Without that variable, as for `meshctl sync` and in tests, it is a URL whose host explains the failure.
+
+    The URL has the sidecar's TLS settings, so use it for a connection of your own. `verify-full` without a CA file
+    trusts the system's authorities. With a CA file, libpq trusts only that file.
     """
     return for_libpq(os.environ.get("MESH_DATABASE_URL") or "postgresql:///none?host=/MESH_DATABASE_URL-is-not-set")
 

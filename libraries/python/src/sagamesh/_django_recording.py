@@ -15,9 +15,9 @@ from django.shortcuts import resolve_url
 from django.urls import NoReverseMatch
 from django.utils.decorators import sync_and_async_middleware
 
-from ._http import Request
+from ._http import BODY_BYTES_MAX, Request
 from ._incoming import Incoming
-from ._record import BODY_BYTES_MAX, Received
+from ._record import Received
 
 
 @sync_and_async_middleware

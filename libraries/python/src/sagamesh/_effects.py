@@ -99,14 +99,16 @@ class Effects(Generic[Publishes]):
         return uuid5(self._seed, label)
 
     def publish(self, event: Publishes) -> None:
-        """Publishes `event` if the handler succeeds."""
+        """Publishes `event` if the handler succeeds. It is a plain function, so do not `await` it."""
         self._add(Effect({"do": "publish", **self._encode(event)}, event))
 
     def publish_if(self, condition: bool, event: Publishes) -> None:
+        """Publishes `event` if `condition` is true."""
         if condition:
             self.publish(event)
 
     def publish_all(self, events: Iterable[Publishes]) -> None:
+        """Publishes each of `events`, in order."""
         for event in events:
             self.publish(event)
 
@@ -171,6 +173,22 @@ class Tx(Effects[Publishes], Generic[Db, Publishes]):
 
     Import `Tx` from your adapter's module, which fills in the type of `db`. `Tx[A | B]` declares that the handler may
     publish A and B, and a bare `Tx` that it publishes nothing.
+
+    The library commits, and a handler cannot commit its claim without its events:
+
+    - `commit()` on SQLAlchemy's session only flushes, and `begin()` opens a savepoint. psycopg, Django or PostgreSQL
+      refuses any other commit, even in SQL, and the attempt fails.
+    - If you roll back, or swallow a database error, the attempt fails.
+    - You can roll back a savepoint: `tx.db.transaction()`, `begin_nested()`, `atomic()`, or one in SQL. The handler
+      goes on, without the events that it has published, scheduled or cancelled since the savepoint.
+    - Once the handler has ended, `db`, its cursors and `publish` raise an error. That stops a task or a thread that you
+      leave behind, as `asyncio.gather` does when one branch fails.
+
+    These writes are outside the guarantee:
+
+    - Writes on another connection, or on the driver's own connection beneath an ORM.
+    - Writes after a `ROLLBACK` in SQL that the handler then commits itself.
+    - Writes of Django's models in another thread, or after the handler has ended.
     """
 
     def __init__(

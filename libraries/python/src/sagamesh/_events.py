@@ -55,6 +55,18 @@ class Event(Model):
     """The base of an event: `class OrderPlaced(Event, service="orders", key="order_id")`.
 
     A subclass without `service` is no event itself, and passes its fields and its `key` on to others.
+
+    Events are frozen, and are checked again when you publish them. A value has to read back equal to what you wrote, or
+    it is refused. These rules follow from that:
+
+    - A validator runs again when the value is read, so convert units in the handler. This also holds for a saga's state
+      and a call's result.
+    - Events hold no nulls. A field that may be `None` needs the default `= None`, and a list or a dict cannot hold
+      `None`.
+    - Use `AwareDatetime` for a time, and derive a nested object from `Model`.
+
+    Give the event a docstring and each field a description, and use `int` or `Decimal` in place of `float`. Otherwise
+    `meshctl sync` warns and leaves the schema unlocked, and `meshctl contracts check` fails.
     """
 
     model_config = ConfigDict(frozen=True)
@@ -83,10 +95,12 @@ class Event(Model):
 
         Args:
             service: The service that publishes it.
-            key: The field that orders it: events with one key are handled one after the other.
+            key: The required field that orders it: events with one key are handled one after the other. Its value has
+                1 to 128 visible ASCII characters, without `%` and `"`. The default is the base class's key.
             name: Its name in subjects. The default is the class's in snake case, without an ending such as `V2`.
-            major: Its major version.
-            revision: Counts the compatible changes within a major version.
+                Set the name before you rename the class.
+            major: Its major version. A breaking change is a new class with the next `major`: see `upcast`.
+            revision: Counts the compatible changes within a major version, such as a new optional field.
             entry: It begins a flow.
             end: It ends a flow.
             failure: Its flow can no longer succeed.
@@ -159,7 +173,10 @@ def key_field(event: type[Event], key: str) -> str:
 
 
 def upcast(function: Conversion) -> Conversion:
-    """Lets the consumers of the version that `function` returns take the older one that it gets. It must be pure."""
+    """Lets the consumers of the version that `function` returns take the older one that it gets. It must be pure.
+
+    Upcasts chain across several versions, as downcasts do. Both also work on generated events.
+    """
     older, newer = _versions(function)
     if info(older).major >= info(newer).major:
         raise DeclarationError(f"{function.__qualname__}: an upcast takes an older major version than it returns")

@@ -27,15 +27,19 @@ class Options(TypedDict, total=False):
     """The settings of a subscriber, an outside call or a step. A duration may be text, such as `"250ms"`."""
 
     attempts: int
-    """The attempts before the event becomes a dead letter; 10."""
+    """The number of attempts before the event becomes a dead letter. The default is 10."""
     backoff: timedelta | str
-    """The first delay between attempts; 250 ms."""
+    """The first delay between attempts. The default is 250 ms."""
     backoff_max: timedelta | str
-    """The longest delay between attempts; a minute."""
+    """The longest delay between attempts. The default is a minute."""
     timeout: timedelta | str
-    """The time for one attempt; 30 seconds."""
+    """The time for one attempt. The default is 30 seconds.
+
+    After that the transaction is rolled back, and the pool gets a new connection. An async handler is cancelled, and a
+    blocking handler fails at its next statement.
+    """
     concurrency: int
-    """The deliveries in flight for each replica; 16."""
+    """The most deliveries in flight on each replica, each for a different key. The default is 16."""
     rate_limit: str
     """How often the handler may start, across replicas, such as `"50/s"`, `"30/min"` or `"100/h"`."""
     fair_among: str
@@ -43,7 +47,7 @@ class Options(TypedDict, total=False):
     rate_for_each: str
     """A rate for each of its values, such as `"10/s"`."""
     at_most_per_key: int
-    """Bounds a cycle of events that the handler is part of."""
+    """The most events that the handler publishes for one key. Set it to bound a cycle of events."""
     recurring: bool
     """The cycle that it is part of is meant to go on."""
 

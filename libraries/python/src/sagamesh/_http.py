@@ -9,6 +9,9 @@ from uuid import UUID
 
 from pydantic_core import to_json, to_jsonable_python
 
+# The largest body that an operation accepts, and that a named publisher records.
+BODY_BYTES_MAX = 256 * 1024
+
 _PROBLEM_TYPES = {413: "too-large", 415: "media-type", 422: "invalid", 500: "internal", 503: "unavailable"}
 
 

@@ -21,12 +21,11 @@ from ._errors import Reject, RetryAfter, faults, summary
 from ._events import BadKey
 from ._failures import Fault, fault_of, reason, sqlstate
 from ._handlers import Handler, Operation
-from ._http import Problem, Request, Response, encode_reply
+from ._http import BODY_BYTES_MAX, Problem, Request, Response, encode_reply
 from ._registry import Registry
 from ._tracing import continued, traceparent
 from ._tx import handling, transaction
 
-BODY_BYTES_MAX = 256 * 1024
 _WAIT_SECONDS_MAX = 60
 # The reruns and the statuses are those of the runtime's operations.
 _RUNS_MAX = 3
@@ -137,7 +136,7 @@ class Invocation:
             "rerun": self.rerun,
         }
         # The body goes as the client wrote it, so that a decimal keeps its digits.
-        request = f'{json.dumps(fields)[:-1]}, "body": {body}}}'
+        request = dumps_with_raw(fields, "body", body)
         try:
             async with transaction(database) as db:
                 claim = await call(database, db, "claim_request", request)
@@ -218,6 +217,12 @@ def _json_text(request: Request) -> str:
         return body.decode()
     except ValueError as error:
         raise Problem.bad_request(f"the body is no JSON: {error}") from None
+
+
+def dumps_with_raw(fields: Mapping[str, Any], name: str, raw: str) -> str:
+    """A JSON object of `fields` and one more member, whose value is the JSON text `raw`. That text must be valid."""
+    members = {key: json.dumps(value) for key, value in fields.items()} | {name: raw}
+    return "{" + ", ".join(f"{json.dumps(key)}: {text}" for key, text in members.items()) + "}"
 
 
 def wait_seconds(prefer: str) -> int:

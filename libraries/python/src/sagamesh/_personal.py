@@ -19,7 +19,10 @@ class _IsPersonal:
 
 
 Personal = Annotated[T, _IsPersonal]
-"""Marks a field as personal data, which captures pseudonymize and the observer masks: `phone: Personal[str]`."""
+"""Marks a field as personal data, which captures pseudonymize and the observer masks: `phone: Personal[str]`.
+
+You can use it at any depth of an event, a request, a saga's state or a call's result.
+"""
 
 
 def is_personal(annotation: Any) -> bool:

@@ -22,7 +22,11 @@ class Publisher(Generic[Db, Publishes]):
         self._service, self._emitter, self._recording = service, emitter, recording
 
     def within(self, db: Db, *, context: Mapping[str, str] | None = None) -> "Block[Db, Publishes]":
-        """A block, for `with` or `async with`, whose events join the transaction of `db`. Commit after the block."""
+        """A block, for `with` or `async with`, whose events join the transaction of `db`. Commit after the block.
+
+        The session or connection stays yours. A savepoint that is rolled back inside the block drops its events. With
+        psycopg, write such a savepoint with `transaction()`, or on a cursor that you open inside the block.
+        """
         database = self._service.database
         return Block(publishing(database, db, self._emitter, context, self._recording), is_async=database.is_async)
 

@@ -10,8 +10,6 @@ from urllib.parse import parse_qsl
 
 from ._errors import DeclarationError
 
-BODY_BYTES_MAX = 256 * 1024
-
 _CREDENTIAL = re.compile(r"passw|passphrase|secret|csrf|credential|authorization|(token|api.?key)$", re.IGNORECASE)
 _REDACTED = "redacted"
 

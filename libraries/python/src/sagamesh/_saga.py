@@ -64,11 +64,15 @@ class SagaStep(Consumer):
 def step(name: str | None = None, *, key: str | None = None, **options: Unpack[Options]) -> Callable[[Method], Method]:
     """Marks a method `(self, effects: Effects[...], event: A | B)` as a step. Keep I/O, clocks and chance out of it.
 
-    With `tx: Tx[...]` in place of `effects`, it also runs SQL, in the commit of the new state and its events.
+    With `tx: Tx[...]` in place of `effects`, it also runs SQL, in the commit of the new state and its events. The state
+    is then locked while the step runs.
+
+    Sort a `set` before you publish for each member. Its order differs between processes, so a replay would differ too.
 
     Args:
         name: The stored name of a step for one event, instead of `<saga>-on-<event>`.
         key: The field of the event that selects the state.
+        options: The settings in `Options`, as for a subscriber.
     """
     if callable(name):
         raise DeclarationError("write `@step()`, with parentheses")

@@ -32,7 +32,25 @@ Rest = ParamSpec("Rest")
 
 
 class Service(Registry[Db]):
-    """A service: its subscribers, outside calls, operations, sagas, cron schedules and flows."""
+    """A service: its subscribers, outside calls, operations, sagas, cron schedules and flows.
+
+    A service has one adapter, so its handlers with a `tx` are all `def` or all `async def`. Blocking handlers run in up
+    to 64 threads, or under Django in the request's thread. Your own pool or engine has to use `READ COMMITTED`, which
+    is PostgreSQL's default.
+
+    The library keeps one connection beside the pool, and probes the database on it every second. That tells the sidecar
+    whether your program can work, also with a pool of your own:
+
+    - If the database is down, read-only or out of space, or the handler's connection breaks, the library answers 503
+      and the delivery uses no attempt.
+    - If connections fall silent, the library cuts the pool's old connections after about nine seconds, also those that
+      your other code holds. It ends their sessions, unless they belong to a pooler.
+    - A statement that waits for a lock, or in a pooler's queue, may wait until the handler's `timeout`.
+    - If the pool has no free connection, the delivery is postponed after at most 15 seconds. Give your own SQLAlchemy
+      engine a `pool_timeout` that is shorter than the `timeout`.
+
+    Where you have not set them, a pool's connections get a `connect_timeout` of five seconds and TCP keepalives.
+    """
 
     def __init__(
         self, name: str, database: Database[Db], *, events: ModuleType | None = None, schema: str | Path | None = None
@@ -59,11 +77,20 @@ class Service(Registry[Db]):
     ) -> Callable[[Callable[[Tx[Db, P], E], Done]], Callable[[Tx[Db, P], E], Done]]:
         """Declares a function `(tx: Tx[...], event: SomeEvent)`, whose transaction commits once for each event.
 
+        - If the function raises `Reject`, or makes an invalid or undeclared event, the event becomes a dead letter.
+        - If it raises `RetryAfter`, or loses its database, the event comes again without using an attempt.
+        - If it raises anything else, the delivery is retried with back-off. That includes the error of a wrong
+          statement, or of another database.
+
+        With OpenTelemetry's API installed, the function runs in the trace of its event.
+
         Args:
             name: Its stored name. The default is the function's, with dashes; pass that before you rename it.
-            batch: Lets up to so many deliveries share a transaction. The function is still called for each.
+            batch: Lets up to this many deliveries share a transaction, at most 256. The function is still called for
+                each event, and starts as in a transaction of its own. After a failure, each event comes alone.
             read_model: The name under which it is rebuilt together with other subscribers.
-            reset: Deletes what it has written, for a rebuild.
+            reset: A function of `tx` that deletes the subscriber's rows, for a rebuild.
+            options: The settings in `Options`, such as `attempts=3` or `timeout=timedelta(seconds=5)`.
         """
         _check_parentheses(name, "subscriber")
 
@@ -85,10 +112,14 @@ class Service(Registry[Db]):
     ) -> Callable[[Callable[[Call[P], E], Result]], Callable[[Call[P], E], Result]]:
         """Declares an outside call `(call: Call[...], event: SomeEvent)`. It may repeat; its events commit once.
 
+        A call has no transaction, so it can be `def` or `async def` with any adapter.
+
         Args:
             name: Its stored name. The default is the function's, with dashes.
             record: A function `(tx: Tx[...], event: SomeEvent, result: SomeType)`. The call then returns its result
-                and publishes nothing, and this function writes and publishes in a transaction, once.
+                and publishes nothing, and this function writes and publishes in a transaction, once. The sidecar
+                keeps the result, so a retry of this function does not repeat the call.
+            options: The settings in `Options`, such as `attempts=70` or `rate_limit="50/s"`.
         """
         _check_parentheses(name, "call")
 
@@ -121,11 +152,24 @@ class Service(Registry[Db]):
         After `tx`, the function takes the route's parameters by their names, and the body under any other. It returns a
         `Reply`, or a value for 200, or `None` for 204.
 
+        Raise a `Problem` to refuse the request. Your framework's own errors, such as `HTTPException` and `Http404`,
+        roll back and get their usual response. The body is JSON of at most 256 KiB, and a reply cannot hold `nan` or
+        `inf`.
+
+        After a unique violation, a deadlock, a serialization failure or a lock timeout, the function runs again, up to
+        three times in all. The client then gets 409 for a unique violation, and otherwise 503. The function may be idle
+        in its transaction for 30 seconds, unless the database sets `idle_in_transaction_session_timeout`.
+
+        An operation gets no query parameters and no injected dependencies, because a replay would lack them. Write a
+        route that only reads in your web framework.
+
         Args:
             route: Such as `"POST /trips/{trip_id}/cancel"`.
             name: Its stored name. The default is the function's, with dashes.
-            context: Takes the flow's context, such as its tenant, from the request.
-            outcome: Returns the reply for a client that waits for a key, or `None` until there is one.
+            context: Takes the flow's context, such as its tenant, from the request. Read `request.header("x-tenant")`,
+                or `request.native` for what your authentication has left there.
+            outcome: A function `(tx, key)` for a client that sends `Prefer: wait=N`, and waits for at most 60 seconds.
+                It returns the reply, or `None` until there is one. Name the key with `Reply.awaiting`.
             only_publishes: It writes no row and schedules nothing, so recovery can redo it from its events.
             recorded: Whether its requests are stored for captures.
         """
@@ -148,6 +192,9 @@ class Service(Registry[Db]):
 
         The function `(tx: Tx[...], event: SomeEvent)` gets the request's first event. Call the request's own code, and
         return its reply. The transaction commits only if it publishes what the stream holds.
+
+        In your rows, write `coalesce(mesh.original_time(), now())` in place of `now()`, so that they keep the time of
+        the lost transaction.
         """
         operation = next((it for it in self._operations() if it.function is of), None)
         emitter = of._emitter if isinstance(of, Publisher) else operation
@@ -169,7 +216,12 @@ class Service(Registry[Db]):
     def cron(
         self, schedule: str, *, time_zone: str = "UTC", name: str | None = None
     ) -> Callable[[Callable[[Effects[P], datetime], Done]], Callable[[Effects[P], datetime], Done]]:
-        """Declares a function `(effects: Effects[...], due: datetime)`, whose events are published once a run."""
+        """Declares a function `(effects: Effects[...], due: datetime)`, whose events are published once a run.
+
+        `schedule` is a cron pattern, such as `"0 18 * * MON-FRI"`, in the IANA zone `time_zone`. `due` is in UTC. A run
+        can only publish. It has no transaction, so it can be `def` or `async def` with any adapter. The stored `name`
+        defaults to the function's, with dashes.
+        """
 
         def declare(function: Callable[[Effects[P], datetime], Done]) -> Callable[[Effects[P], datetime], Done]:
             publishes, others = signature(function, Effects)

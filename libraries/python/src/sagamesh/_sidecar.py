@@ -21,7 +21,7 @@ from ._saga import SagaStep
 from ._signature import refusal
 
 # A full batch of the largest events fits.
-BODY_BYTES_MAX = 32 * 1024 * 1024
+BATCH_BYTES_MAX = 32 * 1024 * 1024
 
 
 async def answer(service: Registry[Any], kind: str, name: str, request: Request, host: Host) -> Response:

@@ -5,12 +5,12 @@ from collections.abc import Awaitable, Callable, Iterable, MutableMapping
 from typing import Any
 from urllib.parse import quote, unquote
 
-from . import _operations, _sidecar
+from . import _sidecar
 from ._handlers import PLACEHOLDER, Operation
-from ._http import Problem, Request, Response
+from ._http import BODY_BYTES_MAX, Problem, Request, Response
 from ._incoming import Incoming
 from ._operations import Host, Invocation
-from ._record import BODY_BYTES_MAX, Received
+from ._record import Received
 from ._registry import Registry
 
 __all__ = ["RecordRequests", "application"]
@@ -85,12 +85,12 @@ def _path(scope: Message) -> str:
 async def _respond(service: Registry[Any], scope: Message, receive: Receive) -> Response:
     path = _path(scope)
     if scope["method"] == "POST" and (names := re.fullmatch(r"/mesh/([^/]+)/([^/]+)", path)):
-        request = await read(scope, receive, _sidecar.BODY_BYTES_MAX, scope)
+        request = await read(scope, receive, _sidecar.BATCH_BYTES_MAX, scope)
         return await _sidecar.answer(service, names[1], names[2], request, Host())
     found = matching(service, path)
     for operation, parameters in found:
         if operation.method == scope["method"]:
-            request = await read(scope, receive, _operations.BODY_BYTES_MAX, scope)
+            request = await read(scope, receive, BODY_BYTES_MAX, scope)
             return await Invocation(service, operation, parameters, request, Host()).respond()
     if not found:
         raise Problem.not_found("there is no such route")

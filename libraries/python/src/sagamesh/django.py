@@ -42,14 +42,31 @@ _ADDRESS = {"NAME": "dbname", "USER": "user", "PASSWORD": "password", "HOST": "h
 
 
 def database_settings(url: str | None = None) -> dict[str, Any]:
-    """The entry of `DATABASES` for `url`, or else for `MESH_DATABASE_URL`."""
+    """The entry of `DATABASES` for `url`, or else for `MESH_DATABASE_URL`.
+
+    These other settings of Django 5.2 matter:
+
+    - `OPTIONS["pool"]`: by Django's default, each delivery opens a connection. Avoid that with a pool, such as
+      `{"max_size": 16}`, which needs `psycopg[pool]`.
+    - `CONN_MAX_AGE` is an alternative to a pool only under WSGI. Under ASGI leave it at 0: each request has its own
+      thread, so connections would pile up.
+    - `ATOMIC_REQUESTS` can stay on, because the mounted views open their own transactions.
+    - `DATA_UPLOAD_MAX_MEMORY_SIZE` limits a batch. A larger batch falls back to single deliveries.
+    - `TEST["TEMPLATE"]`: `manage.py test` makes a database without the schema `mesh`. Name an idle database that has
+      the schema here, or use pytest.
+    """
     options = conninfo_to_dict(for_libpq(url) if url else database_url())
     address = {setting: options.pop(name, "") for setting, name in _ADDRESS.items()}
     return {"ENGINE": "django.db.backends.postgresql", **address, "OPTIONS": options}
 
 
 class Django(Adapter[BaseDatabaseWrapper]):
-    """A handler runs in `transaction.atomic(using)`, so models need no `tx.db`, which is that connection."""
+    """A handler runs in `transaction.atomic(using)`, so models need no `tx.db`, which is that connection.
+
+    Use models only in the handler's own thread, and only until the handler ends. Models use their thread's connection,
+    which the library cannot take away, so any other write commits on its own. With several databases, only the alias
+    `using` commits with the handler's events. If an `on_commit` function fails, the commit stands.
+    """
 
     def __init__(self, using: str = DEFAULT_DB_ALIAS) -> None:
         self.using = using
@@ -177,6 +194,9 @@ def _drop_if_lost(db: Any, watch: Watch) -> None:
 
 def urls(service: Registry[Any], *, decorators: Sequence[Callable[[Any], Any]] = ()) -> list[URLPattern]:
     """The sidecar's routes and the operations, for the root `urlpatterns`. Call it after the handlers are declared.
+
+    `CsrfViewMiddleware` and `LoginRequiredMiddleware` let the sidecar pass, and apply to operations. Under WSGI, a
+    client that waits for an outcome holds a worker.
 
     Args:
         decorators: Wrap each operation's async view, outermost first, such as `login_required` or `csrf_exempt`. The

@@ -5,7 +5,7 @@ from typing import Any
 
 from fastapi import FastAPI, Request, Response, params
 
-from . import _http, _operations, _sidecar
+from . import _http, _sidecar
 from ._handlers import Operation
 from ._operations import Host, Invocation
 from ._registry import Registry
@@ -35,7 +35,7 @@ def mount(
             kind, name = request.path_params["kind"], request.path_params["name"]
             return await _sidecar.answer(service, kind, name, received, _host(app))
 
-        return await _serve(request, _sidecar.BODY_BYTES_MAX, answer)
+        return await _serve(request, _sidecar.BATCH_BYTES_MAX, answer)
 
     app.add_route("/mesh/{kind}/{name}", sidecar, methods=["POST"], include_in_schema=False)
     # A catch-all route or a mount at the root must not hide it.
@@ -65,7 +65,7 @@ def _endpoint(app: FastAPI, service: Registry[Any], operation: Operation) -> Cal
         async def answer(received: _http.Request) -> _http.Response:
             return await Invocation(service, operation, path, received, _host(app)).respond()
 
-        return await _serve(request, _operations.BODY_BYTES_MAX, answer)
+        return await _serve(request, _http.BODY_BYTES_MAX, answer)
 
     return endpoint
 

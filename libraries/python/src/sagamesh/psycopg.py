@@ -90,7 +90,10 @@ class _OnPool(Adapter[Db]):
 
 
 class Psycopg(_OnPool[Connection[Any]]):
-    """For `def` handlers. It takes your pool or a URL, and by default makes a pool for `MESH_DATABASE_URL`."""
+    """For `def` handlers. It takes your pool or a URL, and by default makes a pool for `MESH_DATABASE_URL`.
+
+    The default pool has 16 connections.
+    """
 
     pool: ConnectionPool[Any]
 

@@ -34,7 +34,10 @@ AsyncTx: TypeAlias = _effects.Tx[AsyncSession, Publishes]
 
 
 def engine_url(url: str | None = None) -> URL:
-    """`url`, or else `MESH_DATABASE_URL`, as SQLAlchemy spells it for the driver psycopg."""
+    """`url`, or else `MESH_DATABASE_URL`, as SQLAlchemy spells it for the driver psycopg.
+
+    Build your engine from it, because `meshctl sync` imports your code without a database.
+    """
     return make_url(for_libpq(url) if url else database_url()).set(drivername="postgresql+psycopg")
 
 
@@ -149,7 +152,14 @@ class _OnEngine(Adapter[Db]):
 
 
 class SQLAlchemy(_OnEngine[Session]):
-    """For `def` handlers. It takes your engine or session factory, and by default connects to `MESH_DATABASE_URL`."""
+    """For `def` handlers. It takes your engine or session factory, and by default connects to `MESH_DATABASE_URL`.
+
+    The default engine has 16 connections. Your own engine may use psycopg, psycopg2 or, with `AsyncSQLAlchemy`,
+    asyncpg.
+
+    Your `before_commit` and `after_commit` listeners run around the real commit, once for a batch, and not for a
+    rollback. As always, they also run when a `begin_nested()` block ends. If `after_commit` fails, the commit stands.
+    """
 
     sessions: sessionmaker[Session]
 

@@ -9,8 +9,10 @@ import { onPool } from "./pool.ts";
 import { clientWith, splitTls } from "./tls.ts";
 
 /**
- * The options for a pool of 16 connections that reads TLS settings as the sidecar does, from the URL and from libpq's
- * variables. Pass them to `new pg.Pool`, to Drizzle as `connection`, or to `new PrismaPg`.
+ * The options for a pool of 16 connections with the sidecar's TLS settings. Those come from the URL and the `PGSSL`
+ * variables, which node-postgres on its own reads differently. A CA file replaces the public authorities.
+ *
+ * Pass the options to `new pg.Pool`, to Drizzle as `connection`, or to `new PrismaPg`.
  */
 export function poolOptions(url: string): pg.PoolConfig {
   const { url: connectionString, tls } = splitTls(url, process.env);

@@ -70,7 +70,10 @@ function followClaims(pool: Pool): (answer: unknown) => Connection | undefined {
   return (answer) => pool._clients.find((client) => answers.get(client) === answer);
 }
 
-/** Takes a `PrismaClient` for PostgreSQL. `tx.db` is its interactive transaction. */
+/**
+ * Takes a `PrismaClient` of Prisma 7, with `@prisma/adapter-pg`. `tx.db` is its interactive transaction, whose timeout
+ * and isolation level the library sets. See `ServiceOptions.db` for other drivers.
+ */
 export function prisma<PrismaClient extends Client>(client: PrismaClient): Database<PrismaTransaction<PrismaClient>> {
   type Db = PrismaTransaction<PrismaClient>;
   const interact = <Result>(work: (db: Db) => Promise<Result>, maxWait = FOREVER_MS, timeout = FOREVER_MS) =>

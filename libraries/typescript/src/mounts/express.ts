@@ -8,7 +8,13 @@ import type { Service } from "../service.ts";
 
 export type { MountOptions };
 
-/** Serves the operations and the sidecar's requests, and passes on all others: `app.use(middleware(mesh))`. */
+/**
+ * Serves the operations and the sidecar's requests below `/mesh/`, and passes on all other requests:
+ * `app.use(middleware(mesh))`. Your JSON body parser may come before or after it.
+ *
+ * To authenticate the operations, mount `{ only: "sidecar" }`, then your authentication, and then `{ only: "operations"
+ * }`.
+ */
 export function middleware<Db>(service: Service<Db>, options: MountOptions = {}) {
   return (request: IncomingMessage, response: ServerResponse, next: (error?: unknown) => void): void => {
     const serve = route(service.registry, request.method ?? "", request.url ?? "", options);

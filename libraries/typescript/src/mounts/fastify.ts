@@ -34,7 +34,13 @@ function operationHandler<Db>(registry: Registry<Db>, operation: Operation<Db>) 
   return handler((parameters, request) => serveOperation(registry, operation, () => parameters, request));
 }
 
-/** Serves the service's operations and the sidecar's requests: `app.register(plugin(mesh))`. Your hooks apply. */
+/**
+ * Serves the service's operations and the sidecar's requests: `app.register(plugin(mesh))`. Your hooks apply.
+ *
+ * Fastify's router takes parameters of up to 100 characters. The plugin also serves an operation with a longer key, but
+ * your `onRequest` hooks then find the path in `params["*"]`. If your hooks read parameters, set `routerOptions: {
+ * maxParamLength: 128 }`.
+ */
 export function plugin<Db>(service: Service<Db>, { only }: MountOptions = {}): FastifyPluginAsync {
   const { registry } = service;
   return async (app) => {

@@ -60,7 +60,13 @@ export class TestBed<Db> {
     this.#stop = stop;
   }
 
-  /** Starts the database, with the `mesh` schema and the service's `migrate`. End with `stop`, or declare it with `await using`. */
+  /**
+   * Starts a throwaway database, with the `mesh` schema and the service's `migrate`. End the bed with `stop`, or
+   * declare it with `await using`.
+   *
+   * It needs `meshctl` on the `PATH`, or in the variable `MESHCTL`. Jest and Vitest end a test after five seconds, so
+   * give the test a longer timeout.
+   */
   static async start<Db>(service: Service<Db>, options: BedOptions<NoInfer<Db>> = {}): Promise<TestBed<Db>> {
     const { registry } = service;
     const connect = options.db ?? registry.options.db;

@@ -54,6 +54,8 @@ class Bed:
     """A service on the database at `url`, which has the schema `mesh` and the service's tables, until `close`.
 
     Its methods block, also for async handlers. Under pytest, the fixture `start_bed` supplies the database.
+
+    The bed has no broker, and delivers no published event onwards. Use `explore` to run whole flows.
     """
 
     def __init__(self, service: Registry[Any], url: str) -> None:

@@ -14,14 +14,22 @@ from ._bed import Bed, StartBed
 
 @pytest.fixture(scope="session")
 def mesh_database(pytestconfig: pytest.Config) -> Iterator[Callable[[str], str]]:
-    """Gives the URL of a service's migrated database, which tests copy. Override it to use a server of your own."""
+    """Gives the URL of a service's migrated database, which tests copy. Override it to use a server of your own.
+
+    The server comes from `meshctl dev database`, with the `meshctl` in the variable `MESHCTL`, in the virtual
+    environment or on the `PATH`.
+    """
     with ExitStack() as servers:
         yield cache(lambda service: servers.enter_context(_server.database(service, pytestconfig.rootpath)))
 
 
 @pytest.fixture
 def start_bed(mesh_database: Callable[[str], str], request: pytest.FixtureRequest) -> Iterator[StartBed]:
-    """Puts a service on a fresh database until the test ends: `bed = start_bed(mesh)`."""
+    """Puts a service on a fresh database until the test ends: `bed = start_bed(mesh)`.
+
+    Your `sessionmaker`, Django's models and `mesh.read_saga` use that database too. Under pytest-django, the test needs
+    no mark `django_db`.
+    """
     with ExitStack() as beds:
         beds.enter_context(_allowed_by_pytest_django(request))
 
