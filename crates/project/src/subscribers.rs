@@ -132,31 +132,49 @@ struct File {
     schemas: BTreeMap<Spanned<String>, Spanned<String>>,
 }
 
+/// The table `[subscribers.NAME]`, or that of a saga's step. `meshctl relay --help` lists the keys for users.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Table {
+    /// The type that the subscriber consumes.
     event: Spanned<String>,
-    /// A step has none.
+    /// A path of the service's program, or an `http://` URL. A step has none.
     url: Option<Spanned<String>>,
+    /// The types that the subscriber may publish or schedule.
     #[serde(default)]
     publishes: Vec<Spanned<String>>,
+    /// Whether the program commits (`claim`, the default) or the sidecar (`reply`).
     #[serde(default)]
     mode: Mode,
+    /// Older major versions that the subscriber also receives, unchanged.
     #[serde(default)]
     older_majors: Vec<Spanned<u16>>,
+    /// The attempts before the event becomes a dead letter; 10 by default.
     attempts: Option<NonZeroU32>,
+    /// The first delay between attempts; 250 ms by default.
     backoff: Option<Spanned<String>>,
+    /// The longest delay between attempts; a minute by default.
     backoff_max: Option<Spanned<String>>,
+    /// The time for one request, including the reply's body; 30 seconds by default.
     timeout: Option<Spanned<String>>,
+    /// The requests in flight per replica, each for a different key; 16 by default.
     concurrency: Option<NonZeroU16>,
+    /// The most deliveries of all replicas together, such as `50/s`.
     rate_limit: Option<Spanned<String>>,
+    /// A context value, such as `tenant`, among whose values the deliveries are shared fairly.
     fair_among: Option<Spanned<String>>,
+    /// A rate for each value of `fair_among`.
     rate_for_each: Option<Spanned<String>>,
+    /// Bounds a cycle of events that the subscriber is part of.
     at_most_per_key: Option<u32>,
+    /// Says that such a cycle is meant to go on.
     #[serde(default)]
     recurring: bool,
+    /// The most deliveries in one request to a library; 1 by default, and at most 256.
     batch: Option<Spanned<NonZeroU16>>,
+    /// The read model with whose other subscribers this one is rebuilt.
     read_model: Option<Spanned<String>>,
+    /// Whether the library has a reset hook for a rebuild.
     reset: Option<Spanned<bool>>,
     /// Only a step has one.
     key: Option<Spanned<String>>,

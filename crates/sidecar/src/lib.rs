@@ -18,6 +18,7 @@ use mesh::Service;
 /// The arguments of `relay`, declared only for the help. [`run_if_asked`] parses them, because they are a service's flags, not
 /// meshctl's: a service takes an empty `MESH_NATS_CA` as unset, for example, which meshctl refuses.
 #[derive(Debug, Clone, Args)]
+#[command(after_help = include_str!("help.txt"))]
 pub(crate) struct Relay {
     /// The service: the domain of its events, and its NATS user
     service: String,
