@@ -1,4 +1,4 @@
-//! Checks that `docs/errors.md` lists exactly the errors that the code can report, and `docs/operations-events.md` exactly the
+//! Checks that `docs/errors.md` lists exactly the errors that the code can report, and `docs/formats.md` exactly the
 //! operational events.
 
 #![expect(clippy::expect_used, clippy::panic, reason = "a panic in a test helper fails the test")]
@@ -147,7 +147,7 @@ fn documented_tables_match_the_code() {
 fn every_operational_event_has_its_row() {
     let events = variants("crates/mesh/src/base/ops/event.rs", "OpsEvent");
     assert!(!events.is_empty(), "the events are somewhere else now");
-    assert_eq!(events, rows_of("docs/operations-events.md", "## The events"));
+    assert_eq!(events, rows_of("docs/formats.md", "### Operational events"));
 }
 
 #[test]

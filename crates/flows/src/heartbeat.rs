@@ -4,7 +4,7 @@ use envelope::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// One heartbeat, as far as it is needed here; `docs/operations-events.md` describes it.
+/// One heartbeat, as far as it is needed here; `docs/formats.md` describes it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Heartbeat {
     /// The service.

@@ -24,7 +24,7 @@ struct Application {
     language: &'static str,
     /// Adds the ORM to the project's manifest, as the ORM's manual says.
     add: &'static str,
-    /// The `migrate` of `docs/guides/orms.md`.
+    /// The `migrate` of `docs/guides/existing-application.md`.
     migrate: &'static [&'static str],
     /// A value for the image's `COMMAND`, which is tried after the default.
     command: Option<&'static str>,

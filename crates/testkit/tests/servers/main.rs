@@ -7,4 +7,3 @@ mod nats;
 mod postgres;
 mod process;
 mod proxy;
-mod python;

@@ -103,7 +103,7 @@ fn a_heartbeat_lists_the_first_retries_and_counts_all() {
 
 #[test]
 fn events_are_named_in_json_as_in_the_documents() {
-    let page = include_str!("../../../../../docs/operations-events.md");
+    let page = include_str!("../../../../../docs/formats.md");
     let id = Uuid::nil();
     let text = || "x".to_owned();
     let all = [

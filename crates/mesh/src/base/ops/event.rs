@@ -3,7 +3,7 @@
 use serde::Serialize;
 use uuid::Uuid;
 
-/// An operational event, as documented in `docs/operations-events.md`.
+/// An operational event, as documented in `docs/formats.md`.
 ///
 /// It is a notification for people and tools, not a domain event. It may be lost, so nothing may depend on it.
 #[derive(Debug, Clone, PartialEq, Serialize)]
