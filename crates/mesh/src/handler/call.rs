@@ -79,7 +79,8 @@ pub trait CallSubscriber: Send + Sync + 'static {
     }
 
     /// The maximum number of concurrent calls per process; 8 by default. Neither the calls nor the events queued for them count
-    /// towards `MESH_CONCURRENCY`, so a slow system takes no worker from the other subscribers.
+    /// towards `MESH_CONCURRENCY`, so a slow system takes no worker from the other subscribers. Queued events do hold back their
+    /// keys, and count towards the consumer's `max_ack_pending`.
     fn concurrency(&self) -> NonZeroUsize {
         NonZeroUsize::MIN.saturating_add(7)
     }

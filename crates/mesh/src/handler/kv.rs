@@ -12,6 +12,15 @@ use crate::nats::bucket::{Bucket, bucket_name};
 /// There is no transaction. The handler should be idempotent, or its effects should be recognisable as duplicates by the
 /// event id.
 ///
+/// The effect happens at least once. It repeats if the process dies before the result is recorded, if the process loses NATS for
+/// longer than the handler's timeout, or if NATS loses the record or one of the handler's writes. A repeat may come after later
+/// events of its key. Give the other system `received.metadata.id` as an idempotency key, and return
+/// [`Failure::Outage`](crate::Failure::Outage) while that system is down.
+///
+/// Keep state in a [bucket](Kv::bucket). When an update meets another revision, the handler runs again without using an attempt.
+/// Writes carry the header `Mesh-Execution`, by which the runtime checks them after a lost connection. In a test, start the
+/// service on a real NATS server with `testing::RunningKv`.
+///
 /// # Examples
 /// ```
 /// use mesh::{Failure, Handled, Kv, Lifetime, Received, Subscriber};

@@ -61,12 +61,16 @@ pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
     /// Whether deliveries of different keys may share a transaction and its commit, which is several times faster under load.
     ///
     /// Handlers then run one after the other. Each starts with the connection's own settings, role and `search_path`, and with no
-    /// cursor or temporary table. Its deferred constraints and triggers run when it returns.
+    /// cursor or temporary table. Its deferred constraints and triggers run when it returns. So `set local` and row-level security
+    /// work as in a transaction of its own. A handler that changes its role must reset it before it returns, unless that role may
+    /// write the tables in the schema `mesh`. The commit has the strictest `synchronous_commit` that any handler has set, and at
+    /// least the session's own.
     ///
     /// Turn it off when the handler needs what only a transaction of its own gives:
-    /// - its own `now()` or transaction id;
+    /// - its own `now()` or transaction id, where `clock_timestamp()` or the event's time and id will not do;
+    /// - an immediate check of a deferrable constraint in a schema that the role may not use;
     /// - a lock, advisory ones included, that excludes every other delivery, since handlers of one transaction hold locks together;
-    /// - a notification for each delivery, since PostgreSQL merges equal ones within a transaction.
+    /// - a notification for each delivery, since PostgreSQL merges those with equal payloads within a transaction.
     const SHARES_TRANSACTIONS: bool = true;
 
     /// Whether `meshctl subscribers rebuild` may call [`reset`](Self::reset) and deliver the whole stream again. Set it only

@@ -18,6 +18,9 @@ use crate::base::context::ServiceContext;
 /// Periodic work, such as deadlines and sweeps. Every replica ticks, so lock the unit of work with `for update skip locked`,
 /// and use the database's clock to decide what is due.
 ///
+/// An error or a panic rolls the tick back, and the timer backs off for 0.5 to 30 s. A row that always fails would block the
+/// others, so skip such a row for a while. In a test, `TestBed::tick` runs one tick.
+///
 /// # Examples
 /// Register a timer with [`Service::every`](crate::Service::every).
 ///

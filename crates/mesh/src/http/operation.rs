@@ -16,7 +16,11 @@ use crate::{Publishes, Tx};
 /// with the same key. A conflict with another transaction runs `execute` again from the start, so it must keep no state
 /// outside the transaction.
 ///
-/// The transaction runs to completion even if the client disconnects: the request is either committed or rolled back.
+/// The transaction runs to completion even if the client disconnects: the request is either committed or rolled back. A request
+/// that is repeated with its key gets the stored reply, with the header `Idempotency-Replayed: true`.
+///
+/// When more than 256 requests of one operation have been in progress for a tenth of a second, further requests get 503 with
+/// `Retry-After`.
 ///
 /// # Examples
 /// ```
@@ -97,7 +101,8 @@ pub trait Operation: Send + Sync + 'static {
 
     /// The request's context, such as its tenant. Its events inherit it, as do all that they cause; [`Tx::context`] reads it.
     ///
-    /// A repeated `Idempotency-Key` must come with the same context, or it is refused.
+    /// A repeated `Idempotency-Key` must come with the same context, or it gets 422, so that no tenant receives another's reply.
+    /// Leave out values that change with each retry. A context that is over its [limits](FlowContext::check) gets 400.
     ///
     /// # Errors
     /// The response to a request that lacks a value, or may not use it.
@@ -110,6 +115,18 @@ pub trait Operation: Send + Sync + 'static {
     ///
     /// It is called when any replica has published an event about the key, and in rotation in between. `tx` has the request's
     /// context, and is rolled back. After an error the client gets the reply of `execute`, since its request was done.
+    ///
+    /// | case | response |
+    /// |---|---|
+    /// | this returns a reply within N seconds, or within 60 if N is larger | that reply, with `Preference-Applied: wait=N` |
+    /// | the time runs out, or the replica shuts down | the reply of `execute`; the flow goes on |
+    /// | `wait` is missing or malformed, or 4,096 requests already wait on this route and replica | the reply of `execute`, at once |
+    ///
+    /// A waiting request holds no database connection, and does not count for load shedding. Events are noticed within 20 ms, and
+    /// two outcomes are read at a time. An outcome that comes without an event is found within 20 ms for each waiting request,
+    /// and in about 5 s at most unless the reads are saturated.
+    ///
+    /// The wait is part of the request's duration in metrics and traces. Give proxies and clients a timeout above N.
     fn outcome(&self, _tx: &mut Tx, _key: &str) -> impl Future<Output = Result<Option<Reply>, Problem>> + Send {
         async { Ok(None) }
     }

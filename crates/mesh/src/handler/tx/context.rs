@@ -10,7 +10,13 @@ use crate::outbox::PublishError;
 
 impl Tx {
     /// Reads a context value of the event or request that is being handled. The events of a batch each have their own: read
-    /// those with [`Metadata::context`](envelope::Metadata::context).
+    /// those with [`Metadata::context`](envelope::Metadata::context), as an outside call and a service without a database do.
+    ///
+    /// The values are headers of the event, such as `ce-ctxtenant`, so a redrive, a replay and a redo have them too. A cron run
+    /// has none. Use `.ok()` for an optional value, and while flows from before the value existed are still running.
+    ///
+    /// The setting in the example ends with its handler, also in a shared transaction. PostgreSQL applies no policy to a superuser
+    /// or a role with `bypassrls`.
     ///
     /// # Examples
     /// ```

@@ -29,8 +29,11 @@ impl Tx {
     /// then publishes the event, as part of this flow. It takes its place in its key's order at that time, not now. When a lost
     /// transaction is redone, a duration counts from its [original time](Tx::original_time).
     ///
+    /// The event is published within a second of its time, unless a transaction holds its key. A replay does not wait for it.
+    ///
     /// A flow may recur this way without end: the count of [hops](envelope::HOPS_MAX) restarts after a delay above zero, and at a
-    /// point in time that is later than the previous one among the event's causes.
+    /// point in time that is later than the previous one among the event's causes. That time travels as `ce-duetime`, and may be
+    /// in the past. Give a flow without end no deadline.
     ///
     /// # Examples
     /// ```

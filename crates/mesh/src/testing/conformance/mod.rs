@@ -118,6 +118,15 @@ type Outcome<T = ()> = Result<T, ConformanceError>;
 /// # }
 /// ```
 ///
+/// # Causes of a failure
+/// | rule | typical cause |
+/// |---|---|
+/// | [`Rule::Declared`] | `meshctl sync` was not run |
+/// | [`Rule::Handled`] | the bed lacks the rows that the samples need |
+/// | [`Rule::OneTransaction`] | the handler commits |
+/// | [`Rule::Whole`] | the handler uses a second connection, or swallows an error |
+/// | [`Rule::Derived`], [`Rule::Shared`] | the handler uses a random id, or a counter in memory |
+///
 /// # Errors
 /// The first broken rule, or the reason why the suite cannot continue.
 pub async fn conformance<E: Event, G>(

@@ -60,7 +60,17 @@ impl Tx {
     /// statement or value works too, and runs at once. Bind an enum as text, and cast it in the statement.
     ///
     /// The values of a write that is held back are part of the query's text. PostgreSQL shows them wherever it shows or logs a
-    /// query, also in the report of a deadlock. Use an ordinary statement for a secret.
+    /// query: in `pg_stat_activity`, in the log of errors and slow statements, and in the report of a deadlock, whatever
+    /// `log_min_error_statement` is. Use an ordinary statement for a secret. Held writes also work through `PgBouncer` in
+    /// transaction mode.
+    ///
+    /// Read first, then defer: once a handler takes the connection while writes are held back, the rest of that batch defers
+    /// nothing. Writes are held back only on Tokio's multi-threaded runtime, and never in a replay, a rehearsal, a rebuild or a
+    /// recovery. In a test, `TestBed::deliver_batch` holds them back, and `TestBed::deliver` runs them at once.
+    ///
+    /// Handlers stay isolated from each other. If the database has functions of your own, a deferrable constraint, or a default
+    /// that calls `set_config`, the session is reset between their writes. A call of `set_config` in a view, a policy or a check
+    /// is not noticed.
     ///
     /// # Examples
     /// ```
