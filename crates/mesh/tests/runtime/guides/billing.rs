@@ -1,4 +1,4 @@
-//! The code of `docs/guides/timers.md`.
+//! The code of `docs/guides/calls-and-time.md`.
 
 use std::time::Duration;
 

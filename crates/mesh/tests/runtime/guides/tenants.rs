@@ -1,4 +1,4 @@
-//! The code of `docs/guides/context.md`.
+//! A tenant in the context, used for row-level security. `docs/guides/services.md` links to it.
 
 use mesh::prelude::*;
 use uuid::Uuid;

@@ -1,0 +1,137 @@
+// The code of docs/guides/services.md and docs/guides/calls-and-time.md: a service that takes a trip's payment.
+
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import type { ClientBase } from "pg";
+import { z } from "zod";
+
+import { postgres } from "../src/adapters/pg.ts";
+import { event, Reply, service, type RequestHead } from "../src/index.ts";
+import { TestBed } from "../src/testing/index.ts";
+
+const TABLE = "create table payment (trip_id uuid primary key, tenant text, charge_id text, is_paid boolean default false)";
+
+const trip = z.object({ trip_id: z.uuid() });
+const PaymentRequested = event("payment_requested", trip.extend({ cents: z.int() }), { key: "trip_id" });
+const CardDeclined = event("card_declined", trip, { key: "trip_id" });
+const PaymentReceived = event("payment_received", trip, { key: "trip_id" });
+const PaymentDue = event("payment_due", trip, { key: "trip_id" });
+const PaymentMissed = event("payment_missed", trip, { key: "trip_id" });
+const DayClosed = event("day_closed", z.object({ at: z.string() }), { key: "at" });
+
+const mesh = service("cashier", { db: postgres });
+
+const NewPayment = PaymentRequested.schema;
+
+async function outcome({ db }: { db: ClientBase }, trip_id: string) {
+  const found = await db.query("select 1 from payment where trip_id = $1 and is_paid", [trip_id]);
+  return found.rowCount ? Reply.ok("paid") : undefined;
+}
+
+const context = ({ headers }: RequestHead) => ({ tenant: headers["x-tenant"]?.toString() });
+
+mesh.operation("POST /payments", NewPayment, { publishes: [PaymentRequested], context, outcome }, async (tx, body) => {
+  await tx.db.query("insert into payment (trip_id, tenant) values ($1, $2)", [body.trip_id, tx.context.tenant]);
+  tx.publish(PaymentRequested, body);
+  return Reply.accepted("pending").awaiting(body.trip_id);
+});
+
+const Notice = z.object({ trip_id: z.uuid() });
+
+mesh.operation("POST /webhooks/paid", Notice, { publishes: [PaymentReceived] }, async (tx, { trip_id }) => {
+  tx.continueFlow(trip_id);
+  const paid = await tx.db.query("update payment set is_paid = true where trip_id = $1 and not is_paid", [trip_id]);
+  if (paid.rowCount) tx.publish(PaymentReceived, { trip_id });
+});
+
+/** Stands in for the client of a payment provider. */
+const provider = {
+  charge: async (cents: number, idempotencyKey: string) => ({ id: idempotencyKey, declined: cents > 100_000 }),
+};
+
+mesh.call(
+  "charge-card",
+  PaymentRequested,
+  { publishes: [CardDeclined], result: z.object({ id: z.string(), declined: z.boolean() }), attempts: 70 },
+  (call, payment) => provider.charge(payment.cents, call.idempotencyKey),
+  async (tx, { trip_id }, charge) => {
+    await tx.db.query("update payment set charge_id = $1 where trip_id = $2", [charge.id, trip_id]);
+    if (charge.declined) tx.publish(CardDeclined, { trip_id });
+  },
+);
+
+mesh.subscriber("start-deadline", PaymentRequested, { publishes: [PaymentDue] }, (tx, { trip_id }) => {
+  tx.schedule(PaymentDue, { trip_id }, "15m");
+});
+
+mesh.subscriber("check-deadline", PaymentDue, { publishes: [PaymentMissed] }, async (tx, { trip_id }) => {
+  const unpaid = await tx.db.query("select 1 from payment where trip_id = $1 and not is_paid for update", [trip_id]);
+  if (unpaid.rowCount) tx.publish(PaymentMissed, { trip_id });
+});
+
+mesh.subscriber("stop-deadline", PaymentReceived, {}, (tx, { trip_id }) => tx.cancelScheduled(PaymentDue, trip_id));
+
+mesh.cron("close-day", "0 18 * * MON-FRI", { timeZone: "Europe/Berlin", publishes: [DayClosed] }, (effects, due) => {
+  effects.publish(DayClosed, { at: due.toISOString() });
+});
+
+const project = mkdtempSync(join(tmpdir(), "guide-"));
+writeFileSync(
+  join(project, "mesh.toml"),
+  '[project]\nname = "tests"\n\n[services.cashier]\ncommand = ["node"]\nrelay = true\n',
+);
+const bed = await TestBed.start(mesh, { project });
+const rows = async (text: string, values: string[] = []) => (await bed.transaction((db) => db.query(text, values))).rows;
+await rows(TABLE);
+
+async function openPayment(): Promise<string> {
+  const trip_id = randomUUID();
+  await rows("insert into payment (trip_id) values ($1)", [trip_id]);
+  return trip_id;
+}
+
+await test("the guides' service", async (t) => {
+  t.after(() => bed.stop().finally(() => rmSync(project, { recursive: true })));
+
+  await t.test("counts a repeated webhook once", async () => {
+    const trip_id = await openPayment();
+    const first = await bed.request("POST /webhooks/paid", { trip_id });
+    assert.deepEqual(first.published(PaymentReceived), [{ trip_id }]);
+    assert.deepEqual((await bed.request("POST /webhooks/paid", { trip_id })).publishedNames, []);
+  });
+
+  await t.test("notices that an unpaid trip has missed its deadline", async () => {
+    const trip_id = await openPayment();
+    const requested = await bed.deliver(PaymentRequested, { trip_id, cents: 900 });
+    assert.deepEqual(requested.scheduled(PaymentDue), [{ trip_id }]);
+    assert.deepEqual((await bed.deliver(PaymentDue, { trip_id })).publishedNames, ["payment_missed"]);
+  });
+
+  await t.test("records that a card over its limit is declined", async () => {
+    const trip_id = await openPayment();
+    const requested = await bed.deliver(PaymentRequested, { trip_id, cents: 100_001 });
+    assert.deepEqual(requested.published(CardDeclined), [{ trip_id }]);
+    assert.equal((await rows("select 1 from payment where trip_id = $1 and charge_id is not null", [trip_id])).length, 1);
+  });
+
+  await t.test("lets a tenant wait for its payment, which ends the deadline", async () => {
+    const trip_id = randomUUID();
+    const body = { trip_id, cents: 900 };
+    const headers = { "x-tenant": "acme", "idempotency-key": "k" };
+    assert.equal((await bed.request("POST /payments", body, headers)).body, "pending");
+    assert.equal((await bed.request("POST /webhooks/paid", { trip_id })).continuedFlow, trip_id);
+    assert.equal((await bed.request("POST /payments", body, { ...headers, prefer: "wait=60" })).body, "paid");
+    assert.deepEqual(await rows("select tenant from payment where trip_id = $1", [trip_id]), [{ tenant: "acme" }]);
+    assert.deepEqual((await bed.deliver(PaymentReceived, { trip_id })).cancelled(PaymentDue), [trip_id]);
+    assert.deepEqual((await bed.deliver(PaymentDue, { trip_id })).publishedNames, []);
+  });
+
+  await t.test("closes the day", () => {
+    const at = "2027-01-04T17:00:00.000Z";
+    assert.deepEqual(bed.cron("close-day", new Date(at)).published(DayClosed), [{ at }]);
+  });
+});
