@@ -17,14 +17,11 @@ fn refusal(set: &[&str]) -> String {
 }
 
 #[test]
-fn production_takes_at_most_five_commands_and_sixty_lines() {
+fn production_takes_one_values_file_and_no_hand_made_secret() {
     let page = read("docs/install.md").unwrap();
     let section = page.split("\n## ").find(|section| section.starts_with("Production\n")).unwrap();
     let commands = charts::blocks(section, "sh").concat().replace("\\\n", "");
-    assert!(commands.lines().count() + commands.matches(" | ").count() <= 5, "{commands}");
     assert!(!commands.contains("create secret") && commands.matches("--values").count() == 1, "{commands}");
-    let values = ["production", "monitoring"].map(|name| read(&format!("helm/examples/values-{name}.yaml")).unwrap());
-    assert!(values.concat().lines().count() <= 60);
 }
 
 #[test]

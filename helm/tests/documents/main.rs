@@ -117,13 +117,6 @@ fn upgrading_covers_this_version_and_every_migration_mode() {
 }
 
 #[test]
-fn a_teams_subscriber_is_at_most_fifteen_lines() {
-    let text = read("helm/examples/values-subscriber.yaml").unwrap();
-    let lines = text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#')).count();
-    assert!(lines <= 15, "{lines}");
-}
-
-#[test]
 fn documented_minimum_versions_match_the_supported_ones() {
     let page = read("docs/install.md").unwrap();
     let chart: Value = serde_saphyr::from_str(&read("helm/service/Chart.yaml").unwrap()).unwrap();

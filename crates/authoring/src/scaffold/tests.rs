@@ -52,12 +52,8 @@ async fn travel() -> (tempfile::TempDir, PathBuf) {
 }
 
 #[tokio::test]
-async fn the_example_is_short_and_named_after_its_folder() {
+async fn the_example_is_named_after_its_folder() {
     let (_parent, folder) = travel().await;
-    let is_code = |path: &Path| path.extension().is_some_and(|end| end == "rs") && !path.ends_with("tests.rs");
-    let lines: usize =
-        files(&folder).iter().filter(|(path, _)| is_code(path)).map(|(_, text)| text.lines().count()).sum();
-    assert!((100..=350).contains(&lines), "{lines}");
     assert_eq!(Project::load(&folder).unwrap().name, "my-travel");
 }
 

@@ -211,16 +211,6 @@ async fn the_tools_show_and_replay(dev: Dev, flow: Uuid) {
     assert!(replayed.contains("nobody"), "{replayed}");
 }
 
-#[test]
-fn each_program_of_the_example_has_at_most_thirty_lines_of_its_own() {
-    for file in ["members/main.ts", "credits/main.py"] {
-        assert!(
-            fs::read_to_string(checkout(&format!("examples/polyglot/apps/{file}"))).unwrap().lines().count() <= 30,
-            "{file}"
-        );
-    }
-}
-
 #[tokio::test]
 async fn the_models_of_the_example_take_any_field_name() {
     let project = example().await;

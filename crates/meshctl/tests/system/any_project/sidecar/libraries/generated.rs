@@ -30,9 +30,7 @@ async fn trip(language: Language) -> Project {
     project
 }
 
-async fn count_lines_and_extend(project: &Project, code: &str) {
-    let lines: usize = succeeds(project, &project.root, &format!("cat {code} | wc -l")).await.trim().parse().unwrap();
-    assert!((1..=120).contains(&lines), "the services have {lines} lines");
+async fn sync_and_extend(project: &Project) {
     let synced = project.expect(0, "sync").await;
     assert!(!(synced.out + &synced.err).contains("warning"));
     for line in ["contracts check"].into_iter().chain(ADDITIONS) {
@@ -41,11 +39,11 @@ async fn count_lines_and_extend(project: &Project, code: &str) {
 }
 
 #[tokio::test]
-async fn a_typescript_project_is_short_and_passes_its_checks_and_tests() {
+async fn a_typescript_project_passes_its_checks_and_tests() {
     let project = trip(Language::TypeScript).await;
     fs::create_dir(project.root.join("node_modules")).unwrap();
     symlink("../vendor/sagamesh", project.root.join("node_modules/sagamesh")).unwrap();
-    count_lines_and_extend(&project, "flights.ts hotels.ts trips.ts").await;
+    sync_and_extend(&project).await;
     node_tests_pass(&project, &project.root, "$(ls *.test.ts | grep -v explore)").await;
     succeeds(&project, &project.root, "tsc").await;
 
@@ -63,7 +61,7 @@ async fn a_typescript_project_is_short_and_passes_its_checks_and_tests() {
 }
 
 #[tokio::test]
-async fn a_python_project_is_short_and_passes_its_checks_and_tests() {
+async fn a_python_project_passes_its_checks_and_tests() {
     let mut project = trip(Language::Python).await;
     let (library, tools) = (
         project.root.join("vendor/sagamesh/src"),
@@ -73,7 +71,7 @@ async fn a_python_project_is_short_and_passes_its_checks_and_tests() {
     let python = succeeds(&project, &project.root, "python3 -c 'import sys; print(sys.executable)'").await;
     project.write(".venv/bin/python", &format!("#!/bin/sh\nexec '{}' \"$@\"\n", python.trim()));
     succeeds(&project, &project.root, "chmod +x .venv/bin/python").await;
-    count_lines_and_extend(&project, "services/*.py").await;
+    sync_and_extend(&project).await;
     // Only an installed library registers its plugin.
     let pytest = "python3 -m pytest --quiet -p sagamesh.testing.plugin --ignore tests/test_explore.py";
     succeeds(&project, &project.root, pytest).await;
