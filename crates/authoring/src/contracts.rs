@@ -31,6 +31,7 @@ use crate::graph::Finding;
 #[derive(Debug, Clone, Subcommand)]
 pub enum Verb {
     /// Check that released files are unchanged, changes are compatible, and samples and needs hold; exits 1 if not
+    #[command(after_help = include_str!("contracts/help.txt"))]
     Check(Folders),
     /// Print a Markdown reference of every event: its publishers, subscribers and fields
     Docs(Docs),

@@ -24,6 +24,7 @@ pub(crate) use text::word;
 
 /// The arguments of `graph`.
 #[derive(Debug, Clone, Args)]
+#[command(after_help = include_str!("graph/help.txt"))]
 pub struct Draw {
     /// A folder with one <service>.json for each service, from any repository; may be repeated [default: the project's
     /// catalogue, plus those of the other owners in its running mesh]

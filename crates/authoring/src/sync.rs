@@ -41,6 +41,7 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The arguments of `sync`.
 #[derive(Debug, Clone, Default, Args)]
+#[command(after_help = include_str!("sync/help.txt"))]
 pub struct SyncFiles {
     /// Write nothing; exit 1 if a file differs from the code
     #[arg(long)]

@@ -19,7 +19,7 @@ mod roles;
 #[doc(hidden)]
 pub use contract::fact;
 pub use contract::{Contract, FactDeclaration, TwinDeclaration, declare, qualified_name, twin};
-/// Implements [`Event`](trait@Event) and [`Contract`]. `docs/events-in-rust.md` lists the attributes.
+/// Implements [`Event`](trait@Event) and [`Contract`].
 ///
 /// ```
 /// use contracts::Event;
@@ -37,6 +37,7 @@ pub use contract::{Contract, FactDeclaration, TwinDeclaration, declare, qualifie
 ///
 /// assert_eq!(contracts::qualified_name::<FlightBooked>(), "flights.flight_booked");
 /// ```
+#[doc = include_str!("event.md")]
 pub use contracts_derive::Event;
 pub use description::Publishes;
 pub use envelope::{ContextKey, Event, Older};

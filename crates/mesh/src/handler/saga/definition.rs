@@ -13,6 +13,7 @@ use crate::handler::subscriber::{Handled, Received};
 use crate::handler::tx::Tx;
 
 /// The state of a saga: one value for each key, which belongs to one service. [`#[saga]`](macro@crate::saga) implements it.
+#[doc = include_str!("saga.md")]
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a saga",
     note = "put `#[saga(\"name\")]` on the `impl` block that has its steps"

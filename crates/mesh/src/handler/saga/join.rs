@@ -33,6 +33,7 @@ pub const PARTS_MAX: usize = 1_000;
 /// assert!(decision.failed && decision.undo == ["hotel"]);
 /// assert_eq!(join.done("car").undo, ["car"]);
 /// ```
+#[doc = include_str!("join.md")]
 // The sets are sorted, so that neither the stored form nor a decision depends on the order of earlier answers. Recovery may redo
 // those in another order, and must then publish the same events.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -123,7 +123,7 @@ proptest! {
     }
 }
 
-/// Stored states have this form, which `docs/guides/fan-out.md` describes.
+/// Stored states have this form, which the documentation of `Join` describes.
 #[test]
 fn the_stored_form_is_frozen_and_the_parts_are_given_once() {
     let mut join = Join::<String>::default();
