@@ -1,6 +1,7 @@
 //! Runs the two tiers of tests: the quick ones of `cargo test --workspace`, and the system tests.
 
 mod failures;
+pub(crate) mod guarantees;
 mod named;
 mod report;
 mod summary;
@@ -30,7 +31,7 @@ pub(crate) fn quick() -> anyhow::Result<Report> {
     println!("\n== cargo test --workspace");
     let begun = Instant::now();
     let mut report = Report::of(&mut tree::cargo(&TEST))?;
-    report.require(named::tests(&Tree::read()?, &SystemPrograms::read()?, Tier::Quick));
+    report.require(named::tests(&Tree::read()?, &SystemPrograms::read()?, Tier::Quick)?);
     println!("== cargo test --workspace: {} s", begun.elapsed().as_secs());
     Ok(report)
 }
@@ -45,7 +46,7 @@ pub(crate) fn system() -> anyhow::Result<Report> {
 
     let begun = Instant::now();
     let mut report = side_by_side(&names)?;
-    report.require(named::tests(&Tree::read()?, &programs, Tier::System));
+    report.require(named::tests(&Tree::read()?, &programs, Tier::System)?);
     println!("== cargo xtask system: {} s", begun.elapsed().as_secs());
     Ok(report)
 }

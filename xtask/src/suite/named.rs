@@ -1,9 +1,12 @@
-//! The tests that the manual names as holding a guarantee or an invariant. `tidy` checks that each exists, but only a run shows
-//! that its file is still part of a program.
+//! The tests that hold a guarantee or an invariant, as `tests/guarantees.toml` and the manual name them. `tidy` checks that each
+//! exists, but only a run shows that its file is still part of a program.
 
 use std::fmt;
 use std::path::Path;
 
+use anyhow::Context;
+
+use super::guarantees;
 use super::tiers::{SystemPrograms, Tier};
 use crate::markdown::Page;
 use crate::tree::Tree;
@@ -20,16 +23,19 @@ pub(super) struct NamedTest {
 }
 
 /// The named tests that a run of this tier must include. A test that no system program has is expected of the quick tier.
-pub(super) fn tests(tree: &Tree, system: &SystemPrograms, tier: Tier) -> Vec<NamedTest> {
+pub(super) fn tests(tree: &Tree, system: &SystemPrograms, tier: Tier) -> anyhow::Result<Vec<NamedTest>> {
+    let entries = guarantees::read(tree).with_context(|| format!("cannot read {}", guarantees::FILE))?;
+    let listed = entries.into_iter().map(|entry| (guarantees::FILE, entry.tests));
+    let in_pages = tree.ending(".md").map(|(page, text)| (page, Page::parse(text).test_references));
     let mut tests = Vec::new();
-    for (page, text) in tree.ending(".md") {
-        for (line, (file, name)) in Page::parse(text).test_references {
+    for (page, references) in listed.chain(in_pages) {
+        for (line, (file, name)) in references {
             if system.tier_of(&file) == tier {
                 tests.push(NamedTest { page: page.to_owned(), line, module: module_of(&file), file, name });
             }
         }
     }
-    tests
+    Ok(tests)
 }
 
 fn module_of(file: &str) -> Option<String> {
@@ -67,7 +73,24 @@ mod tests {
 
     fn named(reference: &str, tier: Tier) -> Vec<NamedTest> {
         let system = SystemPrograms::of([("system_a", "a/tests/system/main.rs")]);
-        tests(&Tree::of([("a.md", &format!("`{reference}`"))]), &system, tier)
+        let listed = format!("[[guarantee]]\ntext = \"It holds.\"\ntests = [\"{reference}\"]");
+        tests(&Tree::of([(guarantees::FILE, listed.as_str())]), &system, tier).unwrap()
+    }
+
+    #[test]
+    fn a_test_that_a_page_names_is_expected_too() {
+        let tree = Tree::of([(guarantees::FILE, "guarantee = []"), ("a.md", "`a/tests/all.rs::holds`")]);
+        let expected = tests(&tree, &SystemPrograms::default(), Tier::Quick).unwrap();
+        let expected: Vec<String> = expected.iter().map(ToString::to_string).collect();
+        assert_eq!(expected, ["a.md:1 names `a/tests/all.rs::holds`"]);
+    }
+
+    #[test]
+    fn a_missing_or_malformed_list_is_an_error() {
+        for tree in [Tree::default(), Tree::of([(guarantees::FILE, "[[guarantee")])] {
+            let error = tests(&tree, &SystemPrograms::default(), Tier::Quick).unwrap_err();
+            assert_eq!(error.to_string(), "cannot read tests/guarantees.toml");
+        }
     }
 
     #[test]

@@ -88,9 +88,10 @@ mod tests {
     }
 
     fn problems_when_the_manual_names(test: &str) -> Vec<String> {
-        let tree = Tree::of([("docs/guarantees.md", &format!("`{test}`"))]);
+        let listed = format!("[[guarantee]]\ntext = \"It holds.\"\ntests = [\"{test}\"]");
+        let tree = Tree::of([("tests/guarantees.toml", listed.as_str())]);
         let mut report = report(0);
-        report.require(named::tests(&tree, &SystemPrograms::default(), Tier::Quick));
+        report.require(named::tests(&tree, &SystemPrograms::default(), Tier::Quick).unwrap());
         assert_eq!(report.conclude(Duration::ZERO), report.problems.is_empty());
         report.problems
     }
@@ -100,7 +101,7 @@ mod tests {
         assert_eq!(problems_when_the_manual_names("tests/order.rs::holds"), [""; 0]);
         assert_eq!(
             problems_when_the_manual_names("tests/order.rs::is_kept"),
-            ["docs/guarantees.md:1 names `tests/order.rs::is_kept`, which did not run"]
+            ["tests/guarantees.toml:3 names `tests/order.rs::is_kept`, which did not run"]
         );
     }
 

@@ -1,11 +1,13 @@
-//! Checks the docs: links resolve, quoted code is current, and each guarantee names a test that exists.
+//! Checks the docs: links resolve, quoted code is current, and each guarantee has a test that exists.
+
+mod promised;
 
 use std::collections::BTreeMap;
 
 use pulldown_cmark::HeadingLevel::{H2, H3};
 
 use super::Finding;
-use crate::markdown::Page;
+use crate::markdown::{Located, Page};
 use crate::tree::{Tree, beside};
 
 /// The document whose numbered invariants each name a test.
@@ -19,11 +21,12 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (path, page) in &pages {
         findings.extend(links(tree, &pages, path));
-        findings.extend(test_references(tree, path, page));
+        findings.extend(missing_tests(tree, path, &page.test_references));
         findings.extend(guarantees(path, page));
         findings.extend(quotes(tree, path, page));
     }
     findings.extend(invariants(pages.get(ARCHITECTURE).unwrap_or(&Page::default())));
+    findings.extend(promised::check(tree));
     findings
 }
 
@@ -49,9 +52,9 @@ fn links(tree: &Tree, pages: &BTreeMap<&str, Page>, path: &str) -> Vec<Finding> 
     findings
 }
 
-fn test_references(tree: &Tree, path: &str, page: &Page) -> Vec<Finding> {
+fn missing_tests(tree: &Tree, path: &str, references: &[Located<(String, String)>]) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (line, (file, test)) in &page.test_references {
+    for (line, (file, test)) in references {
         if !tree.files.get(file).is_some_and(|text| text.contains(&format!("fn {test}("))) {
             findings.push(Finding::new(path, *line, format!("there is no test `{test}` in `{file}`")));
         }

@@ -65,3 +65,47 @@ fn every_invariant_names_a_test() {
     assert_eq!(problems(ARCHITECTURE, &two), ["ARCHITECTURE.md:7: this invariant names no test"]);
     assert_eq!(problems(ARCHITECTURE, "# Nothing\n"), ["ARCHITECTURE.md: has no section `Invariants`"]);
 }
+
+const PROMISED: &str =
+    "- It [holds](x.md),\n  with `code`.\n\n## Not guaranteed\n\n- Anything else.\n\n## More\n\nText.\n";
+const LISTED: &str = "[[guarantee]]\ntext = \"It holds, with code.\"\ntests = [\"a/tests/all.rs::it_holds\"]\n";
+
+fn problems_of_guarantees(page: &str, list: &str) -> Vec<String> {
+    let tree =
+        Tree::of([(promised::PAGE, page), ("tests/guarantees.toml", list), ("a/tests/all.rs", "fn it_holds() {}")]);
+    promised::check(&tree).iter().map(ToString::to_string).collect()
+}
+
+#[test]
+fn every_guarantee_has_a_test_that_exists() {
+    let untested = |line: usize| {
+        format!("docs/guarantees.md:{line}: this guarantee has no test: list one in tests/guarantees.toml")
+    };
+    assert_eq!(problems_of_guarantees(PROMISED, LISTED), [""; 0]);
+    assert_eq!(problems_of_guarantees(&format!("{PROMISED}\n* So does this.\n"), LISTED), [untested(12)]);
+    assert_eq!(problems_of_guarantees(PROMISED, &LISTED.replace("\"a/tests/all.rs::it_holds\"", "")), [untested(1)]);
+    assert_eq!(
+        problems_of_guarantees(PROMISED, &LISTED.replace("it_holds", "it_held")),
+        ["tests/guarantees.toml:3: there is no test `it_held` in `a/tests/all.rs`"]
+    );
+}
+
+#[test]
+fn every_listed_test_has_a_guarantee() {
+    assert_eq!(
+        problems_of_guarantees("# Guarantees\n", LISTED),
+        ["tests/guarantees.toml:2: docs/guarantees.md has no guarantee with this text"]
+    );
+}
+
+#[test]
+fn a_missing_or_malformed_list_of_tests_is_a_finding() {
+    assert_eq!(problems_of_guarantees(PROMISED, "").len(), 1);
+    for (good, bad) in [("]]", ""), ("text", "title"), ("tests =", "test ="), (".rs::", "::")] {
+        let found = problems_of_guarantees(PROMISED, &LISTED.replace(good, bad));
+        assert!(found.len() == 1 && found[0].starts_with("tests/guarantees.toml: "), "{found:?}");
+    }
+    let without_list = Tree::of([(ARCHITECTURE, HELD), ("a/tests/all.rs", "fn it_holds() {}")]);
+    let found: Vec<String> = check(&without_list).iter().map(ToString::to_string).collect();
+    assert_eq!(found, ["tests/guarantees.toml: the file is missing"]);
+}
