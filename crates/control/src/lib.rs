@@ -4,7 +4,8 @@
 //! [`operation`]: the service records it, any replica runs it, and the tool polls its progress.
 //!
 //! A request with an unknown field is refused, so that a misspelt filter cannot select everything. A reply may have unknown
-//! fields, so that a tool can read a newer service.
+//! fields, so that a tool can read a newer service. To fit the broker's `max_payload`, a reply truncates errors, bodies and
+//! histories, or ends its page early.
 
 pub mod act;
 pub mod dead;

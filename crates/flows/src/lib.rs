@@ -4,6 +4,20 @@
 //! services, and turns their replies into the [`Waits`] of each flow. Declared steps only add deadlines and name parts:
 //! a step opens once for each occurrence of its event, and [`Timeline::parts`] says which of those are open. Nothing
 //! here does I/O or reads a clock.
+//!
+//! # Matching answers to parts
+//!
+//! | the answer | closes |
+//! |---|---|
+//! | has the key of a part, such as `order:seller` | that part; if several have the key, the one that it descends from, else the oldest |
+//! | has another key, and descends from a part | that part |
+//! | has the key of a part that this step did not open | nothing |
+//! | has the flow's own key, and is an end, the one result of a join, or an alternative from another service than the one that owes the step | all parts |
+//! | names no part by key or by cause | the oldest open part, and the report says "presumably" |
+//!
+//! Parts that share a key are told apart only by cause, so a join's result may be mistaken for one answer.
+//! `Step::after_all::<E>()` declares a join that opens once. `after::<PayoutSent>().given::<OrderCancelled>()` opens once for
+//! each payout; if both events are per part, they are paired by key or by cause.
 
 pub mod acts;
 mod alike;

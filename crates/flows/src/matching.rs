@@ -1,4 +1,4 @@
-//! Matches the occurrences of a step, its parts, with their answers. `docs/flows.md` states the rules.
+//! Matches the occurrences of a step, its parts, with their answers. The crate's documentation states the rules.
 //!
 //! Each pass visits an event once, and walks only the few keys above it, so the time is linear in the events.
 

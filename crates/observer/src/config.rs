@@ -14,6 +14,7 @@ const DEFAULT_RETENTION: &str = "14d";
 
 /// How the observer runs.
 #[derive(Clone, Args)]
+#[command(after_help = include_str!("help.txt"))]
 #[non_exhaustive]
 pub struct Config {
     /// The address to serve on. Any but a loopback address needs tokens or a trusted proxy

@@ -1,4 +1,10 @@
 //! The read model in PostgreSQL. `migrations/observer` describes its tables.
+//!
+//! Flows that agree in everything that a list filters by share a category with a count. A list merges index ranges of the
+//! matching categories, so its cost does not grow with the number of flows. A filter by context reads `flow_context` instead.
+//!
+//! An event that belongs to another flow than its header names is stored under that flow. `moved_event` remembers the header,
+//! because services and erasures know only that.
 
 mod activity;
 mod context;

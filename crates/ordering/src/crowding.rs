@@ -4,6 +4,9 @@
 //! merely busy fills that window with messages that only wait, and so does a tenant with a long backlog. Nothing tells what is
 //! behind them, so they are parked and acknowledged. A backlog that is spread over many keys is left alone: it keeps all workers
 //! busy, and parking would only add work.
+//!
+//! Once a replica's part of the window has been half full for half a second, each key or tenant that takes a tenth of the window
+//! is parked. A key is parked between two of its events, so a handler that hangs delays that until it has timed out.
 
 use std::time::{Duration, Instant};
 

@@ -16,7 +16,30 @@
 //! | [`recovery`] | orders the work that is redone after a database has lost commits; `tests/recovery` simulates it |
 //!
 //! Ownership only saves work, and needs no lease. Two replicas that both believe that they own a bucket try its events in the
-//! same order, and the inbox claim lets one of them commit each.
+//! same order, and the inbox claim lets one of them commit each. Both may make an outside call, under the same idempotency key.
+//!
+//! # When replicas come and go
+//!
+//! Every key belongs to one of 64 buckets, and every bucket to one replica. Replicas announce themselves twice a second, on
+//! `mesh.replicas.<service>`.
+//!
+//! | a replica | its buckets |
+//! |---|---|
+//! | starts | come to it after a second, each once its running handlers have ended |
+//! | gets SIGTERM, or loses its database | go to the others, each once its running handlers have ended |
+//! | has a database, and a subscriber's probe fails for three seconds | go to the others, until the probe succeeds |
+//! | dies, is paused, or loses NATS | go to the others after about three and a half seconds |
+//!
+//! A failing event moves with its attempts, and is retried at once. A replica that starts while no other has a pull request
+//! open waits only 100 ms for their answers; if none comes, the unsettled events count one attempt. Deliveries can overtake
+//! each other on a cluster, so an early one waits up to half a second for those before it.
+//!
+//! # Limits
+//!
+//! - After all replicas have died, or the database has restarted, catching up begins at the service's oldest unacknowledged
+//!   event. Each later event costs a round trip to NATS and one to the inbox.
+//! - A replica sees a rewind in the numbers of the deliveries, which begin again. It would miss a rewind only if it lost, or
+//!   got late, every delivery up to the very number that it expects next.
 
 mod buckets;
 pub mod catch_up;

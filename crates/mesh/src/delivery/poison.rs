@@ -2,6 +2,9 @@
 //!
 //! A crash interrupts every delivery in flight, and they are all redelivered together. So suspects run one at a time, and an
 //! attempt is counted only once the suspect has the permit. The poison message then uses up its own attempts and no others.
+//!
+//! A delivery is a suspect after two interruptions in a row, or after one just before its last attempt. A first execution is not
+//! recorded, so every redelivery counts as an interruption. Waiting suspects count towards `max_ack_pending`.
 
 use std::sync::Arc;
 

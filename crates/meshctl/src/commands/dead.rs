@@ -19,12 +19,15 @@ use project::permissions::OPERATOR;
 #[derive(Debug, Clone, Subcommand)]
 pub enum Verb {
     /// List dead letters; exits 1 if any is not discarded, or there are more pages
+    #[command(after_help = include_str!("dead/help/list.txt"))]
     List(list::List),
-    /// Show a dead letter: its payload, its attempts, and how many deliveries wait behind it
+    /// Show a dead letter: the first 128 KiB of its payload, its attempts, and how many deliveries wait behind it
     Show(show::Show),
     /// Run the failed handlers again on the original messages; exits 1 if a dead letter remains
+    #[command(after_help = include_str!("dead/help/redrive.txt"))]
     Redrive(act::Redrive),
     /// Discard dead letters: they stay in their table, and no longer block their keys
+    #[command(after_help = include_str!("dead/help/discard.txt"))]
     Discard(act::Discard),
     /// List past redrives, discards and outbox retries, with who requested them and why
     Operations(record::Operations),

@@ -32,6 +32,7 @@ const RECORDED_CHARS_MAX: usize = 500;
 #[derive(Debug, Clone, Args)]
 #[command(group(ArgGroup::new("data").required(true).args(["value", "value_file", "flow"])))]
 #[command(mut_arg("operation_id", |id| id.help("The id to record, such as that of an interrupted erasure [default: a new id]")))]
+#[command(after_help = include_str!("erase/help.txt"))]
 pub(crate) struct Erase {
     /// A value that identifies a person, such as a customer id or a mail address; every flow in which it is a whole value is erased
     #[arg(long, value_name = "TEXT")]

@@ -41,12 +41,16 @@ pub use show::Show;
 #[derive(Debug, Clone, Subcommand)]
 pub enum Verb {
     /// List recent flows, their states and what they wait for, newest first
+    #[command(after_help = include_str!("flows/help/list.txt"))]
     List(list::List),
     /// Group stuck flows by cause; exits 1 if a flow is stuck or undeclared, or a service is stopped
+    #[command(after_help = include_str!("flows/help/stuck.txt"))]
     Stuck(stuck::Stuck),
     /// Show a flow's timeline, its links and what it waits for; exits 1 if there is no such flow
+    #[command(after_help = include_str!("flows/help/show.txt"))]
     Show(Show),
     /// Print events as they are stored
+    #[command(after_help = include_str!("flows/help/tail.txt"))]
     Tail(tail::Tail),
 }
 

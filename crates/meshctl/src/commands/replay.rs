@@ -30,12 +30,16 @@ use report::{FailedRun, FileReport, Run};
 use summary::Markdown;
 use written::written;
 
-/// The exit codes section of `replay --help`.
-pub const EXIT_CODES: &str = "Exit codes:
+/// The end of `replay --help`: its notes, and the exit codes.
+pub const EXIT_CODES: &str = concat!(
+    include_str!("replay/help.txt"),
+    "
+Exit codes:
   0  the same
   1  it differs
   2  the file or the command line cannot be used
-  3  the sandbox did not start, or did not become idle";
+  3  the sandbox did not start, or did not become idle"
+);
 
 /// The arguments of `replay`.
 #[derive(Debug, Clone, Default, Args)]

@@ -38,6 +38,7 @@ pub(crate) enum Verb {
     /// Run a paused subscriber again, each key in order
     Resume(Named),
     /// Reset a read model, or one subscriber's tables, and feed it the stream again; exits 1 unless every event was applied
+    #[command(after_help = include_str!("subscribers/rebuild_help.txt"))]
     Rebuild(rebuild::Arguments),
     /// Stop keeping events for a subscriber that was removed from the code, and discard its waiting deliveries
     Retire(retire::Arguments),

@@ -29,7 +29,7 @@ type Who = Extension<Caller>;
 
 #[derive(OpenApi)]
 #[openapi(
-    info(title = "Sagamesh observer", description = "The flows, services and dead letters of a mesh."),
+    info(title = "Sagamesh observer", description = "The flows, services and dead letters of a mesh. Errors are RFC 9457 problems, and a 400 names its parameter. To get the next page of a list, pass its `next_cursor` as `cursor`."),
     paths(
         status, summary, flows, flow, capture, lookup, graph, services, dead, dead_letter, preview, redrive, discard,
         operation, subscriber, set_paused, act_choices, preview_acts, act_operation, apply_acts, live::live

@@ -1,4 +1,6 @@
-//! Starts the automatic retries of parked deliveries. Each key has its own task.
+//! Starts the automatic retries of parked deliveries. Each key has its own task, and a process runs eight at a time.
+//!
+//! Parked keys are listed every second, which suits backlogs of thousands, but not of hundreds of thousands.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -1,4 +1,6 @@
 //! Starts the automatic retries of parked deliveries. Each backlog has its own task and lease, and runs several keys at a time.
+//!
+//! Each event has its own transaction. A backlog uses a quarter of the connections, or the `concurrency` of an outside call.
 
 use std::sync::Arc;
 

@@ -28,7 +28,8 @@ pub(super) struct Which {
     /// The flows, each by the key that started it or by its id; or else select them with the filters
     #[arg(value_name = "FLOW", required_unless_present = "Selector", conflicts_with = "Selector")]
     flows: Vec<FlowName>,
-    /// The key of the event if that is not the flow's own, such as that of a part; for one flow only
+    /// The key of the event if that is not the flow's own, such as that of a part, or of a flow whose events have
+    /// left the stream; for one flow only
     #[arg(long, value_name = "KEY", conflicts_with = "Selector")]
     pub(super) key: Option<String>,
     #[command(flatten)]

@@ -32,14 +32,14 @@ pub(crate) struct Correct {
     /// The key that started the flow, or the flow's id
     flow: FlowName,
     /// Set a field, such as status=paid or parts.waiting.0='"hotel"'. The value is JSON, or else a string. The field .
-    /// is the whole state; may be repeated
+    /// is the whole state, and a JSON pointer such as /by/ann@example.org names a field with a dot; may be repeated
     #[arg(long, value_name = "FIELD=VALUE", value_parser = assignment)]
     set: Vec<Edit>,
     /// Remove a field, or an item of a list, after every --set; may be repeated
     #[arg(long, value_name = "FIELD", value_parser = |field: &str| flows::acts::edit(field, None))]
     unset: Vec<Edit>,
-    /// The revision that `flows show` printed. The correction is refused if the state has changed since [default: the
-    /// revision of the preview]
+    /// The revision that `flows show` printed. The correction is refused if the state has changed since. --yes needs it
+    /// [default: the revision of the preview]
     #[arg(long, value_name = "REVISION")]
     pub(super) revision: Option<String>,
     /// The saga, as NAME or SERVICE/NAME, if the flow has several

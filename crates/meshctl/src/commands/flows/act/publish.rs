@@ -19,7 +19,8 @@ use super::event_name;
 #[derive(Debug, Clone, Args)]
 #[group(skip)]
 pub(crate) struct Publish {
-    /// The event: CancellationRequested, or orders.cancellation_requested
+    /// The event: CancellationRequested, or orders.cancellation_requested. The flows must be of one kind, which
+    /// --type with their entry event selects
     event: String,
     /// The fields of its body as a JSON object, for every flow. The service fills in the key's field
     #[arg(long, value_name = "JSON", default_value = "{}", value_parser = flows::acts::body)]
