@@ -1,159 +1,150 @@
 //! `--races`: overlaps the transactions of two steps of one service, and compares the result with those of running them in turn.
 //!
-//! [`pairs`] chooses the steps, of two flows or of a flow and its [`copy`]. A [`heat`] runs one pair in all ways, for which the [`gate`]
-//! holds a transaction in the database. A step also meets its copy where little is left of what they use up; see [`scarcity`].
+//! [`pairs`] chooses the steps, from two flows or from a flow and its [`copy`], and [`setup`] takes the database to the state before
+//! them. A [`trial`] overlaps them at each point that can matter, while the [`gate`] holds the first transaction. If the result is
+//! that of neither serial order, [`results`] names the fault for the [`report`]. A step also meets its copy where little is left of
+//! what they both use up; see [`scarcity`].
 
 mod copy;
 mod gate;
-mod heat;
 mod pairs;
+mod report;
+mod results;
 mod scarcity;
+mod setup;
+mod trial;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cli_base::output::Progress;
-use replay::protocol::Request;
+use anyhow::Context;
 use sandbox::rows::{Reader, Unstable};
 
-use crate::database::Snapshot;
-use crate::explorer::{Plan, Planned};
+use crate::explorer::Plan;
 use crate::flow::Explored;
-use crate::report::{Race, Races};
-use crate::runner::{Runner, Task};
-use copy::Renaming;
-use heat::{Finding, Heat};
+use crate::progress::Status;
+use crate::runner::Runner;
 use pairs::{Pair, Rival};
+pub(crate) use report::Races;
+use setup::{Setup, SetupCache};
+use trial::{Finding, Trial};
 
-/// A service's tables, and their values that differ in every run.
+/// What the races know about the tables of one service.
 struct Tables {
     reader: Reader,
+    /// The values that differ in every run, as far as the races have shown them.
     unstable: Unstable,
 }
 
 struct Racer<'a> {
     runner: &'a mut Runner,
+    report: &'a mut Races,
     tables: BTreeMap<String, Tables>,
-    /// The behaviours that have met their copy at the limit.
-    exhausted: BTreeSet<String>,
-    /// The handlers that need no further race: they have failed one, or cannot be overlapped.
-    settled: BTreeSet<BTreeSet<String>>,
-    report: Races,
+    setups: SetupCache,
+    /// The behaviours whose limit has been looked for. That takes many steps, so it is done once.
+    searched_for_limit: BTreeSet<(Rival, String)>,
+    /// The handlers that need no further race, because they have failed one or cannot be overlapped.
+    settled_handlers: BTreeSet<String>,
 }
 
 /// Races the steps of explored flows, running up to `budget` steps for each flow.
-pub(crate) async fn race(runner: &mut Runner, flows: &[Explored], budget: u64) -> anyhow::Result<Races> {
-    let mut tables = BTreeMap::new();
-    for (service, database) in &mut runner.databases {
-        gate::install(&mut database.connection).await?;
-        let reader = Reader::new(&mut database.connection).await?;
-        tables.insert(service.clone(), Tables { reader, unstable: Unstable::default() });
+///
+/// `report` is current after each pair, so that it survives an interrupt, which drops this future.
+pub(crate) async fn race(
+    runner: &mut Runner,
+    flows: &[Explored],
+    budget: u64,
+    status: &Status,
+    report: &mut Races,
+) -> anyhow::Result<()> {
+    if flows.iter().any(|flow| !flow.report.gaps().is_empty()) {
+        report.cut_short.insert("only the steps that were reached have raced".to_owned());
     }
-    runner.steps_run = 0;
-    let report = Races { pairs: tables.keys().map(|service| (service.clone(), 0)).collect(), ..Races::default() };
-    let pairs = pairs::of(flows, &runner.services);
-    let mut racer = Racer { runner, tables, exhausted: BTreeSet::new(), settled: BTreeSet::new(), report };
-    let mut progress = Progress::new("racing", pairs.len() as u64);
-    for (pair, done) in pairs.iter().zip(1..) {
-        if racer.runner.steps_run >= budget.saturating_mul(flows.len() as u64) {
+    let pairs = pairs::choose(flows, &runner.services);
+    let steps_max = budget.saturating_mul(flows.len() as u64);
+    let mut racer = Racer::new(runner, report).await?;
+    for (index, pair) in pairs.iter().enumerate() {
+        if racer.runner.steps_run >= steps_max {
             racer.report.cut_short.insert("--budget ended the races".to_owned());
             break;
         }
+        status.set(format!("racing: pair {} of {}", index + 1, pairs.len()));
         racer.race(pair).await?;
-        progress.at(done);
+        racer.report.steps_run = racer.runner.steps_run;
     }
-    if flows.iter().any(|flow| !flow.report.gaps().is_empty()) {
-        racer.report.cut_short.insert("only the steps that were reached have raced".to_owned());
-    }
-    Ok(Races { steps_run: racer.runner.steps_run, ..racer.report })
+    Ok(())
 }
 
-impl Racer<'_> {
+impl<'a> Racer<'a> {
+    /// Installs the gate in the database of each service.
+    async fn new(runner: &'a mut Runner, report: &'a mut Races) -> anyhow::Result<Self> {
+        let services: Vec<String> = runner.services.keys().cloned().collect();
+        let mut tables = BTreeMap::new();
+        for service in services {
+            let connection = &mut runner.database(&service)?.connection;
+            gate::install(connection).await.with_context(|| format!("cannot prepare the database of {service}"))?;
+            let reader = Reader::new(connection).await?;
+            report.pairs.insert(service.clone(), 0);
+            tables.insert(service, Tables { reader, unstable: Unstable::default() });
+        }
+        runner.steps_run = 0;
+        Ok(Self {
+            runner,
+            report,
+            tables,
+            setups: SetupCache::default(),
+            searched_for_limit: BTreeSet::new(),
+            settled_handlers: BTreeSet::new(),
+        })
+    }
+
     async fn race(&mut self, pair: &Pair<'_>) -> anyhow::Result<()> {
-        let handlers =
-            BTreeSet::from(pair.sides.each_ref().map(|it| format!("{}/{}", pair.service(), it.step.task.name)));
-        if self.settled.contains(&handlers) {
+        if self.settled_handlers.contains(&pair.handlers()) {
             return Ok(());
         }
-        let Some((from, tasks)) = self.arrange(pair).await? else {
+        let Some(mut setup) = self.setups.prepare(self.runner, pair).await? else {
             self.report.pairs_out_of_reach += 1;
             return Ok(());
         };
-        if !pairs::can_overlap(&tasks, &self.runner.services) {
+        if !pairs::can_overlap(&setup.tasks[0], &setup.tasks[1], &self.runner.services) {
             return Ok(());
         }
-        let (mut result, mut after_copies) = (self.heat(pair, &from, &tasks).await?, 0);
-        if matches!(result, Finding::Passed)
+        let tables = self.tables.get_mut(pair.service()).context("the service has no database")?;
+        let mut finding = Trial::new(self.runner, tables, pair, &setup).run().await?;
+        if matches!(finding, Finding::Passed)
             && pair.is_symmetric()
-            && self.exhausted.insert(format!("{:?} {}", pair.rival, Plan::behaviour(pair.sides[0].step)))
-            && let Some((from, copies)) = scarcity::last_item(self.runner, pair, &from, &tasks[0]).await?
+            && self.searched_for_limit.insert((pair.rival, Plan::behaviour(pair.sides[0].step)))
+            && let Some(at_limit) = scarcity::find_last_item(self.runner, &tables.reader, pair, &setup).await?
         {
-            (result, after_copies) = (self.heat(pair, &from, &tasks).await?, copies);
+            setup = at_limit;
+            finding = Trial::new(self.runner, tables, pair, &setup).run().await?;
         }
-        let names = Vec::from_iter(handlers.iter().map(String::as_str)).join(" and ");
-        match result {
-            Finding::Passed => {}
-            // A copy keeps the values that may be shared, and a column may have to be unique in one of them.
-            Finding::FailsInTurn(why) if pair.rival == Rival::Copy && after_copies == 0 => {
-                let note =
-                    format!("a copy fails in {names} even without an overlap, so only a second flow can race there");
-                if !self.report.cut_short.iter().any(|known| known.starts_with(&note)) {
-                    self.report.cut_short.insert(format!("{note}: {why}"));
-                }
-            }
-            Finding::FailsInTurn(_) => {}
-            Finding::NotConcurrent => {
-                self.report.cut_short.insert(format!("{names} did not overlap: the program takes one step at a time"));
-                self.settled.insert(handlers);
-                return Ok(());
-            }
-            Finding::Failed(race) => {
-                self.report.failed.push(Race { after_copies, ..*race });
-                self.settled.insert(handlers);
-            }
-        }
-        *self.report.pairs.entry(pair.service().to_owned()).or_default() += 1;
+        self.record(pair, &setup, finding);
         Ok(())
     }
 
-    async fn heat(&mut self, pair: &Pair<'_>, from: &Snapshot, tasks: &[Task; 2]) -> anyhow::Result<Finding> {
-        let Some(Tables { reader, unstable }) = self.tables.get_mut(pair.service()) else { return Ok(Finding::Passed) };
-        Heat::new(self.runner, (reader, unstable), from, tasks).run(pair).await
-    }
-
-    /// Takes both flows to their steps. None if one does not get there after the other.
-    async fn arrange(&mut self, pair: &Pair<'_>) -> anyhow::Result<Option<(Snapshot, [Task; 2])>> {
-        let (service, [first, second]) = (pair.service(), &pair.sides);
-        let mut renamings = [Renaming::none(&first.flow.flow), pair.renaming(1)];
-        let mut snapshot = first.flow.start[service].clone();
-        if let Some(state) = renamings[1].state(service).filter(|_| matches!(pair.rival, Rival::Copy | Rival::Other)) {
-            self.runner.database(service)?.restore(&snapshot).await?;
-            // A service may refuse rows that it has already, and the step then finds those.
-            self.runner.mesh.send(service, Request::Import(state)).await?;
-            snapshot = self.runner.database(service)?.save_start().await?;
+    fn record(&mut self, pair: &Pair<'_>, setup: &Setup, finding: Finding) {
+        let handlers = pair.handlers();
+        match finding {
+            // A copy keeps the values that may be shared, and a column may have to be unique in one of them.
+            Finding::FailsInTurn(error) if pair.rival == Rival::Copy && setup.further_copies == 0 => {
+                let note =
+                    format!("a copy fails in {handlers} even without an overlap, so only a second flow can race there");
+                if !self.report.cut_short.iter().any(|known| known.starts_with(&note)) {
+                    self.report.cut_short.insert(format!("{note}: {error}"));
+                }
+            }
+            Finding::Passed | Finding::FailsInTurn(_) => {}
+            Finding::NotConcurrent => {
+                let note = format!("{handlers} did not overlap: the program takes one step at a time");
+                self.report.cut_short.insert(note);
+                self.settled_handlers.insert(handlers);
+                return;
+            }
+            Finding::Failed(race) => {
+                self.report.failed.push(*race);
+                self.settled_handlers.insert(handlers);
+            }
         }
-        for (side, renaming) in pair.sides.iter().zip(&mut renamings) {
-            let Some(next) = advance(self.runner, &snapshot, side.before, renaming).await? else { return Ok(None) };
-            snapshot = next;
-        }
-        Ok(Some((snapshot, [renamings[0].task(&first.step.task), renamings[1].task(&second.step.task)])))
+        *self.report.pairs.entry(pair.service().to_owned()).or_default() += 1;
     }
-}
-
-/// Runs steps in turn. None if one goes otherwise than it did in its flow alone.
-async fn advance(
-    runner: &mut Runner,
-    from: &Snapshot,
-    steps: &[Planned],
-    renaming: &mut Renaming<'_>,
-) -> anyhow::Result<Option<Snapshot>> {
-    let mut snapshot = from.clone();
-    for planned in steps {
-        let Ok(ran) = runner.run(&snapshot, &renaming.task(&planned.task)).await? else { return Ok(None) };
-        if !scarcity::goes_as(planned, &ran) {
-            return Ok(None);
-        }
-        renaming.learn(&planned.published, &ran.events.published);
-        snapshot = ran.snapshot;
-    }
-    Ok(Some(snapshot))
 }

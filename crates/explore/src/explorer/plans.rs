@@ -13,60 +13,122 @@ pub(crate) type Planned = Rc<Outcome>;
 /// A step that writes to its service's own tables.
 #[derive(Clone)]
 pub(crate) struct Plan {
-    /// The steps of that service which lead to it.
+    /// The steps of that service which lead to this one.
     pub(crate) before: Vec<Planned>,
     pub(crate) step: Planned,
 }
 
+/// Two steps of one flow that can be under way at once.
+pub(crate) struct Concurrent {
+    pub(crate) plan: Plan,
+    /// A step that can also come next after the earlier steps of `plan`.
+    pub(crate) other_step: Planned,
+}
+
+/// The steps of a flow that are worth racing.
 #[derive(Default)]
 pub(crate) struct Plans {
     /// One for each key and [behaviour](Plan::behaviour).
     pub(crate) steps: Vec<Plan>,
-    /// The steps of the flow that can be under way at once.
-    pub(crate) concurrent: Vec<(Plan, Planned)>,
+    pub(crate) concurrent: Vec<Concurrent>,
 }
+
+/// Equal for steps of which only one needs a plan.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct StepKind {
+    behaviour: String,
+    key: String,
+}
+
+/// A step that succeeded, from one state of its service to another.
+struct Edge<'a> {
+    step: Step,
+    to: usize,
+    outcome: &'a Planned,
+}
+
+/// The edges that leave each state of a service.
+struct Graph<'a>(BTreeMap<usize, Vec<Edge<'a>>>);
 
 impl Plan {
     /// Equal for steps that take the same way through the same code, as far as that shows.
     pub(crate) fn behaviour(step: &Outcome) -> String {
-        let published = BTreeSet::from_iter(step.published.iter().map(|it| it.metadata().event_type.to_string()));
+        let published: BTreeSet<String> =
+            step.published.iter().map(|event| event.metadata().event_type.to_string()).collect();
         format!("{}/{} {published:?} {:?}", step.task.service, step.task.name, step.changed)
+    }
+
+    /// Whether any of the changed tables is the service's own, and not one of the runtime.
+    pub(crate) fn writes_own_tables(changed: &[String]) -> bool {
+        changed.iter().any(|table| !table.starts_with("mesh."))
+    }
+}
+
+impl Edge<'_> {
+    fn kind(&self) -> StepKind {
+        StepKind { behaviour: Plan::behaviour(self.outcome), key: self.outcome.task.events[0].metadata().key.clone() }
+    }
+}
+
+impl<'a> Graph<'a> {
+    fn leaving(&self, state: usize) -> &[Edge<'a>] {
+        self.0.get(&state).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    /// Whether one order can have both steps. Steps that exclude each other belong to different orders, and never meet.
+    fn can_both_happen(&self, one: &Edge<'_>, other: &Edge<'_>) -> bool {
+        let other_can_follow = self.leaving(one.to).iter().any(|next| next.step == other.step);
+        let one_can_follow = self.leaving(other.to).iter().any(|next| next.step == one.step);
+        other_can_follow || one_can_follow
     }
 }
 
 impl Explorer<'_> {
     /// Walks each service's states breadth first, so that every plan is the shortest.
     pub(crate) fn plans(&self) -> Plans {
-        let (mut steps, mut concurrent) = (BTreeMap::new(), BTreeMap::new());
-        let mut queue = VecDeque::from_iter(self.start().services.into_iter().map(|state| (state, Vec::new())));
-        let mut edges = BTreeMap::<usize, Vec<(Step, usize, &Planned)>>::new();
-        for ((from, step), transitions) in &self.transitions {
-            let sound = transitions.iter().filter_map(|it| Some((*step, it.to, it.outcome.as_ref()?)));
-            edges.entry(*from).or_default().extend(sound.filter(|(.., outcome)| outcome.problem.is_none()));
-        }
-        let leaving = |state: usize| edges.get(&state).map_or(&[][..], Vec::as_slice);
-        let name = |step: &Outcome| (Plan::behaviour(step), step.task.events[0].metadata().key.clone());
+        let graph = self.successful_steps();
+        let mut steps = BTreeMap::new();
+        let mut concurrent = BTreeMap::new();
         let mut seen = BTreeSet::new();
+        let mut queue: VecDeque<(usize, Vec<Planned>)> =
+            self.start().services.into_iter().map(|state| (state, Vec::new())).collect();
         while let Some((state, before)) = queue.pop_front() {
-            let writes =
-                |(.., outcome): &&(Step, usize, &Planned)| outcome.changed.iter().any(|it| !it.starts_with("mesh."));
-            let writers = Vec::from_iter(leaving(state).iter().filter(writes));
-            for (index, (one, after_one, outcome)) in writers.iter().enumerate() {
-                let plan = || Plan { before: before.clone(), step: Rc::clone(outcome) };
-                steps.entry(name(outcome)).or_insert_with(plan);
-                for (other, after_other, its_outcome) in &writers[..index] {
-                    // Steps that exclude each other in both orders belong to different interleavings.
-                    let can_follow = |state: usize, step: &Step| leaving(state).iter().any(|(it, ..)| it == step);
-                    if can_follow(*after_one, other) || can_follow(*after_other, one) {
-                        let pair = BTreeSet::from([name(outcome), name(its_outcome)]);
-                        concurrent.entry(pair).or_insert_with(|| (plan(), Rc::clone(its_outcome)));
+            let edges = graph.leaving(state);
+            let writers: Vec<&Edge<'_>> =
+                edges.iter().filter(|edge| Plan::writes_own_tables(&edge.outcome.changed)).collect();
+            for (index, edge) in writers.iter().enumerate() {
+                let plan = || Plan { before: before.clone(), step: Rc::clone(edge.outcome) };
+                steps.entry(edge.kind()).or_insert_with(plan);
+                for other in &writers[..index] {
+                    if graph.can_both_happen(edge, other) {
+                        let kinds = BTreeSet::from([edge.kind(), other.kind()]);
+                        let both = || Concurrent { plan: plan(), other_step: Rc::clone(other.outcome) };
+                        concurrent.entry(kinds).or_insert_with(both);
                     }
                 }
             }
-            for (_, to, outcome) in leaving(state).iter().filter(|(_, to, _)| seen.insert(*to)) {
-                queue.push_back((*to, [&before[..], &[Rc::clone(outcome)]].concat()));
+            for edge in edges {
+                if seen.insert(edge.to) {
+                    let mut path = before.clone();
+                    path.push(Rc::clone(edge.outcome));
+                    queue.push_back((edge.to, path));
+                }
             }
         }
         Plans { steps: steps.into_values().collect(), concurrent: concurrent.into_values().collect() }
+    }
+
+    fn successful_steps(&self) -> Graph<'_> {
+        let mut edges = BTreeMap::<usize, Vec<Edge<'_>>>::new();
+        for ((from, step), transitions) in &self.transitions {
+            for transition in transitions {
+                if let Some(outcome) = &transition.outcome
+                    && outcome.problem.is_none()
+                {
+                    edges.entry(*from).or_default().push(Edge { step: *step, to: transition.to, outcome });
+                }
+            }
+        }
+        Graph(edges)
     }
 }

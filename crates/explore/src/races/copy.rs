@@ -27,26 +27,39 @@ const RENAMED_HEADERS: [&str; 7] = [
 /// A shorter text that differs from one run to the next is taken for a result, not for an id.
 const ID_BYTES_MIN: usize = 8;
 
+/// Replaces the key and the ids of a flow wherever they stand.
 pub(super) struct Renaming<'a> {
     flow: &'a Flow,
+    /// The number of the copy, from 1.
     number: u32,
-    /// The milliseconds with which the flow's ids begin, and all that derive from them.
-    roots: BTreeSet<u64>,
+    /// The timestamps with which the flow's ids begin. An id that derives from one of them keeps its timestamp.
+    id_timestamps: BTreeSet<u64>,
+    /// The new form of each key and id that is known by name.
     words: BTreeMap<String, String>,
 }
 
+/// A word at the start of a text, and what takes its place.
+struct Replacement {
+    old_length: usize,
+    new: String,
+}
+
 impl<'a> Renaming<'a> {
+    /// For the flow as it is.
     pub(super) fn none(flow: &'a Flow) -> Self {
-        Self { flow, number: 0, roots: BTreeSet::new(), words: BTreeMap::new() }
+        Self { flow, number: 0, id_timestamps: BTreeSet::new(), words: BTreeMap::new() }
     }
 
     /// For the copy of this number, from 1.
     pub(super) fn of_flow(flow: &'a Flow, number: u32) -> Self {
-        let roots = flow.events.iter().map(|event| ids::millis(event.occurrence())).collect();
-        let mut renaming = Self { number, roots, ..Self::none(flow) };
-        if let Some((first, key)) = flow.events.first().map(|event| (event, &event.metadata().key)) {
-            let of_id = |id| derived_key(first, id, number).unwrap_or_else(|| new_id(id, "copy", number)).to_string();
-            let new = key.parse().map_or_else(|_| next_key(key, number), of_id);
+        let id_timestamps = flow.events.iter().map(|event| ids::millis(event.occurrence())).collect();
+        let mut renaming = Self { number, id_timestamps, ..Self::none(flow) };
+        if let Some(first) = flow.events.first() {
+            let key = &first.metadata().key;
+            let new = match key.parse::<Uuid>() {
+                Ok(id) => derived_key(first, id, number).unwrap_or_else(|| new_id(id, "copy", number)).to_string(),
+                Err(_) => next_key(key, number),
+            };
             renaming.words.insert(ids::flow(key).to_string(), ids::flow(&new).to_string());
             renaming.words.insert(key.clone(), new);
         }
@@ -63,25 +76,41 @@ impl<'a> Renaming<'a> {
     /// Notes the ids that a service has made up for the copy, so that later steps refer to those.
     pub(super) fn learn(&mut self, planned: &[StoredEvent], published: &[StoredEvent]) {
         for (old, new) in planned.iter().zip(published) {
-            let keys = [old, new].map(|event| Json::String(event.metadata().key.clone()));
-            for (old, new) in differences(old, new).into_iter().map(|(_, old, new)| (old, new)).chain([keys.into()]) {
-                if let (Json::String(old), Json::String(new)) = (old, new)
-                    && old != new
-                    && old.len() >= ID_BYTES_MIN
-                {
-                    self.words.insert(old, new);
+            for (_, old_value, new_value) in differences(old, new) {
+                if let (Some(old_text), Some(new_text)) = (old_value.as_str(), new_value.as_str()) {
+                    self.learn_word(old_text, new_text);
                 }
             }
+            self.learn_word(&old.metadata().key, &new.metadata().key);
         }
     }
 
+    fn learn_word(&mut self, old: &str, new: &str) {
+        if old != new && old.len() >= ID_BYTES_MIN {
+            self.words.insert(old.to_owned(), new.to_owned());
+        }
+    }
+
+    /// The same step in the copy.
     pub(super) fn task(&self, task: &Task) -> Task {
-        let mut records = self.flow.sections(&task.service).requests.into_iter();
-        let record = records.find(|it| !task.is_delivery && it["mesh.event"] == json!(task.events[0].id()));
-        let events = Vec::from_iter(task.events.iter().map(|event| self.event(event).unwrap_or_else(|| event.clone())));
-        let mut record = record.map(|record| self.value(&record));
-        record.iter_mut().for_each(|record| record["mesh.event"] = json!(events[0].id()));
-        Task { events, call: task.call.as_ref().map(|result| self.value(result)), record, ..task.clone() }
+        let events: Vec<StoredEvent> =
+            task.events.iter().map(|event| self.event(event).unwrap_or_else(|| event.clone())).collect();
+        let call = task.call.as_ref().map(|result| self.value(result));
+        let record = self.request_record(task, events[0].id());
+        Task { events, call, record, ..task.clone() }
+    }
+
+    /// The captured record of a step's request, as the request of the event `new_event`.
+    fn request_record(&self, task: &Task, new_event: Uuid) -> Option<Value> {
+        if task.is_delivery {
+            return None;
+        }
+        let old_event = json!(task.events[0].id());
+        let requests = self.flow.sections(&task.service).requests;
+        let captured = requests.into_iter().find(|record| record["mesh.event"] == old_event)?;
+        let mut record = self.value(&captured);
+        record["mesh.event"] = json!(new_event);
+        Some(record)
     }
 
     /// The flow's state in a service, without what each step brings.
@@ -93,9 +122,11 @@ impl<'a> Renaming<'a> {
     }
 
     fn event(&self, event: &StoredEvent) -> Option<StoredEvent> {
-        let (mut raw, metadata) = (event.raw().clone(), event.metadata());
+        let metadata = event.metadata();
+        let mut raw = event.raw().clone();
         for (name, value) in raw.headers.iter_mut().filter(|(name, _)| RENAMED_HEADERS.contains(&name.as_str())) {
             *value = match name.as_str() {
+                // An id that derives from the occurrence must do so in the copy too.
                 headers::CE_ID if metadata.id == ids::of_major(metadata.occurrence(), metadata.event_type.major) => {
                     let occurrence = self.text(&metadata.occurrence().to_string()).parse().ok()?;
                     ids::of_major(occurrence, metadata.event_type.major).to_string()
@@ -103,7 +134,8 @@ impl<'a> Renaming<'a> {
                 _ => self.text(value),
             };
         }
-        Subject::new(&metadata.event_type, &self.text(&metadata.key)).ok()?.as_str().clone_into(&mut raw.subject);
+        let subject = Subject::new(&metadata.event_type, &self.text(&metadata.key)).ok()?;
+        subject.as_str().clone_into(&mut raw.subject);
         raw.body = self.json(Json::parse(&raw.body).ok()?).to_string().into_bytes();
         StoredEvent::new(raw, event.sequence(), event.stored_at()).ok()
     }
@@ -126,13 +158,14 @@ impl<'a> Renaming<'a> {
 
     /// Replaces whole words, also inside a text such as `ORDER/SELLER`.
     fn text(&self, text: &str) -> String {
-        let (mut renamed, mut rest) = (String::new(), text);
+        let mut renamed = String::new();
+        let mut rest = text;
         while let Some(first) = rest.chars().next() {
             let begins_word = !text[..text.len() - rest.len()].ends_with(char::is_alphanumeric);
-            match self.word(rest, rest.len() == text.len()).filter(|_| begins_word) {
-                Some((length, new)) => {
+            match self.replacement(rest, rest.len() == text.len()).filter(|_| begins_word) {
+                Some(Replacement { old_length, new }) => {
                     renamed += &new;
-                    rest = &rest[length..];
+                    rest = &rest[old_length..];
                 }
                 None => {
                     renamed.push(first);
@@ -143,27 +176,34 @@ impl<'a> Renaming<'a> {
         renamed
     }
 
-    /// The length of the word with which `rest` begins, and its new form.
-    fn word(&self, rest: &str, is_at_start: bool) -> Option<(usize, String)> {
-        // A short key could be any part of a date or of a UUID.
-        let fits = |old: &str, after: &str| match old.len() {
-            ID_BYTES_MIN.. => !after.starts_with(char::is_alphanumeric),
-            _ => is_at_start && (after.is_empty() || after.starts_with(['/', ':', '#', '|'])),
-        };
-        let known =
-            self.words.iter().rev().find(|(old, _)| rest.strip_prefix(*old).is_some_and(|after| fits(old, after)));
-        known.map(|(old, new)| (old.len(), new.clone())).or_else(|| {
-            let id =
-                rest.get(..Hyphenated::LENGTH)?.parse().ok().filter(|id| self.roots.contains(&ids::millis(*id)))?;
-            Some((Hyphenated::LENGTH, new_id(id, "copy", self.number).to_string()))
-        })
+    /// The replacement of the word with which `rest` begins, if that is one of the flow's keys or ids.
+    fn replacement(&self, rest: &str, is_at_start: bool) -> Option<Replacement> {
+        // In reverse, so that a word comes before those that are its prefixes.
+        for (old, new) in self.words.iter().rev() {
+            let Some(following) = rest.strip_prefix(old.as_str()) else { continue };
+            let is_whole_word = if old.len() >= ID_BYTES_MIN {
+                !following.starts_with(char::is_alphanumeric)
+            } else {
+                // A short key could be any part of a date or of a UUID.
+                is_at_start && (following.is_empty() || following.starts_with(['/', ':', '#', '|']))
+            };
+            if is_whole_word {
+                return Some(Replacement { old_length: old.len(), new: new.clone() });
+            }
+        }
+        let id: Uuid = rest.get(..Hyphenated::LENGTH)?.parse().ok()?;
+        if !self.id_timestamps.contains(&ids::millis(id)) {
+            return None;
+        }
+        Some(Replacement { old_length: Hyphenated::LENGTH, new: new_id(id, "copy", self.number).to_string() })
     }
 }
 
 /// The key that the copy's request derives, if the label is named after the key's field, as `order` is after `order_id`. A service's
 /// own `Replay` may redo a request only with that key. Any other is learnt once the request has run.
 fn derived_key(first: &StoredEvent, key: Uuid, number: u32) -> Option<Uuid> {
-    let (body, emitter) = (Json::parse(&first.raw().body).ok()?, &first.metadata().emitter);
+    let body = Json::parse(&first.raw().body).ok()?;
+    let emitter = &first.metadata().emitter;
     let mut labels = body.fields().iter().flat_map(|(name, _)| [name.as_str(), name.trim_end_matches("_id")]);
     let label = labels.find(|label| ids::derive_named(first.occurrence(), emitter, label) == key)?;
     Some(ids::derive_named(new_id(first.occurrence(), "copy", number), emitter, label))
@@ -176,21 +216,25 @@ fn new_id(id: Uuid, purpose: &str, number: u32) -> Uuid {
     Uuid::from_bytes(bytes)
 }
 
-/// Another key of the same pattern. A number gets further digits; any other key has its last letters and digits turned.
+/// Another key of the same pattern. A number gets further digits; any other key has its last letters and digits rotated.
 fn next_key(key: &str, number: u32) -> String {
     if key.bytes().all(|byte| byte.is_ascii_digit()) && key.len() < 7 {
         return format!("{key}{number:03}");
     }
-    let (mut letters, mut number) = (Vec::from_iter(key.chars()), number);
+    let mut letters: Vec<char> = key.chars().collect();
+    let mut remaining = number;
     for letter in letters.iter_mut().rev() {
-        let (first, count) = match letter {
-            '0'..='9' => (b'0', 10),
-            'a'..='z' => (b'a', 26),
-            'A'..='Z' => (b'A', 26),
+        let alphabet = match letter {
+            '0'..='9' => b'0'..=b'9',
+            'a'..='z' => b'a'..=b'z',
+            'A'..='Z' => b'A'..=b'Z',
             _ => continue,
         };
-        *letter = char::from(first + (*letter as u8 - first + (number % 10) as u8) % count);
-        number /= 10;
+        let first = *alphabet.start();
+        let size = *alphabet.end() - first + 1;
+        let shift = (remaining % 10) as u8;
+        *letter = char::from(first + (*letter as u8 - first + shift) % size);
+        remaining /= 10;
     }
     letters.into_iter().collect()
 }

@@ -1,156 +1,157 @@
 //! Holds a transaction of a service inside the database, so that it works for a program in any language.
 //!
-//! Every transaction counts the points that it passes, and takes a shared lock for each. It waits at the one whose lock is ours.
+//! `gate/install.sql` puts a hook before each statement that reads one of the service's tables, after each row that is written, and
+//! before the commit. The hooks count down, and the one that reaches zero waits for an advisory lock that the gate holds.
 
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
-use futures_util::future::{MaybeDone, maybe_done};
-use replay::protocol::{Reply, Request};
-use sandbox::stepped::SteppedMesh;
+use futures_util::future::{MaybeDone, join, maybe_done};
 use sqlx::{Connection, PgConnection};
 use tokio::time::Instant;
 
-/// The first half of the key of our advisory locks.
-const LOCKS: i32 = 0x6d65_7368;
-/// The points of one transaction at which it can be held.
-pub(super) const POINTS_MAX: i32 = 24;
 /// How long the second step may neither end nor wait in the database. It then waits in its program, for the first.
 const BEGINS_WITHIN: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(1);
+const POLL_MIN: Duration = Duration::from_millis(1);
+const POLL_MAX: Duration = Duration::from_millis(50);
+/// Most steps end sooner than this once the gate is open, and then cost no query.
+const DEADLOCK_POLL: Duration = Duration::from_millis(20);
 
-/// A point lies before each statement that reads one of the service's tables, for which a policy is the only hook, and before
-/// each row that is written. The deferred trigger runs at the commit.
-const INSTALL: &str = r"
-    create sequence mesh.points;
-    create sequence mesh.commits;
-    create function mesh.pass(is_commit boolean) returns boolean language plpgsql security definer as $$
-    declare point bigint;
-    begin
-        if not current_setting('transaction_read_only')::boolean then
-            point = case when is_commit then -nextval('mesh.commits') else nextval('mesh.points') end;
-            if point between -1 and 99 then perform pg_advisory_xact_lock_shared(x'6d657368'::int, point::int); end if;
-        end if;
-        return true;
-    end $$;
-    create function mesh.pass_row() returns trigger language plpgsql security definer as $$
-    begin
-        perform mesh.pass(tg_when = 'AFTER');
-        if tg_op = 'DELETE' then return old; end if;
-        return new;
-    end $$;
-    do $$
-    declare t record;
-    begin
-        for t in select c.oid::regclass as name, relrowsecurity from pg_class c join pg_namespace n on n.oid = relnamespace
-                 where relkind in ('r', 'p') and not relispartition
-                   and nspname not in ('mesh', 'information_schema') and nspname not like 'pg\_%'
-        loop
-            execute format('create trigger mesh_row before insert or update or delete on %1$s
-                                for each row execute function mesh.pass_row();
-                            create constraint trigger mesh_commit after insert or update or delete on %1$s
-                                deferrable initially deferred for each row execute function mesh.pass_row();
-                            create policy mesh_read on %1$s as %2$s using ((select mesh.pass(false))) with check (true)',
-                           t.name, case when t.relrowsecurity then 'restrictive' else 'permissive' end);
-            if not t.relrowsecurity then
-                execute format('alter table %s enable row level security, force row level security', t.name);
-            end if;
-        end loop;
-    end $$";
+const INSTALL: &str = include_str!("gate/install.sql");
 
-const CLOSE: &str =
-    "select setval('mesh.points', 1, false), setval('mesh.commits', 1, false), pg_advisory_xact_lock($1, $2)";
+/// The hook before a statement runs in the planner, so a statement with parameters must be planned at each execution.
+const PLAN_EVERY_EXECUTION: &str = "alter system set plan_cache_mode = force_custom_plan";
 
-/// How many sessions wait for a lock, and whether two wait for each other.
-const WAITING: &str = "
+/// A statement without parameters keeps its plan all the same. Any change to a schema makes every session discard its plans.
+const DISCARD_PLANS: &str = "create schema mesh_gate; drop schema mesh_gate";
+
+/// Starts the countdowns, and takes the lock for which the hooks wait.
+const CLOSE: &str = "
+    select setval('mesh.gate_accesses', $1), setval('mesh.gate_commits', $2), pg_advisory_xact_lock(x'6d657368'::int, 0)";
+
+const STOP_COUNTDOWNS: &str = "select setval('mesh.gate_accesses', 0), setval('mesh.gate_commits', 0)";
+
+/// Whether a session waits at the gate.
+const FIRST_IS_HELD: &str =
+    "select exists (select from pg_locks where not granted and pg_backend_pid() = any (pg_blocking_pids(pid)))";
+
+/// Whether a session waits for the one at the gate.
+const SECOND_WAITS: &str = "
     with waiting as (select distinct pid, pg_blocking_pids(pid) as blockers from pg_locks where not granted)
-    select (select count(*) from waiting),
-           exists (select from waiting a, waiting b where a.pid = any (b.blockers) and b.pid = any (a.blockers))";
+    select exists (select from waiting held, waiting other
+                   where pg_backend_pid() = any (held.blockers) and held.pid = any (other.blockers))";
+
+/// Cancels the statement of one of two sessions that wait for each other. Returns a row if there was one.
+const BREAK_DEADLOCK: &str = "
+    with waiting as (select distinct pid, pg_blocking_pids(pid) as blockers from pg_locks where not granted)
+    select pg_cancel_backend(pid)
+    from (select a.pid from waiting a, waiting b where a.pid = any (b.blockers) and b.pid = any (a.blockers) limit 1) as victim";
 
 /// The place at which the first transaction is held.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Point {
     Commit,
-    /// Before its read or write of this number, from 1.
-    Access(i32),
+    /// The hook of this number, from 1, among those before a statement and after a row.
+    Access(u32),
 }
 
-/// The progress of the second step while the first was held.
+/// What the second step did while the first was held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Meanwhile {
-    /// The first ended without getting to the point.
-    NotHeld,
     Ended,
+    /// It waited for a lock of the first.
     Waited,
     /// It waited for the first, which then waited for it.
     Deadlocked,
     /// It did not get to the database.
-    Nothing,
+    DidNotBegin,
 }
 
+/// Two steps that have run at the same time.
+pub(super) struct Overlap<T> {
+    pub(super) meanwhile: Meanwhile,
+    /// Of the first step and of the second.
+    pub(super) outputs: [T; 2],
+}
+
+/// Adds the hooks to a database. This also changes a setting of its server, which must be a private one.
 pub(super) async fn install(connection: &mut PgConnection) -> sqlx::Result<()> {
-    sqlx::raw_sql(INSTALL).execute(connection).await.map(drop)
-}
-
-/// Holds the first request at a point, runs the second until it ends or waits for a lock, and lets both go on.
-pub(super) async fn overlap(
-    (mesh, service): (&SteppedMesh, &str),
-    connection: &mut PgConnection,
-    requests: [Request; 2],
-    point: Point,
-) -> anyhow::Result<(Meanwhile, [Reply; 2])> {
-    let [first, second] = requests.map(|request| maybe_done(mesh.send(service, request)));
-    let (mut first, mut second) = (pin!(first), pin!(second));
-    let mut gate = connection.begin().await?;
-    let lock = match point {
-        Point::Commit => -1,
-        Point::Access(number) => number,
-    };
-    sqlx::query(CLOSE).bind(LOCKS).bind(lock).execute(&mut *gate).await?;
-    let mut meanwhile = match run(first.as_mut(), &mut gate, 1, Duration::MAX).await? {
-        Meanwhile::Ended => Meanwhile::NotHeld,
-        _ => run(second.as_mut(), &mut gate, 2, BEGINS_WITHIN).await?,
-    };
-    gate.rollback().await?;
-    for step in [first.as_mut(), second.as_mut()] {
-        if ends_after_deadlock(step, connection).await? {
-            meanwhile = Meanwhile::Deadlocked;
-        }
+    // `alter system` cannot share a transaction with another statement.
+    for sql in [PLAN_EVERY_EXECUTION, "select pg_reload_conf()", INSTALL] {
+        sqlx::raw_sql(sql).execute(&mut *connection).await?;
     }
-    let [first, second] = [first, second].map(|step| step.take_output().unwrap_or(Ok(Reply::Unknown)));
-    Ok((meanwhile, [first?, second?]))
+    Ok(())
 }
 
-/// Lets a step run until it ends, or until this many sessions wait.
-async fn run<F: Future>(
+/// Holds the first step at a point, runs the second until it ends or waits for a lock, and lets both go on.
+///
+/// Returns None if the first step ends without getting to the point. The second has not run then.
+pub(super) async fn overlap<T>(
+    connection: &mut PgConnection,
+    point: Point,
+    first: impl Future<Output = T>,
+    second: impl Future<Output = T>,
+) -> sqlx::Result<Option<Overlap<T>>> {
+    let mut first = pin!(maybe_done(first));
+    let mut second = pin!(maybe_done(second));
+    let mut accesses = 0;
+    if let Point::Access(number) = point {
+        accesses = i64::from(number);
+        sqlx::raw_sql(DISCARD_PLANS).execute(&mut *connection).await?;
+    }
+    let commits = i64::from(point == Point::Commit);
+
+    let mut gate = connection.begin().await?;
+    sqlx::query(CLOSE).bind(accesses).bind(commits).execute(&mut *gate).await?;
+    if run_until(first.as_mut(), &mut gate, FIRST_IS_HELD, Duration::MAX).await? == Meanwhile::Ended {
+        sqlx::query(STOP_COUNTDOWNS).execute(&mut *gate).await?;
+        gate.rollback().await?;
+        return Ok(None);
+    }
+    let mut meanwhile = run_until(second.as_mut(), &mut gate, SECOND_WAITS, BEGINS_WITHIN).await?;
+    gate.rollback().await?;
+
+    if finish_and_detect_deadlock(join(first.as_mut(), second.as_mut()), connection).await? {
+        meanwhile = Meanwhile::Deadlocked;
+    }
+    let outputs = first.take_output().zip(second.take_output());
+    Ok(outputs.map(|(first, second)| Overlap { meanwhile, outputs: [first, second] }))
+}
+
+/// Lets a step run until it ends, or until the query `is_waiting` returns true.
+async fn run_until<F: Future>(
     mut step: Pin<&mut MaybeDone<F>>,
     connection: &mut PgConnection,
-    sessions: i64,
-    within: Duration,
+    is_waiting: &'static str,
+    patience: Duration,
 ) -> sqlx::Result<Meanwhile> {
     let begun = Instant::now();
-    while tokio::time::timeout(POLL.max(begun.elapsed() / 4).min(50 * POLL), step.as_mut()).await.is_err() {
-        if waiting(connection).await?.0 >= sessions {
+    loop {
+        // The queries compete with the step for the processor, so a slow step gets fewer of them.
+        let pause = (begun.elapsed() / 4).clamp(POLL_MIN, POLL_MAX);
+        if tokio::time::timeout(pause, step.as_mut()).await.is_ok() {
+            return Ok(Meanwhile::Ended);
+        }
+        if sqlx::query_scalar::<_, bool>(is_waiting).fetch_one(&mut *connection).await? {
             return Ok(Meanwhile::Waited);
-        } else if begun.elapsed() > within {
-            return Ok(Meanwhile::Nothing);
+        }
+        if begun.elapsed() > patience {
+            return Ok(Meanwhile::DidNotBegin);
         }
     }
-    Ok(Meanwhile::Ended)
 }
 
-/// Lets a step run to its end. PostgreSQL ends a deadlock after a second, and a program may hide that by trying again.
-async fn ends_after_deadlock<F: Future>(
-    mut step: Pin<&mut MaybeDone<F>>,
-    connection: &mut PgConnection,
-) -> sqlx::Result<bool> {
+/// Lets the steps run to their end, and returns whether they deadlocked on the way.
+///
+/// PostgreSQL would take a second to end a deadlock, and a program may hide the error by trying again. So this watches the locks.
+async fn finish_and_detect_deadlock(steps: impl Future, connection: &mut PgConnection) -> sqlx::Result<bool> {
+    let mut steps = pin!(steps);
     let mut has_deadlocked = false;
-    while tokio::time::timeout(20 * POLL, step.as_mut()).await.is_err() {
-        has_deadlocked |= waiting(connection).await?.1;
+    while tokio::time::timeout(DEADLOCK_POLL, steps.as_mut()).await.is_err() {
+        has_deadlocked |= sqlx::query(BREAK_DEADLOCK).fetch_optional(&mut *connection).await?.is_some();
     }
     Ok(has_deadlocked)
 }
 
-async fn waiting(connection: &mut PgConnection) -> sqlx::Result<(i64, bool)> {
-    sqlx::query_as(WAITING).fetch_one(connection).await
-}
+#[cfg(test)]
+mod tests;

@@ -4,132 +4,197 @@ use envelope::json::Json;
 use sandbox::rows::{Reader, Rows, Unstable};
 use sqlx::AssertSqlSafe;
 
-use super::advance;
 use super::pairs::Pair;
+use super::setup::{Setup, run_as_planned};
 use crate::database::Snapshot;
-use crate::executor::Outcome;
-use crate::runner::{Ran, Runner, Task};
+use crate::runner::Runner;
 
 /// The most copies that run for real, which finds a limit on a number of rows.
-const COPIES_MAX: u32 = 25;
-/// The most copies whose effect on counters is calculated.
-const CALCULATED_MAX: u64 = 1 << 24;
+const REAL_COPIES_MAX: u32 = 25;
+/// The most copies that are simulated by moving counters.
+const SIMULATED_COPIES_MAX: u64 = 1 << 24;
+/// The factor by which the number of simulated copies grows until the step is refused.
+const GROWTH: u64 = 64;
 
-/// A number in a row that each copy changes by the same amount.
-struct Counter {
+/// A row in which each copy changes some numbers by the same amounts.
+struct CountingRow {
     table: String,
-    /// The row's other values, as JSON.
-    row: String,
+    /// The values that stay the same and so identify the row, as a JSON object.
+    unchanged: String,
+    counters: Vec<Counter>,
+}
+
+/// A column of a [`CountingRow`], with its values before and after one copy.
+struct Counter {
     column: String,
-    /// Its values before and after one copy.
-    values: [String; 2],
+    old: String,
+    new: String,
 }
 
-/// Whether a step has done what it does in its flow alone.
-pub(super) fn goes_as(planned: &Outcome, ran: &Ran) -> bool {
-    let [planned_types, types] =
-        [&planned.published, &ran.events.published].map(|events| events.iter().map(|it| &it.metadata().event_type));
-    let writes = |changed: &[String]| changed.iter().any(|table| !table.starts_with("mesh."));
-    ran.error.is_none()
-        && planned_types.eq(types)
-        && (!planned.published.is_empty() || writes(&ran.changed) || !writes(&planned.changed))
+/// The database after a number of further copies.
+struct Depleted {
+    snapshot: Snapshot,
+    copies: u64,
 }
 
-/// The last snapshot after `from` in which `task`, the first step of the pair, still succeeds, and the copies that it took.
-pub(super) async fn last_item(
+/// Adds copies of the flow to `setup` for as long as the pair's first step still succeeds. Returns None if no limit shows.
+pub(super) async fn find_last_item(
     runner: &mut Runner,
+    reader: &Reader,
     pair: &Pair<'_>,
-    from: &Snapshot,
-    task: &Task,
-) -> anyhow::Result<Option<(Snapshot, u64)>> {
-    let steps = [pair.sides[1].before, std::slice::from_ref(pair.sides[1].step)].concat();
-    let mut states = vec![from.clone()];
-    for number in 2..COPIES_MAX + 2 {
-        let last = states.len() - 1;
-        let Some(next) = advance(runner, &states[last], &steps, &mut pair.renaming(number)).await? else {
-            return Ok((last > 1).then(|| (states.swap_remove(last - 1), last as u64 - 1)));
+    setup: &Setup,
+) -> anyhow::Result<Option<Setup>> {
+    let start_from =
+        |last: Depleted| Setup { snapshot: last.snapshot, tasks: setup.tasks.clone(), further_copies: last.copies };
+    let mut previous: Option<Depleted> = None;
+    let mut current = Depleted { snapshot: setup.snapshot.clone(), copies: 0 };
+    // Copy number 1 is the pair's second side.
+    for number in 2..REAL_COPIES_MAX + 2 {
+        let Some(next) = run_copy(runner, pair, number, &current.snapshot).await? else {
+            // Nothing is left now, so one item was left a copy earlier. The state without any copy has raced already.
+            return Ok(previous.filter(|last| last.copies > 0).map(start_from));
         };
-        // The first copy may have made the rows that the second then counts in.
-        if last == 1 {
-            let counters = counters(runner, pair.service(), [&states[last], &next]).await?;
-            let found = calculate(runner, (pair.sides[0].step, task), &states[last], &counters).await?;
-            // A step that refuses says so in an event.
-            if found.is_some() || pair.sides[0].step.published.is_empty() {
-                return Ok(found.map(|(snapshot, copies)| (snapshot, copies + 1)));
+        // Counters are read off the second copy, because the first may have inserted their rows.
+        if current.copies == 1 {
+            let old = read_rows(runner, reader, pair.service(), &current.snapshot).await?;
+            let new = read_rows(runner, reader, pair.service(), &next).await?;
+            let last = bisect_counters(runner, pair, setup, &current, &counting_rows(&old, &new)).await?;
+            // A step that is refused says so in an event. Without events, further copies would show no limit.
+            if last.is_some() || pair.sides[0].step.published.is_empty() {
+                return Ok(last.map(start_from));
             }
         }
-        states.push(next);
+        let copies = current.copies + 1;
+        previous = Some(current);
+        current = Depleted { snapshot: next, copies };
     }
     Ok(None)
 }
 
-/// Bisects the number of further copies, whose effect on the counters is written into the rows.
-async fn calculate(
+/// Runs a further copy of the pair's second side, up to and including its step. Returns None if the copy goes another way.
+async fn run_copy(
     runner: &mut Runner,
-    (planned, task): (&Outcome, &Task),
+    pair: &Pair<'_>,
+    number: u32,
     from: &Snapshot,
-    counters: &[Counter],
-) -> anyhow::Result<Option<(Snapshot, u64)>> {
-    let (mut succeeds, mut fails) = ((from.clone(), 0), None::<u64>);
-    while !counters.is_empty() && succeeds.1 < CALCULATED_MAX {
-        let copies = fails.map_or((succeeds.1 * 64).max(64), |fails| fails.midpoint(succeeds.1));
-        if copies == succeeds.1 {
-            return Ok(Some(succeeds));
+) -> anyhow::Result<Option<Snapshot>> {
+    let side = &pair.sides[1];
+    let mut renaming = pair.renaming(number);
+    let mut snapshot = from.clone();
+    for planned in side.before.iter().chain([side.step]) {
+        let task = renaming.task(&planned.task);
+        let Some(ran) = run_as_planned(runner, &snapshot, &task, planned).await? else { return Ok(None) };
+        renaming.learn(&planned.published, &ran.events.published);
+        snapshot = ran.snapshot;
+    }
+    Ok(Some(snapshot))
+}
+
+/// Finds the greatest number of simulated copies after which the pair's first step still succeeds.
+async fn bisect_counters(
+    runner: &mut Runner,
+    pair: &Pair<'_>,
+    setup: &Setup,
+    from: &Depleted,
+    rows: &[CountingRow],
+) -> anyhow::Result<Option<Depleted>> {
+    if rows.is_empty() {
+        return Ok(None);
+    }
+    let mut last_snapshot = from.snapshot.clone();
+    let mut most_allowed = 0_u64;
+    let mut fewest_refused: Option<u64> = None;
+    while most_allowed < SIMULATED_COPIES_MAX {
+        let copies = match fewest_refused {
+            Some(refused) => refused.midpoint(most_allowed),
+            None => most_allowed.max(1) * GROWTH,
+        };
+        if copies == most_allowed {
+            return Ok(Some(Depleted { snapshot: last_snapshot, copies: from.copies + copies }));
         }
-        match after(runner, &task.service, from, (counters, copies)).await? {
-            Some(it) if runner.run(&it, task).await?.is_ok_and(|ran| goes_as(planned, &ran)) => succeeds = (it, copies),
-            _ => fails = Some(copies),
+        if let Some(snapshot) = simulate_copies(runner, pair.service(), &from.snapshot, rows, copies).await?
+            && run_as_planned(runner, &snapshot, &setup.tasks[0], pair.sides[0].step).await?.is_some()
+        {
+            last_snapshot = snapshot;
+            most_allowed = copies;
+        } else {
+            fewest_refused = Some(copies);
         }
     }
     Ok(None)
 }
 
-/// The snapshot after a number of copies. None if a constraint or a type forbids it.
-async fn after(
+/// Moves the counters as a number of copies would. Returns None if a constraint or a type forbids that.
+async fn simulate_copies(
     runner: &mut Runner,
     service: &str,
     from: &Snapshot,
-    (counters, copies): (&[Counter], u64),
+    rows: &[CountingRow],
+    copies: u64,
 ) -> anyhow::Result<Option<Snapshot>> {
-    let (database, mut is_allowed) = (runner.database(service)?, true);
+    let database = runner.database(service)?;
     database.restore(from).await?;
-    for same_row in counters.chunk_by(|one, next| (&one.table, &one.row) == (&next.table, &next.row)) {
-        let change = |Counter { column, values: [old, new], .. }: &Counter| {
-            format!("\"{0}\" = \"{0}\" + {copies} * (({new})::numeric - ({old}))", column.replace('"', "\"\""))
-        };
-        let (Counter { table, row, .. }, changes) = (&same_row[0], Vec::from_iter(same_row.iter().map(change)));
-        let update = format!("update {table} t set {} where to_jsonb(t.*) @> $1::jsonb", changes.join(", "));
-        match sqlx::query(AssertSqlSafe(update)).bind(row).execute(&mut database.connection).await {
+    let mut is_allowed = true;
+    for row in rows {
+        let assignments: Vec<String> = row.counters.iter().map(|counter| counter.assignment(copies)).collect();
+        let update = format!("update {} t set {} where to_jsonb(t.*) @> $1::jsonb", row.table, assignments.join(", "));
+        match sqlx::query(AssertSqlSafe(update)).bind(&row.unchanged).execute(&mut database.connection).await {
+            Ok(_) => {}
             Err(sqlx::Error::Database(_)) => is_allowed = false,
             Err(error) => return Err(error.into()),
-            Ok(_) => {}
         }
     }
-    Ok(Some(database.save().await?).filter(|_| is_allowed))
+    // The next restore relies on this, also after a refusal.
+    let snapshot = database.save().await?;
+    Ok(is_allowed.then_some(snapshot))
 }
 
-async fn counters(runner: &mut Runner, service: &str, snapshots: [&Snapshot; 2]) -> anyhow::Result<Vec<Counter>> {
-    let (database, mut rows) = (runner.database(service)?, [Rows::default(), Rows::default()]);
-    let reader = Reader::new(&mut database.connection).await?;
-    for (rows, snapshot) in rows.iter_mut().zip(snapshots) {
-        database.restore(snapshot).await?;
-        *rows = reader.read(&mut database.connection).await?;
+impl Counter {
+    /// The SQL that moves the column by a number of copies. PostgreSQL does the arithmetic, so that decimals stay exact.
+    fn assignment(&self, copies: u64) -> String {
+        let Self { column, old, new } = self;
+        let column = format!("\"{}\"", column.replace('"', "\"\""));
+        format!("{column} = {column} + {copies} * (({new})::numeric - ({old}))")
     }
-    let [old, new] = [[0, 1], [1, 0]].map(|[one, other]| rows[one].without(&rows[other], &Unstable::default()));
-    let mut counters = Vec::new();
-    for (table, old) in old.iter().filter(|(table, _)| !table.starts_with("mesh.")) {
-        let kept =
-            |new: &Json| Vec::from_iter(old.fields().iter().filter(|(name, it)| new.get(name) == Some(it)).cloned());
-        let versions = new.iter().filter(|(it, _)| *it == table).map(|(_, new)| new);
-        let Some(new) = versions.max_by_key(|new| kept(new).len()) else { continue };
-        for (column, value) in old.fields() {
-            if let (Json::Number(before), Some(Json::Number(after))) = (value, new.get(column))
-                && before != after
-            {
-                let (row, values) = (Json::Object(kept(new)).to_string(), [before.clone(), after.clone()]);
-                counters.push(Counter { table: table.to_owned(), row, column: column.clone(), values });
-            }
+}
+
+async fn read_rows(runner: &mut Runner, reader: &Reader, service: &str, snapshot: &Snapshot) -> anyhow::Result<Rows> {
+    let database = runner.database(service)?;
+    database.restore(snapshot).await?;
+    reader.read(&mut database.connection).await
+}
+
+/// The rows of the service's own tables in which numbers have changed from `old` to `new`.
+fn counting_rows(old: &Rows, new: &Rows) -> Vec<CountingRow> {
+    let removed = old.without(new, &Unstable::default());
+    let added = new.without(old, &Unstable::default());
+    let mut rows = Vec::new();
+    for (table, old_row) in removed.iter().filter(|(table, _)| !table.starts_with("mesh.")) {
+        // A table need not have a key, so the new version of a row is the one most like it.
+        let candidates = added.iter().filter(|(other, _)| *other == table).map(|(_, row)| row);
+        let Some(new_row) = candidates.max_by_key(|row| shared_fields(old_row, row).len()) else { continue };
+        let counters = changed_numbers(old_row, new_row);
+        if !counters.is_empty() {
+            let unchanged = Json::Object(shared_fields(old_row, new_row)).to_string();
+            rows.push(CountingRow { table: table.to_owned(), unchanged, counters });
         }
     }
-    Ok(counters)
+    rows
+}
+
+fn shared_fields(one: &Json, other: &Json) -> Vec<(String, Json)> {
+    one.fields().iter().filter(|(name, value)| other.get(name) == Some(value)).cloned().collect()
+}
+
+fn changed_numbers(old_row: &Json, new_row: &Json) -> Vec<Counter> {
+    let mut counters = Vec::new();
+    for (column, value) in old_row.fields() {
+        if let Json::Number(old) = value
+            && let Some(Json::Number(new)) = new_row.get(column)
+            && old != new
+        {
+            counters.push(Counter { column: column.clone(), old: old.clone(), new: new.clone() });
+        }
+    }
+    counters
 }

@@ -69,7 +69,8 @@ fn a_lost_update_and_a_limit_that_two_transactions_both_pass_are_found() {
 fn the_last_of_many_items_sold_twice_and_a_deadlock_are_found() {
     let printed = races(1, &[stock(""), locks(["b", "a"])]);
     assert!(
-        printed.contains("after 179 further copies") && printed.contains(r#"{"n":-1,"name":"stock"}"#),
+        printed.contains("! a check-then-act race in sellers, after 179 further copies")
+            && printed.contains(r#"{"n":-1,"name":"stock"}"#),
         "{printed}"
     );
     let (_, deadlock) = printed.split_once("! a deadlock in sellers\n").unwrap();
