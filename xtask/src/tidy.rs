@@ -6,6 +6,7 @@ mod documents;
 mod guarded;
 mod layers;
 mod manifest;
+mod manual;
 mod metadata;
 mod rust;
 mod sql;
@@ -85,6 +86,7 @@ fn check(tree: &Tree, graph: &Graph) -> anyhow::Result<Vec<Finding>> {
         &|| transactions::check(tree),
         &|| timing::check(tree, &system),
         &|| documents::check(tree),
+        &|| manual::check(tree),
         &|| variables::check(tree),
     ];
     // Several rules parse every source, which takes seconds.
