@@ -5,7 +5,7 @@ use std::process::Command;
 use crate::tree;
 
 /// The test programs that generate the files and compare them with the committed ones.
-const WRITERS: [&str; 2] = ["contracts", "documents"];
+const WRITERS: [&str; 3] = ["contracts", "documents", "sql_schema"];
 
 /// The variables that make those tests write the files and add new contracts to the lock file. Only this command sets the
 /// second, so that blessing expected files never releases a contract by accident.

@@ -20,8 +20,10 @@ pub(super) const CURSOR_FILES: [&str; 2] =
 /// The crate that starts and inspects test servers, which may lower their durability.
 pub(super) const SERVERS_OF_TESTS: &str = "crates/testkit/";
 
-/// The migrations that pass a handler's stricter `synchronous_commit` on to a shared commit, and the tests of that.
-const RAISES_DURABILITY: [&str; 4] = [
+/// The migrations that pass a handler's stricter `synchronous_commit` on to a shared commit, the schema that they result in, and
+/// the tests of that.
+const RAISES_DURABILITY: [&str; 5] = [
+    "docs/schema.sql",
     "migrations/mesh/0028_durability.sql",
     "migrations/mesh/0035_library_batches.sql",
     "crates/mesh/tests/system/consumer/isolation.rs",
