@@ -117,7 +117,8 @@ fn typescript_library(runtime: &Runtime, tree: &Tree, copies: &Path) -> anyhow::
     )
 }
 
-fn copy(tree: &Tree, package: &str, copies: &Path) -> anyhow::Result<()> {
+/// Copies the scripts and manifests of a package to the same path below `copies`.
+pub(crate) fn copy(tree: &Tree, package: &str, copies: &Path) -> anyhow::Result<()> {
     let sources =
         [".js", ".json", ".prisma", ".py", "pyproject.toml", ".ts"].into_iter().flat_map(|ending| tree.ending(ending));
     for (path, text) in sources.filter(|(path, _)| Path::new(path).starts_with(package)) {
@@ -130,7 +131,12 @@ fn copy(tree: &Tree, package: &str, copies: &Path) -> anyhow::Result<()> {
 }
 
 /// Installs the dependencies of a package, links them into `folder`, and returns where they are.
-fn link_dependencies(runtime: &Runtime, tree: &Tree, package: &str, folder: &Path) -> anyhow::Result<PathBuf> {
+pub(crate) fn link_dependencies(
+    runtime: &Runtime,
+    tree: &Tree,
+    package: &str,
+    folder: &Path,
+) -> anyhow::Result<PathBuf> {
     let read = |name: &str| {
         tree.files.get(&format!("{package}/{name}")).with_context(|| format!("{package}/{name} is missing"))
     };

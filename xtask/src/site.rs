@@ -1,5 +1,6 @@
 //! Builds the manual as a site with search. Pages keep their paths, so the same links work there and in the repository.
 
+mod api;
 mod commands;
 mod pages;
 
@@ -11,7 +12,7 @@ use anyhow::Context;
 
 use crate::tree::{self, Tree, with_folder};
 
-/// The page that the help of the subcommands is appended to.
+/// The page that the links to the API reference and the help of the subcommands are appended to.
 const COMMANDS: &str = "docs/commands.md";
 
 /// Arguments of `cargo xtask site`.
@@ -42,12 +43,15 @@ pub(crate) fn require_mdbook() -> anyhow::Result<()> {
 
 /// Replaces the contents of `out` with the site.
 pub(crate) fn build(meshctl: &Path, out: &Path) -> anyhow::Result<()> {
-    let mut tree = Tree::read()?;
-    tree.files.entry(COMMANDS.to_owned()).or_default().push_str(&commands::reference(meshctl, &[])?);
+    let tree = Tree::read()?;
     let book = testkit::scratch::dir("site")?;
     let staged = |path: &str| with_folder(book.path().join("src").join(path));
     for (path, text) in tree.ending(".md") {
-        let (text, attachments) = pages::relink(&tree, path, text);
+        let (mut text, attachments) = pages::relink(&tree, path, text);
+        if path == COMMANDS {
+            text += api::LINKS;
+            text += &commands::reference(meshctl, &[])?;
+        }
         fs::write(staged(path)?, text)?;
         for (file, copy) in attachments {
             fs::copy(tree::root().join(&file), staged(&copy)?).with_context(|| format!("cannot copy {file}"))?;
@@ -56,5 +60,6 @@ pub(crate) fn build(meshctl: &Path, out: &Path) -> anyhow::Result<()> {
     fs::write(staged("SUMMARY.md")?, pages::summary(&tree))?;
     fs::write(book.path().join("book.toml"), include_str!("site/book.toml"))?;
     fs::write(book.path().join("wide.css"), include_str!("site/wide.css"))?;
-    tree::run(Command::new("mdbook").arg("build").arg(book.path()).arg("--dest-dir").arg(out))
+    tree::run(Command::new("mdbook").arg("build").arg(book.path()).arg("--dest-dir").arg(out))?;
+    api::build(&tree, out)
 }

@@ -27,7 +27,9 @@ pub(super) fn summary(tree: &Tree) -> String {
         listed.filter(|page| path.starts_with(stem(page))).max_by_key(|page| stem(page).len())
     };
     let entry = |path: &str| {
-        let title = pages[path].lines().find_map(|line| line.strip_prefix("# ")).unwrap_or(path);
+        // The first heading of a file that rustdoc includes is a section, not a title.
+        let heading = pages[path].lines().find_map(|line| line.strip_prefix("# "));
+        let title = heading.filter(|_| !path.contains("/src/")).unwrap_or(path);
         format!("- [{title}]({path})\n")
     };
     let mut text = "# Summary\n".to_owned();
