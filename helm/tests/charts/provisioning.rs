@@ -115,10 +115,10 @@ fn a_teams_consumer_gets_the_default_fields() {
     assert_eq!(consumer, expected);
 }
 
-/// Uses the example in `docs/services/notifications.md`.
+/// Uses the example in `services/README.md`.
 #[test]
 fn a_consumer_of_the_shop_can_begin_later() {
-    let page = std::fs::read_to_string(root().join("docs/services/notifications.md")).unwrap();
+    let page = std::fs::read_to_string(root().join("services/README.md")).unwrap();
     let values = &charts::blocks(&page, "yaml")[0];
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("values.yaml");

@@ -1,12 +1,9 @@
 //! The inventory service: tracks the stock of each SKU and reserves it for paid orders.
 //!
-//! | Consumes | Action | Publishes |
-//! |---|---|---|
-//! | both `OrderCreated` and `PaymentProcessed`, in either order | reserves all lines or none | `InventoryReserved` or `InventoryFailed` |
-//! | `OrderCancelled` | releases the reservation, or leaves a tombstone that blocks a later one | `InventoryReleased` or nothing |
-//!
 //! A request enters through `http` and an event through `subscribers`. `domain` decides, `store` writes the change, and
-//! `tx.publish` adds the resulting event to the same transaction. See `docs/services/inventory.md`.
+//! `tx.publish` adds the resulting event to the same transaction.
+//!
+#![doc = include_str!("service.md")]
 
 use std::process::ExitCode;
 

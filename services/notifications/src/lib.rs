@@ -1,13 +1,9 @@
 //! The notifications service: emails the customer when an order is confirmed, cancelled or refunded, one mail per event. It has
 //! no database and publishes no events.
 //!
-//! | Consumes | Action |
-//! |---|---|
-//! | `OrderCreated` | records the order's customer and sends any mails that were held back |
-//! | `OrderConfirmed`, `OrderCancelled`, `RefundIssued` | sends a mail, or holds it back until the customer is known |
-//!
 //! `domain` decides and writes the text, `recipients` stores each order's state in a key-value bucket, and `mail` sends.
-//! See `docs/services/notifications.md`.
+//!
+#![doc = include_str!("service.md")]
 
 use std::process::ExitCode;
 use std::sync::Arc;

@@ -1,14 +1,9 @@
 //! The orders service: accepts orders and tracks each one until it is confirmed or cancelled.
 //!
-//! | Trigger | Action | Publishes |
-//! |---|---|---|
-//! | `POST /orders` | inserts the order as `pending` and opens its flow | `OrderCreated` |
-//! | `InventoryReserved` | confirms the pending order | `OrderConfirmed` |
-//! | `PaymentDeclined`, `RefundIssued` | cancels the pending order | `OrderCancelled` |
-//! | `POST /orders/{id}/cancel`, or the flow's deadline | cancels the pending order | `OrderCancelled` |
-//!
 //! A request enters through `http` and an event through `subscribers`. `domain` decides, `store` writes the change, and
-//! `tx.publish` adds the resulting event to the same transaction. See `docs/services/orders.md`.
+//! `tx.publish` adds the resulting event to the same transaction.
+//!
+#![doc = include_str!("service.md")]
 
 use std::process::ExitCode;
 use std::time::Duration;

@@ -84,7 +84,7 @@ mod tests {
     #[test]
     fn the_docs_and_the_chart_state_the_default() {
         let seconds = Settings::default().flow_deadline.as_secs();
-        let page = include_str!("../../../docs/services/orders.md");
+        let page = include_str!("service.md");
         let row = page.lines().find(|line| line.starts_with("| `ORDERS_FLOW_DEADLINE_SECONDS` |")).unwrap();
         assert!(row.ends_with(&format!("| {seconds} |")), "{row}");
         let page = include_str!("../../../docs/configuration.md");

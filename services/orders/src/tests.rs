@@ -31,7 +31,7 @@ fn the_service_matches_its_catalogue_entry() {
 #[test]
 fn the_docs_page_matches_the_catalogue() {
     let entry = catalogue::service("orders").unwrap();
-    let page = include_str!("../../../docs/services/orders.md");
+    let page = include_str!("service.md");
     let actions = entry.actions.iter().map(|action| (&action.name, None, &action.emits));
     let reactions = entry.reactions.iter().map(|reaction| (&reaction.subscriber, Some(&reaction.on), &reaction.emits));
     for (name, on, emits) in actions.chain(reactions) {

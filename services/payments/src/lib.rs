@@ -1,13 +1,9 @@
 //! The payments service: holds customer accounts, charges them for orders and issues refunds.
 //!
-//! | Consumes | Action | Publishes |
-//! |---|---|---|
-//! | `OrderCreated` | debits the customer's account, or declines the payment | `PaymentProcessed` or `PaymentDeclined` |
-//! | `InventoryFailed` | refunds the charge once, as a new ledger entry | `RefundIssued` |
-//! | `OrderCancelled` | refunds the charge, or leaves a tombstone that blocks a later one | `RefundIssued` or nothing |
-//!
 //! A request enters through `http` and an event through `subscribers`. `domain` decides, `ledger` and `store` write
-//! the change, and `tx.publish` adds the resulting event to the same transaction. See `docs/services/payments.md`.
+//! the change, and `tx.publish` adds the resulting event to the same transaction.
+//!
+#![doc = include_str!("service.md")]
 
 use std::process::ExitCode;
 

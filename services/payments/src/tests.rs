@@ -26,7 +26,7 @@ fn the_service_matches_its_catalogue_entry() {
 #[test]
 fn the_docs_page_matches_the_catalogue() {
     let entry = catalogue::service("payments").unwrap();
-    let page = include_str!("../../../docs/services/payments.md");
+    let page = include_str!("service.md");
     for catalogue::Reaction { subscriber: name, on, emits, .. } in &entry.reactions {
         let row = page.lines().find(|line| line.starts_with('|') && line.contains(&format!("(`{name}`)")));
         let cells: Vec<&str> = row.unwrap_or_else(|| panic!("no row for {name}")).split('|').collect();

@@ -1,5 +1,5 @@
 //! The reservation state machine: a decision for every state and input. A test compares it with the table in
-//! `docs/services/inventory.md`.
+//! `src/service.md`.
 
 use std::fmt;
 

@@ -53,8 +53,8 @@ fn the_table_in_the_docs_is_the_code() {
         }
         table.push('\n');
     }
-    let page = include_str!("../../../../docs/services/notifications.md");
-    assert!(page.contains(&table), "docs/services/notifications.md must contain this table:\n{table}");
+    let page = include_str!("../service.md");
+    assert!(page.contains(&table), "src/service.md must contain this table:\n{table}");
 }
 
 /// The event ids of the mails that are sent when these inputs are handled successfully, in order.

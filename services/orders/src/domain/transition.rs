@@ -1,4 +1,4 @@
-//! The order state machine: a decision for every state and input. A test compares it with the table in `docs/services/orders.md`.
+//! The order state machine: a decision for every state and input. A test compares it with the table in `src/service.md`.
 
 use std::fmt;
 

@@ -93,8 +93,8 @@ fn the_table_in_the_docs_is_the_code() {
         }
         table.push('\n');
     }
-    let page = include_str!("../../../../../docs/services/inventory.md");
-    assert!(page.contains(&table), "docs/services/inventory.md must contain this table:\n{table}");
+    let page = include_str!("../../service.md");
+    assert!(page.contains(&table), "src/service.md must contain this table:\n{table}");
 }
 
 #[test]

@@ -47,8 +47,8 @@ fn the_table_in_the_docs_is_the_code() {
         }
         table.push('\n');
     }
-    let page = include_str!("../../../../../docs/services/orders.md");
-    assert!(page.contains(&table), "docs/services/orders.md must contain this table:\n{table}");
+    let page = include_str!("../../service.md");
+    assert!(page.contains(&table), "src/service.md must contain this table:\n{table}");
 }
 
 #[test]

@@ -58,8 +58,8 @@ fn the_table_in_the_docs_is_the_code() {
         }
         table.push('\n');
     }
-    let page = include_str!("../../../../../docs/services/payments.md");
-    assert!(page.contains(&table), "docs/services/payments.md must contain this table:\n{table}");
+    let page = include_str!("../../service.md");
+    assert!(page.contains(&table), "src/service.md must contain this table:\n{table}");
 }
 
 /// Every sequence of up to six inputs, with and without funds: the account is never credited before it is debited, never
