@@ -1,5 +1,8 @@
 //! Measures the most that one stream carries, on one server and on three: bare clients publish atomic batches, and consume
 //! and acknowledge each message, with no database.
+//!
+//! The clients use atomic batches, messages of about 1 KB and `sync_interval: always`. Storing and consuming are timed apart, whereas a
+//! mesh stores an event once and delivers it to each consuming service.
 
 use std::time::Instant;
 

@@ -1,4 +1,7 @@
 //! Measures how long one event waits behind the backlog of another key or tenant, and what parking costs that backlog.
+//!
+//! The stream holds the backlog and then the other event when the service starts. A quick handler inserts a row, and a slow one also
+//! waits 20 ms. A key's speed covers its first eight seconds, parking included, and is compared with a consumer whose window has no limit.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;

@@ -1,5 +1,7 @@
 //! The benchmarks. Each prints ratios measured within one run on one machine, with their spread, and checks that no event was
 //! lost or reordered.
+//!
+//! The published figures use `--rows 50000` for `relay` and `polling`, and `--rows 30000` for `consumer` and `stream`.
 
 mod bare;
 mod broker;

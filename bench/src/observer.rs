@@ -1,4 +1,8 @@
 //! Measures the observer: catch-up rate, response times at two sizes, event-to-screen latency, and memory.
+//!
+//! It publishes 100,000 made-up orders (389,000 events; 90 % complete, 9 % are declined, 1 % are stuck) and times the catch-up. It then
+//! copies the rows by SQL under other ids, up to a million flows. One client requests the HTML pages and the look-up at both sizes, for
+//! random flows. No service runs, so a flow's page does not wait for their replies. Catch-up and memory are measured once.
 
 mod fill;
 

@@ -14,7 +14,7 @@ use crate::report::{Figure, Results, Section};
 /// Ends a generated part of the page.
 const END: &str = "<!-- end -->";
 const DETAILS: &str = "details.md";
-const DETAILS_HEAD: &str = "# More benchmark figures\n\n<!-- written by `cargo xtask bench page` -->\n\n\
+const DETAILS_HEAD: &str = "# More benchmark figures\n\n<!-- generated: this page, by `cargo xtask bench page` -->\n\n\
                             [Performance](../performance.md) has the main figures and the method. Under Sagas are the \
                             CPU milliseconds per saga of each process, saturated.\n";
 
@@ -65,6 +65,7 @@ impl Paths {
                 summary::table(&mut details, "measure", &section.figures)?;
             }
         }
+        writeln!(details, "\n{END}")?;
         files.push((DETAILS.to_owned(), details));
         Ok(Generated { text, files })
     }
@@ -83,7 +84,7 @@ pub(crate) fn write() -> anyhow::Result<()> {
 
 /// Replaces the generated part of the page that has this name.
 fn fill(page: &str, part: &str, content: &str) -> anyhow::Result<String> {
-    let begin = format!("<!-- {part}: written by `cargo xtask bench page` -->");
+    let begin = format!("<!-- generated: {part}, by `cargo xtask bench page` -->");
     let (before, rest) = page.split_once(&begin).with_context(|| format!("the page has no line {begin}"))?;
     let (_, after) = rest.split_once(END).with_context(|| format!("the page has no line {END} after {begin}"))?;
     Ok(format!("{before}{begin}\n{content}\n{END}{after}"))

@@ -1,4 +1,6 @@
 //! Measures capture and replay: one flow out of a long stream, and many flows at once. Each command runs in its own process.
+//!
+//! `explore` times further replays. Its times include the start of the sandbox, and its memory is that of `meshctl`.
 
 use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};

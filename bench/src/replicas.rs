@@ -1,5 +1,8 @@
 //! Measures order across replicas, with one process for each: the gain from four of them with a handler that waits, and how
 //! long the keys of a stopped or killed one stand still.
+//!
+//! A takeover lasts until the others have committed an event of every bucket. On two cores, four replicas and the servers use all the
+//! processor time, so the gain follows the speed of the machine.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,8 @@
 //! Measures a saga's step against a subscriber with one statement of its own, on a backlog. Both count an event in the stored
 //! value of its key, and publish another.
+//!
+//! A batch of pure steps shares one statement to load its states and one to save them. A step that takes the `Tx` runs both for each
+//! event. The published figures are from `saga-state --events 10000`.
 
 use std::time::{Duration, Instant};
 

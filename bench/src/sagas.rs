@@ -1,6 +1,17 @@
 //! Measures whole order sagas on the mesh, on Restate and on DBOS, in turn and under the same load generator.
 //!
 //! Each measurement is a [`Trial`]: one system on fresh servers, in a process and a network namespace of its own.
+//!
+//! The namespace needs `unshare` and `ip`. Throughput counts the time until the system has no work left, mails and observer included.
+//! Restate has four partitions and keeps no finished journal, and its Rust application is built with thin LTO. DBOS starts workflows
+//! without a queue. The published comparison is `sagas --runs 5 --warm-up 3 --seconds 6`, with its five rows in `--systems`.
+//!
+//! For a flame graph of the whole machine, run this beside `bench sagas` or `bench filled outbox 300000`:
+//!
+//! ```sh
+//! perf record -a -e cpu-clock -F 299 --call-graph dwarf,32768 -- sleep 6
+//! perf script --no-inline | inferno-collapse-perf | inferno-flamegraph > flame.svg
+//! ```
 
 mod books;
 mod brokers;

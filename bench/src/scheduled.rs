@@ -1,6 +1,9 @@
 //! Measures how much a million pending scheduled events slow everything else, against the same database without them.
 //!
 //! The difference is small compared with the machine's drift, so both sides stay up and alternate in short turns.
+//!
+//! Both databases have a million random keys, and in one of them an event waits for each key. Scheduling is slowest just after a
+//! checkpoint, when each index page that it changes is logged whole, so that is measured apart. The published figures use `--rows 20000`.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};

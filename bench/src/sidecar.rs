@@ -1,5 +1,9 @@
 //! Compares a TypeScript subscriber behind the sidecar, with the library and without, with the Rust subscriber of `consume`. Each
 //! updates a row and publishes an event.
+//!
+//! With batches, the library puts up to 256 deliveries into a transaction, and runs four of those at a time. The other cases have
+//! `concurrency = 128`. Without the library, a delivery is one statement, or a transaction of five round trips. The sidecar's memory is
+//! the highest of these four cases. The published figures are from `sidecar --runs 3 --batch 256 --meshctl FILE`.
 
 use std::cell::OnceCell;
 use std::fs;

@@ -39,6 +39,8 @@ pub(crate) struct Image {
     #[arg(long, requires = "registry")]
     push: bool,
     /// Target platform; repeat it for a multi-platform image [default: this machine's]
+    ///
+    /// A multi-platform image needs a cross compiler and, with Docker, the containerd image store.
     #[arg(long = "platform", value_enum, value_name = "PLATFORM")]
     platforms: Vec<Platform>,
     /// The image builder [default: the first of these on the PATH]

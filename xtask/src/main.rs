@@ -57,20 +57,46 @@ enum Task {
     /// Build the images of the services and of `meshctl`, as the charts expect them
     Image(image::Image),
     /// Run the commands of docs/install.md on a real one-node Kubernetes, in namespaces of its own
+    ///
+    /// It needs root, cgroup v1 and micromamba.
     Cluster(cluster::Cluster),
     /// Build `meshctl`, the runtime and a new project with its tests for macOS and Linux on ARM; needs micromamba or conda
+    ///
+    /// It takes Rust from conda-forge and Zig from PyPI, and links against a stand-in for the SDK of macOS. It runs nothing that it builds.
     Cross,
     /// Build the release archive: programs, charts, completions, licence and library sources
+    ///
+    /// It writes the archive and a `.sha256` to target/dist, and needs Linux, `strip`, GNU `tar`, `sha256sum`, npm and pip. It fails if
+    /// a program contains a path of the build machine.
     Dist(dist::Dist),
     /// Write the npm packages and wheels of the libraries and of `meshctl` to target/dist/packages; uploads nothing
+    ///
+    /// The npm package `sagamesh-meshctl` is the command, which starts the program in the package of its platform. That package and the
+    /// wheel hold `meshctl` and a copy of both libraries. The wheel's platform tag names the oldest glibc that it runs on.
+    ///
+    /// Both are for the machine that builds them; xtask/src/release/packages/platform.rs names the other targets. To publish several,
+    /// list them all under `optionalDependencies` of `sagamesh-meshctl`.
     Packages(release::packages::Packages),
-    /// Build the manual as a site with search, in target/site; needs mdBook
+    /// Build the manual as a site, with search and the API reference of the three languages, in target/site; needs mdBook, npm and pip
     Site(site::Site),
     /// Run the slow checks that the tests leave out: image, archive, packages, tutorial, a chaos sample, query metadata, `promises`, `cross`
+    ///
+    /// xtask/src/pre_release.rs lists each check, its command, and the paths that select it in CI. No change selects `promises`, which needs
+    /// an idle machine, or `cross`, which compiles every dependency twice more.
     PreRelease,
     /// Run `pre-release`, then write the crates, packages, archive, charts, site and checksums to target/dist/VERSION; uploads nothing
+    ///
+    /// It needs Linux, mdBook, micromamba, npm and pip. Packages get their registry names only in these files. If a package compiles in
+    /// a file from outside its folder, list that file in xtask/src/release/crates.rs.
+    ///
+    /// To publish the crates, unpack sagamesh-VERSION-crates.tar.gz and run `sh publish.sh` in it. The registry takes five new crates at
+    /// once and then one in ten minutes, so a first release takes hours. The script waits whenever the registry tells it to, and you can
+    /// run it again after a failure.
     Release(release::Release),
     /// Install from those files with the checkout hidden, and run a new project's demo and tests
+    ///
+    /// It hides the checkout in a mount namespace, so it needs root or user namespaces. A folder of the release's crates and their locked
+    /// dependencies replaces the public registry. It compiles everything anew, unless --cache has an earlier run, and is not part of CI.
     TryRelease(release::trial::TryRelease),
     /// Record the public API or the stored data of a release, which later commits are checked against
     Released(released::Released),

@@ -1,4 +1,13 @@
 //! Records a release's public API and stored data, so that later commits can be checked against them.
+//!
+//! These tests read the recorded data:
+//!
+//! | tests | check that |
+//! |---|---|
+//! | `system_e2e upgrade::` | today's services start on the shop's stores, and today's `meshctl` reads the release's files and databases |
+//! | `billing upgrade::` | a saga that the release began goes on |
+//! | `system_marketplace upgrade::` | a half-finished join completes, and `explore.json` leads to the same endings |
+//! | `system_commands libraries::released::` | the release's libraries run beside today's sidecar, and its probes on today's libraries |
 
 mod api;
 mod names;

@@ -1,4 +1,12 @@
 //! Runs the simulations of `crates/ordering`, and shows that they find each fault whose fix is taken out.
+//!
+//! The first simulation models a JetStream consumer, with deliveries that are late, overtaken or lost, every `deliver_policy`, outdated
+//! positions, rewinds, deleted messages, and replicas that join, stop, pause, disconnect and die. It has no restored stream, and its
+//! database is only an inbox. Tests on real servers cover those, and the order of parked deliveries.
+//!
+//! The second models the recovery from a failover, with or without `mesh.key_order`. It exempts about a tenth of its joins and
+//! accounts, whose history the stream cannot show. Its survey of the stream and its claims are models, and it has no requests, timers
+//! or outside calls.
 
 use std::fs;
 use std::path::Path;

@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use clap::{Args, Command, CommandFactory};
 use mesh::telemetry::metrics::{Kind, definitions};
 
-/// Only builds with fail-points read this variable; the page describes it by hand.
+/// Only builds with fail-points read this variable; the page names it by hand.
 const FAILPOINTS: &str = "MESH_FAILPOINT";
 
 #[test]
@@ -41,12 +41,41 @@ fn documented_metrics_match_their_definitions() {
 
 #[test]
 fn documented_exit_codes_match_the_help() {
-    assert_block("docs/exit-codes.md", "meshctl", &format!("```text\n{}\n```\n", meshctl::outcome::EXIT_CODES));
-    let document = read(&root().join("docs/exit-codes.md"));
+    assert_block("docs/errors.md", "meshctl", &format!("```text\n{}\n```\n", meshctl::outcome::EXIT_CODES));
+    let document = read(&root().join("docs/errors.md"));
     let source = read(&root().join("crates/mesh/src/runtime/cli.rs"));
     let help_line =
         source.lines().find(|line| line.starts_with("Exit codes: ")).expect("the exit codes in a service's --help");
-    assert!(document.contains(help_line), "docs/exit-codes.md does not quote {help_line:?}");
+    assert!(document.contains(help_line), "docs/errors.md does not quote {help_line:?}");
+}
+
+/// `Finding` is private to `meshctl`, and a doc comment cannot be read at run time, so the table comes from the source.
+#[test]
+fn documented_findings_match_their_doc_comments() {
+    let source = read(&root().join("crates/meshctl/src/commands/doctor/finding.rs"));
+    let (_, variants) = source.split_once("enum Finding {\n").expect("the findings of `doctor`");
+    let mut table = "| finding | meaning |\n|---|---|\n".to_owned();
+    let mut meaning = String::new();
+    for line in variants.lines().take_while(|line| *line != "}").map(str::trim) {
+        if let Some(comment) = line.strip_prefix("///") {
+            meaning.push_str(comment);
+        } else if let Some(variant) = line.strip_suffix(',') {
+            table.push_str(&format!("| `{}` | {} |\n", snake_case(variant), cell(&meaning)));
+            meaning.clear();
+        }
+    }
+    assert_block("docs/errors.md", "findings", &table);
+}
+
+fn snake_case(name: &str) -> String {
+    let mut snake = String::new();
+    for (at, letter) in name.char_indices() {
+        if letter.is_uppercase() && at > 0 {
+            snake.push('_');
+        }
+        snake.extend(letter.to_lowercase());
+    }
+    snake
 }
 
 /// A table row for each flag of a command or its subcommands that is also an environment variable.

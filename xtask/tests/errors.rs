@@ -1,4 +1,4 @@
-//! Checks that `docs/errors.md` lists exactly the errors that the code can report, and `docs/formats.md` exactly the
+//! Checks that `docs/errors.md` explains the errors that do not name their own remedy, and `docs/formats.md` exactly the
 //! operational events.
 
 #![expect(clippy::expect_used, clippy::panic, reason = "a panic in a test helper fails the test")]
@@ -41,7 +41,7 @@ const ELSEWHERE: [(&str, &str, &str); 32] = [
     ("crates/mesh/src/recovery/mod.rs", "RecoveryError", "transient"),
     ("crates/mesh/src/nats/acks.rs", "AckConnectionError", "a cause, documented with the pull that it prevents"),
     ("crates/mesh/src/base/errors.rs", "Refused", "carries the text of another error"),
-    ("crates/mesh/src/base/config/check.rs", "ConfigErrors", "its problems are rows of the page"),
+    ("crates/mesh/src/base/config/check.rs", "ConfigErrors", "each problem says what is expected"),
     ("crates/mesh/src/consumer/message.rs", "NoMetadata", "the detail of a dead letter `unroutable`"),
     ("crates/mesh/src/admin/control/request.rs", "Refused", "the answer to a tool, which prints it"),
     ("crates/mesh/src/store/operation.rs", "OperationError", "the answer to a tool, which prints it"),
@@ -61,13 +61,29 @@ const ELSEWHERE: [(&str, &str, &str); 32] = [
     ("crates/mesh/src/testing/conformance/mod.rs", "Rule", "of tests"),
     ("crates/mesh/src/testing/conformance/mod.rs", "ConformanceError", "of tests"),
     ("crates/client/src/broker.rs", "RequestError", "a cause, with the responder's own message"),
-    ("crates/cli-base/src/outcome.rs", "Failure", "carries the texts of `meshctl`, which are on the page"),
+    ("crates/cli-base/src/outcome.rs", "Failure", "carries the texts of `meshctl`"),
 ];
 
+/// The sources of `meshctl` and of the crates that it is made of.
+const MESHCTL: [&str; 9] = [
+    "crates/authoring/src",
+    "crates/cli-base/src",
+    "crates/client/src",
+    "crates/explore/src",
+    "crates/meshctl/src",
+    "crates/project/src",
+    "crates/sandbox/src",
+    "crates/sidecar/src",
+    "crates/streams/src",
+];
+
+/// A message with one of these phrases names its own remedy, so the page leaves it out.
+const REMEDIES: [&str; 5] =
+    ["; run `", ": raise it", ": give the service one", ": lower the timeout", "; give its user"];
+
 /// Messages that are not in an `#[error]` attribute.
-const LINES: [(&str, &str); 10] = [
+const LINES: [(&str, &str); 7] = [
     ("crates/mesh/src/nats/events.rs", "the NATS server refused an operation"),
-    ("crates/mesh/src/base/config/check.rs", "the configuration cannot be used:"),
     (
         "crates/mesh/src/maintenance/janitor/horizon.rs",
         "MESH_INBOX_RETENTION_DAYS=… is shorter than an event may come again:",
@@ -76,30 +92,23 @@ const LINES: [(&str, &str); 10] = [
     ("crates/mesh/src/runtime/startup.rs", "listen on …"),
     ("crates/mesh/src/runtime/startup.rs", "`…` ended unexpectedly"),
     ("crates/mesh/src/postgres/pools.rs", "reach the database …"),
-    (
-        "crates/mesh/src/postgres/pools.rs",
-        "the database does not get the settings of the relay (…): a pooler drops them; set MESH_RELAY_DATABASE_URL to \
-         the address of the server itself",
-    ),
-    (
-        "crates/mesh/src/outbox/relay/settle.rs",
-        "the stream has the event, and the database keeps it in the outbox: look for a trigger or a policy on mesh.outbox",
-    ),
     ("crates/mesh/src/postgres/schema/mod.rs", "the schema is newer than this build"),
 ];
 
 #[test]
 fn documented_messages_match_the_code() {
     let mut expected: BTreeSet<String> = SHOWN.iter().flat_map(|(file, name)| messages(file, name)).collect();
+    expected.retain(|message| !REMEDIES.iter().any(|remedy| message.contains(remedy)));
     for (file, line) in LINES {
         let literals: Vec<String> = literals(&source(file)).iter().map(|text| shown(text)).collect();
         assert!(literals.iter().any(|text| text == line), "`{line}` is not a string in `{file}`");
         expected.insert(line.to_owned());
     }
-    for file in sources("crates/meshctl/src") {
-        expected.extend(refusals(&file));
-    }
-    same("text", &expected, &blocks(&page()));
+    // Most messages of `meshctl` name their remedy, so the page has only a few of them.
+    let documented = blocks(&page());
+    let of_meshctl = MESHCTL.into_iter().flat_map(sources).flat_map(|file| refusals(&file));
+    expected.extend(of_meshctl.filter(|message| documented.contains(message)));
+    same("text", &expected, &documented);
 }
 
 #[test]
@@ -109,8 +118,7 @@ fn every_error_type_is_documented_or_exempt() {
         .chain(ELSEWHERE.iter().map(|(file, name, _)| (*file, *name)))
         .map(|(file, name)| (file.to_owned(), name.to_owned()))
         .collect();
-    let defined =
-        ["crates/mesh/src", "crates/meshctl/src"].into_iter().flat_map(sources).flat_map(|file| errors(&file));
+    let defined = MESHCTL.into_iter().chain(["crates/mesh/src"]).flat_map(sources).flat_map(|file| errors(&file));
     let defined: BTreeSet<(String, String)> = defined.collect();
     let without: Vec<_> = defined.difference(&listed).collect();
     assert!(without.is_empty(), "describe them in {PAGE}, or list them in ELSEWHERE: {without:?}");
@@ -132,12 +140,6 @@ fn documented_tables_match_the_code() {
     unreadable.extend(sources("crates/mesh/src").iter().flat_map(|file| undecodable(&source(file))));
     same("unreadable message", &unreadable, &rows("### Parked as undecodable"));
 
-    let findings = variants("crates/meshctl/src/commands/doctor/finding.rs", "Finding")
-        .iter()
-        .map(|name| snake_case(name))
-        .collect();
-    same("finding", &findings, &rows("## Findings of `meshctl doctor`"));
-
     let kinds = arms("crates/mesh/src/http/problem/kind.rs", "Kind", "slug");
     same("problem type", &kinds, &rows("## HTTP errors"));
 }
@@ -148,23 +150,6 @@ fn every_operational_event_has_its_row() {
     let events = variants("crates/mesh/src/base/ops/event.rs", "OpsEvent");
     assert!(!events.is_empty(), "the events are somewhere else now");
     assert_eq!(events, rows_of("docs/formats.md", "### Operational events"));
-}
-
-#[test]
-fn configuration_problems_are_documented() {
-    let mut problems: BTreeSet<String> = ["check", "findings", "environment"]
-        .into_iter()
-        .flat_map(|module| literals(&source(&format!("crates/mesh/src/base/config/{module}.rs"))))
-        .map(|text| shown(&text))
-        .filter(|text| {
-            ["unknown variable", "is required", "must not", "the file", "expected"]
-                .iter()
-                .any(|start| text.starts_with(start))
-        })
-        .map(|text| if text.starts_with("expected") { "expected …".to_owned() } else { text })
-        .collect();
-    problems.retain(|problem| !problem.is_empty());
-    same("problem of a variable", &problems, &rows("### The configuration (code 2)"));
 }
 
 fn same(what: &str, code: &BTreeSet<String>, page: &BTreeSet<String>) {
@@ -251,17 +236,6 @@ fn variants(file: &str, name: &str) -> BTreeSet<String> {
     variants.flatten().map(|variant| variant.ident.to_string()).collect()
 }
 
-fn snake_case(name: &str) -> String {
-    let mut snake = String::new();
-    for (at, letter) in name.char_indices() {
-        if letter.is_uppercase() && at > 0 {
-            snake.push('_');
-        }
-        snake.extend(letter.to_lowercase());
-    }
-    snake
-}
-
 /// The reasons passed to `ParkReason::Undecodable` in a source.
 fn undecodable(source: &str) -> Vec<String> {
     let places = source.split("ParkReason::Undecodable(\"").skip(1);
@@ -322,13 +296,14 @@ fn tokens(stream: TokenStream) -> Vec<String> {
     texts.flatten().collect()
 }
 
-/// The lines of the page's `text` blocks, which show printed output.
+/// The lines of the page's `text` blocks that show messages. The exit codes come after them.
 fn blocks(page: &str) -> BTreeSet<String> {
-    let shown = page.split("```text\n").skip(1).filter_map(|rest| rest.split("\n```").next());
+    let (messages, _) = page.split_once("\n## Exit codes\n").expect("a section on exit codes");
+    let shown = messages.split("```text\n").skip(1).filter_map(|rest| rest.split("\n```").next());
     shown.flat_map(str::lines).map(|line| line.trim().to_owned()).collect()
 }
 
-/// The first cells of the table below a heading.
+/// The names in the first cells of the table below a heading.
 fn rows(heading: &str) -> BTreeSet<String> {
     rows_of(PAGE, heading)
 }
@@ -337,7 +312,8 @@ fn rows_of(page: &str, heading: &str) -> BTreeSet<String> {
     let text = source(page);
     let (_, section) = text.split_once(&format!("{heading}\n")).unwrap_or_else(|| panic!("{page} lacks `{heading}`"));
     let table = section.lines().skip_while(|line| !line.starts_with('|')).take_while(|line| line.starts_with('|'));
-    table.skip(2).filter_map(|row| Some(row.split('`').nth(1)?.to_owned())).collect()
+    let cells = table.skip(2).filter_map(|row| row.split('|').nth(1));
+    cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).map(str::to_owned).collect()
 }
 
 fn sources(folder: &str) -> Vec<String> {

@@ -1,4 +1,7 @@
 //! Measures the shop under more load than it can handle, with orders spread over customers and with all on one customer.
+//!
+//! The best throughput is that of closed loops with 16, 64 and 256 sagas in flight. An open loop then offers three times as much, and
+//! drops what is refused. Retried deliveries are an upper bound of the attempts that were used up.
 
 use clap::{Parser, value_parser};
 

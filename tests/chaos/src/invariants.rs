@@ -226,7 +226,7 @@ mod tests {
     #[test]
     fn the_manual_defines_every_acceptance_check() {
         let report = checker::check(&Evidence::default(), &Record::default(), &checker::Expected::default());
-        let (looked, manual) = (looked(&report), include_str!("../../../docs/reliability.md"));
+        let (looked, manual) = (looked(&report), include_str!("suite.md"));
         assert!(looked.len() >= 7 && looked.iter().all(|it| manual.contains(&format!("`{}`", it.check))), "{looked:?}");
     }
 

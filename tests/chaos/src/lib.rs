@@ -9,6 +9,8 @@
 //! | [`minimise`] | the smallest list of faults that still fails |
 //! | [`suite`], [`report`] | runs many schedules, reports their results |
 //! | [`mutations`] | mutation tests: whether the suite notices a guarantee that is broken on purpose |
+//!
+#![doc = include_str!("suite.md")]
 
 mod cli;
 mod coverage;

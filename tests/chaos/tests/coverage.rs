@@ -9,7 +9,7 @@ use std::fs;
 use std::path::Path;
 
 const FAULTS: &str = include_str!("../src/schedule/fault.rs");
-const PAGE: &str = include_str!("../../../docs/reliability.md");
+const PAGE: &str = include_str!("../src/suite.md");
 
 /// The text after `start`, up to the next `end`.
 fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
@@ -29,6 +29,9 @@ fn identifier(text: &str) -> &str {
 fn sources(path: &Path) -> String {
     if path.is_dir() {
         return fs::read_dir(path).unwrap().map(|entry| sources(&entry.unwrap().path())).collect();
+    }
+    if path.extension().is_none_or(|extension| extension != "rs") {
+        return String::new();
     }
     without_tests(&fs::read_to_string(path).unwrap()).to_owned()
 }
@@ -50,8 +53,8 @@ fn every_fault_is_in_a_fixed_schedule() {
 }
 
 #[test]
-fn the_reliability_page_lists_exactly_the_existing_checks() {
-    let rows = between(PAGE, "\n## Checks\n", "\n## ").lines().filter_map(|row| row.strip_prefix('|'));
+fn the_documentation_lists_exactly_the_existing_checks() {
+    let rows = between(PAGE, "\n# Checks\n", "\n# ").lines().filter_map(|row| row.strip_prefix('|'));
     let documented: BTreeSet<&str> =
         rows.flat_map(|row| row.split('|').next().unwrap().split('`').skip(1).step_by(2)).collect();
     let sources = sources(Path::new("src")) + &sources(Path::new("../src/checker"));

@@ -2,6 +2,14 @@
 //!
 //! [`Arguments`] holds the raw text and [`Config`] the validated values. Validation reports all errors at once, before a
 //! socket is bound or a connection is opened.
+//!
+//! The reconciliation interval is from 10 to 86400 seconds. Retentions are from 1 to 3650 days, and the redrive horizon may be 0. A
+//! service refuses too short an inbox retention, since a forgotten event could take effect twice. If you raise the stream's `max_age`
+//! later, the inbox is kept longer than configured, and `janitor_failures_total{reason="retention"}` counts.
+//!
+//! A service without a database rejects the database, retention and relay variables, and takes a concurrency of at most 1000.
+//! `MESH_LISTEN` takes IPv6 in brackets, and `[::]:8080` includes IPv4. Credential, certificate and key files may have a byte order
+//! mark, CRLF line ends or UTF-16.
 
 mod address;
 mod check;

@@ -2,6 +2,18 @@
 //!
 //! Functions that services do not call are private, so that the compiler reports a metric that is no longer recorded. Values
 //! go to the process's recorder and are discarded if there is none, so library code and tests may record freely.
+//!
+//! # Limits of single metrics
+//!
+//! - `key_sequence_gap_total` is a lower bound, because each process compares only what it has handled since its start. Lost events
+//!   show in `reconcile_republished_total`, since a subscriber sees only some event types of a key.
+//! - `inbox_id_conflicts_total` compares an 8-byte digest of key and data that ignores JSON formatting. The event is logged as an error,
+//!   and not handled. Conflicts are missed across major versions, with dead letters of a service without a database, and within the
+//!   stream's duplicate window.
+//! - `database_oldest_transaction_seconds` is sampled every 30 seconds, and the session is logged once it is a minute old. Without
+//!   `pg_read_all_stats`, another role's transaction is timed from when it was first seen. Prepared transactions and replication slots
+//!   are not checked.
+//! - A process stays ready while `background_task_failing` is set. Only a panic in the task ends the process.
 #![expect(clippy::disallowed_macros, reason = "the one place where metric names meet the macros")]
 
 mod background;

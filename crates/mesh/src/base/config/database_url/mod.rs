@@ -20,6 +20,8 @@ use tls::Tls;
 use crate::base::patience;
 
 /// A PostgreSQL URL. Its `Debug` output shows where the database is and hides the rest.
+///
+#[doc = include_str!("address.md")]
 #[derive(Clone)]
 pub struct DatabaseUrl {
     options: PgConnectOptions,
