@@ -96,7 +96,7 @@ pub fn run(subcommand: Verb, format: Format) -> anyhow::Result<Outcome> {
 
 impl Verb {
     /// Like [`run`], for the project or mesh that the command line selects.
-    pub(crate) async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+    pub async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         let sources = match (self.named()?, &self) {
             (Some(named), _) => return self.run_on(named, None, format),
             (None, Self::Check(_)) => Sources::find_with_others(selection).await?,

@@ -73,7 +73,8 @@ impl Draw {
         if self.catalogue.is_empty() {
             return self.draw(&Sources::local(Project::find(None)?).contracts()?.declarations()?, format);
         }
-        let mut named = Declarations { catalogue: Catalogue::load(&self.catalogue)?, ..Declarations::default() };
+        let mut named = Declarations::default();
+        named.catalogue = Catalogue::load(&self.catalogue)?;
         for folder in &self.catalogue {
             named.roles.merge(catalogue::roles(folder)?);
         }
@@ -81,7 +82,7 @@ impl Draw {
     }
 
     /// Like [`Self::run`], for the project or mesh that the command line selects.
-    pub(crate) async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+    pub async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         if !self.catalogue.is_empty() {
             return self.run(format);
         }

@@ -63,7 +63,7 @@ pub struct SyncFiles {
 
 /// The files that differ from the code.
 #[derive(Debug, Serialize)]
-pub(crate) struct Report {
+pub struct Report {
     /// Whether the changes were made.
     written: bool,
     changes: Vec<Change>,
@@ -93,7 +93,7 @@ impl SyncFiles {
     }
 
     /// Syncs only these services on a library, for `dev`.
-    pub(crate) async fn of_libraries(project: &Project, asked: Vec<&Service>, build: bool) -> anyhow::Result<Report> {
+    pub async fn of_libraries(project: &Project, asked: Vec<&Service>, build: bool) -> anyhow::Result<Report> {
         let _lock = lock(project).await;
         let options = Self { no_build: !build, is_partial: true, ..Self::default() };
         options.with_libraries(project, Vec::new(), asked).await
@@ -188,13 +188,13 @@ async fn lock(project: &Project) -> Option<File> {
     }
 }
 
-pub(crate) fn no_project() -> anyhow::Error {
+pub fn no_project() -> anyhow::Error {
     let file = project::FILE;
     Failure::usage(format!("there is no {file} here or above: name the project with --project, or run `meshctl init`"))
 }
 
 impl Report {
-    pub(crate) fn changed(&self) -> usize {
+    pub fn changed(&self) -> usize {
         self.changes.len()
     }
 

@@ -5,12 +5,12 @@ use uuid::Uuid;
 
 /// The current instant.
 #[expect(clippy::disallowed_methods, reason = "the one place where the ambient clock enters")]
-pub(crate) fn now() -> Timestamp {
+pub fn now() -> Timestamp {
     Timestamp::from_offset(time::OffsetDateTime::now_utc())
 }
 
 /// Generates an id for an idempotency key.
 #[expect(clippy::disallowed_methods, reason = "the one place where ambient ids enter")]
-pub(crate) fn draw_id() -> Uuid {
+pub fn draw_id() -> Uuid {
     Uuid::now_v7()
 }

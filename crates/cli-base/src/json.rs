@@ -8,16 +8,16 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use crate::outcome::Failure;
-pub(crate) use crate::text::plain;
+pub use crate::text::plain;
 use crate::{names, text};
 
 /// Reads and deserializes a JSON file.
-pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
+pub fn read_json<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
     parse(&read_bytes(path)?, path)
 }
 
 /// Deserializes `bytes`. `path` names the file in errors.
-pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8], path: &Path) -> anyhow::Result<T> {
+pub fn parse<T: DeserializeOwned>(bytes: &[u8], path: &Path) -> anyhow::Result<T> {
     serde_json::from_slice(&plain(bytes)).map_err(|error| {
         let unknown_key = || Some(format!("line {}: {}", error.line(), names::unknown_key(&error.to_string())?));
         let problem = hidden_cause(bytes, &error).or_else(unknown_key).unwrap_or_else(|| error.to_string());
@@ -39,7 +39,7 @@ fn hidden_cause(bytes: &[u8], error: &serde_json::Error) -> Option<String> {
 }
 
 /// The line on which the value at a JSON Pointer begins, or else the nearest value around it that exists.
-pub(crate) fn line_of(bytes: &[u8], pointer: &str) -> usize {
+pub fn line_of(bytes: &[u8], pointer: &str) -> usize {
     let text = text::decode(bytes).unwrap_or_default();
     let mut value = text.as_str();
     for step in pointer.split('/').skip(1) {
@@ -55,7 +55,7 @@ pub(crate) fn line_of(bytes: &[u8], pointer: &str) -> usize {
 }
 
 /// Refuses a file or folder whose name nearly is one of `known`, while that one is missing: it would be ignored.
-pub(crate) fn refuse_misnamed(folder: &Path, known: &[&str]) -> anyhow::Result<()> {
+pub fn refuse_misnamed(folder: &Path, known: &[&str]) -> anyhow::Result<()> {
     let missing = || known.iter().copied().filter(|name| !folder.join(name).exists());
     for path in if folder.is_dir() { entries(folder)? } else { Vec::new() } {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -68,19 +68,19 @@ pub(crate) fn refuse_misnamed(folder: &Path, known: &[&str]) -> anyhow::Result<(
     Ok(())
 }
 
-pub(crate) fn read_bytes(path: &Path) -> anyhow::Result<Vec<u8>> {
+pub fn read_bytes(path: &Path) -> anyhow::Result<Vec<u8>> {
     fs::read(path).map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))
 }
 
 /// The files of a folder whose name ends in `.json`, sorted.
-pub(crate) fn json_files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
+pub fn json_files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut found = entries(folder)?;
     found.retain(|path| path.is_file() && path.extension().is_some_and(|extension| extension == "json"));
     Ok(found)
 }
 
 /// The files and folders in a folder, sorted.
-pub(crate) fn entries(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
+pub fn entries(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let listed = fs::read_dir(folder).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     let mut found: Vec<PathBuf> =
         listed.map_err(|error| Failure::usage(format!("cannot list {}: {error}", folder.display())))?;

@@ -1,7 +1,7 @@
 //! Suggests the name that a user meant.
 
 /// The known name that `written` is probably a misspelling of. Case, `_` and `-` do not count.
-pub(crate) fn nearest<'a>(written: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+pub fn nearest<'a>(written: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let plain = |name: &str| name.to_lowercase().replace(['_', '-'], "");
     let written = plain(written);
     let distances = known.into_iter().map(|name| (strsim::damerau_levenshtein(&written, &plain(name)), name));
@@ -9,7 +9,7 @@ pub(crate) fn nearest<'a>(written: &str, known: impl IntoIterator<Item = &'a str
 }
 
 /// The advice for a name that is not known: the nearest one, or else all of them.
-pub(crate) fn advice<'a>(written: &str, known: impl IntoIterator<Item = &'a str>) -> String {
+pub fn advice<'a>(written: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     let known: Vec<&str> = known.into_iter().collect();
     match nearest(written, known.iter().copied()) {
         Some(meant) => format!("did you mean `{meant}`?"),
@@ -19,7 +19,7 @@ pub(crate) fn advice<'a>(written: &str, known: impl IntoIterator<Item = &'a str>
 }
 
 /// Rewrites serde's "unknown field `a`, expected one of `b`, `c`" with the nearest key; `None` for another message.
-pub(crate) fn unknown_key(message: &str) -> Option<String> {
+pub fn unknown_key(message: &str) -> Option<String> {
     let (unknown, expected) = message.strip_prefix("unknown field `")?.rsplit_once("`, expected ")?;
     let known: Vec<&str> = expected.split('`').skip(1).step_by(2).collect();
     let nearest = known.iter().min_by_key(|key| strsim::damerau_levenshtein(key, unknown))?;

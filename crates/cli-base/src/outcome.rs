@@ -54,7 +54,7 @@ impl Failure {
 ///
 /// # Errors
 /// When `failures` is not empty.
-pub(crate) fn first_of(failures: Vec<anyhow::Error>) -> anyhow::Result<()> {
+pub fn first_of(failures: Vec<anyhow::Error>) -> anyhow::Result<()> {
     failures.iter().skip(1).for_each(|failure| say(format_args!("error: {failure:#}")));
     failures.into_iter().next().map_or(Ok(()), Err)
 }

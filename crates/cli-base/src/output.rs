@@ -12,7 +12,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 pub use terminal::Escaped;
-pub(crate) use terminal::{duration, seconds, table};
+pub use terminal::{duration, seconds, table};
 use terminal::{harmless, harmless_json};
 
 /// How often a waiting command checks whether standard output is closed.

@@ -3,15 +3,15 @@
 use std::borrow::Cow;
 
 /// The message for a file that [`decode`] refuses.
-pub(crate) const NOT_UTF_8: &str = "the text is not UTF-8: save the file as UTF-8";
+pub const NOT_UTF_8: &str = "the text is not UTF-8: save the file as UTF-8";
 
 /// Converts text to UTF-8 without a byte order mark. Invalid input is returned unchanged, for the parser to reject.
-pub(crate) fn plain(bytes: &[u8]) -> Cow<'_, [u8]> {
+pub fn plain(bytes: &[u8]) -> Cow<'_, [u8]> {
     envelope::text::without_mark(bytes).unwrap_or(Cow::Borrowed(bytes))
 }
 
 /// The text of a file in UTF-8, or in UTF-16 with a byte order mark. The error is the first line that is neither.
-pub(crate) fn decode(bytes: &[u8]) -> Result<String, usize> {
+pub fn decode(bytes: &[u8]) -> Result<String, usize> {
     let bytes = plain(bytes);
     let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
     // UTF-32, and UTF-16 without a mark, pass as UTF-8 with NUL characters.
@@ -21,7 +21,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<String, usize> {
 
 /// Describes the lookalike character that breaks a line of JSON or TOML, if there is one. Lines count from 1. Such
 /// characters come with text that is copied from web pages and documents; in a string or a comment they are valid.
-pub(crate) fn lookalike(text: &str, line: usize) -> Option<String> {
+pub fn lookalike(text: &str, line: usize) -> Option<String> {
     let line = text.lines().nth(line.checked_sub(1)?)?;
     let (mut open_quote, mut is_escaped, mut curly_quote) = (None, false, None);
     for (column, letter) in (1..).zip(line.chars()) {

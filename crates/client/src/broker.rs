@@ -91,7 +91,7 @@ impl RequestError {
     }
 
     /// Whether the stream has no such message.
-    pub(crate) fn is_no_message(&self) -> bool {
+    pub fn is_no_message(&self) -> bool {
         const NO_MESSAGE_FOUND: u64 = 10_037;
         matches!(self, Self::Api { code: NO_MESSAGE_FOUND, .. })
     }
@@ -102,7 +102,7 @@ impl RequestError {
     }
 
     /// Whether a cluster has no leader yet, or too few servers for the replicas.
-    pub(crate) fn is_unavailable(&self) -> bool {
+    pub fn is_unavailable(&self) -> bool {
         const CLUSTER_INCOMPLETE: u64 = 10_004;
         const NO_PEERS: u64 = 10_005;
         const TEMPORARILY_UNAVAILABLE: u64 = 10_008;
@@ -138,7 +138,7 @@ impl Broker {
     }
 
     /// Like `connect`, and calls `on_loss` whenever the connection is lost.
-    pub(crate) async fn connect_with(target: &Target, user: &str, on_loss: fn()) -> anyhow::Result<Self> {
+    pub async fn connect_with(target: &Target, user: &str, on_loss: fn()) -> anyhow::Result<Self> {
         let refusals = broadcast::Sender::new(REFUSALS_KEPT);
         let report = refusals.clone();
         let api =
@@ -225,7 +225,7 @@ impl Broker {
     }
 
     /// Like [`Broker::api`], with a typed reply.
-    pub(crate) async fn api_as<A: DeserializeOwned>(
+    pub async fn api_as<A: DeserializeOwned>(
         &self,
         subject: &str,
         body: &(impl Serialize + Sync),
@@ -243,7 +243,7 @@ impl Broker {
 }
 
 /// The error in a service's reply, if any. The NATS services framework puts it in headers.
-pub(crate) fn service_error(message: &Message) -> Option<RequestError> {
+pub fn service_error(message: &Message) -> Option<RequestError> {
     let headers = message.headers.as_ref()?;
     let description = headers.get("Nats-Service-Error")?.to_string();
     let code = headers.get("Nats-Service-Error-Code").and_then(|code| code.as_str().parse().ok()).unwrap_or_default();

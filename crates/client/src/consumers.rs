@@ -12,9 +12,9 @@ use crate::jetstream::ConsumerInfo;
 
 /// The result of listing all consumers of a stream.
 #[derive(Debug, Default)]
-pub(crate) struct Listed {
+pub struct Listed {
     /// The server's information on each consumer, ephemeral ones included.
-    pub(crate) found: Vec<Value>,
+    pub found: Vec<Value>,
     /// The names of the consumers whose servers did not reply. The list does not show which are ephemeral.
     missing: Vec<String>,
 }
@@ -24,7 +24,7 @@ impl Listed {
     ///
     /// # Errors
     /// When the request fails.
-    pub(crate) async fn read(broker: &Broker, stream: &str) -> anyhow::Result<Self> {
+    pub async fn read(broker: &Broker, stream: &str) -> anyhow::Result<Self> {
         let mut listed = Self::default();
         loop {
             let page = broker.api(&format!("CONSUMER.LIST.{stream}"), &json!({ "offset": listed.next_offset() })).await;
@@ -58,7 +58,7 @@ impl Listed {
     ///
     /// # Errors
     /// Unreachable, with the names of the missing consumers.
-    pub(crate) fn has_all_of(&self, declaration: &Declaration) -> anyhow::Result<()> {
+    pub fn has_all_of(&self, declaration: &Declaration) -> anyhow::Result<()> {
         let declared = self.missing.iter().filter(|name| declaration.consumers.contains_key(*name));
         let silent: Vec<&str> = declared.map(String::as_str).collect();
         if silent.is_empty() {
@@ -78,7 +78,7 @@ pub async fn list(broker: &Broker, stream: &str) -> anyhow::Result<Vec<Value>> {
 }
 
 /// Like [`list`], with typed entries.
-pub(crate) async fn infos(broker: &Broker, stream: &str) -> anyhow::Result<Vec<ConsumerInfo>> {
+pub async fn infos(broker: &Broker, stream: &str) -> anyhow::Result<Vec<ConsumerInfo>> {
     Ok(serde_json::from_value(list(broker, stream).await?.into())?)
 }
 
@@ -86,7 +86,7 @@ pub(crate) async fn infos(broker: &Broker, stream: &str) -> anyhow::Result<Vec<C
 ///
 /// # Errors
 /// A usage error when it has none.
-pub(crate) async fn durable(broker: &Broker, service: &str) -> anyhow::Result<ConsumerInfo> {
+pub async fn durable(broker: &Broker, service: &str) -> anyhow::Result<ConsumerInfo> {
     broker.consumer_info(STREAM, service).await.map_err(|error| match error.is_not_found() {
         true => Failure::usage(format!("{service} has no durable consumer on {STREAM}")),
         false => error.during(format!("cannot read the durable consumer of {service}")),
@@ -94,7 +94,7 @@ pub(crate) async fn durable(broker: &Broker, service: &str) -> anyhow::Result<Co
 }
 
 /// Sends a consumer's whole configuration. `action` is `create` or `update`; without one, the server would do either.
-pub(crate) async fn put(
+pub async fn put(
     broker: &Broker,
     stream: &str,
     name: &str,

@@ -1,13 +1,11 @@
 //! Calls the control endpoints of running services, `mesh.ctl.<service>.<endpoint>`.
 
-use std::ops::Deref;
 use std::time::Duration;
 
 use async_nats::{Message, StatusCode};
 use futures_util::StreamExt;
 use mesh::patience;
-use serde::de::{DeserializeOwned, Error as _};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
@@ -15,30 +13,6 @@ use crate::broker::{ANSWER_WITHIN, Broker, RequestError, service_error};
 
 /// How long to wait after a reply for the replies of other replicas.
 const STRAGGLERS_WITHIN: Duration = Duration::from_millis(300);
-
-/// A reply that serialises as it was received, so that `--json` passes on the fields of a newer service.
-#[derive(Debug, Serialize)]
-#[serde(transparent)]
-pub(crate) struct Received<T> {
-    pub(crate) json: Value,
-    #[serde(skip)]
-    pub(crate) parsed: T,
-}
-
-impl<T> Deref for Received<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.parsed
-    }
-}
-
-impl<'de, T: DeserializeOwned> Deserialize<'de> for Received<T> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let json = Value::deserialize(deserializer)?;
-        Ok(Self { parsed: T::deserialize(&json).map_err(D::Error::custom)?, json })
-    }
-}
 
 /// The subject of a service's endpoint.
 pub fn subject(service: &str, endpoint: &str) -> String {
@@ -89,7 +63,7 @@ pub async fn ask_everybody<A: DeserializeOwned>(broker: &Broker, subject: &str) 
 }
 
 /// Like [`ask_everybody`], with the replies as they were received.
-pub(crate) async fn replies(broker: &Broker, subject: &str) -> Result<Vec<Message>, RequestError> {
+pub async fn replies(broker: &Broker, subject: &str) -> Result<Vec<Message>, RequestError> {
     let lost = |why: String| RequestError::NoAnswer { subject: subject.to_owned(), why };
     let inbox = broker.client.new_inbox();
     let mut replies = broker.client.subscribe(inbox.clone()).await.map_err(|error| lost(error.to_string()))?;

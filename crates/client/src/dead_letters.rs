@@ -12,26 +12,26 @@ const READ_MAX: usize = 10_000;
 
 /// The dead letters of a service that are not discarded, newest first.
 #[derive(Debug, Default)]
-pub(crate) struct Waiting {
-    pub(crate) letters: Vec<Summary>,
+pub struct Waiting {
+    pub letters: Vec<Summary>,
     /// Whether the list is truncated, with older dead letters unread.
-    pub(crate) is_cut: bool,
+    pub is_cut: bool,
 }
 
 impl Waiting {
     /// Their number, for a sentence.
-    pub(crate) fn count(&self) -> String {
+    pub fn count(&self) -> String {
         format!("{}{}", self.letters.len(), if self.is_cut { " or more" } else { "" })
     }
 }
 
 /// Reads the dead letters with this reason, or all of them.
-pub(crate) async fn waiting(broker: &Broker, service: &str, reason: Option<&str>) -> Result<Waiting, RequestError> {
+pub async fn waiting(broker: &Broker, service: &str, reason: Option<&str>) -> Result<Waiting, RequestError> {
     matching(broker, service, &json!({ "reason": reason })).await
 }
 
 /// Reads the dead letters of one subscriber, which the service need not have.
-pub(crate) async fn of_subscriber(broker: &Broker, service: &str, subscriber: &str) -> Result<Waiting, RequestError> {
+pub async fn of_subscriber(broker: &Broker, service: &str, subscriber: &str) -> Result<Waiting, RequestError> {
     matching(broker, service, &json!({ "subscriber": subscriber })).await
 }
 

@@ -5,7 +5,7 @@
 
 mod installed;
 mod sources;
-pub(crate) mod store;
+pub mod store;
 mod submission;
 
 use std::collections::BTreeSet;
@@ -21,9 +21,9 @@ use project::{Project, shop};
 
 use crate::STREAM;
 use crate::broker::Broker;
-pub(crate) use installed::{Installed, Record, asset};
-pub(crate) use sources::{Contracts, Sources};
-pub(crate) use submission::Submission;
+pub use installed::{Installed, Record, asset};
+pub use sources::{Contracts, Sources};
+pub use submission::Submission;
 
 /// The event declarations of a mesh, merged from all of its owners.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -67,7 +67,7 @@ impl Declarations {
     }
 
     /// Merges contracts. If a service or flow is declared twice, the first declaration wins.
-    pub(crate) fn of(all: &[ContractFiles]) -> anyhow::Result<Self> {
+    pub fn of(all: &[ContractFiles]) -> anyhow::Result<Self> {
         let mut joined = Self::default();
         for files in all {
             let (Catalogue { mut services, mut flows }, known) = (files.catalogue()?, &mut joined.catalogue);

@@ -14,23 +14,23 @@ use crate::broker::{Broker, RequestError};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct StreamInfo {
-    pub(crate) config: Value,
-    pub(crate) created: Option<Timestamp>,
-    pub(crate) state: StreamState,
-    pub(crate) cluster: Cluster,
+pub struct StreamInfo {
+    pub config: Value,
+    pub created: Option<Timestamp>,
+    pub state: StreamState,
+    pub cluster: Cluster,
     /// The server's clock.
-    pub(crate) ts: Option<Timestamp>,
+    pub ts: Option<Timestamp>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct StreamState {
-    pub(crate) messages: u64,
-    pub(crate) bytes: u64,
-    pub(crate) first_seq: u64,
-    pub(crate) first_ts: Option<Timestamp>,
-    pub(crate) last_seq: u64,
+pub struct StreamState {
+    pub messages: u64,
+    pub bytes: u64,
+    pub first_seq: u64,
+    pub first_ts: Option<Timestamp>,
+    pub last_seq: u64,
     pub(crate) last_ts: Option<Timestamp>,
     /// The number of messages on each subject that the request's `subjects_filter` matches.
     pub(crate) subjects: BTreeMap<String, u64>,
@@ -38,80 +38,80 @@ pub(crate) struct StreamState {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Cluster {
+pub struct Cluster {
     /// The replicas other than the leader.
-    pub(crate) replicas: Vec<Peer>,
+    pub replicas: Vec<Peer>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Peer {
-    pub(crate) name: String,
-    pub(crate) current: bool,
-    pub(crate) offline: bool,
-    pub(crate) lag: u64,
+pub struct Peer {
+    pub name: String,
+    pub current: bool,
+    pub offline: bool,
+    pub lag: u64,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct ConsumerInfo {
-    pub(crate) name: String,
-    pub(crate) config: Value,
-    pub(crate) delivered: Sequences,
-    pub(crate) ack_floor: Sequences,
-    pub(crate) num_pending: u64,
-    pub(crate) num_ack_pending: u64,
-    pub(crate) num_redelivered: u64,
+pub struct ConsumerInfo {
+    pub name: String,
+    pub config: Value,
+    pub delivered: Sequences,
+    pub ack_floor: Sequences,
+    pub num_pending: u64,
+    pub num_ack_pending: u64,
+    pub num_redelivered: u64,
     /// The number of waiting pull requests; zero means that no client is pulling.
-    pub(crate) num_waiting: u64,
-    pub(crate) paused: bool,
+    pub num_waiting: u64,
+    pub paused: bool,
     /// In nanoseconds.
-    pub(crate) pause_remaining: i64,
+    pub pause_remaining: i64,
     /// The server's clock.
-    pub(crate) ts: Option<Timestamp>,
+    pub ts: Option<Timestamp>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Sequences {
-    pub(crate) consumer_seq: u64,
-    pub(crate) stream_seq: u64,
+pub struct Sequences {
+    pub consumer_seq: u64,
+    pub stream_seq: u64,
 }
 
 impl Broker {
-    pub(crate) async fn stream_info(&self, stream: &str) -> Result<StreamInfo, RequestError> {
+    pub async fn stream_info(&self, stream: &str) -> Result<StreamInfo, RequestError> {
         self.api_as(&format!("STREAM.INFO.{stream}"), &json!({})).await
     }
 
-    pub(crate) async fn consumer_info(&self, stream: &str, consumer: &str) -> Result<ConsumerInfo, RequestError> {
+    pub async fn consumer_info(&self, stream: &str, consumer: &str) -> Result<ConsumerInfo, RequestError> {
         self.api_as(&format!("CONSUMER.INFO.{stream}.{consumer}"), &json!({})).await
     }
 }
 
 impl ConsumerInfo {
     /// `None` for an ephemeral consumer.
-    pub(crate) fn durable_name(&self) -> Option<&str> {
+    pub fn durable_name(&self) -> Option<&str> {
         self.config["durable_name"].as_str()
     }
 
     /// Its subject filters; none if it consumes the whole stream.
-    pub(crate) fn filters(&self) -> Vec<&str> {
+    pub fn filters(&self) -> Vec<&str> {
         let several = self.config["filter_subjects"].as_array().into_iter().flatten();
         several.chain([&self.config["filter_subject"]]).filter_map(Value::as_str).collect()
     }
 
     /// The subscribers that it declares, by name.
-    pub(crate) fn subscribers(&self) -> BTreeMap<String, DeclaredSubscriber> {
+    pub fn subscribers(&self) -> BTreeMap<String, DeclaredSubscriber> {
         self.config.as_object().map(DeclaredSubscriber::all).unwrap_or_default()
     }
 
     /// The number of messages that are undelivered or unacknowledged.
-    pub(crate) fn backlog(&self) -> u64 {
+    pub fn backlog(&self) -> u64 {
         self.num_pending + self.num_ack_pending
     }
 
     /// The stream sequence up to which nothing is left to acknowledge.
-    pub(crate) fn settled_sequence(&self) -> u64 {
+    pub fn settled_sequence(&self) -> u64 {
         // With no ack pending, the floor may lag behind sequences that the filter merely skipped, so ignore it.
         if self.num_ack_pending == 0 { self.delivered.stream_seq } else { self.ack_floor.stream_seq }
     }

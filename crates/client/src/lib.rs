@@ -21,4 +21,4 @@ pub mod state_dir;
 pub mod target;
 
 /// The stream that carries all events.
-pub(crate) const STREAM: &str = "EVT";
+pub const STREAM: &str = "EVT";

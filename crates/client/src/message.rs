@@ -9,7 +9,7 @@ use crate::STREAM;
 use crate::broker::Broker;
 
 /// Reads the message at a stream sequence. Returns `None` if there is none, and an inner error if it is not an event.
-pub(crate) async fn event_at(broker: &Broker, sequence: u64) -> anyhow::Result<Option<anyhow::Result<StoredEvent>>> {
+pub async fn event_at(broker: &Broker, sequence: u64) -> anyhow::Result<Option<anyhow::Result<StoredEvent>>> {
     let message = match broker.jetstream.get_stream_no_info(STREAM).await?.get_raw_message(sequence).await {
         Ok(message) => message,
         Err(error) if error.kind() == RawMessageErrorKind::NoMessageFound => return Ok(None),

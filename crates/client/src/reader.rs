@@ -28,7 +28,7 @@ const OUTAGE_MAX: Duration = Duration::from_secs(60);
 const INACTIVE_THRESHOLD: Duration = Duration::from_secs(30);
 
 /// Reads the stored messages of some subjects, to the end of the stream.
-pub(crate) struct Scan {
+pub struct Scan {
     reader: Reader,
     total: u64,
     read: u64,
@@ -36,7 +36,7 @@ pub(crate) struct Scan {
 }
 
 /// Reads messages as they are stored, through outages of any length.
-pub(crate) struct Following(Reader);
+pub struct Following(Reader);
 
 /// A message's stream sequence, and its timestamp, which distinguishes messages with the same sequence after a restore.
 #[derive(Debug, Clone, Copy)]
@@ -67,12 +67,12 @@ impl Scan {
     ///
     /// # Errors
     /// When there is no stream or it cannot be read.
-    pub(crate) async fn open(broker: &Broker, filter: &str, start: DeliverPolicy) -> anyhow::Result<Self> {
+    pub async fn open(broker: &Broker, filter: &str, start: DeliverPolicy) -> anyhow::Result<Self> {
         Self::start(Reader::new(broker, filter, start, None)).await
     }
 
     /// Like [`Scan::open`], for all messages of any stream.
-    pub(crate) async fn whole(broker: &Broker, stream: &str) -> anyhow::Result<Self> {
+    pub async fn whole(broker: &Broker, stream: &str) -> anyhow::Result<Self> {
         Self::start(Reader { stream: stream.to_owned(), ..Reader::new(broker, "", DeliverPolicy::All, None) }).await
     }
 
@@ -87,7 +87,7 @@ impl Scan {
     }
 
     /// The number of messages that were pending when the scan was opened.
-    pub(crate) fn total(&self) -> u64 {
+    pub fn total(&self) -> u64 {
         self.total
     }
 
@@ -95,7 +95,7 @@ impl Scan {
     ///
     /// # Errors
     /// When NATS stays unavailable, or refuses the reader.
-    pub(crate) async fn next(&mut self) -> anyhow::Result<Option<Message>> {
+    pub async fn next(&mut self) -> anyhow::Result<Option<Message>> {
         let began = Instant::now();
         while !self.is_at_end {
             match self.reader.next().await {
@@ -119,7 +119,7 @@ impl Following {
     ///
     /// # Errors
     /// When there is no stream or it cannot be read.
-    pub(crate) async fn from_the_first(broker: &Broker, filter: &str) -> anyhow::Result<Self> {
+    pub async fn from_the_first(broker: &Broker, filter: &str) -> anyhow::Result<Self> {
         Self::after(broker, filter, None).await
     }
 
@@ -127,7 +127,7 @@ impl Following {
     ///
     /// # Errors
     /// When there is no stream or it cannot be read.
-    pub(crate) async fn from_now_on(broker: &Broker, filter: &str) -> anyhow::Result<Self> {
+    pub async fn from_now_on(broker: &Broker, filter: &str) -> anyhow::Result<Self> {
         let state = broker.stream_info(STREAM).await.map_err(unreadable)?.state;
         let stored_at = state.last_ts.with_context(|| format!("cannot read the stream {STREAM}"))?;
         Self::after(broker, filter, Some(StreamPosition { sequence: state.last_seq, stored_at })).await
@@ -143,7 +143,7 @@ impl Following {
     ///
     /// # Errors
     /// When NATS refuses the reader.
-    pub(crate) async fn next(&mut self) -> anyhow::Result<Message> {
+    pub async fn next(&mut self) -> anyhow::Result<Message> {
         let mut failures = 0_u32;
         loop {
             match self.0.next().await {
@@ -270,7 +270,7 @@ impl StreamPosition {
 ///
 /// # Errors
 /// When there is no stream or it cannot be read.
-pub(crate) async fn holds_older(broker: &Broker, time: Timestamp) -> anyhow::Result<bool> {
+pub async fn holds_older(broker: &Broker, time: Timestamp) -> anyhow::Result<bool> {
     let began = Instant::now();
     let state = loop {
         match broker.stream_info(STREAM).await {

@@ -18,14 +18,14 @@ use crate::control;
 
 /// The subscribers of each replica that consumes. A relay, or the sidecar of a program with its own NATS client, has none.
 #[derive(Debug)]
-pub(crate) struct Replicas(Vec<BTreeSet<String>>);
+pub struct Replicas(Vec<BTreeSet<String>>);
 
 impl Replicas {
     /// Takes about a second.
     ///
     /// # Errors
     /// Unreachable when no replica answers, or one of them sends no heartbeat.
-    pub(crate) async fn of(broker: &Broker, service: &str) -> anyhow::Result<Self> {
+    pub async fn of(broker: &Broker, service: &str) -> anyhow::Result<Self> {
         let unknown = |why: &str| Failure::unreachable(format!("cannot tell which subscribers {service} runs: {why}"));
         let heartbeats = broker.client.subscribe(format!("mesh.ops.{service}")).await;
         let mut heartbeats = heartbeats.map_err(|error| unknown(&error.to_string()))?;
@@ -51,17 +51,17 @@ impl Replicas {
     }
 
     /// The number of replicas that have any subscriber.
-    pub(crate) fn consuming(&self) -> usize {
+    pub fn consuming(&self) -> usize {
         self.0.len()
     }
 
     /// The number of replicas that have this subscriber.
-    pub(crate) fn having(&self, subscriber: &str) -> usize {
+    pub fn having(&self, subscriber: &str) -> usize {
         self.0.iter().filter(|subscribers| subscribers.contains(subscriber)).count()
     }
 
     /// The subscribers of any replica.
-    pub(crate) fn subscribers(&self) -> BTreeSet<&str> {
+    pub fn subscribers(&self) -> BTreeSet<&str> {
         self.0.iter().flatten().map(String::as_str).collect()
     }
 }

@@ -14,7 +14,7 @@ use crate::credentials::Credentials;
 
 /// One of a user's keys. The server admits all of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Key {
+pub enum Key {
     /// The key in use.
     Current,
     /// Not in use yet.
@@ -38,20 +38,20 @@ impl Key {
 
 /// The folder.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Seeds<'a>(pub(crate) &'a Path);
+pub struct Seeds<'a>(pub &'a Path);
 
 impl Seeds<'_> {
-    pub(crate) fn file(self, user: &str, key: Key) -> PathBuf {
+    pub fn file(self, user: &str, key: Key) -> PathBuf {
         self.0.join(format!("{user}{}", key.suffix()))
     }
 
     /// A user's existing seed files, the current one first.
-    pub(crate) fn files(self, user: &str) -> Vec<PathBuf> {
+    pub fn files(self, user: &str) -> Vec<PathBuf> {
         Key::ALL.into_iter().rev().map(|key| self.file(user, key)).filter(|file| file.exists()).collect()
     }
 
     /// Generates the seed, unless it exists.
-    pub(crate) fn create(self, user: &str, key: Key) -> anyhow::Result<()> {
+    pub fn create(self, user: &str, key: Key) -> anyhow::Result<()> {
         let file = self.file(user, key);
         if file.exists() {
             return Ok(());
@@ -60,7 +60,7 @@ impl Seeds<'_> {
     }
 
     /// The users that have a seed in this folder.
-    pub(crate) fn users(self) -> anyhow::Result<BTreeSet<String>> {
+    pub fn users(self) -> anyhow::Result<BTreeSet<String>> {
         let user = |file: &PathBuf| {
             let name = file.file_name()?.to_str()?;
             Key::ALL.into_iter().find_map(|key| name.strip_suffix(key.suffix())).map(str::to_owned)
@@ -68,13 +68,13 @@ impl Seeds<'_> {
         Ok(json::entries(self.0)?.iter().filter_map(user).collect())
     }
 
-    pub(crate) fn public_keys(self, user: &str) -> anyhow::Result<Vec<String>> {
+    pub fn public_keys(self, user: &str) -> anyhow::Result<Vec<String>> {
         self.files(user).iter().map(|file| Ok(Credentials::read(file)?.key.public_key())).collect()
     }
 }
 
 /// Writes a file atomically. The file and any new parent folders are accessible only to their owner.
-pub(crate) fn write_private(file: &Path, content: &[u8]) -> anyhow::Result<()> {
+pub fn write_private(file: &Path, content: &[u8]) -> anyhow::Result<()> {
     let write = || -> std::io::Result<()> {
         file.parent().map_or(Ok(()), |folder| DirBuilder::new().recursive(true).mode(0o700).create(folder))?;
         let partial = file.with_file_name(".partial");

@@ -123,12 +123,12 @@ impl Selection {
     }
 
     /// Whether `--nats-url` is on the command line, and not only in a variable.
-    pub(crate) fn has_address_flag(&self) -> bool {
+    pub fn has_address_flag(&self) -> bool {
         self.has_address_flag
     }
 
     /// The value of `--project`.
-    pub(crate) fn project_dir(&self) -> Option<&Path> {
+    pub fn project_dir(&self) -> Option<&Path> {
         self.names.project.as_deref()
     }
 

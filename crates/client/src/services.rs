@@ -56,7 +56,7 @@ pub async fn discover(broker: &Broker, declared: BTreeSet<String>) -> anyhow::Re
 }
 
 /// Like [`discover`], but waits at most `patience` for a service that has missed the broadcast.
-pub(crate) async fn discover_within(
+pub async fn discover_within(
     broker: &Broker,
     declared: BTreeSet<String>,
     patience: Duration,
@@ -82,7 +82,7 @@ async fn by_name(broker: &Broker, services: &BTreeSet<String>, patience: Duratio
 }
 
 /// Refuses to use an endpoint that only some replicas of a service have, as during an upgrade.
-pub(crate) async fn require_of_all_replicas(broker: &Broker, service: &str, endpoint_name: &str) -> anyhow::Result<()> {
+pub async fn require_of_all_replicas(broker: &Broker, service: &str, endpoint_name: &str) -> anyhow::Result<()> {
     let subject = control::subject(service, endpoint_name);
     let replicas = by_name(broker, &BTreeSet::from([service.to_owned()]), Duration::MAX).await;
     anyhow::ensure!(
@@ -123,7 +123,7 @@ fn with_durables(consumers: &[ConsumerInfo]) -> BTreeSet<String> {
     answering.filter_map(ConsumerInfo::durable_name).map(str::to_owned).collect()
 }
 
-pub(crate) fn should_answer(metadata: &Value) -> bool {
+pub fn should_answer(metadata: &Value) -> bool {
     metadata[CONTROL] != "none"
 }
 

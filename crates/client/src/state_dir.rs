@@ -106,7 +106,7 @@ impl StateDir {
     }
 
     /// Like `running`, and includes the observer.
-    pub(crate) fn run(&self) -> anyhow::Result<Option<RunRecord>> {
+    pub fn run(&self) -> anyhow::Result<Option<RunRecord>> {
         let path = self.path.join(RECORD);
         if !path.exists() || !self.is_held()? {
             return Ok(None);
@@ -138,7 +138,7 @@ impl RunLock {
     }
 
     /// Like `publish`, and includes the observer.
-    pub(crate) fn publish_run(&self, record: &RunRecord) -> anyhow::Result<()> {
+    pub fn publish_run(&self, record: &RunRecord) -> anyhow::Result<()> {
         let partial = self.record.with_extension("json.partial");
         let write = || {
             // It holds the passwords of the databases.

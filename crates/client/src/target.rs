@@ -23,7 +23,7 @@ pub struct NatsTls {
 
 impl NatsTls {
     /// The same files, as a service's configuration has them.
-    pub(crate) fn files(&self) -> mesh::config::NatsTls {
+    pub fn files(&self) -> mesh::config::NatsTls {
         mesh::config::NatsTls { ca: self.nats_ca.clone(), client: self.nats_cert.clone().zip(self.nats_key.clone()) }
     }
 }
@@ -41,19 +41,19 @@ pub struct DevRecord {
 
 /// All of `dev.json`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct RunRecord {
+pub struct RunRecord {
     #[serde(flatten)]
-    pub(crate) mesh: DevRecord,
+    pub mesh: DevRecord,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) observer: Option<ObserverRecord>,
+    pub observer: Option<ObserverRecord>,
 }
 
 /// The observer of a `dev` run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct ObserverRecord {
-    pub(crate) http_url: String,
-    pub(crate) database_url: String,
-    pub(crate) nats_creds: PathBuf,
+pub struct ObserverRecord {
+    pub http_url: String,
+    pub database_url: String,
+    pub nats_creds: PathBuf,
 }
 
 /// The broker of a `dev` run.

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use cli_base::outcome::Failure;
+use contracts::Roles;
 use envelope::json::Json;
+use project::Project;
 use replay::{Flow, Services, StoredEvent, state};
 use sandbox::rows::leaves;
 use serde_json::{Value, json};
@@ -106,6 +108,23 @@ impl Calls {
                 Err(Failure::usage(format!("{FILE}: {name} cannot read the result {result}{why}")))
             }
             None => Ok(()),
+        }
+    }
+}
+
+/// A library stores the result of a call as `{"result": VALUE}`, or as `{"effects": […]}` if the call publishes. Its project may list
+/// the plain value, as one in Rust does.
+pub(crate) fn accept_plain_results(listed: &mut BTreeMap<String, Vec<Json>>, project: &Project) {
+    for (name, results) in listed {
+        if !project.library_services().any(|service| service.name == Roles::owner(name)) {
+            continue;
+        }
+        let is_stored_form = |result: &Json| match result.fields() {
+            [(field, _)] if field == "result" => true,
+            _ => matches!(result.get("effects"), Some(Json::Array(_))),
+        };
+        for result in results.iter_mut().filter(|result| !is_stored_form(result)) {
+            *result = Json::Object(vec![("result".to_owned(), std::mem::take(result))]);
         }
     }
 }

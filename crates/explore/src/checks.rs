@@ -14,11 +14,15 @@ use sandbox::judge::{self, Judge, Judged, Trial, is_setback};
 use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, Column, Connection, PgConnection, Row};
 
-use crate::calls::Calls;
+use crate::calls::{self, Calls};
+use crate::checklist::Check;
+use crate::roles::{EventRoles, Reactions};
+use crate::rows;
+use crate::run::Named;
 use crate::database::{Database, Snapshot};
-use crate::effects::{Effects, Passes};
+use crate::effects::{self, Effects, Passes};
 use crate::runner::Runner;
-use crate::settings::Settings;
+use crate::settings::{Settings, Waivers};
 
 const FOLDER: &str = "checks";
 
@@ -29,10 +33,26 @@ const INSERT_EVENTS: &str = "insert into flow_event select * from unnest($1, $2,
 pub(crate) struct Checks {
     pub(crate) judge: Judge,
     pub(crate) calls: Calls,
+    pub(crate) roles: EventRoles,
+    /// The names of the project's services.
+    pub(crate) services: Vec<String>,
+    /// For an event, those that it must come before.
+    pub(crate) before: Reactions,
+    pub(crate) is_thorough: bool,
+    pub(crate) waivers: Waivers,
     effects: Effects,
     queries: Vec<Query>,
     /// The files in the folder that do not end in `.sql`.
     pub(crate) not_run: Vec<String>,
+}
+
+/// Whether an order has undone all that it did.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Undone {
+    No,
+    AfterFailure,
+    /// The flow has succeeded, and has then given everything back, as when an environment is deleted.
+    AfterSuccess,
 }
 
 /// A query that returns a row for each violation.
@@ -71,9 +91,35 @@ impl Checks {
             queries.push(Query { service, file, sql });
         }
         let judge = Judge::of(project)?;
-        let Settings { calls, repeatable } = Settings::read(project, &judge.catalogue)?;
-        let effects = Effects::new(&judge.catalogue, key_fields(project)?, repeatable);
-        Ok(Self { judge, calls: Calls::new(calls), effects, queries, not_run })
+        let mut settings = Settings::read(project, &judge.catalogue)?;
+        calls::accept_plain_results(&mut settings.calls, project);
+        let services = project.service_names().map(str::to_owned).collect();
+        Ok(Self { services, queries, not_run, ..Self::new(judge, settings, key_fields(project)?) })
+    }
+
+    /// The checks without queries.
+    fn new(judge: Judge, settings: Settings, key_fields: BTreeMap<String, String>) -> Self {
+        Self {
+            calls: Calls::new(settings.calls),
+            roles: EventRoles::new(&judge.catalogue, &judge.roles),
+            services: Vec::new(),
+            before: settings.before,
+            is_thorough: settings.thorough,
+            waivers: settings.waive,
+            effects: Effects::new(&judge.catalogue, key_fields, settings.repeatable),
+            queries: Vec::new(),
+            not_run: Vec::new(),
+            judge,
+        }
+    }
+
+    /// Whether a finding of this check fails the run. A stall that is only suspected counts as a skipped check, and is waived as one.
+    pub(crate) fn fails_on(&self, check: Check) -> bool {
+        self.is_thorough && !(check == Check::Stalls && self.waivers.checks.contains_key(&check))
+    }
+
+    pub(crate) fn has_queries(&self) -> bool {
+        !self.queries.is_empty()
     }
 
     /// The files of the queries.
@@ -84,6 +130,7 @@ impl Checks {
     /// Prepares the databases, and runs each query once, so that a mistake in it shows before the search.
     pub(crate) async fn prepare(&self, runner: &mut Runner) -> anyhow::Result<()> {
         self.calls.refuse_unknown(&runner.services)?;
+        rows::refuse_unknown(&self.waivers.rows, &runner.databases)?;
         for database in runner.databases.values_mut() {
             sqlx::raw_sql(CREATE_EVENTS).execute(&mut database.connection).await?;
         }
@@ -121,7 +168,11 @@ impl Checks {
     pub(crate) fn declared(&self, flow: &Flow, trial: &Trial<'_>) -> Vec<String> {
         let mut problems = judge::failures(flow);
         for judged in &trial.flows {
-            let undos = self.not_undone(flow, judged, trial);
+            let mut undos = self.not_undone(flow, judged, trial);
+            if !undos.is_empty() {
+                // An undo that went to the wrong effect is the cause, and the missing one only its result.
+                undos.splice(..0, effects::asked_twice(flow, &self.roles));
+            }
             problems.extend(judged.named(trial.unfinished(judged).into_iter().chain(undos)));
         }
         problems
@@ -152,6 +203,41 @@ impl Checks {
             (!is_undone && trial.must_undo(judged, effect, undo)).then(|| judge::not_undone(effect, undo) + &keys)
         };
         names.into_iter().filter_map(problem).collect()
+    }
+
+    /// Whether every flow of an order has ended, and every effect has its undo.
+    pub(crate) fn undone(&self, flow: &Flow, trial: &Trial<'_>) -> Undone {
+        let names = BTreeSet::from_iter(flow.events.iter().map(|event| Named::of(event).name));
+        let effects = Vec::from_iter(self.roles.effects.iter().filter(|(effect, _)| names.contains(*effect)));
+        let is_undone = |(effect, undo): &(&String, &Option<String>)| {
+            undo.as_ref().is_some_and(|undo| names.contains(undo) && self.effects.keys_not_undone(flow, effect, undo).is_empty())
+        };
+        // An undo without its effect, as in a return, gives back what an earlier flow took.
+        let is_of_earlier_flow = |undo: &String| {
+            let undoes = |effect: &(&String, &Option<String>)| effect.1.as_ref() == Some(undo);
+            self.roles.effects.iter().any(|effect| undoes(&effect)) && !effects.iter().any(undoes)
+        };
+        let could_have_effect =
+            self.roles.following(names.iter().map(String::as_str)).iter().any(|it| self.roles.effects.contains_key(*it));
+        let is_over = |flow: &Judged<'_>| !flow.timeline.ended_with.is_empty() && flow.ending.rests_at.is_empty();
+        if !effects.iter().all(is_undone) || names.iter().any(is_of_earlier_flow) || !trial.flows.iter().all(is_over) {
+            return Undone::No;
+        }
+        let mut ends = trial.flows.iter().flat_map(|flow| &flow.timeline.ended_with);
+        if !trial.flows.is_empty() && could_have_effect && ends.all(|end| self.roles.setbacks.contains(end)) {
+            Undone::AfterFailure
+        } else if effects.is_empty() {
+            Undone::No
+        } else {
+            Undone::AfterSuccess
+        }
+    }
+
+    /// The keys of the events that begin the flows of an order.
+    pub(crate) fn flow_keys(&self, flow: &Flow) -> Vec<String> {
+        let events = flow.events.iter().map(Named::of).enumerate();
+        let entries = events.filter(|(index, event)| *index == 0 || self.roles.entries.contains(&event.name));
+        BTreeSet::from_iter(entries.map(|(_, event)| event.key)).into_iter().collect()
     }
 
     /// Runs a service's queries on a snapshot of its database.

@@ -4,11 +4,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::Context;
+use envelope::json::Json;
 use envelope::{RawMessage, Timestamp, headers};
 use replay::StoredEvent;
 use sqlx::{AssertSqlSafe, Connection, PgConnection, SqlSafeStr, SqlStr};
 use time::OffsetDateTime;
 use uuid::Uuid;
+
+use crate::rows::Layout;
 
 /// Diverts committed events from the outbox: the stream cannot be rewound, and would take the events of a second interleaving for
 /// duplicates. This connection bypasses triggers and foreign keys, so that it can put any rows back.
@@ -99,6 +102,11 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
+    /// The content of each table, as text.
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
+        self.rows.iter().map(|rows| &**rows)
+    }
+
     /// Whether the service's own tables or its sagas hold this text.
     pub(crate) fn contains(&self, text: &str, database: &Database) -> bool {
         database.tables.iter().zip(&self.rows).any(|(table, rows)| table.compared.is_some() && rows.contains(text))
@@ -112,13 +120,15 @@ pub(crate) struct Outbox {
     pub(crate) published: Vec<StoredEvent>,
     /// All that wait, by type and then by due time.
     pub(crate) scheduled: Vec<StoredEvent>,
-    /// How long it is until the first of those is due.
-    pub(crate) next_due_in: Option<Duration>,
+    /// How long it is until each of those is due.
+    pub(crate) due_in: Vec<Duration>,
 }
 
 /// The superuser's connection to a service's database.
 pub(crate) struct Database {
     pub(crate) connection: PgConnection,
+    /// The service's own tables.
+    pub(crate) layouts: Vec<Layout>,
     tables: Vec<Table>,
     select_all: SqlStr,
     /// The database as it was last saved or restored.
@@ -142,9 +152,10 @@ impl Database {
             rows.join(", "),
             compared.join(", ")
         );
+        let layouts = Layout::read_all(&mut connection).await?;
         let (current, initial) = Default::default();
         let mut database =
-            Self { connection, tables, select_all: AssertSqlSafe(select).into_sql_str(), current, initial };
+            Self { connection, layouts, tables, select_all: AssertSqlSafe(select).into_sql_str(), current, initial };
         database.initial = database.save().await?;
         Ok(database)
     }
@@ -215,6 +226,19 @@ impl Database {
         changed.map(|(table, _)| table.name.clone()).collect()
     }
 
+    /// The content of one table in a snapshot.
+    pub(crate) fn text_of(&self, snapshot: &Snapshot, table: &str) -> anyhow::Result<Rc<str>> {
+        let mut tables = self.tables.iter().zip(&snapshot.rows);
+        tables.find(|(known, _)| known.name == table).map(|(_, rows)| Rc::clone(rows)).context("no such table")
+    }
+
+    /// The rows in such a content.
+    pub(crate) async fn parse(&mut self, table: &str, text: &str) -> anyhow::Result<Vec<Json>> {
+        let select = format!("select to_jsonb(t.*)::text from unnest($1::{table}[]) t");
+        let rows: Vec<String> = sqlx::query_scalar(AssertSqlSafe(select)).bind(text).fetch_all(&mut self.connection).await?;
+        rows.iter().map(|row| Ok(Json::parse(row.as_bytes())?)).collect()
+    }
+
     pub(crate) async fn take_events(&mut self) -> anyhow::Result<Outbox> {
         let mut events = Outbox::default();
         for row in sqlx::query_as::<_, EventRow>(EVENTS).fetch_all(&mut self.connection).await? {
@@ -224,7 +248,7 @@ impl Database {
             all.push((headers::CE_SEQUENCE.to_owned(), format!("{:020}", row.key_version)));
             let event =
                 StoredEvent::new(RawMessage { subject: row.subject, headers: all, body: row.payload }, 1, time)?;
-            events.next_due_in = events.next_due_in.into_iter().chain(row.due_in.map(Duration::from_secs_f64)).min();
+            events.due_in.extend(row.due_in.map(Duration::from_secs_f64));
             if row.is_scheduled { &mut events.scheduled } else { &mut events.published }.push(event);
         }
         Ok(events)

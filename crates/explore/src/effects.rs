@@ -10,6 +10,8 @@ use replay::{Flow, StoredEvent};
 use uuid::Uuid;
 
 use crate::events::first_versions;
+use crate::roles::EventRoles;
+use crate::run::Named;
 use crate::settings::FILE;
 
 /// Two events with a key field of such a name need not be about the same thing.
@@ -77,6 +79,14 @@ impl Effects {
             let effects = Vec::from_iter(effects);
             let (done, undone) = (counts(flow, &effects), counts(flow, &[undo]));
             let is_by_key = self.share_keys((&effects, &done), (undo, &undone));
+            let (total, all_effects) = (undone.values().sum::<usize>(), done.values().sum::<usize>());
+            // An undo with an id of its own has a new key each time, so only the sum shows that it repeats.
+            if !is_by_key && undone.len() > 1 && (1..total).contains(&all_effects) && !self.repeatable.contains(undo) {
+                problems.push(format!(
+                    "{} occurs {total} times, and undoes only {all_effects}; if it may, list {undo} under `repeatable` in {FILE}",
+                    display_name(undo)
+                ));
+            }
             for (key, count) in undone {
                 let allowed = done.get(key).copied().unwrap_or(if is_by_key { 0 } else { done.values().sum() });
                 if allowed == 0 && self.belong_to(captured, &effects) {
@@ -123,6 +133,21 @@ impl Effects {
         let recurs = |it: &StoredEvent| self.recurring.contains(&it.metadata().event_type.qualified_name());
         causes.find(|it| it.is_scheduled() && recurs(it)).map(StoredEvent::occurrence)
     }
+}
+
+/// The events that ask for an undo, and were published twice with the same key and body. A handler that finds nothing to undo the
+/// second time publishes nothing, so the undo itself does not repeat.
+pub(crate) fn asked_twice(flow: &Flow, roles: &EventRoles) -> Vec<String> {
+    let mut counts = BTreeMap::<_, usize>::new();
+    for event in first_versions(&flow.events) {
+        *counts.entry((Named::of(event), &event.raw().body)).or_default() += 1;
+    }
+    let problem = |((event, _), count): ((Named, _), usize)| {
+        let undo = roles.effects.values().flatten().find(|undo| roles.is_answered_by(&event.name, undo))?;
+        let (request, undo) = (event.shown(), display_name(undo));
+        (count > 1).then(|| format!("{request} occurs {count} times for the key {}, and so asks again for {undo}", event.key))
+    };
+    counts.into_iter().filter_map(problem).collect()
 }
 
 fn repeated(name: &str, key: &str, count: usize) -> String {
@@ -174,5 +199,6 @@ mod tests {
         // An undo with a key of its own needs some effect.
         assert_eq!(problems("+a +b -order", "order_id", &[]), none);
         assert_eq!(problems("-order", "order_id", &[]), ["Released occurs without Reserved for the key order"]);
+        assert_eq!(problems("+a -x -y", "release_id", &[]), ["Released occurs 2 times, and undoes only 1"]);
     }
 }

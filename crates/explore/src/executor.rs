@@ -21,7 +21,8 @@ pub(crate) struct Content {
     pub(crate) snapshot: Snapshot,
     /// The events that wait in it.
     pub(crate) scheduled: Vec<usize>,
-    pub(crate) next_due_in: Option<Duration>,
+    /// How long it is until each of them is due.
+    pub(crate) due_in: Vec<Duration>,
     /// The deliveries that the snapshot's inbox holds.
     deliveries: Vec<Step>,
 }
@@ -108,6 +109,24 @@ impl<'a> Executor<'a> {
         Ok(self.outcomes.entry((content, step.action)).or_insert(Rc::new(outcomes)).clone())
     }
 
+    /// Runs a step a second time, and returns the database after it.
+    pub(crate) async fn repeat(&mut self, content: usize, step: Step, task: &Task) -> anyhow::Result<Option<Snapshot>> {
+        let (from, _) = self.before(content, step).await?;
+        Ok(self.runner.run(&from, task).await?.ok().map(|ran| ran.snapshot))
+    }
+
+    /// The databases before and after each step that has changed a table of a service.
+    pub(crate) fn changes(&self, service: &str, table: &str) -> Vec<(Snapshot, Snapshot)> {
+        let mut changes = Vec::new();
+        for ((from, _), outcomes) in &self.outcomes {
+            let writes = |it: &&Rc<Outcome>| it.task.service == service && it.changed.iter().any(|name| name == table);
+            for outcome in outcomes.all.iter().filter(writes) {
+                changes.push((self.contents[*from].snapshot.clone(), self.contents[outcome.to].snapshot.clone()));
+            }
+        }
+        changes
+    }
+
     pub(crate) fn problem(&self, step: Step, error: &str) -> String {
         let (service, name) = self.steps.taker(step);
         format!("{service}/{name} fails on {}: {error}", name_of(&self.steps.events_of(step)[0]))
@@ -165,7 +184,7 @@ impl<'a> Executor<'a> {
             *self.known.entry(identity).or_insert(self.contents.len())
         };
         if to == self.contents.len() {
-            self.contents.push(Content { snapshot, scheduled, next_due_in: events.next_due_in, deliveries });
+            self.contents.push(Content { snapshot, scheduled, due_in: events.due_in, deliveries });
         }
         Ok(Rc::new(Outcome { to, task, published: events.published, keeps_ids, changed, delivery, problem }))
     }

@@ -1,7 +1,10 @@
 //! One flow as a [`System`] for the search. Its state is one state of each service, and the deliveries that are not made yet.
 
 mod ends;
+mod outcomes;
 mod plans;
+mod standstills;
+mod waits;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
@@ -9,14 +12,19 @@ use std::rc::Rc;
 use replay::Flow;
 
 use crate::checks::Checks;
+use crate::database::Snapshot;
 use crate::events::Ids;
 use crate::executor::{Executor, Outcome};
-use crate::interleaving::Interleaving;
+use crate::interleaving::{Interleaving, Trace};
 use crate::precedence::StreamOrder;
 use crate::runner::{Runner, Snapshots};
 use crate::search::{Choice, Kind, System, Taken, Verdict};
 use crate::steps::{Action, History, Step, Steps};
-pub(crate) use ends::Reached;
+use crate::rows::Values;
+use crate::sequence::Dependencies;
+pub(crate) use ends::{End, Reached};
+use outcomes::Tables;
+pub(crate) use standstills::Standstills;
 pub(crate) use plans::{Plan, Planned, Plans};
 
 /// The bounds of a search.
@@ -34,6 +42,21 @@ pub(crate) struct State {
     /// Sorted.
     pending: Vec<Step>,
     order: StreamOrder,
+    dependencies: Dependencies,
+}
+
+/// A state, and a path to it.
+#[derive(Debug, Clone)]
+pub(crate) struct Halt {
+    state: State,
+    pub(crate) path: Vec<Choice<Step>>,
+}
+
+/// The steps that a search takes.
+enum Mode {
+    All,
+    /// Only deliveries. The states in which they end are collected, and not judged.
+    Deliveries(Vec<Halt>),
 }
 
 /// A state of one service.
@@ -56,9 +79,6 @@ struct Transition {
     outcome: Option<Rc<Outcome>>,
 }
 
-/// A failing path in terms that another explorer of the flow can follow: each step with the events that it left.
-pub(crate) type Trace = Vec<(Choice<Step>, Vec<usize>)>;
-
 pub(crate) struct Explorer<'a> {
     executor: Executor<'a>,
     checks: &'a Checks,
@@ -68,9 +88,12 @@ pub(crate) struct Explorer<'a> {
     states: Vec<ServiceState>,
     numbers: HashMap<ServiceState, usize>,
     transitions: BTreeMap<(usize, Step), Vec<Transition>>,
-    /// Whether no scheduled event falls due and no further request comes, which shows where the flow stalls.
-    is_undisturbed: bool,
+    mode: Mode,
     verdicts: HashMap<State, Verdict>,
+    /// The ends of the orders that have passed the checks, for the comparison of their rows.
+    ends: Vec<End>,
+    values: Values,
+    tables: Tables,
     pub(crate) reached: Reached,
 }
 
@@ -87,25 +110,37 @@ impl<'a> Explorer<'a> {
         steps.keep_key_orders(&runner.key_orders);
         let start = Vec::from_iter(steps.services.iter().map(|it| start.get(it).cloned().unwrap_or_default()));
         let states = (0..start.len()).map(|content| ServiceState { content, ..ServiceState::default() }).collect();
-        let executor = Executor::new(runner, (&checks.calls, captured), steps, start);
-        let (numbers, transitions, is_undisturbed, verdicts, reached) = Default::default();
-        Self { executor, checks, captured, budget, states, numbers, transitions, is_undisturbed, verdicts, reached }
+        let mut values = Values::default();
+        start.iter().flat_map(Snapshot::texts).for_each(|text| values.add_given(text));
+        for event in steps.input_events() {
+            values.add_given(&event.metadata().key);
+            values.add_given(&String::from_utf8_lossy(&event.raw().body));
+        }
+        Self {
+            executor: Executor::new(runner, (&checks.calls, captured), steps, start),
+            checks,
+            captured,
+            budget,
+            states,
+            numbers: HashMap::new(),
+            transitions: BTreeMap::new(),
+            mode: Mode::All,
+            verdicts: HashMap::new(),
+            ends: Vec::new(),
+            values,
+            tables: Tables::default(),
+            reached: Reached::default(),
+        }
     }
 
     pub(crate) fn start(&self) -> State {
         let services = (0..self.executor.steps.services.len()).collect();
-        State { services, pending: Vec::new(), order: StreamOrder::default() }
+        State { services, pending: Vec::new(), order: StreamOrder::default(), dependencies: Dependencies::default() }
     }
 
     /// The services in which `mesh.key_order` has ruled out an order.
     pub(crate) fn narrowed(&self) -> BTreeSet<String> {
         self.executor.steps.narrowed()
-    }
-
-    /// From now on only the first request and the deliveries are steps, and only a stall is a problem.
-    pub(crate) fn leave_undisturbed(&mut self) {
-        self.is_undisturbed = true;
-        self.verdicts.clear();
     }
 
     /// Writes down a path that the search has taken.
@@ -114,7 +149,7 @@ impl<'a> Explorer<'a> {
         let steps = &self.executor.steps;
         for (&(step, _), transition) in path.iter().zip(self.along(path)) {
             interleaving.add(steps, step, &transition.published, transition.outcome.as_deref());
-            state = state.after(steps, step, transition);
+            state = self.after(&state, step, transition);
         }
         state.pending.iter().for_each(|step| interleaving.add_pending(steps, *step));
         interleaving
@@ -124,8 +159,8 @@ impl<'a> Explorer<'a> {
         path.iter().copied().zip(self.along(path).into_iter().map(|it| self.events_left(it))).collect()
     }
 
-    /// Takes the steps of another explorer's path. Returns its own path and the problems at its end, unless it comes to differ.
-    pub(crate) async fn follow(&mut self, trace: &Trace) -> anyhow::Result<Option<(Vec<Choice<Step>>, Vec<String>)>> {
+    /// Takes the steps of another explorer's path. None if they come to differ.
+    pub(crate) async fn follow(&mut self, trace: &Trace) -> anyhow::Result<Option<Halt>> {
         let (mut state, mut path, mut own) = (self.start(), Vec::new(), HashMap::new());
         for ((step, number), events) in trace {
             let mut step = *step;
@@ -133,24 +168,32 @@ impl<'a> Explorer<'a> {
                 let Some(same) = own.get(event) else { return Ok(None) };
                 *event = *same;
             }
-            if !self.steps(&state).contains(&step) || matches!(self.take(&state, step).await?, Taken::OverBudget) {
+            if !self.steps(&state).contains(&step) || matches!(self.take(&state, step).await?, Taken::Stopped(_)) {
                 return Ok(None);
             }
             let Some(transition) = self.transitions[&(state.services[step.service], step)].get(*number) else {
                 return Ok(None);
             };
-            own.extend(events.iter().copied().zip(self.events_left(transition)));
-            state = state.after(&self.executor.steps, step, transition);
+            let left = self.events_left(transition);
+            if left.len() != events.len() {
+                return Ok(None);
+            }
+            own.extend(events.iter().copied().zip(left));
+            state = self.after(&state, step, transition);
             path.push((step, *number));
         }
+        Ok(Some(Halt { state, path }))
+    }
+
+    /// The problems of a state in which a step has failed, or in which nothing more can happen.
+    pub(crate) async fn problems_at(&mut self, Halt { state, path }: &Halt) -> anyhow::Result<Vec<String>> {
         let mut has_ended = true;
-        if self.failed_steps(&state).is_empty() {
-            for step in self.steps(&state) {
-                has_ended &= matches!(self.take(&state, step).await?, Taken::To(outcomes) if outcomes.is_empty());
+        if self.failed_steps(state).is_empty() {
+            for step in self.steps(state) {
+                has_ended &= matches!(self.take(state, step).await?, Taken::To(outcomes) if outcomes.is_empty());
             }
         }
-        let problems = if has_ended { self.check(&state, &path).await?.problems } else { Vec::new() };
-        Ok((!problems.is_empty()).then_some((path, problems)))
+        Ok(if has_ended { self.check(state, path).await?.problems } else { Vec::new() })
     }
 
     /// Takes the usual steps until only deadlines are left, and returns the databases.
@@ -206,6 +249,7 @@ impl<'a> Explorer<'a> {
         history.published.extend(published.iter().map(|event| events.gist(*event)));
         history.scheduled.clone_from(&self.executor.contents[outcome.to].scheduled);
         self.reached.add(outcome);
+        self.reached.scheduled.extend(history.scheduled.iter().map(|it| events[*it].metadata().event_type.qualified_name()));
         let to = self.number_of(ServiceState { content: outcome.to, history, problem: outcome.problem.clone() });
         let deliveries = self.executor.steps.deliveries(&published);
         Ok(Transition { to, published, deliveries, outcome: Some(outcome.clone()) })
@@ -238,21 +282,36 @@ impl<'a> Explorer<'a> {
         Ok(Some(transitions))
     }
 
+    /// The scheduled events of a state, each with its service.
+    fn scheduled(&self, state: &State) -> impl Iterator<Item = (usize, usize)> {
+        let histories = state.services.iter().map(|state| &self.states[*state].history).enumerate();
+        histories.flat_map(|(service, history)| history.scheduled.iter().map(move |event| (service, *event)))
+    }
+
+    /// The subscriber of a step and the result of its outside call, without generated values. None if it makes no call.
+    fn call_of(&self, Outcome { task, .. }: &Outcome) -> Option<String> {
+        let result = self.values.text(&replay::state::to_json(task.call.as_ref()?));
+        Some(format!("{}/{} {} {result}", task.service, task.name, self.values.without_ids(&task.events[0].metadata().key)))
+    }
+
     /// `<service>/<name>`.
     fn taker(&self, step: Step) -> String {
         let (service, name) = self.executor.steps.taker(step);
         format!("{service}/{name}")
     }
-}
 
-impl State {
-    fn after(&self, steps: &Steps, step: Step, transition: &Transition) -> Self {
-        let mut next = self.clone();
+    fn after(&self, state: &State, step: Step, transition: &Transition) -> State {
+        let steps = &self.executor.steps;
+        let mut next = state.clone();
         next.services[step.service] = transition.to;
         next.pending.retain(|pending| *pending != step || transition.outcome.is_none());
         next.pending.extend(&transition.deliveries);
         next.pending.sort_unstable();
-        next.order = self.order.after(steps, step, &transition.published, &next.pending);
+        next.order = state.order.after(steps, step, &transition.published, &next.pending);
+        if !self.checks.before.is_empty() {
+            let published = Vec::from_iter(transition.published.iter().map(|event| &steps.events[*event]));
+            next.dependencies.add_step(&self.checks.before, step.service, &steps.causes(step), &published);
+        }
         next
     }
 }
@@ -272,24 +331,32 @@ impl System for Explorer<'_> {
     fn steps(&self, state: &State) -> Vec<Step> {
         let histories = Vec::from_iter(state.services.iter().map(|state| &self.states[*state].history));
         let mut steps = self.executor.steps.possible(&histories, &state.pending, &state.order);
-        steps.retain(|step| !self.is_undisturbed || matches!(step.action, Action::Deliver { .. } | Action::Input(0)));
+        steps.retain(|step| matches!(self.mode, Mode::All) || matches!(step.action, Action::Deliver { .. }));
         steps
     }
 
     async fn take(&mut self, state: &State, step: Step) -> anyhow::Result<Taken<State>> {
+        if self.executor.runner.status.is_interrupted() {
+            return Ok(Taken::Stopped("an interrupt"));
+        }
         let key = (state.services[step.service], step);
         if !self.transitions.contains_key(&key) {
             let Some(transitions) = Box::pin(self.transitions(key.0, step)).await? else {
-                return Ok(Taken::OverBudget);
+                return Ok(Taken::Stopped("--budget"));
             };
             self.transitions.insert(key, transitions);
         }
-        let outcome =
-            |it: &Transition| (state.after(&self.executor.steps, step, it), self.states[it.to].problem.clone());
+        // A failing step is left to the full search, which reports it.
+        let problem = |it: &Transition| self.states[it.to].problem.clone().filter(|_| matches!(self.mode, Mode::All));
+        let outcome = |it: &Transition| (self.after(state, step, it), problem(it));
         Ok(Taken::To(self.transitions[&key].iter().map(outcome).collect()))
     }
 
     async fn check(&mut self, state: &State, path: &[Choice<Step>]) -> anyhow::Result<Verdict> {
+        if let Mode::Deliveries(halts) = &mut self.mode {
+            halts.push(Halt { state: state.clone(), path: path.to_vec() });
+            return Ok(Verdict { ending: 0, problems: Vec::new() });
+        }
         if !self.verdicts.contains_key(state) {
             let verdict = Box::pin(self.judge(state, path)).await?;
             self.verdicts.insert(state.clone(), verdict);

@@ -6,7 +6,11 @@ use serde_json::Value;
 
 use crate::events::{first_versions, name_of};
 use crate::executor::Outcome;
+use crate::search::Choice;
 use crate::steps::{Action, Step, Steps};
+
+/// A path in terms that another explorer of the flow can follow: each step with the events that it left.
+pub(crate) type Trace = Vec<(Choice<Step>, Vec<usize>)>;
 
 pub(crate) struct Interleaving {
     pub(crate) flow: Flow,
@@ -18,7 +22,7 @@ pub(crate) struct Interleaving {
 /// One step of a timeline.
 #[derive(Debug, Serialize)]
 pub(crate) struct Line {
-    service: String,
+    pub(crate) service: String,
     /// The subscriber, operation or timer. For a scheduled event, the one that scheduled it.
     name: String,
     /// The event that it consumed.

@@ -67,6 +67,9 @@ pub(crate) async fn race(
             racer.report.cut_short.insert("--budget ended the races".to_owned());
             break;
         }
+        if status.is_interrupted() {
+            break;
+        }
         status.set(format!("racing: pair {} of {}", index + 1, pairs.len()));
         racer.race(pair).await?;
         racer.report.steps_run = racer.runner.steps_run;

@@ -9,15 +9,24 @@ use indicatif::HumanCount;
 use serde::Serialize;
 use uuid::Uuid;
 
+use crate::checklist::{Check, Entry, State};
+use crate::finding::{Finding, TableDifferences, Timeline};
 use crate::interleaving::Line;
+use crate::races::Races;
+use crate::rows::Difference;
+use crate::settings::FILE;
 
-/// The rows of one result of a race that the text shows.
-const ROWS_MAX: usize = 12;
+/// The most differences in one table that the text shows.
+const DIFFERENCES_MAX: usize = 5;
 
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Report {
-    /// Whether nothing failed, and with `--strict` nothing was cut short; determines the exit code.
+    /// Whether nothing failed, with `--strict` nothing was cut short, and with `thorough` no check was skipped.
     pub(crate) passed: bool,
+    /// The project's setting.
+    pub(crate) thorough: bool,
+    /// Every check, as made or skipped.
+    pub(crate) checklist: Vec<Entry>,
     /// All that was cut short, in any flow or race.
     pub(crate) cut_short: BTreeSet<String>,
     pub(crate) flows: Vec<FlowReport>,
@@ -44,8 +53,8 @@ pub(crate) struct FlowReport {
     pub(crate) key: String,
     /// How the captured interleaving ended. None if no declaration covers the flow.
     pub(crate) captured_state: Option<String>,
-    /// How it began, if its captured state alone did not lead to its captured ending.
-    pub(crate) began: Option<&'static str>,
+    /// How it began, if its captured state alone did not lead it as the capture went.
+    pub(crate) began: Option<String>,
     pub(crate) orders: u64,
     pub(crate) failed_orders: u64,
     pub(crate) endings: Vec<Ending>,
@@ -60,12 +69,17 @@ pub(crate) struct FlowReport {
     pub(crate) ended_by: Option<String>,
     /// Why some interleavings were not followed to their end.
     pub(crate) cut_short: BTreeSet<String>,
+    /// The checks that were skipped in this flow, wholly or in part.
+    pub(crate) skipped_checks: Vec<Check>,
+    /// The columns that differ between orders, and were not compared because they only count or are random.
+    pub(crate) ignored_columns: BTreeSet<String>,
     /// The publishers that did not run. Their captured events came in every interleaving, which they might have refused.
     pub(crate) not_redone: BTreeSet<String>,
     /// The problems of the interleaving in `timeline`, and that of a captured ending which is out of reach.
     pub(crate) problems: Vec<String>,
     /// The steps of an interleaving that fails.
     pub(crate) timeline: Vec<Line>,
+    pub(crate) findings: Vec<Finding>,
 }
 
 #[derive(Debug, Serialize)]
@@ -74,59 +88,11 @@ pub(crate) struct Ending {
     pub(crate) orders: u64,
 }
 
-#[derive(Debug, Default, Serialize)]
-pub(crate) struct Races {
-    /// The pairs of steps that were overlapped, by service.
-    pub(crate) pairs: BTreeMap<String, u64>,
-    /// The pairs in which one flow kept the other from getting to its step.
-    pub(crate) pairs_out_of_reach: u64,
-    pub(crate) steps_run: u64,
-    /// Why some pairs were not overlapped.
-    pub(crate) cut_short: BTreeSet<String>,
-    /// One for each two handlers.
-    pub(crate) failed: Vec<Race>,
-}
-
-/// Two steps whose overlap goes wrong.
-#[derive(Debug, Serialize)]
-pub(crate) struct Race {
-    pub(crate) service: String,
-    pub(crate) fault: Fault,
-    /// The one that was held, and the one that ran meanwhile.
-    pub(crate) steps: [RacingStep; 2],
-    /// Where the first was held.
-    pub(crate) held: String,
-    /// How many further copies of the flow had come before.
-    pub(crate) after_copies: u64,
-    /// The rows and events in which the results differ; of a deadlock, the rows that the steps write.
-    pub(crate) rows: Vec<RaceRows>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Fault {
-    LostUpdate,
-    WriteSkew,
-    Deadlock,
-}
-
-#[derive(Debug, Clone, Serialize)]
-pub(crate) struct RacingStep {
-    /// The subscriber, operation or timer.
-    pub(crate) name: String,
-    /// The event that it consumes or is to publish, with its key.
-    pub(crate) event: String,
-    pub(crate) flow: String,
-}
-
-#[derive(Debug, Serialize)]
-pub(crate) struct RaceRows {
-    /// How the steps ran.
-    pub(crate) order: &'static str,
-    pub(crate) rows: Vec<String>,
-}
-
 impl FlowReport {
+    pub(crate) fn has_failed(&self) -> bool {
+        !self.problems.is_empty() || self.findings.iter().any(|finding| finding.fails)
+    }
+
     /// Why its orders are not all.
     pub(crate) fn gaps(&self) -> Vec<String> {
         self.ended_by.iter().map(|limit| format!("{limit} ended the search")).chain(self.cut_short.clone()).collect()
@@ -148,16 +114,20 @@ impl fmt::Display for Report {
         }
         self.flows.iter().try_for_each(|flow| writeln!(f, "{flow}"))?;
         self.races.iter().try_for_each(|races| writeln!(f, "{races}"))?;
+        self.write_checklist(f)?;
+        let ignored = BTreeSet::from_iter(self.flows.iter().flat_map(|flow| &flow.ignored_columns));
         let lists = [
+            ("columns that were not compared, as they only count or are random", Vec::from_iter(ignored)),
             ("subscribers that no order reached", Vec::from_iter(&self.subscribers_not_reached)),
             ("declared events that no order reached", Vec::from_iter(&self.events_not_reached)),
             ("left out, for lack of a database or of the runtime", Vec::from_iter(&self.left_out)),
-            ("checks", Vec::from_iter(&self.checks)),
+            ("queries", Vec::from_iter(&self.checks)),
             ("not run, as they do not end in .sql", Vec::from_iter(&self.not_run)),
         ];
         for (label, names) in lists.into_iter().filter(|(_, names)| !names.is_empty()) {
             writeln!(f, "{label}: {}", joined(names, ", "))?;
         }
+        self.write_verdict(f)?;
         self.saved
             .iter()
             .try_for_each(|file| writeln!(f, "run the first failure again: meshctl replay {}", Escaped(file.display())))
@@ -189,9 +159,13 @@ impl fmt::Display for FlowReport {
             writeln!(f, "  not tried: the orders that {setting} rules out in {services}")?;
         }
         gaps.iter().try_for_each(|why| writeln!(f, "  cut short: {}", Escaped(why)))?;
+        if !self.skipped_checks.is_empty() {
+            let names = Vec::from_iter(self.skipped_checks.iter().map(ToString::to_string));
+            writeln!(f, "  not checked, or not everywhere: {}", names.join(", "))?;
+        }
         self.began
             .iter()
-            .try_for_each(|how| writeln!(f, "  it ran {how}, as it does not end as captured otherwise"))?;
+            .try_for_each(|how| writeln!(f, "  it ran {how}, as it does not go as captured otherwise"))?;
         self.not_redone
             .iter()
             .try_for_each(|name| writeln!(f, "  {} did not run: its events are the captured ones", Escaped(name)))?;
@@ -201,55 +175,69 @@ impl fmt::Display for FlowReport {
             open.iter().try_for_each(|open| writeln!(f, "    {}", Escaped(open)))?;
         }
         if !self.timeline.is_empty() {
-            let numbered = self.timeline.iter().zip(1..);
-            let lines =
-                numbered.map(|(line, number)| [format!("{number:>2}.")].into_iter().chain(line.cells(&self.key)));
-            writeln!(f, "\n  an order that fails, for the key {}:\n{}", Escaped(&self.key), table("  ", lines))?;
+            writeln!(f, "\n  an order that fails, for the key {}:\n{}", Escaped(&self.key), self.numbered("  ", &self.timeline))?;
         }
-        self.problems.iter().try_for_each(|problem| writeln!(f, "  ! {}", Escaped(problem)))
+        self.problems.iter().try_for_each(|problem| writeln!(f, "  ! {}", Escaped(problem)))?;
+        self.findings.iter().try_for_each(|finding| self.write_finding(f, finding))
     }
 }
 
-impl fmt::Display for Races {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [pairs, steps] = [self.pairs.values().sum(), self.steps_run].map(HumanCount);
-        let (extent, failed) = (extent(&self.cut_short), self.failed.len());
-        writeln!(f, "races\n  pairs of steps: {pairs}, {extent}; failed: {failed}; steps run: {steps}")?;
-        for (service, count) in &self.pairs {
-            writeln!(f, "    {:>1$}  {2}", HumanCount(*count).to_string(), pairs.to_string().len(), Escaped(service))?;
+impl FlowReport {
+    fn write_finding(&self, f: &mut fmt::Formatter<'_>, finding: &Finding) -> fmt::Result {
+        writeln!(f, "\n  {} {}", if finding.fails { "!" } else { "warning:" }, Escaped(&finding.problem))?;
+        if let Some(TableDifferences { sides, differences, .. }) = &finding.rows {
+            let header = ["column", sides[0], sides[1], "row"].map(str::to_owned);
+            let cells = |Difference { column, row, values: [one, other] }: &Difference| {
+                let column = column.as_deref().unwrap_or("(all)");
+                [column, one, other, row.as_deref().unwrap_or_default()].map(|text| format!("{text:.100}"))
+            };
+            write!(f, "{}", table("    ", [header].into_iter().chain(differences.iter().take(DIFFERENCES_MAX).map(cells))))?;
+            if differences.len() > DIFFERENCES_MAX {
+                writeln!(f, "    and {} more, which --json lists", differences.len() - DIFFERENCES_MAX)?;
+            }
         }
-        if self.pairs_out_of_reach > 0 {
-            writeln!(f, "  pairs in which one flow keeps the other from its step: {}", self.pairs_out_of_reach)?;
+        for Timeline { title, steps } in &finding.timelines {
+            write!(f, "    {}:\n{}", Escaped(title), self.numbered("    ", steps))?;
         }
-        self.cut_short.iter().try_for_each(|why| writeln!(f, "  cut short: {}", Escaped(why)))?;
-        self.failed.iter().try_for_each(|race| write!(f, "\n{race}"))
+        writeln!(f, "    {}", Escaped(&finding.remedy))
+    }
+
+    fn numbered(&self, indent: &str, steps: &[Line]) -> String {
+        let cells = |(line, number): (&Line, usize)| [format!("{number:>2}.")].into_iter().chain(line.cells(&self.key));
+        table(indent, steps.iter().zip(1..).map(cells))
     }
 }
 
-impl fmt::Display for Race {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (fault, meanwhile) = match self.fault {
-            Fault::LostUpdate => {
-                ("a lost update", "waits for its lock, and the result is that of neither serial order")
-            }
-            Fault::WriteSkew => ("a write skew", "runs to its end, and the result is that of neither serial order"),
-            Fault::Deadlock => ("a deadlock", "takes a lock that 1 needs, and waits for one that 1 has"),
-        };
-        let copies = format!(", after {} further copies of the flow", HumanCount(self.after_copies));
-        writeln!(f, "  ! {fault} in {}{}", Escaped(&self.service), if self.after_copies > 0 { &copies } else { "" })?;
-        let steps = self
-            .steps
-            .iter()
-            .zip(1..)
-            .map(|(it, n)| [format!("{n}."), it.name.clone(), it.event.clone(), it.flow.clone()]);
-        writeln!(f, "{}    1 is held {}; 2 {meanwhile}", table("    ", steps), self.held)?;
-        for RaceRows { order, rows } in &self.rows {
-            writeln!(f, "    {order}:{}", if rows.is_empty() { " none of these" } else { "" })?;
-            rows.iter().take(ROWS_MAX).try_for_each(|row| writeln!(f, "      {}", Escaped(row)))?;
-            if rows.len() > ROWS_MAX {
-                writeln!(f, "      and {} more, which --json lists", rows.len() - ROWS_MAX)?;
-            }
+impl Report {
+    fn write_checklist(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut rows = Vec::new();
+        for Entry { check, state, reasons, waiver } in &self.checklist {
+            let mut notes = Vec::from_iter(reasons.iter().cloned().chain(waiver.iter().map(|why| format!("waiver: {why}"))));
+            let first = if notes.is_empty() { check.claim().to_owned() } else { notes.remove(0) };
+            rows.push([check.to_string(), state.to_string(), first]);
+            rows.extend(notes.into_iter().map(|note| [String::new(), String::new(), note]));
         }
-        Ok(())
+        writeln!(f, "checks\n{}", table("  ", rows))
+    }
+
+    /// The last word, which never says "passed" without saying what was not checked.
+    fn write_verdict(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let skipped = self.checklist.iter().filter(|entry| entry.state == State::Skipped);
+        let skipped = Vec::from_iter(skipped.map(|entry| entry.check.to_string())).join(", ");
+        let warnings = self.flows.iter().flat_map(|flow| &flow.findings).filter(|finding| !finding.fails).count();
+        write!(f, "{}", if self.passed { "passed" } else { "NOT PASSED" })?;
+        if !skipped.is_empty() {
+            write!(f, "; checks skipped: {skipped}")?;
+        }
+        if warnings > 0 {
+            write!(f, "; warnings: {warnings}")?;
+        }
+        match (self.thorough, skipped.is_empty()) {
+            (true, false) => writeln!(f, "\nto accept that a check is skipped, list it under `waive.checks` in {FILE}"),
+            (false, _) if warnings > 0 || !skipped.is_empty() => {
+                writeln!(f, "\nwith \"thorough\": true in {FILE}, a skipped check or a warning fails the run")
+            }
+            _ => writeln!(f),
+        }
     }
 }

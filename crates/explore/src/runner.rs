@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use crate::database::{Database, Outbox, Snapshot};
 use crate::events::name_of;
+use crate::progress::Status;
 
 /// A snapshot of each service's database.
 pub(crate) type Snapshots = BTreeMap<String, Snapshot>;
@@ -29,6 +30,7 @@ pub(crate) struct Runner {
     pub(crate) steps_run: u64,
     /// The publishers of the current flow whose events were taken from the capture, as `<service>/<name>`.
     pub(crate) not_redone: BTreeSet<String>,
+    pub(crate) status: Status,
 }
 
 /// All that a service needs to take a step.
@@ -93,7 +95,7 @@ impl Task {
 }
 
 impl Runner {
-    pub(crate) async fn open(servers: &mut Servers) -> anyhow::Result<Self> {
+    pub(crate) async fn open(servers: &mut Servers, status: Status) -> anyhow::Result<Self> {
         let mesh = servers.open().await?;
         let (mut services, mut databases) = (Services::new(), BTreeMap::new());
         for (name, description) in mesh.services() {
@@ -107,7 +109,7 @@ impl Runner {
         }
         let consumers = servers.declaration().consumers.iter();
         let key_orders = consumers.map(|(name, config)| (name.clone(), KeyOrder::of(config))).collect();
-        Ok(Self { mesh, services, databases, key_orders, steps_run: 0, not_redone: BTreeSet::new() })
+        Ok(Self { mesh, services, databases, key_orders, steps_run: 0, not_redone: BTreeSet::new(), status })
     }
 
     pub(crate) fn database(&mut self, service: &str) -> anyhow::Result<&mut Database> {
@@ -180,6 +182,7 @@ impl Runner {
     /// Sends a task to a service that is rewound to `from`.
     async fn send(&mut self, from: &Snapshot, task: &Task, again: bool) -> anyhow::Result<(Reply, Ran)> {
         self.steps_run += 1;
+        self.status.count_step();
         self.database(&task.service)?.restore(from).await?;
         if let Some(import) = task.import() {
             self.mesh.send(&task.service, import).await?;

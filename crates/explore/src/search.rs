@@ -47,7 +47,8 @@ pub(crate) trait System {
 /// The result of trying a step.
 pub(crate) enum Taken<State> {
     To(Vec<(State, Option<String>)>),
-    OverBudget,
+    /// The step cannot run, and this limit ends the search.
+    Stopped(&'static str),
 }
 
 /// How an interleaving ends.
@@ -219,9 +220,12 @@ impl<S: System> Search<'_, S> {
         if self.found.ended_by.is_some() {
             return Ok(None);
         }
-        let Taken::To(outcomes) = self.system.take(state, step).await? else {
-            self.found.ended_by = Some("--budget".to_owned());
-            return Ok(None);
+        let outcomes = match self.system.take(state, step).await? {
+            Taken::To(outcomes) => outcomes,
+            Taken::Stopped(limit) => {
+                self.found.ended_by = Some(limit.to_owned());
+                return Ok(None);
+            }
         };
         let (mut interleavings, share) = (None, share / outcomes.len().max(1) as f64);
         for (number, (next, problem)) in outcomes.into_iter().enumerate() {
@@ -243,9 +247,9 @@ impl<S: System> Search<'_, S> {
         Ok(interleavings)
     }
 
-    /// Keeps a failing path if it is the plainest so far: that with the fewest unusual outcomes, and then the fewest steps.
+    /// Keeps a failing path if it is the plainest so far: the shortest, and then that with the fewest unusual outcomes.
     fn note(&mut self, path: Vec<Choice<S::Step>>, problems: Vec<String>) {
-        let size = |path: &[Choice<S::Step>]| (path.iter().filter(|(_, outcome)| *outcome > 0).count(), path.len());
+        let size = |path: &[Choice<S::Step>]| (path.len(), path.iter().filter(|(_, outcome)| *outcome > 0).count());
         if self.found.failure.as_ref().is_none_or(|(known, _)| size(&path) < size(known)) {
             self.found.failure = Some((path, problems));
         }

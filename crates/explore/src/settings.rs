@@ -9,26 +9,61 @@ use project::Project;
 use project::catalogue::Catalogue;
 use serde::Deserialize;
 
+use crate::checklist::Check;
+
 pub(crate) const FILE: &str = "explore.json";
 
+/// Events are named `<domain>.<event>`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Settings {
+    /// Whether a skipped check and a finding fail the run. Otherwise they are warnings.
+    pub(crate) thorough: bool,
     /// Results of outside calls, by `<service>/<subscriber>`.
     pub(crate) calls: BTreeMap<String, Vec<Json>>,
-    /// The effects and undos that may occur more than once for a key, as `<domain>.<event>`.
+    /// The effects and undos that may occur more than once for a key.
     pub(crate) repeatable: BTreeSet<String>,
+    /// For an event, those that it must come before.
+    pub(crate) before: BTreeMap<String, BTreeSet<String>>,
+    pub(crate) waive: Waivers,
+}
+
+/// What the project accepts, each with its reason.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Waivers {
+    /// The checks that may be skipped. A check that can be made is still made.
+    pub(crate) checks: BTreeMap<Check, String>,
+    /// The tables and columns that are not compared, as `<service>/<table>` or `<service>/<table>.<column>`.
+    pub(crate) rows: BTreeMap<String, String>,
+    /// The scheduled events that may still have an effect after their wait has ended, or after their flow has.
+    pub(crate) scheduled: BTreeMap<String, String>,
 }
 
 impl Settings {
     pub(crate) fn read(project: &Project, catalogue: &Catalogue) -> anyhow::Result<Self> {
         let path = project.root.join(FILE);
         let settings: Self = if path.exists() { read_json(&path)? } else { Self::default() };
-        if let Some(name) = settings.repeatable.iter().find(|name| catalogue.event(name).is_none()) {
-            return Err(Failure::usage(format!(
-                "{FILE}: `repeatable` names {name:?}, which is no declared DOMAIN.EVENT"
-            )));
+        settings.refuse_unknown_events(catalogue)?;
+        if let Some((name, _)) = settings.before.iter().find(|(first, later)| later.contains(*first)) {
+            return Err(Failure::usage(format!("{FILE}: `before` puts {name} before itself")));
         }
         Ok(settings)
+    }
+
+    fn refuse_unknown_events(&self, catalogue: &Catalogue) -> anyhow::Result<()> {
+        let lists = [
+            ("repeatable", Vec::from_iter(&self.repeatable)),
+            ("before", Vec::from_iter(self.before.keys().chain(self.before.values().flatten()))),
+            ("waive.scheduled", Vec::from_iter(self.waive.scheduled.keys())),
+        ];
+        for (setting, names) in lists {
+            if let Some(name) = names.into_iter().find(|name| catalogue.event(name).is_none()) {
+                return Err(Failure::usage(format!(
+                    "{FILE}: `{setting}` names {name:?}, which is no declared DOMAIN.EVENT"
+                )));
+            }
+        }
+        Ok(())
     }
 }

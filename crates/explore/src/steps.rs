@@ -141,6 +141,18 @@ impl Steps {
         }
     }
 
+    /// The occurrences that are certain to be published before a step, apart from those of its own service.
+    pub(crate) fn causes(&self, step: Step) -> Vec<Uuid> {
+        let Action::Input(input) = step.action else { return self.consumed(step).into_iter().collect() };
+        let Input { cause, after, .. } = &self.inputs[input];
+        cause.iter().copied().chain(after.iter().flat_map(|it| self.events_of(*it)).map(StoredEvent::occurrence)).collect()
+    }
+
+    /// The events of all requests, timer ticks and other services.
+    pub(crate) fn input_events(&self) -> impl Iterator<Item = &StoredEvent> {
+        self.inputs.iter().flat_map(|input| &input.events)
+    }
+
     /// Whether a further step may consume an occurrence that is published.
     pub(crate) fn may_be_consumed(&self, occurrence: Uuid, pending: &[Step]) -> bool {
         let inputs = self.inputs.iter().map(|input| &input.step);

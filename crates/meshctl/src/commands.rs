@@ -12,6 +12,7 @@ pub mod nats;
 pub(crate) mod observer;
 pub mod outbox;
 pub(crate) mod pod;
+mod received;
 pub mod reconcile;
 pub mod replay;
 pub(crate) mod secrets;

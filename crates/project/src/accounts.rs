@@ -27,7 +27,7 @@ pub fn of_users(users: &[User]) -> Value {
 }
 
 /// Like [`of_users`], from names and permissions.
-pub(crate) fn section<'a>(users: impl Iterator<Item = (&'a str, &'a Permissions)>) -> Value {
+pub fn section<'a>(users: impl Iterator<Item = (&'a str, &'a Permissions)>) -> Value {
     let (mut accounts, mut exports) = (json!({}), Vec::new());
     for (service, permissions) in users.filter(|(name, permissions)| account_of(name, permissions) != HUB) {
         let mut imports = Vec::new();
@@ -47,7 +47,7 @@ pub(crate) fn section<'a>(users: impl Iterator<Item = (&'a str, &'a Permissions)
 }
 
 /// The account of a user. A service is recognised by the control endpoints that it may serve.
-pub(crate) fn account_of<'a>(user: &'a str, permissions: &Permissions) -> &'a str {
+pub fn account_of<'a>(user: &'a str, permissions: &Permissions) -> &'a str {
     if permissions.subscribe.allow.contains(&format!("mesh.ctl.{user}.>")) { user } else { HUB }
 }
 

@@ -12,9 +12,9 @@ use contracts::catalogue::{FactEntry, ServiceEntry};
 use contracts::flow::Flow;
 
 /// The file with the flows, beside the folder `catalogue`.
-pub(crate) const FLOWS: &str = "flows.json";
+pub const FLOWS: &str = "flows.json";
 /// The file with the marks of events and the routes of actions, beside the folder `catalogue`.
-pub(crate) const ROLES: &str = "roles.json";
+pub const ROLES: &str = "roles.json";
 
 /// Services and flows.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -56,13 +56,13 @@ impl Catalogue {
     }
 
     /// The declaration of an event, `<domain>.<event>`, in any of its major versions.
-    pub(crate) fn event(&self, name: &str) -> Option<&FactEntry> {
+    pub fn event(&self, name: &str) -> Option<&FactEntry> {
         self.services.iter().flat_map(|entry| &entry.facts).find(|event| event.event_type.qualified_name() == name)
     }
 }
 
 /// Reads the roles of a contracts folder, which may be named by its subfolder `catalogue`.
-pub(crate) fn roles(folder: &Path) -> anyhow::Result<Roles> {
+pub fn roles(folder: &Path) -> anyhow::Result<Roles> {
     let contracts = if folder.ends_with("catalogue") { folder.join("..") } else { folder.to_owned() };
     let path = contracts.join(ROLES);
     // In a folder that holds the services' files directly, this name would be that of a service.

@@ -1,4 +1,4 @@
 //! A project's contract files: schemas, samples, catalogue and lock file.
 
-pub(crate) mod files;
+pub mod files;
 pub mod folder;

@@ -8,7 +8,7 @@ use serde::Deserialize;
 /// A table of names and values. A mistake in it is reported when the file is read.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(try_from = "BTreeMap<String, String>")]
-pub(crate) struct Headers(pub(crate) HeaderMap);
+pub struct Headers(pub HeaderMap);
 
 impl TryFrom<BTreeMap<String, String>> for Headers {
     type Error = String;

@@ -33,14 +33,14 @@ const NOWHERE: &str = "http://127.0.0.1:0";
 
 impl Service {
     /// For `dev`: the environment of this process, then the service's `env`.
-    pub(crate) fn dev_environment(&self, data: &Path) -> anyhow::Result<Vec<(OsString, OsString)>> {
+    pub fn dev_environment(&self, data: &Path) -> anyhow::Result<Vec<(OsString, OsString)>> {
         let is_ours = |name: &OsString| SET_FOR_EACH_SERVICE.iter().chain(&OF_MESHCTL).any(|ours| name == ours);
         let inherited = std::env::vars_os().filter(|(name, _)| !is_ours(name));
         inherited.map(Ok).chain(self.env.iter().map(|variable| expanded(variable, data))).collect()
     }
 
     /// For `replay`: an environment without external addresses, inherited or from `env`, except those in `replay_env`.
-    pub(crate) fn sandbox_environment(&self, data: &Path) -> anyhow::Result<Vec<(OsString, OsString)>> {
+    pub fn sandbox_environment(&self, data: &Path) -> anyhow::Result<Vec<(OsString, OsString)>> {
         let inherited = FOR_A_SANDBOX.iter().filter_map(|name| Some((name.into(), std::env::var_os(name)?)));
         let fixed = PROXIES.map(|name| (name, NOWHERE)).into_iter().chain([(SANDBOX_VARIABLE, "replay")]);
         let own = self.env.iter().filter(|(name, value)| !is_address(name, value)).chain(&self.replay_env);
@@ -49,7 +49,7 @@ impl Service {
     }
 
     /// The variables of `env` that a sandbox leaves out, and that `replay_env` does not replace.
-    pub(crate) fn addresses_left_out(&self) -> impl Iterator<Item = &String> {
+    pub fn addresses_left_out(&self) -> impl Iterator<Item = &String> {
         let addresses = self.env.iter().filter(|(name, value)| is_address(name, value)).map(|(name, _)| name);
         addresses.filter(|name| !self.replay_env.contains_key(*name))
     }

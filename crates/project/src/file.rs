@@ -89,10 +89,10 @@ pub struct DemoRequest {
     /// Its body as a `Value`, in which long numbers are rounded.
     pub body: Option<serde_json::Value>,
     #[serde(default)]
-    pub(crate) headers: crate::demo_headers::Headers,
+    pub headers: crate::demo_headers::Headers,
     /// The body that is sent.
     #[serde(skip)]
-    pub(crate) exact_body: Option<Json>,
+    pub exact_body: Option<Json>,
 }
 
 impl Demo {

@@ -143,7 +143,7 @@ impl Project {
     }
 
     /// The project that the file `path` with these contents makes of `root`.
-    pub(crate) fn parse(bytes: &[u8], root: &Path, path: &Path) -> anyhow::Result<Self> {
+    pub fn parse(bytes: &[u8], root: &Path, path: &Path) -> anyhow::Result<Self> {
         file::parse(bytes, root).map_err(|mistake| Failure::usage(format!("{}:{mistake}", path.display())))
     }
 
@@ -158,12 +158,12 @@ impl Project {
         })
     }
 
-    pub(crate) fn service_names(&self) -> impl Iterator<Item = &str> {
+    pub fn service_names(&self) -> impl Iterator<Item = &str> {
         self.services.iter().map(|service| service.name.as_str())
     }
 
     /// The services that are built on the library for TypeScript or Python.
-    pub(crate) fn library_services(&self) -> impl Iterator<Item = &Service> {
+    pub fn library_services(&self) -> impl Iterator<Item = &Service> {
         self.services.iter().filter(|service| service.describe.is_some())
     }
 
@@ -241,7 +241,7 @@ impl Project {
 
 impl Service {
     /// Whether it is known to listen on `MESH_LISTEN`, so that a start can wait for it.
-    pub(crate) fn serves_http(&self) -> bool {
+    pub fn serves_http(&self) -> bool {
         self.port.is_some() || self.subscribers.is_some() || matches!(self.program, Program::Cargo(_))
     }
 }

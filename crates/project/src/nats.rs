@@ -1,6 +1,6 @@
 //! The folder `nats/`: streams, buckets, consumers and users, in the formats of the JetStream API and the NATS server.
 
-pub(crate) mod config;
+pub mod config;
 pub(crate) mod folder;
 
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use serde_json::{Map, Value};
 use crate::Project;
 
 /// The file that marks a folder as the platform's.
-pub(crate) const STREAM_FILE: &str = "stream.json";
+pub const STREAM_FILE: &str = "stream.json";
 
 /// The configuration of a stream or a consumer, as the JetStream API takes it.
 pub type Config = Map<String, Value>;
@@ -175,6 +175,13 @@ impl fmt::Display for AssetKind {
             Self::Bucket => "bucket",
             Self::Consumer => "consumer",
         })
+    }
+}
+
+impl fmt::Display for Users {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<&str> = self.users.iter().map(|user| user.name.as_str()).collect();
+        f.write_str(&names.join("\n"))
     }
 }
 

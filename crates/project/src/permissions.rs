@@ -35,7 +35,7 @@ pub fn users(services: &[ServiceEntry], stream: &str, buckets: &[String]) -> Use
 }
 
 /// The service that a bucket belongs to. The longest name wins: `inbox_order_history` is not a bucket of `history`.
-pub(crate) fn bucket_owner<'a>(bucket: &str, services: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+pub fn bucket_owner<'a>(bucket: &str, services: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     services.into_iter().filter(|service| bucket.ends_with(&format!("_{service}"))).max_by_key(|service| service.len())
 }
 
@@ -67,7 +67,7 @@ pub fn inbox_prefix(user: &str) -> String {
 }
 
 /// The user with which a service's Helm release creates its consumer and buckets. No service can have this name.
-pub(crate) fn deploy_user(service: &str) -> String {
+pub fn deploy_user(service: &str) -> String {
     format!("{service}-deploy")
 }
 
@@ -112,7 +112,7 @@ struct Roles {
 }
 
 /// Adds to a service's user what it would need for its first event and its first subscriber.
-pub(crate) fn extend_to_every_role(user: &mut User, stream: &str) {
+pub fn extend_to_every_role(user: &mut User, stream: &str) {
     let Permissions { publish, subscribe, .. } =
         service(&user.name, Roles { publishes: true, consumes: true }, stream, [].iter()).permissions;
     for (own, mut needed) in [(&mut user.permissions.publish, publish), (&mut user.permissions.subscribe, subscribe)] {
@@ -186,7 +186,7 @@ fn operator() -> User {
     user(OPERATOR, publish.map(str::to_owned).into(), vec![">".to_owned()])
 }
 
-pub(crate) fn user(name: &str, publish: Vec<String>, subscribe: Vec<String>) -> User {
+pub fn user(name: &str, publish: Vec<String>, subscribe: Vec<String>) -> User {
     // `allow_responses` would allow any reply subject of a received message, and a service can send itself such a message.
     let allow_responses = false;
     let permissions =

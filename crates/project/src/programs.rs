@@ -38,7 +38,7 @@ pub struct CommandLine {
 
 impl Launch {
     /// The launch of `meshctl relay` with this subcommand. `None` unless the service sets `relay`.
-    pub(crate) fn relay(&self, subcommand: &str) -> anyhow::Result<Option<Self>> {
+    pub fn relay(&self, subcommand: &str) -> anyhow::Result<Option<Self>> {
         if !self.service.relay {
             return Ok(None);
         }
@@ -53,7 +53,7 @@ impl Launch {
 
 impl CommandLine {
     /// A command of `mesh.toml`. A path to its program is relative to the service's directory.
-    pub(crate) fn of(service: &Service, words: &[String]) -> Self {
+    pub fn of(service: &Service, words: &[String]) -> Self {
         let program = if words[0].contains('/') { service.directory.join(&words[0]) } else { words[0].clone().into() };
         Self { program, arguments: words[1..].to_vec() }
     }
@@ -69,7 +69,7 @@ pub async fn build(project: &Project) -> anyhow::Result<Vec<Launch>> {
 }
 
 /// Runs the services' `build` commands. Those that share a directory and a command are built once.
-pub(crate) async fn build_commands(services: &[&Service]) -> anyhow::Result<()> {
+pub async fn build_commands(services: &[&Service]) -> anyhow::Result<()> {
     for service in services {
         let sharing = services.iter().filter(|it| (&it.directory, &it.build) == (&service.directory, &service.build));
         let names = Vec::from_iter(sharing.map(|it| it.name.as_str()));
@@ -87,7 +87,7 @@ pub(crate) async fn build_commands(services: &[&Service]) -> anyhow::Result<()> 
 }
 
 /// Like [`build`], for the Cargo binaries only. The other programs may need what `sync` has yet to generate.
-pub(crate) async fn build_binaries(project: &Project) -> anyhow::Result<Vec<Launch>> {
+pub async fn build_binaries(project: &Project) -> anyhow::Result<Vec<Launch>> {
     let workspace = Workspace::of(project).await?;
     if let Some(workspace) = &workspace {
         workspace.build(project).await?;

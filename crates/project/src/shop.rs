@@ -26,7 +26,7 @@ const PERSONAL: &[u8] = include_bytes!("../../../events/personal.json");
 const ROLES: &[u8] = include_bytes!("../../../events/roles.json");
 
 /// The shop's embedded contracts, from `events/`.
-pub(crate) fn contracts() -> anyhow::Result<ContractFiles> {
+pub fn contracts() -> anyhow::Result<ContractFiles> {
     let single = [("flows.json", FLOWS), ("personal.json", PERSONAL), ("roles.json", ROLES)];
     let mut files = BTreeMap::from(single.map(|(name, bytes)| (name.to_owned(), bytes.to_vec())));
     for (name, folder) in &CONTRACTS {
@@ -42,7 +42,7 @@ pub(crate) fn contracts() -> anyhow::Result<ContractFiles> {
 }
 
 /// The shop's embedded NATS declarations, from `nats/`.
-pub(crate) fn declaration() -> anyhow::Result<Declaration> {
+pub fn declaration() -> anyhow::Result<Declaration> {
     let file = |name: &str| NATS.get_file(name).map(File::contents).unwrap_or_default();
     let by_name = |folder: &str| -> anyhow::Result<BTreeMap<String, Config>> {
         let files = NATS.get_dir(folder).map(files_below).unwrap_or_default().into_iter();

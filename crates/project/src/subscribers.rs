@@ -21,86 +21,86 @@ use serde_json::Value;
 use toml::Spanned;
 
 use crate::file::{Located, parse_toml};
-pub(crate) use library::{Cron, Operation, PROTOCOL, Requests, Saga, Step};
+pub use library::{Cron, Operation, PROTOCOL, Requests, Saga, Step};
 use library::{CronTable, OperationTable, SagaTable};
-pub(crate) use roles::Offered;
+pub use roles::Offered;
 use roles::RolesTable;
 
 /// The path of the file, for the sidecar.
-pub(crate) const FILE_VARIABLE: &str = "MESH_SUBSCRIBERS";
+pub const FILE_VARIABLE: &str = "MESH_SUBSCRIBERS";
 /// The program's address, against which the sidecar resolves paths.
-pub(crate) const PROGRAM_VARIABLE: &str = "MESH_PROGRAM_URL";
+pub const PROGRAM_VARIABLE: &str = "MESH_PROGRAM_URL";
 /// The file's text, for a container that has no volume for it.
-pub(crate) const TEXT_VARIABLE: &str = "MESH_SUBSCRIBERS_TOML";
+pub const TEXT_VARIABLE: &str = "MESH_SUBSCRIBERS_TOML";
 /// The folder beside the file with one schema for each event that the service consumes or publishes.
-pub(crate) const SCHEMAS: &str = "event-schemas";
+pub const SCHEMAS: &str = "event-schemas";
 
 const DURATION_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// The declarations of one service.
 #[derive(Debug)]
-pub(crate) struct Subscribers {
+pub struct Subscribers {
     /// Whether the program speaks the libraries' protocol, as `protocol` says.
-    pub(crate) has_library: bool,
+    pub has_library: bool,
     /// The steps of sagas are among them.
-    pub(crate) subscribers: Vec<Subscriber>,
+    pub subscribers: Vec<Subscriber>,
     /// The events that the program publishes outside a delivery, by emitter. Operations, cron schedules and
     /// [operators](Roles::OPERATOR) are among them.
-    pub(crate) publishers: BTreeMap<String, Vec<EventType>>,
-    pub(crate) sagas: Vec<Saga>,
-    pub(crate) operations: Vec<Operation>,
-    pub(crate) crons: Vec<Cron>,
+    pub publishers: BTreeMap<String, Vec<EventType>>,
+    pub sagas: Vec<Saga>,
+    pub operations: Vec<Operation>,
+    pub crons: Vec<Cron>,
     /// By the name of their publisher.
-    pub(crate) requests: BTreeMap<String, Requests>,
-    pub(crate) tables: Vec<CapturedTable>,
-    pub(crate) flows: Vec<Flow>,
-    pub(crate) roles: Roles,
-    pub(crate) offered: Vec<Offered>,
+    pub requests: BTreeMap<String, Requests>,
+    pub tables: Vec<CapturedTable>,
+    pub flows: Vec<Flow>,
+    pub roles: Roles,
+    pub offered: Vec<Offered>,
     /// Schemas by event type, which `sync` appends for a sidecar that has no [`SCHEMAS`] beside its file.
-    pub(crate) schemas: BTreeMap<EventType, Value>,
+    pub schemas: BTreeMap<EventType, Value>,
     /// The file, decoded.
-    pub(crate) text: String,
+    pub text: String,
 }
 
 #[derive(Debug)]
-pub(crate) struct Subscriber {
-    pub(crate) name: String,
-    pub(crate) event: EventType,
-    pub(crate) older_majors: Vec<u16>,
-    pub(crate) address: Address,
-    pub(crate) publishes: Vec<EventType>,
-    pub(crate) at_most_per_key: Option<u32>,
-    pub(crate) mode: Mode,
-    pub(crate) policy: Policy,
-    pub(crate) concurrency: NonZeroU16,
-    pub(crate) fairness: Option<Fairness>,
-    pub(crate) rate_limit: Option<Rate>,
+pub struct Subscriber {
+    pub name: String,
+    pub event: EventType,
+    pub older_majors: Vec<u16>,
+    pub address: Address,
+    pub publishes: Vec<EventType>,
+    pub at_most_per_key: Option<u32>,
+    pub mode: Mode,
+    pub policy: Policy,
+    pub concurrency: NonZeroU16,
+    pub fairness: Option<Fairness>,
+    pub rate_limit: Option<Rate>,
     /// The personal fields of its call's result.
     pub(crate) personal: Vec<String>,
     /// The most deliveries in one request.
-    pub(crate) batch: NonZeroU16,
-    pub(crate) read_model: Option<String>,
+    pub batch: NonZeroU16,
+    pub read_model: Option<String>,
     /// Whether it has a reset hook, for a rebuild.
-    pub(crate) resets: bool,
+    pub resets: bool,
     /// Present if it is a step of a saga.
-    pub(crate) step: Option<Step>,
+    pub step: Option<Step>,
 }
 
 /// A table whose rows a capture holds. See [`mesh::Table`].
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct CapturedTable {
-    pub(crate) name: String,
+pub struct CapturedTable {
+    pub name: String,
     /// Each column with the field that selects by it.
     #[serde(default)]
-    pub(crate) keys: BTreeMap<String, String>,
+    pub keys: BTreeMap<String, String>,
     #[serde(default)]
-    pub(crate) personal: Vec<String>,
+    pub personal: Vec<String>,
 }
 
 /// Where a subscriber's events are posted.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Address {
+pub enum Address {
     /// A path of the service's own program.
     Path(String),
     Url(Url),
@@ -185,12 +185,12 @@ struct Table {
 }
 
 impl Subscribers {
-    pub(crate) fn read(path: &Path, service: &str) -> anyhow::Result<Self> {
+    pub fn read(path: &Path, service: &str) -> anyhow::Result<Self> {
         Self::parse(&read_bytes(path)?, &path.to_string_lossy(), service)
     }
 
     /// An error begins with `origin` and the line.
-    pub(crate) fn parse(bytes: &[u8], origin: &str, service: &str) -> anyhow::Result<Self> {
+    pub fn parse(bytes: &[u8], origin: &str, service: &str) -> anyhow::Result<Self> {
         let parsed = parse_toml(bytes, |file, text| Self::checked(file, text, service));
         parsed.map_err(|mistake| Failure::usage(format!("{origin}:{mistake}")))
     }
@@ -232,13 +232,13 @@ impl Subscribers {
     }
 
     /// Whether the library serves this subscriber, and not a route of the program's own.
-    pub(crate) fn is_of_library(&self, subscriber: &Subscriber) -> bool {
+    pub fn is_of_library(&self, subscriber: &Subscriber) -> bool {
         let has_path = subscriber.address == Address::Path(library::subscriber_path(&subscriber.name));
         self.has_library && (has_path || subscriber.step.is_some())
     }
 
     /// The personal fields of saga states, of requests, of the results of calls and of captured tables.
-    pub(crate) fn personal(&self) -> impl Iterator<Item = &String> {
+    pub fn personal(&self) -> impl Iterator<Item = &String> {
         let of_sagas = self.sagas.iter().flat_map(|saga| &saga.personal);
         let of_calls = self.subscribers.iter().flat_map(|subscriber| &subscriber.personal);
         let of_operations = self.operations.iter().flat_map(|operation| &operation.personal);
@@ -248,7 +248,7 @@ impl Subscribers {
     }
 
     /// Each event that the service may publish, with the subscribers and publishers that declare it.
-    pub(crate) fn emitters(&self) -> BTreeMap<&EventType, Vec<&str>> {
+    pub fn emitters(&self) -> BTreeMap<&EventType, Vec<&str>> {
         let mut emitters: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let of_subscribers = self.subscribers.iter().map(|subscriber| (&subscriber.name, &subscriber.publishes));
         for (name, events) in of_subscribers.chain(&self.publishers) {
@@ -261,7 +261,7 @@ impl Subscribers {
 }
 
 /// The copy of an event's schema beside `file`. Its stem is a valid module name in any language.
-pub(crate) fn schema_path(file: &Path, event_type: &EventType) -> PathBuf {
+pub fn schema_path(file: &Path, event_type: &EventType) -> PathBuf {
     file.with_file_name(SCHEMAS).join(event_type.to_string().replace('.', "_") + ".json")
 }
 
@@ -407,7 +407,7 @@ fn address(text: &str) -> Result<Address, String> {
 }
 
 /// Parses an address that the sidecar can post to. The error omits it, because it may hold a password.
-pub(crate) fn http_url(text: &str) -> Result<Url, String> {
+pub fn http_url(text: &str) -> Result<Url, String> {
     let problem = match Url::parse(text) {
         Ok(url) if url.scheme() == "https" => "the sidecar has no TLS client: post to a proxy that adds TLS",
         Ok(url) if !url.username().is_empty() || url.password().is_some() => {

@@ -11,7 +11,7 @@ use replay::{Capture, Flow, StoredEvent};
 use serde_json::Value;
 
 /// The event types of a project.
-pub(crate) struct Contracts {
+pub struct Contracts {
     /// The newest schema of each type that has one.
     schemas: BTreeMap<String, jsonschema::Validator>,
     /// Types that a service of the catalogue publishes or consumes.
@@ -22,17 +22,17 @@ pub(crate) struct Contracts {
 
 /// Problems in a file that do not prevent a replay.
 #[derive(Debug, Default)]
-pub(crate) struct Findings {
+pub struct Findings {
     /// Gaps in addition to those that the file lists.
-    pub(crate) gaps: Vec<String>,
+    pub gaps: Vec<String>,
     /// Events that violate their schema.
-    pub(crate) unreadable: Vec<String>,
+    pub unreadable: Vec<String>,
     /// The unknown types that `gaps` names already.
     foreign: BTreeSet<String>,
 }
 
 impl Contracts {
-    pub(crate) fn of(project: &Project, catalogue: &Catalogue) -> anyhow::Result<Self> {
+    pub fn of(project: &Project, catalogue: &Catalogue) -> anyhow::Result<Self> {
         let mut schemas = BTreeMap::new();
         if project.contracts.join("schemas").is_dir() {
             // The files are sorted by revision, so the newest wins.
@@ -54,7 +54,7 @@ impl Contracts {
     ///
     /// # Errors
     /// A usage error for an unknown event type from one of the project's own services.
-    pub(crate) fn check(&self, path: &Path, capture: &Capture, mut findings: Findings) -> anyhow::Result<Findings> {
+    pub fn check(&self, path: &Path, capture: &Capture, mut findings: Findings) -> anyhow::Result<Findings> {
         for flow in &capture.flows {
             let line = |event: &StoredEvent| capture.lines.get(&event.id()).copied().unwrap_or_default();
             for event in flow.events.iter().filter(|event| !event.is_act_record()) {

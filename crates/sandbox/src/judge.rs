@@ -4,6 +4,7 @@ mod needs;
 
 use cli_base::clock;
 use contracts::Roles;
+use contracts::flow::Flow as Declaration;
 use flows::progress::Expected;
 use flows::sorted::Sorted;
 use flows::timeline::Ending;
@@ -13,36 +14,40 @@ use project::catalogue::Catalogue;
 use replay::{Flow, Services};
 use uuid::Uuid;
 
-pub(crate) use needs::{Kind, is_setback};
+pub use needs::{Kind, is_setback};
 
 /// How the [`state`](Judge::state) of a finished flow begins.
-pub(crate) const FINISHED_WITH: &str = "finished with ";
+pub const FINISHED_WITH: &str = "finished with ";
 
 /// The declarations by which flows are judged.
 #[derive(Debug)]
-pub(crate) struct Judge {
-    pub(crate) catalogue: Catalogue,
-    pub(crate) kinds: Kinds,
+pub struct Judge {
+    pub catalogue: Catalogue,
+    /// The kinds of flows.
+    pub kinds: Kinds,
+    /// The marks that the catalogue has no place for.
+    pub roles: Roles,
     /// The kinds that have an end.
     ending_kinds: Vec<Kind>,
 }
 
 /// One of the flows whose events a [`Flow`] holds.
 #[derive(Debug)]
-pub(crate) struct Judged<'a> {
-    pub(crate) kind: &'a Kind,
-    pub(crate) timeline: Timeline,
-    pub(crate) ending: Ending,
+pub struct Judged<'a> {
+    pub kind: &'a Kind,
+    pub timeline: Timeline,
+    pub ending: Ending,
     /// The flows that it has started.
     started: Vec<Uuid>,
     /// Whether it is the first one, about which a report is.
     is_main: bool,
+    is_started: bool,
 }
 
 /// The flows of one run, beside those of its capture.
 #[derive(Debug)]
-pub(crate) struct Trial<'a> {
-    pub(crate) flows: Vec<Judged<'a>>,
+pub struct Trial<'a> {
+    pub flows: Vec<Judged<'a>>,
     captured: Vec<Judged<'a>>,
     catalogue: &'a Catalogue,
     running: &'a Services,
@@ -51,19 +56,21 @@ pub(crate) struct Trial<'a> {
 }
 
 impl Judge {
-    pub(crate) fn of(project: &Project) -> anyhow::Result<Self> {
+    pub fn of(project: &Project) -> anyhow::Result<Self> {
         Ok(Self::new(project.catalogue()?, &project.roles()?))
     }
 
-    pub(crate) fn new(catalogue: Catalogue, roles: &Roles) -> Self {
+    pub fn new(catalogue: Catalogue, roles: &Roles) -> Self {
         let kinds = Kinds::new(&catalogue.services, &catalogue.flows, [].into()).with_roles(roles);
-        let with_ends = kinds.flows().filter(|flow| !flow.terminal.is_empty() || !flow.steps.is_empty());
+        // A flow without an end can still be judged by where it rests.
+        let can_be_judged = |flow: &&Declaration| !flow.terminal.is_empty() || !flow.steps.is_empty() || !roles.rests.is_empty();
+        let with_ends = kinds.flows().filter(can_be_judged);
         let ending_kinds = with_ends.map(|flow| Kind::new(flow, &catalogue, roles)).collect();
-        Self { catalogue, kinds, ending_kinds }
+        Self { catalogue, kinds, roles: roles.clone(), ending_kinds }
     }
 
     /// The flows that have a kind with an end, in the order in which they begin.
-    pub(crate) fn flows(&self, flow: &Flow) -> Vec<Judged<'_>> {
+    pub fn flows(&self, flow: &Flow) -> Vec<Judged<'_>> {
         let mut sorted = Sorted::default();
         for (event, sequence) in flow.events.iter().zip(1..) {
             let metadata = event.metadata().clone();
@@ -74,23 +81,25 @@ impl Judge {
             let timeline = Timeline::of(flow_id, events, &self.kinds, clock::now())?;
             let kind = self.ending_kinds.iter().find(|it| Some(&it.declaration.name) == timeline.kind.as_ref())?;
             let started = sorted.links.started(flow_id).iter().map(|link| link.flow_id).collect();
-            Some(Judged { kind, ending: timeline.ending(&self.kinds), timeline, started, is_main: false })
+            Some(Judged { kind, ending: timeline.ending(&self.kinds), timeline, started, is_main: false, is_started: false })
         };
         let mut flows = Vec::from_iter(sorted.flows.into_iter().filter_map(judged));
         flows.sort_by_key(|flow| flow.timeline.facts.first().map(|event| event.stream_sequence));
         if let Some(first) = flows.first_mut() {
             first.is_main = true;
         }
+        let started = Vec::from_iter(flows.iter().flat_map(|flow| flow.started.clone()));
+        flows.iter_mut().for_each(|flow| flow.is_started = started.contains(&flow.timeline.flow_id));
         flows
     }
 
-    pub(crate) fn trial<'a>(&'a self, captured: &Flow, flow: &Flow, running: &'a Services) -> Trial<'a> {
+    pub fn trial<'a>(&'a self, captured: &Flow, flow: &Flow, running: &'a Services) -> Trial<'a> {
         let all_run = captured.events.iter().all(|event| running.contains_key(event.service()));
         Trial { flows: self.flows(flow), captured: self.flows(captured), catalogue: &self.catalogue, running, all_run }
     }
 
     /// Summarises the flow's state in a few words; `None` if nothing says how it ends.
-    pub(crate) fn state(&self, flow: &Flow) -> Option<String> {
+    pub fn state(&self, flow: &Flow) -> Option<String> {
         let Judged { timeline, .. } = self.flows(flow).into_iter().next()?;
         Some(if timeline.finished {
             format!("{FINISHED_WITH}{}", names(&timeline.ended_with, " and "))
@@ -100,7 +109,7 @@ impl Judge {
     }
 
     /// Lists the reasons why a run that departs from its capture failed.
-    pub(crate) fn problems(&self, captured: &Flow, replayed: &Flow, running: &Services) -> Vec<String> {
+    pub fn problems(&self, captured: &Flow, replayed: &Flow, running: &Services) -> Vec<String> {
         let trial = self.trial(captured, replayed, running);
         let mut problems = failures(replayed);
         for flow in &trial.flows {
@@ -113,13 +122,14 @@ impl Judge {
 
 impl Judged<'_> {
     /// Says which flow these problems are of, unless it is the main one.
-    pub(crate) fn named(&self, problems: impl IntoIterator<Item = String>) -> Vec<String> {
-        let name = |problem| format!("in the started flow {}: {problem}", self.timeline.name());
+    pub fn named(&self, problems: impl IntoIterator<Item = String>) -> Vec<String> {
+        let which = if self.is_started { "started flow" } else { "flow" };
+        let name = |problem| format!("in the {which} {}: {problem}", self.timeline.name());
         problems.into_iter().map(|problem| if self.is_main { problem } else { name(problem) }).collect()
     }
 
     /// Its open steps that are declared, and not only implied by an `undone_by`.
-    pub(crate) fn open_steps(&self) -> impl Iterator<Item = &Expected> {
+    pub fn open_steps(&self) -> impl Iterator<Item = &Expected> {
         self.timeline.expected.iter().filter(|open| self.declares(open))
     }
 
@@ -135,17 +145,22 @@ impl Judged<'_> {
 
 impl<'a> Trial<'a> {
     /// The same flow as it was captured.
-    pub(crate) fn as_captured(&self, flow: &Judged<'_>) -> Option<&Judged<'a>> {
+    pub fn as_captured(&self, flow: &Judged<'_>) -> Option<&Judged<'a>> {
         let is_same = |it: &&Judged<'_>| it.timeline.flow_id == flow.timeline.flow_id || it.is_main && flow.is_main;
         self.captured.iter().find(is_same)
     }
 
     /// Whether a flow may be open when nothing more happens, because it waits for someone outside.
-    pub(crate) fn waits(&self, flow: &Judged<'_>) -> bool {
+    pub fn waits(&self, flow: &Judged<'_>) -> bool {
         let is_open = |flow: &Judged<'_>| flow.timeline.ended_with.is_empty();
         let waits_itself =
             |flow: &Judged<'_>| !flow.ending.rests_at.is_empty() || is_open(flow) && !self.must_end(flow);
         waits_itself(flow) || is_open(flow) && self.descendants(flow).into_iter().any(waits_itself)
+    }
+
+    /// Whether a flow that this one has started is open or rests.
+    pub fn has_open_descendant(&self, flow: &Judged<'_>) -> bool {
+        self.descendants(flow).into_iter().any(|it| it.timeline.ended_with.is_empty() || !it.ending.rests_at.is_empty())
     }
 
     /// A declaration, the capture or the catalogue has to show that the steps of a run can end a flow.
@@ -156,13 +171,13 @@ impl<'a> Trial<'a> {
     }
 
     /// Whether a flow has no end, neither among its own events nor among those that its declaration expects of others.
-    pub(crate) fn lacks_end(&self, flow: &Judged<'_>) -> bool {
+    pub fn lacks_end(&self, flow: &Judged<'_>) -> bool {
         let is_ended_below = flow.kind.is_declared && self.is_answered_below(flow, &flow.kind.declaration.terminal);
         flow.timeline.ended_with.is_empty() && !is_ended_below
     }
 
     /// The steps that a flow has left open, and an end that it lacks or has in more than one way.
-    pub(crate) fn unfinished(&self, flow: &Judged<'_>) -> Vec<String> {
+    pub fn unfinished(&self, flow: &Judged<'_>) -> Vec<String> {
         let mut problems = Vec::new();
         if !self.waits(flow) {
             let steps = flow.open_steps().filter(|step| self.all_run || self.running.contains_key(&step.owner));
@@ -174,14 +189,14 @@ impl<'a> Trial<'a> {
     }
 
     /// The effects that a failed flow has left in place, each with its undo.
-    pub(crate) fn owed_undos<'f>(&self, flow: &'f Judged<'_>) -> Vec<(&'f str, &'f str)> {
+    pub fn owed_undos<'f>(&self, flow: &'f Judged<'_>) -> Vec<(&'f str, &'f str)> {
         let implied = flow.timeline.expected.iter().filter(|open| !flow.declares(open));
         let pairs = implied.filter_map(|open| Some((open.because_of.first()?.as_str(), open.expect.first()?.as_str())));
         pairs.filter(|(effect, undo)| self.must_undo(flow, effect, undo)).collect()
     }
 
     /// Whether a flow has to have an undo among its own events. A flow that it has started may do that work instead.
-    pub(crate) fn must_undo(&self, flow: &Judged<'_>, effect: &str, undo: &str) -> bool {
+    pub fn must_undo(&self, flow: &Judged<'_>, effect: &str, undo: &str) -> bool {
         let takes_over = |started: &Judged<'_>| {
             started.count(undo) > started.count(effect) || is_another_kind(started, flow) && self.waits(started)
         };
@@ -215,7 +230,7 @@ fn is_another_kind(one: &Judged<'_>, other: &Judged<'_>) -> bool {
 }
 
 /// The deliveries that failed, and the lack of any event.
-pub(crate) fn failures(flow: &Flow) -> Vec<String> {
+pub fn failures(flow: &Flow) -> Vec<String> {
     let mut problems = Vec::new();
     for delivery in flow.deliveries.iter().filter(|delivery| delivery.ending.is_failure()) {
         let event = flow.events.iter().find(|event| event.occurrence() == delivery.event);
@@ -229,14 +244,14 @@ pub(crate) fn failures(flow: &Flow) -> Vec<String> {
     problems
 }
 
-pub(crate) fn names(events: &[String], word: &str) -> String {
+pub fn names(events: &[String], word: &str) -> String {
     events.iter().map(|event| display_name(event)).collect::<Vec<_>>().join(word)
 }
 
-pub(crate) fn owed(step: &Expected) -> String {
+pub fn owed(step: &Expected) -> String {
     format!("{} owes {}, because of {}", step.owner, names(&step.expect, " or "), names(&step.because_of, " and "))
 }
 
-pub(crate) fn not_undone(effect: &str, undo: &str) -> String {
+pub fn not_undone(effect: &str, undo: &str) -> String {
     format!("{} is not undone by {}", display_name(effect), display_name(undo))
 }

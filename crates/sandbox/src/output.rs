@@ -12,7 +12,7 @@ use replay::{Flow, Header};
 /// A capture file in progress. Flows go to an anonymous temporary file first, because the header lists gaps that are known only
 /// at the end.
 #[derive(Debug)]
-pub(crate) struct Output {
+pub struct Output {
     path: PathBuf,
     flows: BufWriter<File>,
     counts: Counts,
@@ -21,7 +21,7 @@ pub(crate) struct Output {
 
 impl Output {
     /// Creates the file's folder, and fails early if the path is not writable. A private file is readable only by its owner.
-    pub(crate) fn new(path: &Path, is_private: bool) -> anyhow::Result<Self> {
+    pub fn new(path: &Path, is_private: bool) -> anyhow::Result<Self> {
         if path.exists() && !path.is_file() {
             return Err(Failure::usage(format!("cannot write {}: it is not a regular file", path.display())));
         }
@@ -32,11 +32,11 @@ impl Output {
         Ok(Self { path, flows: BufWriter::new(flows), counts: Counts::default(), is_private })
     }
 
-    pub(crate) fn add(&mut self, flow: &Flow) -> anyhow::Result<()> {
+    pub fn add(&mut self, flow: &Flow) -> anyhow::Result<()> {
         write_flow(&mut self.flows, flow, &mut self.counts).map_err(|error| unwritable(&self.path, &error))
     }
 
-    pub(crate) fn finish(self, header: &Header) -> anyhow::Result<Counts> {
+    pub fn finish(self, header: &Header) -> anyhow::Result<Counts> {
         let Self { path, flows, counts, is_private } = self;
         let write = || -> io::Result<()> {
             let mut flows = flows.into_inner()?;

@@ -14,7 +14,7 @@ const OTHERS: RangeInclusive<u16> = 8_090..=9_999;
 /// The service listens on TCP. The run reserves the number by binding the otherwise unused UDP port, which is released however
 /// this process exits.
 #[derive(Debug)]
-pub(crate) struct Port {
+pub struct Port {
     number: u16,
     _held: UdpSocket,
 }
@@ -24,7 +24,7 @@ impl Port {
     ///
     /// # Errors
     /// When no port is free.
-    pub(crate) fn take(preferred: Option<u16>) -> anyhow::Result<Self> {
+    pub fn take(preferred: Option<u16>) -> anyhow::Result<Self> {
         let free = preferred.into_iter().chain(OTHERS).find_map(Self::hold);
         free.ok_or_else(|| {
             Failure::usage(format!("no port from {} to {} is free on 127.0.0.1", OTHERS.start(), OTHERS.end()))
@@ -32,7 +32,7 @@ impl Port {
     }
 
     /// The address for the service.
-    pub(crate) fn address(&self) -> SocketAddr {
+    pub fn address(&self) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.number).into()
     }
 

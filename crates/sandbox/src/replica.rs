@@ -17,6 +17,8 @@ use tokio::time::Instant;
 
 use crate::ports::Port;
 
+/// An effectively infinite timeout, for waiting until a process exits.
+pub const FOR_EVER: Duration = Duration::from_secs(u32::MAX as u64);
 /// How long a service may take to migrate, or to be ready. A program may compile or install packages when it starts.
 const READY_WITHIN: Duration = Duration::from_secs(10 * 60);
 /// How often a start that takes long says what it waits for.
@@ -36,34 +38,34 @@ const PROBE_WITHIN: Duration = Duration::from_secs(2);
 const STARTED_AFTER: Duration = Duration::from_secs(1);
 
 /// Builds the HTTP client for readiness probes.
-pub(crate) fn probes() -> anyhow::Result<reqwest::Client> {
+pub fn probes() -> anyhow::Result<reqwest::Client> {
     reqwest::Client::builder().no_proxy().timeout(PROBE_WITHIN).build().context("cannot make an HTTP client")
 }
 
 /// The settings needed to start and restart one replica.
 #[derive(Debug, Clone)]
-pub(crate) struct Plan {
+pub struct Plan {
     /// The service and its program.
-    pub(crate) launch: Launch,
+    pub launch: Launch,
     /// The replica's index, from 0.
-    pub(crate) index: usize,
+    pub index: usize,
     /// Whether this is the service's `meshctl relay` sidecar.
-    pub(crate) is_relay: bool,
+    pub is_relay: bool,
     /// The complete environment, except for the addresses below.
-    pub(crate) env: Vec<(OsString, OsString)>,
+    pub env: Vec<(OsString, OsString)>,
     /// Its database, if it has one.
-    pub(crate) database_url: Option<String>,
+    pub database_url: Option<String>,
     /// The broker.
-    pub(crate) nats_url: String,
+    pub nats_url: String,
     /// The service's NATS credentials.
-    pub(crate) nats_creds: PathBuf,
+    pub nats_creds: PathBuf,
     /// The directory of the logs.
-    pub(crate) logs: PathBuf,
+    pub logs: PathBuf,
 }
 
 /// A running replica.
 #[derive(Debug)]
-pub(crate) struct Replica {
+pub struct Replica {
     plan: Plan,
     port: Port,
     process: Mutex<Arc<ChildProcess>>,
@@ -73,12 +75,12 @@ pub(crate) struct Replica {
 
 impl Plan {
     /// The plan for `meshctl relay` with this subcommand, if the service uses a relay.
-    pub(crate) fn relay(&self, subcommand: &str) -> anyhow::Result<Option<Self>> {
+    pub fn relay(&self, subcommand: &str) -> anyhow::Result<Option<Self>> {
         Ok(self.launch.relay(subcommand)?.map(|launch| Self { launch, is_relay: true, ..self.clone() }))
     }
 
     /// The plan for the sidecar that posts events to this replica at `program`, if the service declares subscribers.
-    pub(crate) fn sidecar(&self, program: &Port) -> anyhow::Result<Option<Self>> {
+    pub fn sidecar(&self, program: &Port) -> anyhow::Result<Option<Self>> {
         let Some((file, mut plan)) = self.launch.service.subscribers.as_ref().zip(self.relay("serve")?) else {
             return Ok(None);
         };
@@ -91,14 +93,14 @@ impl Plan {
     ///
     /// # Errors
     /// When a migration fails; the error includes the end of its log.
-    pub(crate) async fn migrate(&self) -> anyhow::Result<()> {
+    pub async fn migrate(&self) -> anyhow::Result<()> {
         if let Some(relay) = self.relay("migrate")? {
             relay.migrate_own().await?;
         }
         self.migrate_own().await
     }
 
-    pub(crate) async fn migrate_own(&self) -> anyhow::Result<()> {
+    pub async fn migrate_own(&self) -> anyhow::Result<()> {
         let Some(migrate) = &self.launch.migrate else { return Ok(()) };
         let service = &self.launch.service.name;
         let child = ChildProcess::spawn(self.program(&format!("{service}-migrate"), migrate))?;
@@ -111,13 +113,13 @@ impl Plan {
     ///
     /// # Errors
     /// When the process exits or is not ready in time; the error includes the end of its log.
-    pub(crate) async fn start(self, port: Port, http: &reqwest::Client) -> anyhow::Result<Replica> {
+    pub async fn start(self, port: Port, http: &reqwest::Client) -> anyhow::Result<Replica> {
         let replica = self.begin(port)?;
         replica.ready(http).await.map(|()| replica)
     }
 
     /// Starts the replica without waiting for it.
-    pub(crate) fn begin(self, port: Port) -> anyhow::Result<Replica> {
+    pub fn begin(self, port: Port) -> anyhow::Result<Replica> {
         let process = Mutex::new(Arc::new(self.spawn(port.address())?));
         Ok(Replica { plan: self, port, process, replacing: tokio::sync::Mutex::default() })
     }
@@ -147,7 +149,7 @@ impl Plan {
 
 impl Replica {
     /// The replica's entry in `dev.json`.
-    pub(crate) fn record(&self) -> ServiceRecord {
+    pub fn record(&self) -> ServiceRecord {
         ServiceRecord {
             http_url: format!("http://{}", self.port.address()),
             database_url: self.plan.database_url.clone(),
@@ -156,25 +158,25 @@ impl Replica {
     }
 
     /// The name of the replica's service.
-    pub(crate) fn service(&self) -> &str {
+    pub fn service(&self) -> &str {
         &self.plan.launch.service.name
     }
 
-    pub(crate) fn plan(&self) -> &Plan {
+    pub fn plan(&self) -> &Plan {
         &self.plan
     }
 
     /// Whether it is known to be built on the runtime: a Cargo binary of the project, or a sidecar.
-    pub(crate) fn is_on_runtime(&self) -> bool {
+    pub fn is_on_runtime(&self) -> bool {
         self.plan.is_relay || matches!(self.plan.launch.service.program, project::Program::Cargo(_))
     }
 
     /// The current process.
-    pub(crate) fn process(&self) -> Arc<ChildProcess> {
+    pub fn process(&self) -> Arc<ChildProcess> {
         Arc::clone(&self.process.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    pub(crate) async fn ready(&self, http: &reqwest::Client) -> anyhow::Result<()> {
+    pub async fn ready(&self, http: &reqwest::Client) -> anyhow::Result<()> {
         let process = self.process();
         let url = format!("http://{}/readyz", self.port.address());
         let (begun, serves_http) = (Instant::now(), self.plan.is_relay || self.plan.launch.service.serves_http());
@@ -205,12 +207,12 @@ impl Replica {
     ///
     /// # Errors
     /// When the process cannot be spawned.
-    pub(crate) async fn keep_alive(&self, changed: &(impl Fn() -> anyhow::Result<()> + Sync)) -> anyhow::Result<()> {
+    pub async fn keep_alive(&self, changed: &(impl Fn() -> anyhow::Result<()> + Sync)) -> anyhow::Result<()> {
         let mut pause = RESTART_PAUSE;
         loop {
             let since = Instant::now();
             let process = self.process();
-            let status = process.wait_exit(crate::FOR_EVER).await?;
+            let status = process.wait_exit(FOR_EVER).await?;
             if self.unless_replaced(&process).await.is_none() {
                 continue;
             }
@@ -233,14 +235,14 @@ impl Replica {
     }
 
     /// Stops the process. It is not restarted automatically until the lock is dropped.
-    pub(crate) async fn stop_to_replace(&self) -> MutexGuard<'_, ()> {
+    pub async fn stop_to_replace(&self) -> MutexGuard<'_, ()> {
         let replacing = self.replacing.lock().await;
         self.stop().await;
         replacing
     }
 
     /// Replaces an exited process with a new one.
-    pub(crate) fn restart(&self) -> anyhow::Result<()> {
+    pub fn restart(&self) -> anyhow::Result<()> {
         let next = self.plan.spawn(self.port.address());
         let next = next.with_context(|| format!("cannot start {} again", self.service()))?;
         *self.process.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
@@ -248,12 +250,12 @@ impl Replica {
     }
 
     /// Lets the process drain, and kills it on timeout.
-    pub(crate) async fn stop(&self) {
+    pub async fn stop(&self) {
         self.process().shutdown(DRAIN_WITHIN).await;
     }
 
     /// The last lines of the process's log.
-    pub(crate) fn recent_log(&self) -> String {
+    pub fn recent_log(&self) -> String {
         self.process().log_tail(SHOWN_LINES)
     }
 }

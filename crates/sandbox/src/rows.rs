@@ -19,23 +19,23 @@ const SELECT_ALL: &str = r"
           group by c.oid) as tables";
 
 /// Reads the tables of one database.
-pub(crate) struct Reader(SqlStr);
+pub struct Reader(SqlStr);
 
 /// Rows by their table. Events can be compared with them, under a name of their own.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Rows(BTreeMap<String, Vec<Json>>);
+pub struct Rows(BTreeMap<String, Vec<Json>>);
 
 /// The values that two runs of the same code do not agree on, such as times and random ids, by table and path.
 #[derive(Debug, Default)]
-pub(crate) struct Unstable(BTreeMap<String, BTreeSet<String>>);
+pub struct Unstable(BTreeMap<String, BTreeSet<String>>);
 
 impl Reader {
-    pub(crate) async fn new(connection: &mut PgConnection) -> sqlx::Result<Self> {
+    pub async fn new(connection: &mut PgConnection) -> sqlx::Result<Self> {
         let select: String = sqlx::query_scalar(SELECT_ALL).fetch_one(connection).await?;
         Ok(Self(AssertSqlSafe(select).into_sql_str()))
     }
 
-    pub(crate) async fn read(&self, connection: &mut PgConnection) -> anyhow::Result<Rows> {
+    pub async fn read(&self, connection: &mut PgConnection) -> anyhow::Result<Rows> {
         let mut rows = Rows::default();
         for (table, row) in sqlx::query_as::<_, (String, String)>(self.0.clone()).fetch_all(connection).await? {
             rows.add(&table, Json::parse(row.as_bytes())?);
@@ -45,27 +45,27 @@ impl Reader {
 }
 
 impl Rows {
-    pub(crate) fn add(&mut self, table: &str, row: Json) {
+    pub fn add(&mut self, table: &str, row: Json) {
         self.0.entry(table.to_owned()).or_default().push(row);
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &Json)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &Json)> {
         self.0.iter().flat_map(|(table, rows)| rows.iter().map(move |row| (table.as_str(), row)))
     }
 
     /// Each row as text, after its table.
-    pub(crate) fn lines(&self) -> Vec<String> {
+    pub fn lines(&self) -> Vec<String> {
         let mut lines = Vec::from_iter(self.iter().map(|(table, row)| format!("{table} {row}")));
         lines.sort();
         lines
     }
 
-    pub(crate) fn equals(&self, other: &Self, unstable: &Unstable) -> bool {
+    pub fn equals(&self, other: &Self, unstable: &Unstable) -> bool {
         self.iter().count() == other.iter().count() && self.without(other, unstable).0.is_empty()
     }
 
     /// The rows that `other` lacks. Equal rows count one by one.
-    pub(crate) fn without(&self, other: &Self, unstable: &Unstable) -> Self {
+    pub fn without(&self, other: &Self, unstable: &Unstable) -> Self {
         let (mut counts, mut rest) = (HashMap::<_, usize>::new(), Self::default());
         other.iter().for_each(|(table, row)| *counts.entry((table, unstable.stable(table, row))).or_default() += 1);
         for (table, row) in self.iter() {
@@ -80,7 +80,7 @@ impl Rows {
 
 impl Unstable {
     /// Notes where the results of two runs of the same code differ.
-    pub(crate) fn learn(&mut self, one: &Rows, other: &Rows) {
+    pub fn learn(&mut self, one: &Rows, other: &Rows) {
         let [one, other] = [one, other].map(|rows| {
             let mut values = BTreeMap::<(&str, String), Vec<String>>::new();
             for (table, row) in rows.iter() {
@@ -101,7 +101,7 @@ impl Unstable {
     }
 
     /// The places, as `<table>/<column>`.
-    pub(crate) fn names(&self) -> impl Iterator<Item = String> {
+    pub fn names(&self) -> impl Iterator<Item = String> {
         self.0.iter().flat_map(|(table, paths)| paths.iter().map(move |path| format!("{table}{path}")))
     }
 
@@ -120,7 +120,7 @@ impl Unstable {
 }
 
 /// The values in a JSON value that hold no further ones, by paths such as `/lines/0/sku`.
-pub(crate) fn leaves(json: &Json) -> BTreeMap<String, Json> {
+pub fn leaves(json: &Json) -> BTreeMap<String, Json> {
     let children: Vec<(String, &Json)> = match json {
         Json::Array(items) => items.iter().enumerate().map(|(index, item)| (index.to_string(), item)).collect(),
         other => other.fields().iter().map(|(name, value)| (name.clone(), value)).collect(),

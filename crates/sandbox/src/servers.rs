@@ -29,14 +29,14 @@ const INJECTOR: &str = "meshctl-replay";
 
 /// SQL for the database of a service.
 #[derive(Debug, Clone)]
-pub(crate) struct Load {
+pub struct Load {
     service: String,
     file: PathBuf,
 }
 
 /// The resources that all runs of a replay share. Its processes end when it is dropped, or when this process exits in any way.
 #[derive(Debug)]
-pub(crate) struct Servers {
+pub struct Servers {
     postgres: Option<Postgres>,
     launches: Vec<Launch>,
     declaration: Declaration,
@@ -66,7 +66,7 @@ impl FromStr for Load {
 }
 
 impl Load {
-    pub(crate) fn check(&self, project: &Project) -> anyhow::Result<()> {
+    pub fn check(&self, project: &Project) -> anyhow::Result<()> {
         if !project.service(&self.service)?.database {
             return Err(Failure::usage(format!("--load: {} has no database", self.service)));
         }
@@ -88,7 +88,7 @@ impl Load {
 }
 
 impl Servers {
-    pub(crate) async fn start(project: &Project, build: bool, loads: &[Load]) -> anyhow::Result<Self> {
+    pub async fn start(project: &Project, build: bool, loads: &[Load]) -> anyhow::Result<Self> {
         let declaration = project.declaration()?;
         let launches = if build { programs::build(project).await? } else { programs::find(project).await? };
         for service in &project.services {
@@ -115,7 +115,7 @@ impl Servers {
     }
 
     /// Starts a mesh with an empty stream and empty databases. The previous mesh must have been dropped.
-    pub(crate) async fn open(&mut self) -> anyhow::Result<SteppedMesh> {
+    pub async fn open(&mut self) -> anyhow::Result<SteppedMesh> {
         self.runs += 1;
         let injector = NatsUser::new(INJECTOR).publish(["evt.>"]).subscribe(["_INBOX.>"]);
         let users = nats_users(&self.declaration.users).into_iter().chain([injector]);
@@ -147,12 +147,12 @@ impl Servers {
     }
 
     /// The streams and consumers that each mesh gets.
-    pub(crate) fn declaration(&self) -> &Declaration {
+    pub fn declaration(&self) -> &Declaration {
         &self.declaration
     }
 
     /// The superuser's address of a service's database in the current mesh.
-    pub(crate) fn superuser_url(&self, service: &str) -> Option<String> {
+    pub fn superuser_url(&self, service: &str) -> Option<String> {
         let has_database = self.launches.iter().any(|it| it.service.name == service && it.service.database);
         self.postgres.as_ref().filter(|_| has_database).map(|postgres| postgres.url(&database(service, self.runs)))
     }
@@ -190,7 +190,7 @@ impl Servers {
     }
 
     /// Makes the mesh discoverable by other commands, like a `dev` run, until the returned lock is dropped.
-    pub(crate) async fn announce(&self, mesh: &SteppedMesh) -> anyhow::Result<(RunningSandbox, RunLock)> {
+    pub async fn announce(&self, mesh: &SteppedMesh) -> anyhow::Result<(RunningSandbox, RunLock)> {
         let (state_dir, record) = (self.directory.path().to_owned(), record(&mesh.nats, &mesh.replicas)?);
         let lock = StateDir::new(&state_dir).lock().await?;
         lock.publish(&record)?;

@@ -13,16 +13,16 @@ const WHOLE_BYTES_MAX: u64 = 256 << 10;
 /// The flows of one part.
 const FLOWS_MAX: usize = 20;
 
-pub(crate) struct Source {
-    pub(crate) path: PathBuf,
+pub struct Source {
+    pub path: PathBuf,
     /// None for a plain event log.
-    pub(crate) header: Option<Header>,
+    pub header: Option<Header>,
     whole: Option<Capture>,
 }
 
 impl Source {
     /// Checks the whole file. One that cannot be read in parts may only have been edited, so it is then read at once.
-    pub(crate) fn open(path: &Path) -> anyhow::Result<Self> {
+    pub fn open(path: &Path) -> anyhow::Result<Self> {
         let source = Self { path: path.to_owned(), header: None, whole: None };
         if path.metadata().is_ok_and(|file| file.len() > WHOLE_BYTES_MAX)
             && let Ok(header) = source.parts().and_then(|mut parts| parts.try_fold(None, |_, part| Ok(part?.header)))
@@ -33,7 +33,7 @@ impl Source {
         Ok(Self { header: whole.header.clone(), whole: Some(whole), ..source })
     }
 
-    pub(crate) fn parts(&self) -> anyhow::Result<Box<dyn Iterator<Item = anyhow::Result<Capture>> + '_>> {
+    pub fn parts(&self) -> anyhow::Result<Box<dyn Iterator<Item = anyhow::Result<Capture>> + '_>> {
         if let Some(whole) = &self.whole {
             return Ok(Box::new(std::iter::once(Ok(whole.clone()))));
         }
@@ -43,7 +43,7 @@ impl Source {
     }
 }
 
-pub(crate) fn read_whole(path: &Path) -> anyhow::Result<Capture> {
+pub fn read_whole(path: &Path) -> anyhow::Result<Capture> {
     replay::file::read(path).map_err(|error| unusable(path, &error))
 }
 

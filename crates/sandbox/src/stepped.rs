@@ -28,7 +28,7 @@ const AT_REST_WITHIN: Duration = Duration::from_secs(30);
 const PUBLISHES_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
-pub(crate) struct SteppedMesh {
+pub struct SteppedMesh {
     // The services are dropped before the server that they connect to.
     pub(crate) replicas: Vec<Replica>,
     /// The processes that take no steps: the relay of a program that consumes for itself, or the program behind a sidecar.
@@ -43,7 +43,7 @@ pub(crate) struct SteppedMesh {
 
 impl SteppedMesh {
     /// Waits until every service is ready.
-    pub(crate) async fn new(
+    pub async fn new(
         replicas: Vec<Replica>,
         operator: Broker,
         injector: jetstream::Context,
@@ -87,7 +87,7 @@ impl SteppedMesh {
     }
 
     /// As [`Sandbox::ask`], but two requests can be under way at once.
-    pub(crate) async fn send(&self, service: &str, request: Request) -> anyhow::Result<Reply> {
+    pub async fn send(&self, service: &str, request: Request) -> anyhow::Result<Reply> {
         let replica = self.replica(service)?;
         let process = replica.process();
         tokio::select! {

@@ -18,7 +18,7 @@ fn nats_user(user: &User) -> NatsUser {
 }
 
 /// Creates a service's role and database, and returns the URL.
-pub(crate) async fn create_database(postgres: &Postgres, service: &str) -> anyhow::Result<String> {
+pub async fn create_database(postgres: &Postgres, service: &str) -> anyhow::Result<String> {
     let role = postgres_name(service);
     postgres.create_role_database(&role, &role).await?;
     // The migration tools of ORMs create a shadow database, as `prisma migrate dev` does.
@@ -28,7 +28,7 @@ pub(crate) async fn create_database(postgres: &Postgres, service: &str) -> anyho
 
 /// The name of a service's PostgreSQL role and database: the service's name, unless PostgreSQL reserves it. Service names have
 /// no hyphens, so the substitute cannot collide.
-pub(crate) fn postgres_name(service: &str) -> String {
+pub fn postgres_name(service: &str) -> String {
     // A role's tables go into the schema of the same name, if there is one.
     let is_reserved = ["information_schema", "none", "public", "template0", "template1"].contains(&service);
     if is_reserved || service.starts_with("pg_") { format!("service-{service}") } else { service.to_owned() }

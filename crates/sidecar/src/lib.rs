@@ -19,7 +19,7 @@ use mesh::Service;
 /// meshctl's: a service takes an empty `MESH_NATS_CA` as unset, for example, which meshctl refuses.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = include_str!("help.txt"))]
-pub(crate) struct Relay {
+pub struct Relay {
     /// The service: the domain of its events, and its NATS user
     service: String,
     /// `migrate`, `serve` (the default) or `check`, with the flags and variables of any service; `meshctl relay SERVICE --help`
@@ -30,7 +30,7 @@ pub(crate) struct Relay {
 
 impl Relay {
     /// Reached only when a meshctl flag came before the service's name.
-    pub(crate) fn run(&self) -> anyhow::Result<Outcome> {
+    pub fn run(&self) -> anyhow::Result<Outcome> {
         Err(Failure::usage(format!("flags come after the service's name: `meshctl relay {} [FLAGS]`", self.service)))
     }
 }

@@ -52,7 +52,7 @@ use `meshctl nats permissions --domain NAME`.";
 /// A subcommand with the flags that all of them share.
 #[derive(Debug, Clone, Args)]
 #[command(after_long_help = DETAILS)]
-pub(crate) struct Streams {
+pub struct Streams {
     #[command(subcommand)]
     pub(crate) verb: Verb,
     #[command(flatten)]
@@ -80,7 +80,7 @@ pub(crate) struct Owner {
 }
 
 impl Streams {
-    pub(crate) async fn run(
+    pub async fn run(
         self,
         target: &Target,
         project: Option<&Project>,

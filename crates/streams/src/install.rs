@@ -16,12 +16,12 @@ use crate::{Action, Live, Plan, additions};
 
 /// How a mesh differs from what one owner declares.
 #[derive(Debug, Serialize)]
-pub(crate) struct Report {
+pub struct Report {
     /// For `apply`: whether the changes were made. If any is refused, none is made.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) applied: Option<bool>,
+    pub applied: Option<bool>,
     #[serde(flatten)]
-    pub(crate) plan: Plan,
+    pub plan: Plan,
     owner: Option<String>,
     /// The assets of other owners, which do not count as drift.
     of_others: Vec<Foreign>,
@@ -42,7 +42,7 @@ struct Planned {
 /// The state of the owner's stored declarations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Stored {
+pub enum Stored {
     /// None are stored. This is not drift: earlier releases and other provisioning methods store none.
     NotInstalled,
     /// Catalogue, flows or schemas have changed since they were installed.
@@ -53,7 +53,7 @@ pub(crate) enum Stored {
 }
 
 impl Stored {
-    pub(crate) fn of(submission: &Submission, installed: &Installed) -> anyhow::Result<Self> {
+    pub fn of(submission: &Submission, installed: &Installed) -> anyhow::Result<Self> {
         let Some(owner) = &submission.owner else { return Ok(Self::Current) };
         let Some(record) = installed.record(owner) else { return Ok(Self::NotInstalled) };
         let parts = Packed::new(&submission.contracts)?.map(|packed| packed.parts());
@@ -62,7 +62,7 @@ impl Stored {
 }
 
 /// Compares a mesh with what an owner declares.
-pub(crate) async fn compare(
+pub async fn compare(
     broker: &Broker,
     submission: &Submission,
     installed: &Installed,
@@ -86,7 +86,7 @@ async fn plan_for_owner(broker: &Broker, ownership: &Ownership<'_>) -> anyhow::R
 }
 
 /// Applies what an owner declares and stores it in the mesh, or does nothing when a part of it is refused.
-pub(crate) async fn install(
+pub async fn install(
     broker: &Broker,
     submission: &Submission,
     installed: &Installed,

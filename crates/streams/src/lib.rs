@@ -14,7 +14,7 @@ mod requirements;
 mod review;
 pub mod rewind;
 mod rules;
-pub(crate) mod subscribers;
+pub mod subscribers;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -33,8 +33,8 @@ use project::nats::{Config, Declaration};
 use serde::Serialize;
 use serde_json::Value;
 
-pub(crate) use command::Streams;
-pub(crate) use install::{Stored, compare, install};
+pub use command::Streams;
+pub use install::{Stored, compare, install};
 pub use plan::{Action, AssetKind, AssetPlan, Live, Plan};
 use rewind::Rewind;
 pub use rules::Verdict;

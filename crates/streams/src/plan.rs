@@ -186,7 +186,7 @@ impl AssetPlan {
     }
 
     /// Whether the update only declares the subscribers that a consumer of an earlier release already delivers to.
-    pub(crate) fn only_adopts(&self) -> bool {
+    pub fn only_adopts(&self) -> bool {
         let adopts = |change: &FieldChange| {
             change.field.starts_with(SUBSCRIBER_PREFIX) && change.live.is_null() && change.declared["since"].is_null()
         };

@@ -118,7 +118,7 @@ impl Added {
 
 /// Removes a subscriber's entry, and those of its filters that neither another subscriber nor the consumer's `file` has. Returns
 /// the removed filters.
-pub(crate) fn retire(config: &mut Config, name: &str, file: Option<&Config>) -> Vec<String> {
+pub fn retire(config: &mut Config, name: &str, file: Option<&Config>) -> Vec<String> {
     let mut others = DeclaredSubscriber::all(config);
     let own = others.remove(name).map(|subscriber| subscriber.filters()).unwrap_or_default();
     remove_where(config, |declared| declared == name);

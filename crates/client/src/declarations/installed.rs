@@ -7,20 +7,20 @@ use serde::{Deserialize, Serialize};
 
 /// The declarations that one owner last applied.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Record {
+pub struct Record {
     /// A project, or a Helm release.
-    pub(crate) owner: String,
+    pub owner: String,
     /// Its streams, buckets, consumers and users.
-    pub(crate) nats: Declaration,
+    pub nats: Declaration,
     /// The streams, buckets and consumers in `nats` that it owns, named by [`asset`].
-    pub(crate) owns: BTreeSet<String>,
+    pub owns: BTreeSet<String>,
     /// Where its contracts are, if it has installed any.
-    pub(crate) contracts: Option<Parts>,
+    pub contracts: Option<Parts>,
 }
 
 /// A reference to stored contracts, which are split over as many messages as needed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Parts {
+pub struct Parts {
     /// SHA-256 of all parts together.
     pub(crate) digest: String,
     pub(crate) count: usize,
@@ -28,37 +28,37 @@ pub(crate) struct Parts {
 
 /// The records of all owners, the latest first.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Installed(pub(crate) Vec<Record>);
+pub struct Installed(pub Vec<Record>);
 
 /// The name of a stream, bucket or consumer, prefixed with its kind.
-pub(crate) fn asset(kind: AssetKind, name: &str) -> String {
+pub fn asset(kind: AssetKind, name: &str) -> String {
     format!("{kind} {name}")
 }
 
 impl Record {
     /// Whether a Helm release applied it. The charts name their owners `helm/<namespace>/…`.
-    pub(crate) fn is_of_helm(&self) -> bool {
+    pub fn is_of_helm(&self) -> bool {
         self.owner.starts_with("helm/")
     }
 }
 
 impl Installed {
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(crate) fn record(&self, owner: &str) -> Option<&Record> {
+    pub fn record(&self, owner: &str) -> Option<&Record> {
         self.0.iter().find(|record| record.owner == owner)
     }
 
     /// The owner of an asset. The latest claim wins, so a takeover need not rewrite the previous owner's record.
-    pub(crate) fn owner_of(&self, kind: AssetKind, name: &str) -> Option<&Record> {
+    pub fn owner_of(&self, kind: AssetKind, name: &str) -> Option<&Record> {
         let asset = asset(kind, name);
         self.0.iter().find(|record| record.owns.contains(&asset))
     }
 
     /// The owners, sorted.
-    pub(crate) fn owners(&self) -> Vec<&str> {
+    pub fn owners(&self) -> Vec<&str> {
         let owners: BTreeSet<&str> = self.0.iter().map(|record| record.owner.as_str()).collect();
         owners.into_iter().collect()
     }

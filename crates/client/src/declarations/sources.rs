@@ -20,7 +20,7 @@ const CONTRACTS_HERE: &str = "events";
 
 /// The sources of declarations that are available to a command.
 #[derive(Debug, Default)]
-pub(crate) struct Sources {
+pub struct Sources {
     project: Option<Project>,
     installed: Installed,
     /// The contracts of the running mesh.
@@ -31,26 +31,26 @@ pub(crate) struct Sources {
 
 /// The contracts that a command works on.
 #[derive(Debug)]
-pub(crate) struct Contracts {
-    pub(crate) own: Vec<ContractFiles>,
+pub struct Contracts {
+    pub own: Vec<ContractFiles>,
     /// The contracts of the mesh's other owners.
-    pub(crate) others: Vec<ContractFiles>,
+    pub others: Vec<ContractFiles>,
 }
 
 impl Sources {
     /// Uses the project only, without looking for a mesh.
-    pub(crate) fn local(project: Option<Project>) -> Self {
+    pub fn local(project: Option<Project>) -> Self {
         Self { project, ..Self::default() }
     }
 
     /// Finds the sources. The mesh is queried only outside a project, or when the command line names it.
-    pub(crate) async fn find(selection: &Selection) -> anyhow::Result<Self> {
+    pub async fn find(selection: &Selection) -> anyhow::Result<Self> {
         let sources = Self { is_named: selection.names_a_mesh(), ..Self::local(selection.project()?) };
         if sources.project.is_some() && !sources.is_named { Ok(sources) } else { sources.with_mesh(selection).await }
     }
 
     /// Like `find`, but inside a project also queries a running mesh, if any, for its other owners' contracts.
-    pub(crate) async fn find_with_others(selection: &Selection) -> anyhow::Result<Self> {
+    pub async fn find_with_others(selection: &Selection) -> anyhow::Result<Self> {
         let sources = Self::find(selection).await?;
         if sources.project.is_none() || sources.is_named {
             return Ok(sources);
@@ -72,13 +72,13 @@ impl Sources {
     }
 
     /// The project, unless the command line names a mesh in which only other owners have installed declarations.
-    pub(crate) fn project(&self) -> Option<&Project> {
+    pub fn project(&self) -> Option<&Project> {
         let is_foreign =
             |project: &Project| self.installed.record(&project.name).is_none() && !self.installed.is_empty();
         self.project.as_ref().filter(|project| !(self.is_named && is_foreign(project)))
     }
 
-    pub(crate) fn contracts(&self) -> anyhow::Result<Contracts> {
+    pub fn contracts(&self) -> anyhow::Result<Contracts> {
         let alone = |own| Ok(Contracts { own, others: Vec::new() });
         if let Some(project) = &self.project {
             let own = files_of(project)?;
@@ -104,7 +104,7 @@ impl Sources {
     }
 
     /// Streams, buckets, consumers and users.
-    pub(crate) fn declaration(&self) -> anyhow::Result<Declaration> {
+    pub fn declaration(&self) -> anyhow::Result<Declaration> {
         let is_the_mesh = self.is_named && self.project().is_none() && !self.installed.is_empty();
         let local = if is_the_mesh { None } else { Submission::local(&[], self.project())? };
         Ok(local.map_or_else(|| Submission::installed_or_shop(&self.installed), Ok)?.declaration)
@@ -113,7 +113,7 @@ impl Sources {
 
 impl Contracts {
     /// Merges the project's contracts with those of the other owners.
-    pub(crate) fn declarations(self) -> anyhow::Result<Declarations> {
+    pub fn declarations(self) -> anyhow::Result<Declarations> {
         Declarations::of(&[self.own, self.others].concat())
     }
 }

@@ -23,7 +23,7 @@ use super::installed::{Installed, Parts, Record};
 use crate::broker::{Broker, RequestError};
 use crate::jetstream::StreamInfo;
 
-pub(crate) const STREAM: &str = "DECLARATIONS";
+pub const STREAM: &str = "DECLARATIONS";
 const SUBJECTS: &str = "mesh.ctl._declarations";
 /// The stream's `max_bytes`. Set only if the account requires a limit, because the server reserves that much.
 const BYTES_MAX: u64 = 16 << 20;
@@ -43,11 +43,11 @@ struct Stored {
 }
 
 /// Contracts that are ready to be stored.
-pub(crate) struct Packed(Vec<u8>);
+pub struct Packed(Vec<u8>);
 
 impl Packed {
     /// Serializes the contracts. `None` when they have no files.
-    pub(crate) fn new(all: &[ContractFiles]) -> anyhow::Result<Option<Self>> {
+    pub fn new(all: &[ContractFiles]) -> anyhow::Result<Option<Self>> {
         let stored = |set: &ContractFiles| {
             // The lock file hashes a file's bytes, so only files that are not UTF-8 are converted.
             let text = |bytes: &[u8]| match str::from_utf8(bytes) {
@@ -61,17 +61,17 @@ impl Packed {
         Ok(if all.is_empty() { None } else { Some(Self(serde_json::to_vec(&all)?)) })
     }
 
-    pub(crate) fn parts(&self) -> Parts {
+    pub fn parts(&self) -> Parts {
         Parts { digest: hash(&self.0), count: self.0.len().div_ceil(PART_BYTES) }
     }
 }
 
-pub(crate) fn subject(owner: &str, rest: &str) -> String {
+pub fn subject(owner: &str, rest: &str) -> String {
     format!("{SUBJECTS}.{}.{rest}", utf8_percent_encode(owner, ESCAPED))
 }
 
 /// The records of all owners; none in a mesh that was set up without them.
-pub(crate) async fn read(broker: &Broker) -> anyhow::Result<Installed> {
+pub async fn read(broker: &Broker) -> anyhow::Result<Installed> {
     let unreadable = |error: RequestError| error.during("cannot read the installed declarations");
     let records = json!({ "subjects_filter": format!("{SUBJECTS}.*.record") });
     let info: StreamInfo = match broker.api_as(&format!("STREAM.INFO.{STREAM}"), &records).await {
@@ -96,7 +96,7 @@ pub(crate) async fn read(broker: &Broker) -> anyhow::Result<Installed> {
 }
 
 /// The installed contracts, once per project. A project's own installation wins over a copy applied by another owner.
-pub(crate) async fn contracts(broker: &Broker, installed: &Installed) -> anyhow::Result<Vec<ContractFiles>> {
+pub async fn contracts(broker: &Broker, installed: &Installed) -> anyhow::Result<Vec<ContractFiles>> {
     let mut all = BTreeMap::new();
     for record in &installed.0 {
         for Stored { name, title, files } in unpack(broker, record).await? {
@@ -139,7 +139,7 @@ async fn last(broker: &Broker, subject: &str) -> anyhow::Result<Option<(u64, Vec
 }
 
 /// Replaces one owner's record; `before` is its previous record. The stream gets at least `replicas` replicas.
-pub(crate) async fn write(
+pub async fn write(
     broker: &Broker,
     (record, before): (&Record, Option<&Record>),
     contracts: Option<&Packed>,

@@ -15,18 +15,18 @@ const UNNAMED: &str = "unnamed";
 
 /// The declarations of one owner.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Submission {
+pub struct Submission {
     /// `None` when this is the union of all owners' installed declarations.
-    pub(crate) owner: Option<String>,
-    pub(crate) declaration: Declaration,
+    pub owner: Option<String>,
+    pub declaration: Declaration,
     /// The streams that no file declares. They are created if missing, and otherwise left unchanged.
-    pub(crate) defaults: BTreeSet<String>,
-    pub(crate) contracts: Vec<ContractFiles>,
+    pub defaults: BTreeSet<String>,
+    pub contracts: Vec<ContractFiles>,
 }
 
 impl Submission {
     /// Loads the given folders, else the project, else `nats/` in the working directory. `None` if there is none of these.
-    pub(crate) fn local(folders: &[PathBuf], project: Option<&Project>) -> anyhow::Result<Option<Self>> {
+    pub fn local(folders: &[PathBuf], project: Option<&Project>) -> anyhow::Result<Option<Self>> {
         let here = PathBuf::from("nats");
         match (folders, project) {
             ([], Some(project)) => Self::of_project(project).map(Some),
@@ -37,7 +37,7 @@ impl Submission {
     }
 
     /// The fallback when nothing is declared locally: the installed declarations, else the shop's.
-    pub(crate) fn installed_or_shop(installed: &Installed) -> anyhow::Result<Self> {
+    pub fn installed_or_shop(installed: &Installed) -> anyhow::Result<Self> {
         if let Some((declaration, defaults)) = installed.joined() {
             return Ok(Self { owner: None, declaration, defaults, contracts: Vec::new() });
         }
@@ -51,7 +51,7 @@ impl Submission {
     }
 
     /// The submission of a `dev` run. It includes the project's contracts even when `folders` replace its NATS declarations.
-    pub(crate) fn of_run(project: &Project, folders: &[PathBuf]) -> anyhow::Result<Self> {
+    pub fn of_run(project: &Project, folders: &[PathBuf]) -> anyhow::Result<Self> {
         let mut submission =
             if folders.is_empty() { Self::of_project(project)? } else { Self::of_folders(folders, Some(project))? };
         if submission.contracts.iter().all(|files| files.name != project.name) {

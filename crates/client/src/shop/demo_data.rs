@@ -34,7 +34,7 @@ pub async fn fill(shop: &Shop) -> anyhow::Result<()> {
 }
 
 /// Like `fill`, but only for the shop services that the mesh runs.
-pub(crate) async fn fill_running(target: Target) -> anyhow::Result<()> {
+pub async fn fill_running(target: Target) -> anyhow::Result<()> {
     let runs = |service| target.http_url(service).is_ok();
     let shop = Shop::of(target.clone())?;
     if runs("payments") {

@@ -4,10 +4,9 @@ use replay::Services;
 use sandbox::story;
 
 use super::*;
-use crate::stalls::Standstill;
 
-/// An order's seat is booked and then paid. If `is_paid_from_outside`, a webhook reports the payment.
-fn checks(is_paid_from_outside: bool) -> Checks {
+/// An order's seat is booked and then paid, which a webhook reports.
+fn checks() -> Checks {
     let events: [(&str, &[&str]); 11] = [
         ("held", &["entry"]),
         ("booked", &["effect"]),
@@ -21,24 +20,19 @@ fn checks(is_paid_from_outside: bool) -> Checks {
         ("refunded", &["undo", "end"]),
         ("reopened", &[]),
     ];
-    let payment: &[&str] = if is_paid_from_outside { &["billed"] } else { &["paid"] };
-    let mut reactions: Vec<(&str, &[&str])> = vec![
+    let reactions: [(&str, &[&str]); 7] = [
         ("held", &["booked", "refused", "expired"]),
-        ("booked", payment),
+        ("booked", &["billed"]),
         ("paid", &["done"]),
         ("refused", &["cancelled"]),
         ("expired", &["cancelled"]),
         ("cancelled", &["released", "held"]),
+        ("reopened", &["booked"]),
     ];
-    let mut requested = vec!["held"];
-    if is_paid_from_outside {
-        reactions.push(("reopened", &["booked"]));
-        requested.extend(["paid", "refunded", "reopened"]);
-    }
+    let requested = ["held", "paid", "refunded", "reopened"];
     let catalogue = story::catalogue(&events, &reactions, &requested).unwrap();
-    let effects = Effects::new(&catalogue, BTreeMap::new(), BTreeSet::new());
     let judge = Judge::new(catalogue, &story::roles(&["billed"], &["refunded", "reopened"]));
-    Checks { judge, calls: Calls::new(BTreeMap::new()), effects, queries: Vec::new(), not_run: Vec::new() }
+    Checks::new(judge, Settings::default(), BTreeMap::new())
 }
 
 fn flow(story: &str) -> Flow {
@@ -54,7 +48,7 @@ const CANCELLED: &str = "held a a 0, booked a a 1, expired a a 1, cancelled a a 
 
 #[test]
 fn each_linked_flow_is_judged_on_its_own_and_may_rest_reopen_or_be_refunded() {
-    let checks = checks(true);
+    let checks = checks();
     for (begun, sequel, expected) in [
         (CANCELLED, "held b a 4, expired b a 6, cancelled b a 7", ""),
         (CANCELLED, "held b b<a 4, booked b b 6, billed b b 7, paid b b 0, done b b 9", ""),
@@ -65,6 +59,12 @@ fn each_linked_flow_is_judged_on_its_own_and_may_rest_reopen_or_be_refunded() {
         (DONE, "done a a 4", "it ended 2 times with Done"),
         (DONE, "expired a a 1, cancelled a a 6, released a a 7", "it ended in more than one way: Done, Cancelled"),
         ("held a a 0", "booked a a 1", "it has no terminal event"),
+        (
+            "held a a 0, booked a a 1",
+            "expired a a 1, cancelled a a 3, cancelled a a 3",
+            "it ended 2 times with Cancelled; Cancelled occurs 2 times for the key a, and so asks again for Released; \
+             Booked is not undone by Released",
+        ),
         (
             CANCELLED,
             "held b a 4, booked b a 6, expired b a 6, cancelled b a 8",
@@ -85,23 +85,19 @@ fn each_linked_flow_is_judged_on_its_own_and_may_rest_reopen_or_be_refunded() {
 }
 
 #[test]
-fn a_stall_is_found_without_steps_unless_the_flow_waits_for_a_webhook_or_a_grace_period() {
-    let booked = "held a a 0, booked a a 1";
-    let refused = "held a a 0, refused a a 1";
-    for (is_paid_from_outside, captured, run, deadline_cause, stalls) in [
-        (false, DONE, booked, 1, true),
-        (false, CANCELLED, booked, 1, true),
-        (false, DONE, refused, 1, true),
-        (false, DONE, refused, 2, false),
-        (true, DONE, booked, 1, false),
+fn a_flow_is_wholly_undone_once_it_has_ended_and_each_effect_has_its_undo() {
+    let checks = checks();
+    for (run, expected) in [
+        (CANCELLED, Undone::AfterFailure),
+        ("held a a 0, refused a a 1, cancelled a a 2", Undone::AfterFailure),
+        (DONE, Undone::No),
+        (&format!("{DONE}, refunded a a 0, released a a 6"), Undone::AfterFailure),
+        (&format!("{DONE}, released a a 0"), Undone::AfterSuccess),
+        (&format!("{CANCELLED}, held b a 4"), Undone::No),
+        ("held a a 0, cancelled a a 1, released a a 2", Undone::No),
     ] {
-        let checks = checks(is_paid_from_outside);
         let running = running();
-        let trial = checks.judge.trial(&flow(captured), &flow(run), &running);
-        let deadline = story::events(&format!("{run}, expired a a {deadline_cause}")).unwrap().pop().unwrap();
-        let catalogue = &checks.judge.catalogue;
-        let standstill = Standstill { catalogue, running: &running, trial, waiting: &[&deadline], due_in: None };
-        assert_eq!(!standstill.problems().is_empty(), stalls, "{run}, captured as {captured}");
+        assert_eq!(checks.undone(&flow(run), &checks.judge.trial(&flow(DONE), &flow(run), &running)), expected, "{run}");
     }
 }
 

@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use replay::Flow;
 use sandbox::judge::{Judged, Trial, names};
 
-use super::{Explorer, State};
-use crate::events::name_of;
+use super::{Explorer, Halt, State};
+use crate::checks::Undone;
+use crate::events::{first_versions, name_of};
 use crate::executor::Outcome;
 use crate::search::{Choice, System, Verdict};
-use crate::stalls::Standstill;
+use crate::roles::Reactions;
+use crate::run::Named;
 use crate::steps::Step;
 
 /// The endings, events and subscribers that any interleaving of a flow got to.
@@ -29,12 +31,37 @@ pub(crate) struct Reached {
     pub(crate) lacks_result: BTreeSet<String>,
     /// The scheduled events that would have fired again, by their names for people.
     pub(crate) recurring: BTreeSet<String>,
+    /// The events that were scheduled, as `<domain>.<event>`.
+    pub(crate) scheduled: BTreeSet<String>,
+    /// For each event, those that its subscribers were seen to publish. The catalogue only says what they may publish.
+    pub(crate) reactions: Reactions,
+    /// The tables that were written, each with its service.
+    pub(crate) tables: BTreeSet<(String, String)>,
+    /// Whether some order ran to its end, with nothing scheduled and no call failing.
+    pub(crate) has_whole_order: bool,
+    /// Whether some order had more than one flow.
+    pub(crate) has_several_flows: bool,
+    /// In how many ways the orders differ in their requests, call results and events.
+    pub(crate) distinct_outcomes: u64,
+}
+
+/// The end of an order that has passed the checks.
+pub(crate) struct End {
+    pub(crate) halt: Halt,
+    pub(crate) undone: Undone,
+    /// The keys of its flows.
+    pub(crate) flow_keys: Vec<String>,
 }
 
 impl Reached {
-    pub(super) fn add(&mut self, Outcome { task, published, .. }: &Outcome) {
+    pub(super) fn add(&mut self, Outcome { task, published, changed, .. }: &Outcome) {
+        let names = || published.iter().map(|event| event.metadata().event_type.qualified_name());
+        self.tables.extend(changed.iter().map(|table| (task.service.clone(), table.clone())));
+        if task.is_delivery {
+            self.reactions.entry(Named::of(&task.events[0]).name).or_default().extend(names());
+        }
         self.subscribers.extend(task.is_delivery.then(|| format!("{}/{}", task.service, task.name)));
-        self.events.extend(published.iter().map(|event| event.metadata().event_type.qualified_name()));
+        self.events.extend(names());
     }
 
     fn verdict(&mut self, ending: String, problems: Vec<String>) -> Verdict {
@@ -68,22 +95,16 @@ impl Explorer<'_> {
         let trial = checks.judge.trial(self.captured, &flow, &running);
         let services = || state.services.iter().map(|state| &self.states[*state]);
         let failing = Vec::from_iter(services().flat_map(|it| &it.history.failing).map(|step| self.taker(*step)));
-        let waiting = services().flat_map(|it| &it.history.scheduled).map(|event| &self.executor.steps.events[*event]);
-        let waiting = Vec::from_iter(waiting);
-        if self.is_undisturbed {
-            let due_in = services().filter_map(|it| self.executor.contents[it.content].next_due_in).min();
-            let catalogue = &checks.judge.catalogue;
-            let standstill = Standstill { catalogue, running: &running, trial, waiting: &waiting, due_in };
-            let stall = failing.is_empty().then(|| standstill.problems());
-            return Ok(Verdict { ending: 0, problems: stall.unwrap_or_default() });
-        }
-        let waiting = Vec::from_iter(waiting.into_iter().map(name_of));
+        let waiting = Vec::from_iter(self.scheduled(state).map(|(_, event)| name_of(&self.executor.steps.events[event])));
         let ends = trial.flows.first().map(|main| main.timeline.ended_with.clone()).unwrap_or_default();
         let mut ending = describe(&trial);
         problems.extend(checks.miscounted(self.captured, &flow, &trial));
+        let violation = state.dependencies.violation(&checks.before, &Vec::from_iter(first_versions(&flow.events)));
+        problems.extend(violation.map(|violation| violation.problem));
         if !waiting.is_empty() || failing.iter().any(|it| self.reached.lacks_result.contains(it)) {
             ending += ", cut short";
         } else if failing.is_empty() {
+            self.reached.has_whole_order = true;
             problems.extend(checks.declared(&flow, &trial));
             problems.extend(self.queries(state, &flow).await?);
         } else {
@@ -94,9 +115,37 @@ impl Explorer<'_> {
             open.extend(ends.is_empty().then(|| "it has no terminal event".to_owned()));
             open.extend(checks.declared(&flow, &trial));
         }
+        if problems.is_empty() && failing.is_empty() {
+            self.ends.push(End {
+                halt: Halt { state: state.clone(), path: path.to_vec() },
+                undone: if waiting.is_empty() { checks.undone(&flow, &trial) } else { Undone::No },
+                flow_keys: checks.flow_keys(&flow),
+            });
+        }
+        self.reached.has_several_flows |= trial.flows.len() > 1;
         self.reached.recurring.extend(waiting);
         self.reached.ends.extend(ends);
         Ok(self.reached.verdict(ending, problems))
+    }
+
+    /// The ends of the orders that have passed the checks, the shortest first.
+    pub(crate) fn take_ends(&mut self) -> Vec<End> {
+        let mut ends = std::mem::take(&mut self.ends);
+        ends.sort_by_key(|end| end.halt.path.len());
+        ends
+    }
+
+    /// If a failing path breaks a rule of sequence only in principle, rearranges its independent steps so that the timeline shows it.
+    pub(crate) fn clearest(&self, path: Vec<Choice<Step>>) -> Vec<Choice<Step>> {
+        let transitions = self.along(&path);
+        let state = path.iter().zip(&transitions).fold(self.start(), |state, ((step, _), it)| self.after(&state, *step, it));
+        let flow = self.interleaving(&path).flow;
+        let violation = state.dependencies.violation(&self.checks.before, &Vec::from_iter(first_versions(&flow.events)));
+        let is_too_early =
+            |event: &usize| violation.as_ref().is_some_and(|it| it.too_early == self.executor.steps.events[*event].occurrence());
+        let Some(last) = transitions.iter().position(|it| it.published.iter().any(is_too_early)) else { return path };
+        let first = self.needed(&path[..=last]);
+        first.iter().chain(path.iter().filter(|choice| !first.contains(choice))).copied().collect()
     }
 
     /// The first request that is turned down in a state.

@@ -31,8 +31,6 @@ use observer::DevObserver;
 use reload::Reloader;
 use table::Table;
 
-/// An effectively infinite timeout, for waiting until a process exits.
-const FOR_EVER: Duration = Duration::from_secs(u32::MAX as u64);
 
 /// The arguments of `dev`.
 #[derive(Debug, Clone, Args)]

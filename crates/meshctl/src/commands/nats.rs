@@ -148,13 +148,6 @@ fn differing(derived: &[User], committed: &[User]) -> Vec<String> {
     names
 }
 
-impl fmt::Display for Users {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names: Vec<&str> = self.users.iter().map(|user| user.name.as_str()).collect();
-        f.write_str(&names.join("\n"))
-    }
-}
-
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.differing_users.as_slice() {

@@ -22,11 +22,11 @@ use project::Project;
 use project::permissions::OBSERVER;
 use serde_json::Value;
 use tracing_subscriber::EnvFilter;
+use authoring::graph::check;
 
 use super::capture::{self, Wanted};
 use super::flows::evidence;
 use super::flows::presence::{self, Presence};
-use super::graph::check;
 
 /// The observer's log filter.
 pub(crate) const LOG_FILTER: &str = "warn,observer=info";

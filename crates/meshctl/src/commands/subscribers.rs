@@ -11,11 +11,11 @@ use clap::Subcommand;
 use cli_base::outcome::Outcome;
 use cli_base::output::Format;
 use client::broker::Broker;
-use client::control::Received;
 use client::services;
 use client::target::Target;
 use project::permissions::OPERATOR;
 
+use crate::commands::received::Received;
 use named::{NO_REASON, Named};
 pub(crate) use retire::Retirement;
 

@@ -14,31 +14,31 @@ use serde_json::Value;
 use crate::catalogue::{Catalogue, FLOWS, ROLES};
 
 /// The file that lists the fields with personal data.
-pub(crate) const PERSONAL: &str = "personal.json";
+pub const PERSONAL: &str = "personal.json";
 
 /// One project's contracts.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ContractFiles {
+pub struct ContractFiles {
     /// The project.
-    pub(crate) name: String,
+    pub name: String,
     /// The title of its AsyncAPI document.
-    pub(crate) title: String,
+    pub title: String,
     /// The folder, or a label for messages when the files are not on disk.
-    pub(crate) path: PathBuf,
+    pub path: PathBuf,
     /// Contents by path below the folder.
-    pub(crate) files: BTreeMap<String, Vec<u8>>,
+    pub files: BTreeMap<String, Vec<u8>>,
 }
 
 /// `personal.json`.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Personal {
-    pub(crate) fields: Vec<String>,
+pub struct Personal {
+    pub fields: Vec<String>,
 }
 
 impl ContractFiles {
     /// Reads a folder that the user named, and fails unless it holds contracts.
-    pub(crate) fn named(folder: &Path) -> anyhow::Result<Self> {
+    pub fn named(folder: &Path) -> anyhow::Result<Self> {
         if !folder.join("schemas").is_dir() && !folder.join("catalogue").is_dir() {
             return Err(Failure::usage(format!("{} has neither schemas nor a catalogue", folder.display())));
         }
@@ -46,7 +46,7 @@ impl ContractFiles {
     }
 
     /// Reads a project's contracts, which may not exist yet.
-    pub(crate) fn read(name: &str, folder: &Path) -> anyhow::Result<Self> {
+    pub fn read(name: &str, folder: &Path) -> anyhow::Result<Self> {
         json::refuse_misnamed(folder, &["catalogue", "schemas", "waivers", FLOWS, PERSONAL])?;
         // Only the title is needed, so a broken file is left for `sync --check` to report.
         let asyncapi: Value = json::read_json(&folder.join("asyncapi.json")).unwrap_or_default();
@@ -88,13 +88,13 @@ impl ContractFiles {
     }
 
     /// The files below a folder, by their path below it.
-    pub(crate) fn below<'a>(&'a self, folder: &'a str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
+    pub fn below<'a>(&'a self, folder: &'a str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
         let files = self.files.iter();
         files.filter_map(move |(name, bytes)| Some((name.strip_prefix(folder)?.strip_prefix('/')?, bytes.as_slice())))
     }
 
     /// Prefixes `problem` with the line of a file at which a JSON Pointer is.
-    pub(crate) fn at(&self, name: &str, pointer: &str, problem: &str) -> String {
+    pub fn at(&self, name: &str, pointer: &str, problem: &str) -> String {
         format!("line {}: {problem}", self.files.get(name).map_or(1, |bytes| json::line_of(bytes, pointer)))
     }
 
@@ -104,7 +104,7 @@ impl ContractFiles {
     }
 
     /// Services and flows. As for [`Catalogue::read`], `flows.json` may stand in `catalogue/` or beside it.
-    pub(crate) fn catalogue(&self) -> anyhow::Result<Catalogue> {
+    pub fn catalogue(&self) -> anyhow::Result<Catalogue> {
         let entries = self.below("catalogue").filter(|(name, _)| *name != FLOWS && !name.contains('/'));
         let services = entries.map(|(name, bytes)| json::parse(bytes, &self.path.join("catalogue").join(name)));
         let services: Vec<ServiceEntry> = services.collect::<anyhow::Result<_>>()?;
@@ -116,12 +116,12 @@ impl ContractFiles {
     }
 
     /// The marks of events and the routes of actions. Contracts that an earlier release has written have none.
-    pub(crate) fn roles(&self) -> anyhow::Result<Roles> {
+    pub fn roles(&self) -> anyhow::Result<Roles> {
         Ok(self.json(ROLES)?.unwrap_or_default())
     }
 
     /// The names of the fields that hold personal data.
-    pub(crate) fn personal_fields(&self) -> anyhow::Result<Vec<String>> {
+    pub fn personal_fields(&self) -> anyhow::Result<Vec<String>> {
         Ok(self.json::<Personal>(PERSONAL)?.map(|personal| personal.fields).unwrap_or_default())
     }
 }

@@ -53,7 +53,7 @@ pub struct SchemaFile {
 
 impl SchemaFile {
     /// `<domain>.<event>.v<major>`.
-    pub(crate) fn type_name(&self) -> String {
+    pub fn type_name(&self) -> String {
         format!("{}.v{}", self.fact, self.major)
     }
 }
@@ -73,7 +73,7 @@ pub struct SampleFile {
 
 /// A parsed path below `schemas`.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Place<'a> {
+pub enum Place<'a> {
     /// `<domain>.<event>/v<major>/r<revision>.schema.json`
     Schema(&'a str, u16, u16),
     /// `<domain>.<event>/v<major>/samples/<name>.json`
@@ -89,7 +89,7 @@ impl ContractFolder {
         Self::of(&ContractFiles::named(path)?)
     }
 
-    pub(crate) fn of(files: &ContractFiles) -> anyhow::Result<Self> {
+    pub fn of(files: &ContractFiles) -> anyhow::Result<Self> {
         let catalogue = files.catalogue()?;
         let mut folder = Self {
             path: files.path.clone(),
@@ -162,7 +162,7 @@ impl ContractFolder {
 }
 
 /// Parses a path below `schemas`.
-pub(crate) fn place(name: &str) -> Option<Place<'_>> {
+pub fn place(name: &str) -> Option<Place<'_>> {
     let mut parts = name.split('/');
     let (event, major) = (parts.next()?, number(parts.next()?, "v", "")?);
     event.split_once('.').filter(|(domain, event)| envelope::is_token(domain) && envelope::is_token(event))?;
@@ -179,12 +179,12 @@ fn number(text: &str, before: &str, after: &str) -> Option<u16> {
 }
 
 /// A file's text without a byte order mark and with Unix line endings, which is the form that gets locked.
-pub(crate) fn clean(bytes: &[u8]) -> String {
+pub fn clean(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&json::plain(bytes)).replace("\r\n", "\n")
 }
 
 /// A file's hash, as recorded in the lock file.
-pub(crate) fn hash(bytes: &[u8]) -> String {
+pub fn hash(bytes: &[u8]) -> String {
     Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

@@ -17,7 +17,7 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<Config> {
 }
 
 /// Extracts the configuration from `file`, the parsed content of `path`.
-pub(crate) fn of_file(file: Config, path: &Path) -> anyhow::Result<Config> {
+pub fn of_file(file: Config, path: &Path) -> anyhow::Result<Config> {
     let Some(config) = file.get("config").and_then(Value::as_object) else { return Ok(file) };
     // A setting added at the top level, outside `config`, would be ignored silently.
     if let Some(field) = file.keys().find(|field| config.contains_key(*field) && !REPEATED.contains(&field.as_str())) {
@@ -33,7 +33,7 @@ pub(crate) fn of_file(file: Config, path: &Path) -> anyhow::Result<Config> {
 }
 
 /// Removes the `_nats.` metadata, in which the server records its version. A declaration must not contain it.
-pub(crate) fn without_server_notes(live: &Config) -> Config {
+pub fn without_server_notes(live: &Config) -> Config {
     let mut config = live.clone();
     if let Some(metadata) = config.get_mut("metadata").and_then(|metadata| metadata.as_object_mut()) {
         metadata.retain(|name, _| !name.starts_with("_nats."));

@@ -12,7 +12,7 @@ use super::{Address, File, Subscriber, Table, name, subscriber};
 use crate::file::Located;
 
 /// The version of the libraries' protocol that this `meshctl` speaks.
-pub(crate) const PROTOCOL: u32 = 1;
+pub const PROTOCOL: u32 = 1;
 
 /// The most deliveries in one request, as in a shared transaction of the runtime.
 const BATCH_MAX: u16 = 256;
@@ -21,46 +21,46 @@ const BATCH_MAX: u16 = 256;
 const STEP_NAME_MAX: usize = 68;
 
 #[derive(Debug)]
-pub(crate) struct Saga {
-    pub(crate) name: String,
+pub struct Saga {
+    pub name: String,
     /// The version of the state that the program writes.
-    pub(crate) version: u16,
+    pub version: u16,
     pub(crate) personal: Vec<String>,
 }
 
 /// The declarations that make a subscriber a saga's step.
 #[derive(Debug)]
-pub(crate) struct Step {
-    pub(crate) saga: String,
+pub struct Step {
+    pub saga: String,
     /// The field of the body that holds the saga's key, if that is not the event's.
-    pub(crate) key: Option<String>,
+    pub key: Option<String>,
     /// Whether it runs in the program's own transaction.
-    pub(crate) has_transaction: bool,
+    pub has_transaction: bool,
 }
 
 #[derive(Debug)]
-pub(crate) struct Operation {
-    pub(crate) name: String,
-    pub(crate) only_publishes: bool,
+pub struct Operation {
+    pub name: String,
+    pub only_publishes: bool,
     pub(crate) personal: Vec<String>,
 }
 
 /// The ways in which the requests of a named publisher can be repeated.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Requests {
+pub struct Requests {
     /// Whether the library records them, for a replay.
-    pub(crate) recorded: bool,
+    pub recorded: bool,
     /// Whether the program redoes those that a failover has lost.
-    pub(crate) redo: bool,
+    pub redo: bool,
     pub(crate) personal: Vec<String>,
 }
 
 #[derive(Debug)]
-pub(crate) struct Cron {
-    pub(crate) name: String,
-    pub(crate) schedule: String,
-    pub(crate) time_zone: String,
+pub struct Cron {
+    pub name: String,
+    pub schedule: String,
+    pub time_zone: String,
 }
 
 #[derive(Deserialize)]

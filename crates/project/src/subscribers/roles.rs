@@ -13,13 +13,13 @@ use crate::file::Located;
 
 /// An event that an operator may publish.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Offered {
-    pub(crate) event: EventType,
+pub struct Offered {
+    pub event: EventType,
     /// The field of the body that holds its key.
-    pub(crate) key: String,
-    pub(crate) revision: u16,
+    pub key: String,
+    pub revision: u16,
     /// The dual-published versions, which only the program can make.
-    pub(crate) older_majors: Vec<u16>,
+    pub older_majors: Vec<u16>,
 }
 
 #[derive(Default, Deserialize)]

@@ -10,12 +10,12 @@ use replay::Services;
 
 /// One kind of flow, with its way to success.
 #[derive(Debug)]
-pub(crate) struct Kind {
-    pub(crate) declaration: Declaration,
+pub struct Kind {
+    pub declaration: Declaration,
     /// Whether the project declares it. Otherwise it follows from the roles, and any end of the catalogue ends it.
     pub(super) is_declared: bool,
     /// The successful ends, and the events after the entry that can lead to one.
-    pub(crate) needed: BTreeSet<String>,
+    pub needed: BTreeSet<String>,
 }
 
 impl Kind {
@@ -37,7 +37,7 @@ impl Kind {
     }
 
     /// Whether running subscribers lead from its entry to its success, with no request, timer or other publisher.
-    pub(crate) fn runs_unaided(&self, catalogue: &Catalogue, running: &Services) -> bool {
+    pub fn runs_unaided(&self, catalogue: &Catalogue, running: &Services) -> bool {
         let is_reaction = |event: &String| {
             let services = catalogue.services.iter().filter(|entry| running.contains_key(&entry.service));
             services.flat_map(|entry| &entry.reactions).any(|reaction| reaction.emits.contains(event))
@@ -47,7 +47,7 @@ impl Kind {
 }
 
 /// Whether an event is declared as a failure or an undo.
-pub(crate) fn is_setback(event: &str, catalogue: &Catalogue) -> bool {
+pub fn is_setback(event: &str, catalogue: &Catalogue) -> bool {
     has_role(event, &[OutcomeKind::Undo, OutcomeKind::Failure], catalogue)
 }
 

@@ -11,7 +11,7 @@ use async_nats::jetstream::consumer::DeliverPolicy;
 use cli_base::outcome::Failure;
 use cli_base::output::say;
 use client::broker::{Broker, RequestError};
-use client::control::{self, Received};
+use client::control;
 use client::declarations::{Declarations, store};
 use envelope::{RawMessage, Timestamp, ids};
 use flows::{Kinds, Timeline};
@@ -19,6 +19,7 @@ use replay::StoredEvent;
 use serde_json::json;
 use uuid::Uuid;
 
+use crate::commands::received::Received;
 use super::spool::{Searched, Spool, own_subjects};
 use crate::commands::flows::list::Selector;
 use crate::commands::flows::read;

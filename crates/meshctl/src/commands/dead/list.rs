@@ -8,11 +8,11 @@ use clap::Args;
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::{Format, table};
 use client::broker::Broker;
-use client::control::Received;
 use client::services::{self, Asked, Missing};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::commands::received::Received;
 use super::select::Filter;
 
 /// The arguments of `dead list`.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use ::control::operation::Action;
 use ::control::{Reply, dead};
-use client::control::Received;
+use crate::commands::received::Received;
 use serde::Serialize;
 
 /// The preview of one service.

@@ -8,10 +8,12 @@ use ::control::{Extension, Reply};
 use cli_base::outcome::Outcome;
 use cli_base::output::{Escaped, Format};
 use client::broker::Broker;
-use client::control::{self, Received};
+use client::control;
 use client::services::{Asked, Missing};
 use serde::Serialize;
 use serde_json::{Value, json};
+
+use crate::commands::received::Received;
 
 #[derive(Serialize)]
 struct Rehearsals {

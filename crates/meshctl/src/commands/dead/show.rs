@@ -8,9 +8,10 @@ use clap::Args;
 use cli_base::outcome::Outcome;
 use cli_base::output::{Escaped, Format};
 use client::broker::{Broker, RequestError};
-use client::control::{self, Received};
+use client::control;
 use serde_json::{Value, json};
 
+use crate::commands::received::Received;
 use super::list::not_found;
 use super::select::DeadLetterId;
 

@@ -15,7 +15,7 @@ use project::permissions::{self, OBSERVER, OPERATOR};
 use project::programs::{self, Launch};
 use project::{Project, accounts};
 use sandbox::ports::Port;
-use sandbox::replica::{Plan, Replica, probes};
+use sandbox::replica::{FOR_EVER, Plan, Replica, probes};
 use sandbox::users::{create_database, nats_users};
 use streams::Folders;
 use testkit::{ChildProcess, Nats, Postgres};
@@ -225,7 +225,7 @@ impl DevMesh {
 
     async fn keep_nats(&self) -> anyhow::Result<()> {
         loop {
-            let status = self.nats.process().wait_exit(super::FOR_EVER).await?;
+            let status = self.nats.process().wait_exit(FOR_EVER).await?;
             say(format_args!("nats-server ended with {status}, starting it again"));
             self.nats.restart().await?;
         }
@@ -233,7 +233,7 @@ impl DevMesh {
 
     async fn keep_postgres(&self) -> anyhow::Result<()> {
         loop {
-            let status = self.postgres.process().wait_exit(super::FOR_EVER).await?;
+            let status = self.postgres.process().wait_exit(FOR_EVER).await?;
             say(format_args!("PostgreSQL ended with {status}, starting it again"));
             self.postgres.restart().await?;
         }

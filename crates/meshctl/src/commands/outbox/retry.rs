@@ -9,12 +9,13 @@ use cli_base::confirm::confirm;
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::{Format, say};
 use client::broker::Broker;
-use client::control::Received;
 use client::operation::{Details, Order};
 use client::services::{self, Asked};
 use serde::Serialize;
 use serde_json::json;
 use uuid::Uuid;
+
+use crate::commands::received::Received;
 
 /// The arguments of `outbox retry`.
 #[derive(Debug, Clone, Args)]

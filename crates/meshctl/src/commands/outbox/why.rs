@@ -9,11 +9,12 @@ use cli_base::outcome::Outcome;
 use cli_base::output::seconds;
 use cli_base::output::{Escaped, Format};
 use client::broker::Broker;
-use client::control::Received;
 use client::services;
 use serde::Serialize;
 use serde_json::{Value, json};
 use uuid::Uuid;
+
+use crate::commands::received::Received;
 
 /// The arguments of `outbox why`.
 #[derive(Debug, Clone, Args)]

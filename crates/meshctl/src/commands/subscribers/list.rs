@@ -7,12 +7,13 @@ use ::control::{Extension, Reply};
 use cli_base::outcome::Outcome;
 use cli_base::output::{Escaped, Format, say, table};
 use client::broker::Broker;
-use client::control::Received;
 use client::replicas::Replicas;
 use client::{STREAM, dead_letters, services};
 use futures_util::future::join_all;
 use serde::Serialize;
 use serde_json::json;
+
+use crate::commands::received::Received;
 
 #[derive(Serialize)]
 struct Listed {

@@ -10,10 +10,10 @@ use cli_base::confirm::confirm;
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::{Escaped, Format, Progress, say};
 use client::broker::Broker;
-use client::control::Received;
 use client::services;
 use tokio::time::{Instant, sleep};
 
+use crate::commands::received::Received;
 use super::named::{NO_REASON, Named};
 
 const POLL: Duration = Duration::from_millis(250);

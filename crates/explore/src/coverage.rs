@@ -1,0 +1,89 @@
+//! Works out which checks a search has made, and why it could not make the others. No I/O.
+
+use std::collections::BTreeSet;
+
+use contracts::Roles;
+use flows::display_name;
+use replay::{Flow, StoredEvent};
+
+use crate::checklist::{Check, Coverage};
+use crate::checks::{Checks, Undone};
+use crate::explorer::{End, Reached, Standstills};
+use crate::roles::{EventRoles, Reactions};
+use crate::runner::Runner;
+
+const NO_WHOLE_ORDER: &str = "no order ran to its end";
+const NO_KIND: &str = "a flow has no event that is marked `entry`, or none that is marked `end`";
+
+/// The checks that look at standstills.
+pub(crate) fn of_standstills(standstills: &Standstills, reached: &Reached, roles: &EventRoles, coverage: &mut Coverage) {
+    let reason = match &standstills.ended_by {
+        Some(limit) => format!("{limit} ended the search for standstills"),
+        None if standstills.nodes.is_empty() => "no order got to a point at which every event is handled".to_owned(),
+        None => return,
+    };
+    coverage.skipped(Check::Stalls, &reason);
+    for name in &reached.scheduled {
+        coverage.skipped(if roles.recurring.contains(name) { Check::Renewals } else { Check::Deadlines }, &reason);
+    }
+}
+
+/// The checks that compare the rows at the ends of a search that had this many `orders`.
+pub(crate) fn of_ends(ends: &[End], orders: u64, reached: &Reached, coverage: &mut Coverage) {
+    coverage.made_if(Check::SameRows, !ends.is_empty() && orders > reached.distinct_outcomes);
+    coverage.made_if(Check::RestoredRows, ends.iter().any(|end| end.undone != Undone::No));
+    if ends.is_empty() {
+        for check in [Check::SameRows, Check::RestoredRows] {
+            coverage.skipped(check, "no order ran to its end without a failure");
+        }
+    }
+}
+
+/// The checks of each step, and those at the end of each order.
+pub(crate) fn of_flow(flow: &Flow, checks: &Checks, runner: &Runner, reached: &Reached, coverage: &mut Coverage) {
+    coverage.made_if(Check::Handlers, runner.steps_run > 0);
+    coverage.made_if(Check::Duplicates, !reached.subscribers.is_empty());
+    for entry in checks.judge.catalogue.services.iter().filter(|it| checks.services.contains(&it.service)) {
+        let is_needed = entry.reactions.iter().any(|reaction| reached.events.contains(&reaction.on));
+        if is_needed && !runner.services.contains_key(&entry.service) {
+            let reason = format!("{} was left out, for lack of a database or of the runtime", entry.service);
+            coverage.skipped(Check::Handlers, reason);
+        }
+    }
+    for publisher in runner.not_redone.iter().filter(|name| runner.services.contains_key(Roles::owner(name))) {
+        coverage.skipped(Check::Handlers, format!("{publisher} did not run, because its request is not recorded"));
+    }
+
+    let has_kind = !checks.judge.flows(flow).is_empty();
+    let has_effects = checks.roles.effects.keys().any(|effect| reached.events.contains(effect));
+    coverage.made_if(Check::Undos, has_effects);
+    coverage.made_if(Check::Ends, reached.has_whole_order);
+    coverage.made_if(Check::Sql, checks.has_queries() && reached.has_whole_order);
+    if !has_kind {
+        coverage.skipped(Check::Ends, NO_KIND);
+    } else if !reached.has_whole_order && reached.recurring.is_empty() {
+        coverage.skipped(Check::Ends, NO_WHOLE_ORDER);
+    }
+    if has_effects && !has_kind {
+        coverage.skipped(Check::Undos, NO_KIND);
+    }
+    if checks.has_queries() && !reached.has_whole_order {
+        coverage.skipped(Check::Sql, NO_WHOLE_ORDER);
+    }
+    let publishers = BTreeSet::from_iter(flow.events.iter().map(StoredEvent::service));
+    for service in publishers.into_iter().filter(|service| !runner.services.contains_key(*service)) {
+        coverage.skipped(Check::Ends, format!("the events of {service} come from the capture, so an end may be missing"));
+    }
+}
+
+/// The project's rules of sequence. `flows` has the events that the orders of each flow have published.
+pub(crate) fn of_rules(rules: &Reactions, flows: &[&BTreeSet<String>], coverage: &mut Coverage) {
+    for (first, later) in rules.iter().flat_map(|(first, all)| all.iter().map(move |later| (first, later))) {
+        if flows.iter().any(|events| events.contains(first) && events.contains(later)) {
+            coverage.made(Check::Before);
+        } else {
+            let reason = format!("no flow has both {} and {}", display_name(first), display_name(later));
+            coverage.skipped(Check::Before, reason);
+        }
+    }
+}

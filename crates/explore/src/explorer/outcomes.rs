@@ -1,0 +1,281 @@
+//! Compares the rows at the ends of a search: with each other, and with those at its start.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::rc::Rc;
+
+use envelope::json::Json;
+
+use super::{End, Explorer, Halt};
+use crate::checks::Undone;
+use crate::checklist::Check;
+use crate::database::Snapshot;
+use crate::executor::Outcome;
+use crate::finding::{Finding, TableDifferences, Timeline};
+use crate::rows::{self, Comparison, Difference, Layout, Row};
+use crate::run::Named;
+use crate::settings::FILE;
+use crate::steps::{Action, Step};
+
+/// What is known about the tables of all services during one search.
+#[derive(Default)]
+pub(super) struct Tables {
+    /// The rows of each content of a table, by the table and the text of that content.
+    rows: HashMap<(String, Rc<str>), Rc<[Row]>>,
+    /// For each table, the columns that have turned out to be counters or random.
+    pub(super) ignored: BTreeMap<String, BTreeSet<String>>,
+    with_known_counters: HashSet<String>,
+    /// The steps that have run a second time, each by its table and the contents before and after it.
+    repeated: HashSet<(String, usize, usize)>,
+}
+
+/// One of the own tables of a service.
+struct Table {
+    service: usize,
+    layout: Layout,
+    /// `<service>/<table>`.
+    name: String,
+}
+
+/// A step of one service, with the content that it ran on.
+type Taken = (usize, Step, Rc<Outcome>);
+
+impl Explorer<'_> {
+    /// Finds the tables in which two orders with the same requests, call results and events leave different rows.
+    pub(crate) async fn compare_ends(&mut self, ends: &[End]) -> anyhow::Result<Vec<Finding>> {
+        let mut groups = BTreeMap::<Vec<String>, Vec<&Halt>>::new();
+        let mut texts = HashMap::new();
+        for end in ends {
+            groups.entry(self.signature(&end.halt, &mut texts)).or_default().push(&end.halt);
+        }
+        self.reached.distinct_outcomes = groups.len() as u64;
+        let mut pairs = Vec::from_iter(groups.values().flat_map(|group| group[1..].iter().map(|other| [group[0], *other])));
+        pairs.sort_by_key(|[one, other]| one.path.len() + other.path.len());
+        let mut findings = Vec::new();
+        for table in self.compared_tables() {
+            let mut compared = HashSet::new();
+            for pair in &pairs {
+                let [one, other] = pair.map(|halt| self.content_at(halt, table.service));
+                if one == other || !compared.insert((one, other)) {
+                    continue;
+                }
+                let between = |table: &Comparison<'_>, rows: &[&[Row]]| table.between(rows[0], rows[1], rows[2]);
+                let differences = self.differences(&table, &[table.service, one, other], pair, between).await?;
+                if !differences.is_empty() {
+                    let problem = format!("two orders publish the same events, and leave different rows in {}", table.name);
+                    let sides = ["one order", "the other"];
+                    let found = TableDifferences { table: table.name.clone(), sides, differences };
+                    findings.push(self.finding(Check::SameRows, problem, found, table.service, pair));
+                    break;
+                }
+            }
+        }
+        Ok(findings)
+    }
+
+    /// Finds the tables in which a flow that is wholly undone has changed rows that it shares with other flows.
+    pub(crate) async fn compare_with_start(&mut self, ends: &[End]) -> anyhow::Result<Vec<Finding>> {
+        let mut findings = Vec::new();
+        for table in self.compared_tables() {
+            let mut compared = HashSet::new();
+            for End { halt, undone, flow_keys } in ends.iter().filter(|end| end.undone != Undone::No) {
+                let writes = self.writes(halt, &table);
+                // A flow that has succeeded may keep what it has used, except in the tables that its undos write.
+                let is_undo = |event| self.checks.roles.undos.contains(&Named::of(event).name);
+                let is_given_back = writes.iter().any(|(.., outcome)| outcome.published.iter().any(is_undo));
+                if *undone == Undone::AfterSuccess && !is_given_back || !compared.insert(self.content_at(halt, table.service)) {
+                    continue;
+                }
+                let history = Vec::from_iter([table.service].into_iter().chain(writes.iter().map(|(.., it)| it.to)));
+                let keys = Vec::from_iter(flow_keys.iter().map(String::as_str));
+                let changed = |table: &Comparison<'_>, history: &[&[Row]]| {
+                    let mut differences = table.of_shared_rows(history[0], history[history.len() - 1], &keys);
+                    // A row that has started another flow, such as an entry of a waiting list, is used up.
+                    differences.retain(|difference| difference.column.is_some() || keys.len() == 1);
+                    differences.extend(table.of_inserted_rows(history, &keys));
+                    differences
+                };
+                let differences = self.differences(&table, &history, &[halt], changed).await?;
+                if !differences.is_empty() {
+                    let problem = format!("the flow is wholly undone, and {} is not as it was", table.name);
+                    let found = TableDifferences { table: table.name.clone(), sides: ["before", "after"], differences };
+                    findings.push(self.finding(Check::RestoredRows, problem, found, table.service, &[halt]));
+                    break;
+                }
+            }
+        }
+        Ok(findings)
+    }
+
+    /// The first table that the steps from one halt to a `later` one have changed in substance.
+    pub(crate) async fn changed_table(&mut self, halt: &Halt, later: &Halt) -> anyhow::Result<Option<String>> {
+        for table in self.compared_tables() {
+            let contents = [halt, later].map(|halt| self.content_at(halt, table.service));
+            let between = |table: &Comparison<'_>, rows: &[&[Row]]| table.between(rows[0], rows[0], rows[1]);
+            if !self.differences(&table, &contents, &[], between).await?.is_empty() {
+                return Ok(Some(table.name));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The columns that were not compared although they differ, as `<service>/<table>.<column>`.
+    pub(crate) fn ignored_columns(&self) -> BTreeSet<String> {
+        let tables = self.tables.ignored.iter();
+        tables.flat_map(|(table, columns)| columns.iter().map(move |column| format!("{table}.{column}"))).collect()
+    }
+
+    /// Equal for orders that had the same requests and call results, and have published and scheduled the same events.
+    fn signature(&self, halt: &Halt, texts: &mut HashMap<usize, String>) -> Vec<String> {
+        let mut events = Vec::from_iter(self.scheduled(&halt.state).map(|(_, event)| event));
+        let mut signature = Vec::new();
+        for (&(step, _), transition) in halt.path.iter().zip(self.along(&halt.path)) {
+            events.extend(&transition.published);
+            signature.extend(transition.outcome.as_ref().and_then(|outcome| self.call_of(outcome)));
+            if let Action::Input(input) = step.action {
+                signature.push(format!("request {input}"));
+            }
+        }
+        for number in events {
+            let text = texts.entry(number).or_insert_with(|| {
+                let event = &self.executor.steps.events[number];
+                let key = self.values.without_ids(&event.metadata().key);
+                let body = self.values.text(&Json::parse(&event.raw().body).unwrap_or_default());
+                format!("{} {key} {body}", event.metadata().event_type)
+            });
+            signature.push(text.clone());
+        }
+        signature.sort_unstable();
+        signature
+    }
+
+    /// Applies `compare` to some contents of a table. Finding the columns that do not count takes further queries and steps, so
+    /// that is done only while a difference remains.
+    async fn differences(
+        &mut self,
+        table: &Table,
+        contents: &[usize],
+        halts: &[&Halt],
+        compare: impl Fn(&Comparison<'_>, &[&[Row]]) -> Vec<Difference>,
+    ) -> anyhow::Result<Vec<Difference>> {
+        let mut all = Vec::new();
+        for content in contents {
+            all.push(self.rows_of(table, &self.executor.contents[*content].snapshot.clone()).await?);
+        }
+        let rows = Vec::from_iter(all.iter().map(|rows| &rows[..]));
+        let remaining = |this: &Self| compare(&Comparison { layout: &table.layout, ignored: &this.ignored_in(table) }, &rows);
+        if remaining(self).is_empty() {
+            return Ok(Vec::new());
+        }
+        self.find_counters(table).await?;
+        if remaining(self).is_empty() {
+            return Ok(Vec::new());
+        }
+        for halt in halts {
+            self.find_random_columns(table, halt).await?;
+        }
+        Ok(remaining(self))
+    }
+
+    /// Looks at every change that any step of the search has made to the table.
+    async fn find_counters(&mut self, table: &Table) -> anyhow::Result<()> {
+        if !self.tables.with_known_counters.insert(table.name.clone()) {
+            return Ok(());
+        }
+        let mut changes = Vec::new();
+        for (before, after) in self.executor.changes(&self.executor.steps.services[table.service], &table.layout.name) {
+            changes.push((self.rows_of(table, &before).await?, self.rows_of(table, &after).await?));
+        }
+        let changes = Vec::from_iter(changes.iter().map(|(before, after)| (&before[..], &after[..])));
+        let counters = Comparison { layout: &table.layout, ignored: &self.ignored_in(table) }.counters(&changes);
+        self.tables.ignored.entry(table.name.clone()).or_default().extend(counters);
+        Ok(())
+    }
+
+    /// Runs each step of an order that writes the table a second time, on the same rows. What then differs is random.
+    async fn find_random_columns(&mut self, table: &Table, halt: &Halt) -> anyhow::Result<()> {
+        // Without the key, rows are paired by likeness, which also works if the key is the random column.
+        let layout = Layout { key: Vec::new(), ..table.layout.clone() };
+        for (from, step, outcome) in self.writes(halt, table) {
+            if !self.tables.repeated.insert((table.name.clone(), from, outcome.to)) {
+                continue;
+            }
+            let Some(again) = self.executor.repeat(from, step, &outcome.task).await? else { continue };
+            let first = self.rows_of(table, &self.executor.contents[outcome.to].snapshot.clone()).await?;
+            let second = self.rows_of(table, &again).await?;
+            let differences = Comparison { layout: &layout, ignored: &self.ignored_in(table) }.between(&[], &first, &second);
+            let columns = differences.into_iter().filter_map(|difference| difference.column);
+            self.tables.ignored.entry(table.name.clone()).or_default().extend(columns);
+        }
+        Ok(())
+    }
+
+    async fn rows_of(&mut self, table: &Table, snapshot: &Snapshot) -> anyhow::Result<Rc<[Row]>> {
+        let database = self.executor.runner.database(&self.executor.steps.services[table.service])?;
+        let key = (table.name.clone(), database.text_of(snapshot, &table.layout.name)?);
+        if let Some(rows) = self.tables.rows.get(&key) {
+            return Ok(Rc::clone(rows));
+        }
+        let rows = database.parse(&table.layout.name, &key.1).await?;
+        let rows: Rc<[Row]> = rows.iter().map(|row| self.values.row(row)).collect();
+        self.tables.rows.insert(key, Rc::clone(&rows));
+        Ok(rows)
+    }
+
+    fn ignored_in(&self, table: &Table) -> BTreeSet<String> {
+        let service = &self.executor.steps.services[table.service];
+        let mut ignored = rows::waived_columns(&self.checks.waivers.rows, service, &table.layout);
+        ignored.extend(self.tables.ignored.get(&table.name).into_iter().flatten().cloned());
+        ignored
+    }
+
+    /// The tables that some step has changed, and that the project has not waived.
+    fn compared_tables(&self) -> Vec<Table> {
+        let mut tables = Vec::new();
+        for (service, (name, database)) in self.executor.runner.databases.iter().enumerate() {
+            let is_written = |layout: &&Layout| self.reached.tables.contains(&(name.clone(), layout.name.clone()));
+            let table = |layout: &Layout| Table { service, layout: layout.clone(), name: rows::table_name(name, layout) };
+            tables.extend(database.layouts.iter().filter(is_written).map(table));
+        }
+        tables.retain(|table| !self.checks.waivers.rows.contains_key(&table.name));
+        tables
+    }
+
+    fn content_at(&self, halt: &Halt, service: usize) -> usize {
+        self.states[halt.state.services[service]].content
+    }
+
+    /// The steps of an order that write a table.
+    fn writes(&self, halt: &Halt, table: &Table) -> Vec<Taken> {
+        // The first content of a service has the service's number.
+        let mut content = table.service;
+        let mut writes = Vec::new();
+        for (&(step, _), transition) in halt.path.iter().zip(self.along(&halt.path)) {
+            let Some(outcome) = transition.outcome.as_ref().filter(|_| step.service == table.service) else { continue };
+            writes.extend(outcome.changed.contains(&table.layout.name).then(|| (content, step, Rc::clone(outcome))));
+            content = outcome.to;
+        }
+        writes
+    }
+
+    /// The timelines have only the steps of the table's service, since no other step touches its rows.
+    fn finding(&self, check: Check, problem: String, rows: TableDifferences, service: usize, halts: &[&Halt]) -> Finding {
+        let name = &self.executor.steps.services[service];
+        let titles = if halts.len() == 1 { &["the order"][..] } else { &rows.sides };
+        let timeline = |(halt, title): (&&Halt, &&str)| {
+            let mut steps = self.interleaving(&halt.path).timeline;
+            steps.retain(|line| line.service == *name);
+            Timeline { title: format!("{title}, with the steps of {name}"), steps }
+        };
+        let column = rows.differences[0].column.iter().map(|column| format!(".{column}"));
+        let place = format!("{}{}", rows.table, String::from_iter(column));
+        Finding {
+            check,
+            problem,
+            remedy: format!("if that is meant, list {place:?} under `waive.rows` in {FILE}"),
+            fails: false,
+            timelines: halts.iter().zip(titles).map(timeline).collect(),
+            trace: self.trace(&halts[halts.len() - 1].path),
+            rows: Some(rows),
+        }
+    }
+}

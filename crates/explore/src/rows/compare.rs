@@ -1,0 +1,256 @@
+//! Compares two contents of one table. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use super::layout::{Layout, is_within};
+use super::values::{Row, has_generated_id};
+
+const NO_ROW: &str = "no such row";
+/// A column with one of these words in its name says how much is held, so it should fall again even if it only ever rose by one.
+const HOLDINGS: [&str; 8] = ["active", "allocated", "held", "occupied", "reserved", "taken", "use", "used"];
+/// A column with one of these words in its name counts changes, even if one step adds several.
+const VERSIONS: [&str; 4] = ["revision", "seq", "sequence", "version"];
+
+/// One place in which two contents of a table differ.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(crate) struct Difference {
+    /// None if a whole row is missing on one side.
+    pub(crate) column: Option<String>,
+    /// The row's primary key, if the table has one.
+    pub(crate) row: Option<String>,
+    pub(crate) values: [String; 2],
+}
+
+/// A table, with the columns that do not count.
+pub(crate) struct Comparison<'a> {
+    pub(crate) layout: &'a Layout,
+    pub(crate) ignored: &'a BTreeSet<String>,
+}
+
+/// The rows of two contents that have no equal in the other.
+struct Unequal<'r> {
+    pairs: Vec<(&'r Row, &'r Row)>,
+    only_first: Vec<&'r Row>,
+    only_second: Vec<&'r Row>,
+}
+
+impl Comparison<'_> {
+    /// All differences between the rows that two orders have left. `start` has the rows on which both began.
+    pub(crate) fn between(&self, start: &[Row], first: &[Row], second: &[Row]) -> Vec<Difference> {
+        let (first, second) = (self.without_new_numbers(start, first), self.without_new_numbers(start, second));
+        let Unequal { pairs, only_first, only_second } = self.unequal(&first, &second);
+        let mut differences = Vec::from_iter(pairs.into_iter().flat_map(|(one, other)| self.of_rows(one, other)));
+        differences.extend(only_first.into_iter().map(|row| self.missing([self.describe(row), NO_ROW.to_owned()])));
+        differences.extend(only_second.into_iter().map(|row| self.missing([NO_ROW.to_owned(), self.describe(row)])));
+        differences
+    }
+
+    /// How the rows that were there at the `start` have changed. Those with one of `own_keys` in their key are the flow's own.
+    pub(crate) fn of_shared_rows(&self, start: &[Row], end: &[Row], own_keys: &[&str]) -> Vec<Difference> {
+        let Unequal { pairs, only_first, .. } = self.unequal(start, end);
+        let is_shared = |row: &Row| self.layout.key_of(row).is_none_or(|key| !mentions(&key, own_keys));
+        let mut differences = Vec::new();
+        for (before, after) in pairs.into_iter().filter(|(before, _)| is_shared(before)) {
+            differences.extend(self.of_rows(before, after));
+        }
+        for row in only_first.into_iter().filter(|row| is_shared(row)) {
+            differences.push(self.missing([self.describe(row), NO_ROW.to_owned()]));
+        }
+        differences
+    }
+
+    /// The amounts that are left in shared rows which the flow has itself inserted, as with the first payout to an account.
+    ///
+    /// `history` has the table after each step, from the start. An amount that was last lowered, and not to zero, was not given
+    /// back exactly. Any other number may be the row's default.
+    pub(crate) fn of_inserted_rows(&self, history: &[&[Row]], own_keys: &[&str]) -> Vec<Difference> {
+        let [start, .., end] = history else { return Vec::new() };
+        let is_own = |row: &Row| row.values().any(|value| mentions(value, own_keys) || has_generated_id(value));
+        let mut differences = Vec::new();
+        for row in end.iter().filter(|row| !is_own(row)) {
+            let Some(key) = self.layout.key_of(row).filter(|key| self.find(start, key).is_none()) else { continue };
+            for (column, value) in self.counted(row) {
+                let amounts = history.iter().filter_map(|rows| self.find(rows, &key)?.get(column)?.parse::<f64>().ok());
+                let mut amounts = Vec::from_iter(amounts);
+                amounts.dedup();
+                if matches!(amounts[..], [.., before, last] if last < before && last != 0.0) {
+                    let values = ["0".to_owned(), value.to_owned()];
+                    differences.push(Difference { column: Some(column.to_owned()), row: Some(key.clone()), values });
+                }
+            }
+        }
+        differences
+    }
+
+    /// The columns that only count, by all `changes` that steps have made to the table.
+    pub(crate) fn counters(&self, changes: &[(&[Row], &[Row])]) -> BTreeSet<String> {
+        let mut is_counter = BTreeMap::<String, bool>::new();
+        let pairs = changes.iter().flat_map(|(before, after)| self.unequal(before, after).pairs);
+        for Difference { column, values, .. } in pairs.flat_map(|(before, after)| self.of_rows(before, after)) {
+            let column = column.unwrap_or_default();
+            let counts = match values.map(|value| value.parse::<i64>()) {
+                [Ok(before), Ok(after)] if has_word(&column, &VERSIONS) => after > before,
+                [Ok(before), Ok(after)] => before.checked_add(1) == Some(after) && !has_word(&column, &HOLDINGS),
+                _ => false,
+            };
+            *is_counter.entry(column).or_insert(true) &= counts;
+        }
+        is_counter.into_iter().filter(|(_, is_counter)| *is_counter).map(|(column, _)| column).collect()
+    }
+
+    fn unequal<'r>(&self, first: &'r [Row], second: &'r [Row]) -> Unequal<'r> {
+        let mut only_first = self.lacking(first, second);
+        let mut only_second = self.lacking(second, first);
+        let mut pairs = Vec::new();
+        only_first.retain(|row| {
+            let key = self.layout.key_of(row);
+            let candidates = only_second.iter().enumerate().filter(|(_, other)| self.layout.key_of(other) == key);
+            let closest = candidates.min_by_key(|(_, other)| self.of_rows(row, other).len()).map(|(index, _)| index);
+            pairs.extend(closest.map(|index| (*row, only_second.remove(index))));
+            closest.is_none()
+        });
+        Unequal { pairs, only_first, only_second }
+    }
+
+    /// The rows that `others` lacks. Equal rows count one by one.
+    fn lacking<'r>(&self, rows: &'r [Row], others: &[Row]) -> Vec<&'r Row> {
+        let mut available = BTreeMap::<_, usize>::new();
+        others.iter().for_each(|row| *available.entry(self.counted(row)).or_default() += 1);
+        let mut lacking = Vec::new();
+        for row in rows {
+            match available.get_mut(&self.counted(row)) {
+                Some(count @ 1..) => *count -= 1,
+                _ => lacking.push(row),
+            }
+        }
+        lacking
+    }
+
+    fn of_rows(&self, one: &Row, other: &Row) -> Vec<Difference> {
+        let (first, second) = (self.counted(one), self.counted(other));
+        let columns = BTreeSet::from_iter(first.keys().chain(second.keys()).copied());
+        let difference = |column: &str| Difference {
+            column: Some(column.to_owned()),
+            row: self.layout.key_of(one),
+            values: [&first, &second].map(|row| row.get(column).copied().unwrap_or("null").to_owned()),
+        };
+        columns.into_iter().filter(|column| first.get(column) != second.get(column)).map(difference).collect()
+    }
+
+    /// The values of a row that count.
+    fn counted<'r>(&self, row: &'r Row) -> BTreeMap<&'r str, &'r str> {
+        let counts = |path: &str| !self.ignored.iter().chain(&self.layout.times).any(|column| is_within(path, column));
+        row.iter().filter(|(path, _)| counts(path)).map(|(path, value)| (path.as_str(), value.as_str())).collect()
+    }
+
+    /// Hides the numbers of the rows that an order has inserted, which only tell in which sequence it did so.
+    fn without_new_numbers(&self, start: &[Row], rows: &[Row]) -> Vec<Row> {
+        let old_keys = BTreeSet::from_iter(start.iter().filter_map(|row| self.layout.key_of(row)));
+        let mut rows = rows.to_vec();
+        for row in &mut rows {
+            let is_old = self.layout.key_of(row).is_some_and(|key| old_keys.contains(&key));
+            for column in self.layout.numbered.iter().filter(|column| !is_old || !self.layout.key.contains(column)) {
+                row.entry(column.clone()).and_modify(|value| *value = "<number>".to_owned());
+            }
+        }
+        rows
+    }
+
+    fn find<'r>(&self, rows: &'r [Row], key: &str) -> Option<&'r Row> {
+        rows.iter().find(|row| self.layout.key_of(row).as_deref() == Some(key))
+    }
+
+    fn describe(&self, row: &Row) -> String {
+        let values = self.counted(row).into_iter().map(|(column, value)| format!("{column} = {value}"));
+        format!("({})", Vec::from_iter(values).join(", "))
+    }
+
+    fn missing(&self, values: [String; 2]) -> Difference {
+        Difference { column: None, row: None, values }
+    }
+}
+
+/// Whether a text has one of these keys as a whole, and not only as a part of a word or a number.
+fn mentions(text: &str, keys: &[&str]) -> bool {
+    let stands_alone = |(at, key): (usize, &str)| {
+        !text[..at].ends_with(char::is_alphanumeric) && !text[at + key.len()..].starts_with(char::is_alphanumeric)
+    };
+    keys.iter().any(|key| text.match_indices(key).any(stands_alone))
+}
+
+/// Whether a name in snake case or in camel case has one of these words.
+fn has_word(name: &str, words: &[&str]) -> bool {
+    heck::ToSnakeCase::to_snake_case(name).split('_').any(|word| words.contains(&word))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Rows such as `id=1 free=5; id=2 free=7`.
+    fn rows(text: &str) -> Vec<Row> {
+        let value = |pair: &str| pair.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())).unwrap();
+        text.split("; ").filter(|row| !row.is_empty()).map(|row| row.split(' ').map(value).collect()).collect()
+    }
+
+    /// Describes what `compare` finds in a table whose key is `id`, which is numbered, and whose column `note` is waived.
+    fn found(compare: impl Fn(&Comparison<'_>) -> Vec<Difference>) -> String {
+        let layout = Layout { key: vec!["id".into()], numbered: vec!["id".into()], ..Layout::default() };
+        let differences = compare(&Comparison { layout: &layout, ignored: &["note".to_owned()].into() });
+        let describe = |it: &Difference| format!("{}: {}", it.column.as_deref().unwrap_or("row"), it.values.join(" / "));
+        Vec::from_iter(differences.iter().map(describe)).join("; ")
+    }
+
+    #[test]
+    fn two_orders_may_number_their_new_rows_differently_and_nothing_else() {
+        for (start, first, second, expected) in [
+            ("", "id=1 n=5; id=2 n=7", "id=1 n=7; id=2 n=5", ""),
+            ("id=1 n=0; id=2 n=0", "id=1 n=5; id=2 n=7", "id=1 n=7; id=2 n=5", "n: 5 / 7; n: 7 / 5"),
+            ("", "id=1 n=5 note.by=a", "id=1 n=6 note.by=b", "n: 5 / 6"),
+            ("", "id=1 n=5; id=2 n=5", "id=1 n=5", "row: (id = <number>, n = 5) / no such row"),
+        ] {
+            assert_eq!(found(|it| it.between(&rows(start), &rows(first), &rows(second))), expected);
+        }
+    }
+
+    #[test]
+    fn only_rows_that_other_flows_share_have_to_be_restored() {
+        for (start, end, expected) in [
+            ("id=mug free=5", "id=mug free=5; id=x free=1", ""),
+            ("id=mug free=5", "id=mug free=4", "free: 5 / 4"),
+            ("id=order-7 paid=1", "id=order-7 paid=0", ""),
+            ("id=order-77 paid=1", "", "row: (id = order-77, paid = 1) / no such row"),
+        ] {
+            assert_eq!(found(|it| it.of_shared_rows(&rows(start), &rows(end), &["order-7"])), expected);
+        }
+    }
+
+    #[test]
+    fn an_amount_in_a_new_shared_row_has_to_return_to_zero() {
+        for (history, expected) in [
+            (["", "id=ada cents=9", "id=ada cents=0"], ""),
+            (["", "id=ada cents=9", "id=ada cents=2"], "cents: 0 / 2"),
+            (["", "id=ada free=91", "id=ada free=100"], ""),
+            (["", "id=order-7 cents=9", "id=order-7 cents=2"], ""),
+        ] {
+            let history = history.map(rows);
+            assert_eq!(found(|it| it.of_inserted_rows(&history.each_ref().map(Vec::as_slice), &["order-7"])), expected);
+        }
+    }
+
+    #[test]
+    fn a_counter_only_rises_and_by_one_unless_it_is_a_version() {
+        let history = [
+            "id=a tries=0 rowVersion=1 cents=0 seats_used=0 open=0",
+            "id=a tries=1 rowVersion=3 cents=5 seats_used=1 open=1",
+            "id=a tries=2 rowVersion=4 cents=5 seats_used=1 open=0",
+        ]
+        .map(rows);
+        let layout = Layout { key: vec!["id".into()], ..Layout::default() };
+        let changes = Vec::from_iter(history.windows(2).map(|pair| (&pair[0][..], &pair[1][..])));
+        let counters = Comparison { layout: &layout, ignored: &BTreeSet::new() }.counters(&changes);
+        assert_eq!(Vec::from_iter(counters), ["rowVersion", "tries"]);
+    }
+}
