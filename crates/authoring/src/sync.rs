@@ -188,12 +188,14 @@ async fn lock(project: &Project) -> Option<File> {
     }
 }
 
+/// The usage error of a command that needs a project and has found none.
 pub fn no_project() -> anyhow::Error {
     let file = project::FILE;
     Failure::usage(format!("there is no {file} here or above: name the project with --project, or run `meshctl init`"))
 }
 
 impl Report {
+    /// The number of files that were changed, or that would be changed.
     pub fn changed(&self) -> usize {
         self.changes.len()
     }

@@ -68,6 +68,7 @@ pub fn refuse_misnamed(folder: &Path, known: &[&str]) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Reads a file. A failure is a usage error that names the path.
 pub fn read_bytes(path: &Path) -> anyhow::Result<Vec<u8>> {
     fs::read(path).map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))
 }

@@ -1,4 +1,8 @@
-//! Terminal output, exit codes, prompts, the clock and JSON files. Nothing here depends on a mesh.
+//! The basics that the commands of `meshctl` share: terminal output, exit codes, prompts, the clock and JSON files.
+//!
+//! A command prints through [`output`], and ends with an [`outcome`], which decides its exit code. Nothing here depends on a mesh.
+//!
+//! This crate is a part of `meshctl`, and has no stable interface of its own.
 
 pub mod clock;
 pub mod confirm;

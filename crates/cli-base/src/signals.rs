@@ -11,6 +11,7 @@ pub struct Signals {
 }
 
 impl Signals {
+    /// Starts to listen. From then on, these signals no longer end the process by themselves.
     pub fn new() -> std::io::Result<Self> {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,

@@ -13,6 +13,7 @@ const READ_MAX: usize = 10_000;
 /// The dead letters of a service that are not discarded, newest first.
 #[derive(Debug, Default)]
 pub struct Waiting {
+    /// A summary of each dead letter that was read.
     pub letters: Vec<Summary>,
     /// Whether the list is truncated, with older dead letters unread.
     pub is_cut: bool,

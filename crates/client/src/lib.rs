@@ -1,4 +1,9 @@
-//! Talks to a running mesh: selects it, connects to NATS, and calls the services' control endpoints.
+//! The client with which commands talk to a running mesh.
+//!
+//! A [`target`] holds the mesh's addresses and credentials, and [`broker`] connects to its NATS server. [`reader`] reads the stream,
+//! [`control`] calls the control endpoints of the services, and [`declarations`] reads what is installed in the mesh.
+//!
+//! This crate is a part of `meshctl`, and has no stable interface of its own.
 
 pub mod broker;
 pub mod consumers;

@@ -41,6 +41,7 @@ impl Key {
 pub struct Seeds<'a>(pub &'a Path);
 
 impl Seeds<'_> {
+    /// The path of one of a user's seeds, whether or not the file exists.
     pub fn file(self, user: &str, key: Key) -> PathBuf {
         self.0.join(format!("{user}{}", key.suffix()))
     }
@@ -68,6 +69,7 @@ impl Seeds<'_> {
         Ok(json::entries(self.0)?.iter().filter_map(user).collect())
     }
 
+    /// The public keys of a user's existing seeds, the current one first.
     pub fn public_keys(self, user: &str) -> anyhow::Result<Vec<String>> {
         self.files(user).iter().map(|file| Ok(Credentials::read(file)?.key.public_key())).collect()
     }

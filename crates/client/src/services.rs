@@ -123,6 +123,7 @@ fn with_durables(consumers: &[ConsumerInfo]) -> BTreeSet<String> {
     answering.filter_map(ConsumerInfo::durable_name).map(str::to_owned).collect()
 }
 
+/// Whether the service of a consumer with this metadata is expected to have control endpoints.
 pub fn should_answer(metadata: &Value) -> bool {
     metadata[CONTROL] != "none"
 }

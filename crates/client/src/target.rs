@@ -42,8 +42,10 @@ pub struct DevRecord {
 /// All of `dev.json`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RunRecord {
+    /// The broker and the services.
     #[serde(flatten)]
     pub mesh: DevRecord,
+    /// The observer, if the run has started one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observer: Option<ObserverRecord>,
 }
@@ -51,8 +53,11 @@ pub struct RunRecord {
 /// The observer of a `dev` run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ObserverRecord {
+    /// The address of its pages and its API.
     pub http_url: String,
+    /// The URL of its own database.
     pub database_url: String,
+    /// The file with its NATS credentials.
     pub nats_creds: PathBuf,
 }
 

@@ -88,6 +88,7 @@ pub struct DemoRequest {
     pub path: String,
     /// Its body as a `Value`, in which long numbers are rounded.
     pub body: Option<serde_json::Value>,
+    /// The HTTP headers that are sent, such as one that names the tenant.
     #[serde(default)]
     pub headers: crate::demo_headers::Headers,
     /// The body that is sent.

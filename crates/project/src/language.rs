@@ -2,13 +2,17 @@
 
 use std::path::Path;
 
+/// A language other than Rust for which Sagamesh has a library.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Language {
+    /// TypeScript, on Node.js.
     TypeScript,
+    /// Python 3.
     Python,
 }
 
 impl Language {
+    /// The language of a source file, judged by its extension.
     pub fn of_file(path: &Path) -> Option<Self> {
         [Self::TypeScript, Self::Python].into_iter().find(|it| path.extension() == Some(it.extension().as_ref()))
     }
@@ -21,6 +25,7 @@ impl Language {
         }
     }
 
+    /// The extension of its source files, without the dot.
     pub fn extension(self) -> &'static str {
         match self {
             Self::TypeScript => "ts",

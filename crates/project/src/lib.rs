@@ -1,4 +1,9 @@
-//! A project: the folder with `mesh.toml`, and the services, contracts and NATS declarations that it names.
+//! Reads a project: the folder with `mesh.toml`, and the services, contracts and NATS declarations that it names.
+//!
+//! Start at [`Project`]. [`programs`] builds or finds the programs of its services, and [`subscribers`] parses `subscribers.toml`.
+//! [`permissions`] and [`accounts`] derive what each NATS user may do from the [`catalogue`].
+//!
+//! This crate is a part of `meshctl`, and has no stable interface of its own.
 
 pub mod accounts;
 mod built_in;
@@ -158,6 +163,7 @@ impl Project {
         })
     }
 
+    /// The names of the project's services.
     pub fn service_names(&self) -> impl Iterator<Item = &str> {
         self.services.iter().map(|service| service.name.as_str())
     }

@@ -186,6 +186,7 @@ fn operator() -> User {
     user(OPERATOR, publish.map(str::to_owned).into(), vec![">".to_owned()])
 }
 
+/// A user that may publish and subscribe to these subjects only.
 pub fn user(name: &str, publish: Vec<String>, subscribe: Vec<String>) -> User {
     // `allow_responses` would allow any reply subject of a received message, and a service can send itself such a message.
     let allow_responses = false;

@@ -47,14 +47,21 @@ pub struct Subscribers {
     /// The events that the program publishes outside a delivery, by emitter. Operations, cron schedules and
     /// [operators](Roles::OPERATOR) are among them.
     pub publishers: BTreeMap<String, Vec<EventType>>,
+    /// The sagas, without their steps.
     pub sagas: Vec<Saga>,
+    /// The idempotent HTTP endpoints that the library serves.
     pub operations: Vec<Operation>,
+    /// The schedules on which the sidecar calls the program.
     pub crons: Vec<Cron>,
     /// By the name of their publisher.
     pub requests: BTreeMap<String, Requests>,
+    /// The tables whose rows a capture holds.
     pub tables: Vec<CapturedTable>,
+    /// The flows that the file declares, with the fields of `flows.json`.
     pub flows: Vec<Flow>,
+    /// The marks of the service's events, and the routes of its publishers.
     pub roles: Roles,
+    /// The events that an operator may publish.
     pub offered: Vec<Offered>,
     /// Schemas by event type, which `sync` appends for a sidecar that has no [`SCHEMAS`] beside its file.
     pub schemas: BTreeMap<EventType, Value>,
@@ -62,23 +69,36 @@ pub struct Subscribers {
     pub text: String,
 }
 
+/// A subscriber or a saga's step, validated and with its defaults filled in.
 #[derive(Debug)]
 pub struct Subscriber {
+    /// Its name, which is unique within the service.
     pub name: String,
+    /// The type that it consumes.
     pub event: EventType,
+    /// The older major versions that it also receives, in ascending order.
     pub older_majors: Vec<u16>,
+    /// Where the sidecar posts its events.
     pub address: Address,
+    /// The types that it may publish or schedule.
     pub publishes: Vec<EventType>,
+    /// The most events that it publishes for one key, which bounds a cycle.
     pub at_most_per_key: Option<u32>,
+    /// Whether the program or the sidecar commits a delivery.
     pub mode: Mode,
+    /// Its attempts, backoff and timeout.
     pub policy: Policy,
+    /// The most requests in flight per replica, each for a different key.
     pub concurrency: NonZeroU16,
+    /// The context value among whose values its deliveries are shared fairly.
     pub fairness: Option<Fairness>,
+    /// The limit on the deliveries of all replicas together.
     pub rate_limit: Option<Rate>,
     /// The personal fields of its call's result.
     pub(crate) personal: Vec<String>,
     /// The most deliveries in one request.
     pub batch: NonZeroU16,
+    /// The name under which it is rebuilt together with other subscribers.
     pub read_model: Option<String>,
     /// Whether it has a reset hook, for a rebuild.
     pub resets: bool,
@@ -90,10 +110,12 @@ pub struct Subscriber {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CapturedTable {
+    /// The table's name in the service's database.
     pub name: String,
     /// Each column with the field that selects by it.
     #[serde(default)]
     pub keys: BTreeMap<String, String>,
+    /// The columns that get pseudonyms in a capture.
     #[serde(default)]
     pub personal: Vec<String>,
 }
@@ -103,6 +125,7 @@ pub struct CapturedTable {
 pub enum Address {
     /// A path of the service's own program.
     Path(String),
+    /// A full URL, which may belong to another program.
     Url(Url),
 }
 
@@ -185,6 +208,7 @@ struct Table {
 }
 
 impl Subscribers {
+    /// Reads and validates the file of `service`. An error names the path and the line.
     pub fn read(path: &Path, service: &str) -> anyhow::Result<Self> {
         Self::parse(&read_bytes(path)?, &path.to_string_lossy(), service)
     }

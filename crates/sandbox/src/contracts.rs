@@ -32,6 +32,7 @@ pub struct Findings {
 }
 
 impl Contracts {
+    /// Compiles the newest schema of each event type, and notes the types that the catalogue lists.
     pub fn of(project: &Project, catalogue: &Catalogue) -> anyhow::Result<Self> {
         let mut schemas = BTreeMap::new();
         if project.contracts.join("schemas").is_dir() {

@@ -22,6 +22,7 @@ pub const FINISHED_WITH: &str = "finished with ";
 /// The declarations by which flows are judged.
 #[derive(Debug)]
 pub struct Judge {
+    /// The events that each service publishes and consumes.
     pub catalogue: Catalogue,
     /// The kinds of flows.
     pub kinds: Kinds,
@@ -34,8 +35,11 @@ pub struct Judge {
 /// One of the flows whose events a [`Flow`] holds.
 #[derive(Debug)]
 pub struct Judged<'a> {
+    /// The kind of flow by which it is judged.
     pub kind: &'a Kind,
+    /// Its events, and the steps that it still waits for.
     pub timeline: Timeline,
+    /// Where it rests, and whether its ends differ or repeat.
     pub ending: Ending,
     /// The flows that it has started.
     started: Vec<Uuid>,
@@ -47,6 +51,7 @@ pub struct Judged<'a> {
 /// The flows of one run, beside those of its capture.
 #[derive(Debug)]
 pub struct Trial<'a> {
+    /// The flows of the run, in the order in which they begin.
     pub flows: Vec<Judged<'a>>,
     captured: Vec<Judged<'a>>,
     catalogue: &'a Catalogue,
@@ -56,10 +61,12 @@ pub struct Trial<'a> {
 }
 
 impl Judge {
+    /// A judge for the project's catalogue and roles.
     pub fn of(project: &Project) -> anyhow::Result<Self> {
         Ok(Self::new(project.catalogue()?, &project.roles()?))
     }
 
+    /// A judge for every kind of flow that has an end, a step or an event at which it may rest.
     pub fn new(catalogue: Catalogue, roles: &Roles) -> Self {
         let kinds = Kinds::new(&catalogue.services, &catalogue.flows, [].into()).with_roles(roles);
         // A flow without an end can still be judged by where it rests.
@@ -93,6 +100,7 @@ impl Judge {
         flows
     }
 
+    /// Evaluates `flow`, which is a run of `captured` with the services in `running`.
     pub fn trial<'a>(&'a self, captured: &Flow, flow: &Flow, running: &'a Services) -> Trial<'a> {
         let all_run = captured.events.iter().all(|event| running.contains_key(event.service()));
         Trial { flows: self.flows(flow), captured: self.flows(captured), catalogue: &self.catalogue, running, all_run }
@@ -244,14 +252,17 @@ pub fn failures(flow: &Flow) -> Vec<String> {
     problems
 }
 
+/// The display names of the events, joined by `word`, such as `" and "`.
 pub fn names(events: &[String], word: &str) -> String {
     events.iter().map(|event| display_name(event)).collect::<Vec<_>>().join(word)
 }
 
+/// Says which service owes which events for an open step, and why.
 pub fn owed(step: &Expected) -> String {
     format!("{} owes {}, because of {}", step.owner, names(&step.expect, " or "), names(&step.because_of, " and "))
 }
 
+/// Says that an effect lacks the event that undoes it.
 pub fn not_undone(effect: &str, undo: &str) -> String {
     format!("{} is not undone by {}", display_name(effect), display_name(undo))
 }

@@ -32,10 +32,12 @@ impl Output {
         Ok(Self { path, flows: BufWriter::new(flows), counts: Counts::default(), is_private })
     }
 
+    /// Appends a flow. Nothing appears at the path before [`Self::finish`].
     pub fn add(&mut self, flow: &Flow) -> anyhow::Result<()> {
         write_flow(&mut self.flows, flow, &mut self.counts).map_err(|error| unwritable(&self.path, &error))
     }
 
+    /// Puts the whole file in place, with this header, and returns the counts of what it holds.
     pub fn finish(self, header: &Header) -> anyhow::Result<Counts> {
         let Self { path, flows, counts, is_private } = self;
         let write = || -> io::Result<()> {

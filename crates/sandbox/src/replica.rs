@@ -100,6 +100,7 @@ impl Plan {
         self.migrate_own().await
     }
 
+    /// Runs the program's own migration, if it has one, but not that of its sidecar.
     pub async fn migrate_own(&self) -> anyhow::Result<()> {
         let Some(migrate) = &self.launch.migrate else { return Ok(()) };
         let service = &self.launch.service.name;
@@ -162,6 +163,7 @@ impl Replica {
         &self.plan.launch.service.name
     }
 
+    /// The plan from which the replica was started.
     pub fn plan(&self) -> &Plan {
         &self.plan
     }
@@ -176,6 +178,7 @@ impl Replica {
         Arc::clone(&self.process.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
+    /// Waits until the process is ready. If it exits first, the error includes the end of its log.
     pub async fn ready(&self, http: &reqwest::Client) -> anyhow::Result<()> {
         let process = self.process();
         let url = format!("http://{}/readyz", self.port.address());

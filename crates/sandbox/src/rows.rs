@@ -30,11 +30,13 @@ pub struct Rows(BTreeMap<String, Vec<Json>>);
 pub struct Unstable(BTreeMap<String, BTreeSet<String>>);
 
 impl Reader {
+    /// Builds the query for the tables that the database has now.
     pub async fn new(connection: &mut PgConnection) -> sqlx::Result<Self> {
         let select: String = sqlx::query_scalar(SELECT_ALL).fetch_one(connection).await?;
         Ok(Self(AssertSqlSafe(select).into_sql_str()))
     }
 
+    /// Reads every row of those tables in one statement.
     pub async fn read(&self, connection: &mut PgConnection) -> anyhow::Result<Rows> {
         let mut rows = Rows::default();
         for (table, row) in sqlx::query_as::<_, (String, String)>(self.0.clone()).fetch_all(connection).await? {
@@ -45,10 +47,12 @@ impl Reader {
 }
 
 impl Rows {
+    /// Adds a row to a table. An equal row is kept too.
     pub fn add(&mut self, table: &str, row: Json) {
         self.0.entry(table.to_owned()).or_default().push(row);
     }
 
+    /// Each row with the name of its table, ordered by table.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Json)> {
         self.0.iter().flat_map(|(table, rows)| rows.iter().map(move |row| (table.as_str(), row)))
     }
@@ -60,6 +64,7 @@ impl Rows {
         lines
     }
 
+    /// Whether both hold the same rows in any order, apart from the unstable values.
     pub fn equals(&self, other: &Self, unstable: &Unstable) -> bool {
         self.iter().count() == other.iter().count() && self.without(other, unstable).0.is_empty()
     }

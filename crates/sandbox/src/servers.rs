@@ -66,6 +66,7 @@ impl FromStr for Load {
 }
 
 impl Load {
+    /// Fails with a usage error unless the service has a database and the file can be read.
     pub fn check(&self, project: &Project) -> anyhow::Result<()> {
         if !project.service(&self.service)?.database {
             return Err(Failure::usage(format!("--load: {} has no database", self.service)));
@@ -88,6 +89,7 @@ impl Load {
 }
 
 impl Servers {
+    /// Builds or finds the project's programs, and starts PostgreSQL if a service has a database.
     pub async fn start(project: &Project, build: bool, loads: &[Load]) -> anyhow::Result<Self> {
         let declaration = project.declaration()?;
         let launches = if build { programs::build(project).await? } else { programs::find(project).await? };

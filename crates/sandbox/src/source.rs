@@ -13,7 +13,9 @@ const WHOLE_BYTES_MAX: u64 = 256 << 10;
 /// The flows of one part.
 const FLOWS_MAX: usize = 20;
 
+/// A capture file or a plain event log that has been checked, and can be read several times.
 pub struct Source {
+    /// The path that the user named.
     pub path: PathBuf,
     /// None for a plain event log.
     pub header: Option<Header>,
@@ -33,6 +35,7 @@ impl Source {
         Ok(Self { header: whole.header.clone(), whole: Some(whole), ..source })
     }
 
+    /// Reads the file from its start, a few flows at a time. A small file is a single part.
     pub fn parts(&self) -> anyhow::Result<Box<dyn Iterator<Item = anyhow::Result<Capture>> + '_>> {
         if let Some(whole) = &self.whole {
             return Ok(Box::new(std::iter::once(Ok(whole.clone()))));
@@ -43,6 +46,7 @@ impl Source {
     }
 }
 
+/// Reads a whole file into memory. A failure is a usage error that names the path.
 pub fn read_whole(path: &Path) -> anyhow::Result<Capture> {
     replay::file::read(path).map_err(|error| unusable(path, &error))
 }

@@ -27,6 +27,7 @@ const AT_REST_WITHIN: Duration = Duration::from_secs(30);
 /// How long a program that is not stepped may take to publish after it has acknowledged.
 const PUBLISHES_WITHIN: Duration = Duration::from_secs(3);
 
+/// A running mesh whose services act only when they are handed a step.
 #[derive(Debug)]
 pub struct SteppedMesh {
     // The services are dropped before the server that they connect to.

@@ -1,4 +1,8 @@
-//! `relay`: the sidecar of a service in another language. It publishes the outbox, and posts events to the program's subscribers.
+//! The sidecar of a service that is not written in Rust. It publishes the outbox, and posts events to the program's subscribers.
+//!
+//! It runs as `meshctl relay` or `meshctl sidecar`. [`run_if_asked`] is the entry point, and [`Relay`] supplies the help.
+//!
+//! This crate is a part of `meshctl`, and has no stable interface of its own.
 
 mod declared;
 mod events;

@@ -80,6 +80,7 @@ pub(crate) struct Owner {
 }
 
 impl Streams {
+    /// Runs the subcommand against the mesh that `target` names.
     pub async fn run(
         self,
         target: &Target,

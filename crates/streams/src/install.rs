@@ -47,12 +47,14 @@ pub enum Stored {
     NotInstalled,
     /// Catalogue, flows or schemas have changed since they were installed.
     Outdated,
+    /// They match the submission, or there is nothing to compare.
     Current,
     /// This `apply` stored them.
     Installed,
 }
 
 impl Stored {
+    /// Compares the submission's contracts with those that its owner has installed.
     pub fn of(submission: &Submission, installed: &Installed) -> anyhow::Result<Self> {
         let Some(owner) = &submission.owner else { return Ok(Self::Current) };
         let Some(record) = installed.record(owner) else { return Ok(Self::NotInstalled) };

@@ -1,4 +1,9 @@
-//! `streams`: compares the server with the declarations in `nats/`, and applies them.
+//! Compares the streams, buckets and consumers on a NATS server with the declarations in `nats/`, and applies those declarations.
+//!
+//! [`Streams`] is the command `meshctl streams`. Other commands call [`compare()`] and [`install()`] directly.
+//! A [`Plan`] says what would change, and [`rewind`] redelivers stored events to a service.
+//!
+//! This crate is a part of `meshctl`, and has no stable interface of its own.
 
 mod account;
 mod additions;
@@ -83,6 +88,9 @@ pub enum Verb {
     /// This is safe while the service runs. It pauses the consumer, waits a second, resets it, never beyond an unacknowledged
     /// message, and resumes it a second later. If `meshctl` dies meanwhile, the pause expires after ten seconds. A consumer that
     /// you had paused keeps its deadline.
+    ///
+    /// `--to start` gives the service the stream's whole history. If you use a bare `nats consumer reset` instead of this command, stop
+    /// the service first.
     Rewind(Rewind),
 }
 

@@ -43,10 +43,12 @@ impl Record {
 }
 
 impl Installed {
+    /// Whether no owner has installed declarations.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
+    /// The record of this owner, if it has installed declarations.
     pub fn record(&self, owner: &str) -> Option<&Record> {
         self.0.iter().find(|record| record.owner == owner)
     }

@@ -32,6 +32,7 @@ pub struct Sources {
 /// The contracts that a command works on.
 #[derive(Debug)]
 pub struct Contracts {
+    /// The contracts that the command checks or shows.
     pub own: Vec<ContractFiles>,
     /// The contracts of the mesh's other owners.
     pub others: Vec<ContractFiles>,
@@ -78,6 +79,7 @@ impl Sources {
         self.project.as_ref().filter(|project| !(self.is_named && is_foreign(project)))
     }
 
+    /// Selects the contracts: those of the project, else of the working directory, else of the mesh, else of the example shop.
     pub fn contracts(&self) -> anyhow::Result<Contracts> {
         let alone = |own| Ok(Contracts { own, others: Vec::new() });
         if let Some(project) = &self.project {

@@ -23,6 +23,7 @@ use super::installed::{Installed, Parts, Record};
 use crate::broker::{Broker, RequestError};
 use crate::jetstream::StreamInfo;
 
+/// The name of the stream that holds the installed declarations.
 pub const STREAM: &str = "DECLARATIONS";
 const SUBJECTS: &str = "mesh.ctl._declarations";
 /// The stream's `max_bytes`. Set only if the account requires a limit, because the server reserves that much.
@@ -61,11 +62,13 @@ impl Packed {
         Ok(if all.is_empty() { None } else { Some(Self(serde_json::to_vec(&all)?)) })
     }
 
+    /// The digest of the packed contracts, and the number of messages that they are split into.
     pub fn parts(&self) -> Parts {
         Parts { digest: hash(&self.0), count: self.0.len().div_ceil(PART_BYTES) }
     }
 }
 
+/// The subject of one of an owner's messages, such as its `record`. The owner's name is escaped.
 pub fn subject(owner: &str, rest: &str) -> String {
     format!("{SUBJECTS}.{}.{rest}", utf8_percent_encode(owner, ESCAPED))
 }

@@ -18,9 +18,11 @@ const UNNAMED: &str = "unnamed";
 pub struct Submission {
     /// `None` when this is the union of all owners' installed declarations.
     pub owner: Option<String>,
+    /// The streams, buckets and consumers that are declared.
     pub declaration: Declaration,
     /// The streams that no file declares. They are created if missing, and otherwise left unchanged.
     pub defaults: BTreeSet<String>,
+    /// The contracts that are stored with the declarations.
     pub contracts: Vec<ContractFiles>,
 }
 

@@ -33,6 +33,7 @@ pub struct ContractFiles {
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Personal {
+    /// The names of the fields that hold personal data.
     pub fields: Vec<String>,
 }
 

@@ -89,6 +89,7 @@ impl ContractFolder {
         Self::of(&ContractFiles::named(path)?)
     }
 
+    /// Parses the files of a folder that are already in memory.
     pub fn of(files: &ContractFiles) -> anyhow::Result<Self> {
         let catalogue = files.catalogue()?;
         let mut folder = Self {

@@ -20,8 +20,10 @@ const BATCH_MAX: u16 = 256;
 /// The length of `<saga>-on-<event>` at most.
 const STEP_NAME_MAX: usize = 68;
 
+/// A saga of the program. Its steps are listed among the subscribers.
 #[derive(Debug)]
 pub struct Saga {
+    /// The name under which its states are stored.
     pub name: String,
     /// The version of the state that the program writes.
     pub version: u16,
@@ -31,6 +33,7 @@ pub struct Saga {
 /// The declarations that make a subscriber a saga's step.
 #[derive(Debug)]
 pub struct Step {
+    /// The name of the saga that it belongs to.
     pub saga: String,
     /// The field of the body that holds the saga's key, if that is not the event's.
     pub key: Option<String>,
@@ -38,9 +41,12 @@ pub struct Step {
     pub has_transaction: bool,
 }
 
+/// An HTTP endpoint of the program that commits once for each `Idempotency-Key`.
 #[derive(Debug)]
 pub struct Operation {
+    /// Its name, which is also the emitter of its events.
     pub name: String,
+    /// Whether it does nothing but publish, so that recovery after a failover needs only its events.
     pub only_publishes: bool,
     pub(crate) personal: Vec<String>,
 }
@@ -56,10 +62,14 @@ pub struct Requests {
     pub(crate) personal: Vec<String>,
 }
 
+/// A schedule on which the sidecar calls the program.
 #[derive(Debug)]
 pub struct Cron {
+    /// Its name, which is also the emitter of its events.
     pub name: String,
+    /// The cron expression.
     pub schedule: String,
+    /// The time zone in which the expression is read.
     pub time_zone: String,
 }
 

@@ -14,9 +14,11 @@ use crate::file::Located;
 /// An event that an operator may publish.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Offered {
+    /// The type that is published.
     pub event: EventType,
     /// The field of the body that holds its key.
     pub key: String,
+    /// The revision of the schema with which it is published.
     pub revision: u16,
     /// The dual-published versions, which only the program can make.
     pub older_majors: Vec<u16>,

@@ -11,6 +11,7 @@ use replay::Services;
 /// One kind of flow, with its way to success.
 #[derive(Debug)]
 pub struct Kind {
+    /// Its entry, ends and steps, whether they are declared or follow from the roles.
     pub declaration: Declaration,
     /// Whether the project declares it. Otherwise it follows from the roles, and any end of the catalogue ends it.
     pub(super) is_declared: bool,
