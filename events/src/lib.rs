@@ -3,6 +3,13 @@
 //! Each service has a module with the events that it publishes. [`all`] lists the events with their schemas, [`flow`]
 //! declares the flows, and [`catalogue`] lists publishers and subscribers. The generated files for other languages are
 //! in `schemas/` and `catalogue/`; tests check that they match the code.
+//!
+//! # Adding an event
+//!
+//! 1. Add the struct to its service's module, to this file and to `contract::all`.
+//! 2. List it in a `publishes![]`, and add a step to `flow.rs` if a service must answer it.
+//! 3. Add a sample for each reason code, and rows to `tests/contracts/facts.rs` and `generated.rs`.
+//! 4. Run `cargo mesh sync` and `cargo mesh contracts check`.
 
 pub mod asyncapi;
 pub mod catalogue;

@@ -68,6 +68,8 @@ enum Task {
     ///
     /// It writes the archive and a `.sha256` to target/dist, and needs Linux, `strip`, GNU `tar`, `sha256sum`, npm and pip. It fails if
     /// a program contains a path of the build machine.
+    ///
+    /// Besides `meshctl`, the archive's bin/ has the services of the example shop.
     Dist(dist::Dist),
     /// Write the npm packages and wheels of the libraries and of `meshctl` to target/dist/packages; uploads nothing
     ///

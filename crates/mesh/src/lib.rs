@@ -256,7 +256,7 @@ pub use contracts_derive::operation;
 ///
 /// There is one state for each key, which begins as `Default::default()`. The runtime locks and loads it, calls the step, and saves
 /// it in the commit of the delivery. Services answer independently, and a dead letter holds back only its own step, so any step
-/// can be the first. Register the saga with [`Service::saga`].
+/// can be the first. Register the saga with [`Service::saga`]. [`Saga`] explains how a state ends, and how to change its type.
 ///
 /// | `#[saga(...)]` | sets |
 /// |---|---|
@@ -269,6 +269,7 @@ pub use contracts_derive::operation;
 ///
 /// A step takes [`&mut Effects`](Effects), and `&E` or `&Received<E>`. It returns nothing, or `Result<(), Failure>`. To run SQL
 /// too, make it an `async fn` that takes [`&mut Tx`](Tx) and returns `Result<Handled, Failure>`.
+/// A method can have several `#[step]` lines.
 ///
 /// | `#[step(...)]` | means |
 /// |---|---|

@@ -4,6 +4,9 @@
 //! accounts, a response returns to the account that asked. So JetStream and the tools live in [`HUB`], and a service's
 //! account imports from it just what the service's user may publish and subscribe to.
 //!
+//! A subject that the service may publish to becomes a service import, and one that it may subscribe to becomes a stream import.
+//! The header `Nats-Trace-Dest` needs no such care: nats-server 2.14.6 and 2.15.1 check it like a publish.
+//!
 //! The chart `mesh` derives the same in `_accounts.tpl`.
 
 use serde_json::{Value, json};

@@ -37,6 +37,8 @@ export interface OperationOptions<Db, Declared extends AnyEvent, Path> extends P
    * Answers a client that sends `Prefer: wait=N`, and waits for at most 60 seconds. Return the reply for the key that
    * you gave to `Reply.awaiting`, or undefined while there is none. The function runs in a transaction that is rolled
    * back.
+   *
+   * It is called for each waiting request every 20 to 250 ms, two at a time. No connection is held in between.
    */
   outcome?: (tx: { db: Db; context: Context }, key: string) => Promise<unknown>;
   /** Promises that it runs no SQL, so that recovery after a failover needs only its events. */

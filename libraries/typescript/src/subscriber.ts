@@ -64,6 +64,11 @@ export interface SubscriberOptions<Db, Declared extends AnyEvent = never> extend
    * Your handler stays the same. It runs for one event after the other, and starts each time as in a transaction of its
    * own. If it fails for one event, the whole batch is rolled back and each event is delivered alone. The batch uses no
    * attempt.
+   *
+   * Before each handler, the library restores the settings that the connection had before the first one, and those
+   * outlast the transaction. PostgreSQL does not list custom settings such as `app.region`, so the library restores
+   * only those that a policy, function, default or view reads. Set any other in the connection's `options`, or with
+   * `alter role`. The handlers share `now()`, locks and the queue of `notify`.
    */
   batch?: number;
   /** Give the same name to all subscribers that write the same tables, so that they are rebuilt together. */

@@ -63,6 +63,9 @@ impl Failure {
     /// behind it; other keys and subscribers continue. The delay is clamped to between 100 ms and a day, and the retry may come
     /// about a second late.
     ///
+    /// A handler that shared its transaction with others first runs again alone. So make outside calls from a
+    /// [`CallSubscriber`](crate::CallSubscriber), whose `Call::attempt` counts every call.
+    ///
     /// # Examples
     /// ```
     /// use std::time::Duration;

@@ -10,6 +10,13 @@ use super::rate::Rate;
 /// The values take turns, and a backlog that fills the acknowledgement window is parked. Events without the value count as one
 /// more value. The service needs a database.
 ///
+/// An event has only one such value. If its subscribers name different context keys, the first subscriber's key decides about turns
+/// and parking. The database holds a hash of the value. A subscriber can have a rate limit of its own as well as a
+/// [rate for each value](Self::rate_for_each).
+///
+/// Batch subscribers and saga steps cannot ask for fairness. Their events are still parked when their key is busy, or because of
+/// another subscriber's fairness.
+///
 /// # Examples
 /// ```
 /// use mesh::{ContextKey, Fairness, Rate};

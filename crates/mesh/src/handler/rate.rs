@@ -8,6 +8,8 @@ const CATCH_UP: Duration = Duration::from_millis(50);
 
 /// A limit on how often a subscriber's handler starts, across all replicas. Starts are spaced evenly.
 ///
+/// After an idle time, a burst makes up for at most 50 ms of unused starts.
+///
 /// # Examples
 /// ```
 /// assert_eq!(mesh::Rate::per_minute(600).to_string(), "600/min");

@@ -52,12 +52,14 @@ pub trait Replay: Send + Sync + 'static {
     }
 
     /// Writes the state to the tables. The flows of one file share a database, so the rows may exist already.
+    /// This runs after the captured [`Table`](crate::Table) rows are imported.
     fn import(&self, _db: &mut PgConnection, _state: Self::State) -> impl Future<Output = anyhow::Result<()>> + Send {
         std::future::ready(Ok(()))
     }
 
     /// Repeats the request or timer tick that published `event`; [`StoredEvent::emitter`] names it. Events published and ids
     /// derived through `tx` get their original ids. Call the same code as the request or timer, so that a replay tests it.
+    /// A replay needs this method only for timers, because it runs recorded requests again by itself.
     ///
     /// This also runs in production, when the database has gone back in time and lost the transaction. It is then committed only
     /// if it publishes what the stream holds. Pass a request's reply to [`Reply::restore`](crate::http::Reply::restore), and

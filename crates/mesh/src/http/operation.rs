@@ -83,6 +83,9 @@ pub trait Operation: Send + Sync + 'static {
     const RECORDED: bool = true;
 
     /// The body's fields and the path's parameters that get pseudonyms in a capture, besides the personal fields of events.
+    ///
+    /// Run `meshctl sync` after you change this list. If you serve the operation through [`Service::routes`](crate::Service::routes),
+    /// also declare it with [`Service::operation`](crate::Service::operation). Routes that are not operations are never recorded.
     const PERSONAL: &'static [&'static str] = &[];
 
     /// The parameters of the route: `()` for none, a type for one, a tuple or a struct for several.

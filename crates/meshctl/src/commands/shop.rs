@@ -16,6 +16,9 @@ pub(crate) enum Verb {
     /// Place an order in the example shop
     Order(order::PlaceOrder),
     /// Send orders to the example shop at a steady rate; exits 1 unless each ends as expected
+    ///
+    /// A run creates its own customers and stock, and sends the kinds of orders in a repeatable sequence. It also exits 1 if a request
+    /// is refused. Latency runs from an order's creation to its end, by the times in the stream.
     Load(load::Load),
 }
 

@@ -41,6 +41,13 @@ pub(crate) enum Verb {
     #[command(after_help = include_str!("subscribers/rebuild_help.txt"))]
     Rebuild(rebuild::Arguments),
     /// Stop keeping events for a subscriber that was removed from the code, and discard its waiting deliveries
+    ///
+    /// This removes the subscriber's declaration and the filters that nothing else needs, and discards its parked and dead deliveries.
+    /// The command refuses while a replica or the installed declarations still have the subscriber, and when no replica answers. After
+    /// a service's last subscriber, delete its consumer too, with `nats consumer rm EVT SERVICE`.
+    ///
+    /// Until you retire it, `streams plan`, `subscribers list` and `doctor` show a subscriber that is declared but in no build.
+    /// `meshctl dev` retires a subscriber automatically, as soon as the running code lacks it.
     Retire(retire::Arguments),
 }
 

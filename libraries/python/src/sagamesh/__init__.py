@@ -10,6 +10,7 @@ from ._effects import Call, Effects, Envelope, Tx
 from ._errors import DeclarationError, Reject, RetryAfter
 from ._events import Event, Model, downcast, upcast
 from ._flows import Step
+from ._handlers import Options
 from ._http import Problem, Reply, Request
 from ._incoming import Caller, caller
 from ._join import Decision, Join
@@ -29,6 +30,7 @@ __all__ = [
     "Event",
     "Join",
     "Model",
+    "Options",
     "Personal",
     "Problem",
     "Publisher",

@@ -93,6 +93,8 @@ class Event(Model):
     ) -> None:
         """Declares the event.
 
+        @public
+
         Args:
             service: The service that publishes it.
             key: The required field that orders it: events with one key are handled one after the other. Its value has

@@ -40,6 +40,8 @@ class Saga(BaseModel):
     ) -> None:
         """Declares the saga.
 
+        @public
+
         Args:
             name: Its stored name. The default is the class's, in lower case with dashes.
             version: The version of the state. Raise it whenever the fields change.

@@ -88,6 +88,10 @@ class Service(Registry[Db]):
             name: Its stored name. The default is the function's, with dashes; pass that before you rename it.
             batch: Lets up to this many deliveries share a transaction, at most 256. The function is still called for
                 each event, and starts as in a transaction of its own. After a failure, each event comes alone.
+                Before each call, the library restores the settings that the connection had before the first one, and
+                those outlast the transaction. PostgreSQL does not list custom settings such as `app.region`, so only
+                those that a policy, function, default or view reads are restored. Set any other in the connection's
+                `options`, or with `alter role`. The calls share `now()`, locks and the queue of `notify`.
             read_model: The name under which it is rebuilt together with other subscribers.
             reset: A function of `tx` that deletes the subscriber's rows, for a rebuild.
             options: The settings in `Options`, such as `attempts=3` or `timeout=timedelta(seconds=5)`.
@@ -170,6 +174,8 @@ class Service(Registry[Db]):
                 or `request.native` for what your authentication has left there.
             outcome: A function `(tx, key)` for a client that sends `Prefer: wait=N`, and waits for at most 60 seconds.
                 It returns the reply, or `None` until there is one. Name the key with `Reply.awaiting`.
+                It is called for each waiting request every 20 to 250 ms, two at a time, in a transaction that is rolled
+                back. No connection is held in between.
             only_publishes: It writes no row and schedules nothing, so recovery can redo it from its events.
             recorded: Whether its requests are stored for captures.
         """
@@ -249,6 +255,14 @@ class Service(Registry[Db]):
         secret: Sequence[str] = (),
     ) -> Publisher[Db, P]:
         """Declares a name under which existing code publishes `events` in its own transactions.
+
+        A request is recorded with the first `within` block of a recorded publisher that publishes in it. In a replay,
+        the events of its other blocks come from the capture. If the event's key is a number that the client did not
+        send, the sandbox first advances its sequences, so that a new row gets that serial id again. The library accepts
+        such a rerun only in a sandbox, and only straight from loopback.
+
+        `personal` and `secret` name fields of the body and the query, and parameters of the path. A secret is stored as
+        `redacted`.
 
         Args:
             route: The route in which it publishes, such as `"POST /webhook"`. Tools name it when a flow waits for it.

@@ -12,7 +12,17 @@ const REDACTED = "redacted";
 export interface PublisherOptions {
   /** The route in which it publishes, such as `"POST /webhook"`. Tools name it when a flow waits for such a request. */
   route?: string;
-  /** Stores the request in which it publishes, for captures. The route needs the middleware `recordRequests`. */
+  /**
+   * Stores the request in which it publishes, for captures. The route needs the middleware `recordRequests`.
+   *
+   * A request is recorded with the first `within` block of a recorded publisher that publishes in it. In a replay, the
+   * events of its other blocks come from the capture. If the event's key is a number that the client did not send, the
+   * sandbox first advances its sequences, so that a new row gets that serial id again. The library accepts such a rerun
+   * only in a sandbox, and only straight from loopback.
+   *
+   * `personal` and `secret` name fields of the body and the query, and parameters of the path. A secret is stored as
+   * `redacted`.
+   */
   recorded?: boolean;
   /** The fields of the request that get pseudonyms in a capture, besides those that an event marks as personal. */
   personal?: readonly string[];
