@@ -20,11 +20,13 @@ pub(crate) fn project() -> anyhow::Result<Project> {
     Err(no_project())
 }
 
-pub(crate) fn contracts() -> anyhow::Result<ContractFiles> {
+/// Always a usage error, which says that there is no project.
+pub fn contracts() -> anyhow::Result<ContractFiles> {
     Err(no_project())
 }
 
-pub(crate) fn declaration() -> anyhow::Result<Declaration> {
+/// Always a usage error, which says that there is no project.
+pub fn declaration() -> anyhow::Result<Declaration> {
     Err(no_project())
 }
 

@@ -81,12 +81,7 @@ pub(crate) struct Owner {
 
 impl Streams {
     /// Runs the subcommand against the mesh that `target` names.
-    pub async fn run(
-        self,
-        target: &Target,
-        project: Option<&Project>,
-        format: Format,
-    ) -> anyhow::Result<Outcome> {
+    pub async fn run(self, target: &Target, project: Option<&Project>, format: Format) -> anyhow::Result<Outcome> {
         let folders = match &self.verb {
             Verb::Plan(folders) | Verb::Diff(folders) | Verb::Apply(folders) => folders,
             Verb::Rewind(rewind) => return rewind.clone().run(&Broker::connect(target, OPERATOR).await?, format).await,

@@ -10,27 +10,32 @@ use super::{VERSION, file_names};
 use crate::tree::{self, with_folder};
 
 /// The files and folders outside a package that it compiles in. Its crate gets a copy of them.
-const EMBEDDED: [(&str, &[&str]); 6] = [
+const EMBEDDED: [(&str, &[&str]); 7] = [
     ("crates/mesh", &["migrations/mesh"]),
     (
-        "crates/meshctl",
+        "crates/authoring",
         &[
             "Cargo.lock",
             "Cargo.toml",
+            "libraries/python/README.md",
+            "libraries/python/pyproject.toml",
+            "libraries/python/src",
+            "libraries/typescript/package.json",
+            "libraries/typescript/src",
+            "rustfmt.toml",
+        ],
+    ),
+    (
+        "crates/project",
+        &[
             "events/catalogue",
             "events/flows.json",
             "events/needs",
             "events/personal.json",
             "events/roles.json",
             "events/schemas",
-            "libraries/python/README.md",
-            "libraries/python/pyproject.toml",
-            "libraries/python/src",
-            "libraries/typescript/package.json",
-            "libraries/typescript/src",
             "mesh.toml",
             "nats",
-            "rustfmt.toml",
         ],
     ),
     ("crates/observer", &["migrations/observer"]),

@@ -33,8 +33,8 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
 fn links(tree: &Tree, pages: &BTreeMap<&str, Page>, path: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (line, target) in &pages[path].links {
-        // Other sites and mail addresses.
-        if target.contains("://") || target.contains('@') {
+        // Other sites, mail addresses, and the Rust paths of a file that rustdoc includes.
+        if target.contains("://") || target.contains('@') || target.contains("::") {
             continue;
         }
         let (file, anchor) = target.split_once('#').unwrap_or((target, ""));

@@ -31,7 +31,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
             "base",
         ],
     ),
-    ("crates/meshctl/src/", &["cli", "commands", "declarations", "client", "project", "base"]),
+    ("crates/meshctl/src/", &["cli", "commands"]),
 ];
 
 /// Stops following re-exports at this depth. A longer chain is assumed to be a function with the same name as its module.

@@ -124,7 +124,8 @@ async fn ask(service: &Service, folder: &ContractFolder) -> anyhow::Result<Descr
 }
 
 async fn run(service: &Service) -> anyhow::Result<Vec<u8>> {
-    let CommandLine { program, arguments, .. } = CommandLine::of(service, service.describe.as_deref().unwrap_or_default());
+    let CommandLine { program, arguments, .. } =
+        CommandLine::of(service, service.describe.as_deref().unwrap_or_default());
     let data = tempfile::tempdir()?;
     let file = data.path().join("description.json");
     let mut command = Command::new(&program);

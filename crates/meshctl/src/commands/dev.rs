@@ -31,7 +31,6 @@ use observer::DevObserver;
 use reload::Reloader;
 use table::Table;
 
-
 /// The arguments of `dev`.
 #[derive(Debug, Clone, Args)]
 #[command(args_conflicts_with_subcommands = true)]

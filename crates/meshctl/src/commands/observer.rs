@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_nats::jetstream;
 use async_trait::async_trait;
+use authoring::graph::check;
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::{Format, say};
 use cli_base::signals::Signals;
@@ -22,7 +23,6 @@ use project::Project;
 use project::permissions::OBSERVER;
 use serde_json::Value;
 use tracing_subscriber::EnvFilter;
-use authoring::graph::check;
 
 use super::capture::{self, Wanted};
 use super::flows::evidence;

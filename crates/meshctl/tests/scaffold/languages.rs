@@ -13,7 +13,8 @@ const AWKWARD_NAMES: [&str; 12] =
 #[test]
 fn services_in_three_languages_consume_each_others_events() {
     let parent = tempfile::tempdir().unwrap();
-    let project = Project::init(parent.path(), "travel", "--language typescript");
+    // The tests share a build directory, in which two projects of one name would overwrite each other's crates.
+    let project = Project::init(parent.path(), "journey", "--language typescript");
     assert!(!project.0.join("Cargo.toml").exists());
     project.run(0, "meshctl new service audit --language python --on TripConfirmed");
     project.run(0, "meshctl new service notes --language python");

@@ -19,10 +19,10 @@ use replay::StoredEvent;
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::commands::received::Received;
 use super::spool::{Searched, Spool, own_subjects};
 use crate::commands::flows::list::Selector;
 use crate::commands::flows::read;
+use crate::commands::received::Received;
 
 const EVERYTHING: &str = "evt.>";
 /// The maximum number of messages to scan after a flow's start for its events on other keys; this takes a fraction of a second.

@@ -12,8 +12,8 @@ use client::services::{self, Asked, Missing};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::commands::received::Received;
 use super::select::Filter;
+use crate::commands::received::Received;
 
 /// The arguments of `dead list`.
 #[derive(Debug, Clone, Args)]

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
+use crate::commands::received::Received;
 use ::control::operation::Action;
 use ::control::{Reply, dead};
-use crate::commands::received::Received;
 use serde::Serialize;
 
 /// The preview of one service.

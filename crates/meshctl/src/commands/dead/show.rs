@@ -11,9 +11,9 @@ use client::broker::{Broker, RequestError};
 use client::control;
 use serde_json::{Value, json};
 
-use crate::commands::received::Received;
 use super::list::not_found;
 use super::select::DeadLetterId;
+use crate::commands::received::Received;
 
 /// The error code of a reply for an unknown dead letter.
 const NOT_FOUND: u64 = 404;

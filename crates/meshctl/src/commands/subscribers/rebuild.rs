@@ -13,8 +13,8 @@ use client::broker::Broker;
 use client::services;
 use tokio::time::{Instant, sleep};
 
-use crate::commands::received::Received;
 use super::named::{NO_REASON, Named};
+use crate::commands::received::Received;
 
 const POLL: Duration = Duration::from_millis(250);
 

@@ -7,7 +7,7 @@ use super::*;
 
 /// Captures flows from a stream, and reads them back from a file.
 fn captured(stream: &str, selected: &str) -> Vec<Flow> {
-    let catalogue = story::catalogue(&[("held", &["entry"])], &[], &[]);
+    let catalogue = story::catalogue(&[("held", &["entry"])], &[], &[]).unwrap();
     let kinds = Kinds::new(&catalogue.services, &[], [].into());
     let mut spool = Spool::new(selected.split(' ').map(ids::flow), kinds).unwrap();
     for event in story::events(stream).unwrap() {

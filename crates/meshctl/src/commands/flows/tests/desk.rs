@@ -6,12 +6,13 @@ use contracts::Roles;
 use contracts::catalogue::ServiceEntry;
 use envelope::ids;
 use envelope::json::Json;
+use flows::sorted::Sorted;
 use flows::{FlowState, Heartbeat, Kinds, Silence, Survey};
 
 use super::*;
 use crate::commands::flows::linked::{self, Elsewhere, Linked};
 use crate::commands::flows::read::Reading;
-use crate::commands::flows::scan::{self, Sorted, Window};
+use crate::commands::flows::scan::{self, Window};
 use crate::commands::flows::stuck::{Report, Stuck};
 use crate::commands::flows::uncovered::is_uncovered;
 use crate::commands::flows::waiting::Seen;
