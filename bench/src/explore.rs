@@ -52,6 +52,26 @@ impl Marketplace {
     }
 }
 
+/// Times `explore --races` on the demo requests of what `meshctl init` writes. The time includes the demo and the sandbox's start.
+pub(crate) fn templates(report: &mut Report, runs: usize) -> anyhow::Result<()> {
+    let build = if cfg!(debug_assertions) { "a debug" } else { "a release" };
+    report.section(&format!("Explore the templates: the demo's flows and their races, with {build} build of meshctl"));
+    let folder = tempfile::tempdir()?;
+    for language in ["python", "typescript", "rust"] {
+        let project = folder.path().join(language).display().to_string();
+        meshctl(None, &["init", &project, "--language", language, "--mesh", ".."])?;
+        // This builds the project, and installs the servers.
+        meshctl(None, &["demo", "--project", &project])?;
+        let mut seconds = Series::new(format!("{language}, s"));
+        for _ in 0..runs {
+            seconds
+                .push(meshctl(None, &["explore", "--races", "--strict", "--no-build", "--project", &project])?.seconds);
+        }
+        report.value(&seconds, Goal::Under(30.0));
+    }
+    Ok(())
+}
+
 /// How much there is to replay.
 #[derive(Debug, Clone, Copy, PartialEq, Args)]
 pub(crate) struct Size {

@@ -132,6 +132,8 @@ enum Benchmark {
     Explore(explore::Size),
     /// The exploration and the races of the marketplace, each against one replay
     ExploreMarketplace(explore::Marketplace),
+    /// `explore --races` in a new project of each language, after its build
+    ExploreTemplates,
     /// The observer with a million flows
     Observer(observer::Size),
     /// Relay, consumer and scheduling with a million pending scheduled events against none
@@ -211,6 +213,7 @@ impl Benchmark {
             Self::Stream => ceiling::of_one_stream(report, runs, rows).await,
             Self::Explore(size) => size.measure(report, runs).await,
             Self::ExploreMarketplace(marketplace) => marketplace.measure(report, runs),
+            Self::ExploreTemplates => explore::templates(report, runs),
             Self::Replay(size) => size.measure(report, runs).await,
             Self::Observer(size) => size.measure(report, runs).await,
             Self::SagaState(size) => saga_state::measure(report, runs, size).await,

@@ -21,7 +21,7 @@ const CONSUMED: [&[&str]; 3] = [
     &["created", "paid", "cancelled"],
 ];
 
-/// The event that a service publishes at the end of its history, by the tables in docs/services/.
+/// The event that a service publishes at the end of its history, by the tables in services/*/src/service.md.
 fn published(service: usize, history: &[&str]) -> Option<&'static str> {
     Some(match (service, history) {
         (0, ["reserved"]) => "confirmed",

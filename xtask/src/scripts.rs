@@ -27,6 +27,7 @@ const LINT: &str = "libraries/lint";
 const TYPESCRIPT_LIBRARY: &str = "libraries/typescript";
 const PYTHON_LIBRARY: &str = "libraries/python";
 const TICKETS: &str = "examples/tickets";
+const PLANTED_BUGS: &str = "tests/planted";
 const BENCH_ON_LIBRARY: &str = "bench/sidecar/library.ts";
 
 /// The programs behind a sidecar, whose types are generated first. The benchmark's subscriber runs on the first one's server.
@@ -71,6 +72,7 @@ fn python(runtime: &Runtime, copies: &Path) -> anyhow::Result<()> {
         (tree::root().join(PYTHON), install(&read(PYTHON_IMPORTS)?)?),
         (app, of_app),
         (tree::root().join(TICKETS), of_library.clone()),
+        (tree::root().join(PLANTED_BUGS), of_library.clone()),
         (tree::root().join(PYTHON_LIBRARY), of_library),
     ] {
         for arguments in [&["check"][..], &["format", "--check"]] {

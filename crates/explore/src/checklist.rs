@@ -24,12 +24,16 @@ pub(crate) enum Check {
     Races,
 }
 
-/// What became of each check in one flow.
+/// The checks that were made or skipped in one flow.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Coverage {
     made: BTreeSet<Check>,
     /// The checks that had something to look at and could not, or not everywhere, with the reasons.
     skipped: BTreeMap<Check, BTreeSet<String>>,
+    /// The limits of checks that were made, where the project can do nothing about them.
+    notes: BTreeMap<Check, BTreeSet<String>>,
+    failed: BTreeSet<Check>,
+    warned: BTreeSet<Check>,
 }
 
 /// One line of the list.
@@ -37,7 +41,7 @@ pub(crate) struct Coverage {
 pub(crate) struct Entry {
     pub(crate) check: Check,
     pub(crate) state: State,
-    /// Why it was skipped, or was not needed.
+    /// Why it was skipped or was not needed, or else what it has left out.
     pub(crate) reasons: Vec<String>,
     /// The reason that the project gives for accepting that.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -47,7 +51,11 @@ pub(crate) struct Entry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum State {
+    /// It was made, and has passed.
     Made,
+    Failed,
+    /// It has a finding that does not fail the run.
+    Warned,
     Skipped,
     /// It was skipped, and the project accepts that.
     Waived,
@@ -72,7 +80,7 @@ impl Check {
         Self::Races,
     ];
 
-    /// What holds if it passes.
+    /// The statement that holds if it passes.
     pub(crate) fn claim(self) -> &'static str {
         match self {
             Self::Handlers => "no subscriber or request fails",
@@ -120,6 +128,8 @@ impl fmt::Display for State {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Made => "made",
+            Self::Failed => "FAILED",
+            Self::Warned => "warning",
             Self::Skipped => "SKIPPED",
             Self::Waived => "waived",
             Self::NotNeeded => "not needed",
@@ -144,6 +154,15 @@ impl Coverage {
         self.skipped.entry(check).or_default().insert(reason.into());
     }
 
+    pub(crate) fn note(&mut self, check: Check, note: String) {
+        self.notes.entry(check).or_default().insert(note);
+    }
+
+    /// Records that a check has found something, which `fails` the run or is a warning.
+    pub(crate) fn found(&mut self, check: Check, fails: bool) {
+        if fails { &mut self.failed } else { &mut self.warned }.insert(check);
+    }
+
     /// The checks that were skipped, wholly or in part.
     pub(crate) fn gaps(&self) -> impl Iterator<Item = Check> + '_ {
         self.skipped.keys().copied()
@@ -152,6 +171,12 @@ impl Coverage {
     /// Adds the coverage of another flow.
     pub(crate) fn merge(&mut self, other: &Self) {
         self.made.extend(&other.made);
+        self.failed.extend(&other.failed);
+        self.warned.extend(&other.warned);
+        other
+            .notes
+            .iter()
+            .for_each(|(check, notes)| self.notes.entry(*check).or_default().extend(notes.iter().cloned()));
         for (check, reasons) in &other.skipped {
             self.skipped.entry(*check).or_default().extend(reasons.iter().cloned());
         }
@@ -159,18 +184,29 @@ impl Coverage {
 
     /// Every check. One that was skipped anywhere counts as skipped, even if it was made elsewhere.
     pub(crate) fn list(&self, waivers: &BTreeMap<Check, String>) -> Vec<Entry> {
-        let entry = |check: Check| match self.skipped.get(&check) {
-            Some(reasons) => {
-                let waiver = waivers.get(&check).cloned();
-                let state = if waiver.is_some() { State::Waived } else { State::Skipped };
-                Entry { check, state, reasons: reasons.iter().cloned().collect(), waiver }
-            }
-            None if self.is_made(check) => Entry { check, state: State::Made, reasons: Vec::new(), waiver: None },
-            None => {
-                Entry { check, state: State::NotNeeded, reasons: vec![check.why_not_needed().to_owned()], waiver: None }
-            }
+        let entry = |check: Check| {
+            let waiver = waivers.get(&check).filter(|_| self.skipped.contains_key(&check)).cloned();
+            let state = self.state(check, waiver.is_some());
+            let mut reasons =
+                Vec::from_iter([&self.skipped, &self.notes].iter().filter_map(|it| it.get(&check)).flatten().cloned());
+            reasons.extend((state == State::NotNeeded).then(|| check.why_not_needed().to_owned()));
+            Entry { check, state, reasons, waiver }
         };
         Check::ALL.into_iter().map(entry).collect()
+    }
+
+    fn state(&self, check: Check, is_waived: bool) -> State {
+        if self.failed.contains(&check) {
+            State::Failed
+        } else if self.skipped.contains_key(&check) {
+            if is_waived { State::Waived } else { State::Skipped }
+        } else if self.warned.contains(&check) {
+            State::Warned
+        } else if self.is_made(check) {
+            State::Made
+        } else {
+            State::NotNeeded
+        }
     }
 }
 

@@ -16,11 +16,11 @@ use sqlx::{AssertSqlSafe, Column, Connection, PgConnection, Row};
 
 use crate::calls::{self, Calls};
 use crate::checklist::Check;
+use crate::database::{Database, Snapshot};
+use crate::effects::{self, Effects, Passes};
 use crate::roles::{EventRoles, Reactions};
 use crate::rows;
 use crate::run::Named;
-use crate::database::{Database, Snapshot};
-use crate::effects::{self, Effects, Passes};
 use crate::runner::Runner;
 use crate::settings::{Settings, Waivers};
 
@@ -53,6 +53,16 @@ pub(crate) enum Undone {
     AfterFailure,
     /// The flow has succeeded, and has then given everything back, as when an environment is deleted.
     AfterSuccess,
+}
+
+/// A failure, with the check that has found it.
+pub(crate) struct Problem {
+    pub(crate) check: Check,
+    pub(crate) text: String,
+}
+
+pub(crate) fn problems_of(check: Check, texts: impl IntoIterator<Item = String>) -> impl Iterator<Item = Problem> {
+    texts.into_iter().map(move |text| Problem { check, text })
 }
 
 /// A query that returns a row for each violation.
@@ -130,7 +140,7 @@ impl Checks {
     /// Prepares the databases, and runs each query once, so that a mistake in it shows before the search.
     pub(crate) async fn prepare(&self, runner: &mut Runner) -> anyhow::Result<()> {
         self.calls.refuse_unknown(&runner.services)?;
-        rows::refuse_unknown(&self.waivers.rows, &runner.databases)?;
+        rows::refuse_unknown(&self.waivers.rows, runner.databases.iter().map(|(service, it)| (service, &it.layouts)))?;
         for database in runner.databases.values_mut() {
             sqlx::raw_sql(CREATE_EVENTS).execute(&mut database.connection).await?;
         }
@@ -144,9 +154,10 @@ impl Checks {
     }
 
     /// The terminal events, effects and undos that were published too often, as by a join that fires twice.
-    pub(crate) fn miscounted(&self, captured: &Flow, flow: &Flow, trial: &Trial<'_>) -> Vec<String> {
+    pub(crate) fn miscounted(&self, captured: &Flow, flow: &Flow, trial: &Trial<'_>) -> Vec<Problem> {
         let repeated = trial.flows.iter().flat_map(|it| it.named(it.ending.repeated_ends.clone()));
-        repeated.chain(self.effects.in_excess(captured, flow, &self.passes(trial))).collect()
+        let in_excess = self.effects.in_excess(captured, flow, &self.passes(trial));
+        problems_of(Check::Ends, repeated).chain(problems_of(Check::Undos, in_excess)).collect()
     }
 
     /// An effect may occur again in another flow, and after each event that reopens its own.
@@ -165,15 +176,16 @@ impl Checks {
     }
 
     /// Checks that each flow has one end and no open step, or else rests, and that a cancelled one has undone its effects.
-    pub(crate) fn declared(&self, flow: &Flow, trial: &Trial<'_>) -> Vec<String> {
-        let mut problems = judge::failures(flow);
+    pub(crate) fn declared(&self, flow: &Flow, trial: &Trial<'_>) -> Vec<Problem> {
+        let mut problems = Vec::from_iter(problems_of(Check::Handlers, judge::failures(flow)));
         for judged in &trial.flows {
             let mut undos = self.not_undone(flow, judged, trial);
             if !undos.is_empty() {
                 // An undo that went to the wrong effect is the cause, and the missing one only its result.
                 undos.splice(..0, effects::asked_twice(flow, &self.roles));
             }
-            problems.extend(judged.named(trial.unfinished(judged).into_iter().chain(undos)));
+            problems.extend(problems_of(Check::Ends, judged.named(trial.unfinished(judged))));
+            problems.extend(problems_of(Check::Undos, judged.named(undos)));
         }
         problems
     }
@@ -210,15 +222,19 @@ impl Checks {
         let names = BTreeSet::from_iter(flow.events.iter().map(|event| Named::of(event).name));
         let effects = Vec::from_iter(self.roles.effects.iter().filter(|(effect, _)| names.contains(*effect)));
         let is_undone = |(effect, undo): &(&String, &Option<String>)| {
-            undo.as_ref().is_some_and(|undo| names.contains(undo) && self.effects.keys_not_undone(flow, effect, undo).is_empty())
+            undo.as_ref()
+                .is_some_and(|undo| names.contains(undo) && self.effects.keys_not_undone(flow, effect, undo).is_empty())
         };
         // An undo without its effect, as in a return, gives back what an earlier flow took.
         let is_of_earlier_flow = |undo: &String| {
             let undoes = |effect: &(&String, &Option<String>)| effect.1.as_ref() == Some(undo);
             self.roles.effects.iter().any(|effect| undoes(&effect)) && !effects.iter().any(undoes)
         };
-        let could_have_effect =
-            self.roles.following(names.iter().map(String::as_str)).iter().any(|it| self.roles.effects.contains_key(*it));
+        let could_have_effect = self
+            .roles
+            .following(names.iter().map(String::as_str))
+            .iter()
+            .any(|it| self.roles.effects.contains_key(*it));
         let is_over = |flow: &Judged<'_>| !flow.timeline.ended_with.is_empty() && flow.ending.rests_at.is_empty();
         if !effects.iter().all(is_undone) || names.iter().any(is_of_earlier_flow) || !trial.flows.iter().all(is_over) {
             return Undone::No;

@@ -20,10 +20,10 @@ use crate::checks::Checks;
 use crate::explorer::Limits;
 use crate::flow::{Exploration, Explored};
 use crate::progress::Status;
-use crate::races::{self, Races};
+use crate::report::races::Races;
 use crate::report::{FlowReport, Report};
 use crate::runner::Runner;
-use crate::{Demo, Explore, coverage};
+use crate::{Demo, Explore, coverage, races};
 
 pub(crate) struct Command<'a> {
     arguments: &'a Explore,
@@ -66,7 +66,8 @@ impl<'a> Command<'a> {
             self.explore(&mut runner, capture, total).await.map_err(|error| broke_down(file, error))?;
         }
         if self.arguments.races && !self.status.is_interrupted() {
-            let raced = races::race(&mut runner, &self.flows, *budget, &self.status, self.races.insert(Races::default()));
+            let raced =
+                races::race(&mut runner, &self.flows, *budget, &self.status, self.races.insert(Races::default()));
             raced.await.map_err(|error| broke_down("--races".as_ref(), error))?;
         }
         Ok(())
@@ -101,7 +102,8 @@ impl<'a> Command<'a> {
             let label = format!("flow {} of {total}", self.flows.len() + 1);
             let mut exploration = Exploration { runner, checks: &self.checks, limits, label };
             let explored = exploration.explore(&capture.flows, number).await?;
-            if let Some(failure) = explored.failure.as_ref().filter(|it| self.saved.is_none() && !it.events.is_empty()) {
+            if let Some(failure) = explored.failure.as_ref().filter(|it| self.saved.is_none() && !it.events.is_empty())
+            {
                 self.saved = Some(self.save(failure, capture)?);
             }
             self.flows.push(explored);
@@ -151,8 +153,8 @@ impl<'a> Command<'a> {
         let is_incomplete = is_interrupted
             || self.arguments.strict && !report.cut_short.is_empty()
             || self.checks.is_thorough && has_skipped;
-        let has_failed = report.flows.iter().any(FlowReport::has_failed)
-            || self.races.iter().any(|races| !races.failed.is_empty());
+        let has_failed =
+            report.flows.iter().any(FlowReport::has_failed) || self.races.iter().any(|races| !races.failed.is_empty());
         Report {
             passed: !has_failed && !is_incomplete,
             races: self.races,
@@ -169,8 +171,17 @@ impl<'a> Command<'a> {
         let events = Vec::from_iter(self.flows.iter().map(|flow| &flow.reached.events));
         coverage::of_rules(&self.checks.before, &events, &mut all);
         all.made_if(Check::Races, self.races.is_some());
+        if self.races.iter().any(|races| !races.failed.is_empty()) {
+            all.found(Check::Races, true);
+        }
         if self.status.is_interrupted() {
-            let asked_for = Check::ALL.into_iter().filter(|check| *check != Check::Races || self.arguments.races);
+            let asked_for = Check::ALL.into_iter().filter(|check| match check {
+                Check::Races => self.arguments.races,
+                Check::Sql => self.checks.has_queries(),
+                Check::Before => !self.checks.before.is_empty(),
+                Check::Renewals => !self.checks.roles.recurring.is_empty(),
+                _ => true,
+            });
             for check in Vec::from_iter(asked_for.filter(|check| !all.is_made(*check))) {
                 all.skipped(check, "an interrupt came first");
             }

@@ -16,7 +16,12 @@ const NO_WHOLE_ORDER: &str = "no order ran to its end";
 const NO_KIND: &str = "a flow has no event that is marked `entry`, or none that is marked `end`";
 
 /// The checks that look at standstills.
-pub(crate) fn of_standstills(standstills: &Standstills, reached: &Reached, roles: &EventRoles, coverage: &mut Coverage) {
+pub(crate) fn of_standstills(
+    standstills: &Standstills,
+    reached: &Reached,
+    roles: &EventRoles,
+    coverage: &mut Coverage,
+) {
     let reason = match &standstills.ended_by {
         Some(limit) => format!("{limit} ended the search for standstills"),
         None if standstills.nodes.is_empty() => "no order got to a point at which every event is handled".to_owned(),
@@ -41,17 +46,23 @@ pub(crate) fn of_ends(ends: &[End], orders: u64, reached: &Reached, coverage: &m
 
 /// The checks of each step, and those at the end of each order.
 pub(crate) fn of_flow(flow: &Flow, checks: &Checks, runner: &Runner, reached: &Reached, coverage: &mut Coverage) {
+    reached.failed_checks.iter().for_each(|check| coverage.found(*check, true));
     coverage.made_if(Check::Handlers, runner.steps_run > 0);
     coverage.made_if(Check::Duplicates, !reached.subscribers.is_empty());
     for entry in checks.judge.catalogue.services.iter().filter(|it| checks.services.contains(&it.service)) {
-        let is_needed = entry.reactions.iter().any(|reaction| reached.events.contains(&reaction.on));
-        if is_needed && !runner.services.contains_key(&entry.service) {
+        let is_absent = !runner.services.contains_key(&entry.service);
+        for reaction in entry.reactions.iter().filter(|reaction| is_absent && reached.events.contains(&reaction.on)) {
             let reason = format!("{} was left out, for lack of a database or of the runtime", entry.service);
-            coverage.skipped(Check::Handlers, reason);
+            // A subscriber that publishes nothing, such as a mailer, cannot change the course of a flow.
+            if reaction.emits.is_empty() {
+                coverage.note(Check::Handlers, reason);
+            } else {
+                coverage.skipped(Check::Handlers, reason);
+            }
         }
     }
     for publisher in runner.not_redone.iter().filter(|name| runner.services.contains_key(Roles::owner(name))) {
-        coverage.skipped(Check::Handlers, format!("{publisher} did not run, because its request is not recorded"));
+        coverage.skipped(Check::Handlers, format!("the request of {publisher} is not recorded, and cannot run again"));
     }
 
     let has_kind = !checks.judge.flows(flow).is_empty();
@@ -61,7 +72,7 @@ pub(crate) fn of_flow(flow: &Flow, checks: &Checks, runner: &Runner, reached: &R
     coverage.made_if(Check::Sql, checks.has_queries() && reached.has_whole_order);
     if !has_kind {
         coverage.skipped(Check::Ends, NO_KIND);
-    } else if !reached.has_whole_order && reached.recurring.is_empty() {
+    } else if !reached.has_whole_order && (reached.recurring.is_empty() || !reached.ends.is_empty()) {
         coverage.skipped(Check::Ends, NO_WHOLE_ORDER);
     }
     if has_effects && !has_kind {
@@ -72,7 +83,18 @@ pub(crate) fn of_flow(flow: &Flow, checks: &Checks, runner: &Runner, reached: &R
     }
     let publishers = BTreeSet::from_iter(flow.events.iter().map(StoredEvent::service));
     for service in publishers.into_iter().filter(|service| !runner.services.contains_key(*service)) {
-        coverage.skipped(Check::Ends, format!("the events of {service} come from the capture, so an end may be missing"));
+        coverage
+            .skipped(Check::Ends, format!("the events of {service} come from the capture, so an end may be missing"));
+    }
+}
+
+/// A search that a limit has ended cannot tell whether the checks that it has not made were needed.
+pub(crate) fn of_early_end(limit: &str, roles: &EventRoles, coverage: &mut Coverage) {
+    let of_effects = [Check::Undos, Check::RestoredRows].into_iter().filter(|_| !roles.effects.is_empty());
+    for check in [Check::Ends, Check::SameRows].into_iter().chain(of_effects) {
+        if !coverage.is_made(check) {
+            coverage.skipped(check, format!("{limit} ended the search first"));
+        }
     }
 }
 

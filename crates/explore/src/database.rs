@@ -235,7 +235,8 @@ impl Database {
     /// The rows in such a content.
     pub(crate) async fn parse(&mut self, table: &str, text: &str) -> anyhow::Result<Vec<Json>> {
         let select = format!("select to_jsonb(t.*)::text from unnest($1::{table}[]) t");
-        let rows: Vec<String> = sqlx::query_scalar(AssertSqlSafe(select)).bind(text).fetch_all(&mut self.connection).await?;
+        let rows: Vec<String> =
+            sqlx::query_scalar(AssertSqlSafe(select)).bind(text).fetch_all(&mut self.connection).await?;
         rows.iter().map(|row| Ok(Json::parse(row.as_bytes())?)).collect()
     }
 

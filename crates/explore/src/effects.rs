@@ -145,7 +145,8 @@ pub(crate) fn asked_twice(flow: &Flow, roles: &EventRoles) -> Vec<String> {
     let problem = |((event, _), count): ((Named, _), usize)| {
         let undo = roles.effects.values().flatten().find(|undo| roles.is_answered_by(&event.name, undo))?;
         let (request, undo) = (event.shown(), display_name(undo));
-        (count > 1).then(|| format!("{request} occurs {count} times for the key {}, and so asks again for {undo}", event.key))
+        (count > 1)
+            .then(|| format!("{request} occurs {count} times for the key {}, and so asks again for {undo}", event.key))
     };
     counts.into_iter().filter_map(problem).collect()
 }

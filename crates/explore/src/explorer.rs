@@ -17,15 +17,15 @@ use crate::events::Ids;
 use crate::executor::{Executor, Outcome};
 use crate::interleaving::{Interleaving, Trace};
 use crate::precedence::StreamOrder;
+use crate::rows::Values;
 use crate::runner::{Runner, Snapshots};
 use crate::search::{Choice, Kind, System, Taken, Verdict};
-use crate::steps::{Action, History, Step, Steps};
-use crate::rows::Values;
 use crate::sequence::Dependencies;
+use crate::steps::{Action, History, Step, Steps};
 pub(crate) use ends::{End, Reached};
 use outcomes::Tables;
-pub(crate) use standstills::Standstills;
 pub(crate) use plans::{Plan, Planned, Plans};
+pub(crate) use standstills::Standstills;
 
 /// The bounds of a search.
 #[derive(Debug, Clone, Copy)]
@@ -249,7 +249,9 @@ impl<'a> Explorer<'a> {
         history.published.extend(published.iter().map(|event| events.gist(*event)));
         history.scheduled.clone_from(&self.executor.contents[outcome.to].scheduled);
         self.reached.add(outcome);
-        self.reached.scheduled.extend(history.scheduled.iter().map(|it| events[*it].metadata().event_type.qualified_name()));
+        self.reached
+            .scheduled
+            .extend(history.scheduled.iter().map(|it| events[*it].metadata().event_type.qualified_name()));
         let to = self.number_of(ServiceState { content: outcome.to, history, problem: outcome.problem.clone() });
         let deliveries = self.executor.steps.deliveries(&published);
         Ok(Transition { to, published, deliveries, outcome: Some(outcome.clone()) })
@@ -291,7 +293,12 @@ impl<'a> Explorer<'a> {
     /// The subscriber of a step and the result of its outside call, without generated values. None if it makes no call.
     fn call_of(&self, Outcome { task, .. }: &Outcome) -> Option<String> {
         let result = self.values.text(&replay::state::to_json(task.call.as_ref()?));
-        Some(format!("{}/{} {} {result}", task.service, task.name, self.values.without_ids(&task.events[0].metadata().key)))
+        Some(format!(
+            "{}/{} {} {result}",
+            task.service,
+            task.name,
+            self.values.without_ids(&task.events[0].metadata().key)
+        ))
     }
 
     /// `<service>/<name>`.

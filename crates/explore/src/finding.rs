@@ -10,7 +10,7 @@ use crate::rows::Difference;
 pub(crate) struct Finding {
     pub(crate) check: Check,
     pub(crate) problem: String,
-    /// What to do if it is meant.
+    /// The advice on how to fix it, or to accept it.
     pub(crate) remedy: String,
     /// Whether it fails the run.
     pub(crate) fails: bool,
@@ -26,7 +26,7 @@ pub(crate) struct Finding {
 pub(crate) struct TableDifferences {
     /// `<service>/<table>`.
     pub(crate) table: String,
-    /// What each of the two values of a difference is, such as `before` and `after`.
+    /// The labels of the two values of a difference, such as `before` and `after`.
     pub(crate) sides: [&'static str; 2],
     pub(crate) differences: Vec<Difference>,
 }

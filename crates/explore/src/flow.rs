@@ -61,7 +61,7 @@ struct Counterexample {
     is_stall: bool,
 }
 
-/// What the capture has and no order has.
+/// The parts of the capture that no order has.
 #[derive(Default)]
 struct Missed {
     /// Its terminal event.
@@ -96,7 +96,8 @@ impl Exploration<'_> {
         for flow in &earlier {
             let start = self.runner.begin(flow, &base).await?;
             self.runner.steps_run = 0;
-            base = Explorer::new(self.runner, self.checks, (flow, &start), self.limits, Ids::Derived).run_once().await?;
+            base =
+                Explorer::new(self.runner, self.checks, (flow, &start), self.limits, Ids::Derived).run_once().await?;
         }
         let mut explored = self.explore_on(&flow, &base).await?;
         explored.report.began = Some(how);
@@ -117,7 +118,10 @@ impl Exploration<'_> {
                 found = self.search(flow, &start, Ids::Derived).await?;
             }
         }
-        found.findings.iter_mut().for_each(|finding| finding.fails = self.checks.fails_on(finding.check));
+        for finding in &mut found.findings {
+            finding.fails = self.checks.fails_on(finding.check);
+            found.coverage.found(finding.check, finding.fails);
+        }
         let failure = match (&found.failure, found.findings.iter().find(|finding| finding.fails)) {
             (Some(failure), _) => Some(failure.interleaving.to_capture(flow)?),
             (None, Some(finding)) => self.capture_of(flow, &start, &finding.trace).await?,
@@ -211,12 +215,18 @@ impl Exploration<'_> {
 
     fn note_coverage(&self, flow: &Flow, missed: &Missed, found: &mut Search) {
         coverage::of_flow(flow, self.checks, self.runner, &found.reached, &mut found.coverage);
+        if let Some(limit) = &found.ended_by {
+            coverage::of_early_end(limit, &self.checks.roles, &mut found.coverage);
+        }
         found.coverage.made_if(Check::Capture, self.is_within_rounds(flow));
         if let Some(limit) = found.ended_by.as_ref().filter(|_| missed.ending.is_some() || !missed.others.is_empty()) {
             found.coverage.skipped(Check::Capture, format!("{limit} ended the search"));
-        } else if missed.ending.is_none() && !missed.others.is_empty() {
+        } else if missed.ending.is_some() {
+            found.coverage.found(Check::Capture, true);
+        } else if !missed.others.is_empty() {
             let missing = missed.others.join(", ");
-            let reason = format!("no order has {missing}; capture the flows that this needs into the same file, or --load rows");
+            let reason =
+                format!("no order has {missing}; capture the flows that this needs into the same file, or --load rows");
             found.coverage.skipped(Check::Capture, reason);
         }
     }

@@ -1,5 +1,6 @@
 //! One interleaving of a flow's steps, as a timeline and as a flow that a replay follows. No I/O.
 
+use envelope::json::Json;
 use replay::{Delivery, Ending, Flow, StoredEvent, Turn};
 use serde::Serialize;
 use serde_json::Value;
@@ -103,6 +104,14 @@ impl Interleaving {
     }
 }
 
+/// The result of a call as its author wrote it. A library stores it as `{"result": VALUE}`.
+fn plain_result(stored: &str) -> String {
+    match Json::parse(stored.as_bytes()).unwrap_or_default().fields() {
+        [(name, value)] if name == "result" => value.to_string(),
+        _ => stored.to_owned(),
+    }
+}
+
 impl Line {
     /// `own_key` is the key of the flow, which goes without saying.
     pub(crate) fn cells(&self, own_key: &str) -> [String; 4] {
@@ -118,7 +127,7 @@ impl Line {
         };
         let published = Vec::from_iter(self.published.iter().zip(&self.published_keys).map(keyed)).join(", ");
         let result = (!published.is_empty()).then(|| format!("publishes {published}")).or_else(|| self.ending.clone());
-        let call = self.call.as_ref().map(|result| format!("its call returns {result:.60}"));
+        let call = self.call.as_ref().map(|result| format!("its call returns {:.60}", plain_result(result)));
         [self.service.clone(), self.name.clone(), cause, Vec::from_iter(call.into_iter().chain(result)).join("; ")]
     }
 }

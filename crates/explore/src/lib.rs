@@ -49,8 +49,19 @@ use progress::Status;
 /// How long the search has after an interrupt to end its step and to sum up what it has found.
 const SUMS_UP_WITHIN: Duration = Duration::from_secs(3);
 
-/// The exit codes section of `explore --help`.
-pub const EXIT_CODES: &str = "Exit codes:
+/// The end of `explore --help`.
+pub const AFTER_HELP: &str = "Limits:
+  --budget, a million states, 500 steps in one order, 2,000 standstills, and 2,000 states after a failure each end a search.
+  An order stops early at a call with no known result, and beyond --rounds. Its end, its undos and your queries are then not checked.
+  The work multiplies with each subscriber and deadline of one service. Every step reads all rows of its service, so keep --load small.
+  Of captured call results that differ only in ids and times, one stands for all. Those are texts with a digit, unless the field's
+  name ends in code, status, reason or type, and numbers in a field whose name ends in id, ref, reference or number. List a result in
+  explore.json to be sure that it runs.
+  Two services with mesh.key_order may get two independent events in opposite orders, although one stream cannot cause that. The events
+  of another project may also change places, if the earlier one waits for a step of this project.
+  The saved failure holds no duplicate delivery; `explore` on that file finds it again.
+
+Exit codes:
   0  nothing that was run failed
   1  an order or a race failed, or the captured ending is out of reach; with --strict, something was cut short;
      with `thorough` in explore.json, a check was skipped or has a finding

@@ -2,13 +2,12 @@
 //!
 //! [`pairs`] chooses the steps, from two flows or from a flow and its [`copy`], and [`setup`] takes the database to the state before
 //! them. A [`trial`] overlaps them at each point that can matter, while the [`gate`] holds the first transaction. If the result is
-//! that of neither serial order, [`results`] names the fault for the [`report`]. A step also meets its copy where little is left of
+//! that of neither serial order, [`results`] names the fault for the report. A step also meets its copy where little is left of
 //! what they both use up; see [`scarcity`].
 
 mod copy;
 mod gate;
 mod pairs;
-mod report;
 mod results;
 mod scarcity;
 mod setup;
@@ -22,13 +21,13 @@ use sandbox::rows::{Reader, Unstable};
 use crate::explorer::Plan;
 use crate::flow::Explored;
 use crate::progress::Status;
+use crate::report::races::Races;
 use crate::runner::Runner;
 use pairs::{Pair, Rival};
-pub(crate) use report::Races;
 use setup::{Setup, SetupCache};
 use trial::{Finding, Trial};
 
-/// What the races know about the tables of one service.
+/// The tables of one service, as the races read them.
 struct Tables {
     reader: Reader,
     /// The values that differ in every run, as far as the races have shown them.

@@ -1,5 +1,7 @@
 //! The report that `explore` prints.
 
+pub(crate) mod races;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
@@ -12,9 +14,9 @@ use uuid::Uuid;
 use crate::checklist::{Check, Entry, State};
 use crate::finding::{Finding, TableDifferences, Timeline};
 use crate::interleaving::Line;
-use crate::races::Races;
 use crate::rows::Difference;
 use crate::settings::FILE;
+use races::Races;
 
 /// The most differences in one table that the text shows.
 const DIFFERENCES_MAX: usize = 5;
@@ -163,9 +165,7 @@ impl fmt::Display for FlowReport {
             let names = Vec::from_iter(self.skipped_checks.iter().map(ToString::to_string));
             writeln!(f, "  not checked, or not everywhere: {}", names.join(", "))?;
         }
-        self.began
-            .iter()
-            .try_for_each(|how| writeln!(f, "  it ran {how}, as it does not go as captured otherwise"))?;
+        self.began.iter().try_for_each(|how| writeln!(f, "  it ran {how}, as it does not go as captured otherwise"))?;
         self.not_redone
             .iter()
             .try_for_each(|name| writeln!(f, "  {} did not run: its events are the captured ones", Escaped(name)))?;
@@ -175,7 +175,12 @@ impl fmt::Display for FlowReport {
             open.iter().try_for_each(|open| writeln!(f, "    {}", Escaped(open)))?;
         }
         if !self.timeline.is_empty() {
-            writeln!(f, "\n  an order that fails, for the key {}:\n{}", Escaped(&self.key), self.numbered("  ", &self.timeline))?;
+            writeln!(
+                f,
+                "\n  an order that fails, for the key {}:\n{}",
+                Escaped(&self.key),
+                self.numbered("  ", &self.timeline)
+            )?;
         }
         self.problems.iter().try_for_each(|problem| writeln!(f, "  ! {}", Escaped(problem)))?;
         self.findings.iter().try_for_each(|finding| self.write_finding(f, finding))
@@ -191,7 +196,11 @@ impl FlowReport {
                 let column = column.as_deref().unwrap_or("(all)");
                 [column, one, other, row.as_deref().unwrap_or_default()].map(|text| format!("{text:.100}"))
             };
-            write!(f, "{}", table("    ", [header].into_iter().chain(differences.iter().take(DIFFERENCES_MAX).map(cells))))?;
+            write!(
+                f,
+                "{}",
+                table("    ", [header].into_iter().chain(differences.iter().take(DIFFERENCES_MAX).map(cells)))
+            )?;
             if differences.len() > DIFFERENCES_MAX {
                 writeln!(f, "    and {} more, which --json lists", differences.len() - DIFFERENCES_MAX)?;
             }
@@ -212,8 +221,10 @@ impl Report {
     fn write_checklist(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut rows = Vec::new();
         for Entry { check, state, reasons, waiver } in &self.checklist {
-            let mut notes = Vec::from_iter(reasons.iter().cloned().chain(waiver.iter().map(|why| format!("waiver: {why}"))));
-            let first = if notes.is_empty() { check.claim().to_owned() } else { notes.remove(0) };
+            let mut notes =
+                Vec::from_iter(reasons.iter().cloned().chain(waiver.iter().map(|why| format!("waiver: {why}"))));
+            let has_run = matches!(state, State::Made | State::Failed | State::Warned);
+            let first = if has_run || notes.is_empty() { check.claim().to_owned() } else { notes.remove(0) };
             rows.push([check.to_string(), state.to_string(), first]);
             rows.extend(notes.into_iter().map(|note| [String::new(), String::new(), note]));
         }
@@ -226,6 +237,9 @@ impl Report {
         let skipped = Vec::from_iter(skipped.map(|entry| entry.check.to_string())).join(", ");
         let warnings = self.flows.iter().flat_map(|flow| &flow.findings).filter(|finding| !finding.fails).count();
         write!(f, "{}", if self.passed { "passed" } else { "NOT PASSED" })?;
+        if !self.cut_short.is_empty() {
+            write!(f, "; the search was cut short")?;
+        }
         if !skipped.is_empty() {
             write!(f, "; checks skipped: {skipped}")?;
         }
@@ -233,7 +247,9 @@ impl Report {
             write!(f, "; warnings: {warnings}")?;
         }
         match (self.thorough, skipped.is_empty()) {
-            (true, false) => writeln!(f, "\nto accept that a check is skipped, list it under `waive.checks` in {FILE}"),
+            (true, false) if self.cut_short.is_empty() && !self.flows.iter().any(FlowReport::has_failed) => {
+                writeln!(f, "\nto accept that a check is skipped, list it under `waive.checks` in {FILE}")
+            }
             (false, _) if warnings > 0 || !skipped.is_empty() => {
                 writeln!(f, "\nwith \"thorough\": true in {FILE}, a skipped check or a warning fails the run")
             }

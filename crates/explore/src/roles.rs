@@ -82,17 +82,18 @@ impl EventRoles {
             && !self.undos.iter().any(|undo| self.is_answered_by(undo, event))
     }
 
-    /// Whether a request can still take a flow further than the events that it has `published`.
-    pub(crate) fn has_way_ahead(&self, published: &BTreeSet<&str>) -> bool {
+    /// Whether a request can still take a flow further than the events that it has `reached`, by publishing or scheduling them.
+    pub(crate) fn has_way_ahead(&self, reached: &BTreeSet<&str>) -> bool {
+        let has_begun_cycle = reached.iter().any(|event| self.recurring.contains(*event));
         let is_forward = |event: &str| !self.setbacks.contains(event) && !self.entries.contains(event);
         let is_goal = |event: &str| {
             self.is_success(event)
                 || self.rests.contains(event)
                 || self.effects.contains_key(event)
-                || self.recurring.contains(event)
+                || self.recurring.contains(event) && !has_begun_cycle
         };
         let ahead = reachable(&self.reactions, self.requested.iter().map(String::as_str), is_forward);
-        ahead.into_iter().any(|event| is_goal(event) && !published.contains(event))
+        ahead.into_iter().any(|event| is_goal(event) && !reached.contains(event))
     }
 }
 

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cli_base::outcome::Failure;
 
-use crate::database::Database;
 use crate::settings::FILE;
 pub(crate) use compare::{Comparison, Difference};
 pub(crate) use layout::Layout;
@@ -28,14 +27,14 @@ pub(crate) fn table_name(service: &str, layout: &Layout) -> String {
 }
 
 /// Refuses a waiver that names nothing, such as one that a renamed column has left behind.
-pub(crate) fn refuse_unknown(
+pub(crate) fn refuse_unknown<'a>(
     waivers: &BTreeMap<String, String>,
-    databases: &BTreeMap<String, Database>,
+    layouts_by_service: impl Iterator<Item = (&'a String, &'a Vec<Layout>)>,
 ) -> anyhow::Result<()> {
     let mut known = Vec::new();
     let mut tables = Vec::new();
-    for (service, database) in databases {
-        for layout in database.layouts.iter() {
+    for (service, layouts) in layouts_by_service {
+        for layout in layouts {
             let table = table_name(service, layout);
             known.extend(layout.columns.iter().map(|column| format!("{table}.{column}")));
             tables.push(table);

@@ -13,7 +13,7 @@ pub(crate) struct Named {
     pub(crate) key: String,
 }
 
-/// What set a step off.
+/// The cause of a step.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Trigger {
     /// The delivery of this event.
@@ -127,8 +127,13 @@ pub(crate) fn sample(story: &str) -> Run {
     let mut run = Run::default();
     for line in story.split(", ") {
         let (trigger, words) = line.split_once(" >").unwrap();
-        let mut step =
-            Move { service: 0, trigger: Trigger::Event(named(trigger)), published: vec![], scheduled: vec![], call: None };
+        let mut step = Move {
+            service: 0,
+            trigger: Trigger::Event(named(trigger)),
+            published: vec![],
+            scheduled: vec![],
+            call: None,
+        };
         if trigger == "request" {
             step.trigger = Trigger::Input(run.impulses().len());
         } else if let Some(due) = trigger.strip_prefix("due:").map(named) {

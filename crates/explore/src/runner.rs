@@ -15,6 +15,9 @@ use crate::database::{Database, Outbox, Snapshot};
 use crate::events::name_of;
 use crate::progress::Status;
 
+/// How the effect of a second delivery is introduced.
+pub(crate) const DUPLICATE: &str = "a duplicate";
+
 /// A snapshot of each service's database.
 pub(crate) type Snapshots = BTreeMap<String, Snapshot>;
 
@@ -175,8 +178,8 @@ impl Runner {
     /// Delivers an event a second time. Returns the effect of that, which should be none.
     pub(crate) async fn duplicate(&mut self, from: &Snapshot, task: &Task) -> anyhow::Result<Option<String>> {
         let (_, ran) = self.send(from, task, true).await?;
-        let published = ran.events.published.first().map(|event| format!("a duplicate publishes {}", name_of(event)));
-        Ok(published.or(ran.changed.first().map(|table| format!("a duplicate changes the table {table}"))))
+        let published = ran.events.published.first().map(|event| format!("{DUPLICATE} publishes {}", name_of(event)));
+        Ok(published.or(ran.changed.first().map(|table| format!("{DUPLICATE} changes the table {table}"))))
     }
 
     /// Sends a task to a service that is rewound to `from`.

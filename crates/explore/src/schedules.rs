@@ -37,7 +37,8 @@ impl<'a> Pending<'a> {
     fn events_since_cause(&self, scheduled_at: usize) -> impl Iterator<Item = &'a Named> {
         let moves = &self.run.moves;
         let cause = moves[scheduled_at].consumed();
-        let caused_at = cause.and_then(|cause| moves[..scheduled_at].iter().rposition(|it| it.published.contains(cause)));
+        let caused_at =
+            cause.and_then(|cause| moves[..scheduled_at].iter().rposition(|it| it.published.contains(cause)));
         let later = moves.iter().enumerate().skip(caused_at.unwrap_or(scheduled_at) + 1);
         let events = later.filter(move |(index, _)| *index != scheduled_at).flat_map(|(_, step)| &step.published);
         events.filter(|event| self.is_about_key(event))
@@ -45,11 +46,12 @@ impl<'a> Pending<'a> {
 
     /// The event with which its service has taken the flow as far as it goes, as when an environment is ready.
     fn last_goal(&self, scheduled_at: usize, since: &[&'a Named]) -> Option<&'a Named> {
-        let published = BTreeSet::from_iter(since.iter().map(|event| event.name.as_str()));
+        let scheduled = self.run.waiting.iter().map(|waiting| &waiting.event).filter(|event| self.is_about_key(event));
+        let reached = BTreeSet::from_iter(since.iter().copied().chain(scheduled).map(|event| event.name.as_str()));
         let is_limit_of_wait = self.waiting.due_in + Duration::from_mins(1) < LIFETIME_MIN;
         let mut own = self.later_steps_of_service(scheduled_at).flat_map(|step| &step.published);
         let last = own.rfind(|event| self.is_about_key(event));
-        last.filter(|_| is_limit_of_wait && !self.roles.has_way_ahead(&published))
+        last.filter(|_| is_limit_of_wait && !self.roles.has_way_ahead(&reached))
     }
 
     /// The answer to a question that has the deadline's name, as `ApprovalRequested` has that of `ApprovalExpired`, once the service
@@ -86,7 +88,8 @@ impl<'a> Pending<'a> {
             });
             self.is_about_key(event) && (ends_flow || undoes_beginning)
         };
-        let events = moves.iter().enumerate().flat_map(|(index, it)| it.published.iter().map(move |event| (index, event)));
+        let events =
+            moves.iter().enumerate().flat_map(|(index, it)| it.published.iter().map(move |event| (index, event)));
         if let Some((stopped_at, stop)) = events.rev().find(stops) {
             let mut later = moves[stopped_at + 1..].iter().flat_map(|step| &step.published);
             let is_reopened = later.any(|it| self.roles.after_end.contains(&it.name) && self.may_begin_renewal(it));

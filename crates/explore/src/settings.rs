@@ -28,7 +28,7 @@ pub(crate) struct Settings {
     pub(crate) waive: Waivers,
 }
 
-/// What the project accepts, each with its reason.
+/// The gaps and differences that the project accepts, each with its reason.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Waivers {

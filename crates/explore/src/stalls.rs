@@ -168,7 +168,7 @@ pub(crate) fn depends_on_absent_service(catalogue: &Catalogue, running: &Service
     absent.flat_map(|entry| &entry.reactions).any(|it| !it.emits.is_empty() && published.contains(it.on.as_str()))
 }
 
-/// What another order shows about a standstill.
+/// The evidence of another order that a standstill is a stall.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Overtaken {
     /// Whether the other order got to a point that the flow is plainly meant to reach.
@@ -193,18 +193,17 @@ pub(crate) fn overtaken(
         return None;
     }
     let mut own = run.counts();
-    let mut is_extra = |event: &&Named| match own.get_mut(event.name.as_str()) {
+    let is_extra = |event: &&Named| match own.get_mut(event.name.as_str()) {
         Some(count @ 1..) => {
             *count -= 1;
             false
         }
         _ => true,
     };
-    let mut extra = Vec::from_iter(other.published().filter(&mut is_extra));
-    let renewals = other.waiting.iter().map(|waiting| &waiting.event);
-    let renewal = renewals.into_iter().find(|it| roles.recurring.contains(&it.name) && !run.is_waiting_for(&it.name));
-    extra.extend(renewal);
-    let last = extra.last()?;
+    let extra = Vec::from_iter(other.published().filter(is_extra));
+    let mut scheduled = other.waiting.iter().map(|waiting| &waiting.event);
+    let renewal = scheduled.find(|it| roles.recurring.contains(&it.name) && !run.is_waiting_for(&it.name));
+    let last = extra.last().copied().or(renewal)?;
 
     let has_cancelled_deadline = run.waiting.iter().any(|waiting| !other.is_waiting_for(&waiting.event.name));
     let has_arrived = matches!(its_reading, Reading::Ended | Reading::Rests) || has_cancelled_deadline;

@@ -145,7 +145,11 @@ impl Steps {
     pub(crate) fn causes(&self, step: Step) -> Vec<Uuid> {
         let Action::Input(input) = step.action else { return self.consumed(step).into_iter().collect() };
         let Input { cause, after, .. } = &self.inputs[input];
-        cause.iter().copied().chain(after.iter().flat_map(|it| self.events_of(*it)).map(StoredEvent::occurrence)).collect()
+        cause
+            .iter()
+            .copied()
+            .chain(after.iter().flat_map(|it| self.events_of(*it)).map(StoredEvent::occurrence))
+            .collect()
     }
 
     /// The events of all requests, timer ticks and other services.

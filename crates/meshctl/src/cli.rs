@@ -64,7 +64,7 @@ enum Verb {
     #[command(after_help = crate::commands::replay::EXIT_CODES)]
     Replay(Replay),
     /// Run every distinct order of a flow's steps on the real handlers, and race flows against each other
-    #[command(after_help = explore::EXIT_CODES)]
+    #[command(after_help = explore::AFTER_HELP)]
     Explore(Explore),
     /// Draw or check the graph of events, publishers and subscribers
     Graph(Draw),

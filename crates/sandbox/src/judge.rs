@@ -45,7 +45,8 @@ pub struct Judged<'a> {
     started: Vec<Uuid>,
     /// Whether it is the first one, about which a report is.
     is_main: bool,
-    is_started: bool,
+    /// Whether another of the flows has started it.
+    pub is_started: bool,
 }
 
 /// The flows of one run, beside those of its capture.
@@ -70,7 +71,8 @@ impl Judge {
     pub fn new(catalogue: Catalogue, roles: &Roles) -> Self {
         let kinds = Kinds::new(&catalogue.services, &catalogue.flows, [].into()).with_roles(roles);
         // A flow without an end can still be judged by where it rests.
-        let can_be_judged = |flow: &&Declaration| !flow.terminal.is_empty() || !flow.steps.is_empty() || !roles.rests.is_empty();
+        let can_be_judged =
+            |flow: &&Declaration| !flow.terminal.is_empty() || !flow.steps.is_empty() || !roles.rests.is_empty();
         let with_ends = kinds.flows().filter(can_be_judged);
         let ending_kinds = with_ends.map(|flow| Kind::new(flow, &catalogue, roles)).collect();
         Self { catalogue, kinds, roles: roles.clone(), ending_kinds }
@@ -88,7 +90,14 @@ impl Judge {
             let timeline = Timeline::of(flow_id, events, &self.kinds, clock::now())?;
             let kind = self.ending_kinds.iter().find(|it| Some(&it.declaration.name) == timeline.kind.as_ref())?;
             let started = sorted.links.started(flow_id).iter().map(|link| link.flow_id).collect();
-            Some(Judged { kind, ending: timeline.ending(&self.kinds), timeline, started, is_main: false, is_started: false })
+            Some(Judged {
+                kind,
+                ending: timeline.ending(&self.kinds),
+                timeline,
+                started,
+                is_main: false,
+                is_started: false,
+            })
         };
         let mut flows = Vec::from_iter(sorted.flows.into_iter().filter_map(judged));
         flows.sort_by_key(|flow| flow.timeline.facts.first().map(|event| event.stream_sequence));

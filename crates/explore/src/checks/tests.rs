@@ -79,7 +79,8 @@ fn each_linked_flow_is_judged_on_its_own_and_may_rest_reopen_or_be_refunded() {
         let run = flow(&format!("{begun}, {sequel}"));
         let running = running();
         let trial = checks.judge.trial(&flow(DONE), &run, &running);
-        let problems = [checks.miscounted(&flow(DONE), &run, &trial), checks.declared(&run, &trial)].concat();
+        let problems = checks.miscounted(&flow(DONE), &run, &trial).into_iter().chain(checks.declared(&run, &trial));
+        let problems = Vec::from_iter(problems.map(|problem| problem.text));
         assert_eq!(problems.join("; "), expected, "{begun}, {sequel}");
     }
 }
@@ -97,7 +98,11 @@ fn a_flow_is_wholly_undone_once_it_has_ended_and_each_effect_has_its_undo() {
         ("held a a 0, cancelled a a 1, released a a 2", Undone::No),
     ] {
         let running = running();
-        assert_eq!(checks.undone(&flow(run), &checks.judge.trial(&flow(DONE), &flow(run), &running)), expected, "{run}");
+        assert_eq!(
+            checks.undone(&flow(run), &checks.judge.trial(&flow(DONE), &flow(run), &running)),
+            expected,
+            "{run}"
+        );
     }
 }
 

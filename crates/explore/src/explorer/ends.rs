@@ -6,13 +6,17 @@ use replay::Flow;
 use sandbox::judge::{Judged, Trial, names};
 
 use super::{Explorer, Halt, State};
-use crate::checks::Undone;
+use crate::checklist::Check;
+use crate::checks::{Problem, Undone, problems_of};
 use crate::events::{first_versions, name_of};
 use crate::executor::Outcome;
-use crate::search::{Choice, System, Verdict};
 use crate::roles::Reactions;
 use crate::run::Named;
+use crate::runner::DUPLICATE;
+use crate::search::{Choice, System, Verdict};
 use crate::steps::Step;
+
+const LACKS_ROWS: &str = "if that request needs rows from a route that is not recorded, such as an upload, give them with --load SERVICE=FILE.sql";
 
 /// The endings, events and subscribers that any interleaving of a flow got to.
 #[derive(Debug, Default)]
@@ -39,6 +43,8 @@ pub(crate) struct Reached {
     pub(crate) tables: BTreeSet<(String, String)>,
     /// Whether some order ran to its end, with nothing scheduled and no call failing.
     pub(crate) has_whole_order: bool,
+    /// The checks that some order has failed.
+    pub(crate) failed_checks: BTreeSet<Check>,
     /// Whether some order had more than one flow.
     pub(crate) has_several_flows: bool,
     /// In how many ways the orders differ in their requests, call results and events.
@@ -64,12 +70,13 @@ impl Reached {
         self.events.extend(names());
     }
 
-    fn verdict(&mut self, ending: String, problems: Vec<String>) -> Verdict {
+    fn verdict(&mut self, ending: String, problems: Vec<Problem>) -> Verdict {
+        self.failed_checks.extend(problems.iter().map(|problem| problem.check));
         let number = self.endings.iter().position(|known| *known == ending).unwrap_or_else(|| {
             self.endings.push(ending);
             self.endings.len() - 1
         });
-        Verdict { ending: number, problems }
+        Verdict { ending: number, problems: problems.into_iter().map(|problem| problem.text).collect() }
     }
 
     /// Why some interleavings were not followed to their end.
@@ -84,8 +91,14 @@ impl Reached {
 
 impl Explorer<'_> {
     pub(super) async fn judge(&mut self, state: &State, path: &[Choice<Step>]) -> anyhow::Result<Verdict> {
-        let mut problems = self.failed_steps(state);
-        problems.extend(self.declined(state).filter(|_| path.is_empty()));
+        let of_step = |text: String| Problem {
+            check: if text.contains(DUPLICATE) { Check::Duplicates } else { Check::Handlers },
+            text,
+        };
+        let mut problems = Vec::from_iter(self.failed_steps(state).into_iter().map(of_step));
+        if let Some(refusal) = self.declined(state).filter(|_| path.is_empty()) {
+            problems.extend(problems_of(Check::Handlers, [refusal, LACKS_ROWS.to_owned()]));
+        }
         if !problems.is_empty() {
             return Ok(self.reached.verdict("a step fails".to_owned(), problems));
         }
@@ -95,25 +108,26 @@ impl Explorer<'_> {
         let trial = checks.judge.trial(self.captured, &flow, &running);
         let services = || state.services.iter().map(|state| &self.states[*state]);
         let failing = Vec::from_iter(services().flat_map(|it| &it.history.failing).map(|step| self.taker(*step)));
-        let waiting = Vec::from_iter(self.scheduled(state).map(|(_, event)| name_of(&self.executor.steps.events[event])));
+        let waiting =
+            Vec::from_iter(self.scheduled(state).map(|(_, event)| name_of(&self.executor.steps.events[event])));
         let ends = trial.flows.first().map(|main| main.timeline.ended_with.clone()).unwrap_or_default();
         let mut ending = describe(&trial);
         problems.extend(checks.miscounted(self.captured, &flow, &trial));
         let violation = state.dependencies.violation(&checks.before, &Vec::from_iter(first_versions(&flow.events)));
-        problems.extend(violation.map(|violation| violation.problem));
+        problems.extend(problems_of(Check::Before, violation.map(|violation| violation.problem)));
         if !waiting.is_empty() || failing.iter().any(|it| self.reached.lacks_result.contains(it)) {
             ending += ", cut short";
         } else if failing.is_empty() {
             self.reached.has_whole_order = true;
             problems.extend(checks.declared(&flow, &trial));
-            problems.extend(self.queries(state, &flow).await?);
+            problems.extend(problems_of(Check::Sql, self.queries(state, &flow).await?));
         } else {
             ending += ", while a call keeps failing";
         }
         if let [caller] = &failing[..] {
             let open = self.reached.left_open.entry(caller.clone()).or_default();
             open.extend(ends.is_empty().then(|| "it has no terminal event".to_owned()));
-            open.extend(checks.declared(&flow, &trial));
+            open.extend(checks.declared(&flow, &trial).into_iter().map(|problem| problem.text));
         }
         if problems.is_empty() && failing.is_empty() {
             self.ends.push(End {
@@ -138,11 +152,14 @@ impl Explorer<'_> {
     /// If a failing path breaks a rule of sequence only in principle, rearranges its independent steps so that the timeline shows it.
     pub(crate) fn clearest(&self, path: Vec<Choice<Step>>) -> Vec<Choice<Step>> {
         let transitions = self.along(&path);
-        let state = path.iter().zip(&transitions).fold(self.start(), |state, ((step, _), it)| self.after(&state, *step, it));
+        let state =
+            path.iter().zip(&transitions).fold(self.start(), |state, ((step, _), it)| self.after(&state, *step, it));
         let flow = self.interleaving(&path).flow;
-        let violation = state.dependencies.violation(&self.checks.before, &Vec::from_iter(first_versions(&flow.events)));
-        let is_too_early =
-            |event: &usize| violation.as_ref().is_some_and(|it| it.too_early == self.executor.steps.events[*event].occurrence());
+        let violation =
+            state.dependencies.violation(&self.checks.before, &Vec::from_iter(first_versions(&flow.events)));
+        let is_too_early = |event: &usize| {
+            violation.as_ref().is_some_and(|it| it.too_early == self.executor.steps.events[*event].occurrence())
+        };
         let Some(last) = transitions.iter().position(|it| it.published.iter().any(is_too_early)) else { return path };
         let first = self.needed(&path[..=last]);
         first.iter().chain(path.iter().filter(|choice| !first.contains(choice))).copied().collect()
@@ -175,9 +192,10 @@ fn describe(trial: &Trial<'_>) -> String {
         ([], ends) => names(ends, " and "),
     };
     let Some((main, started)) = trial.flows.split_first() else { return NO_END.to_owned() };
+    let which = if started.iter().all(|flow| flow.is_started) { "started" } else { "other" };
     let started = BTreeSet::from_iter(started.iter().map(ending));
     if started.is_empty() {
         return ending(main);
     }
-    format!("{} (started flows: {})", ending(main), Vec::from_iter(started).join(", "))
+    format!("{} ({which} flows: {})", ending(main), Vec::from_iter(started).join(", "))
 }

@@ -6,8 +6,9 @@ use std::rc::Rc;
 use envelope::json::Json;
 
 use super::{End, Explorer, Halt};
-use crate::checks::Undone;
+use crate::calls::rewrite;
 use crate::checklist::Check;
+use crate::checks::Undone;
 use crate::database::Snapshot;
 use crate::executor::Outcome;
 use crate::finding::{Finding, TableDifferences, Timeline};
@@ -16,7 +17,7 @@ use crate::run::Named;
 use crate::settings::FILE;
 use crate::steps::{Action, Step};
 
-/// What is known about the tables of all services during one search.
+/// The knowledge about the tables of all services that one search has gathered.
 #[derive(Default)]
 pub(super) struct Tables {
     /// The rows of each content of a table, by the table and the text of that content.
@@ -48,7 +49,8 @@ impl Explorer<'_> {
             groups.entry(self.signature(&end.halt, &mut texts)).or_default().push(&end.halt);
         }
         self.reached.distinct_outcomes = groups.len() as u64;
-        let mut pairs = Vec::from_iter(groups.values().flat_map(|group| group[1..].iter().map(|other| [group[0], *other])));
+        let mut pairs =
+            Vec::from_iter(groups.values().flat_map(|group| group[1..].iter().map(|other| [group[0], *other])));
         pairs.sort_by_key(|[one, other]| one.path.len() + other.path.len());
         let mut findings = Vec::new();
         for table in self.compared_tables() {
@@ -61,7 +63,8 @@ impl Explorer<'_> {
                 let between = |table: &Comparison<'_>, rows: &[&[Row]]| table.between(rows[0], rows[1], rows[2]);
                 let differences = self.differences(&table, &[table.service, one, other], pair, between).await?;
                 if !differences.is_empty() {
-                    let problem = format!("two orders publish the same events, and leave different rows in {}", table.name);
+                    let problem =
+                        format!("two orders publish the same events, and leave different rows in {}", table.name);
                     let sides = ["one order", "the other"];
                     let found = TableDifferences { table: table.name.clone(), sides, differences };
                     findings.push(self.finding(Check::SameRows, problem, found, table.service, pair));
@@ -82,7 +85,9 @@ impl Explorer<'_> {
                 // A flow that has succeeded may keep what it has used, except in the tables that its undos write.
                 let is_undo = |event| self.checks.roles.undos.contains(&Named::of(event).name);
                 let is_given_back = writes.iter().any(|(.., outcome)| outcome.published.iter().any(is_undo));
-                if *undone == Undone::AfterSuccess && !is_given_back || !compared.insert(self.content_at(halt, table.service)) {
+                if *undone == Undone::AfterSuccess && !is_given_back
+                    || !compared.insert(self.content_at(halt, table.service))
+                {
                     continue;
                 }
                 let history = Vec::from_iter([table.service].into_iter().chain(writes.iter().map(|(.., it)| it.to)));
@@ -124,7 +129,8 @@ impl Explorer<'_> {
         tables.flat_map(|(table, columns)| columns.iter().map(move |column| format!("{table}.{column}"))).collect()
     }
 
-    /// Equal for orders that had the same requests and call results, and have published and scheduled the same events.
+    /// Equal for orders that had the same requests and call results, and have published and scheduled the same events. The numbers in
+    /// events do not count, because a wrong amount is often in an event as well as in a row.
     fn signature(&self, halt: &Halt, texts: &mut HashMap<usize, String>) -> Vec<String> {
         let mut events = Vec::from_iter(self.scheduled(&halt.state).map(|(_, event)| event));
         let mut signature = Vec::new();
@@ -139,8 +145,13 @@ impl Explorer<'_> {
             let text = texts.entry(number).or_insert_with(|| {
                 let event = &self.executor.steps.events[number];
                 let key = self.values.without_ids(&event.metadata().key);
-                let body = self.values.text(&Json::parse(&event.raw().body).unwrap_or_default());
-                format!("{} {key} {body}", event.metadata().event_type)
+                let mut body = Json::parse(&event.raw().body).unwrap_or_default();
+                rewrite(&mut body, "", &mut |_, value| {
+                    if value.as_str().is_none_or(|text| text.parse::<f64>().is_ok()) {
+                        *value = Json::Number("0".to_owned());
+                    }
+                });
+                format!("{} {key} {}", event.metadata().event_type, self.values.text(&body))
             });
             signature.push(text.clone());
         }
@@ -162,7 +173,8 @@ impl Explorer<'_> {
             all.push(self.rows_of(table, &self.executor.contents[*content].snapshot.clone()).await?);
         }
         let rows = Vec::from_iter(all.iter().map(|rows| &rows[..]));
-        let remaining = |this: &Self| compare(&Comparison { layout: &table.layout, ignored: &this.ignored_in(table) }, &rows);
+        let remaining =
+            |this: &Self| compare(&Comparison { layout: &table.layout, ignored: &this.ignored_in(table) }, &rows);
         if remaining(self).is_empty() {
             return Ok(Vec::new());
         }
@@ -202,7 +214,8 @@ impl Explorer<'_> {
             let Some(again) = self.executor.repeat(from, step, &outcome.task).await? else { continue };
             let first = self.rows_of(table, &self.executor.contents[outcome.to].snapshot.clone()).await?;
             let second = self.rows_of(table, &again).await?;
-            let differences = Comparison { layout: &layout, ignored: &self.ignored_in(table) }.between(&[], &first, &second);
+            let differences =
+                Comparison { layout: &layout, ignored: &self.ignored_in(table) }.between(&[], &first, &second);
             let columns = differences.into_iter().filter_map(|difference| difference.column);
             self.tables.ignored.entry(table.name.clone()).or_default().extend(columns);
         }
@@ -233,7 +246,8 @@ impl Explorer<'_> {
         let mut tables = Vec::new();
         for (service, (name, database)) in self.executor.runner.databases.iter().enumerate() {
             let is_written = |layout: &&Layout| self.reached.tables.contains(&(name.clone(), layout.name.clone()));
-            let table = |layout: &Layout| Table { service, layout: layout.clone(), name: rows::table_name(name, layout) };
+            let table =
+                |layout: &Layout| Table { service, layout: layout.clone(), name: rows::table_name(name, layout) };
             tables.extend(database.layouts.iter().filter(is_written).map(table));
         }
         tables.retain(|table| !self.checks.waivers.rows.contains_key(&table.name));
@@ -258,7 +272,14 @@ impl Explorer<'_> {
     }
 
     /// The timelines have only the steps of the table's service, since no other step touches its rows.
-    fn finding(&self, check: Check, problem: String, rows: TableDifferences, service: usize, halts: &[&Halt]) -> Finding {
+    fn finding(
+        &self,
+        check: Check,
+        problem: String,
+        rows: TableDifferences,
+        service: usize,
+        halts: &[&Halt],
+    ) -> Finding {
         let name = &self.executor.steps.services[service];
         let titles = if halts.len() == 1 { &["the order"][..] } else { &rows.sides };
         let timeline = |(halt, title): (&&Halt, &&str)| {

@@ -86,7 +86,9 @@ impl Explorer<'_> {
         }
         halts.sort_by_key(|halt| halt.path.len());
         let mut seen = HashSet::new();
-        halts.retain(|it| it.state.pending.is_empty() && self.failed_steps(&it.state).is_empty() && seen.insert(it.state.clone()));
+        halts.retain(|it| {
+            it.state.pending.is_empty() && self.failed_steps(&it.state).is_empty() && seen.insert(it.state.clone())
+        });
         for halt in &mut halts {
             halt.path = [&from.path[..], &[(step, 0)], &halt.path].concat();
         }

@@ -12,7 +12,7 @@ use crate::schedules::Pending;
 use crate::settings::FILE;
 use crate::stalls::{self, Overtaken, Reading, STALLS, Standstill};
 
-/// What the standstills of a flow show about stalls.
+/// The stalls that the standstills of a flow show.
 #[derive(Default)]
 pub(crate) struct Stalls {
     /// The shortest order that certainly stalls, with its problems.
@@ -48,7 +48,8 @@ impl Explorer<'_> {
                     continue;
                 }
                 (Reading::Unknown, None) => {
-                    coverage.skipped(Check::Stalls, format!("nothing says whether a flow may stand still after {last}"));
+                    coverage
+                        .skipped(Check::Stalls, format!("nothing says whether a flow may stand still after {last}"));
                     continue;
                 }
                 _ => continue,
@@ -56,6 +57,9 @@ impl Explorer<'_> {
             if stalls.failure.as_ref().is_none_or(|(known, _)| point.halt.path.len() < known.path.len()) {
                 stalls.failure = Some((point.halt.clone(), problems));
             }
+        }
+        if stalls.failure.is_some() {
+            coverage.found(Check::Stalls, true);
         }
         coverage.made_if(Check::Stalls, !read.is_empty());
         let shortest = suspicions.into_iter().min_by_key(|(point, _)| point.halt.path.len());
@@ -94,7 +98,11 @@ impl Explorer<'_> {
         for (node, is_healthy) in standstills.nodes.iter().zip(&stalls.is_healthy) {
             let run = &node.point.run;
             let is_healthy = *is_healthy
-                && !stalls::depends_on_absent_service(&self.checks.judge.catalogue, &self.executor.runner.services, run);
+                && !stalls::depends_on_absent_service(
+                    &self.checks.judge.catalogue,
+                    &self.executor.runner.services,
+                    run,
+                );
             for waiting in run.waiting.iter().filter(|waiting| !roles.recurring.contains(&waiting.event.name)) {
                 let name = &waiting.event.name;
                 let consequences = reachable(&self.reached.reactions, [name.as_str()], |_| true);
@@ -116,7 +124,7 @@ impl Explorer<'_> {
         Ok(findings.into_values().collect())
     }
 
-    /// What the steps from a standstill to its sequel do, unless that is nothing or is expected after an end.
+    /// The effect of the steps from a standstill to its sequel, unless they have none or it is expected after an end.
     async fn effect_of(&mut self, point: &Point, sequel: &Point) -> anyhow::Result<Option<String>> {
         let published = Vec::from_iter(sequel.run.since(&point.run)[1..].iter().flat_map(|step| &step.published));
         Ok(match published.first() {
@@ -170,7 +178,7 @@ impl Explorer<'_> {
     }
 }
 
-/// What the standstills show about one recurring event.
+/// The usual course of one recurring event, as the standstills show it.
 #[derive(Default)]
 struct Cycle {
     /// The requests after which it is no longer scheduled.
@@ -215,5 +223,7 @@ fn fires(sequel: &Point, point: &Point, event: &Named) -> bool {
 }
 
 fn remedy(event: &str) -> String {
-    format!("cancel it, or let its handler ignore it; if that is meant, list {event:?} under `waive.scheduled` in {FILE}")
+    format!(
+        "cancel it, or let its handler ignore it; if that is meant, list {event:?} under `waive.scheduled` in {FILE}"
+    )
 }

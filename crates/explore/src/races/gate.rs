@@ -55,7 +55,7 @@ pub(super) enum Point {
     Access(u32),
 }
 
-/// What the second step did while the first was held.
+/// The progress of the second step while the first was held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Meanwhile {
     Ended,

@@ -9,10 +9,10 @@ use sandbox::rows::leaves;
 use uuid::Uuid;
 
 use super::copy::Renaming;
-use super::report::RacingStep;
 use crate::events::name_of;
 use crate::explorer::{Plan, Planned};
 use crate::flow::Explored;
+use crate::report::races::RacingStep;
 use crate::runner::Task;
 
 /// Where the second step of a pair comes from.

@@ -4,10 +4,10 @@ use envelope::json::Json;
 use replay::StoredEvent;
 use sandbox::rows::{Rows, Unstable};
 
-use super::report::Fault;
 use crate::events::name_of;
+use crate::report::races::Fault;
 
-/// What one or two steps have left behind.
+/// The result of one or two steps.
 #[derive(Clone)]
 pub(super) struct RunResult {
     /// The rows of the service's tables.

@@ -8,9 +8,9 @@ use sandbox::rows::{Rows, Unstable};
 use super::Tables;
 use super::gate::{self, Meanwhile, Overlap, Point};
 use super::pairs::Pair;
-use super::report::{Fault, Race, RaceRows};
 use super::results::{Evidence, RunResult, intersection};
 use super::setup::Setup;
+use crate::report::races::{Fault, Race, RaceRows};
 use crate::runner::{Runner, Task};
 
 /// The most points before its commit at which a transaction is held.
@@ -264,7 +264,7 @@ impl<'a> Trial<'a> {
         self.run_in_turn(sides).await
     }
 
-    /// What the steps write when they run in turn. A deadlock has no result to compare, but these rows show what it is about.
+    /// The rows that the steps write when they run in turn. A deadlock has no result to compare, but these rows show what it is about.
     async fn rows_written(&mut self, order: Order) -> anyhow::Result<Vec<RaceRows>> {
         let before = self.run_from_start(&[]).await?;
         let in_turn = self.run_from_start(&[order.first, order.second]).await?;

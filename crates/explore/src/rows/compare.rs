@@ -199,7 +199,8 @@ mod tests {
     fn found(compare: impl Fn(&Comparison<'_>) -> Vec<Difference>) -> String {
         let layout = Layout { key: vec!["id".into()], numbered: vec!["id".into()], ..Layout::default() };
         let differences = compare(&Comparison { layout: &layout, ignored: &["note".to_owned()].into() });
-        let describe = |it: &Difference| format!("{}: {}", it.column.as_deref().unwrap_or("row"), it.values.join(" / "));
+        let describe =
+            |it: &Difference| format!("{}: {}", it.column.as_deref().unwrap_or("row"), it.values.join(" / "));
         Vec::from_iter(differences.iter().map(describe)).join("; ")
     }
 

@@ -55,7 +55,8 @@ impl Layout {
 
     /// The primary key of a row, as `sku = "mug"`. None if the table has no primary key.
     pub(crate) fn key_of(&self, row: &Row) -> Option<String> {
-        let parts = self.key.iter().map(|column| format!("{column} = {}", row.get(column).map_or("<time>", String::as_str)));
+        let parts =
+            self.key.iter().map(|column| format!("{column} = {}", row.get(column).map_or("<time>", String::as_str)));
         (!self.key.is_empty()).then(|| Vec::from_iter(parts).join(", "))
     }
 }

@@ -148,7 +148,8 @@ mod tests {
     fn a_text_without_ids_stays_as_it_is() {
         let mut random = fastrand::Rng::with_seed(3);
         for _ in 0..500 {
-            let text = String::from_iter((0..random.usize(..40)).map(|_| ['a', 'é', ' ', '/', '-', '€'][random.usize(..6)]));
+            let text =
+                String::from_iter((0..random.usize(..40)).map(|_| ['a', 'é', ' ', '/', '-', '€'][random.usize(..6)]));
             assert_eq!(Values::default().without_ids(&text), text);
         }
     }

@@ -42,7 +42,11 @@ fn a_wait_is_over_after_a_success_at_the_last_goal_or_after_the_answer_of_its_na
         // The deadline of the whole flow still waits for the approval.
         (true, "env_requested > +env_expired, x > approval_requested".to_owned(), ""),
         (true, "env_requested > approval_requested +approval_expired".to_owned(), ""),
-        (true, "env_requested > approval_requested +approval_expired, request > approved, approved > x".to_owned(), "approved"),
+        (
+            true,
+            "env_requested > approval_requested +approval_expired, request > approved, approved > x".to_owned(),
+            "approved",
+        ),
         (true, "env_requested > approval_requested +hold_expired, request > approved, approved > x".to_owned(), ""),
         // After a failure, the deadline may be what undoes a step.
         (false, "env_requested > +env_expired, x > env_failed".to_owned(), ""),

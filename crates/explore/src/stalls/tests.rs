@@ -108,7 +108,8 @@ fn an_order_has_stalled_if_another_with_the_same_requests_gets_further() {
         ("request > paid, paid > ready", Reading::Rests, None),
     ] {
         let run = sample(BOOKED);
-        let found = overtaken(&roles, (&run, &Reading::Unknown), (&sample(&format!("{BOOKED}, {other}")), &its_reading));
+        let found =
+            overtaken(&roles, (&run, &Reading::Unknown), (&sample(&format!("{BOOKED}, {other}")), &its_reading));
         assert_eq!(found.map(|it| it.is_certain), is_certain, "{other}");
     }
     // An optional event on the way is no sign of a stall.

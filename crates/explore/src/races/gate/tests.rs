@@ -3,8 +3,8 @@ use sqlx::postgres::PgDatabaseError;
 use testkit::{Postgres, PostgresOptions};
 
 use super::*;
-use crate::races::report::Fault;
 use crate::races::results::{Evidence, RunResult};
+use crate::report::races::Fault;
 
 const TABLES: &str = "
     create table flight (id int primary key, code int unique, seats int);
@@ -43,7 +43,7 @@ impl Bed {
         Self { gate, first, second, _server: server }
     }
 
-    /// What the second transaction does while the first is held at a point. Only a deadlock may fail either.
+    /// The progress of the second transaction while the first is held at a point. Only a deadlock may fail either.
     async fn overlap(&mut self, point: Point, first: &'static str, second: &'static str) -> Option<Meanwhile> {
         execute(&mut self.gate, RESET).await.unwrap();
         let first = execute(&mut self.first, first);

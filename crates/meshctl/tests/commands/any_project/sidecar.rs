@@ -1,10 +1,10 @@
 //! Tests services in other languages: their descriptions, their generated projects, and one adapter of each library.
 
 mod described;
+mod explore;
 mod joins;
 mod libraries;
 mod new;
-#[expect(dead_code, reason = "the system tests use the rest")]
 mod project;
 #[expect(dead_code, reason = "the system tests use the rest")]
 mod suite;

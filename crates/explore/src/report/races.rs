@@ -10,7 +10,7 @@ use serde::Serialize;
 /// The most rows of one result that the text shows.
 const ROWS_MAX: usize = 12;
 
-/// What the races have found so far.
+/// The results of the races so far.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Races {
     /// The pairs of steps that were overlapped, by service.
@@ -27,23 +27,23 @@ pub(crate) struct Races {
 /// Two steps whose overlap goes wrong.
 #[derive(Debug, Serialize)]
 pub(crate) struct Race {
-    pub(super) service: String,
-    pub(super) fault: Fault,
+    pub(crate) service: String,
+    pub(crate) fault: Fault,
     /// The step that was held, and the step that ran meanwhile.
-    pub(super) steps: [RacingStep; 2],
+    pub(crate) steps: [RacingStep; 2],
     /// Where the first step was held.
-    pub(super) held: String,
+    pub(crate) held: String,
     /// Whether the second step waited for a lock of the first.
-    pub(super) second_waited: bool,
+    pub(crate) second_waited: bool,
     /// How many further copies of the flow had come before.
-    pub(super) after_copies: u64,
+    pub(crate) after_copies: u64,
     /// The rows and events in which the results differ; of a deadlock, the rows that the steps write.
-    pub(super) rows: Vec<RaceRows>,
+    pub(crate) rows: Vec<RaceRows>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Fault {
+pub(crate) enum Fault {
     /// The write of one step is missing from the result.
     LostUpdate,
     /// Both steps acted, although in turn the later one is refused or goes another way.
@@ -56,19 +56,19 @@ pub(super) enum Fault {
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct RacingStep {
+pub(crate) struct RacingStep {
     /// The subscriber, operation or timer.
-    pub(super) name: String,
+    pub(crate) name: String,
     /// The event that the step consumes or is to publish, with its key.
-    pub(super) event: String,
-    pub(super) flow: String,
+    pub(crate) event: String,
+    pub(crate) flow: String,
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct RaceRows {
+pub(crate) struct RaceRows {
     /// How the steps ran.
-    pub(super) order: &'static str,
-    pub(super) rows: Vec<String>,
+    pub(crate) order: &'static str,
+    pub(crate) rows: Vec<String>,
 }
 
 impl fmt::Display for Races {

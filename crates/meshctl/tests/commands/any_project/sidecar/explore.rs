@@ -1,0 +1,172 @@
+//! `explore` passes the sound project in `tests/planted`, and finds each bug that is planted in it, with no check in SQL.
+
+use serde_json::{Value, json};
+use testkit::{ChildProcess, wait};
+
+use super::suite::language::{add_to_python_path, empty_project, succeeds};
+use super::{PATIENCE, Project};
+use crate::any_project::travel::checkout;
+
+/// Enough steps for the standstills and the first orders of the flow.
+const SHORT: &str = "explore flow.jsonl --budget 150";
+
+/// A copy of a project in Python, on the library's own dependencies.
+async fn copy_of(folder: &str) -> Project {
+    let mut project = empty_project().await;
+    let home = project.home.path().to_owned();
+    succeeds(&project, &home, &format!("cp -r '{}' library", checkout("libraries/python/src").display())).await;
+    add_to_python_path(&mut project, home.join("library"));
+    let copy = format!("tar -cC '{}' --exclude=.venv . | tar -x", checkout(folder).display());
+    succeeds(&project, &project.root, &copy).await;
+    project
+}
+
+async fn planted(bugs: &str) -> Project {
+    planted_without(bugs, &[]).await
+}
+
+/// The same, with some roles taken from its events.
+async fn planted_without(bugs: &str, roles: &[&str]) -> Project {
+    let project = copy_of("tests/planted").await;
+    roles.iter().for_each(|role| project.replace("events.py", &format!(", {role}=True"), ""));
+    project.replace("mesh.toml", "\"none\"", &format!("{bugs:?}"));
+    project.expect(0, "sync").await;
+    project
+}
+
+fn set(project: &Project, setting: &str, value: Value) {
+    let mut settings: Value = project.read("explore.json").parse().unwrap();
+    settings[setting] = value;
+    project.write("explore.json", &settings.to_string());
+}
+
+async fn report(project: &Project, code: i32, line: &str) -> Value {
+    project.expect(code, &format!("{line} --json")).await.out.parse().unwrap()
+}
+
+/// The names of the checks in this state.
+fn checks<'a>(report: &'a Value, state: &str) -> Vec<&'a str> {
+    let entries = report["checklist"].as_array().unwrap().iter();
+    entries.filter(|entry| entry["state"] == state).map(|entry| entry["check"].as_str().unwrap()).collect()
+}
+
+/// Its tables differ between orders in times, ids, a counter and a random number. A call's result is listed as its plain value.
+#[tokio::test]
+async fn a_sound_project_passes_every_check_without_a_waiver() {
+    let report = report(&planted("none").await, 0, "explore flow.jsonl").await;
+    assert_eq!(checks(&report, "not_needed"), ["sql", "races"], "{report:#}");
+    assert_eq!(checks(&report, "made").len(), 11, "{report:#}");
+    assert_eq!(report["flows"][0]["findings"], json!([]));
+    assert_eq!(report["flows"][0]["ignored_columns"], json!(["cloud/invoice.nonce", "cloud/quota.changes"]));
+    assert_eq!(report["events_not_reached"], json!([]));
+}
+
+#[tokio::test]
+async fn wrong_amounts_a_late_deadline_and_an_endless_renewal_are_warnings_and_fail_a_thorough_project() {
+    let project = planted("invoice,amount,deadline,renewal").await;
+    set(&project, "thorough", json!(false));
+    let report = report(&project, 0, "explore flow.jsonl").await;
+    let [invoice, amount, deadline, renewal] = &report["flows"][0]["findings"].as_array().unwrap()[..] else {
+        panic!("{report:#}")
+    };
+    assert_eq!(checks(&report, "warned"), ["same_rows", "restored_rows", "deadlines", "renewals"]);
+    // Four processors cost 2,000 cents. The team uses 10 before, and gets back one of the four.
+    let mut cents = invoice["differences"][0]["values"].as_array().unwrap().clone();
+    cents.sort_by_key(ToString::to_string);
+    assert_eq!((&invoice["table"], cents), (&json!("cloud/invoice"), vec![json!("0"), json!("2000")]));
+    assert_eq!(invoice["timelines"].as_array().unwrap().len(), 2);
+    assert_eq!(amount["differences"], json!([{ "column": "used", "row": "team = \"web\"", "values": ["10", "13"] }]));
+    assert_eq!(
+        deadline["problem"],
+        "ProvisioningExpired fires after EnvReady has ended its wait, and still leads to VmUnneeded"
+    );
+    assert_eq!(renewal["problem"], "LeaseDue fires after EnvDeleted, and still schedules the next round");
+
+    project.replace("mesh.toml", ",renewal", "");
+    set(&project, "thorough", json!(true));
+    let scheduled = json!({ "envs.provisioning_expired": "known" });
+    set(&project, "waive", json!({ "rows": { "cloud/invoice": "known" }, "scheduled": scheduled }));
+    let printed = project.expect(1, SHORT).await.out;
+    let failures = Vec::from_iter(printed.lines().filter(|line| line.starts_with("  ! ")));
+    assert_eq!(failures, ["  ! the flow is wholly undone, and cloud/quota is not as it was"], "{printed}");
+    assert!(printed.contains(r#"list "cloud/quota.used" under `waive.rows`"#), "{printed}");
+    project.expect(0, "replay failed_order.jsonl").await;
+}
+
+/// The flow has no successful end, and here nothing marks where it rests.
+#[tokio::test]
+async fn an_order_that_hangs_is_found_by_those_that_do_not() {
+    let project = planted_without("stall", &["rests"]).await;
+    set(&project, "thorough", json!(false));
+    let report = report(&project, 1, SHORT).await;
+    assert_eq!(checks(&report, "failed"), ["stalls"]);
+    let flow = &report["flows"][0];
+    assert_eq!(flow["problems"][1], "another order with the same requests and call results goes on to EnvReady");
+    // The request, two deliveries to the cloud and three to the saga.
+    assert_eq!(flow["timeline"].as_array().unwrap().len(), 6, "{flow:#}");
+}
+
+#[tokio::test]
+async fn undos_in_the_wrong_sequence_break_a_stated_rule() {
+    let printed = planted("sequence").await.expect(1, SHORT).await.out;
+    assert!(
+        printed.contains("! QuotaReleased comes before VmDeleted, and explore.json puts VmDeleted first"),
+        "{printed}"
+    );
+    assert!(printed.find("publishes QuotaReleased") < printed.find("publishes VmDeleted"), "{printed}");
+}
+
+#[tokio::test]
+async fn a_skipped_check_is_listed_with_its_reason_and_fails_unless_it_is_waived() {
+    let project = planted_without("none", &["entry"]).await;
+    set(&project, "before", json!({}));
+    let printed = project.expect(1, SHORT).await.out;
+    let line = printed.lines().find(|line| line.starts_with("  ends ")).unwrap();
+    assert!(line.contains("SKIPPED") && line.contains("no event that is marked `entry`"), "{printed}");
+    assert!(printed.contains("checks skipped: ends, undos, stalls\n"), "{printed}");
+
+    set(&project, "waive", json!({ "checks": { "ends": "a", "undos": "b", "stalls": "c" } }));
+    assert_eq!(checks(&report(&project, 0, SHORT).await, "waived"), ["ends", "undos", "stalls"]);
+
+    for (waivers, error) in [
+        (json!({ "checks": { "stall": "" } }), "unknown variant `stall`"),
+        (json!({ "scheduled": { "LeaseDue": "" } }), r#"`waive.scheduled` names "LeaseDue""#),
+        (json!({ "rows": { "cloud/quota.free": "" } }), "the tables are cloud/invoice, cloud/journal, cloud/quota"),
+    ] {
+        set(&project, "waive", waivers);
+        let refused = project.expect(2, SHORT).await.err;
+        assert!(refused.contains(error), "{refused}");
+    }
+}
+
+/// The whole search of the waiting list takes minutes, so this one ends after its standstills.
+#[tokio::test]
+async fn the_tickets_pass_with_a_webhook_an_approval_a_started_flow_and_a_refund_after_the_end() {
+    let project = copy_of("examples/tickets").await;
+    project.write("build.sh", "");
+    project.write(".venv/bin/python", "#!/bin/sh\nexec python3 \"$@\"\n");
+    succeeds(&project, &project.root, "chmod +x .venv/bin/python").await;
+    let report = report(&project, 0, "explore flows/refund.jsonl flows/waiting_list.jsonl --budget 300").await;
+    assert_eq!((&report["thorough"], checks(&report, "skipped")), (&json!(true), vec![]), "{report:#}");
+    assert_eq!(report["events_not_reached"], json!([]), "{report:#}");
+    let [order, concert, waiting_list] = &report["flows"].as_array().unwrap()[..] else { panic!("{report:#}") };
+    assert!(order["began"].is_null() && order["ended_by"].is_null(), "{order:#}");
+    assert_eq!(concert["began"], "after the earlier flows");
+    assert!(waiting_list["began"].as_str().unwrap().starts_with("together with flow "), "{waiting_list:#}");
+}
+
+/// So many rounds make a search that only the interrupt ends.
+#[tokio::test]
+async fn a_redirected_search_prints_its_progress_and_reports_after_an_interrupt() {
+    let project = planted("renewal").await;
+    let search = ChildProcess::spawn(project.program("explore flow.jsonl --rounds 400")).unwrap();
+    let searching = wait::until("a line of progress", PATIENCE, || async {
+        let log = search.log_tail(100);
+        if log.contains(" s  exploring flow 1 of 1") { Ok(()) } else { Err(log) }
+    });
+    searching.await.unwrap();
+    assert_eq!(search.shutdown(PATIENCE).await.code(), Some(3));
+    let log = search.log_tail(100);
+    assert!(log.contains("NOT ALL: ") && log.contains("an interrupt ended the search"), "{log}");
+    assert!(log.contains("\nchecks\n") && log.contains("NOT PASSED"), "{log}");
+}
