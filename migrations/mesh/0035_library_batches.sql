@@ -27,7 +27,7 @@ begin
             where source = 'session' and name not like 'transaction\_%'
             union
             select name, nullif(pg_catalog.current_setting(name, true), '')
-            from (select mesh.custom_settings() union values ('mesh.delivery'), ('mesh.deliveries')) as custom (name)
+            from mesh.custom_settings() as custom (name)
         ), deferrable_constraint as (
             -- A constraint in a schema that the role may not use cannot be named, and so stays deferred until each handler's end.
             select pg_catalog.format('%s.%I', c.connamespace::regnamespace, c.conname) as name,
@@ -50,8 +50,13 @@ create function mesh.reset_session(survey text) returns text language plpgsql as
 declare
     session constant json := survey;
     levels  constant text[] := '{off, local, remote_write, on, remote_apply}';
+    ticket  constant text := pg_catalog.current_setting('mesh.delivery', true);
+    tickets constant text := pg_catalog.current_setting('mesh.deliveries', true);
     asked   integer;
 begin
+    if pg_catalog.current_setting('mesh.context', true) <> '' then
+        perform mesh.refuse('mesh.set_context would not reach the events of this handler in a batch: run it alone');
+    end if;
     -- Deferred triggers fire under the settings of their own handler.
     if (session ->> 'has_deferrable')::boolean then
         set constraints all immediate;
@@ -65,9 +70,11 @@ begin
     discard temp;
     reset all;
     perform pg_catalog.set_config('role', session ->> 'role', true);
-    -- The claim has set its own for the transaction only.
+    -- The claim and `mesh.begin_batch` have set their own for the transaction only.
     perform pg_catalog.set_config(key, value, key like 'mesh.%' or key = 'idle_in_transaction_session_timeout')
     from pg_catalog.json_each_text(session -> 'settings');
+    perform pg_catalog.set_config('mesh.delivery', ticket, true), pg_catalog.set_config('mesh.deliveries', tickets, true);
+    set local lock_timeout = '100ms';
 
     if asked > pg_catalog.array_position(levels, pg_catalog.current_setting('synchronous_commit')) then
         perform pg_catalog.set_config('synchronous_commit', levels[asked], true),
