@@ -23,6 +23,13 @@ export interface Database<Db> {
   close(): Promise<void>;
 }
 
+/**
+ * The adapters' functions `transaction` that neither read nor set an asynchronous context. Only those can serve
+ * requests that each run in a context of their own. Any other may choose a tenant by it, or pass its transaction on
+ * through it.
+ */
+export const contextFree = new WeakSet<object>();
+
 export const TIMEOUT_MS = 30_000;
 
 /**
@@ -65,7 +72,12 @@ export async function call<Db, Result>(
   ...values: string[]
 ): Promise<Result> {
   const text = `select mesh.${name}(${values.map((_, index) => `$${index + 1}::text`).join(", ")}) as result`;
-  const rows = await database.query(db, text, values).catch((error: unknown) => Promise.reject(classify(error)));
+  let rows;
+  try {
+    rows = await database.query(db, text, values);
+  } catch (error) {
+    throw classify(error);
+  }
   return JSON.parse(String(rows[0]?.result)) as Result;
 }
 

@@ -86,6 +86,7 @@ export function describe<Db>(registry: Registry<Db>): unknown {
       steps: steps.map((step) => ({
         ...describeConsumer(step),
         key: step.key,
+        batch: step.batch === 1 ? undefined : step.batch,
         transaction: step.hasTransaction || undefined,
       })),
     })),

@@ -97,8 +97,8 @@ export interface Emitter {
 }
 
 export function contextOf(envelope: Envelope): Context {
-  const values = Object.entries(envelope).filter(([name]) => name.startsWith("ctx"));
-  return Object.fromEntries(values.map(([name, value]) => [name.slice(3), String(value)]));
+  const names = Object.keys(envelope).filter((name) => name.startsWith("ctx"));
+  return Object.fromEntries(names.map((name) => [name.slice(3), String(envelope[name])]));
 }
 
 /** Version 5 of RFC 9562. */

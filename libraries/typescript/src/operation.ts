@@ -5,15 +5,19 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import type { z } from "zod";
 
+import type { Gathering } from "./batch/gathering.ts";
+import type { Member } from "./batch/requests.ts";
 import { call, Rollback, TIMEOUT_MS, transact, transactInTime, type Database } from "./database.ts";
-import type { Context, Emitter } from "./effects.ts";
+import type { Context, Effect, Emitter } from "./effects.ts";
 import type { AnyEvent } from "./event.ts";
 import { LostCommit, serverError } from "./failure.ts";
+import type { Hint } from "./hint.ts";
 import { explain, fieldErrors } from "./json.ts";
+import type { Registry } from "./registry.ts";
 import { Problem, toReply, type ReplyData } from "./reply.ts";
 import type { Pattern } from "./route.ts";
 import type { PublishOptions } from "./subscriber.ts";
-import { runHandler, runHook } from "./tx.ts";
+import { runHandler, runHook, type Claim } from "./tx.ts";
 
 /** A request before its body is read. */
 export interface RequestHead {
@@ -45,6 +49,17 @@ export interface OperationOptions<Db, Declared extends AnyEvent, Path> extends P
   onlyPublishes?: boolean;
   /** With false, the requests are not stored, and cannot be replayed. The default is true. */
   recorded?: boolean;
+  /**
+   * Lets up to this many requests share a transaction, but never more than 128. The default is the service's `batch`.
+   *
+   * A lone request runs at once. Those that arrive during a transaction share the next one, as the deliveries of
+   * `SubscriberOptions.batch` do. Each has its own reply, span and `AsyncLocalStorage`. If one handler throws, the
+   * batch is rolled back and each request runs alone, so a handler may run once more: keep outside effects out of it.
+   *
+   * Requests run alone if their handlers are slow or fail often, or if their body exceeds 16 KiB. They also do on a
+   * `Database` that you write, since its `transaction` may depend on the context of the request.
+   */
+  batch?: number;
 }
 
 export interface Operation<Db> extends Emitter {
@@ -55,6 +70,8 @@ export interface Operation<Db> extends Emitter {
   readonly handle: (tx: never, body: never, path: never) => unknown;
   /** The last read of an outcome in each lane. */
   readonly lanes: Promise<unknown>[];
+  /** Present if its requests may share transactions. */
+  readonly gathering: Gathering<Member<Db>> | undefined;
 }
 
 /** A request as `mesh.claim_request` takes it. */
@@ -67,9 +84,30 @@ export interface Submission {
   rerun?: string;
 }
 
+/** The arguments of a handler. */
+interface Input {
+  readonly body: unknown;
+  readonly path: unknown;
+}
+
+/** A request whose body and path fit their types. */
+export interface Accepted<Db> {
+  readonly database: Database<Db>;
+  readonly hint: Hint;
+  readonly operation: Operation<Db>;
+  readonly context: Context;
+  readonly hasKey: boolean;
+  /** The argument of `mesh.claim_request`. */
+  readonly claim: string;
+  /** Gives each run its own arguments, since a handler may change what it gets. */
+  readonly input: () => Input;
+}
+
 export interface Executed {
   reply: ReplyData;
   replayed?: boolean;
+  /** Present if the handler has run in a transaction of its own. */
+  handlerMs?: number;
 }
 
 const RUNS_MAX = 3;
@@ -83,33 +121,63 @@ export function lostRace(error: unknown): "unique key" | "serialization" | undef
   return ["40001", "40P01", "55P03"].includes(code) ? "serialization" : undefined;
 }
 
-export async function execute<Db>(
-  database: Database<Db>,
-  operation: Operation<Db>,
-  submission: Submission,
-): Promise<Executed> {
-  const { name, route, options, handle } = operation;
-  const request = JSON.stringify({ operation: name, route, recorded: options.recorded ?? true, ...submission });
-  const run = async (db: Db, body: unknown, path: unknown): Promise<Executed | Rollback<Executed>> => {
-    const claim: { seed: string } | Executed = await call(database, db, "claim_request", request);
+function parse<Db>(operation: Operation<Db>, submission: Submission): Input {
+  const [path, body] = [operation.options.path?.safeParse(submission.path), operation.body.safeParse(submission.body)];
+  if (path?.error) throw new Problem(400, `the path is invalid: ${explain(path.error)}`, fieldErrors(path.error));
+  if (body.error) throw Problem.invalid(fieldErrors(body.error));
+  return { body: body.data, path: path ? path.data : submission.path };
+}
+
+/** Throws a problem if the body or the path is invalid. */
+export function accept<Db>(registry: Registry<Db>, operation: Operation<Db>, submission: Submission): Accepted<Db> {
+  const [database, { name, route, options }] = [registry.database(), operation];
+  const claim = JSON.stringify({ operation: name, route, recorded: options.recorded ?? true, ...submission });
+  const unused = [parse(operation, submission)];
+  return {
+    database,
+    hint: registry.hint,
+    operation,
+    context: submission.context,
+    hasKey: submission.idempotency_key !== undefined,
+    claim,
+    input: () => unused.pop() ?? parse(operation, submission),
+  };
+}
+
+/** Runs the handler of a claimed request. */
+export async function handleRequest<Db>(
+  claim: Claim<Db>,
+  { operation, context, input }: Accepted<Db>,
+): Promise<{ effects: Effect[]; reply: ReplyData; flow: string | undefined }> {
+  const [{ handle }, { body, path }] = [operation, input()];
+  const { result, effects, flow } = await runHandler(claim, operation, context, (tx) =>
+    handle(tx as never, body as never, path as never),
+  );
+  return { effects, reply: toReply(result), flow };
+}
+
+/** Runs a request in a transaction of its own. */
+export async function execute<Db>(request: Accepted<Db>): Promise<Executed> {
+  const { database } = request;
+  let hasEffects = false;
+  const run = async (db: Db): Promise<Executed | Rollback<Executed>> => {
+    const claim: { seed: string } | Executed = await call(database, db, "claim_request", request.claim);
     if ("reply" in claim) return new Rollback(claim);
-    const { result, effects } = await runHandler({ database, db, ...claim }, operation, submission.context, (tx) =>
-      handle(tx as never, body as never, path as never),
-    );
-    const reply = toReply(result);
+    const startedAt = performance.now();
+    const { effects, reply } = await handleRequest({ database, db, seed: claim.seed }, request);
+    const handlerMs = performance.now() - startedAt;
     await call(database, db, "apply", JSON.stringify({ effects: [effects], reply }));
-    return { reply };
+    hasEffects = effects.length > 0;
+    return { reply, handlerMs };
   };
   for (let runs = 1; ; runs++) {
-    // Parsed for each run, since a handler may change what it gets.
-    const [path, body] = [options.path?.safeParse(submission.path), operation.body.safeParse(submission.body)];
-    if (path?.error) throw new Problem(400, `the path is invalid: ${explain(path.error)}`, fieldErrors(path.error));
-    if (body.error) throw Problem.invalid(fieldErrors(body.error));
     try {
-      return await transact(database, TIMEOUT_MS, (db) => run(db, body.data, path ? path.data : submission.path));
+      const executed = await transact(database, TIMEOUT_MS, run);
+      if (hasEffects) request.hint.send();
+      return executed;
     } catch (error) {
       // With a key, another run finds out whether a commit without an answer has succeeded.
-      const canRerun = error instanceof LostCommit ? submission.idempotency_key !== undefined : lostRace(error);
+      const canRerun = error instanceof LostCommit ? request.hasKey : lostRace(error);
       if (!canRerun || runs === RUNS_MAX) throw error;
     }
     await sleep(PAUSE_MS * (0.5 + Math.random()));

@@ -26,7 +26,7 @@ export function declarePublisher<Db, Declared extends AnyEvent>(
   publishes: readonly Declared[],
   options: PublisherOptions = {},
 ): Publisher<Db, Declared> & Redoable<Db, Declared> {
-  const within: Publisher<Db, AnyEvent>["within"] = (db, work, given = {}) =>
+  const within: Publisher<Db, AnyEvent>["within"] = async (db, work, given = {}) =>
     traced("request", name, {}, async (traceparent) => {
       const [database, incoming] = [registry.database(), Incoming.current()];
       const own = incoming?.take(name, options) ? incoming : undefined;
@@ -42,6 +42,7 @@ export function declarePublisher<Db, Declared extends AnyEvent>(
         // A replay takes the events of the request's other blocks from its capture.
         const kept = incoming?.rerun && !own ? effects.filter((effect) => effect.do === "cancel") : effects;
         await call(database, db, "apply", JSON.stringify({ effects: [kept] }));
+        if (kept.length > 0) registry.hint.sendAfter(db);
         hasPublished = first !== undefined;
         return result;
       } finally {

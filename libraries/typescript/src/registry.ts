@@ -4,11 +4,14 @@ import type { Database } from "./database.ts";
 import type { Emitter } from "./effects.ts";
 import { checkEvents, qualifiedName, type AnyEvent } from "./event.ts";
 import type { Flow } from "./flow.ts";
+import { Hint } from "./hint.ts";
 import type { PublisherOptions } from "./http/record.ts";
 import type { Operation } from "./operation.ts";
 import type { Redo } from "./redo.ts";
 import type { SagaDefinition, Step } from "./saga.ts";
 import type { PublishOptions, Subscriber } from "./subscriber.ts";
+
+const BATCH_MAX = 256;
 
 export interface ServiceOptions<Db> {
   /**
@@ -39,6 +42,12 @@ export interface ServiceOptions<Db> {
    * migrates your tables. Under Jest, which cannot read `import.meta`, give a path.
    */
   schema?: URL | string;
+  /**
+   * Lets up to this many deliveries or requests share a transaction, which is several times faster under load. It is
+   * the default of the option `batch` of each subscriber, saga step and operation, and `batch: 1` opts one of them out.
+   * The default is 1, and the maximum 256. See `SubscriberOptions.batch` and `OperationOptions.batch`.
+   */
+  batch?: number;
   /** Reports a failed handler or request; by default on the standard error. */
   log?: (message: string, error: unknown) => void;
 }
@@ -73,6 +82,7 @@ export class Registry<Db> {
   readonly flows: Flow[] = [];
   /** The requests that wait for an outcome. */
   readonly waits = new Set<AbortController>();
+  readonly hint = new Hint();
   isStopping = false;
   /** The adapter in use, once there is one. */
   connected: Database<Db> | undefined;
@@ -86,6 +96,7 @@ export class Registry<Db> {
     }
     this.service = service;
     this.options = options;
+    this.batchOf(`the service ${service}`, options);
     this.connected = typeof options.db === "function" ? undefined : options.db;
   }
 
@@ -111,6 +122,12 @@ export class Registry<Db> {
   checkDatabase(what: string): void {
     if (!this.options.db)
       throw new TypeError(`${what} needs a transaction: give the service ${this.service} the option \`db\``);
+  }
+
+  /** Checks a part's option `batch`, and gives it or else the service's. */
+  batchOf(what: string, { batch = this.options.batch }: { batch?: number }): number | undefined {
+    if (batch === undefined || (Number.isInteger(batch) && batch >= 1 && batch <= BATCH_MAX)) return batch;
+    throw new RangeError(`${what}: \`batch\` must be an integer from 1 to ${BATCH_MAX}`);
   }
 
   checkName(kind: string, name: string): void {

@@ -2,6 +2,7 @@
 
 import type { z } from "zod";
 
+import type { Locked, Outcome } from "./batch/run.ts";
 import { call, TIMEOUT_MS, transact, type Database } from "./database.ts";
 import {
   checkSynchronous,
@@ -16,8 +17,16 @@ import { decode, type AnyEvent, type Data, type KeyOf } from "./event.ts";
 import { explain } from "./json.ts";
 import type { Registry } from "./registry.ts";
 import { load, save, type StateType } from "./state.ts";
-import { consume, settle, type CycleOptions, type Delivery, type Posted, type PublishOptions } from "./subscriber.ts";
-import { currentTransaction, type Open } from "./tx.ts";
+import {
+  consume,
+  deliverAlone,
+  deliverTogether,
+  type CycleOptions,
+  type Delivery,
+  type Posted,
+  type PublishOptions,
+} from "./subscriber.ts";
+import { currentTransaction, type Claim, type Open } from "./tx.ts";
 
 export interface SagaOptions<State> {
   /** When this becomes true, the saga's scheduled events are cancelled, and its state is removed some weeks later. */
@@ -36,6 +45,11 @@ export interface StepOptions<Consumed extends AnyEvent, Declared extends AnyEven
   key?: KeyOf<Data<Consumed>>;
   /** The stored name of the step, instead of `<saga>-on-<event>`. */
   name?: string;
+  /**
+   * Lets up to this many events of different sagas share a commit, as `SubscriberOptions.batch` does. The default is
+   * the service's `batch`.
+   */
+  batch?: number;
 }
 
 /** The effects of a step, besides its change of the state. */
@@ -50,6 +64,7 @@ export interface Step extends Emitter {
   readonly event: AnyEvent;
   readonly key: string | undefined;
   readonly options: CycleOptions;
+  readonly batch: number | undefined;
   /** Whether it gets a `tx`, and so runs in the program's own transaction. */
   readonly hasTransaction: boolean;
   readonly run: (state: never, effects: never, data: never) => unknown;
@@ -139,7 +154,7 @@ export class Saga<State, Db = unknown> {
 
   #add(
     events: AnyEvent | readonly AnyEvent[],
-    options: PublishOptions<AnyEvent> & CycleOptions & { key?: string; name?: string },
+    options: PublishOptions<AnyEvent> & CycleOptions & { key?: string; name?: string; batch?: number },
     run: Step["run"],
     hasTransaction: boolean,
   ): this {
@@ -151,7 +166,8 @@ export class Saga<State, Db = unknown> {
       if (key !== undefined && !Object.hasOwn(event.schema.shape, key)) {
         throw new TypeError(`the step ${name} selects its state by \`${key}\`, which ${event.name} lacks`);
       }
-      const step = { ...emitter, saga, event, key, options, hasTransaction, run };
+      const batch = this.#registry.batchOf(`the step ${name}`, options);
+      const step = { ...emitter, saga, event, key, options, batch, hasTransaction, run };
       saga.steps.push(step);
       this.#registry.steps.set(name, step);
     }
@@ -177,26 +193,41 @@ export function runStep(step: Step, request: StepRequest): StepAnswer {
   const { state, leave } = enter(step.saga, request.state ?? null, request.version);
   const { effects, finish } = recorder(step, request.seed, contextOf(envelope), envelope.subject);
   let compensates: string | undefined;
-  const all: StepEffects<AnyEvent> = { ...effects, envelope, compensates: (label) => void (compensates = label) };
+  const all: StepEffects<AnyEvent> = Object.assign(effects, {
+    envelope,
+    compensates: (label: string) => void (compensates = label),
+  });
   checkSynchronous(step.run(state as never, all as never, body as never), `the step ${step.name}`);
   return { ...leave(), effects: finish(), compensates };
 }
 
-/** Runs a step that has a `tx`. The state is locked from the claim to the commit. */
-export function deliverStep<Db>(database: Database<Db>, step: Step, event: Posted): Promise<unknown> {
-  let left: string[] | undefined;
-  return settle(
+async function consumeStep<Db>(claim: Claim<Db>, step: Step, event: Posted, locked: Locked): Promise<Outcome> {
+  const { state, leave } = enter(step.saga, locked.state, locked.version);
+  const effects = await consume(claim, step, event, (tx, body) => step.run(state as never, tx, body));
+  return { effects, saga: { key: locked.key, ...leave() } };
+}
+
+/** Runs a step that has a `tx`, for each event. The states are locked from the claim to the commit. */
+export function deliverStep<Db>(database: Database<Db>, step: Step, events: Posted[]): Promise<unknown> {
+  if (events.length !== 1) {
+    return deliverTogether(database, TIMEOUT_MS, events, {
+      part: step,
+      handle: (claim, index, locked) => consumeStep(claim, step, events[index] as Posted, locked as Locked),
+    });
+  }
+  const event = events[0] as Posted;
+  let next: Outcome["saga"];
+  return deliverAlone(
     database,
     TIMEOUT_MS,
-    [event.delivery],
+    event,
     async (claim) => {
-      const locked: { key: string; state: unknown; version: number } = await call(database, claim.db, "lock_saga");
-      const { state, leave } = enter(step.saga, locked.state, locked.version);
-      const effects = await consume(claim, step, event, (tx, body) => step.run(state as never, tx, body));
-      const next = leave();
-      left = [locked.key, JSON.stringify(next.state), String(next.version), String(next.ended)];
+      const { effects, saga } = await consumeStep(claim, step, event, await call(database, claim.db, "lock_saga"));
+      next = saga;
       return effects;
     },
-    async (db) => left && call(database, db, "save_saga", ...left),
+    async (db) =>
+      next &&
+      call(database, db, "save_saga", next.key, JSON.stringify(next.state), String(next.version), String(next.ended)),
   );
 }

@@ -2,6 +2,7 @@
 
 import type { z } from "zod";
 
+import { gatherRequests } from "./batch/requests.ts";
 import type { Publishing, RequestTx } from "./effects.ts";
 import type { AnyEvent, Data } from "./event.ts";
 import type { Flow } from "./flow.ts";
@@ -51,7 +52,8 @@ export class Service<Db> {
     const { registry } = this;
     registry.checkDatabase(`the subscriber ${name}`);
     const emitter = registry.emitter("subscriber", name, options, handle, event);
-    registry.subscribers.set(name, { ...emitter, event, mode: "claim", options, handle });
+    const batch = registry.batchOf(`the subscriber ${name}`, options);
+    registry.subscribers.set(name, { ...emitter, event, mode: "claim", options: { ...options, batch }, handle });
   }
 
   /**
@@ -126,7 +128,8 @@ export class Service<Db> {
     const name = options.name ?? (route.toLowerCase().match(/[a-z0-9]+/g) ?? []).join("-");
     const emitter = registry.emitter("operation", name, options, handle);
     const lanes = [Promise.resolve(), Promise.resolve()];
-    const operation = { ...emitter, route, pattern, body, options, handle, lanes };
+    const gathering = gatherRequests<Db>(registry.batchOf(route, options));
+    const operation = { ...emitter, route, pattern, body, options, handle, lanes, gathering };
     registry.operations.set(name, operation);
     return redoable({}, operation, registry.redos);
   }

@@ -3,7 +3,7 @@
 import { z } from "zod";
 
 import { Reject } from "./errors.ts";
-import { explain, fieldAt, fit, isObject, kindOf } from "./json.ts";
+import { explain, fieldAt, fit, isObject, kindOf, toJson } from "./json.ts";
 import { definitionOf, fieldsOf, innerTypes, type Type } from "./parts.ts";
 
 type Path = PropertyKey[];
@@ -52,7 +52,9 @@ function compare(written: unknown, read: unknown, what: string, path: Path = [])
     const [before, after] = [contentsOf(written), contentsOf(read)];
     if (before === after) return;
     if (isObject(before) && isObject(after) && (!Array.isArray(before) || before.length === after.length)) {
-      for (const [name, value] of entriesOf(before)) compare(value, after[name], what, [...path, name]);
+      for (const [name, value] of entriesOf(before)) {
+        if (value !== after[name]) compare(value, after[name], what, [...path, name]);
+      }
       return;
     }
   }
@@ -61,7 +63,12 @@ function compare(written: unknown, read: unknown, what: string, path: Path = [])
 
 /** As `toJson`. It leaves a BigInt out, so that the comparison can name its field. */
 function jsonOf(value: unknown): unknown {
-  return JSON.parse(JSON.stringify(value, (_, it: unknown) => (typeof it === "bigint" ? undefined : it)) ?? "null");
+  try {
+    // A replacer takes several times as long, so it is used only after a failure.
+    return toJson(value);
+  } catch {
+    return JSON.parse(JSON.stringify(value, (_, it: unknown) => (typeof it === "bigint" ? undefined : it)) ?? "null");
+  }
 }
 
 /** A copy of `value` in which `change` has replaced the value of each type that is directly inside `type`. */

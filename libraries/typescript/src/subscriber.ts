@@ -2,6 +2,7 @@
 
 import type { z } from "zod";
 
+import { runBatch, type Batch } from "./batch/run.ts";
 import { call, Rollback, TIMEOUT_MS, transactInTime, type Database } from "./database.ts";
 import { milliseconds, type Duration } from "./duration.ts";
 import { contextOf, recorder, type Effect, type Effects, type Emitter, type Envelope, type Tx } from "./effects.ts";
@@ -59,16 +60,20 @@ export interface CallOptions<Declared extends AnyEvent = never> extends PublishO
 export interface SubscriberOptions<Db, Declared extends AnyEvent = never> extends CallOptions<Declared> {
   /**
    * Lets up to this many deliveries of different keys share a transaction, which is faster under load. The default is
-   * 1, and the maximum 256.
+   * the service's `batch`, and the maximum 256.
    *
    * Your handler stays the same. It runs for one event after the other, and starts each time as in a transaction of its
    * own. If it fails for one event, the whole batch is rolled back and each event is delivered alone. The batch uses no
    * attempt.
    *
-   * Before each handler, the library restores the settings that the connection had before the first one, and those
-   * outlast the transaction. PostgreSQL does not list custom settings such as `app.region`, so the library restores
-   * only those that a policy, function, default or view reads. Set any other in the connection's `options`, or with
-   * `alter role`. The handlers share `now()`, locks and the queue of `notify`.
+   * After a handler that may have changed its session, the library restores the settings that the connection had before
+   * the first one, and those outlast the transaction. PostgreSQL does not list custom settings such as `app.region`, so
+   * the library restores only those that a policy, function, default or view reads. Set any other in the connection's
+   * `options`, or with `alter role`. The handlers share `now()`, locks and the queue of `notify`, and a batch fails if
+   * it waits 100 ms for a lock.
+   *
+   * Batches are fastest if their handlers only read and write rows, and the schema has no function or deferrable
+   * constraint of yours, because nothing has to be restored then.
    */
   batch?: number;
   /** Give the same name to all subscribers that write the same tables, so that they are rebuilt together. */
@@ -96,31 +101,62 @@ function timeoutOf<Db>({ options }: Subscriber<Db>): number {
 }
 
 /**
- * Claims the deliveries, runs `handle` for each one that is new, and applies their effects. `finish` is the last work before the
+ * Claims one delivery, runs `handle` if it is new, and applies its effects. `finish` is the last work before the
  * commit. Returns a rehearsal's answer.
  */
-export function settle<Db>(
+function settle<Db>(
   database: Database<Db>,
   timeoutMs: number,
-  tickets: unknown[],
-  handle: (claim: Claim<Db>, index: number) => Promise<Effect[]>,
+  ticket: unknown,
+  handle: (claim: Claim<Db>) => Promise<Effect[]>,
   finish?: (db: Db) => Promise<unknown>,
 ): Promise<unknown> {
   return transactInTime(database, timeoutMs, async (db) => {
-    const claims: ({ seed: string } | null)[] = await call(database, db, "claim_all", JSON.stringify(tickets));
-    const isShared = claims.filter(Boolean).length > 1;
-    const survey = isShared && JSON.stringify(await call(database, db, "survey_session"));
-    const effects = [];
-    // In turn, because the locks of one transaction do not keep its handlers apart.
-    for (const [index, claim] of claims.entries()) {
-      effects.push(claim ? await handle({ database, db, ...claim }, index) : []);
-      if (claim && survey) await call(database, db, "reset_session", survey);
-    }
+    const [claim]: ({ seed: string } | null)[] = await call(database, db, "claim_all", JSON.stringify([ticket]));
+    const effects = claim ? await handle({ database, db, seed: claim.seed }) : [];
     // This also fails if a handler has swallowed an error, which a commit would turn into a silent rollback.
-    const applied: Applied = await call(database, db, "apply", JSON.stringify({ effects }));
+    const applied: Applied = await call(database, db, "apply", JSON.stringify({ effects: [effects] }));
     if (!applied.commit) return new Rollback(applied.answer);
     await finish?.(db);
     return undefined;
+  });
+}
+
+/** The answer from which the sidecar sizes its lists. */
+function timesOf(handlerMs: number[]): { handler_ms: number[] } {
+  return { handler_ms: handlerMs.map((ms) => Math.round(ms * 1000) / 1000) };
+}
+
+/** As `settle`, with the answer to a delivery. */
+export async function deliverAlone<Db>(
+  database: Database<Db>,
+  timeoutMs: number,
+  { delivery }: Posted,
+  handle: (claim: Claim<Db>) => Promise<Effect[]>,
+  finish?: (db: Db) => Promise<unknown>,
+): Promise<unknown> {
+  let ms = 0;
+  const timed = async (claim: Claim<Db>) => {
+    const startedAt = performance.now();
+    const effects = await handle(claim);
+    ms = performance.now() - startedAt;
+    return effects;
+  };
+  return (await settle(database, timeoutMs, delivery, timed, finish)) ?? timesOf([ms]);
+}
+
+/** Runs a list of deliveries in one transaction. The answer leaves out those for which there was no time. */
+export function deliverTogether<Db>(
+  database: Database<Db>,
+  timeoutMs: number,
+  events: Posted[],
+  { part, handle }: Pick<Batch<Db>, "part" | "handle">,
+): Promise<unknown> {
+  const claim = ["claim_all", JSON.stringify(events.map(({ delivery }) => delivery))] as const;
+  return transactInTime(database, timeoutMs, async (db) => {
+    const members = await runBatch({ database, db }, { part, claim, handle });
+    const answer = timesOf(members.map((member) => member?.ms ?? 0));
+    return members.some(Boolean) ? answer : new Rollback(answer);
   });
 }
 
@@ -134,21 +170,24 @@ export async function consume<Db>(
   const { data, delivery: _, ...envelope } = posted;
   const body = decode(consumer.event, envelope.type, data, consumer.service);
   const { effects } = await runHandler({ ...claim, causeKey: envelope.subject }, consumer, contextOf(envelope), (tx) =>
-    traced("delivery", consumer.name, envelope, () => handle({ ...tx, envelope } as never, body as never)),
+    traced("delivery", consumer.name, envelope, () => handle(Object.assign(tx, { envelope }) as never, body as never)),
   );
   return effects;
 }
 
 export function deliver<Db>(database: Database<Db>, subscriber: Subscriber<Db>, events: Posted[]): Promise<unknown> {
-  const tickets = events.map(({ delivery }) => delivery);
-  return settle(database, timeoutOf(subscriber), tickets, (claim, index) =>
-    consume(claim, subscriber, events[index] as Posted, subscriber.handle),
-  );
+  const timeoutMs = timeoutOf(subscriber);
+  const run = (claim: Claim<Db>, index = 0) => consume(claim, subscriber, events[index] as Posted, subscriber.handle);
+  if (events.length === 1) return deliverAlone(database, timeoutMs, events[0] as Posted, run);
+  return deliverTogether(database, timeoutMs, events, {
+    part: subscriber,
+    handle: async (claim, index) => ({ effects: await run(claim, index) }),
+  });
 }
 
 /** Runs the reset hooks of a read model's subscribers. */
 export function reset<Db>(database: Database<Db>, subscribers: Subscriber<Db>[], ticket: unknown): Promise<unknown> {
-  return settle(database, Math.max(...subscribers.map(timeoutOf)), [ticket], async (claim) => {
+  return settle(database, Math.max(...subscribers.map(timeoutOf)), ticket, async (claim) => {
     for (const [hook, service] of new Map(subscribers.map(({ options, service }) => [options.reset, service]))) {
       if (hook) await runHook(claim, service, (db) => hook({ db }));
     }
@@ -184,7 +223,7 @@ export function recordResult<Db>(
 ): Promise<unknown> {
   const { name, recorded } = subscriber;
   if (!recorded) throw new Error(`an earlier build has made the call ${name}, and this one does not record results`);
-  return settle(database, timeoutOf(subscriber), [event.delivery], (claim) =>
+  return settle(database, timeoutOf(subscriber), event.delivery, (claim) =>
     consume(claim, subscriber, event, (tx, body) =>
       recorded.record(tx, body, fromResult(recorded.result, result, `the stored result of ${name}`) as never),
     ),

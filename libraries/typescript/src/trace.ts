@@ -37,16 +37,21 @@ const PACKAGE = "@opentelemetry/api";
 const KINDS = { request: 0, delivery: 4 };
 const STATUS_ERROR = 2;
 
-let loaded: Promise<Api | undefined> | undefined;
+/** It is null if the package is missing, and undefined until that is known. */
+let api: Api | null | undefined;
+let loading: Promise<unknown> | undefined;
 
 /** Runs `work` in a span, and gives it the `traceparent` for the events that it publishes. */
-export async function traced<Result>(
+export function traced<Result>(
   kind: keyof typeof KINDS,
   name: string,
   carrier: { traceparent?: unknown; tracestate?: unknown },
   work: (traceparent: string | undefined) => Result | Promise<Result>,
-): Promise<Result> {
-  const api: Api | undefined = await (loaded ??= import(PACKAGE).catch(() => undefined));
+): Result | Promise<Result> {
+  if (api === undefined) {
+    loading ??= import(PACKAGE).catch(() => null).then((loaded: Api | null) => (api = loaded));
+    return loading.then(() => traced(kind, name, carrier, work));
+  }
   const [given, traceId, spanId, flags] =
     /^00-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})$/.exec(String(carrier.traceparent)) ?? [];
   if (!api) return work(given);

@@ -19,6 +19,15 @@ export interface Claim<Db> extends Open<Db> {
   readonly seed: string;
   /** The key of the event that is handled. */
   readonly causeKey?: string;
+  /** Whether it is a member of a batch, which applies the flow together with the effects. */
+  readonly isShared?: boolean;
+}
+
+/** What a handler has returned, its effects, and the flow that it continues. */
+interface Ran<Result> {
+  result: Result;
+  effects: Effect[];
+  flow: string | undefined;
 }
 
 type Handle<Db, Result> = (tx: RequestTx<Db, AnyEvent>) => Result | Promise<Result>;
@@ -64,17 +73,28 @@ export function runHandler<Db, Result>(
   emitter: Emitter,
   context: Context,
   handle: Handle<Db, Result>,
-) {
-  return runPublisher(claim, emitter, context, (tx) => runHook(claim, emitter.service, (db) => handle({ ...tx, db })));
+): Promise<Ran<Result>> {
+  return runWithEffects(claim, emitter, context, (tx) =>
+    runHook(claim, emitter.service, (db) => handle(Object.assign(tx, { db }))),
+  );
 }
 
 /** As `runHandler`, in a transaction of the application, whose `db` stays usable afterwards. */
-export async function runPublisher<Db, Result>(
-  { database, db, seed, causeKey }: Claim<Db>,
+export function runPublisher<Db, Result>(
+  claim: Claim<Db>,
   emitter: Emitter,
   context: Context,
   handle: Handle<Db, Result>,
-): Promise<{ result: Result; effects: Effect[] }> {
+): Promise<Ran<Result>> {
+  return runWithEffects(claim, emitter, context, (tx) => enter(emitter.service, claim, () => handle(tx)));
+}
+
+async function runWithEffects<Db, Result>(
+  { database, db, seed, causeKey, isShared }: Claim<Db>,
+  emitter: Emitter,
+  context: Context,
+  handle: Handle<Db, Result>,
+): Promise<Ran<Result>> {
   const { effects, list, checkRunning, finish } = recorder(emitter, seed, context, causeKey);
   let flow: string | undefined;
   const continueFlow = (key: string | number) => {
@@ -84,7 +104,7 @@ export async function runPublisher<Db, Result>(
   const stopFollowing = followSavepoints(db, list);
   let result: Result, areSavepointsKnown: boolean;
   try {
-    result = await enter(emitter.service, { database, db }, () => handle({ ...effects, db, continueFlow }));
+    result = await handle(Object.assign(effects, { db, continueFlow }));
   } finally {
     finish();
     areSavepointsKnown = stopFollowing();
@@ -94,6 +114,6 @@ export async function runPublisher<Db, Result>(
       `${emitter.name} has rolled back, so its events are in doubt: roll back only to a savepoint of its own`,
     );
   }
-  if (flow !== undefined) await call(database, db, "continue_flow", flow);
-  return { result, effects: list };
+  if (flow !== undefined && !isShared) await call(database, db, "continue_flow", flow);
+  return { result, effects: list, flow };
 }

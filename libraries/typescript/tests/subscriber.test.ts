@@ -21,7 +21,7 @@ const fail = (error: unknown) => () => {
 
 await test("a batch is one claim, the new deliveries in turn, one apply and one commit", async () => {
   const { mesh, log, answers } = recorded();
-  answers.survey_session = () => ({ role: "none" });
+  answers.begin_batch = () => ({ is_plain: true, survey: { role: "none" } });
   mesh.subscriber("work", Asked, { publishes: [Done, Grams] }, async (tx, { id }) => {
     log.push(`begin ${id} for ${tx.context.tenant}`);
     await new Promise(setImmediate);
@@ -55,8 +55,9 @@ await test("a batch is one claim, the new deliveries in turn, one apply and one 
     ],
   ];
   const reset = { reset_session: { role: "none" } };
-  const handled = [{ survey_session: null }, "begin a for a-inc", "end a", reset, "begin c for c-inc", "end c", reset];
-  assert.deepEqual(log, [{ claim_all: ["t1", "duplicate", "t3"] }, ...handled, { apply: { effects } }, "commit"]);
+  const handled = [{ begin_batch: true }, "begin a for a-inc", "end a", reset, "begin c for c-inc", "end c", reset];
+  const applied = { apply_batch: effects.map((effects) => ({ effects })) };
+  assert.deepEqual(log, [{ claim_all: ["t1", "duplicate", "t3"] }, ...handled, applied, "commit"]);
 });
 
 await test("a body is upcast, and a missing nullable field is null", async () => {

@@ -3,14 +3,16 @@
 import type { Pool } from "../connection/driver.ts";
 import { Session, type Wrap } from "../connection/session.ts";
 import { Watch } from "../connection/watch.ts";
-import { TIMEOUT_MS, type Database } from "../database.ts";
+import { contextFree, TIMEOUT_MS, type Database } from "../database.ts";
 
 export type Pooled<Db> = Required<Pick<Database<Db>, "transaction" | "inspect">>;
 
 export function onPool<Db>(pool: Pool, wrap: Wrap<Db>): Pooled<Db> {
   const watch = Watch.of(pool);
-  return {
+  const pooled: Pooled<Db> = {
     transaction: (work, timeoutMs = TIMEOUT_MS) => Session.run(watch, wrap, work, timeoutMs),
     inspect: (check) => watch.inspect((client) => check(async (text) => (await client.query(text)).rows)),
   };
+  contextFree.add(pooled.transaction);
+  return pooled;
 }

@@ -6,7 +6,7 @@ import type { Client as Connection, Pool } from "../connection/driver.ts";
 import { allowLoans, borrow, type Loan } from "../connection/loan.ts";
 import { applicationClients } from "../connection/savepoints.ts";
 import { sessionOf } from "../connection/session.ts";
-import type { Database } from "../database.ts";
+import { contextFree, type Database } from "../database.ts";
 import { FOREVER_MS } from "../deadline.ts";
 import { onPool } from "./pool.ts";
 
@@ -85,6 +85,7 @@ export function prisma<PrismaClient extends Client>(client: PrismaClient): Datab
     close: () => client.$disconnect(),
   };
   const driver = driverOf(client);
+  contextFree.add(plain.transaction);
   if (!driver) return plain;
 
   const attach = async () => {
@@ -99,9 +100,12 @@ export function prisma<PrismaClient extends Client>(client: PrismaClient): Datab
     attached = attached ? attached.then((known) => (known.pool.ending ? attach() : known), attach) : attach();
     return attached;
   };
+  const transaction: Database<Db>["transaction"] = async (work, timeoutMs) =>
+    (await current()).transaction(work, timeoutMs);
+  contextFree.add(transaction);
   return {
     ...plain,
-    transaction: async (work, timeoutMs) => (await current()).transaction(work, timeoutMs),
+    transaction,
     inspect: async (check) => (await current()).inspect(check),
     async query(db, text, values) {
       if (sessionOf(db) || !text.includes("mesh.claim_request(")) return plain.query(db, text, values);

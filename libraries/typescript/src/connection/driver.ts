@@ -36,10 +36,20 @@ export interface Pool extends EventEmitter {
   readonly _clients: readonly Client[];
 }
 
-/** A client that behaves like `client`, except for the given methods. */
+/** The properties through which a statement can reach the server without `query`. */
+const RAW = new Set<string | symbol>(["connection", "native", "_queryQueue", "queryQueue"]);
+
+/** A client that behaves like `client`, except for the given methods. It reports each use of its insides to `onRaw`. */
 export function overlay(
   client: Client,
   methods: Partial<Record<keyof Client, (...args: unknown[]) => unknown>>,
+  onRaw?: () => void,
 ): Client {
-  return new Proxy(client, { get: (_, name) => Reflect.get(Object.hasOwn(methods, name) ? methods : client, name) });
+  return new Proxy(client, {
+    get(_, name) {
+      if (Object.hasOwn(methods, name)) return Reflect.get(methods, name);
+      if (RAW.has(name)) onRaw?.();
+      return Reflect.get(client, name);
+    },
+  });
 }

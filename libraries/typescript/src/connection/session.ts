@@ -42,8 +42,17 @@ function refuse(error: Error, args: unknown[]): unknown {
   return Promise.reject(error);
 }
 
+/** The text that a call of `query` sends. A cursor, a stream or a COPY writes to the connection as it likes. */
+function textOf([query]: unknown[]): string | undefined {
+  if (typeof query === "string") return query;
+  const { text, submit } = Object(query) as { text?: unknown; submit?: unknown };
+  return typeof text === "string" && !submit ? text : undefined;
+}
+
 export class Session<Db> {
   readonly client: Client;
+  /** Learns of each statement that is sent through a lent `db`. It gets undefined if the text cannot be known. */
+  onStatement: ((text: string | undefined) => void) | undefined;
   readonly #wrap: Wrap<Db>;
   /** The SQLSTATEs that this connection has reported. */
   readonly #reported = new Set<string>();
@@ -98,9 +107,13 @@ export class Session<Db> {
    */
   lend<Result>(work: (db: Db) => Promise<Result>): Promise<Result> {
     let isLent = true;
-    const query = (...args: unknown[]) =>
-      isLent && this.#isOpen ? this.client.query(...args) : refuse(this.#cause ?? new Error(ENDED), args);
-    return this.#wrap(overlay(this.client, { query, release: () => undefined }), async (db) => {
+    const query = (...args: unknown[]) => {
+      if (!isLent || !this.#isOpen) return refuse(this.#cause ?? new Error(ENDED), args);
+      this.onStatement?.(textOf(args));
+      return this.client.query(...args);
+    };
+    const lent = overlay(this.client, { query, release: () => undefined }, () => this.onStatement?.(undefined));
+    return this.#wrap(lent, async (db) => {
       sessions.set(db as object, this as Session<unknown>);
       try {
         return await this.#race(work(db));

@@ -35,10 +35,12 @@ export async function readBody({ body }: Request, limit: number): Promise<Buffer
   return Buffer.concat(chunks);
 }
 
+/** The decoder drops a byte order mark. */
+const UTF8 = new TextDecoder("utf-8", { fatal: true });
+
 export function parseJson(bytes: Buffer): unknown {
   try {
-    // The decoder drops a byte order mark.
-    return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
+    return JSON.parse(UTF8.decode(bytes));
   } catch (error) {
     throw Problem.badRequest(`the body is not JSON in UTF-8: ${(error as Error).message}`);
   }

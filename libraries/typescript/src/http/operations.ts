@@ -1,9 +1,10 @@
 // Answers the public requests of operations.
 
+import { submit } from "../batch/requests.ts";
 import type { Context } from "../effects.ts";
 import { BadKey, Reject, RetryAfter } from "../errors.ts";
 import { LostCommit, Outage, serverError } from "../failure.ts";
-import { awaitOutcome, execute, lostRace, waitSeconds, type Executed, type Operation } from "../operation.ts";
+import { accept, awaitOutcome, lostRace, waitSeconds, type Executed, type Operation } from "../operation.ts";
 import type { Registry } from "../registry.ts";
 import { Problem } from "../reply.ts";
 import { traced } from "../trace.ts";
@@ -47,8 +48,7 @@ export function renderFailure<Db>(registry: Registry<Db>, operation: Operation<D
   return respond(new Problem(500, "the request failed inside the service"));
 }
 
-async function readJson(request: Request): Promise<unknown> {
-  const bytes = await readBody(request, BODY_BYTES_MAX);
+function parseBody(request: Request, bytes: Buffer): unknown {
   if (bytes.length === 0) return undefined;
   // A browser posts other types across origins without asking.
   if (!/^application\/([\w.-]+\+)?json\s*(;|$)/i.test(header(request, "content-type") ?? "")) {
@@ -89,11 +89,12 @@ export async function serveOperation<Db>(
 ): Promise<Response> {
   const { headers } = request.message;
   try {
-    const [body, path] = [await readJson(request), parameters()];
+    const bytes = await readBody(request, BODY_BYTES_MAX);
+    const [body, path] = [parseBody(request, bytes), parameters()];
     const context = (await operation.options.context?.({ headers, path, raw: request.raw })) ?? {};
-    const submission = { path, body, context, idempotency_key: header(request, "idempotency-key") };
+    const idempotency_key = header(request, "idempotency-key");
     const executed = await traced("request", operation.name, headers as object, (traceparent) =>
-      execute(registry.database(), operation, { ...submission, traceparent }),
+      submit(accept(registry, operation, { path, body, context, idempotency_key, traceparent }), bytes.length),
     );
     const [key, seconds] = [executed.reply.awaiting, waitSeconds(header(request, "prefer") ?? "")];
     const reply = key && seconds ? await outcomeOf(registry, operation, key, context, seconds) : undefined;

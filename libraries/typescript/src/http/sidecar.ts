@@ -5,11 +5,11 @@ import { checkSynchronous, recorder, type Effect } from "../effects.ts";
 import { Reject, RetryAfter } from "../errors.ts";
 import { Outage, reasonOf } from "../failure.ts";
 import { whyUnready } from "../health.ts";
-import { execute, type Submission } from "../operation.ts";
+import { accept, execute, type Submission } from "../operation.ts";
 import { findRedo, runRedo } from "../redo.ts";
 import type { Cron, Registry } from "../registry.ts";
 import { Problem } from "../reply.ts";
-import { deliverStep, runStep, type StepRequest } from "../saga.ts";
+import { deliverStep, runStep, type Step, type StepRequest } from "../saga.ts";
 import { callOut, deliver, recordResult, reset, type Posted } from "../subscriber.ts";
 import { traced } from "../trace.ts";
 import { header, json, parseJson, readBody, type Request, type Response } from "./message.ts";
@@ -30,8 +30,18 @@ export function runCron(cron: Cron, due: Date): Effect[] {
   return finish();
 }
 
+/** Answers one request for a pure step, or a list of them. */
+async function runSteps(step: Step, body: StepRequest | StepRequest[]) {
+  const answers = [];
+  for (const request of [body].flat()) {
+    answers.push(await traced("delivery", step.name, request.event, () => runStep(step, request)));
+  }
+  return Array.isArray(body) ? answers : answers[0];
+}
+
 async function dispatch<Db>(registry: Registry<Db>, kind: string, name: string, body: unknown, request: Request) {
   if (kind === "health" && name === "program") {
+    registry.hint.learn((body as { hint_port?: unknown } | null)?.hint_port);
     const reason = await whyUnready(registry);
     return reason === undefined ? json(204, undefined) : text(503, reason);
   }
@@ -51,13 +61,9 @@ async function dispatch<Db>(registry: Registry<Db>, kind: string, name: string, 
 
   const step = registry.steps.get(name);
   if (kind === "subscribers" && step?.hasTransaction) {
-    return json(200, await deliverStep(registry.database(), step, body as Posted));
+    return json(200, await deliverStep(registry.database(), step, [body].flat() as Posted[]));
   }
-  if (kind === "steps" && step && !step.hasTransaction)
-    return json(
-      200,
-      await traced("delivery", name, (body as StepRequest).event, () => runStep(step, body as StepRequest)),
-    );
+  if (kind === "steps" && step && !step.hasTransaction) return json(200, await runSteps(step, body as StepRequest));
 
   const offered = kind === "offers" && findOffer(registry, (body as OfferRequest).type);
   if (offered) return json(200, checkOffer(registry.service, offered, body as OfferRequest));
@@ -72,9 +78,11 @@ async function dispatch<Db>(registry: Registry<Db>, kind: string, name: string, 
   if (operation) {
     const { path, body: recorded, context, rerun } = body as Submission;
     const submission = { path: path ?? {}, body: recorded ?? undefined, context: context ?? {}, rerun };
-    return execute(registry.database(), operation, submission).then(render, (error) =>
-      renderFailure(registry, operation, error),
-    );
+    try {
+      return render(await execute(accept(registry, operation, submission)));
+    } catch (error) {
+      return renderFailure(registry, operation, error);
+    }
   }
 
   const model = [...registry.subscribers.values()].filter((other) => (other.options.readModel ?? other.name) === name);

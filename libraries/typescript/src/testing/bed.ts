@@ -166,14 +166,17 @@ export class TestBed<Db> {
 
   async #handle(consumer: Subscriber<Db> | Step, posted: Posted, committed: Committed): Promise<unknown> {
     const [database, event] = [this.#observed(committed), withTicket(consumer, posted)];
-    if ("saga" in consumer) return deliverStep(database, inTransaction(consumer), event);
+    if ("saga" in consumer) return deliverStep(database, inTransaction(consumer), [event]);
     if (consumer.mode === "claim") return deliver(database, consumer, [event]);
     const answer = await callOut(consumer, posted, posted.id);
     if ("effects" in answer) return committed.effects.push(...answer.effects);
     return recordResult(database, consumer, { event, ...answer });
   }
 
-  /** The database, noting what the functions of `mesh` are given in each transaction that commits. */
+  /**
+   * The database, noting what the functions of `mesh` are given in each transaction that commits. As on any adapter
+   * that is not the library's, requests run alone on it.
+   */
   #observed(committed: Committed): Database<Db> {
     const database = this.#database;
     let open: Committed = { effects: [] };

@@ -1,0 +1,51 @@
+// Gathers the requests that arrive during a transaction, so that they can share the next one.
+
+import { AsyncResource } from "node:async_hooks";
+
+import { Sharing, type Sample } from "./sharing.ts";
+
+/** Runs a group in one transaction. It never rejects. */
+type RunGroup<Member> = (members: [Member, ...Member[]]) => Promise<Sample>;
+
+export class Gathering<Member> {
+  readonly #sharing: Sharing;
+  readonly #run: RunGroup<Member>;
+  readonly #waiting: Member[] = [];
+  /** Groups run in the context of the declaration, so that they see nothing of the request that starts them. */
+  readonly #scope = new AsyncResource("sagamesh.batch");
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(most: number, run: RunGroup<Member>) {
+    this.#sharing = new Sharing(most);
+    this.#run = run;
+  }
+
+  /** A member that has nothing to wait for starts before this returns. */
+  add(member: Member): void {
+    this.#waiting.push(member);
+    this.#scope.runInAsyncScope(this.#start, this);
+  }
+
+  #start(): void {
+    const [sharing, waiting, now] = [this.#sharing, this.#waiting, performance.now()];
+    for (let size; (size = sharing.start(waiting.length, now)) > 0;) {
+      const run = sharing.began(size, now);
+      this.#stopTimer();
+      void this.#run(waiting.splice(0, size) as [Member]).then((sample) => {
+        sharing.ended(run, sample, performance.now());
+        this.#resume();
+      });
+    }
+    if (waiting.length > 0) this.#timer ??= setTimeout(() => this.#resume(), Math.ceil(sharing.overdueAt(now) - now));
+  }
+
+  #resume(): void {
+    this.#stopTimer();
+    this.#start();
+  }
+
+  #stopTimer(): void {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+  }
+}

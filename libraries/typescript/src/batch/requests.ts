@@ -1,0 +1,82 @@
+// Lets the requests of an operation share transactions. A request that a batch does not settle runs alone.
+
+import { AsyncResource } from "node:async_hooks";
+
+import { contextFree, Rollback, TIMEOUT_MS, transact } from "../database.ts";
+import { limit } from "../deadline.ts";
+import { Busy, LostCommit, Outage } from "../failure.ts";
+import { execute, handleRequest, type Accepted, type Executed } from "../operation.ts";
+import type { ReplyData } from "../reply.ts";
+import { Gathering } from "./gathering.ts";
+import { runBatch, type Batch, type Handled } from "./run.ts";
+import type { Sample } from "./sharing.ts";
+
+const MEMBERS_MAX = 128;
+/** A larger body gains little from sharing, and would delay the others. */
+const BODY_BYTES_MAX = 16 * 1024;
+const WITHIN_MS = 1000;
+
+export interface Member<Db> {
+  readonly request: Accepted<Db>;
+  /** The request's own asynchronous context, with its span and whatever the application has stored. */
+  readonly scope: AsyncResource;
+  readonly answer: (executed: Executed | Promise<Executed>) => void;
+}
+
+export function gatherRequests<Db>(batch = 1): Gathering<Member<Db>> | undefined {
+  if (batch === 1) return undefined;
+  return new Gathering(Math.min(batch, MEMBERS_MAX), (members) =>
+    members.length === 1 ? runAlone(members[0]) : runTogether(members),
+  );
+}
+
+/** Runs a client's request, whose body has `bytes` bytes. */
+export function submit<Db>(request: Accepted<Db>, bytes: number): Promise<Executed> {
+  const { gathering } = request.operation;
+  if (!gathering || bytes > BODY_BYTES_MAX || !contextFree.has(request.database.transaction)) return execute(request);
+  return new Promise((answer) => gathering.add({ request, scope: new AsyncResource("sagamesh.request"), answer }));
+}
+
+function runAlone<Db>({ request, scope, answer }: Member<Db>): Promise<Sample> {
+  const running = scope.runInAsyncScope(() => execute(request));
+  answer(running);
+  return running.then(
+    ({ handlerMs }) => (handlerMs === undefined ? undefined : [handlerMs]),
+    () => undefined,
+  );
+}
+
+async function runTogether<Db>(members: [Member<Db>, ...Member<Db>[]]): Promise<Sample> {
+  const { database, operation, hint } = members[0].request;
+  const batch: Batch<Db> = {
+    part: operation,
+    claim: ["claim_requests", `[${members.map(({ request }) => request.claim).join()}]`],
+    withinMs: limit(WITHIN_MS),
+    handle(claim, index) {
+      const { request, scope } = members[index] as Member<Db>;
+      return scope.runInAsyncScope(() => handleRequest(claim, request));
+    },
+  };
+  let handled: (Handled | undefined)[] = [];
+  try {
+    await transact(database, TIMEOUT_MS, async (db) => {
+      handled = await runBatch({ database, db }, batch);
+      return handled.some(Boolean) ? undefined : new Rollback(undefined);
+    });
+  } catch (error) {
+    for (const [index, member] of members.entries()) {
+      // Without a key, another run could not find out whether the commit has succeeded.
+      const isInDoubt = error instanceof LostCommit && handled[index] && !member.request.hasKey;
+      if (isInDoubt) member.answer(Promise.reject(error));
+      else void runAlone(member);
+    }
+    return error instanceof Outage || error instanceof Busy ? undefined : "failed";
+  }
+  if (handled.some((member) => member?.outcome.effects.length)) hint.send();
+  for (const [index, member] of members.entries()) {
+    const outcome = handled[index]?.outcome;
+    if (outcome) member.answer({ reply: outcome.reply as ReplyData });
+    else void runAlone(member);
+  }
+  return handled.flatMap((member) => member?.ms ?? []);
+}

@@ -1,0 +1,274 @@
+// Batches of requests, deliveries and steps, on a real PostgreSQL.
+
+import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { randomUUID } from "node:crypto";
+import { createSocket } from "node:dgram";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { mock, test } from "node:test";
+
+import pg from "pg";
+import { z } from "zod";
+
+import { isPlain } from "../src/batch/plain.ts";
+import { Sharing } from "../src/batch/sharing.ts";
+import { contextFree } from "../src/database.ts";
+import { describe } from "../src/describe.ts";
+import type { Emitter } from "../src/effects.ts";
+import { Outage } from "../src/failure.ts";
+import { event, Problem, service, type Database, type RequestTx, type Tx } from "../src/index.ts";
+import { startDatabase } from "../src/testing/meshctl.ts";
+import { withTicket } from "../src/testing/ticket.ts";
+import { posted, send } from "./harness.ts";
+import { ORMS, type Orm } from "./orms.ts";
+
+const id = z.object({ id: z.string() });
+const [Asked, Done] = [event("desk.asked", id, { key: "id" }), event("done", id, { key: "id" })];
+type Handler = (tx: Tx<unknown, typeof Done>, id: string) => unknown;
+
+// The clock stands still unless a test moves it, so that the machine's speed does not decide what shares a batch.
+let now = 0;
+mock.method(performance, "now", () => now);
+
+const folder = mkdtempSync(join(tmpdir(), "batch-"));
+writeFileSync(
+  join(folder, "mesh.toml"),
+  "[project]\nname = 'shop'\n[services.shop]\ncommand = ['node']\nrelay = true\n",
+);
+const server = await startDatabase("shop", folder);
+const direct = new pg.Pool({ connectionString: server.url });
+await direct.query(`create table note (id text, xid text default pg_current_xact_id(),
+                                       zone text default current_setting('timezone'))`);
+const connecting = Object.entries(ORMS).map(async ([name, open]) => [
+  name,
+  await open({ connectionString: server.url }),
+]);
+const orms = Object.fromEntries(await Promise.all(connecting)) as Record<keyof typeof ORMS, Orm<unknown>>;
+
+const user = new AsyncLocalStorage<string>();
+const ids = (count: number) => Array.from({ length: count }, () => randomUUID());
+const column = async (text: string, ...values: unknown[]) =>
+  (await direct.query({ text, values, rowMode: "array" })).rows.map(([value]) => value);
+/** For each id, the first of the ids whose row the same transaction has written. An id has as many entries as rows. */
+async function transactions(ids: string[]) {
+  const xids = await column("select xid from note where id = any ($1) order by array_position($1, id)", ids);
+  return xids.map((xid) => xids.indexOf(xid));
+}
+
+/** A service whose parts write a row and publish, and then run the handler that `special` has for the id. */
+function bench({ database, statement }: Orm<unknown>, changes: Partial<Database<unknown>> = {}) {
+  const [calls, special] = [[] as string[], new Map<string, Handler>()];
+  const query: Database<unknown>["query"] = (db, text, values) => {
+    calls.push(`${/mesh\.(\w+)/.exec(text)?.[1]}${text.includes("begin_batch") ? ` ${values[0]}` : ""}`);
+    return database.query(db, text, values);
+  };
+  const mesh = service("shop", { db: { ...database, query, ...changes }, batch: 256, log: () => undefined });
+  const handle = async (tx: Tx<unknown, typeof Done>, { id }: { id: string }) => {
+    await statement(tx.db, `insert into note values ('${id}')`);
+    tx.publish(Done, { id });
+    await special.get(id)?.(tx, id);
+    return { id, user: user.getStore(), tenant: tx.context.tenant };
+  };
+  const options = { publishes: [Done], context: () => ({ tenant: user.getStore() }) };
+  mesh.operation("POST /shared", id, options, handle);
+  mesh.operation("POST /alone", id, { ...options, batch: 1 }, handle);
+  mesh.subscriber("work", Asked, { publishes: [Done] }, handle);
+  const saga = mesh.saga("count", z.object({ runs: z.int().default(0) }));
+  saga.onWithTx(Asked, { name: "step", publishes: [Done] }, (state, tx, body) => (state.runs++, handle(tx, body)));
+  const post = (id: string, key?: string, path = "shared") =>
+    user.run(id, () => send(mesh, `POST /${path}`, { id }, key ? { "idempotency-key": key } : {}));
+  const deliver = (name: string, ids: string[], batch?: number) => {
+    const part = (mesh.registry.subscribers.get(name) ?? mesh.registry.steps.get(name)) as Emitter;
+    const events = ids.map((id) => {
+      const event = withTicket(part, posted("desk.asked.v1", { id }, { id, subject: id, correlationid: id }) as never);
+      return { ...event, delivery: JSON.stringify({ ...JSON.parse(event.delivery ?? ""), batch }) };
+    });
+    return send(mesh, `POST /mesh/subscribers/${name}`, events);
+  };
+  /** Starts the requests while another one runs, once the handler has been measured. */
+  const together = async <Result>(start: () => Promise<Result>[]) => {
+    await post(randomUUID());
+    const [first, ...others] = [post(randomUUID()), ...start()];
+    return (await Promise.all([first, Promise.all(others as Promise<Result>[])]))[1];
+  };
+  return { mesh, saga, calls, special, post, deliver, together };
+}
+
+for (const [name, orm] of Object.entries(orms)) {
+  await test(`${name}: requests share a transaction, and each has its own reply, context and events`, async () => {
+    const [{ calls, post, together }, all] = [bench(orm), ids(5)];
+    const responses = await together(() => all.map((id) => post(id)));
+    assert.deepEqual(
+      responses.map(({ body }) => body),
+      all.map((id) => ({ id, user: id, tenant: id })),
+    );
+    assert.deepEqual(await transactions(all), [0, 0, 0, 0, 0]);
+    assert.deepEqual(calls.slice(4), ["claim_requests", "begin_batch true", "apply_batch"]);
+    const own = `select count(*) from mesh.outbox
+                 where partition_key = any ($1) and strpos(headers, '"ce-ctxtenant","' || partition_key) > 0`;
+    assert.deepEqual(await column(own, all), ["5"]);
+  });
+
+  await test(`${name}: a handler's setting does not reach the next handler, also after plain batches`, async () => {
+    const { calls, special, deliver } = bench(orm);
+    const moving = (text: string) => {
+      const all = ids(3);
+      special.set(all[0] as string, ({ db }) => orm.statement(db, text));
+      return all;
+    };
+    const [set, configured] = [moving("set local timezone = -9"), moving("select set_config('timezone', '-9', true)")];
+    const statuses = [];
+    for (const all of [set, ids(3), ids(3), configured, configured, ids(3), ids(3)]) {
+      statuses.push((await deliver("work", all)).status);
+    }
+    assert.deepEqual(statuses, [200, 200, 200, 500, 200, 200, 200]);
+    assert.deepEqual(await column("select count(distinct zone) from note"), ["1"]);
+    const plain = (asks: boolean) => ["claim_all", `begin_batch ${asks}`, "apply_batch"];
+    const reset = plain(true).toSpliced(2, 0, "reset_session");
+    const failed = plain(false).slice(0, 2);
+    assert.deepEqual(calls, [reset, plain(true), plain(false), failed, reset, plain(true), plain(true)].flat());
+  });
+}
+
+await test("the session is reset after whatever the library cannot see", async () => {
+  const resets = async ({ calls, deliver }: ReturnType<typeof bench>, all = ids(2)) => {
+    assert.equal((await deliver("work", all)).status, 200);
+    return calls.filter((name) => name === "reset_session").length;
+  };
+  const [raw, all] = [bench(orms.pg), ids(2)];
+  raw.special.set(all[0] as string, ({ db }) => (db as pg.Client).connection);
+  assert.equal(await resets(raw, all), 1);
+
+  const own = bench(orms.pg, { transaction: (work) => orms.pg.own(work) as never });
+  assert.equal(await resets(own), 2);
+  const requests = ids(3);
+  await own.together(() => requests.map((id) => own.post(id)));
+  assert.deepEqual(await transactions(requests), [0, 1, 2]);
+
+  await direct.query("create function one() returns int language sql return 1");
+  assert.equal(await resets(bench(orms.pg)).finally(() => direct.query("drop function one")), 2);
+});
+
+await test("a key that is repeated in a batch or after it has one effect", async () => {
+  const [{ post, together }, [a = "", b = "", c = ""]] = [bench(orms.pg), ids(3)];
+  const responses = await together(() => [a, b, a, c].map((id) => post(id, id)));
+  const [first, later] = [responses[0], await together(() => [a, b].map((id) => post(id, id)))];
+  assert.deepEqual(
+    [first, responses[2], ...later].map((it) => [it?.body.id, it?.headers["idempotency-replayed"]]),
+    [[a, undefined], ...[a, a, b].map((id) => [id, "true"])],
+  );
+  assert.deepEqual(await transactions([a, b, c]), [0, 0, 0]);
+});
+
+await test("a failing request fails no other, and an invalid one fails no batch", async () => {
+  const [{ mesh, special, post, together }, all, valid] = [bench(orms.pg), ids(3), ids(2)];
+  special.set(all[1] as string, () => Promise.reject(Problem.conflict("no")));
+  const statuses = async (start: () => ReturnType<typeof post>[]) => (await together(start)).map((it) => it.status);
+  assert.deepEqual(await statuses(() => all.map((id) => post(id))), [200, 409, 200]);
+  assert.deepEqual(await transactions(all), [0, 1]);
+  const invalid = () => send(mesh, "POST /shared", { id: 7 });
+  assert.deepEqual(await statuses(() => [invalid(), ...valid.map((id) => post(id))]), [422, 200, 200]);
+  assert.deepEqual(await transactions(valid), [0, 0]);
+});
+
+await test("after a commit without an answer, only a request with a key runs again", async () => {
+  const transaction: Database<unknown>["transaction"] = async (work, timeoutMs) => {
+    const result = await orms.pg.database.transaction(work, timeoutMs);
+    if (calls.at(-1) === "apply_batch") throw new Outage(new Error("the connection was reset"));
+    return result;
+  };
+  contextFree.add(transaction);
+  const [{ calls, post, together }, [a = "", b = ""]] = [bench(orms.pg, { transaction }), ids(2)];
+  const [keyed, bare] = await together(() => [post(a, a), post(b)]);
+  assert.deepEqual([keyed?.status, keyed?.headers["idempotency-replayed"], bare?.status], [200, "true", 503]);
+  assert.match(bare?.body.detail, /may have been done/);
+  assert.deepEqual(await transactions([a, b]), [0, 0]);
+});
+
+await test("a request in a batch continues its flow", async () => {
+  const [{ special, post, together }, [a = "", b = "", flow = ""]] = [bench(orms.pg), ids(3)];
+  special.set(b, (tx) => (tx as RequestTx<unknown>).continueFlow(flow));
+  await together(() => [post(a), post(b)]);
+  const joined = "select partition_key from mesh.outbox where strpos(headers, mesh.flow_id($1)::text) > 0";
+  assert.deepEqual([await transactions([a, b]), await column(joined, flow)], [[0, 0], [b]]);
+});
+
+await test("members that a slow batch has left run later", async () => {
+  const [{ special, post, deliver, together }, events, requests] = [bench(orms.pg), ids(3), ids(3)];
+  for (const id of [events[1], requests[1]]) special.set(id as string, () => (now += 7_200_000));
+  assert.deepEqual((await deliver("work", events, 50)).body, { handler_ms: [0, 7_200_000] });
+  assert.deepEqual((await deliver("work", events, 50)).body, { handler_ms: [0, 0, 0] });
+  assert.deepEqual((await deliver("work", events, 50)).body, { handler_ms: [0, 0, 0] });
+  await together(() => requests.map((id) => post(id)));
+  for (const all of [events, requests]) assert.deepEqual(await transactions(all), [0, 0, 2]);
+});
+
+await test("steps come in lists, with a transaction or pure", async () => {
+  const [{ mesh, saga, calls, deliver }, all] = [bench(orms.pg), ids(3)];
+  assert.deepEqual((await deliver("step", all.slice(0, 1))).body, { handler_ms: [0] });
+  assert.equal((await deliver("step", all)).status, 200);
+  assert.deepEqual(calls.slice(4), ["claim_all", "begin_batch true", "apply_batch"]);
+  assert.deepEqual(await transactions(all), [0, 1, 1]);
+  for (const id of all) assert.deepEqual(await saga.read(id), { runs: 1 });
+
+  saga.on(Done, { name: "pure" }, (state) => void state.runs++);
+  const step = (runs: unknown) => ({ event: posted("shop.done.v1", { id: "k" }), state: { runs }, version: 1 });
+  const answer = (runs: number) => ({ state: { runs }, version: 1, ended: false, effects: [] });
+  assert.deepEqual((await send(mesh, "POST /mesh/steps/pure", [step(1), step(5)])).body, [answer(2), answer(6)]);
+  assert.equal((await send(mesh, "POST /mesh/steps/pure", [step(1), step("x")])).status, 422);
+});
+
+await test("a part takes the service's batch, unless it has its own", async () => {
+  const [{ mesh, saga, post }, all] = [bench(orms.pg), ids(12)];
+  await Promise.all(all.map((id) => post(id, undefined, "alone")));
+  assert.deepEqual(await transactions(all), [...all.keys()]);
+  mesh.subscriber("alone", Asked, { batch: 1 }, () => undefined);
+  mesh.call("call", Asked, {}, () => undefined);
+  saga.on(Done, { batch: 1 }, () => undefined);
+  type Parts = { batch?: number }[];
+  const { subscribers, sagas } = describe(mesh.registry) as { subscribers: Parts; sagas: [{ steps: Parts }] };
+  const batches = [...subscribers, ...sagas[0].steps].map(({ batch }) => batch);
+  assert.deepEqual(batches, [256, 1, undefined, 256, undefined]);
+  for (const batch of [0, 1.5, 257]) assert.throws(() => service("shop", { batch }), /an integer from 1 to 256/);
+  assert.throws(() => saga.on(Done, { name: "big", batch: 257 }, () => undefined), /the step big: `batch`/);
+});
+
+await test("the sidecar gets a hint after a request, a batch and a publisher's transaction", async (t) => {
+  const [{ mesh, post, together }, socket] = [bench(orms.pg), createSocket("udp4")];
+  t.after(() => socket.close());
+  await once(socket.bind(0, "127.0.0.1"), "listening");
+  let hints = 0;
+  socket.on("message", () => hints++);
+  for (const hint_port of [socket.address().port, 0, "1"]) await send(mesh, "POST /mesh/health/program", { hint_port });
+  await together(() => ids(3).map((id) => post(id)));
+  await orms.pg.own((db) => mesh.publisher("import", [Done]).within(db, (tx) => tx.publish(Done, { id: "k" })));
+  while (hints < 4) await once(socket, "message");
+});
+
+await test("the size of a batch follows from its handlers' time and from failures", () => {
+  const sizeAfter = (handlerMs: number, failures = 0) => {
+    const sharing = new Sharing(128);
+    sharing.ended(sharing.began(1, 0), [handlerMs], handlerMs + 1);
+    for (let count = 0; count < failures; count++) sharing.ended(sharing.began(2, 0), "failed", 1);
+    return sharing.start(1000, 0);
+  };
+  assert.deepEqual([sizeAfter(0.1), sizeAfter(5), sizeAfter(20), sizeAfter(0.1, 2)], [128, 10, 1, 32]);
+
+  const sharing = new Sharing(16);
+  sharing.ended(sharing.began(1, 0), [1], 2);
+  const { overdueAt } = sharing.began(1, 0);
+  assert.deepEqual([sharing.start(15, 1), sharing.start(16, 1), sharing.start(15, overdueAt)], [0, 16, 15]);
+});
+
+await test("statements are plain or not as in the shared cases", () => {
+  const text = readFileSync(new URL("../../plain-statements.json", import.meta.url), "utf8");
+  const cases = JSON.parse(text) as { plain: string[]; not_plain: string[] };
+  assert.deepEqual([...cases.plain, ...cases.not_plain].filter(isPlain), cases.plain);
+});
+
+await Promise.all([direct.end(), ...Object.values(orms).map(({ database }) => database.close())]);
+await server.stop();
+rmSync(folder, { recursive: true });
