@@ -3,7 +3,11 @@ import { postgres } from "sagamesh/pg";
 
 import { FlightBooked, FlightRefused, FlightReleased, FlightUnneeded, TripRequested } from "./events.ts";
 
-export const mesh = service("flights", { db: postgres, schema: new URL("flights.sql", import.meta.url) });
+export const mesh = service("flights", {
+  db: postgres,
+  schema: new URL("flights.sql", import.meta.url),
+  batch: 256, // Under load, handlers share transactions.
+});
 
 // However often the event is delivered, the seats are taken once.
 mesh.subscriber("book-flight", TripRequested, { publishes: [FlightBooked, FlightRefused] }, async (tx, trip) => {

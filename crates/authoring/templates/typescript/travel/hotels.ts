@@ -3,7 +3,11 @@ import { postgres } from "sagamesh/pg";
 
 import { HotelBooked, HotelRefused, HotelReleased, HotelUnneeded, TripRequested } from "./events.ts";
 
-export const mesh = service("hotels", { db: postgres, schema: new URL("hotels.sql", import.meta.url) });
+export const mesh = service("hotels", {
+  db: postgres,
+  schema: new URL("hotels.sql", import.meta.url),
+  batch: 256, // Under load, handlers share transactions.
+});
 
 // A room sleeps up to four.
 mesh.subscriber("book-hotel", TripRequested, { publishes: [HotelBooked, HotelRefused] }, async (tx, trip) => {
