@@ -15,11 +15,7 @@ pub(crate) struct Busy(u64);
 impl Busy {
     /// Read from `/proc/stat`: user, nice, system, interrupts.
     pub(crate) fn now() -> anyhow::Result<Self> {
-        let stat = std::fs::read_to_string("/proc/stat").context("read /proc/stat")?;
-        let fields: Vec<u64> = stat.split_whitespace().skip(1).take(7).map_while(|field| field.parse().ok()).collect();
-        let [user, nice, system, _idle, _waiting, interrupts, soft_interrupts] = fields[..] else {
-            anyhow::bail!("/proc/stat begins with {:?}", stat.lines().next());
-        };
+        let [user, nice, system, _idle, _waiting, interrupts, soft_interrupts, _stolen] = machine_ticks()?;
         Ok(Self(user + nice + system + interrupts + soft_interrupts))
     }
 
@@ -27,6 +23,34 @@ impl Busy {
     pub(crate) fn elapsed(self) -> anyhow::Result<Duration> {
         Ok(duration(Self::now()?.0.saturating_sub(self.0)))
     }
+}
+
+/// The ticks so far in which a core was idle or waited for the disk, and all ticks.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Idle {
+    idle: u64,
+    all: u64,
+}
+
+impl Idle {
+    pub(crate) fn now() -> anyhow::Result<Self> {
+        let ticks = machine_ticks()?;
+        let [_, _, _, idle, waiting, ..] = ticks;
+        Ok(Self { idle: idle + waiting, all: ticks.iter().sum() })
+    }
+
+    /// The percentage of the machine's CPU time that was idle since this reading.
+    pub(crate) fn percent(self) -> anyhow::Result<f64> {
+        let now = Self::now()?;
+        Ok(100.0 * now.idle.saturating_sub(self.idle) as f64 / now.all.saturating_sub(self.all).max(1) as f64)
+    }
+}
+
+/// The first line of `/proc/stat`, which sums all cores.
+fn machine_ticks() -> anyhow::Result<[u64; 8]> {
+    let stat = std::fs::read_to_string("/proc/stat").context("read /proc/stat")?;
+    let fields: Vec<u64> = stat.split_whitespace().skip(1).take(8).map_while(|field| field.parse().ok()).collect();
+    <[u64; 8]>::try_from(fields).ok().with_context(|| format!("/proc/stat begins with {:?}", stat.lines().next()))
 }
 
 /// The CPU time of this process, of PostgreSQL and of nats-server, in ticks.

@@ -85,7 +85,7 @@ struct Size {
 
 #[derive(Debug, Clone, PartialEq, Subcommand)]
 enum Benchmark {
-    /// Whole sagas on the mesh, Restate and DBOS, and the memory of the services
+    /// Whole sagas on the mesh in each language, on Restate and on DBOS, and the memory of the services
     #[command(aliases = ["p6", "p10"])]
     Sagas(Sagas),
     /// The shop at three times its capacity

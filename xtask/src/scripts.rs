@@ -1,5 +1,5 @@
 //! Runs eslint and tsc on the observer's script and browser tests and on the benchmark's orchestrator applications, oxlint
-//! and tsc on the TypeScript example, ruff and mypy on the Python examples, and all but oxlint on the libraries.
+//! and tsc on the TypeScript example, ruff and mypy on the Python examples and benchmarks, and all but oxlint on the libraries.
 //!
 //! The templates are checked where a test generates projects from them.
 
@@ -29,6 +29,9 @@ const PYTHON_LIBRARY: &str = "libraries/python";
 const TICKETS: &str = "examples/tickets";
 const PLANTED_BUGS: &str = "tests/planted";
 const BENCH_ON_LIBRARY: &str = "bench/sidecar/library.ts";
+const BENCH_IN_TYPESCRIPT: &str = "bench/libraries/typescript";
+const BENCH_IN_PYTHON: &str = "bench/libraries/python";
+const BENCH_ON_DBOS: &str = "bench/orchestrators/python";
 
 /// The programs behind a sidecar, whose types are generated first. The benchmark's subscriber runs on the first one's server.
 const TYPESCRIPT_APP: &str = "examples/polyglot/apps/members";
@@ -73,6 +76,8 @@ fn python(runtime: &Runtime, copies: &Path) -> anyhow::Result<()> {
         (app, of_app),
         (tree::root().join(TICKETS), of_library.clone()),
         (tree::root().join(PLANTED_BUGS), of_library.clone()),
+        (tree::root().join(BENCH_ON_DBOS), install(&read(&format!("{BENCH_ON_DBOS}/requirements.txt"))?)?),
+        (tree::root().join(BENCH_IN_PYTHON), of_library.clone()),
         (tree::root().join(PYTHON_LIBRARY), of_library),
     ] {
         for arguments in [&["check"][..], &["format", "--check"]] {
@@ -100,11 +105,12 @@ fn javascript(runtime: &Runtime, tree: &Tree, copies: &Path) -> anyhow::Result<(
     Ok(())
 }
 
-/// Checks the library with its tests, and the benchmark's subscriber as one of those.
+/// Checks the library with its tests, and the benchmarks' programs as some of those.
 fn typescript_library(runtime: &Runtime, tree: &Tree, copies: &Path) -> anyhow::Result<()> {
     let (node, folder, lint) = (runtime.block_on(install::node())?, copies.join(TYPESCRIPT_LIBRARY), copies.join(LINT));
     let subscriber = fs::read_to_string(tree::root().join(BENCH_ON_LIBRARY))?;
     fs::write(folder.join("tests/bench.ts"), subscriber.replace(&format!("../../{TYPESCRIPT_LIBRARY}"), ".."))?;
+    copy(tree, BENCH_IN_TYPESCRIPT, &folder.join("tests/sagas"))?;
     link_dependencies(runtime, tree, TYPESCRIPT_LIBRARY, &folder)?;
     let eslint = link_dependencies(runtime, tree, LINT, &lint)?.join("eslint/bin/eslint.js");
     tree::run(Command::new(&node).args(["--import", "tsx", "scripts/generate.ts"]).current_dir(&folder))?;

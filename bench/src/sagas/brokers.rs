@@ -6,7 +6,7 @@ use async_nats::jetstream;
 use testkit::{Nats, NatsCluster, NatsOptions, wait};
 
 use super::databases::BUSINESS;
-use super::system::Kind;
+use super::kind::Kind;
 
 const CLUSTER_SIZE: usize = 3;
 const REPLICATED_WITHIN: Duration = Duration::from_secs(60);

@@ -1,28 +1,30 @@
-//! Runs the lean saga or the shop as one of the systems under comparison.
+//! Runs the lean saga, in Rust or on a library, or the shop as one of the systems under comparison.
 //!
 //! It uses the users, streams and programs of `meshctl dev`. That command cannot be used here: it cannot change PostgreSQL's
 //! settings, has one server for all services, and runs the observer inside its own process.
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use async_nats::jetstream;
+use futures_util::future::try_join_all;
 use meshctl::dev::servers::nats_users;
 use meshctl::permissions::{self, OBSERVER, OPERATOR};
 use meshctl::project::programs::{self, CommandLine, Launch};
+use meshctl::project::subscribers::{FILE_VARIABLE, PROGRAM_VARIABLE};
 use meshctl::project::{Project, accounts};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use testkit::{ChildProcess, NatsOptions, Program};
 
 use super::brokers::Brokers;
 use super::cpu::Part;
 use super::databases::{BUSINESS, Databases};
-use super::system::{Ingress, Kind, System, ready};
-use super::tables;
+use super::kind::{Family, Kind};
+use super::system::{Ingress, System, finish, meshctl, ready};
+use super::{libraries, tables};
 use crate::memory;
 use crate::orders::{Client, Workload};
 use crate::shop::EVENTS_OF_AN_ORDER;
@@ -38,6 +40,8 @@ const BALANCES_OF_THE_SHOP: &str = "
 /// Ports from here on are free, because the trial has its own network namespace.
 const FIRST_PORT: usize = 8_100;
 const OBSERVER_PART: &str = "observer";
+/// The path at which a library answers once its program can work.
+const PROGRAM_HEALTH: &str = "/mesh/health/program";
 
 pub(super) struct Choreography {
     system: Kind,
@@ -50,17 +54,35 @@ pub(super) struct Choreography {
     files: TempDir,
 }
 
-/// A replica of a service, or the observer.
 struct Process {
+    /// The name of its service.
     name: String,
+    role: Role,
     url: String,
     child: ChildProcess,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    /// A replica of a service in Rust.
+    Service,
+    /// A replica of a service on a library.
+    Program,
+    Sidecar,
+    Observer,
+}
+
+impl Process {
+    /// Its name in the figures.
+    fn part(&self) -> String {
+        if self.role == Role::Sidecar { format!("sidecar of {}", self.name) } else { self.name.clone() }
+    }
 }
 
 /// The services' peak memory and failed deliveries over a whole trial.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Health {
-    /// The peak resident memory of each service's largest replica, in MiB.
+    /// The peak resident memory of each service's largest replica or sidecar, in MiB.
     pub(super) memory: BTreeMap<String, f64>,
     /// Deliveries that were retried. Outages also cause retries, so this is an upper bound on failed attempts that were not the
     /// last.
@@ -76,11 +98,6 @@ async fn lean_project(folder: &Path) -> anyhow::Result<Project> {
     Project::load(folder)
 }
 
-/// This program, which also serves as `meshctl`.
-fn meshctl(project: &Path) -> anyhow::Result<Program> {
-    Ok(Program::new("meshctl", std::env::current_exe()?).arg("meshctl").clear_env().current_dir(project))
-}
-
 impl Choreography {
     pub(super) async fn start(
         system: Kind,
@@ -90,8 +107,11 @@ impl Choreography {
     ) -> anyhow::Result<Self> {
         let is_observed = matches!(system, Kind::ShopFull | Kind::MeshObserved);
         let files = testkit::scratch::dir("mesh")?;
-        let project =
-            if system.is_lean() { lean_project(files.path()).await? } else { Project::load(Path::new(CHECKOUT))? };
+        let project = match system.family() {
+            Family::Lean => lean_project(files.path()).await?,
+            Family::Library(_) => Project::load(&libraries::project(system)?)?,
+            Family::Shop | Family::Orchestrator => Project::load(Path::new(CHECKOUT))?,
+        };
         let mut declaration = project.declaration()?;
         declaration.users.retain(|user| user.name != OBSERVER);
         declaration.users.push(permissions::observer(mesh::STREAM));
@@ -99,9 +119,9 @@ impl Choreography {
         if !matches!(system, Kind::ShopOneAccount | Kind::MeshOneAccount) {
             options = options.accounts(accounts::of_users(&declaration.users));
         }
-        let nats = Brokers::start(system, options).await?;
         let names = BUSINESS.into_iter().chain(is_observed.then_some(OBSERVER_PART)).collect();
-        let databases = Databases::start(names, replicas > 1, statements).await?;
+        let (nats, databases) =
+            tokio::try_join!(Brokers::start(system, options), Databases::start(names, replicas > 1, statements))?;
         let jetstream = jetstream::new(nats.first().admin().await?);
         let mut started =
             Self { system, processes: Vec::new(), jetstream, nats, databases, client: Client::new()?, files };
@@ -110,33 +130,38 @@ impl Choreography {
         if system == Kind::ShopUnordered {
             started.turn_off_order_across_replicas().await?;
         }
-        for launch in programs::find(&project).await? {
-            if system == Kind::ShopFull || BUSINESS.contains(&launch.service.name.as_str()) {
-                started.start_service(&launch, replicas).await?;
-            }
+        let mut launches = programs::find(&project).await?;
+        launches.retain(|launch| system == Kind::ShopFull || BUSINESS.contains(&launch.service.name.as_str()));
+        started.migrate(&launches).await?;
+        for _ in 0..replicas {
+            started.start_replicas(&launches).await?;
         }
         if is_observed {
             let program = started.connected(meshctl(&project.root)?, OBSERVER)?.arg("observer");
             let program = program.env("OBSERVER_DATABASE_URL", started.databases.url(OBSERVER_PART));
-            started.spawn(OBSERVER_PART, program, "OBSERVER_LISTEN")?;
+            started.spawn(OBSERVER_PART, Role::Observer, program)?;
         }
-        for Process { url, child, .. } in &started.processes {
-            ready(child, || started.client.http.get(format!("{url}/readyz"))).await?;
+        for process in &started.processes {
+            started.ready(process).await?;
         }
         started.seed(*workload).await?;
         Ok(started)
     }
 
     async fn seed(&self, workload: Workload) -> anyhow::Result<()> {
-        if self.system.is_lean() {
+        if !self.is_shop() {
             return Ok(tables::seed(&self.databases, workload).await?);
         }
         let first = |name| self.urls(name).next().with_context(|| format!("the shop has no service {name}"));
         workload.seed(&self.client, first("payments")?, first("inventory")?).await
     }
 
+    fn is_shop(&self) -> bool {
+        self.system.family() == Family::Shop
+    }
+
     fn events(&self, sagas: usize) -> usize {
-        sagas * if self.system.is_lean() { EVENTS_OF_A_LEAN_SAGA } else { EVENTS_OF_AN_ORDER }
+        sagas * if self.is_shop() { EVENTS_OF_AN_ORDER } else { EVENTS_OF_A_LEAN_SAGA }
     }
 
     async fn turn_off_order_across_replicas(&self) -> anyhow::Result<()> {
@@ -153,13 +178,49 @@ impl Choreography {
         Ok(program.env("MESH_NATS_URL", self.nats.url()).env("MESH_NATS_CREDS", self.nats.first().creds_file(user)?))
     }
 
-    async fn start_service(&mut self, launch: &Launch, replicas: u16) -> anyhow::Result<()> {
-        if let Some(migrate) = launch.migrate.as_ref().filter(|_| launch.service.database) {
-            finish(self.program(launch, migrate)?).await?;
+    async fn migrate(&self, launches: &[Launch]) -> anyhow::Result<()> {
+        let mut migrations = Vec::new();
+        for launch in launches.iter().filter(|launch| launch.service.database) {
+            let sidecar = launch.relay("migrate")?;
+            if let Some(migrate) = &sidecar.as_ref().unwrap_or(launch).migrate {
+                migrations.push(finish(self.program(launch, migrate)?));
+            }
         }
-        let name = &launch.service.name;
-        let program = self.connected(self.program(launch, &launch.serve)?, name)?;
-        (0..replicas).try_for_each(|_| self.spawn(name, program.clone(), "MESH_LISTEN"))
+        try_join_all(migrations).await?;
+        if matches!(self.system.family(), Family::Library(_)) {
+            tables::create(&self.databases).await?;
+        }
+        Ok(())
+    }
+
+    /// Starts one replica of each service. A sidecar starts once its program listens, so that it does not begin with a back-off.
+    async fn start_replicas(&mut self, launches: &[Launch]) -> anyhow::Result<()> {
+        let first = self.processes.len();
+        for launch in launches {
+            let (name, program) = (&launch.service.name, self.program(launch, &launch.serve)?);
+            if launch.service.subscribers.is_some() {
+                self.spawn(name, Role::Program, program.current_dir(&launch.directory))?;
+            } else {
+                let program = self.connected(program, name)?;
+                self.spawn(name, Role::Service, program)?;
+            }
+        }
+        for (index, launch) in (first..).zip(launches) {
+            let (Some(file), Some(sidecar)) = (&launch.service.subscribers, launch.relay("serve")?) else { continue };
+            self.ready(&self.processes[index]).await?;
+            let program = self.connected(self.program(launch, &sidecar.serve)?, &launch.service.name)?;
+            let program = program.env(FILE_VARIABLE, file).env(PROGRAM_VARIABLE, &self.processes[index].url);
+            self.spawn(&launch.service.name, Role::Sidecar, program)?;
+        }
+        Ok(())
+    }
+
+    async fn ready(&self, Process { role, url, child, .. }: &Process) -> anyhow::Result<()> {
+        let request = || match role {
+            Role::Program => self.client.http.post(format!("{url}{PROGRAM_HEALTH}")).json(&json!({})),
+            _ => self.client.http.get(format!("{url}/readyz")),
+        };
+        ready(child, request).await
     }
 
     /// The caller's environment is inherited, so that a setting such as `MESH_CONCURRENCY` can be tried out.
@@ -168,11 +229,8 @@ impl Choreography {
         // Match the orchestrators' log level.
         let log = std::env::var_os("MESH_LOG").unwrap_or_else(|| "warn".into());
         let mut program = Program::new(&service.name, &command.program).args(&command.arguments).env("MESH_LOG", log);
-        if self.system == Kind::MeshUnrecorded {
-            program = program.env("LEAN_UNRECORDED", "1");
-        }
-        if self.system.defers() {
-            program = program.env("LEAN_DEFERRED", "1");
+        if let Some(switch) = self.system.switch() {
+            program = program.env(switch, "1");
         }
         for (name, template) in &service.env {
             let value = template.replace("{data}", &self.files.path().to_string_lossy());
@@ -184,19 +242,23 @@ impl Choreography {
         Ok(if service.database { program.env("MESH_DATABASE_URL", self.databases.url(&service.name)) } else { program })
     }
 
-    fn spawn(&mut self, name: &str, program: Program, listen_variable: &str) -> anyhow::Result<()> {
+    fn spawn(&mut self, name: &str, role: Role, program: Program) -> anyhow::Result<()> {
+        let listen_variable = if role == Role::Observer { "OBSERVER_LISTEN" } else { "MESH_LISTEN" };
         let address = format!("127.0.0.1:{}", FIRST_PORT + self.processes.len());
         let child = ChildProcess::spawn(program.env(listen_variable, &address))?;
-        self.processes.push(Process { name: name.to_owned(), url: format!("http://{address}"), child });
+        self.processes.push(Process { name: name.to_owned(), role, url: format!("http://{address}"), child });
         Ok(())
     }
 
     fn urls(&self, name: &'static str) -> impl Iterator<Item = &str> {
-        self.processes.iter().filter(move |process| process.name == name).map(|process| process.url.as_str())
+        let serving =
+            self.processes.iter().filter(move |process| process.name == name && process.role != Role::Sidecar);
+        serving.map(|process| process.url.as_str())
     }
 
+    /// The processes that consume from the stream for a service.
     fn services(&self) -> impl Iterator<Item = &Process> {
-        self.processes.iter().filter(|process| process.name != OBSERVER_PART)
+        self.processes.iter().filter(|process| matches!(process.role, Role::Service | Role::Sidecar))
     }
 
     async fn get(&self, url: &str, path: &str) -> reqwest::Result<reqwest::Response> {
@@ -205,7 +267,7 @@ impl Choreography {
 
     pub(super) async fn health(&self) -> anyhow::Result<Health> {
         let mut health = Health::default();
-        for Process { name, url, child } in self.services() {
+        for Process { name, url, child, .. } in self.services() {
             let peak = health.memory.entry(name.clone()).or_default();
             *peak = memory::peak_of(child.pid())?.max(*peak);
             let metrics = self.get(url, "/metrics").await?.text().await?;
@@ -218,7 +280,7 @@ impl Choreography {
 
     /// The last lines of each log, since the files are removed with the trial.
     pub(super) fn logs(&self) -> String {
-        self.processes.iter().map(|process| format!("\n{}:\n{}", process.name, process.child.log_tail(5))).collect()
+        self.processes.iter().map(|process| format!("\n{}:\n{}", process.part(), process.child.log_tail(5))).collect()
     }
 
     /// Checks that the stream holds each event once, in order per key.
@@ -229,7 +291,7 @@ impl Choreography {
 
 impl System for Choreography {
     fn balances(&self) -> &'static str {
-        if self.system.is_lean() { tables::BALANCES } else { BALANCES_OF_THE_SHOP }
+        if self.is_shop() { BALANCES_OF_THE_SHOP } else { tables::BALANCES }
     }
 
     fn ingress(&self) -> Ingress {
@@ -241,7 +303,7 @@ impl System for Choreography {
     }
 
     fn parts(&self) -> Vec<Part> {
-        let processes = self.processes.iter().map(|process| Part::new(&process.name, process.child.pid()));
+        let processes = self.processes.iter().map(|process| Part::new(process.part(), process.child.pid()));
         processes.chain(self.nats.all().iter().map(|server| Part::new("nats-server", server.pid()))).collect()
     }
 
@@ -263,13 +325,6 @@ impl System for Choreography {
         let status: Value = self.get(observer, "/api/v1/status").await?.json().await?;
         Ok(status["sequence"].as_u64().with_context(|| format!("the observer answered {status}"))? < last)
     }
-}
-
-async fn finish(program: Program) -> anyhow::Result<()> {
-    let child = ChildProcess::spawn(program)?;
-    let status = child.wait_exit(Duration::from_secs(60)).await?;
-    ensure!(status.success(), "{} ended with {status}:\n{}", child.name(), child.log_tail(20));
-    Ok(())
 }
 
 /// The sum over all subscribers in Prometheus text. None when there is no such series, so that a renamed one is not read as 0.

@@ -20,6 +20,8 @@ impl Part {
 
 /// The name of the part that is this process and its connection to PostgreSQL. It is not counted as the system's.
 pub(super) const GENERATOR: &str = "load generator";
+/// The processes that compete with the system for the CPU, if any were asked for.
+pub(super) const BUSY_LOOPS: &str = "busy loops";
 /// Kernel threads and unrelated programs. A large figure means that the machine was not quiet.
 pub(super) const ELSEWHERE: &str = "rest of the machine";
 

@@ -3,17 +3,66 @@
 use std::collections::BTreeSet;
 
 use super::cpu::{ELSEWHERE, GENERATOR};
+use super::kind::Kind;
 use super::phase::Phase;
-use super::system::Kind;
 use super::trial::Outcome;
 use crate::report::Goal::{self, AtLeast, AtMost};
 use crate::report::{Report, Series};
 
 /// The goal for a service's peak memory, in MiB.
 const MEMORY: Goal = Goal::Under(64.0);
-/// The phases of a trial.
-const STEADY: usize = 0;
-const SATURATED: usize = 1;
+/// The goal for the idle share of the CPU in the steady phase, in percent. With less, latency measures a queue.
+const IDLE: Goal = AtLeast(50.0);
+
+/// Two systems whose figures are divided, with no goal, a goal, or a goal and an aim.
+type Pair = (Kind, Kind, &'static [Goal]);
+
+const THROUGHPUT: &[Pair] = &[
+    (Kind::MeshDeferred, Kind::RestateRust, &[AtLeast(1.6), AtLeast(2.2)]),
+    (Kind::Mesh, Kind::RestateRust, &[AtLeast(1.1), AtLeast(1.4)]),
+    (Kind::MeshCluster, Kind::RestateCluster, &[AtLeast(1.0), AtLeast(1.5)]),
+    (Kind::Typescript, Kind::Restate, &[AtLeast(0.9), AtLeast(1.5)]),
+    (Kind::TypescriptSteps, Kind::Restate, &[]),
+    (Kind::Python, Kind::DbosPython, &[AtLeast(1.5), AtLeast(3.0)]),
+    (Kind::PythonSteps, Kind::DbosPython, &[]),
+    (Kind::Mesh, Kind::Restate, &[AtLeast(2.0), AtLeast(3.0)]),
+    (Kind::Mesh, Kind::Bare, &[]),
+    (Kind::MeshObserved, Kind::Mesh, &[AtLeast(0.85), AtLeast(0.95)]),
+    (Kind::Shop, Kind::Restate, &[AtLeast(1.0), AtLeast(1.3)]),
+    (Kind::ShopFull, Kind::Shop, &[]),
+    (Kind::ShopFull, Kind::Restate, &[AtLeast(0.7), AtLeast(1.0)]),
+];
+/// The goal for the throughput of a system against its variant without one feature.
+const WITH_FEATURE: &[Goal] = &[AtLeast(0.95)];
+const LATENCY_OF_THE_SHOP: Pair = (Kind::Shop, Kind::Restate, &[AtMost(1.5), AtMost(0.8)]);
+const P50: &[Pair] = &[
+    (Kind::MeshDeferred, Kind::RestateRust, &[AtMost(0.95), AtMost(0.75)]),
+    (Kind::Mesh, Kind::RestateRust, &[AtMost(0.95), AtMost(0.75)]),
+    (Kind::MeshCluster, Kind::RestateCluster, &[]),
+    (Kind::Typescript, Kind::Restate, &[AtMost(1.2)]),
+    (Kind::Python, Kind::DbosPython, &[AtMost(1.2)]),
+    (Kind::Mesh, Kind::Restate, &[AtMost(0.5), AtMost(0.35)]),
+    LATENCY_OF_THE_SHOP,
+];
+const STEADY_CPU: &[Pair] =
+    &[(Kind::Mesh, Kind::RestateRust, &[]), (Kind::Mesh, Kind::Restate, &[AtMost(0.6), AtMost(0.4)])];
+
+/// The page leads with these systems, which do the same work, each followed by its rival.
+const FIRST_ROWS: [Kind; 13] = [
+    Kind::MeshDeferred,
+    Kind::Mesh,
+    Kind::RestateRust,
+    Kind::MeshCluster,
+    Kind::RestateCluster,
+    Kind::Typescript,
+    Kind::TypescriptSteps,
+    Kind::Restate,
+    Kind::Dbos,
+    Kind::Python,
+    Kind::PythonSteps,
+    Kind::DbosPython,
+    Kind::Bare,
+];
 
 /// The trials of one system, one for each run.
 pub(super) struct Runs {
@@ -22,45 +71,53 @@ pub(super) struct Runs {
 }
 
 impl Runs {
-    fn series(&self, what: &str, phase: usize, value: impl Fn(&Phase) -> f64) -> Series {
-        let values = self.outcomes.iter().map(|outcome| value(&outcome.phases[phase]));
-        Series::of(format!("{}: {what}", self.kind.name()), values)
+    /// A figure of the steady phase, which is a trial's first.
+    fn steady(&self, what: &str, value: impl Fn(&Phase) -> f64) -> Series {
+        let phases = self.outcomes.iter().filter_map(|outcome| outcome.phases.first());
+        Series::of(format!("{}: {what}", self.kind.name()), phases.map(value))
+    }
+
+    /// A figure of the saturated phase, which is a trial's last.
+    fn saturated(&self, what: &str, value: impl Fn(&Phase) -> f64) -> Series {
+        let phases = self.outcomes.iter().filter_map(|outcome| outcome.phases.last());
+        Series::of(format!("{}: {what}", self.kind.name()), phases.map(value))
     }
 
     fn throughput(&self) -> Series {
-        self.series("sagas/s, saturated", SATURATED, |phase| phase.throughput)
+        self.saturated("sagas/s, saturated", |phase| phase.throughput)
     }
 
     fn p50(&self, rate: u32) -> Series {
-        self.series(&format!("p50 at {rate}/s, ms"), STEADY, |phase| phase.latency.p50)
+        self.steady(&format!("p50 at {rate}/s, ms"), |phase| phase.latency.p50)
     }
 
     fn p99(&self, rate: u32) -> Series {
-        self.series(&format!("p99 at {rate}/s, ms"), STEADY, |phase| phase.latency.p99)
+        self.steady(&format!("p99 at {rate}/s, ms"), |phase| phase.latency.p99)
     }
 
     fn steady_cpu(&self, rate: u32) -> Series {
-        self.series(&format!("CPU ms per saga at {rate}/s"), STEADY, Phase::total_cpu)
+        self.steady(&format!("CPU ms per saga at {rate}/s"), Phase::total_cpu)
     }
 
     fn cpu(&self, report: &mut Report) {
-        report.series(&self.series("CPU ms per saga, saturated", SATURATED, Phase::total_cpu));
-        let own = self.outcomes.iter().flat_map(|outcome| outcome.phases[SATURATED].own_cpu());
-        let parts: BTreeSet<&str> = own.map(|(part, _)| part).collect();
+        report.series(&self.saturated("CPU ms per saga, saturated", Phase::total_cpu));
+        let phases = self.outcomes.iter().filter_map(|outcome| outcome.phases.last());
+        let parts: BTreeSet<&str> = phases.flat_map(Phase::own_cpu).map(|(part, _)| part).collect();
         let of = |phase: &Phase, part: &str| phase.cpu.get(part).copied().unwrap_or_default();
         for part in parts {
-            report.series(&self.series(&format!("of which {part}"), SATURATED, |phase| of(phase, part)));
+            report.series(&self.saturated(&format!("of which {part}"), |phase| of(phase, part)));
         }
         let besides = |phase: &Phase| of(phase, GENERATOR) + of(phase, ELSEWHERE);
-        report.series(&self.series("besides, load generator and kernel", SATURATED, besides));
+        report.series(&self.saturated("besides, load generator and kernel", besides));
     }
 }
 
 /// Reports the ratios between the systems that were measured, then the figures of each.
-pub(super) fn comparison(report: &mut Report, measured: &[Runs], rate: u32) {
-    use Kind::{Bare, Mesh, MeshCluster, MeshDeferred, MeshObserved, Restate, RestateRust, Shop, ShopFull};
+///
+/// A `rate` of 0 means that there was no steady phase. The idle share is reported only if the machine `is_quiet`, without busy loops.
+pub(super) fn comparison(report: &mut Report, measured: &[Runs], rate: u32, is_quiet: bool) {
     let of = |kind| measured.iter().find(|runs| runs.kind == kind);
-    let mut compare = |what: &str, figure: &dyn Fn(&Runs) -> Series, pairs: &[(Kind, Kind, &[Goal])]| {
+    let mut compare = |what: &str, figure: &dyn Fn(&Runs) -> Series, pairs: &[Pair]| {
         for &(over, under, goals) in pairs {
             let name = format!("{what}, {} / {}", over.name(), under.name());
             match (of(over).map(figure), of(under).map(figure), goals) {
@@ -71,47 +128,27 @@ pub(super) fn comparison(report: &mut Report, measured: &[Runs], rate: u32) {
             }
         }
     };
-    let mut pairs: Vec<(Kind, Kind, &[Goal])> = vec![
-        (MeshDeferred, RestateRust, &[AtLeast(1.6), AtLeast(2.2)]),
-        (Mesh, RestateRust, &[AtLeast(1.1), AtLeast(1.4)]),
-        (MeshCluster, RestateRust, &[]),
-        (Mesh, Restate, &[AtLeast(2.0), AtLeast(3.0)]),
-        (Mesh, Bare, &[]),
-        (MeshObserved, Mesh, &[AtLeast(0.85), AtLeast(0.95)]),
-        (Shop, Restate, &[AtLeast(1.0), AtLeast(1.3)]),
-        (ShopFull, Shop, &[]),
-    ];
-    for runs in measured {
-        if let Some(whole) = runs.kind.variant_of() {
-            pairs.push((whole, runs.kind, &[AtLeast(0.95)]));
-        }
-    }
+    let variants = measured.iter().filter_map(|runs| Some((runs.kind.variant_of()?, runs.kind, WITH_FEATURE)));
+    let pairs: Vec<Pair> = THROUGHPUT.iter().copied().chain(variants).collect();
     compare("sagas/s, saturated", &Runs::throughput, &pairs);
-    let latency: [(Kind, Kind, &[Goal]); 4] = [
-        (MeshDeferred, RestateRust, &[AtMost(0.95), AtMost(0.75)]),
-        (Mesh, RestateRust, &[AtMost(0.95), AtMost(0.75)]),
-        (MeshCluster, RestateRust, &[]),
-        (Mesh, Restate, &[AtMost(0.5), AtMost(0.35)]),
-    ];
-    compare(&format!("p50 at {rate}/s"), &|runs| runs.p50(rate), &latency);
-    let cpu: [(Kind, Kind, &[Goal]); 2] = [(Mesh, RestateRust, &[]), (Mesh, Restate, &[AtMost(0.6), AtMost(0.4)])];
-    compare(&format!("CPU per saga at {rate}/s"), &|runs| runs.steady_cpu(rate), &cpu);
-    let shop: [(Kind, Kind, &[Goal]); 1] = [(Shop, Restate, &[AtMost(1.5), AtMost(0.8)])];
-    compare(&format!("p50 at {rate}/s"), &|runs| runs.p50(rate), &shop);
-    compare(&format!("p99 at {rate}/s"), &|runs| runs.p99(rate), &shop);
-    if let (Some(shop), Some(restate)) = (of(ShopFull), of(Restate)) {
-        let name = "sagas/s, shop with mails and observer / Restate with Node.js, without";
-        report.ratio_with_aim(name, &shop.throughput(), &restate.throughput(), AtLeast(0.7), AtLeast(1.0));
+    if rate > 0 {
+        compare(&format!("p50 at {rate}/s"), &|runs| runs.p50(rate), P50);
+        compare(&format!("p99 at {rate}/s"), &|runs| runs.p99(rate), &[LATENCY_OF_THE_SHOP]);
+        compare(&format!("CPU per saga at {rate}/s"), &|runs| runs.steady_cpu(rate), STEADY_CPU);
     }
-    // The page leads with the systems that do the same work.
     let mut rows: Vec<&Runs> = measured.iter().collect();
-    let first = [MeshDeferred, Mesh, MeshCluster, RestateRust, Restate, Kind::Dbos, Bare];
-    rows.sort_by_key(|runs| first.iter().position(|kind| *kind == runs.kind).unwrap_or(first.len()));
+    rows.sort_by_key(|runs| FIRST_ROWS.iter().position(|kind| *kind == runs.kind).unwrap_or(FIRST_ROWS.len()));
     for runs in rows {
-        for series in [runs.throughput(), runs.p50(rate), runs.p99(rate), runs.steady_cpu(rate)] {
-            report.series(&series);
+        report.series(&runs.throughput());
+        if rate > 0 {
+            for series in [runs.p50(rate), runs.p99(rate), runs.steady_cpu(rate)] {
+                report.series(&series);
+            }
+            if is_quiet {
+                report.value(&runs.steady(&format!("CPU idle at {rate}/s, %"), |phase| phase.idle), IDLE);
+            }
         }
-        report.series(&runs.series("commits per saga, saturated", SATURATED, |phase| phase.commits));
+        report.series(&runs.saturated("commits per saga, saturated", |phase| phase.commits));
         runs.cpu(report);
     }
 }
@@ -141,7 +178,7 @@ mod tests {
     fn ratios(measured: &[Runs]) -> Vec<(f64, bool, bool)> {
         let mut report = Report::default();
         report.section("Sagas: a test");
-        comparison(&mut report, measured, 100);
+        comparison(&mut report, measured, 100, true);
         report.figures().filter_map(|figure| Some((figure.median, figure.holds?, figure.aim.as_ref()?.holds))).collect()
     }
 
@@ -153,7 +190,7 @@ mod tests {
             runs(Kind::Restate, [(100.0, 10.0, 40.0), (400.0, 10.0, 40.0), (200.0, 10.0, 40.0)]),
             runs(Kind::ShopFull, [(50.0, 1.0, 1.0), (200.0, 1.0, 1.0), (100.0, 1.0, 1.0)]),
         ];
-        let expected = [(1.25, true, false), (1.5, true, false), (0.5, true, true), (0.5, false, false)];
+        let expected = [(1.25, true, false), (0.5, false, false), (1.5, true, false), (0.5, true, true)];
         assert_eq!(ratios(&measured), expected);
         assert_eq!(ratios(&measured[..1]), []);
     }

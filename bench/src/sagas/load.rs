@@ -22,6 +22,7 @@ use uuid::Uuid;
 use super::cpu::{GENERATOR, Part, Usage};
 use super::phase::{Phase, Tally};
 use super::system::{Ingress, System};
+use crate::cores::Idle;
 use crate::orders::{self, Client, Exchange, Workload};
 
 /// The trial fails if no order is confirmed for this long, or the system is still busy this long after the last confirmation.
@@ -94,13 +95,14 @@ struct Sender {
 }
 
 impl<'a, S: System> Generator<'a, S> {
-    pub(super) async fn new(system: &'a S, workload: Workload) -> anyhow::Result<Self> {
+    /// `others` are further processes whose CPU time is measured.
+    pub(super) async fn new(system: &'a S, workload: Workload, others: Vec<Part>) -> anyhow::Result<Self> {
         let mut orders = system.databases().connect("orders").await?;
         // The look-up is planned while the table is empty, and has to stay cheap when it is not.
         sqlx::raw_sql("set enable_seqscan = off").execute(&mut orders).await?;
         let backend: i32 = sqlx::query_scalar("select pg_backend_pid()").fetch_one(&mut orders).await?;
         let own = [std::process::id(), u32::try_from(backend)?].map(|pid| Part::new(GENERATOR, pid));
-        let parts = system.databases().parts().into_iter().chain(system.parts()).chain(own).collect();
+        let parts = system.databases().parts().into_iter().chain(system.parts()).chain(own).chain(others).collect();
         let sender = Sender { client: Client::new()?, ingress: system.ingress(), workload, sent: 0 };
         Ok(Self { system, sender, orders, parts, confirmed: Vec::new() })
     }
@@ -109,10 +111,14 @@ impl<'a, S: System> Generator<'a, S> {
     pub(super) async fn run(&mut self, step: Step, best: f64) -> anyhow::Result<Phase> {
         let (usage, begun) = (Usage::now(&self.parts)?, wall_clock());
         let (answers, answered) = mpsc::unbounded_channel();
-        let ((), mut tally) = tokio::try_join!(
-            self.sender.offer(step, best, answers),
-            watch(&mut self.orders, step, answered, &mut self.confirmed),
-        )?;
+        let sender = &mut self.sender;
+        let offered = async move {
+            let idle = Idle::now()?;
+            sender.offer(step, best, answers).await?;
+            idle.percent()
+        };
+        let (idle, mut tally) =
+            tokio::try_join!(offered, watch(&mut self.orders, step, answered, &mut self.confirmed))?;
         let confirmed = Instant::now();
         loop {
             let asked = wall_clock();
@@ -124,7 +130,7 @@ impl<'a, S: System> Generator<'a, S> {
             sleep(POLL).await;
         }
         sleep(AFTERMATH).await;
-        tally.phase(begun, step.seconds, usage.elapsed(&self.parts)?)
+        Ok(Phase { idle, ..tally.phase(begun, step.seconds, usage.elapsed(&self.parts)?)? })
     }
 }
 

@@ -5,9 +5,9 @@
 
 use clap::{Parser, value_parser};
 
+use super::kind::Kind;
 use super::load::{Pace, Step};
 use super::phase::Phase;
-use super::system::Kind;
 use super::trial::{Outcome, best};
 use super::{Setup, figures};
 use crate::orders::Workload;

@@ -7,12 +7,15 @@ use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 
+use super::kind::Kind;
+
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/orchestrators");
 /// Copied, because Node.js looks for packages beside the file that imports them.
-const APPLICATIONS: [&str; 8] = [
+const APPLICATIONS: [&str; 9] = [
     "steps.js",
     "restate.js",
     "dbos.js",
+    "python/saga_on_dbos.py",
     "restate.toml",
     "statements/place.sql",
     "statements/charge.sql",
@@ -29,20 +32,47 @@ const INSTALLED: &str = "node_modules/.installed";
 pub(super) struct Packages {
     pub(super) node: PathBuf,
     pub(super) folder: PathBuf,
+    /// Set only if a system needs it.
+    pub(super) python: Option<Python>,
+}
+
+/// A Python with a set of packages. Start it with `-S`, so that it finds none of the machine's own.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Python {
+    pub(super) interpreter: PathBuf,
+    /// The folder for `PYTHONPATH`.
+    pub(super) packages: PathBuf,
+}
+
+impl Python {
+    pub(super) async fn install(requirements: &str) -> anyhow::Result<Self> {
+        let packages = testkit::install::python_packages(requirements).await?;
+        // The `python3` on the `PATH` may be a version manager's script, which needs the caller's environment.
+        let output = Command::new("python3").args(["-c", "import sys; print(sys.executable)"]).output().await?;
+        ensure!(output.status.success(), "python3 failed:\n{}", String::from_utf8_lossy(&output.stderr));
+        Ok(Self { interpreter: PathBuf::from(String::from_utf8(output.stdout)?.trim_end()), packages })
+    }
 }
 
 impl Packages {
-    pub(super) async fn install(builds: bool) -> anyhow::Result<Self> {
-        let target = crate::cargo::target()?;
-        let packages = Self { node: testkit::install::node().await?, folder: target.join("orchestrators") };
+    pub(super) async fn install(systems: &[Kind], builds: bool) -> anyhow::Result<Self> {
+        let python = if systems.contains(&Kind::DbosPython) {
+            Some(Python::install(include_str!("../../orchestrators/python/requirements.txt")).await?)
+        } else {
+            None
+        };
+        let folder = crate::cargo::target()?.join("orchestrators");
+        let packages = Self { node: testkit::install::node().await?, folder, python };
         for package in ["", SERVER] {
             packages.npm_ci(&Path::new(SOURCES).join(package), &packages.folder.join(package)).await?;
         }
-        fs::create_dir_all(packages.folder.join("statements"))?;
+        for subfolder in ["python", "statements"] {
+            fs::create_dir_all(packages.folder.join(subfolder))?;
+        }
         for file in APPLICATIONS {
             copy(&Path::new(SOURCES).join(file), &packages.folder.join(file))?;
         }
-        if builds {
+        if builds && systems.iter().any(|kind| matches!(kind, Kind::RestateRust | Kind::RestateCluster | Kind::Bare)) {
             crate::cargo::build(&Path::new(SOURCES).join("rust"), &[]).await?;
         }
         Ok(packages)

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use serde::{Deserialize, Serialize};
 
-use super::cpu::{ELSEWHERE, GENERATOR};
+use super::cpu::{BUSY_LOOPS, ELSEWHERE, GENERATOR};
 use crate::orders::{Exchange, Refusal};
 
 /// Collects what happens during a phase. Moments are seconds since the epoch.
@@ -46,6 +46,8 @@ pub(super) struct Phase {
     pub(super) failures: usize,
     /// Milliseconds per saga, by part.
     pub(super) cpu: BTreeMap<String, f64>,
+    /// The percentage of the machine's CPU time that was idle while the load was offered.
+    pub(super) idle: f64,
     /// PostgreSQL transactions that wrote, per saga.
     pub(super) commits: f64,
     pub(super) statements: Option<String>,
@@ -98,7 +100,7 @@ impl Phase {
     /// CPU milliseconds per saga of each part of the system itself.
     pub(super) fn own_cpu(&self) -> impl Iterator<Item = (&str, f64)> {
         let parts = self.cpu.iter().map(|(part, time)| (part.as_str(), *time));
-        parts.filter(|(part, _)| ![GENERATOR, ELSEWHERE].contains(part))
+        parts.filter(|(part, _)| ![GENERATOR, BUSY_LOOPS, ELSEWHERE].contains(part))
     }
 
     pub(super) fn total_cpu(&self) -> f64 {
@@ -110,7 +112,7 @@ impl fmt::Display for Phase {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { throughput, latency: Percentiles { p50, p99 }, drain, refusals, failures, .. } = self;
         write!(out, "{throughput:.0} sagas/s, p50 {p50:.1} ms, p99 {p99:.1} ms, drained in {drain:.1} s, ")?;
-        write!(out, "{:.2} commits per saga, ", self.commits)?;
+        write!(out, "{:.0} % idle, {:.2} commits per saga, ", self.idle, self.commits)?;
         write!(out, "{refusals} refused, {failures} failed; CPU ms per saga {:.2}", self.total_cpu())?;
         self.cpu.iter().try_for_each(|(part, time)| write!(out, ", {part} {time:.2}"))
     }

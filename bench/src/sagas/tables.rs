@@ -1,4 +1,4 @@
-//! The tables that the lean saga and the orchestrators share.
+//! The tables that all systems but the shop share.
 
 use sqlx::{Connection, PgConnection};
 use uuid::Uuid;

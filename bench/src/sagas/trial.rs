@@ -5,15 +5,17 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
-use testkit::ChildProcess;
+use testkit::{ChildProcess, Program};
 
 use super::books::Books;
 use super::choreography::{Choreography, Health};
+use super::cpu::{BUSY_LOOPS, Part};
+use super::kind::Kind;
 use super::load::{Generator, Step};
 use super::orchestrator::Orchestrator;
 use super::packages::Packages;
 use super::phase::Phase;
-use super::system::{Kind, System};
+use super::system::System;
 use super::{namespace, statements};
 use crate::orders::Workload;
 
@@ -24,6 +26,7 @@ const SLACK: Duration = Duration::from_secs(900);
 pub(super) struct Trial {
     pub(super) system: Kind,
     pub(super) replicas: u16,
+    pub(super) busy_loops: u16,
     pub(super) workload: Workload,
     pub(super) warm_up: Step,
     pub(super) steps: Vec<Step>,
@@ -91,7 +94,10 @@ impl Trial {
 
     /// Returns the phases, and the number of sagas including the warm-up.
     async fn measure<S: System>(&self, system: &S) -> anyhow::Result<(Vec<Phase>, usize)> {
-        let (databases, mut generator) = (system.databases(), Generator::new(system, self.workload).await?);
+        let spin = |_| ChildProcess::spawn(Program::new(BUSY_LOOPS, "sh").args(["-c", "while :; do :; done"]));
+        let loops = (0..self.busy_loops).map(spin).collect::<Result<Vec<_>, _>>()?;
+        let others = loops.iter().map(|process| Part::new(BUSY_LOOPS, process.pid())).collect();
+        let (databases, mut generator) = (system.databases(), Generator::new(system, self.workload, others).await?);
         generator.run(self.warm_up, 0.0).await.context("in the warm-up")?;
         let mut phases = Vec::new();
         for &step in &self.steps {

@@ -1,0 +1,37 @@
+"""Reserves the product."""
+
+from sagamesh import Saga, Service, step
+from sagamesh.psycopg import Psycopg, Tx
+
+import events as ev
+from lean import HAS_STEPS, statement
+
+RESERVE = statement("reserve")
+
+mesh = Service("inventory", Psycopg(), events=ev, batch=256)
+
+
+def reserve(tx: Tx[ev.StockReserved], order: ev.OrderPaid) -> None:
+    RESERVE(tx.db, [order.order_id, order.sku, order.quantity])
+    tx.publish(ev.StockReserved(order_id=order.order_id))
+
+
+class Reservation(Saga):
+    reserved: bool = False
+
+    def has_ended(self) -> bool:
+        return self.reserved
+
+    @step()
+    def on_paid(self, tx: Tx[ev.StockReserved], order: ev.OrderPaid) -> None:
+        reserve(tx, order)
+        self.reserved = True
+
+
+if HAS_STEPS:
+    mesh.saga(Reservation)
+else:
+    mesh.subscriber()(reserve)
+
+if __name__ == "__main__":
+    mesh.main()

@@ -1,0 +1,69 @@
+"""Places and confirms orders."""
+
+from uuid import UUID
+
+from psycopg.types.json import Jsonb
+from pydantic import BaseModel
+from sagamesh import Effects, Reply, Saga, Service, step
+from sagamesh.psycopg import Psycopg, Tx
+
+import events as ev
+from lean import HAS_STEPS, statement
+
+PLACE, CONFIRM = statement("place"), statement("confirm")
+
+mesh = Service("orders", Psycopg(), events=ev, batch=256)
+
+
+class Line(BaseModel):
+    sku: str
+    quantity: int
+    unit_price: int
+
+
+class NewOrder(BaseModel):
+    customer_id: UUID
+    currency: str
+    lines: tuple[Line]
+
+
+@mesh.operation("POST /orders")
+def place(tx: Tx[ev.OrderPlaced], order: NewOrder) -> Reply:
+    (line,) = order.lines
+    order_id, total = tx.derive_id("order"), line.quantity * line.unit_price
+    PLACE(tx.db, [order_id, order.customer_id, order.currency, total, Jsonb([line.model_dump()])])
+    placed = ev.OrderPlaced(
+        order_id=order_id, customer_id=order.customer_id, total=total, sku=line.sku, quantity=line.quantity
+    )
+    tx.publish(placed)
+    return Reply.accepted(placed)
+
+
+def confirm(tx: Tx, order: ev.StockReserved) -> None:
+    CONFIRM(tx.db, [order.order_id])
+
+
+class Order(Saga):
+    paid: bool = False
+    reserved: bool = False
+
+    def has_ended(self) -> bool:
+        return self.paid and self.reserved
+
+    @step()
+    def on_paid(self, effects: Effects, order: ev.OrderPaid) -> None:
+        self.paid = True
+
+    @step()
+    def on_reserved(self, tx: Tx, order: ev.StockReserved) -> None:
+        confirm(tx, order)
+        self.reserved = True
+
+
+if HAS_STEPS:
+    mesh.saga(Order)
+else:
+    mesh.subscriber()(confirm)
+
+if __name__ == "__main__":
+    mesh.main()

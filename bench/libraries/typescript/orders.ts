@@ -1,0 +1,42 @@
+// Places and confirms orders.
+
+import { Reply, service } from "sagamesh";
+import { postgres } from "sagamesh/pg";
+import { z } from "zod";
+
+import { OrderPaid, OrderPlaced, StockReserved } from "./events.ts";
+import { HAS_STEPS, statement } from "./lean.ts";
+
+const [PLACE, CONFIRM] = [statement("place"), statement("confirm")];
+
+const Line = z.object({ sku: z.string(), quantity: z.int(), unit_price: z.int() });
+const NewOrder = z.object({ customer_id: z.guid(), currency: z.string(), lines: z.tuple([Line]) });
+
+const mesh = service("orders", { db: postgres, batch: 256 });
+
+mesh.operation("POST /orders", NewOrder, { publishes: [OrderPlaced] }, async (tx, { customer_id, currency, lines }) => {
+  const [{ sku, quantity, unit_price }] = lines;
+  const placed = { order_id: tx.deriveId("order"), customer_id, total: quantity * unit_price, sku, quantity };
+  await tx.db.query(PLACE, [placed.order_id, customer_id, currency, placed.total, JSON.stringify(lines)]);
+  tx.publish(OrderPlaced, placed);
+  return Reply.accepted(placed);
+});
+
+if (HAS_STEPS) {
+  const State = z.object({ paid: z.boolean().default(false), reserved: z.boolean().default(false) });
+  mesh
+    .saga("order", State, { endsWhen: ({ paid, reserved }) => paid && reserved })
+    .on(OrderPaid, {}, (state) => {
+      state.paid = true;
+    })
+    .onWithTx(StockReserved, {}, async (state, tx, { order_id }) => {
+      await tx.db.query(CONFIRM, [order_id]);
+      state.reserved = true;
+    });
+} else {
+  mesh.subscriber("confirm", StockReserved, {}, async (tx, { order_id }) => {
+    await tx.db.query(CONFIRM, [order_id]);
+  });
+}
+
+await mesh.main();

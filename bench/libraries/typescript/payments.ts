@@ -1,0 +1,29 @@
+// Charges the customer.
+
+import { service } from "sagamesh";
+import { postgres } from "sagamesh/pg";
+import { z } from "zod";
+
+import { OrderPaid, OrderPlaced } from "./events.ts";
+import { HAS_STEPS, statement } from "./lean.ts";
+
+const CHARGE = statement("charge");
+
+const mesh = service("payments", { db: postgres, batch: 256 });
+
+if (HAS_STEPS) {
+  mesh
+    .saga("payment", z.object({ charged: z.boolean().default(false) }), { endsWhen: ({ charged }) => charged })
+    .onWithTx(OrderPlaced, { publishes: [OrderPaid] }, async (state, tx, order) => {
+      await tx.db.query(CHARGE, [order.order_id, order.customer_id, order.total]);
+      tx.publish(OrderPaid, order);
+      state.charged = true;
+    });
+} else {
+  mesh.subscriber("charge", OrderPlaced, { publishes: [OrderPaid] }, async (tx, order) => {
+    await tx.db.query(CHARGE, [order.order_id, order.customer_id, order.total]);
+    tx.publish(OrderPaid, order);
+  });
+}
+
+await mesh.main();
