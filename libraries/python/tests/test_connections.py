@@ -114,11 +114,11 @@ def test_silent_connections_are_replaced_and_a_long_wait_is_no_silence(start_bed
                 "the database does not answer"
             }
 
-        assert statuses("patient", lambda: time.sleep(SILENCE_SECONDS + 2)) == [204] * 5
+        assert statuses("patient", lambda: time.sleep(SILENCE_SECONDS + 2)) == [200] * 5
         assert statuses("cut off", fall_silent) == [503] * 5
         for it in programs:
             until(lambda bed=it.bed: open_transactions(bed) == 0)
-            assert (it.deliver("cut off"), it.health().status) == (204, 204)
+            assert (it.deliver("cut off"), it.health().status) == (200, 204)
 
         # A firewall forgets the pool's idle connection, and not the sentinel's busy one.
         time.sleep(1)
@@ -126,10 +126,10 @@ def test_silent_connections_are_replaced_and_a_long_wait_is_no_silence(start_bed
             ports = it.bed.sql("select client_port from pg_stat_activity where strpos(query, 'pg_is_in_recovery') > 0")
             it.links[:] = [link for link in it.links if link.fileno() >= 0 and link.getsockname()[1:] in ports]
         firsts = list(threads.map(lambda it: it.deliver("idle"), programs, timeout=120))
-        assert [first if first == 204 else it.deliver("idle") for it, first in zip(programs, firsts, strict=True)] == [
-            204
+        assert [first if first == 200 else it.deliver("idle") for it, first in zip(programs, firsts, strict=True)] == [
+            200
         ] * 5
-        assert set(firsts) <= {204, 503}
+        assert set(firsts) <= {200, 503}
 
 
 @every_adapter
@@ -159,7 +159,7 @@ def test_health_says_why_the_program_cannot_work(start_reused_bed: StartBed, ada
             until(lambda: program.health().status == 204)
 
         admin.execute("select pg_advisory_lock(1)")
-        holding = threads.submit(until, lambda: program.deliver("pen") == 204)
+        holding = threads.submit(until, lambda: program.deliver("pen") == 200)
         until(program.is_waiting)
         assert program.health().status == 204, "a pool that is only busy"
         admin.execute("select pg_advisory_unlock(1)")
@@ -170,7 +170,7 @@ def test_a_busy_pool_is_no_outage(start_reused_bed: StartBed) -> None:
     with ExitStack() as stack:
         program = Program(Psycopg, start_reused_bed, stack)
         database: Any = program.mesh.database
-        assert program.deliver("pen") == 204
+        assert program.deliver("pen") == 200
         database.pool.timeout = 0.1
         with database.pool.connection(60):
             assert program.deliver("ink") == 429

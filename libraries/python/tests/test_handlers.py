@@ -146,7 +146,7 @@ def test_each_kind_of_handler_loses_its_transaction_when_it_ends(shop: Shop) -> 
     ]
     bed.sql("insert into mesh.rebuild (subscriber, run, requested_by, reason) values ('stock', 1, 'test', 'test')")
     statuses.append(shop.post("/mesh/resets/stock", delivery(bed, "stock", "pen", reset=rebuild)).status)
-    assert statuses == [204, 422, 200, 204, 204, 422, 204], "the redo does not publish what its ticket expects"
+    assert statuses == [200, 422, 200, 200, 200, 422, 200], "the redo does not publish what its ticket expects"
     assert list(kept) == ["pen", "ink", "failing", "pad", "outcome", "step", "record-7", "redo", "reset"]
     bed._wait(assert_refused([way for ways in kept.values() for way in ways]))
     assert (bed.sql("select name from item"), open_transactions(bed)) == ([], 0)
@@ -194,7 +194,7 @@ def test_a_branch_that_outlives_its_handler_writes_nothing(shop: Shop) -> None:
             with pytest.raises(Exception, match=f"{ENDED}|closed"):
                 shop.bed._wait(end_of(branches[-1]))
     shop.act = lambda tx, name: execute(tx.db, "select")
-    assert (shop.deliver("fine").status, committed(shop.bed), open_transactions(shop.bed)) == (204, (1, 0, 0), 0)
+    assert (shop.deliver("fine").status, committed(shop.bed), open_transactions(shop.bed)) == (200, (1, 0, 0), 0)
 
 
 async def use_savepoints(tx: Any, name: str) -> None:
@@ -231,9 +231,9 @@ def test_the_effects_of_a_savepoint_are_dropped_with_its_rows(shop: Shop) -> Non
             await execute(tx.db, "insert into item (name) values ('still usable')")
 
     shop.act = schedule
-    assert shop.deliver("pen").status == 204
+    assert shop.deliver("pen").status == 200
     shop.act = use_savepoints
-    assert shop.deliver("pen", "ink").status == 204
+    assert shop.deliver("pen", "ink").status == 200
     shop.bed._wait(run(as_the_application(), is_async=shop.mesh.database.is_async))
     places = ("before", "released", "after")
     assert shop.published() == [f"{name}-{place}" for name in ("pen", "ink", "own") for place in places]
@@ -278,9 +278,9 @@ def test_a_handler_reads_a_saga_on_the_only_connection(shop: Shop) -> None:
             counts.append(state.count)
 
     shop.act = act
-    assert shop.post("/mesh/subscribers/count", step_of(shop.bed, "pen")).status == 204
+    assert shop.post("/mesh/subscribers/count", step_of(shop.bed, "pen")).status == 200
     assert shop.bed._wait(mesh.aread_saga(shop.tally, "pen")) == shop.tally(count=1)
-    assert (shop.deliver("pen").status, counts) == (204, [5])
+    assert (shop.deliver("pen").status, counts) == (200, [5])
 
 
 @pytest.mark.parametrize("shop", [SQLAlchemy, AsyncSQLAlchemy], indirect=True)
@@ -319,7 +319,7 @@ def test_commit_listeners_run_once_and_around_the_real_commit(shop: Shop) -> Non
     else:
         database.sessions.class_ = Audited
     assert [shop.deliver("failing").status, shop.deliver("rehearsed", rehearsal=None).status, seen] == [422, 200, []]
-    assert [shop.deliver("returns").status, shop.deliver("commits").status] == [204, 204]
+    assert [shop.deliver("returns").status, shop.deliver("commits").status] == [200, 200]
     assert seen == [("before", 0), ("after", 2), ("before", 2), ("after", 4)]
     assert (shop.post("/items/swallowed").status, seen[4:], committed(shop.bed)[1]) == (500, [("before", 4)], 4)
 
@@ -407,7 +407,7 @@ def test_a_transaction_that_outlives_its_timeout_gives_its_connection_back(shop:
         stuck = threads.submit(shop.deliver, "stuck", timeout_ms=2000)
         try:
             assert has_begun.wait(60)
-            until(lambda: shop.deliver("next", timeout_ms=1000).status == 204)
+            until(lambda: shop.deliver("next", timeout_ms=1000).status == 200)
         finally:
             may_end.set()
         assert stuck.result().status == 500

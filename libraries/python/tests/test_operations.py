@@ -140,7 +140,7 @@ def test_fastapi_authenticates_and_documents_operations_and_lets_the_sidecar_pas
     assert order(app, "pen").status == 401
     assert order(app, "teapot", authorization="Bearer ada").status == 418
     assert order(app, "pen", authorization="Bearer ada").status == 201
-    assert asyncio.run(send(app, "POST /mesh/subscribers/stock", delivery(bed, "stock", "pen"))).status == 204
+    assert asyncio.run(send(app, "POST /mesh/subscribers/stock", delivery(bed, "stock", "pen"))).status == 200
     assert committed(bed) == (1, 1, 1)
 
     assert list(app.openapi()["paths"]) == ["/items/{name}"]
@@ -179,7 +179,7 @@ def test_django_asks_clients_for_a_csrf_token_and_not_the_sidecar(django_shop: t
     patterns += urls(mesh)
     app = get_asgi_application()
     assert order(app, "pen").status == 403
-    assert asyncio.run(send(app, "POST /mesh/subscribers/stock", delivery(bed, "stock", "pen"))).status == 204
+    assert asyncio.run(send(app, "POST /mesh/subscribers/stock", delivery(bed, "stock", "pen"))).status == 200
     assert committed(bed) == (1, 0, 1)
 
 

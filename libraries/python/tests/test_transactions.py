@@ -87,7 +87,7 @@ def test_a_handler_that_ends_its_transaction_commits_nothing(start_bed: StartBed
         assert committed(bed) == (0, 0, 0), misdeed.__name__
 
     twice = delivery(bed, "stock", "fine")
-    assert [post(mesh, "/mesh/subscribers/stock", twice, bed).status for _ in range(2)] == [204, 204]
+    assert [post(mesh, "/mesh/subscribers/stock", twice, bed).status for _ in range(2)] == [200, 200]
     assert committed(bed) == (1, 1, 1)
 
 
@@ -100,7 +100,7 @@ def test_the_commit_of_a_session_only_flushes(start_bed: StartBed, adapter: Adap
         seen.append(committed(bed))
 
     mesh, bed = start(start_bed, adapter, commit)
-    assert post(mesh, "/mesh/subscribers/stock", delivery(bed, "stock", "pen"), bed).status == 204
+    assert post(mesh, "/mesh/subscribers/stock", delivery(bed, "stock", "pen"), bed).status == 200
     assert (seen, committed(bed)) == ([(0, 0, 0)], (1, 1, 1))
 
 
@@ -114,8 +114,8 @@ def test_a_batch_is_one_commit_and_skips_what_is_claimed(start_bed: StartBed) ->
     mesh, bed = start(start_bed, Psycopg, lambda db: db.execute("select 1 / (3 - count(*)) from item"))
     pen, ink, pad = (delivery(bed, "stock", name) for name in ("pen", "ink", "pad"))
     assert (post(mesh, "/mesh/subscribers/stock", [pen, ink, pad]).status, committed(bed)) == (500, (0, 0, 0))
-    assert post(mesh, "/mesh/subscribers/stock", pen).status == 204
-    assert (post(mesh, "/mesh/subscribers/stock", [pen, ink]).status, committed(bed)) == (204, (2, 2, 2))
+    assert post(mesh, "/mesh/subscribers/stock", pen).status == 200
+    assert (post(mesh, "/mesh/subscribers/stock", [pen, ink]).status, committed(bed)) == (200, (2, 2, 2))
 
 
 @every_adapter
@@ -124,7 +124,7 @@ def test_a_lost_connection_uses_no_attempt(start_bed: StartBed, adapter: Adapter
     mesh, bed = start(start_bed, adapter, lambda _: bed.sql(f"{others} and usename = user and pid <> pg_backend_pid()"))
     answer = post(mesh, "/mesh/subscribers/stock", delivery(bed, "stock", "pen"), bed)
     assert (answer.status, answer.headers["retry-after"], committed(bed)) == (503, "1", (0, 0, 0))
-    assert post(mesh, "/mesh/subscribers/stock", delivery(bed, "stock", "fine"), bed).status == 204
+    assert post(mesh, "/mesh/subscribers/stock", delivery(bed, "stock", "fine"), bed).status == 200
 
 
 def test_a_publisher_joins_the_transaction_of_the_application(start_bed: StartBed) -> None:

@@ -35,13 +35,17 @@ async def cron(cron: Cron, body: dict[str, Any]) -> Response:
     return Response.json({"effects": effects._end()})
 
 
-def step(step: SagaStep, body: dict[str, Any]) -> Response:
+def steps(step: SagaStep, body: dict[str, Any] | list[dict[str, Any]]) -> Response:
+    return Response.json([_step(step, it) for it in body] if isinstance(body, list) else _step(step, body))
+
+
+def _step(step: SagaStep, body: dict[str, Any]) -> dict[str, Any]:
     state = entered(step, body)
     effects: Effects[Any] = Effects(step, UUID(body["seed"]), Envelope(body["event"]))
     with continued(body["event"]):
         step.function(state, effects, event_of(step, body["event"]))
     compensates = {"compensates": effects._compensates} if effects._compensates else {}
-    return Response.json({**left(step, body, state), "effects": effects._end(), **compensates})
+    return {**left(step, body, state), "effects": effects._end(), **compensates}
 
 
 def event_of(consumer: Consumer | Redo, cloud_event: dict[str, Any]) -> Event:

@@ -67,5 +67,5 @@ def _serve(service: Registry[Any], app: Any) -> None:
 
     logging.basicConfig(format="%(levelname)s %(name)s: %(message)s")
     # The sidecar closes an idle connection first, so that it never posts on one that is just being closed.
-    config = uvicorn.Config(app, host.strip("[]"), int(port), log_level="warning", timeout_keep_alive=120)
-    Server(config).run()
+    options: dict[str, Any] = {"timeout_keep_alive": 120, "log_level": "warning", "access_log": False}
+    Server(uvicorn.Config(app, host.strip("[]"), int(port), **options)).run()

@@ -1,20 +1,27 @@
-"""Lends a connection of psycopg to a handler, and follows its savepoints.
+"""Lends a connection of psycopg to a handler, and follows its savepoints and statements.
 
-Both are done by subclasses of the connection's own class, so that it stays what the application has configured.
+All that is done by subclasses of the connection's own class, so that it stays what the application has configured.
 """
 
+import sys
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import cache
 from typing import Any
 
-from psycopg import AsyncConnection, AsyncCursor, Error, sql
+from psycopg import AsyncConnection, AsyncCursor, Cursor, Error, sql
 
 from ._lease import Lease
 from ._savepoints import Savepoints
+from ._statements import Statements
 from ._watch import current_watch
 
 _FOLLOWERS = "_sagamesh_savepoints"
+_OBSERVER = "_sagamesh_statements"
+# It is set from the moment that a cursor has reported its statement until the driver sends that.
+_REPORTED = "_sagamesh_reported"
+# With these generators, the driver begins and ends the savepoint of `transaction()`.
+_OF_SAVEPOINTS = ("_enter_gen", "_exit_gen")
 
 
 def text_of(query: Any) -> str:
@@ -36,6 +43,17 @@ def following(db: Any, savepoints: Savepoints) -> Iterator[None]:
         yield
     finally:
         followers.remove(savepoints)
+
+
+@contextmanager
+def observing(db: Any, statements: Statements) -> Iterator[None]:
+    """Reports the statements of ordinary cursors by their text, and whatever else uses the connection as unknown."""
+    prepare(db)
+    vars(db)[_OBSERVER], statements.is_observed = statements, True
+    try:
+        yield
+    finally:
+        del vars(db)[_OBSERVER]
 
 
 def prepare(db: Any) -> list[Savepoints]:
@@ -78,24 +96,26 @@ async def lending(db: Any, lease: Lease) -> AsyncIterator[Any]:
 
 @cache
 def _lent(base: Any) -> Any:
-    @contextmanager
-    def using(view: Any) -> Iterator[None]:
-        view._lease.check()
-        try:
-            yield
-        except Error as error:
-            if view._watch:
-                view._watch.saw(error)
-            raise
-
     # The driver sends everything through `wait`, while it holds the lock.
     def wait(view: Any, *arguments: Any, **named: Any) -> Any:
-        with using(view):
+        view._lease.check()
+        try:
             return base.wait(view, *arguments, **named)
+        except Error as error:
+            saw(view, error)
+            raise
 
     async def wait_async(view: Any, *arguments: Any, **named: Any) -> Any:
-        with using(view):
+        view._lease.check()
+        try:
             return await base.wait(view, *arguments, **named)
+        except Error as error:
+            saw(view, error)
+            raise
+
+    def saw(view: Any, error: Error) -> None:
+        if view._watch:
+            view._watch.saw(error)
 
     def missing(view: Any, name: str) -> None:
         view._lease.check()
@@ -128,33 +148,68 @@ def _reporting(base: Any) -> Any:
             with _savepoint(db, block):
                 yield block
 
-    members = {"cursor": cursor, "transaction": transaction_async if issubclass(base, AsyncConnection) else transaction}
+    def wait(db: Any, generator: Any, *arguments: Any, **named: Any) -> Any:
+        statements, is_reported = vars(db).get(_OBSERVER), vars(db).pop(_REPORTED, False)
+        if statements and not is_reported:
+            if getattr(generator, "__name__", None) in _OF_SAVEPOINTS:
+                statements.note("savepoint")
+            else:
+                statements.note_unknown()
+        return base.wait(db, generator, *arguments, **named)
+
+    members = {"cursor": cursor, "wait": wait, "pgconn": property(_pgconn)}
+    members["transaction"] = transaction_async if issubclass(base, AsyncConnection) else transaction
     return type(base.__name__, (base,), {**members, "__slots__": (), "__module__": base.__module__})
+
+
+def _pgconn(db: Any) -> Any:
+    """libpq's connection. Only the caller's module shows whether an application takes it, to go around the driver."""
+    state = vars(db)
+    if _OBSERVER in state and sys._getframe(1).f_globals.get("__package__") not in ("psycopg", __package__):
+        state[_OBSERVER].note_unknown()
+    try:
+        return state["pgconn"]
+    except KeyError:
+        raise AttributeError("pgconn") from None
 
 
 @cache
 def _reporting_cursor(base: Any) -> Any:
+    # Another `execute`, such as that of a cursor on the server, does not send the text that it is given.
+    is_ordinary = base.execute in (Cursor.execute, AsyncCursor.execute)
+
     def execute(cursor: Any, query: Any, *arguments: Any, **named: Any) -> Any:
-        with _statement(cursor.connection, query):
+        with _Statement(cursor.connection, query, is_ordinary):
             return base.execute(cursor, query, *arguments, **named)
 
     async def execute_async(cursor: Any, query: Any, *arguments: Any, **named: Any) -> Any:
-        with _statement(cursor.connection, query):
+        with _Statement(cursor.connection, query, is_ordinary):
             return await base.execute(cursor, query, *arguments, **named)
 
     members = {"execute": execute_async if issubclass(base, AsyncCursor) else execute}
     return type(base.__name__, (base,), {**members, "__slots__": (), "__module__": base.__module__})
 
 
-@contextmanager
-def _statement(db: Any, query: Any) -> Iterator[None]:
-    followers = list(getattr(db, _FOLLOWERS))
-    text = text_of(query) if followers else ""
-    for it in followers:
-        it.sending(text)
-    yield
-    for it in followers:
-        it.succeeded(text)
+class _Statement:
+    """The block in which a cursor sends `query`."""
+
+    def __init__(self, db: Any, query: Any, is_ordinary: bool) -> None:
+        self._followers, self._state = list(getattr(db, _FOLLOWERS)), vars(db)
+        self._observer = self._state.get(_OBSERVER) if is_ordinary else None
+        self._text = text_of(query) if self._followers or self._observer else ""
+
+    def __enter__(self) -> None:
+        for it in self._followers:
+            it.sending(self._text)
+        if self._observer:
+            self._observer.note(self._text)
+            self._state[_REPORTED] = True
+
+    def __exit__(self, failure: type[BaseException] | None, *_: object) -> None:
+        self._state.pop(_REPORTED, None)
+        if failure is None:
+            for it in self._followers:
+                it.succeeded(self._text)
 
 
 @contextmanager

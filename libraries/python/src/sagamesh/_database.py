@@ -8,15 +8,17 @@ import asyncio
 import contextvars
 import inspect
 import json
+import types
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractAsyncContextManager, nullcontext
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from typing import Any, ClassVar, Generic, TypeVar
 
 from ._failures import sqlstate, transaction_ended
 from ._lease import Lease
 from ._savepoints import Savepoints
+from ._statements import Statements
 from ._watch import current_watch
 
 Db = TypeVar("Db")
@@ -56,6 +58,19 @@ class Database(ABC, Generic[Db]):
         """A block in which `savepoints` learns of those of `db`."""
         return nullcontext()
 
+    def _observe(self, db: Db, statements: Statements) -> AbstractContextManager[None]:
+        """A block in which `statements` learns of all that is sent on `db`, if the adapter can see that."""
+        return nullcontext()
+
+    async def _flush(self, db: Db) -> None:
+        """Sends the ORM's pending writes, at the end of each handler of a batch."""
+
+    def _forget(self, db: Db) -> None:
+        """Drops the objects that the ORM has loaded, so that the next handler of a batch reads its own."""
+
+    def _after_commit(self, db: Db, function: Callable[[], None]) -> None:
+        """Calls `function` after the commit of the application's own transaction, if the adapter can see that."""
+
 
 class Rollback(Exception):
     """Leaves a transaction's block without a commit, and carries a result out."""
@@ -89,6 +104,23 @@ def drive(coroutine: Coroutine[Any, Any, T]) -> T:
         return result
     coroutine.close()
     raise RuntimeError("a blocking handler has awaited something: use an async adapter")
+
+
+@types.coroutine
+def in_context(variables: contextvars.Context, coroutine: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
+    """Awaits `coroutine` with other context variables. Unlike a task, this also works without an event loop."""
+    resume: Callable[[Any], Any] = coroutine.send
+    value = None
+    while True:
+        try:
+            awaited = variables.run(resume, value)
+        except StopIteration as end:
+            result: T = end.value
+            return result
+        try:
+            resume, value = coroutine.send, (yield awaited)
+        except BaseException as error:
+            resume, value = coroutine.throw, error
 
 
 async def in_worker(function: Callable[[], T]) -> T:

@@ -1,7 +1,9 @@
 """Runs the handlers that the sidecar asks for and that have a transaction."""
 
 import json
-from collections.abc import Awaitable, Callable, Sequence
+import math
+import time
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -10,6 +12,7 @@ from uuid import UUID
 from pydantic import ValidationError
 
 from ._answers import entered, event_of, left
+from ._batch import Batch, Member, Work
 from ._database import Database, Rollback, call, invoke
 from ._effects import Envelope
 from ._errors import Reject, summary
@@ -19,12 +22,16 @@ from ._saga import SagaStep
 from ._tracing import continued
 from ._tx import handling, transaction
 
-Work = Callable[[Any, UUID], Awaitable[list[dict[str, Any]]]]
-"""Runs one claimed delivery with its `db` and its seed, and returns its effects."""
-
 
 async def deliver(database: Database[Any], consumer: Consumer, events: Sequence[dict[str, Any]]) -> Response:
-    return await _transact(database, [(one["delivery"], partial(_handle, database, consumer, one)) for one in events])
+    """Runs a subscriber or a step, for one event or for a batch."""
+    works = [partial(_handle, database, consumer, one) for one in events]
+    tickets = [one["delivery"] for one in events]
+    if len(events) == 1:
+        return await _transact(database, tickets[0], works[0], is_step=isinstance(consumer, SagaStep))
+    batch = Batch(database, consumer, [Member(work) for work in works])
+    await batch.run("claim_all", json.dumps(tickets), timeout_seconds=_seconds(tickets), within_seconds=math.inf)
+    return _timed([it.seconds if it else 0 for it in batch.handled])
 
 
 async def record(database: Database[Any], subscriber: Subscriber, recorded: Record, body: dict[str, Any]) -> Response:
@@ -38,35 +45,16 @@ async def record(database: Database[Any], subscriber: Subscriber, recorded: Reco
     return await deliver(database, replace(subscriber, function=function), [body["event"]])
 
 
-async def step(database: Database[Any], step: SagaStep, cloud_event: dict[str, Any]) -> Response:
-    """The state is locked from the claim to the commit."""
-    saved: list[str] = []
-
-    async def work(db: Any, seed: UUID) -> list[dict[str, Any]]:
-        locked = await call(database, db, "lock_saga")
-        state = entered(step, locked)
-        effects = await _handle(database, replace(step, function=partial(step.function, state)), cloud_event, db, seed)
-        new = left(step, locked, state)
-        saved.extend([locked["key"], *(json.dumps(new[name]) for name in ("state", "version", "ended"))])
-        return effects
-
-    async def save(db: Any) -> None:
-        if saved:
-            await call(database, db, "save_saga", *saved)
-
-    return await _transact(database, [(cloud_event["delivery"], work)], save)
-
-
 async def reset(database: Database[Any], hooks: Sequence[Handler], ticket: str) -> Response:
-    async def work(db: Any, seed: UUID) -> list[dict[str, Any]]:
+    async def work(db: Any, seed: UUID, _: None) -> dict[str, Any]:
         effects = []
         for hook in hooks:
             async with handling(database, db, hook, seed) as tx:
                 await invoke(hook.function, tx)
             effects += tx._end()
-        return effects
+        return {"effects": effects}
 
-    return await _transact(database, [(ticket, work)])
+    return await _transact(database, ticket, work)
 
 
 async def redo(database: Database[Any], redo: Redo, cloud_event: dict[str, Any]) -> Response:
@@ -79,31 +67,32 @@ async def redo(database: Database[Any], redo: Redo, cloud_event: dict[str, Any])
     return Response(204)
 
 
-async def _transact(
-    database: Database[Any],
-    deliveries: Sequence[tuple[str, Work]],
-    finish: Callable[[Any], Awaitable[None]] | None = None,
-) -> Response:
-    """One transaction: the claims, the handlers, their effects, `finish` and the commit."""
-    tickets = [ticket for ticket, _ in deliveries]
+async def _transact(database: Database[Any], ticket: str, work: Work, *, is_step: bool = False) -> Response:
+    """The transaction of one delivery. A step's state is locked from the claim to the commit."""
+    result: dict[str, Any] = {"effects": []}
+    seconds = 0.0
     try:
-        async with transaction(database, _seconds(tickets)) as db:
-            claims = await call(database, db, "claim_all", json.dumps(tickets))
-            is_shared = sum(claim is not None for claim in claims) > 1
-            survey = await call(database, db, "survey_session") if is_shared else None
-            effects = []
-            for claim, (_, work) in zip(claims, deliveries, strict=True):
-                effects.append(await work(db, UUID(claim["seed"])) if claim else [])
-                if claim and survey:
-                    await call(database, db, "reset_session", json.dumps(survey))
-            applied = await call(database, db, "apply", json.dumps({"effects": effects}))
+        async with transaction(database, _seconds([ticket])) as db:
+            [claim] = await call(database, db, "claim_all", json.dumps([ticket]))
+            if claim:
+                locked = await call(database, db, "lock_saga") if is_step else None
+                began = time.perf_counter()
+                result = await work(db, UUID(claim["seed"]), locked)
+                seconds = time.perf_counter() - began
+            applied = await call(database, db, "apply", json.dumps({"effects": [result["effects"]]}))
             if not applied["commit"]:
                 raise Rollback(applied["answer"])
-            if finish:
-                await finish(db)
+            if saga := result.get("saga"):
+                values = (json.dumps(saga[name]) for name in ("state", "version", "ended"))
+                await call(database, db, "save_saga", saga["key"], *values)
     except Rollback as rehearsal:
         return Response.json(rehearsal.result)
-    return Response(204)
+    return _timed([seconds])
+
+
+def _timed(seconds: list[float]) -> Response:
+    """The sidecar sizes its lists by the handlers' times, and posts the deliveries without one again."""
+    return Response.json({"handler_ms": [round(it * 1000, 3) for it in seconds]})
 
 
 def _seconds(tickets: list[str]) -> float | None:
@@ -115,9 +104,16 @@ def _seconds(tickets: list[str]) -> float | None:
 
 
 async def _handle(
-    database: Database[Any], consumer: Consumer, cloud_event: dict[str, Any], db: Any, seed: UUID
-) -> list[dict[str, Any]]:
-    async with handling(database, db, consumer, seed, Envelope(cloud_event)) as tx:
-        with continued(cloud_event):
-            await invoke(consumer.function, tx, event_of(consumer, cloud_event))
-    return tx._end()
+    database: Database[Any], consumer: Consumer, cloud_event: dict[str, Any], db: Any, seed: UUID, locked: Any
+) -> dict[str, Any]:
+    async def effects_of(function: Callable[..., Any]) -> list[dict[str, Any]]:
+        async with handling(database, db, consumer, seed, Envelope(cloud_event)) as tx:
+            with continued(cloud_event):
+                await invoke(function, tx, event_of(consumer, cloud_event))
+        return tx._end()
+
+    if not isinstance(consumer, SagaStep):
+        return {"effects": await effects_of(consumer.function)}
+    state = entered(consumer, locked)
+    effects = await effects_of(partial(consumer.function, state))
+    return {"effects": effects, "saga": {"key": locked["key"], **left(consumer, locked, state)}}

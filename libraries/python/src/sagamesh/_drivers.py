@@ -1,5 +1,6 @@
 """Looks at a connection of psycopg, psycopg2 or asyncpg without sending anything, from any thread."""
 
+import select
 import socket
 from contextlib import suppress
 from functools import partial
@@ -24,6 +25,13 @@ def takes_writes(connection: Any) -> bool:
         is_libpq = hasattr(connection, "info")
         status = connection.info.parameter_status if is_libpq else partial(getattr, connection.get_settings())
         return all(status(name) == "off" for name in ("in_hot_standby", "default_transaction_read_only"))
+    return False
+
+
+def is_quiet(connection: Any) -> bool:
+    """Whether the server has sent nothing on an idle connection, as it does when it ends the session."""
+    with suppress(Exception):
+        return not select.select([_socket_number(connection)], [], [], 0)[0]
     return False
 
 

@@ -5,6 +5,7 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
+from functools import cached_property
 from threading import Semaphore
 from typing import Any, TypedDict, get_args, get_origin
 
@@ -21,6 +22,7 @@ _ROUTE = re.compile(r"(POST|PUT|PATCH|DELETE) (/[^\s?{}<>]*(?:\{\w+\}[^\s?{}<>]*
 
 # Outcomes are polled, and must leave connections for the work that they wait for.
 _OUTCOME_READS_MAX = 2
+_BATCH_MAX = 256
 
 
 class Options(TypedDict, total=False):
@@ -57,12 +59,42 @@ class Handler(Emitter):
     function: Callable[..., Any]
 
 
+class Surveys:
+    """Whether a handler's batches ask for a survey of the session, which is slow and is needed only for a reset."""
+
+    def __init__(self) -> None:
+        self._is_likely, self._is_certain = True, False
+
+    @property
+    def is_wanted(self) -> bool:
+        return self._is_likely or self._is_certain
+
+    def note_batch(self, *, has_reset: bool) -> None:
+        self._is_likely &= has_reset
+
+    def insist(self) -> None:
+        """A batch has failed for lack of a survey, which must not happen again."""
+        self._is_certain = True
+
+
+@dataclass(frozen=True, kw_only=True)
+class Batchable(Handler):
+    """A handler of which up to `batch` runs can share a transaction."""
+
+    batch: int | None = None
+    surveys: Surveys = field(default_factory=Surveys, compare=False)
+
+    def __post_init__(self) -> None:
+        check_batch(self.batch, self.name)
+
+
 @dataclass(frozen=True)
-class Consumer(Handler):
+class Consumer(Batchable):
     event: type[Event]
     options: Options
 
     def __post_init__(self) -> None:
+        super().__post_init__()
         if unknown := sorted(self.options.keys() - Options.__annotations__.keys()):
             known = ", ".join(Options.__annotations__)
             hint = "the annotation of its first parameter declares its events" if "publishes" in unknown else known
@@ -87,7 +119,6 @@ class Record:
 @dataclass(frozen=True)
 class Subscriber(Consumer):
     is_call: bool = False
-    batch: int | None = None
     read_model: str | None = None
     reset: Callable[..., Any] | None = None
     record: Record | None = None
@@ -107,7 +138,7 @@ class Cron(Handler):
 
 
 @dataclass(frozen=True)
-class Operation(Handler):
+class Operation(Batchable):
     method: str
     path: str
     path_parameters: list[Parameter]
@@ -122,9 +153,19 @@ class Operation(Handler):
     def route(self) -> str:
         return f"{self.method} {self.path}"
 
+    @cached_property
+    def path_pattern(self) -> re.Pattern[str]:
+        """Matches a percent-encoded path, with a group for each of `path_parameters`."""
+        return re.compile("([^/]+)".join(map(re.escape, PLACEHOLDER.split(self.path)[::2])))
+
     @property
     def summary(self) -> str | None:
         return inspect.getdoc(self.function)
+
+
+def check_batch(batch: object, owner: str) -> None:
+    if batch is not None and (type(batch) is not int or not 1 <= batch <= _BATCH_MAX):
+        raise DeclarationError(f"{owner}: `batch` is {batch!r}, and must be an integer from 1 to {_BATCH_MAX}")
 
 
 def takes(function: Callable[..., Any], kind: type[Effects[Any]]) -> bool:

@@ -8,21 +8,26 @@ import random
 import re
 import time
 from collections.abc import Mapping
+from contextvars import Context, copy_context
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 from uuid import UUID, uuid4
 
 from pydantic import ValidationError
 from pydantic_core import from_json
 
-from ._database import InThread, Rollback, call, in_worker, invoke, run
+from ._batch import Member
+from ._database import InThread, Rollback, call, in_context, in_worker, invoke, run
 from ._effects import Tx
 from ._errors import Reject, RetryAfter, faults, summary
 from ._events import BadKey
 from ._failures import Fault, fault_of, reason, sqlstate
+from ._gathering import Gathering
 from ._handlers import Handler, Operation
 from ._http import BODY_BYTES_MAX, Problem, Request, Response, encode_reply
 from ._registry import Registry
+from ._requests import REQUESTS_MAX, SHARED_BODY_BYTES_MAX, Joined, share
 from ._tracing import continued, traceparent
 from ._tx import handling, transaction
 
@@ -48,6 +53,8 @@ class Host:
     in_thread: InThread = in_worker
     answered_errors: tuple[type[BaseException], ...] = ()
     """The errors that it has a response for, such as `HTTPException`. They pass after the rollback."""
+    can_share: bool = True
+    """Whether a request may run in a transaction, and in a thread, that it shares with others."""
 
 
 @dataclass
@@ -63,6 +70,7 @@ class Invocation:
     rerun: str | None = None
     committed: Tx[Any, Any] | None = None
     _is_committing: bool = False
+    _handler_seconds: float = 0
 
     async def respond(self) -> Response:
         try:
@@ -74,7 +82,7 @@ class Invocation:
 
     async def execute(self) -> Response:
         with continued(self.request.headers):
-            result = await self._settle()
+            result = await (self._gather() if self._can_share() else self._settle())
             reply = result["reply"]
             response = Response.of_reply(reply)
             seconds = wait_seconds(self.request.headers.get("prefer", ""))
@@ -101,14 +109,34 @@ class Invocation:
         except ValidationError as error:
             raise Problem.invalid({name or "body": fault for name, fault in faults(error)}) from None
 
-    async def _settle(self) -> Any:
+    def _can_share(self) -> bool:
+        is_small = len(self.request.body) <= SHARED_BODY_BYTES_MAX
+        return (self.operation.batch or 1) > 1 and self.host.can_share and self.rerun is None and is_small
+
+    async def _gather(self) -> Any:
+        """Settles the request in a batch if others wait too, and otherwise alone."""
+        arguments, body = self._arguments()
+        variables = await self._run(self._take_context()) if self.operation.context else copy_context()
+        joined = Joined(variables.run(self._claim, body), Member(partial(self._work, arguments), variables))
+        with _gathering(self.service, self.operation).joined(joined) as place:
+            await place.called
+            if joined.reply is not None:
+                return {"reply": joined.reply}
+            if joined.may_be_done and "idempotency-key" not in self.request.headers:
+                raise Problem(503, _MAY_BE_DONE)
+            result = await in_context(variables, self._settle((arguments, body) if place.lone_run else None))
+            place.handlers = [self._handler_seconds] if self.committed else None
+            return result
+
+    async def _settle(self, unused: tuple[dict[str, Any], str] | None = None) -> Any:
+        """Runs the request alone. Each run gets new arguments, or `unused` ones, since the handler may change them."""
         for _ in range(_RUNS_MAX - 1):
             try:
-                # Each run gets new arguments, since the handler may change them.
-                return await self._run(self._commit(*self._arguments()))
+                return await self._run(self._commit(*(unused or self._arguments())))
             except Exception as error:
                 if not self._runs_again(error):
                     raise
+            unused = None
             await asyncio.sleep(random.uniform(_PAUSE_SECONDS / 2, _PAUSE_SECONDS))
         return await self._run(self._commit(*self._arguments()))
 
@@ -121,10 +149,14 @@ class Invocation:
         is_chosen = isinstance(error, (Problem, Reject, RetryAfter, *self.host.answered_errors)) and not is_of_database
         return not is_chosen and sqlstate(error) in (_UNIQUE_VIOLATION, *_LOST_RACES)
 
-    async def _commit(self, arguments: dict[str, Any], body: str) -> Any:
-        database, operation, self._is_committing = self.service.database, self.operation, False
-        if self.context is None and operation.context:
-            self.context = await invoke(operation.context, self.request)
+    async def _take_context(self) -> Context:
+        """Returns the context variables, which the operation's `context` function may have set too."""
+        if self.context is None and self.operation.context:
+            self.context = await invoke(self.operation.context, self.request)
+        return copy_context()
+
+    def _claim(self, body: str) -> str:
+        operation = self.operation
         fields = {
             "operation": operation.name,
             "route": operation.route,
@@ -136,20 +168,40 @@ class Invocation:
             "rerun": self.rerun,
         }
         # The body goes as the client wrote it, so that a decimal keeps its digits.
-        request = dumps_with_raw(fields, "body", body)
+        return dumps_with_raw(fields, "body", body)
+
+    async def _commit(self, arguments: dict[str, Any], body: str) -> Any:
+        database, self._is_committing = self.service.database, False
+        await self._take_context()
+        request = self._claim(body)
         try:
             async with transaction(database) as db:
                 claim = await call(database, db, "claim_request", request)
                 if "reply" in claim:
                     raise Rollback(claim)
-                async with handling(database, db, operation, UUID(claim["seed"]), context=self.context) as tx:
-                    reply = encode_reply(await invoke(operation.function, tx, **arguments))
+                began = time.perf_counter()
+                tx, reply = await self._handle(arguments, db, UUID(claim["seed"]), is_alone=True)
+                self._handler_seconds = time.perf_counter() - began
                 await call(database, db, "apply", json.dumps({"effects": [tx._end()], "reply": reply}))
                 self._is_committing = True
         except Rollback as rollback:
             return rollback.result
         self.committed = tx
+        if tx._effects:
+            self.service._hint.send()
         return {"reply": reply}
+
+    async def _work(self, arguments: dict[str, Any], db: Any, seed: UUID, _: None) -> dict[str, Any]:
+        tx, reply = await self._handle(arguments, db, seed, is_alone=False)
+        return {"effects": tx._end(), "reply": reply} | ({} if tx._flow is None else {"flow": tx._flow})
+
+    async def _handle(
+        self, arguments: dict[str, Any], db: Any, seed: UUID, *, is_alone: bool
+    ) -> tuple[Tx[Any, Any], dict[str, Any]]:
+        database, operation = self.service.database, self.operation
+        async with handling(database, db, operation, seed, context=self.context, continues_flow=is_alone) as tx:
+            reply = encode_reply(await invoke(operation.function, tx, **arguments))
+        return tx, reply
 
     async def _wait(self, key: str, seconds: int) -> Any:
         deadline, interval, reads = time.monotonic() + seconds, 0.02, self.operation.outcome_reads
@@ -202,6 +254,14 @@ class Invocation:
         return Problem(500, "the request failed inside the service")
 
 
+def _gathering(service: Registry[Any], operation: Operation) -> Gathering[Joined]:
+    gatherings = service._gatherings.setdefault(asyncio.get_running_loop(), {})
+    if operation.name not in gatherings:
+        most = min(operation.batch or 1, REQUESTS_MAX)
+        gatherings[operation.name] = Gathering(most, partial(share, service, operation))
+    return gatherings[operation.name]
+
+
 def _json_text(request: Request) -> str:
     if len(request.body) > BODY_BYTES_MAX:
         raise Problem(413, f"the body has more than {BODY_BYTES_MAX} bytes")
@@ -221,8 +281,7 @@ def _json_text(request: Request) -> str:
 
 def dumps_with_raw(fields: Mapping[str, Any], name: str, raw: str) -> str:
     """A JSON object of `fields` and one more member, whose value is the JSON text `raw`. That text must be valid."""
-    members = {key: json.dumps(value) for key, value in fields.items()} | {name: raw}
-    return "{" + ", ".join(f"{json.dumps(key)}: {text}" for key, text in members.items()) + "}"
+    return f"{json.dumps({**fields, name: None}).removesuffix('null}')}{raw}}}"
 
 
 def wait_seconds(prefer: str) -> int:

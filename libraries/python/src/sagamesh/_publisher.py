@@ -6,7 +6,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Any, Generic
 from uuid import UUID
 
-from ._database import Database, call, drive
+from ._database import call, drive
 from ._effects import Db, Emitter, Publishes, Tx
 from ._incoming import current
 from ._record import Recording
@@ -27,8 +27,8 @@ class Publisher(Generic[Db, Publishes]):
         The session or connection stays yours. A savepoint that is rolled back inside the block drops its events. With
         psycopg, write such a savepoint with `transaction()`, or on a cursor that you open inside the block.
         """
-        database = self._service.database
-        return Block(publishing(database, db, self._emitter, context, self._recording), is_async=database.is_async)
+        inner = publishing(self._service, db, self._emitter, context, self._recording)
+        return Block(inner, is_async=self._service.database.is_async)
 
 
 class Block(Generic[Db, Publishes]):
@@ -56,13 +56,13 @@ class Block(Generic[Db, Publishes]):
 
 @asynccontextmanager
 async def publishing(
-    database: Database[Db],
+    service: Registry[Db],
     db: Db,
     emitter: Emitter,
     context: Mapping[str, str] | None,
     recording: Recording | None = None,
 ) -> AsyncIterator[Tx[Db, Any]]:
-    incoming = current.get()
+    database, incoming = service.database, current.get()
     own = incoming if incoming and recording and incoming.take(emitter.name) else None
     rerun = own.rerun if own else None
     context = rerun.caller.context if rerun else context
@@ -87,6 +87,8 @@ async def publishing(
             effects = [it for it in effects if it["do"] == "cancel"]
         await call(database, db, "apply", json.dumps({"effects": [effects]}))
         has_published = first is not None
+        if effects and service._hint.port:
+            database._after_commit(db, service._hint.send)
     finally:
         if own and not has_published:
             own.release()

@@ -1,17 +1,22 @@
 """The declarations of a service, and their description for `meshctl sync`."""
 
 import re
+from asyncio import AbstractEventLoop
 from collections.abc import Iterable
+from dataclasses import replace
 from datetime import timedelta
 from types import ModuleType
 from typing import Any, Generic
+from weakref import WeakKeyDictionary
 
 from ._contracts import describe_event, describe_types, event_schema, personal_of_request, present
 from ._database import Database, Db
 from ._effects import Emitter
 from ._errors import DeclarationError
 from ._events import Event, check_name, consumed_versions, info, published_versions
-from ._handlers import Consumer, Cron, Operation, Redo, Subscriber
+from ._gathering import Gathering
+from ._handlers import Batchable, Consumer, Cron, Operation, Redo, Subscriber, check_batch
+from ._hint import Hint
 from ._personal import personal_fields
 from ._record import Recording
 from ._saga import Saga, SagaStep
@@ -22,16 +27,19 @@ PROTOCOL = 1
 class Registry(Generic[Db]):
     """The part of a `Service` that holds its handlers."""
 
-    def __init__(self, name: str, database: Database[Db], events: ModuleType | None) -> None:
+    def __init__(self, name: str, database: Database[Db], events: ModuleType | None, batch: int | None) -> None:
         check_name(name, "the service's name")
+        check_batch(batch, name)
         self.name, self.database = name, database
-        self._module = events
+        self._module, self._batch = events, batch
         self._emitters: dict[str, Emitter] = {}
         self._redos: list[Redo] = []
         self._flows: list[dict[str, Any]] = []
         self._recordings: dict[str, Recording] = {}
         self._routes: dict[str, str] = {}
         self._tables: list[dict[str, Any]] = []
+        self._gatherings: WeakKeyDictionary[AbstractEventLoop, dict[str, Gathering[Any]]] = WeakKeyDictionary()
+        self._hint = Hint()
         self._is_mounted = False
         self._is_draining = False
 
@@ -51,6 +59,9 @@ class Registry(Generic[Db]):
             raise DeclarationError(f"{self.name} has two operations for {emitter.route}")
         if isinstance(emitter, Operation) and self._is_mounted:
             raise DeclarationError(f"{name} would have no route: mount {self.name} after its operations are declared")
+        is_call = isinstance(emitter, Subscriber) and emitter.is_call
+        if isinstance(emitter, Batchable) and emitter.batch is None and not is_call:
+            emitter = replace(emitter, batch=self._batch)
         self._emitters[name] = emitter
 
     def _operations(self) -> list[Operation]:
@@ -151,7 +162,10 @@ def _subscriber(it: Subscriber) -> dict[str, Any]:
 
 def _saga(saga: type[Saga], steps: list[SagaStep]) -> dict[str, Any]:
     declared = saga.__saga__
-    described = [_consumer(step, key=step.key, transaction=step.has_transaction or None) for step in steps]
+    described = [
+        _consumer(it, key=it.key, transaction=it.has_transaction or None, batch=None if it.batch == 1 else it.batch)
+        for it in steps
+    ]
     return present(name=declared.name, version=declared.version, personal=personal_fields(saga), steps=described)
 
 

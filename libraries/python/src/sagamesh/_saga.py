@@ -63,7 +63,9 @@ class SagaStep(Consumer):
     has_transaction: bool
 
 
-def step(name: str | None = None, *, key: str | None = None, **options: Unpack[Options]) -> Callable[[Method], Method]:
+def step(
+    name: str | None = None, *, key: str | None = None, batch: int | None = None, **options: Unpack[Options]
+) -> Callable[[Method], Method]:
     """Marks a method `(self, effects: Effects[...], event: A | B)` as a step. Keep I/O, clocks and chance out of it.
 
     With `tx: Tx[...]` in place of `effects`, it also runs SQL, in the commit of the new state and its events. The state
@@ -74,13 +76,15 @@ def step(name: str | None = None, *, key: str | None = None, **options: Unpack[O
     Args:
         name: The stored name of a step for one event, instead of `<saga>-on-<event>`.
         key: The field of the event that selects the state.
+        batch: The most events that the step gets at once, from 1 to 256. The default is the service's. With a `tx`,
+            they share a transaction as a subscriber's do.
         options: The settings in `Options`, as for a subscriber.
     """
     if callable(name):
         raise DeclarationError("write `@step()`, with parentheses")
 
     def mark(method: Method) -> Method:
-        method.__dict__["__step__"] = (name, key, options)
+        method.__dict__["__step__"] = (name, key, batch, options)
         return method
 
     return mark
@@ -99,16 +103,17 @@ def steps_of(saga: type[Saga]) -> list[SagaStep]:
 def _steps_in(saga: type[Saga], method: Callable[..., Any]) -> list[SagaStep]:
     if "__step__" not in method.__dict__:
         return []
-    name, key, options = method.__dict__["__step__"]
+    name, key, batch, options = method.__dict__["__step__"]
     has_tx = takes(method, Tx)
     if inspect.iscoroutinefunction(method) and not has_tx:
         raise DeclarationError(f"{method.__qualname__}: a step does no I/O, so write `def`; one with a Tx can run SQL")
     publishes, others = signature(method, Tx if has_tx else Effects, is_method=True)
     key = key or saga.__saga__.key
-    return [
-        SagaStep(name or _name(saga, it), publishes, method, it, options, saga, key and key_field(it, key), has_tx)
-        for it in consumed(method, others)
-    ]
+    steps = []
+    for event in consumed(method, others):
+        common = (name or _name(saga, event), publishes, method, event, options)
+        steps.append(SagaStep(*common, saga, key and key_field(event, key), has_tx, batch=batch))
+    return steps
 
 
 def _name(saga: type[Saga], event: type[Event]) -> str:

@@ -4,7 +4,6 @@ import re
 from itertools import groupby, takewhile
 from typing import Any
 
-_MENTIONS = re.compile(r"\b(?:savepoint|release|rollback)\b", re.IGNORECASE)
 _TOKEN = re.compile(
     r"""
     (?P<comment> --[^\n]* | /\* (?: /\*.*?\*/ | [^*] | \*(?!/) )*+ \*/ )
@@ -55,7 +54,8 @@ class Savepoints:
 
 def _split(text: str) -> tuple[list[Command], list[Command]]:
     """The commands before the first other statement, if there is one, and the rest."""
-    if not _MENTIONS.search(text):
+    lower = text.lower()
+    if not ("savepoint" in lower or "release" in lower or "rollback" in lower):
         return [], []
     tokens = (it["quoted"] or it[0].lower() for it in _TOKEN.finditer(text) if not it["comment"])
     statements = [_command(list(words)) for is_end, words in groupby(tokens, ";".__eq__) if not is_end]

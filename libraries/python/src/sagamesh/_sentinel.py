@@ -98,7 +98,8 @@ class Sentinel:
     def has_rested(self, connection: Any) -> bool:
         """Whether `connection` may have fallen silent before the sentinel started, and so needs a ping."""
         with self._lock:
-            return self._connections[connection].answered_at < time.monotonic() - 1
+            seen = self._connections.get(connection)
+        return seen is None or seen.answered_at < time.monotonic() - 1
 
     def answered(self, connection: Any) -> None:
         with self._lock:

@@ -53,7 +53,13 @@ class Service(Registry[Db]):
     """
 
     def __init__(
-        self, name: str, database: Database[Db], *, events: ModuleType | None = None, schema: str | Path | None = None
+        self,
+        name: str,
+        database: Database[Db],
+        *,
+        events: ModuleType | None = None,
+        schema: str | Path | None = None,
+        batch: int | None = None,
     ) -> None:
         """Declares the service.
 
@@ -62,8 +68,10 @@ class Service(Registry[Db]):
             database: The adapter, such as `Psycopg()`. It connects when it is first used.
             events: A module whose events of this service are declared, also those that nothing publishes yet.
             schema: A file of SQL that is safe to repeat, which `main` runs for the argument `migrate`.
+            batch: The default of `batch` for its subscribers, saga steps and operations, from 1 to 256. Under load they
+                then share transactions, which is several times as fast. Without it, each has its own.
         """
-        super().__init__(name, database, events)
+        super().__init__(name, database, events, batch)
         self._schema = Path(schema) if schema else None
 
     def subscriber(
@@ -86,12 +94,13 @@ class Service(Registry[Db]):
 
         Args:
             name: Its stored name. The default is the function's, with dashes; pass that before you rename it.
-            batch: Lets up to this many deliveries share a transaction, at most 256. The function is still called for
-                each event, and starts as in a transaction of its own. After a failure, each event comes alone.
-                Before each call, the library restores the settings that the connection had before the first one, and
-                those outlast the transaction. PostgreSQL does not list custom settings such as `app.region`, so only
-                those that a policy, function, default or view reads are restored. Set any other in the connection's
-                `options`, or with `alter role`. The calls share `now()`, locks and the queue of `notify`.
+            batch: Lets up to this many deliveries share a transaction, at most 256. The default is the service's, and 1
+                opts out. The function is still called for each event, and starts as in a transaction of its own. After
+                a failure, each event comes alone. After a call that may have changed the session, the library restores
+                the settings that the connection had before the first one, and those outlast the transaction. PostgreSQL
+                does not list custom settings such as `app.region`, so only those that a policy, function, default or
+                view reads are restored. Set any other in the connection's `options`, or with `alter role`. The calls
+                share `now()`, locks and the queue of `notify`. A wait of more than 100 ms for a lock fails the batch.
             read_model: The name under which it is rebuilt together with other subscribers.
             reset: A function of `tx` that deletes the subscriber's rows, for a rebuild.
             options: The settings in `Options`, such as `attempts=3` or `timeout=timedelta(seconds=5)`.
@@ -150,6 +159,7 @@ class Service(Registry[Db]):
         outcome: Callable[[Tx[Db], str], Any] | None = None,
         only_publishes: bool = False,
         recorded: bool = True,
+        batch: int | None = None,
     ) -> Callable[[Callable[Concatenate[Tx[Db, P], Rest], Result]], Callable[Concatenate[Tx[Db, P], Rest], Result]]:
         """Declares an endpoint whose writes, events and reply commit once for each `Idempotency-Key`.
 
@@ -178,6 +188,12 @@ class Service(Registry[Db]):
                 back. No connection is held in between.
             only_publishes: It writes no row and schedules nothing, so recovery can redo it from its events.
             recorded: Whether its requests are stored for captures.
+            batch: Lets up to this many requests share a transaction, as a subscriber's deliveries do, but at most 128.
+                The default is the service's, and 1 opts out. Only requests that arrive during another's transaction
+                wait. The function runs with the context variables of its own request, but hooks at the transaction's
+                begin and commit run once, with those of none. After a failure each request runs again alone, so opt
+                out if the function acts outside the database. A request with a body above 16 KiB always runs alone,
+                and so does each under Django's URLs, where it has its own thread and connection.
         """
 
         def declare(
@@ -186,7 +202,7 @@ class Service(Registry[Db]):
             self._check_style(function, outcome)
             publishes, others = signature(function, Tx)
             common = (name or dashed(function.__name__), publishes, function, *route_of(function, route, others))
-            self._register(Operation(*common, context, outcome, only_publishes, recorded))
+            self._register(Operation(*common, context, outcome, only_publishes, recorded, batch=batch))
             return function
 
         return declare

@@ -7,6 +7,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from . import _acts, _answers, _deliveries
+from ._batch import SurveyMissing
 from ._database import run
 from ._effects import Emitter
 from ._errors import Reject, RetryAfter, summary
@@ -29,6 +30,7 @@ async def answer(service: Registry[Any], kind: str, name: str, request: Request,
     if why := refusal(request):
         return Response.text(401, why)
     if (kind, name) == ("health", "program"):
+        service._hint.learn(request.body)
         return await health(service)
     try:
         body = json.loads(request.body)
@@ -50,7 +52,7 @@ async def dispatch(service: Registry[Any], kind: str, name: str, body: Any, requ
     database, is_async = service.database, service.database.is_async
     match kind, service._emitters.get(name):
         case "steps", SagaStep(has_transaction=False) as step:
-            return _answers.step(step, body)
+            return _answers.steps(step, body)
         case "offers", _ if event := _acts.find_offer(service, body["type"]):
             return _acts.check_offer(event, body)
         case "states", _ if saga := _acts.find_saga(service, name):
@@ -60,10 +62,8 @@ async def dispatch(service: Registry[Any], kind: str, name: str, body: Any, requ
         case "subscribers", Subscriber(is_call=True) as it:
             work = _answers.call(it, body, request.headers["webhook-id"])
             is_async = inspect.iscoroutinefunction(it.function)
-        case "subscribers", Subscriber() as it:
-            work = _deliveries.deliver(database, it, body if isinstance(body, list) else [body])
-        case "subscribers", SagaStep(has_transaction=True) as step:
-            work = _deliveries.step(database, step, body)
+        case "subscribers", (Subscriber() | SagaStep(has_transaction=True)) as consumer:
+            work = _deliveries.deliver(database, consumer, body if isinstance(body, list) else [body])
         case "results", Subscriber(record=Record() as record) as it:
             work = _deliveries.record(database, it, record, body)
         case "redos", _ if redo := _redo_of(service, name, body["type"]):
@@ -104,6 +104,9 @@ def _failure(name: str, handler: Emitter | None, error: Exception) -> Response:
         return Response.text(422, f"{name} made an invalid {error.title}: {summary(error)}")
     if sqlstate(error) == "22023":
         return Response.text(422, reason(error))
+    # The sidecar posts the deliveries alone, so nothing is wrong that a log should show.
+    if isinstance(error, SurveyMissing):
+        return Response.text(500, str(error))
     log.error("%s failed", name, exc_info=error)
     # An ORM's error quotes the values of its statement.
     is_of_database = sqlstate(error) or hasattr(error, "statement")

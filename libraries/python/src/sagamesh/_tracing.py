@@ -15,7 +15,7 @@ if _IS_INSTALLED:
 @contextmanager
 def continued(carrier: Mapping[str, Any]) -> Iterator[None]:
     """Makes the trace of `carrier` the active one, unless the web framework's instrumentation has done so."""
-    if _IS_INSTALLED:
+    if _IS_INSTALLED and "traceparent" in carrier:
         remote = TraceContextTextMapPropagator().extract(carrier, context.get_current())
         if _trace_id(remote) != _trace_id(None):
             token = context.attach(remote)

@@ -1,7 +1,7 @@
 """Opens a transaction, and gives it to a handler."""
 
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import asynccontextmanager
 from typing import Any
 from uuid import UUID
 
@@ -37,19 +37,31 @@ async def handling(
     seed: UUID,
     envelope: Envelope | None = None,
     context: Mapping[str, str] | None = None,
+    *,
+    continues_flow: bool = True,
 ) -> AsyncIterator[Tx[Db, Any]]:
     """The block in which a handler runs. After it, `tx._end()` has the effects for `mesh.apply`.
 
-    A named publisher is no `Handler`. Its `db` is the application's, and stays usable.
+    A named publisher is no `Handler`. Its `db` is the application's, and stays usable. A request in a batch
+    turns `continues_flow` off, and passes `tx._flow` on with its effects.
     """
     tx: Tx[Db, Any] = Tx(db, emitter, seed, envelope, context)
-    lending = _lending(database, db, emitter.name) if isinstance(emitter, Handler) else nullcontext(db)
-    async with database._follow(db, Savepoints(tx._effects)), lending as tx.db:
-        try:
-            yield tx
-        finally:
-            tx._end()
-    if tx._flow is not None:
+    async with database._follow(db, Savepoints(tx._effects)):
+        if isinstance(emitter, Handler):
+            lease = Lease(emitter.name, database, db)
+            async with database._lend(db, lease) as tx.db:
+                lease.lent, token = tx.db, current_lease.set(lease)
+                try:
+                    yield tx
+                finally:
+                    tx._has_ended = lease.has_ended = True
+                    current_lease.reset(token)
+        else:
+            try:
+                yield tx
+            finally:
+                tx._has_ended = True
+    if continues_flow and tx._flow is not None:
         await call(database, db, "continue_flow", tx._flow)
 
 
@@ -58,15 +70,3 @@ def handlers_db(database: Database[Db]) -> Db | None:
     lease = current_lease.get()
     lent: Db | None = lease.lent if lease and lease.database is database and not lease.has_ended else None
     return lent
-
-
-@asynccontextmanager
-async def _lending(database: Database[Db], db: Db, name: str) -> AsyncIterator[Db]:
-    lease = Lease(name, database, db)
-    async with database._lend(db, lease) as lease.lent:
-        token = current_lease.set(lease)
-        try:
-            yield lease.lent
-        finally:
-            lease.has_ended = True
-            current_lease.reset(token)

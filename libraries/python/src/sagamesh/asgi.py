@@ -6,7 +6,7 @@ from typing import Any
 from urllib.parse import quote, unquote
 
 from . import _sidecar
-from ._handlers import PLACEHOLDER, Operation
+from ._handlers import Operation
 from ._http import BODY_BYTES_MAX, Problem, Request, Response
 from ._incoming import Incoming
 from ._operations import Host, Invocation
@@ -102,9 +102,9 @@ def matching(service: Registry[Any], path: str) -> list[tuple[Operation, dict[st
     """The operations at a percent-encoded path, each with its parameters."""
     found = []
     for operation in service._operations():
-        parts = PLACEHOLDER.split(operation.path)
-        if values := re.fullmatch("([^/]+)".join(map(re.escape, parts[::2])), path):
-            found.append((operation, dict(zip(parts[1::2], map(unquote, values.groups()), strict=True))))
+        if values := operation.path_pattern.fullmatch(path):
+            pairs = zip(operation.path_parameters, values.groups(), strict=True)
+            found.append((operation, {parameter.name: unquote(value) for parameter, value in pairs}))
     return found
 
 

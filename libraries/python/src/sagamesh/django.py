@@ -1,7 +1,7 @@
 """The adapter for Django's ORM, and the mount for its URLs."""
 
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext
 from functools import partial
 from typing import Any, TypeAlias
 
@@ -13,13 +13,13 @@ from django.db.backends.utils import CursorWrapper
 from django.db.utils import load_backend
 from django.http import Http404, HttpRequest, HttpResponse
 from django.urls import URLPattern, path
-from psycopg import Cursor
+from psycopg import Connection, Cursor
 from psycopg.conninfo import conninfo_to_dict
 
 from . import _effects, _pools, _sidecar
 from ._adapter import Adapter
 from ._address import database_url, for_libpq, with_defaults
-from ._connections import text_of
+from ._connections import observing, text_of
 from ._database import drive
 from ._django_recording import record_requests
 from ._effects import Publishes
@@ -30,6 +30,7 @@ from ._lease import Lease, guarding
 from ._operations import Host, Invocation
 from ._registry import Registry
 from ._savepoints import Savepoints
+from ._statements import Statements
 from ._watch import Watch, selection
 
 __all__ = ["Django", "Tx", "database_settings", "record_requests", "urls"]
@@ -37,7 +38,7 @@ __all__ = ["Django", "Tx", "database_settings", "record_requests", "urls"]
 Tx: TypeAlias = _effects.Tx[BaseDatabaseWrapper, Publishes]
 
 # Handlers run in the request's own thread, whose connections Django manages.
-_HOST = Host(lambda function: sync_to_async(function)(), (Http404, PermissionDenied, BadRequest))
+_HOST = Host(lambda function: sync_to_async(function)(), (Http404, PermissionDenied, BadRequest), can_share=False)
 _ADDRESS = {"NAME": "dbname", "USER": "user", "PASSWORD": "password", "HOST": "host", "PORT": "port"}
 
 
@@ -173,6 +174,13 @@ class Django(Adapter[BaseDatabaseWrapper]):
 
         with db.execute_wrapper(follow):
             yield
+
+    def _observe(self, db: BaseDatabaseWrapper, statements: Statements) -> AbstractContextManager[None]:
+        return observing(db.connection, statements) if isinstance(db.connection, Connection) else nullcontext()
+
+    def _after_commit(self, db: BaseDatabaseWrapper, function: Callable[[], None]) -> None:
+        if db.in_atomic_block:
+            db.on_commit(function)
 
 
 def _note_error(watch: Watch, execute: Callable[..., Any], *arguments: Any) -> Any:

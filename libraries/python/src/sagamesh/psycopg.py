@@ -1,7 +1,7 @@
 """The adapters for psycopg 3, whose `tx.db` is a connection."""
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext
 from functools import partial
 from typing import Any, TypeAlias
 
@@ -12,11 +12,13 @@ from psycopg_pool import AsyncConnectionPool, ConnectionPool
 from . import _connections, _effects, _pools
 from ._adapter import Adapter
 from ._address import CONNECT_SECONDS, database_url
-from ._database import Db, invoke
+from ._database import Db, drive, invoke
+from ._drivers import is_quiet
 from ._effects import Publishes
 from ._lease import Lease
 from ._patience import limit
 from ._savepoints import Savepoints
+from ._statements import Statements
 from ._watch import Watch, selection
 
 __all__ = ["AsyncPsycopg", "AsyncTx", "Psycopg", "Tx"]
@@ -45,7 +47,14 @@ class _OnPool(Adapter[Db]):
     def _new_pool(self, url: str, **options: Any) -> Any:
         kind: Any = AsyncConnectionPool if self.is_async else ConnectionPool
         options |= {"min_size": 1, "max_size": 16, "timeout": limit(CONNECT_SECONDS), "open": False}
-        return kind(url, configure=_read_committed, check=kind.check_connection, **options)
+
+        async def check(db: Any) -> None:
+            # A connection that has just answered, and that the server has not closed since, needs no round trip.
+            if self._sentinel.has_rested(db) or not is_quiet(db):
+                await invoke(kind.check_connection, db)
+
+        options["check"] = check if self.is_async else lambda db: drive(check(db))
+        return kind(url, configure=_read_committed, **options)
 
     @asynccontextmanager
     async def _checked_out(self) -> AsyncIterator[tuple[Any, Watch]]:
@@ -87,6 +96,9 @@ class _OnPool(Adapter[Db]):
     async def _follow(self, db: Db, savepoints: Savepoints) -> AsyncIterator[None]:
         with _connections.following(db, savepoints) if _is_connection(db) else nullcontext():
             yield
+
+    def _observe(self, db: Db, statements: Statements) -> AbstractContextManager[None]:
+        return _connections.observing(db, statements) if _is_connection(db) else nullcontext()
 
 
 class Psycopg(_OnPool[Connection[Any]]):

@@ -6,7 +6,7 @@ transaction, and fails the delivery.
 
 import ssl
 from collections.abc import AsyncIterator, Callable, Coroutine
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext
 from typing import Any, TypeAlias
 
 from sqlalchemy import URL, Connection, Dialect, Engine, create_engine, event, make_url, text
@@ -25,12 +25,15 @@ from ._lease import Lease, guarding
 from ._patience import limit
 from ._savepoints import Savepoints
 from ._sessions import Owned, followers_of, note_error, owner_of
+from ._statements import Statements
 from ._watch import Watch, selection
 
 __all__ = ["AsyncSQLAlchemy", "AsyncTx", "SQLAlchemy", "Tx", "engine_url"]
 
 Tx: TypeAlias = _effects.Tx[Session, Publishes]
 AsyncTx: TypeAlias = _effects.Tx[AsyncSession, Publishes]
+
+_AFTER_COMMIT = "_sagamesh_after_commit"
 
 
 def engine_url(url: str | None = None) -> URL:
@@ -150,6 +153,27 @@ class _OnEngine(Adapter[Db]):
         finally:
             followers.remove(savepoints)
 
+    def _observe(self, db: Db, statements: Statements) -> AbstractContextManager[None]:
+        # SQLAlchemy's events miss what is sent on the driver's connection, and only psycopg's can report that itself.
+        bind = _session(db).bind
+        if not (isinstance(bind, Connection) and bind.dialect.driver == "psycopg"):
+            return nullcontext()
+        from ._connections import observing
+
+        return observing(driver_of(bind.connection), statements)
+
+    async def _flush(self, db: Db) -> None:
+        await self._blocking(_flush, _session(db))
+
+    def _forget(self, db: Db) -> None:
+        _session(db).expunge_all()
+
+    def _after_commit(self, db: Db, function: Callable[[], None]) -> None:
+        session = _session(db)
+        if _AFTER_COMMIT not in vars(session):
+            event.listen(session, "after_commit", _committed)
+        vars(session)[_AFTER_COMMIT] = function
+
 
 class SQLAlchemy(_OnEngine[Session]):
     """For `def` handlers. It takes your engine or session factory, and by default connects to `MESH_DATABASE_URL`.
@@ -159,6 +183,7 @@ class SQLAlchemy(_OnEngine[Session]):
 
     Your `before_commit` and `after_commit` listeners run around the real commit, once for a batch, and not for a
     rollback. As always, they also run when a `begin_nested()` block ends. If `after_commit` fails, the commit stands.
+    The handlers of a batch share the session and its `info`. Between them it is flushed, and its objects are expunged.
     """
 
     sessions: sessionmaker[Session]
@@ -203,9 +228,19 @@ def _session(db: Any) -> Session:
     return session
 
 
-def _select(session: Session, function: str, arguments: tuple[str, ...]) -> Any:
+def _committed(session: Session) -> None:
+    if not session.in_nested_transaction() and (function := vars(session)[_AFTER_COMMIT]):
+        vars(session)[_AFTER_COMMIT] = None
+        function()
+
+
+def _flush(session: Session) -> None:
     if owned := owner_of(session):
         owned.check()
     session.flush()
+
+
+def _select(session: Session, function: str, arguments: tuple[str, ...]) -> Any:
+    _flush(session)
     values = {f"value{place}": value for place, value in enumerate(arguments)}
     return session.scalar(text(selection(function, [f":{name}" for name in values])), values)

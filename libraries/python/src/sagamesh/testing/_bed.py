@@ -103,7 +103,8 @@ class Bed:
         if not found:
             raise ValueError(f"{self._service.name} has no operation for {route}")
         lower = {"content-type": "application/json"} | {name.lower(): it for name, it in (headers or {}).items()}
-        invocation = Invocation(self._service, *found[0], Request(lower, to_json(body, by_alias=True)), Host(), context)
+        request = Request(lower, to_json(body, by_alias=True))
+        invocation = Invocation(self._service, *found[0], request, Host(can_share=False), context)
         try:
             response = self._wait(invocation.execute())
         except Problem as problem:

@@ -1,0 +1,97 @@
+"""Gathers the requests that arrive during a transaction of their operation, so that they can share the next one."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import Context
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import Generic, TypeVar
+
+from ._sharing import Run, Sharing
+
+M = TypeVar("M")
+
+
+@dataclass(eq=False)
+class Place:
+    """A request's place in a gathering."""
+
+    called: asyncio.Future[None] = field(default_factory=asyncio.Future)
+    """It is done once the request's batch has ended, or the request may run alone."""
+    handlers: list[float] | None = None
+    """A request that has committed alone notes its handler's time here."""
+    lone_run: Run | None = None
+
+
+class Gathering(Generic[M]):
+    """The waiting requests of one operation on one event loop. `share` runs a batch, and returns its measurements."""
+
+    def __init__(self, most: int, share: Callable[[Sequence[M]], Awaitable[list[float] | None]]) -> None:
+        self._sharing, self._share = Sharing(most), share
+        self._waiting: dict[Place, M] = {}
+        # The loop keeps only weak references to its tasks.
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._timer: asyncio.TimerHandle | None = None
+
+    @contextmanager
+    def joined(self, member: M) -> Iterator[Place]:
+        """The block in which a request awaits `called`, and then runs alone unless a batch has settled it."""
+        place = Place()
+        self._waiting[place] = member
+        self._start()
+        try:
+            yield place
+        finally:
+            self._waiting.pop(place, None)
+            if place.lone_run:
+                self._end(place.lone_run, place.handlers)
+
+    def _start(self) -> None:
+        loop = asyncio.get_running_loop()
+        now = loop.time()
+        while self._waiting and (size := self._sharing.start(len(self._waiting), now)):
+            group = {place: self._waiting.pop(place) for place in list(islice(self._waiting, size))}
+            run = self._sharing.began(size, now)
+            if size == 1:
+                [place] = group
+                place.lone_run = run
+                _call(place)
+            else:
+                # The task is no request's, so it has no client's variables, and no client that leaves can cancel it.
+                task = loop.create_task(self._run(group, run), context=Context())
+                self._tasks.add(task)
+                task.add_done_callback(self._tasks.discard)
+        self._set_timer(loop, self._sharing.overdue_at(now) if self._waiting else None)
+
+    def _set_timer(self, loop: asyncio.AbstractEventLoop, at: float | None) -> None:
+        def ring() -> None:
+            self._timer = None
+            self._start()
+
+        if self._timer and self._timer.when() != at:
+            self._timer.cancel()
+            self._timer = None
+        if at is not None and not self._timer:
+            self._timer = loop.call_at(at, ring, context=Context())
+
+    async def _run(self, group: dict[Place, M], run: Run) -> None:
+        handlers = None
+        try:
+            handlers = await self._share(list(group.values()))
+            for place in group:
+                _call(place)
+        finally:
+            # A batch that was interrupted may still commit, so its requests must not run alone.
+            for place in group:
+                place.called.cancel()
+            self._end(run, handlers)
+
+    def _end(self, run: Run, handlers: list[float] | None) -> None:
+        self._sharing.ended(run, handlers, asyncio.get_running_loop().time())
+        self._start()
+
+
+def _call(place: Place) -> None:
+    if not place.called.cancelled():
+        place.called.set_result(None)

@@ -1,0 +1,50 @@
+"""Tells from a handler's statements whether it may have changed its session, such as its role or a setting."""
+
+import re
+from functools import lru_cache
+
+# A comment with another inside it does not match, so its statement counts as not plain.
+_PLAIN_START = re.compile(
+    r"""
+    (?: [\s(] | --[^\r\n]* | /\* (?: (?! /\* | \*/ ) . )*+ \*/ )*+
+    (?: select | insert | update | delete | merge | with | values | table | savepoint | release | rollback \s+ to ) \b
+    """,
+    re.ASCII | re.DOTALL | re.VERBOSE,
+)
+_SUSPECT = re.compile(
+    r"\b(?:set_config|pg_settings|temp|temporary|pg_temp\w*|mesh(?!\.read_saga\b))\b|u&|_to_xml|;(?!\s*\Z)", re.ASCII
+)
+# A longer text usually holds its values, and does not come again.
+_CACHED_LENGTH_MAX = 4096
+
+
+class Statements:
+    """What has been sent on a connection since the last `clear`."""
+
+    def __init__(self) -> None:
+        self.is_observed = False
+        """Whether the adapter reports everything that is sent. Otherwise any handler may have sent anything."""
+        self._has_any = self._has_suspect = False
+
+    def note(self, text: str) -> None:
+        self._has_any = True
+        self._has_suspect |= not (_is_plain_cached if len(text) <= _CACHED_LENGTH_MAX else is_plain)(text)
+
+    def note_unknown(self) -> None:
+        self._has_suspect = True
+
+    def clear(self) -> None:
+        self._has_any = self._has_suspect = False
+
+    def may_have_changed_session(self, *, is_schema_plain: bool) -> bool:
+        """In a schema that is not plain, any statement may call a function or a trigger that changes the session."""
+        return not self.is_observed or self._has_suspect or (self._has_any and not is_schema_plain)
+
+
+def is_plain(text: str) -> bool:
+    """Whether the statement `text` cannot change its session by itself. In doubt it is not plain."""
+    lower = text.lower()
+    return bool(_PLAIN_START.match(lower)) and not _SUSPECT.search(lower)
+
+
+_is_plain_cached = lru_cache(1024)(is_plain)

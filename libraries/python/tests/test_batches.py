@@ -1,0 +1,420 @@
+"""Deliveries, steps and requests share transactions, and each handler runs as if it had its own."""
+
+import asyncio
+import json
+import socket
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager
+from contextvars import ContextVar
+from functools import partial
+from pathlib import Path
+from typing import Any
+from uuid import uuid4
+
+import psycopg
+import pytest
+from sqlalchemy import text
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
+
+from adapters import ADAPTERS, execute, savepoint, styled
+from sagamesh import Call, Database, DeclarationError, Effects, Problem, Saga, Service, Tx, step
+from sagamesh._database import invoke, run
+from sagamesh._sharing import Sharing
+from sagamesh._statements import is_plain
+from sagamesh.asgi import application
+from sagamesh.django import Django
+from sagamesh.psycopg import AsyncPsycopg, Psycopg
+from sagamesh.sqlalchemy import AsyncSQLAlchemy, SQLAlchemy
+from sagamesh.testing import Bed, StartBed
+from shop import Answer, Ordered, Stocked, cloud_event, committed, delivery, post, send
+
+user: ContextVar[str] = ContextVar("user", default="nobody")
+
+
+class Own(Database[psycopg.Connection[Any]]):
+    """An application's adapter, whose statements the library cannot see."""
+
+    loses_commits = False
+
+    @asynccontextmanager
+    async def transaction(self) -> AsyncIterator[psycopg.Connection[Any]]:
+        with psycopg.connect(self.url) as db:
+            yield db
+        if self.loses_commits:
+            self.loses_commits = False
+            raise psycopg.OperationalError("the connection is lost")
+
+    async def select(self, db: psycopg.Connection[Any], function: str, *arguments: str) -> str:
+        statement = f"select mesh.{function}({', '.join(['%s'] * len(arguments))})"
+        return str(db.execute(statement, arguments).fetchall()[0][0])
+
+    def redirect(self, url: str) -> Callable[[], None]:
+        self.url = url
+        return lambda: None
+
+    async def close(self) -> None:
+        pass
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Item(Base):
+    __tablename__ = "item"
+
+    name: Mapped[str] = mapped_column(primary_key=True)
+    count: Mapped[int] = mapped_column(default=0)
+
+
+async def insert(tx: Any, name: str) -> None:
+    await execute(tx.db, f"insert into item (name) values ('{name}')")
+
+
+class Shop:
+    """A service with batches, whose handlers call `act(tx, name)` and then publish."""
+
+    def __init__(self, database: Database[Any], start_bed: StartBed) -> None:
+        self.mesh = mesh = Service("shop", database, batch=256)
+        self.act: Callable[[Any, str], Any] = insert
+        self.runs: list[str] = []
+
+        async def handle(tx: Any, name: str) -> None:
+            self.runs.append(name)
+            await self.act(tx, name)
+            tx.publish(Stocked(name=name))
+
+        async def stock(tx: Tx[Any, Stocked], event: Ordered) -> None:
+            await handle(tx, event.name)
+
+        async def order(tx: Tx[Any, Stocked], name: str) -> list[str]:
+            await handle(tx, name)
+            return [name, user.get(), tx.context["tenant"]]
+
+        async def counted(state: Any, tx: Tx[Any, Stocked], event: Ordered) -> None:
+            state.count += 1
+            await handle(tx, f"{event.name}-{state.count}")
+
+        class Steps:
+            ordered = step("count")(styled(mesh, counted))
+
+        class Tally(Saga, Steps):
+            count: int = 0
+
+        mesh.saga(Tally)
+        mesh.subscriber()(styled(mesh, stock))
+        operation = partial(mesh.operation, context=lambda _: {"tenant": f"of-{user.get()}"})
+        operation("POST /items/{name}")(styled(mesh, order))
+        operation("POST /alone/{name}", name="alone", batch=1)(styled(mesh, order))
+        self.importer = mesh.publisher("import", Stocked)
+        self.bed: Bed = start_bed(mesh)
+
+    def deliver(self, *names: str, **ticket: Any) -> Answer:
+        event = delivery(self.bed, "stock", names[0], **ticket)
+        events = [event, *(delivery(self.bed, "stock", it, **ticket) for it in names[1:])]
+        return post(self.mesh, "/mesh/subscribers/stock", events, self.bed)
+
+    async def request(self, name: str, key: str | None = None, route: str = "items") -> Answer:
+        user.set(name)
+        return await send(application(self.mesh), f"POST /{route}/{name}", b"", {"idempotency-key": key} if key else {})
+
+    def together(self, *requests: Any) -> list[Any]:
+        async def gather() -> list[Any]:
+            return await asyncio.gather(*requests)
+
+        return self.bed._wait(gather())
+
+    def transactions(self) -> int:
+        return len(self.bed.sql("select distinct xmin::text from item"))
+
+
+@pytest.fixture(params=[*ADAPTERS, Own])
+def shop(start_reused_bed: StartBed, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Shop:
+    monkeypatch.setenv("TESTKIT_PATIENT", "1")
+    return Shop(request.param(), start_reused_bed)
+
+
+@pytest.fixture
+def in_threes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Requests wait until there are three, whatever the machine's speed."""
+    monkeypatch.setattr(Sharing, "start", lambda _, ready, now: 3 if ready >= 3 else 0)
+
+
+@pytest.fixture
+def calls(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The functions that the library has called, with `begin_batch` as its argument."""
+    called, select = list[str](), shop.mesh.database.select
+
+    async def noting(db: Any, function: str, *arguments: str) -> str:
+        called.append(arguments[0] if function == "begin_batch" else function)
+        return await select(db, function, *arguments)
+
+    monkeypatch.setattr(shop.mesh.database, "select", noting)
+    return called
+
+
+def on(*adapters: Any) -> pytest.MarkDecorator:
+    return pytest.mark.parametrize("shop", adapters, indirect=True)
+
+
+@pytest.mark.usefixtures("in_threes")
+def test_requests_share_a_transaction_and_each_keeps_its_own_reply_context_and_events(shop: Shop) -> None:
+    names = ["ink", "pad", "pen"]
+    answers = shop.together(*map(shop.request, names))
+    assert [it.json for it in answers] == [[name, name, f"of-{name}"] for name in names]
+    assert (shop.transactions(), sorted(shop.runs)) == (1, names)
+    events = shop.bed.sql("select partition_key, outbox::text from mesh.outbox order by 1")
+    assert [key for key, row in events if f"of-{key}" in row] == names
+
+
+@on(Psycopg, AsyncPsycopg)
+@pytest.mark.usefixtures("in_threes")
+def test_a_key_counts_once_and_a_failure_is_only_its_own_request_s(shop: Shop) -> None:
+    async def act(tx: Any, name: str) -> None:
+        await insert(tx, name)
+        if name == "bad":
+            raise Problem.conflict("no")
+
+    shop.act, key = act, str(uuid4())
+    first = shop.together(shop.request("pen", key), shop.request("pen", key), shop.request("ink"))
+    assert sorted(it.headers.get("idempotency-replayed", "") for it in first) == ["", "", "true"]
+    again, bad, good = shop.together(shop.request("pen", key), shop.request("bad"), shop.request("pad"))
+    assert (again.json, again.headers["idempotency-replayed"]) == (first[0].json, "true")
+    assert (bad.status, good.status, shop.runs.count("pen"), committed(shop.bed)) == (409, 200, 1, (0, 3, 3))
+
+
+@on(Own)
+@pytest.mark.usefixtures("in_threes")
+def test_after_a_commit_of_unknown_outcome_no_handler_runs_again(shop: Shop) -> None:
+    vars(shop.mesh.database)["loses_commits"] = True
+    keyed, *others = shop.together(shop.request("pen", str(uuid4())), shop.request("ink"), shop.request("pad"))
+    assert (keyed.status, keyed.headers["idempotency-replayed"]) == (200, "true")
+    assert [(it.status, "may have been done" in it.text) for it in others] == [(503, True)] * 2
+    assert sorted(shop.runs) == ["ink", "pad", "pen"]
+
+
+@on(AsyncPsycopg)
+@pytest.mark.usefixtures("in_threes")
+def test_a_client_that_leaves_does_not_end_its_batch(shop: Shop) -> None:
+    async def act(tx: Any, name: str) -> None:
+        tasks["pen"].cancel()
+        await insert(tx, name)
+
+    async def request(name: str) -> int:
+        tasks[name] = asyncio.create_task(shop.request(name))
+        await asyncio.wait([tasks[name]])
+        return 0 if tasks[name].cancelled() else tasks[name].result().status
+
+    shop.act, tasks = act, dict[str, asyncio.Task[Answer]]()
+    assert (shop.together(*map(request, ["pen", "ink", "pad"])), shop.transactions()) == ([0, 200, 200], 1)
+
+
+@on(AsyncPsycopg)
+def test_a_burst_is_gathered_unless_its_operation_opts_out(shop: Shop, calls: list[str]) -> None:
+    assert (shop.together(shop.request("lone"))[0].status, calls) == (200, ["claim_request", "apply"])
+    shop.together(*(shop.request(f"alone-{n}", route="alone") for n in range(3)))
+    assert shop.transactions() == 4
+    shop.mesh._gatherings.clear()
+    assert {it.status for it in shop.together(*(shop.request(f"burst-{n}") for n in range(16)))} == {200}
+    assert "claim_requests" in calls
+
+
+@on(*ADAPTERS)
+def test_a_plain_batch_sends_three_statements_and_a_later_setting_still_reaches_no_other_handler(
+    shop: Shop, calls: list[str]
+) -> None:
+    async def plain(tx: Any, name: str) -> None:
+        async with savepoint(tx.db):
+            await insert(tx, name)
+
+    shop.act = plain
+    assert [len(shop.deliver(*names).json["handler_ms"]) for names in ("ab", "cde")] == [2, 3]
+    assert calls == ["claim_all", "true", "apply_batch", "claim_all", "false", "apply_batch"]
+    shop.act = leave_a_setting
+    assert (shop.deliver("f", "g").status, committed(shop.bed)) == (500, (5, 5, 5))
+    shop.act = insert
+    assert shop.deliver("h", "i").status == 200
+    shop.act = leave_a_setting
+    assert (shop.deliver("j", "k").status, shop.bed.sql("select max(count) from item")) == (200, [(0,)])
+
+
+FOUND = "insert into item values ('{}', (current_setting('work_mem') = '77MB')::int)"
+
+
+async def leave_a_setting(tx: Any, name: str) -> None:
+    await execute(tx.db, FOUND.format(name))
+    await execute(tx.db, "select set_config('work_mem', '77MB', true)")
+
+
+async def driver_of(db: Any) -> Any:
+    if hasattr(db, "get_bind"):
+        connection = await invoke(db.connection)
+        return getattr(connection, "sync_connection", connection).connection.driver_connection
+    return db.connection if hasattr(db, "vendor") else db
+
+
+def test_a_setting_reaches_no_other_handler_however_it_is_sent(shop: Shop) -> None:
+    setting = "set local work_mem = '77MB'"
+
+    async def act(tx: Any, name: str) -> None:
+        await execute(tx.db, FOUND.format(name))
+        driver = await driver_of(tx.db)
+        cursor: Any = psycopg.AsyncCursor if shop.mesh.database.is_async else psycopg.Cursor
+        ways = {
+            "orm": lambda: execute(tx.db, setting),
+            "driver": lambda: driver.execute(setting),
+            "many": lambda: driver.cursor().executemany("select set_config('work_mem', %s, true)", [["77MB"]]),
+            "cursor": lambda: cursor(driver).execute(setting),
+            "libpq": lambda: driver.pgconn.exec_(setting.encode()),
+        }
+        await invoke(ways.get(name, list))
+
+    shop.act = act
+    assert shop.deliver("orm", "driver", "many", "cursor", "libpq", "last").status == 200
+    assert shop.bed.sql("select count(*), max(count) from item") == [(6, 0)]
+
+
+@on(Psycopg)
+def test_a_function_of_the_application_makes_every_statement_suspect(shop: Shop) -> None:
+    async def act(tx: Any, name: str) -> None:
+        await execute(tx.db, FOUND.format(name))
+        await execute(tx.db, "select tune()")
+
+    shop.act = act
+    shop.bed.sql("create function tune() returns text return set_config('work_mem', '77MB', true)")
+    try:
+        assert (shop.deliver("a", "b").status, shop.bed.sql("select max(count) from item")) == (200, [(0,)])
+    finally:
+        shop.bed.sql("drop function tune")
+
+
+@on(SQLAlchemy, AsyncSQLAlchemy)
+def test_a_handler_finds_the_rows_of_the_one_before_and_none_of_its_objects(shop: Shop) -> None:
+    kept, counts = [Item(name="pen")], []
+
+    async def act(tx: Any, name: str) -> None:
+        if name == "adds":
+            tx.db.add(kept[0])
+            return
+        kept.append(await invoke(tx.db.get, Item, "pen"))
+        counts.append(kept[-1].count)
+        await invoke(tx.db.execute, text("update item set count = count + 1"))
+
+    shop.act = act
+    assert (shop.deliver("adds", "reads", "again").status, counts) == (200, [0, 1])
+
+
+@on(Psycopg)
+def test_members_for_which_no_time_is_left_are_not_claimed(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert (len(shop.deliver("a", "b", "c", batch=0).json["handler_ms"]), committed(shop.bed)) == (1, (1, 1, 1))
+    monkeypatch.setattr(Sharing, "start", lambda _, ready, now: 3 if ready >= 3 else 0)
+    monkeypatch.setattr("sagamesh._requests.limit", lambda _: 0)
+    assert [it.status for it in shop.together(*(shop.request(name, str(uuid4())) for name in "def"))] == [200] * 3
+    assert (shop.transactions(), sorted(shop.runs)) == (4, list("adef"))
+
+
+@on(Psycopg, AsyncSQLAlchemy)
+def test_steps_with_a_transaction_share_it(shop: Shop) -> None:
+    def step_of(name: str) -> dict[str, Any]:
+        saga = {"saga": "tally", "key": name, "subscribers": [], "keyed_by_field": []}
+        return delivery(shop.bed, "count", name, step=saga)
+
+    pen, ink, pen_again, pad = map(step_of, ["pen", "ink", "pen", "pad"])
+    lists = [[pen, ink], [ink, pen_again, pad], [pen, ink]]
+    times = [post(shop.mesh, "/mesh/subscribers/count", it, shop.bed).json["handler_ms"] for it in lists]
+    assert [[bool(ms) for ms in it] for it in times] == [[True, True], [False, True, True], [False, False]]
+    assert (shop.runs, shop.transactions()) == (["pen-1", "ink-1", "pen-2", "pad-1"], 2)
+    states = shop.bed.sql("select key, state ->> 'count' from mesh.saga_state order by key")
+    assert states == [("ink", "1"), ("pad", "1"), ("pen", "2")]
+
+
+@pytest.fixture
+def sidecar() -> Iterator[socket.socket]:
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as listener:
+        listener.bind(("127.0.0.1", 0))
+        listener.settimeout(120)
+        yield listener
+
+
+@on(SQLAlchemy, Django)
+@pytest.mark.usefixtures("in_threes")
+def test_the_sidecar_gets_a_hint_after_a_commit_with_events(shop: Shop, sidecar: socket.socket) -> None:
+    async def publish() -> None:
+        async with shop.mesh.database.transaction() as db:
+            with shop.importer.within(db) as tx:
+                tx.publish(Stocked(name="imported"))
+
+    for port, peer in [(sidecar.getsockname()[1], "127.0.0.1"), (True, "::1"), (0, "::1"), (65536, "::1")]:
+        assert post(shop.mesh, "/mesh/health/program", {"hint_port": port}, shop.bed, peer=peer).status == 204
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as other:
+        other.bind(("127.0.0.1", 0))
+        body, proxied = {"hint_port": other.getsockname()[1]}, {"x-forwarded-for": "127.0.0.1"}
+        assert post(shop.mesh, "/mesh/health/program", body, shop.bed, headers=proxied).status == 401
+    shop.together(shop.request("lone", route="alone"))
+    assert len(sidecar.recv(8)) == 1
+    shop.together(*map(shop.request, "abc"))
+    assert len(sidecar.recv(8)) == 1
+    shop.bed._wait(run(publish(), is_async=False))
+    assert len(sidecar.recv(8)) == 1
+
+
+def test_the_default_of_a_service_reaches_its_subscribers_and_steps_and_pure_steps_take_lists() -> None:
+    mesh = Service("shop", Psycopg(), batch=64)
+
+    def stock(tx: Tx[Any], event: Ordered) -> None: ...
+    def mail(call: Call, event: Ordered) -> None: ...
+
+    @mesh.saga
+    class Tally(Saga):
+        count: int = 0
+
+        @step()
+        def ordered(self, effects: Effects, event: Ordered) -> None:
+            self.count += 1
+
+        @step(batch=1)
+        def stocked(self, effects: Effects, event: Stocked) -> None: ...
+
+    mesh.subscriber()(stock)
+    mesh.subscriber("alone", batch=1)(stock)
+    mesh.call()(mail)
+    described = mesh.describe()
+    assert [it.get("batch") for it in described["subscribers"] + described["sagas"][0]["steps"]] == [
+        64,
+        1,
+        None,
+        64,
+        None,
+    ]
+    wrongs: list[Any] = [0, 257, True, 2.0]
+    for wrong in wrongs:
+        with pytest.raises(DeclarationError, match="an integer from 1 to 256"):
+            Service("shop", Psycopg(), batch=wrong)
+        with pytest.raises(DeclarationError, match="an integer from 1 to 256"):
+            mesh.subscriber("wrong", batch=wrong)(stock)
+
+    body = {"event": cloud_event("pen"), "key": "pen", "version": 1, "seed": str(uuid4())}
+    good, bad = ([body | {"state": {"count": it}} for it in counts] for counts in ([1, 5], [1, "many"]))
+    assert [it["state"]["count"] for it in post(mesh, "/mesh/steps/tally-on-ordered", good).json] == [2, 6]
+    assert post(mesh, "/mesh/steps/tally-on-ordered", bad).status == 422
+
+
+def test_statements_are_plain_as_in_every_library() -> None:
+    cases = json.loads((Path(__file__).parents[2] / "plain-statements.json").read_text())
+    assert list(filter(is_plain, cases["plain"] + cases["not_plain"])) == cases["plain"]
+
+
+def test_the_size_of_a_batch_follows_from_its_handlers_and_failures() -> None:
+    def measured(seconds: float) -> Sharing:
+        sharing = Sharing(128)
+        sharing.ended(sharing.began(1, 0), [seconds], seconds)
+        return sharing
+
+    assert [measured(seconds).start(500, 0) for seconds in (0.0001, 0.004, 0.02)] == [128, 12, 1]
+    quick = measured(0.0001)
+    running = quick.began(2, 0)
+    assert [quick.start(ready, now) for ready, now in [(127, 0), (128, 0), (127, running.overdue_at)]] == [0, 128, 127]
+    quick.ended(running, [], 0)
+    assert quick.start(500, 0) == 64
+    quick.ended(quick.began(64, 0), [0.0001] * 64, 0)
+    assert quick.start(500, 0) == 68
