@@ -1,10 +1,10 @@
 //! The public API of each release, as code that has to compile.
 //!
-//! Each folder is generated from the rustdoc JSON of one release, with a module for each crate. It names every public path,
-//! holds every function to its signature, matches every struct and enum, implements every trait, and requires every trait
+//! Each folder is generated from the rustdoc JSON of one release, with a module for each crate. Together they name every public path,
+//! hold every function to its signature, match every struct and enum, implement every trait, and require every trait
 //! implementation. An error here means that a change breaks programs written against that release: restore the item or
-//! re-export it at its old path. After a release, `cargo xtask released api COMMIT` adds a folder. The older ones stay,
-//! because rustdoc leaves out what a later release hides from the documentation.
+//! re-export it at its old path. After a release, `cargo xtask released api COMMIT` adds a folder with the checks that no
+//! earlier release has.
 
 #[rustfmt::skip]
 mod release_2204bfe;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 
 use anyhow::Context;
 use serde_json::Value;
@@ -75,15 +76,39 @@ pub(super) fn record(release: &Release) -> anyhow::Result<()> {
         let gate = if ALWAYS_CHECKED.contains(&&*krate.name) { "" } else { GATE };
         writeln!(modules, "{gate}mod {};", krate.name)?;
         let mut code = header.clone();
+        let known = checks_of_other_releases(&folder, &krate.name)?;
         for (index, line) in checks(Syntax { names: &names, krate, this: "Self", elided: "'_" }).iter().enumerate() {
-            writeln!(code, "{}", line.replace(UNIQUE, &format!("_{index}")))?;
+            if !known.contains(line) {
+                writeln!(code, "{}", line.replace(UNIQUE, &format!("_{index}")))?;
+            }
         }
         let file = folder.join(format!("{}.rs", krate.name));
         fs::write(&file, &code).with_context(|| format!("cannot write {}", file.display()))?;
-        println!("{}: {} checks", krate.name, code.lines().count() - 1);
+        println!("{}: {} new checks", krate.name, code.lines().count() - 1);
     }
     println!("name the module `release_{}` in {SNAPSHOTS}/lib.rs", release.commit);
     Ok(fs::write(folder.join("mod.rs"), modules)?)
+}
+
+/// The checks of a crate that the folders beside `own` already hold.
+fn checks_of_other_releases(own: &Path, krate: &str) -> anyhow::Result<BTreeSet<String>> {
+    let mut known = BTreeSet::new();
+    for folder in fs::read_dir(tree::root().join(SNAPSHOTS))? {
+        let file = folder?.path().join(format!("{krate}.rs"));
+        if file.is_file() && !file.starts_with(own) {
+            let code = fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
+            known.extend(code.lines().map(with_placeholder));
+        }
+    }
+    Ok(known)
+}
+
+/// Puts [`UNIQUE`] back in place of a recorded function's name.
+fn with_placeholder(line: &str) -> String {
+    match line.split_once("fn _") {
+        Some((before, after)) => format!("{before}fn {UNIQUE}{}", after.trim_start_matches(char::is_numeric)),
+        None => line.to_owned(),
+    }
 }
 
 /// The names of the release's packages.
@@ -348,4 +373,18 @@ fn trait_member(syntax: Syntax<'_>, member: &Value) -> Option<String> {
             )
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_check_that_another_release_has_is_known_under_any_number() {
+        let known_to =
+            |release: &str| checks_of_other_releases(&tree::root().join(SNAPSHOTS).join(release), "replay").unwrap();
+        let check = "fn $<'de>(v: replay::Gap) -> impl serde::de::Deserialize<'de> { v }";
+        assert!(known_to("release_next").contains(check));
+        assert!(!known_to("release_251450b").contains(check), "the first release with the crate holds the only copy");
+    }
 }
