@@ -6,6 +6,7 @@ mod arrows;
 mod bad_input;
 #[path = "../e2e/bed.rs"]
 mod bed;
+mod catalogue;
 mod kills;
 #[path = "../replay/project.rs"]
 #[expect(dead_code, reason = "the other builds are for `system_replay`")]

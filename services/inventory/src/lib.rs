@@ -46,5 +46,3 @@ pub async fn run() -> ExitCode {
 
 #[cfg(test)]
 mod testing;
-#[cfg(test)]
-mod tests;

@@ -1,14 +1,15 @@
 //! Shared test helpers.
 
-use axum::Router;
+#[path = "../../testing.rs"]
+mod shared;
+
 use events::Sku;
 use mesh::testing::TestBed;
-use reqwest::{Client, Method, RequestBuilder};
-use sqlx::{Postgres, Transaction};
 use testkit::TestDatabase;
 
 use crate::domain::Demand;
 use crate::service;
+pub(crate) use shared::{Caller, impatient, violation};
 
 /// A database with the tables of this service.
 pub(crate) async fn database() -> TestDatabase {
@@ -29,37 +30,4 @@ pub(crate) fn sku(text: &str) -> Sku {
 pub(crate) fn demand(lines: &[(&str, u32)]) -> Demand {
     let line = |(sku, quantity): &(&str, u32)| serde_json::json!({ "sku": sku, "quantity": quantity });
     serde_json::from_value(lines.iter().map(line).collect()).unwrap()
-}
-
-/// A transaction that does not wait for locks.
-pub(crate) async fn impatient(database: &TestDatabase) -> Transaction<'static, Postgres> {
-    let mut transaction = database.pool().begin().await.unwrap();
-    sqlx::query("set local lock_timeout = '50ms'").execute(&mut *transaction).await.unwrap();
-    transaction
-}
-
-/// The SQLSTATE and the violated constraint.
-pub(crate) fn violation<T: std::fmt::Debug>(result: sqlx::Result<T>) -> (String, Option<String>) {
-    let error = result.unwrap_err();
-    let error = error.as_database_error().unwrap();
-    (error.code().unwrap().into_owned(), error.constraint().map(str::to_owned))
-}
-
-/// Calls the routes of a service over a real socket.
-pub(crate) struct Caller {
-    client: Client,
-    root: String,
-}
-
-impl Caller {
-    pub(crate) async fn new(router: Router) -> Self {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let root = format!("http://{}", listener.local_addr().unwrap());
-        tokio::spawn(async move { axum::serve(listener, router).await });
-        Self { client: Client::new(), root }
-    }
-
-    pub(crate) fn request(&self, method: &str, path: &str) -> RequestBuilder {
-        self.client.request(Method::from_bytes(method.as_bytes()).unwrap(), format!("{}{path}", self.root))
-    }
 }
