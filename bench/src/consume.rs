@@ -133,12 +133,6 @@ pub(crate) async fn batch_rate(rig: &Rig, rows: usize) -> anyhow::Result<f64> {
     Ok(service_rate(rig, service().subscribe_batch(NoteMany), "note-many", rows, before).await?.0)
 }
 
-/// Like [`batch_rate`], but repeatable, on a rig that is already [prepared](prepare).
-pub(crate) async fn batch_rate_anew(rig: &Rig, rows: usize) -> anyhow::Result<f64> {
-    sqlx::raw_sql("truncate mesh.inbox, mesh.outbox").execute(&rig.pool).await?;
-    Ok(service_rate(rig, service().subscribe_batch(NoteMany), "note-many", rows, 0).await?.0)
-}
-
 pub(crate) fn service() -> Service {
     Service::new("bench", "bench", sqlx::migrate::Migrator::DEFAULT)
 }

@@ -1,4 +1,4 @@
-//! Measures how fast the relay drains a backlog, against the textbook poller on the same servers.
+//! Measures how fast the relay drains a backlog.
 
 use std::time::{Duration, Instant};
 
@@ -7,35 +7,8 @@ use tokio::time::MissedTickBehavior;
 
 use crate::cores::Shares;
 use crate::occupancy::Occupancy;
-use crate::report::{Goal, Report, Series};
-use crate::rig::{Rig, Sync};
-use crate::textbook;
+use crate::rig::Rig;
 use crate::verify;
-
-/// How long the textbook poller runs. A sample suffices: its poll interval keeps its rate constant.
-const TEXTBOOK_TIME: Duration = Duration::from_secs(10);
-
-/// Drains `rows` events, `runs` times after a warm-up run.
-pub(crate) async fn against_textbook(report: &mut Report, runs: usize, rows: usize) -> anyhow::Result<()> {
-    let mut relay = Series::new("relay, events/s");
-    let mut textbook = Series::new("textbook poller, events/s");
-    for run in 0..=runs {
-        eprintln!("Polling run {run} of {runs} ({})", if run == 0 { "warm-up" } else { "measured" });
-        let rig = Rig::start(Sync::Always).await?;
-        let rate = drain(&rig, rows, rows).await?.rate;
-        let slow = textbook::rate(&rig, 10_000, TEXTBOOK_TIME).await?;
-        if run > 0 {
-            relay.push(rate);
-            textbook.push(slow);
-        }
-    }
-    report.section("Polling: relay against the textbook poller, same PostgreSQL and nats-server, sync always");
-    report.ratio("relay / textbook poller", &relay, &textbook, Goal::AtLeast(100.0));
-    for series in [&relay, &textbook] {
-        report.series(series);
-    }
-    Ok(())
-}
 
 /// Drains a backlog, timed from the start of the relay to the last acknowledged row. `committed` is the expected number of
 /// events in the stream afterwards.

@@ -1,7 +1,7 @@
 //! The benchmarks. Each prints ratios measured within one run on one machine, with their spread, and checks that no event was
 //! lost or reordered.
 //!
-//! The published figures use `--rows 50000` for `relay` and `polling`, and `--rows 30000` for `consumer` and `stream`.
+//! The published figures use `--rows 50000` for `relay`, and `--rows 30000` for `consumer` and `stream`.
 
 mod bare;
 mod broker;
@@ -18,22 +18,17 @@ mod latency;
 mod limit;
 mod machine;
 mod memory;
-mod observer;
 mod occupancy;
 mod orders;
 mod page;
 mod plot;
 mod raw;
-mod replay;
 mod replicas;
 mod report;
 mod rig;
 mod saga_state;
 mod sagas;
-mod scheduled;
-mod shop;
 mod sidecar;
-mod textbook;
 mod verify;
 
 use std::num::NonZeroUsize;
@@ -102,9 +97,6 @@ enum Benchmark {
     /// `relay` with the default sync of nats-server
     #[command(alias = "p2")]
     RelayDefaultSync,
-    /// Relay against the textbook poller
-    #[command(alias = "p3")]
-    Polling,
     /// Latency from commit to stored in the stream, at 200 events per second
     #[command(alias = "p4")]
     Latency,
@@ -126,18 +118,8 @@ enum Benchmark {
     Stream,
     /// Everything from `sagas` to `growth`
     All,
-    /// Capture and replay of one flow of a long stream, and the capture of 10,000 flows
-    Replay(replay::Size),
-    /// An exploration, and a replay of 1,000 flows, each against one replay
-    Explore(explore::Size),
-    /// The exploration and the races of the marketplace, each against one replay
-    ExploreMarketplace(explore::Marketplace),
     /// `explore --races` in a new project of each language, after its build
     ExploreTemplates,
-    /// The observer with a million flows
-    Observer(observer::Size),
-    /// Relay, consumer and scheduling with a million pending scheduled events against none
-    Scheduled(scheduled::Size),
     /// A saga's step against a subscriber with one statement, also with a million states
     SagaState(saga_state::Size),
     /// One event behind 10,000 of another key or tenant
@@ -152,7 +134,7 @@ enum Benchmark {
 async fn main() -> anyhow::Result<ExitCode> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     if arguments.first().is_some_and(|first| first == "meshctl") {
-        return replay::as_meshctl(arguments).await;
+        return Ok(meshctl::outcome::exit_code(meshctl::cli::Cli::parse_from(arguments).run().await));
     }
     if let Some(code) = meshctl::relay::run_if_asked().await {
         return Ok(code);
@@ -179,7 +161,6 @@ async fn run() -> anyhow::Result<()> {
                 Benchmark::Relay,
                 Benchmark::RelayReplicated,
                 Benchmark::RelayDefaultSync,
-                Benchmark::Polling,
                 Benchmark::Latency,
                 Benchmark::Consumer,
                 Benchmark::Growth,
@@ -205,19 +186,13 @@ impl Benchmark {
             Self::Relay => limit::against_bare(report, runs, rows, Copies::One, Sync::Always).await,
             Self::RelayReplicated => limit::against_bare(report, runs, rows, Copies::Three, Sync::Always).await,
             Self::RelayDefaultSync => limit::against_bare(report, runs, rows, Copies::One, Sync::Default).await,
-            Self::Polling => drain::against_textbook(report, runs, rows).await,
             Self::Latency => latency::commit_to_stored(report, runs).await,
             Self::Consumer => consume::against_textbook(report, runs, rows).await,
             Self::Growth => growth::against_size(report, runs).await,
             Self::Replicas => replicas::measure(report, runs).await,
             Self::Stream => ceiling::of_one_stream(report, runs, rows).await,
-            Self::Explore(size) => size.measure(report, runs).await,
-            Self::ExploreMarketplace(marketplace) => marketplace.measure(report, runs),
             Self::ExploreTemplates => explore::templates(report, runs),
-            Self::Replay(size) => size.measure(report, runs).await,
-            Self::Observer(size) => size.measure(report, runs).await,
             Self::SagaState(size) => saga_state::measure(report, runs, size).await,
-            Self::Scheduled(size) => size.measure(report, runs, rows).await,
             Self::Isolation => isolation::measure(report, runs).await,
             Self::Sidecar(size) => sidecar::measure(report, runs, size).await,
             // These are not benchmarks themselves.

@@ -41,7 +41,6 @@ impl Paths {
     /// Generates the page and its files in memory.
     fn generated(&self) -> anyhow::Result<Generated> {
         let Results { mut benchmarks } = Results::read(&self.folder.join("results.json"))?;
-        summary::drop_repeated_rates(&mut benchmarks);
         let mut plots: BTreeMap<_, _> =
             benchmarks.iter().map(|(name, section)| (name.clone(), plot_of(section))).collect();
         let captions: Vec<_> = benchmarks.values().map(Section::caption).collect();

@@ -70,17 +70,6 @@ impl Rig {
         Ok(Self { postgres, nats, pool })
     }
 
-    /// Creates an empty stream configured like the event stream, and returns its only subject.
-    pub(crate) async fn another_stream(&self, name: &str) -> anyhow::Result<String> {
-        let subject = format!("baseline.{name}");
-        let mut config = stream();
-        config["name"] = json!(name);
-        config["subjects"] = json!([subject]);
-        let config: jetstream::stream::Config = serde_json::from_value(config)?;
-        jetstream::new(self.nats.admin().await?).create_stream(config).await?;
-        Ok(subject)
-    }
-
     /// The database URL for the service's role.
     pub(crate) fn database_url(&self) -> String {
         self.postgres.url_for(DATABASE, DATABASE)
@@ -93,11 +82,6 @@ impl Rig {
     /// Starts the service with an in-process relay.
     pub(crate) async fn service(&self) -> anyhow::Result<Running> {
         Running::start(service(), self.config(RelayMode::Inside)?).await
-    }
-
-    /// Starts the service embedded in an application, which publishes in transactions of [`Rig::pool`].
-    pub(crate) async fn embedded(&self) -> anyhow::Result<mesh::Embedded> {
-        service().start(self.config(RelayMode::Inside)?, &self.pool).await
     }
 
     /// Starts only the relay.

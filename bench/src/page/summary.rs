@@ -20,19 +20,6 @@ const HEADLINES: [(&str, &str, &str); 6] = [
     ("Latency with sync always", "p99, ms", "The same, p99"),
 ];
 
-/// Benchmarks that time a headline rate again, to have both sides of a ratio from one run, and how those figures' names begin.
-const REPEATED: [(&str, &str); 3] =
-    [("Polling", "relay, "), ("Scheduled", "relay, "), ("Scheduled", "BatchSubscriber, ")];
-
-/// Leaves the ratios of those benchmarks, so that the manual has each rate once.
-pub(super) fn drop_repeated_rates(benchmarks: &mut BTreeMap<String, Section>) {
-    for (benchmark, name) in REPEATED {
-        if let Some(section) = benchmarks.get_mut(benchmark) {
-            section.figures.retain(|figure| !figure.name.starts_with(name));
-        }
-    }
-}
-
 /// The system and the measure of a figure named `system: measure`.
 fn cell(figure: &Figure) -> Option<(&str, &str)> {
     figure.name.split_once(": ")

@@ -27,10 +27,11 @@ use super::system::{Ingress, System, finish, meshctl, ready};
 use super::{libraries, tables};
 use crate::memory;
 use crate::orders::{Client, Workload};
-use crate::shop::EVENTS_OF_AN_ORDER;
 
 const CHECKOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const LEAN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/lean");
+/// Created, paid, reserved and confirmed.
+const EVENTS_OF_AN_ORDER: usize = 4;
 /// Placed, paid and reserved.
 const EVENTS_OF_A_LEAN_SAGA: usize = 3;
 const BALANCES_OF_THE_SHOP: &str = "

@@ -1,4 +1,4 @@
-//! What the load generator needs from each system, and the helpers that start one.
+//! The interface between the load generator and each system, and the helpers that start one.
 
 use std::path::Path;
 use std::time::Duration;
