@@ -314,8 +314,10 @@ begin
 end
 $$;
 
--- Cancels and schedules as if in the order of the effects. It relies on the settings of `mesh.apply_batch`.
-create function mesh.apply_schedules(effects mesh.effect[]) returns void language plpgsql as $$
+-- Cancels and schedules as if in the order of the effects.
+create function mesh.apply_schedules(effects mesh.effect[]) returns void language plpgsql
+set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan
+set enable_seqscan = off set enable_hashjoin = off set enable_mergejoin = off as $$
 begin
     delete from mesh.scheduled s using unnest(effects) e
     where e.action = 'cancel' and s.partition_key = any (mesh.spellings(e.key)) and s.event = e.event;

@@ -6,6 +6,7 @@
 
 mod declared;
 mod events;
+mod hints;
 mod library;
 mod reply;
 mod settings;

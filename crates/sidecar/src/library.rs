@@ -13,6 +13,7 @@ use reqwest::header::CONTENT_TYPE;
 use serde_json::value::RawValue;
 
 use crate::declared::Schemas;
+use crate::hints::Hints;
 use crate::webhook::{Webhook, below};
 
 /// How much of a route's refusal is quoted.
@@ -22,6 +23,7 @@ pub(crate) struct LibraryProgram {
     /// Its URL is the program's own.
     pub(crate) webhook: Webhook,
     pub(crate) schemas: Schemas,
+    pub(crate) hints: Option<Hints>,
 }
 
 impl Program for LibraryProgram {
@@ -51,6 +53,15 @@ impl Program for LibraryProgram {
         self.schemas.problem(event_type, body)
     }
 
+    fn committed(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            match &self.hints {
+                Some(hints) => hints.next().await,
+                None => std::future::pending().await,
+            }
+        })
+    }
+
     fn health(&self) -> Option<&Arc<ProgramHealth>> {
         self.webhook.health.as_ref()
     }
@@ -63,6 +74,7 @@ pub(crate) fn role(declared: &Subscribers, subscriber: &Subscriber) -> Role {
             version: declared.sagas.iter().find(|it| it.name == *saga).map_or(1, |saga| saga.version),
             key: key.as_deref().map(leak),
             has_transaction: *has_transaction,
+            batch: subscriber.batch.into(),
         },
         (None, Mode::Reply) => Role::Call,
         (None, Mode::Claim) => Role::Claim {

@@ -13,6 +13,7 @@ use reqwest::Url;
 use serde_json::Value;
 
 use crate::declared::{self, Checked, Schemas};
+use crate::hints::Hints;
 use crate::library::{self, LibraryProgram};
 use crate::signature::Signer;
 use crate::webhook::{Clients, Webhook, below, health_of};
@@ -58,8 +59,9 @@ pub(crate) fn read(service: &str, variable: impl Fn(&str) -> Option<String>) -> 
     // A replay's pseudonyms may violate a schema.
     let is_replay = variable(replay::protocol::SANDBOX_VARIABLE).is_some();
     let (schemas, events) = (!is_replay).then(|| declared::read(&declared, file.as_deref())).transpose()?.unzip();
-    let health =
-        program.as_ref().filter(|_| !is_replay).map(|url| health_of(url, signer.clone(), declared.has_library));
+    let hints = (declared.has_library && !is_replay).then(Hints::listen).flatten();
+    let health_at = |url| health_of(url, signer.clone(), declared.has_library, hints.as_ref().and_then(Hints::port));
+    let health = program.as_ref().filter(|_| !is_replay).map(health_at);
     let sender =
         Sender { program, signer, health: health.transpose()?, schemas: schemas.unwrap_or_default(), is_replay };
     let offers = declared.offered.iter().map(|offered| sender.schemas.offer(offered)).collect();
@@ -77,7 +79,7 @@ pub(crate) fn read(service: &str, variable: impl Fn(&str) -> Option<String>) -> 
     let mut library = None;
     if repeats || !(of_library.is_empty() && declared.operations.is_empty() && declared.crons.is_empty()) {
         let webhook = sender.webhook("the library", Address::Path(String::new()), Policy::DEFAULT, false)?;
-        library = Some(library::new(declared, LibraryProgram { webhook, schemas: sender.schemas }, of_library));
+        library = Some(library::new(declared, LibraryProgram { webhook, schemas: sender.schemas, hints }, of_library));
     }
     Ok(Sidecar { subscribers: Some(subscribers), events, library, tables, offers, personal })
 }
@@ -169,8 +171,8 @@ mod tests {
         assert_eq!(problem("//notes.invalid/", &[(PROGRAM_VARIABLE, "http://localhost")]), "", "it stays a path");
     }
 
-    #[test]
-    fn a_program_that_only_publishes_is_asked_only_for_what_it_offers_and_only_if_it_has_an_address() {
+    #[tokio::test]
+    async fn a_program_that_only_publishes_is_asked_only_for_what_it_offers_and_only_if_it_has_an_address() {
         let (url, sandbox) = ((PROGRAM_VARIABLE, "http://localhost"), (replay::protocol::SANDBOX_VARIABLE, "replay"));
         for (offer, more, is_asked) in [
             ("", &[url, sandbox][..], false),

@@ -8,7 +8,6 @@
 
 mod ack_batch;
 mod backlog;
-mod batching;
 mod catch_up;
 mod declarations;
 mod durable;
@@ -38,7 +37,6 @@ use crate::base::metrics;
 use crate::delivery::{Delivery, Inbox, Registry};
 use crate::nats::{Broker, answers};
 use ack_batch::AckBatch;
-use batching::Sharing;
 use declarations::Declarations;
 use gate::Gate;
 use message::{Arrived, Pending};
@@ -77,7 +75,6 @@ pub(crate) struct Consumer<I: Inbox> {
     lanes: Lanes<Pending<I::Context>>,
     crowding: Crowding,
     workers: Workers<I::Context>,
-    sharing: Sharing,
     acks: AckBatch<Pending<I::Context>>,
     pull: Pull,
     /// The pin of the previous pull.
@@ -102,7 +99,6 @@ impl<I: Inbox> Consumer<I> {
         concurrency: usize,
     ) -> Self {
         let shares = I::SHARES && registry.iter().any(|subscriber| subscriber.shares_transactions());
-        let sharing = if shares { Sharing::new() } else { Sharing::none() };
         Self {
             name,
             declarations: Declarations::follow(name, Arc::clone(&broker), registry.clone(), delivery.clone()),
@@ -113,8 +109,7 @@ impl<I: Inbox> Consumer<I> {
             gate: Arc::new(Gate::new()),
             lanes: Lanes::default(),
             crowding: Crowding::new(usize::MAX),
-            workers: Workers::new(concurrency),
-            sharing,
+            workers: Workers::new(concurrency, shares),
             acks: AckBatch::new(),
             pull: Pull::Closed { failures: 0, due: Instant::now() },
             pin: None,
@@ -145,7 +140,7 @@ impl<I: Inbox> Consumer<I> {
             self.delivery.held.are(self.lanes.held());
             let due = self.workers.linger(self.lanes.ready(), now).or_else(|| {
                 self.start_workers();
-                self.workers.overdue_at().filter(|at| *at > now && self.lanes.ready() > 0)
+                self.workers.overdue_at(now).filter(|_| self.lanes.ready() > 0)
             });
             metrics::consumer_in_flight(self.lanes.running() as u64);
             self.delivery.context.ops.in_flight(self.lanes.running() as u64);

@@ -58,7 +58,7 @@ async fn work_on<I: Inbox>(
             continue;
         }
         let span = span(delivery.context.name, subscriber.name(), &incoming);
-        let delivered = delivery.deliver(&subscriber, &incoming, &mut next).instrument(span.clone()).await;
+        let delivered = delivery.deliver_gathered(&subscriber, &incoming, &mut next).instrument(span.clone()).await;
         if matches!(delivered.verdict, Verdict::Retry(_) | Verdict::Parked(_) | Verdict::Dead(_)) {
             conventions::failed(&span, delivered.verdict.label());
         }

@@ -1,9 +1,7 @@
-//! Starts delivery tasks as [`Sharing`](super::batching::Sharing) decides, and acknowledges or requeues their messages when
-//! they end.
+//! Starts delivery tasks as [`Sharing`] decides, and acknowledges or requeues their messages when they end.
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ordering::Message;
 use tokio::task::{Id, JoinError, JoinSet};
@@ -12,12 +10,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::Consumer;
 use super::backlog;
-use super::batching::{Load, Sample, Start};
 use super::message::{KeepAlive, Pending};
 use super::work::{Answer, work, work_batch, work_calls};
 use crate::base::failpoints;
+use crate::base::sharing::{Run, Sample, Sharing};
 use crate::base::surge::Surge;
 use crate::delivery::{Delivery, Inbox};
+
+/// The maximum number of messages in one transaction.
+const BATCH_MAX: usize = 256;
 
 /// Messages of different keys.
 type Messages<Context> = Vec<Pending<Context>>;
@@ -27,11 +28,10 @@ pub(super) struct Workers<Context> {
     tasks: JoinSet<Finished<Context>>,
     /// Each task's keys and messages, so that the messages can be kept alive and the lanes freed.
     work: HashMap<Id, Vec<(String, KeepAlive)>>,
-    /// The number of tasks that run a batch.
-    groups: usize,
     most: usize,
-    /// When each task is overdue, and whether another has run beside it. Tasks that make outside calls are not among them.
-    timing: HashMap<Id, (Instant, bool)>,
+    /// The tasks that count as workers. Those that make outside calls or park backlogs do not.
+    runs: HashMap<Id, Run>,
+    sharing: Sharing,
     surge: Surge,
     /// Until when the first messages of a burst wait for the rest.
     lingers_until: Option<Instant>,
@@ -48,21 +48,32 @@ pub(super) enum Finished<Context> {
 pub(super) struct Done<Context> {
     messages: Messages<Context>,
     answers: Vec<Answer>,
-    begun: Instant,
     /// The task made the outside calls of its message.
     has_called: bool,
-    /// See [`Sample::has_redelivery`].
+    /// Whether a message may have run before, as is common after a restart or a takeover.
     has_redelivery: bool,
+}
+
+impl<Context> Done<Context> {
+    /// `None` if an outage or a lone failure has distorted the times. A redelivery does so too: it leaves its batch unsettled, which
+    /// would look like contention, and as a duplicate it skips the handler.
+    fn sample(&self) -> Option<Sample> {
+        let handlers: Vec<_> = self.messages.iter().map(|pending| pending.incoming.handler_time.take()).collect();
+        let settled = self.answers.iter().filter(|answer| **answer == Answer::Acknowledge).count();
+        let is_distorted = self.has_redelivery || self.answers.contains(&Answer::Outage);
+        (!is_distorted && (handlers.len() > 1 || settled == 1)).then_some(Sample { handlers, settled })
+    }
 }
 
 /// How a task ended.
 type Ended<Context> = Result<(Id, Finished<Context>), JoinError>;
 
 impl<Context: 'static> Workers<Context> {
-    /// Creates a set of at most `most` concurrent workers.
-    pub(super) fn new(most: usize) -> Self {
-        let (tasks, surge) = (JoinSet::new(), Surge::default());
-        Self { tasks, work: HashMap::new(), groups: 0, most, timing: HashMap::new(), surge, lingers_until: None }
+    /// Creates a set of at most `most` concurrent workers. Unless a subscriber `shares` transactions, each takes one message.
+    pub(super) fn new(most: usize, shares: bool) -> Self {
+        let (tasks, sharing, surge) =
+            (JoinSet::new(), Sharing::new(if shares { BATCH_MAX } else { 1 }), Surge::default());
+        Self { tasks, work: HashMap::new(), most, runs: HashMap::new(), sharing, surge, lingers_until: None }
     }
 
     /// Waits for the next worker to finish. `None` if none is running.
@@ -75,32 +86,25 @@ impl<Context: 'static> Workers<Context> {
         self.work.values().flatten().map(|(_, message)| message)
     }
 
-    /// When the first of the running tasks is overdue.
-    pub(super) fn overdue_at(&self) -> Option<Instant> {
-        self.timing.values().map(|(at, _)| *at).min()
+    /// When the next worker becomes overdue, so that other messages stop waiting for it.
+    pub(super) fn overdue_at(&self, now: Instant) -> Option<Instant> {
+        self.sharing.overdue_at(now)
     }
 
     /// Until when to start no worker for the `ready` messages, if they begin a burst.
     pub(super) fn linger(&mut self, ready: usize, now: Instant) -> Option<Instant> {
-        self.lingers_until = match ready > 0 && self.timing.is_empty() {
+        self.lingers_until = match ready > 0 && self.runs.is_empty() {
             true => self.lingers_until.or_else(|| self.surge.start_at(ready, now)).filter(|until| now < *until),
             false => None,
         };
         self.lingers_until
     }
 
-    fn start<I: Inbox<Context = Context>>(
-        &mut self,
-        delivery: Delivery<I>,
-        messages: Messages<Context>,
-        patience: Duration,
-    ) {
+    fn start<I: Inbox<Context = Context>>(&mut self, delivery: Delivery<I>, messages: Messages<Context>) {
         let work = work_of(&messages);
-        self.groups += usize::from(work.len() > 1);
         self.surge.batch_began(work.len(), Instant::now());
         let task = self.tasks.spawn(deliver(delivery, messages));
-        self.timing.values_mut().for_each(|(_, was_concurrent)| *was_concurrent = true);
-        self.timing.insert(task.id(), (Instant::now() + patience, !self.timing.is_empty()));
+        self.runs.insert(task.id(), self.sharing.began(work.len(), Instant::now()));
         self.work.insert(task.id(), work);
     }
 
@@ -114,15 +118,8 @@ impl<Context: 'static> Workers<Context> {
     ) {
         let work = work_of([&pending]);
         let task = self.tasks.spawn(async move {
-            let begun = Instant::now();
             let answers = vec![work_calls(&delivery, &mut pending, answer).await];
-            Finished::Delivered(Done {
-                messages: vec![pending],
-                answers,
-                begun,
-                has_called: true,
-                has_redelivery: false,
-            })
+            Finished::Delivered(Done { messages: vec![pending], answers, has_called: true, has_redelivery: false })
         });
         self.work.insert(task.id(), work);
     }
@@ -142,11 +139,11 @@ impl<Context: 'static> Workers<Context> {
     }
 
     /// Removes a finished task and returns its lanes.
-    fn ended(&mut self, id: Id) -> Vec<(String, KeepAlive)> {
-        let was_worker = self.timing.remove(&id).is_some();
-        let work = self.work.remove(&id).unwrap_or_default();
-        self.groups -= usize::from(was_worker && work.len() > 1);
-        work
+    fn ended(&mut self, id: Id, sample: Option<Sample>) -> Vec<(String, KeepAlive)> {
+        if let Some(run) = self.runs.remove(&id) {
+            self.sharing.ended(run, sample, Instant::now());
+        }
+        self.work.remove(&id).unwrap_or_default()
     }
 }
 
@@ -155,13 +152,12 @@ fn work_of<'a, Context: 'a>(messages: impl IntoIterator<Item = &'a Pending<Conte
 }
 
 async fn deliver<I: Inbox>(delivery: Delivery<I>, mut messages: Messages<I::Context>) -> Finished<I::Context> {
-    let begun = Instant::now();
     let has_redelivery = messages.iter().any(Pending::may_have_run);
     let answers = match &mut messages[..] {
         [single] => vec![work(&delivery, single).await],
         several => work_batch(&delivery, several).await,
     };
-    Finished::Delivered(Done { messages, answers, begun, has_called: false, has_redelivery })
+    Finished::Delivered(Done { messages, answers, has_called: false, has_redelivery })
 }
 
 impl<I: Inbox> Consumer<I> {
@@ -182,36 +178,28 @@ impl<I: Inbox> Consumer<I> {
                 self.workers.start_calls(self.delivery.clone(), only_calls, Answer::Acknowledge);
             }
             if !messages.is_empty() {
-                let patience = self.sharing.patience(messages.len());
-                self.workers.start(self.delivery.clone(), messages, patience);
+                self.workers.start(self.delivery.clone(), messages);
             }
         }
     }
 
     /// Takes the messages for one more worker. Empty if there is no work to start or no free worker.
     fn next_messages(&mut self) -> Messages<I::Context> {
-        let running = self.workers.timing.len();
-        if running >= self.workers.most {
+        if self.workers.runs.len() >= self.workers.most {
             return Vec::new();
         }
         if let Some(alone) = self.lanes.start_alone() {
             return vec![alone];
         }
-        let (lanes, groups, workers) = (&mut self.lanes, self.workers.groups, self.workers.most);
-        let is_overdue = self.workers.overdue_at().is_some_and(|at| at <= Instant::now());
-        match self.sharing.start(Load { ready: lanes.ready(), singles: running - groups, groups, is_overdue, workers })
-        {
-            Start::Wait => Vec::new(),
-            Start::Single => lanes.start().into_iter().collect(),
-            Start::Shared(messages) => std::iter::from_fn(|| lanes.start()).take(messages).collect(),
-        }
+        let size = self.workers.sharing.start(self.lanes.ready(), Instant::now());
+        std::iter::from_fn(|| self.lanes.start()).take(size).collect()
     }
 
     /// Acknowledges or requeues a finished worker's messages, and frees their lanes.
     pub(super) async fn finish_worker(&mut self, ended: Ended<I::Context>, soft: &CancellationToken) {
         match ended {
             Ok((id, Finished::Parked(backlogs, are_stored))) => {
-                self.workers.ended(id);
+                self.workers.ended(id, None);
                 for backlog in backlogs {
                     if are_stored {
                         self.settle(backlog, soft).await;
@@ -221,8 +209,7 @@ impl<I: Inbox> Consumer<I> {
                 }
             }
             Ok((id, Finished::Delivered(done))) => {
-                self.measure(&done, self.workers.timing.get(&id).is_some_and(|(_, was_concurrent)| *was_concurrent));
-                self.workers.ended(id);
+                self.workers.ended(id, done.sample());
                 for (pending, answer) in done.messages.into_iter().zip(done.answers) {
                     let has_run_all = matches!(answer, Answer::Acknowledge | Answer::Again(_));
                     if has_run_all && !done.has_called && pending.open_calls() > 0 {
@@ -235,7 +222,7 @@ impl<I: Inbox> Consumer<I> {
             Err(error) => {
                 // Nothing was acknowledged, so the broker redelivers the messages.
                 tracing::error!(%error, "a delivery worker ended unexpectedly");
-                for (key, message) in self.workers.ended(error.id()) {
+                for (key, message) in self.workers.ended(error.id(), None) {
                     self.lanes.settled(&key);
                     if let Some(replica) = &mut self.replica {
                         replica.share.lost(message.position);
@@ -250,16 +237,6 @@ impl<I: Inbox> Consumer<I> {
         for settled in self.acks.take() {
             settled.acknowledge().await;
             failpoints::hit("consume.after_ack");
-        }
-    }
-
-    /// Feeds a worker's duration into the batching decision, unless an outage, an outside call or a lone failure distorted it.
-    fn measure(&mut self, done: &Done<I::Context>, was_concurrent: bool) {
-        let settled = done.answers.iter().filter(|answer| **answer == Answer::Acknowledge).count();
-        let messages = done.answers.len();
-        if !done.has_called && !done.answers.contains(&Answer::Outage) && (messages > 1 || settled == 1) {
-            let (took, has_redelivery) = (done.begun.elapsed(), done.has_redelivery);
-            self.sharing.measured(Sample { messages, settled, took, was_concurrent, has_redelivery });
         }
     }
 

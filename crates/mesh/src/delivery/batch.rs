@@ -16,8 +16,20 @@ use super::{BatchError, Delivery, ErasedSubscriber, Inbox, Incoming, Next, Outag
 pub(crate) const SHARED_MAX: Duration = Duration::from_secs(1);
 
 impl<I: Inbox> Delivery<I> {
-    /// Whether the delivery may share a transaction: it does not have to be counted, deferred or parked first.
+    /// Whether the delivery may share one of the runtime's transactions with those of other subscribers.
     pub(crate) fn may_share(
+        &self,
+        subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
+        incoming: &Incoming,
+        next: Next,
+    ) -> bool {
+        subscriber.shares_transactions()
+            && subscriber.call_permits().is_none()
+            && self.is_plain(subscriber, incoming, next)
+    }
+
+    /// Whether the delivery can be in a batch: it does not have to be counted, deferred or parked first.
+    pub(super) fn is_plain(
         &self,
         subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
         incoming: &Incoming,
@@ -30,8 +42,6 @@ impl<I: Inbox> Delivery<I> {
         I::SHARES
             && plain
             && !is_held
-            && subscriber.shares_transactions()
-            && subscriber.call_permits().is_none()
             && next == Next::First
             && !self.running.contains(incoming.id(), subscriber.name())
     }

@@ -185,6 +185,12 @@ pub(crate) struct Unit<Context = Tx> {
     pub(crate) span: Span,
 }
 
+impl<Context> Clone for Unit<Context> {
+    fn clone(&self) -> Self {
+        Self { subscriber: Arc::clone(&self.subscriber), incoming: Arc::clone(&self.incoming), span: self.span.clone() }
+    }
+}
+
 /// Why a batch was rolled back.
 #[derive(Debug)]
 pub(crate) enum BatchError {

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::content::Content;
+use crate::base::sharing::HandlerTime;
 
 /// One received message.
 #[derive(Debug)]
@@ -18,6 +19,7 @@ pub(crate) struct Incoming {
     stream_sequence: u64,
     received_at: Instant,
     redelivered: bool,
+    pub(crate) handler_time: HandlerTime,
 }
 
 impl Incoming {
@@ -31,7 +33,8 @@ impl Incoming {
         let may_be_scoped = metadata.as_ref().is_ok_and(|it| it.is_external() && it.occurrence_id.is_some());
         let unscoped = may_be_scoped.then(|| peek(&raw.clone().unscoped()).ok()).flatten();
         let unscoped_id = unscoped.map(|metadata| metadata.occurrence()).filter(|unscoped| *unscoped != id);
-        Self { raw, metadata, id, unscoped_id, stream_sequence, received_at: Instant::now(), redelivered }
+        let (received_at, handler_time) = (Instant::now(), HandlerTime::default());
+        Self { raw, metadata, id, unscoped_id, stream_sequence, received_at, redelivered, handler_time }
     }
 
     /// The id under which earlier releases recorded the message, if it differs from [`id`](Self::id). They used an external
@@ -45,7 +48,14 @@ impl Incoming {
     pub(crate) fn recorded_as(&self, recorded: Uuid) -> Option<Self> {
         let id = self.unscoped_id.filter(|id| *id == recorded)?;
         let metadata = self.metadata.clone().map(|it| Metadata { occurrence_id: (id != it.id).then_some(id), ..it });
-        Some(Self { raw: self.raw.clone(), metadata, id, unscoped_id: None, ..*self })
+        Some(Self {
+            raw: self.raw.clone(),
+            metadata,
+            id,
+            unscoped_id: None,
+            handler_time: HandlerTime::default(),
+            ..*self
+        })
     }
 
     /// Sets [`is_redelivery`](Self::is_redelivery).

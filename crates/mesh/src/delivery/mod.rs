@@ -11,6 +11,7 @@ pub(crate) mod execution;
 mod held;
 mod inbox;
 mod incoming;
+mod lists;
 mod order;
 mod outcome;
 pub(crate) mod pacing;

@@ -1,15 +1,18 @@
 //! A service's type-erased subscribers, looked up by event type.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use contracts::Publishes;
 use envelope::{DecodeError, Event, EventType, Lift, decode_peeked};
 use futures_util::future::BoxFuture;
 use sqlx::PgPool;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
+use tracing::Span;
 use uuid::Uuid;
 
 use super::{Incoming, Outage, Verdict};
+use crate::base::gathering::Gathering;
 use crate::base::metrics;
 use crate::handler::call::Call;
 use crate::handler::failure::Failure;
@@ -17,7 +20,7 @@ use crate::handler::fairness::Fairness;
 use crate::handler::rate::Rate;
 use crate::handler::remote::RemoteSubscriber;
 use crate::handler::remote::library::Endpoint;
-use crate::handler::saga::remote::{ClaimedStep, Turn};
+use crate::handler::saga::remote::{Asked, ClaimedStep, Turn};
 use crate::handler::saga::table::Row;
 use crate::handler::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber, no_reset_hook};
 use crate::handler::tx::Tx;
@@ -67,6 +70,16 @@ pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
 
     /// Present if a library claims its deliveries.
     fn library_claims(&self) -> Option<LibraryClaims<'_>> {
+        None
+    }
+
+    /// Present if a library takes its deliveries in lists.
+    fn gathering(&self) -> Option<&Gathering<Listed>> {
+        None
+    }
+
+    /// Present if it is a library's pure step, whose answers the runtime commits.
+    fn library_steps(&self) -> Option<Arc<dyn LibrarySteps>> {
         None
     }
 
@@ -216,12 +229,46 @@ pub(crate) trait Prepared<Context = Tx>: Send {
     fn suppose_state(&mut self, _: &Row) {}
 }
 
+/// A delivery that waits for its [list](super::lists).
+#[derive(Debug)]
+pub(crate) struct Listed {
+    pub(super) incoming: Arc<Incoming>,
+    pub(super) span: Span,
+    /// It is dropped if the delivery has to run alone.
+    pub(super) verdict: oneshot::Sender<Verdict>,
+}
+
+/// A library's pure step, which can be asked about several events at once.
+pub(crate) trait LibrarySteps: Send + Sync {
+    /// Reads the states of the deliveries, and posts them as one list. A delivery is left out if it cannot be read, or if another
+    /// step of this process, or an earlier delivery, has its saga's key.
+    fn ask_all<'a>(
+        self: Arc<Self>,
+        deliveries: &'a [(&'a Incoming, &'a Span)],
+        pool: &'a PgPool,
+        service: &'a str,
+    ) -> BoxFuture<'a, Result<AskedList, Failure>>;
+
+    /// The call that applies these answers in a transaction.
+    fn prepare_commit(self: Arc<Self>, asked: Vec<Asked>) -> Box<dyn PreparedBatch>;
+}
+
+/// The answers of a pure step to a list.
+pub(crate) struct AskedList {
+    /// The indexes of the deliveries that were in the list.
+    pub(crate) places: Vec<usize>,
+    pub(crate) asked: Vec<Asked>,
+    /// They have to be held until the transaction has ended.
+    pub(crate) turns: Vec<Turn>,
+}
+
 /// A delivery to a program that calls `mesh.claim`.
 pub(crate) trait RemoteClaim: Send + Sync {
     fn subscriber(&self) -> &RemoteSubscriber;
 
-    /// Sends the event, with its idempotency key and the argument for `mesh.claim`.
-    fn post<'a>(&'a self, key: Uuid, ticket: &'a str, sending: Sending) -> BoxFuture<'a, Result<(), Failure>>;
+    /// Sends the event, with its idempotency key and the argument for `mesh.claim`. Returns the handler's time, or zero if the
+    /// program reports none.
+    fn post<'a>(&'a self, key: Uuid, ticket: &'a str, sending: Sending) -> BoxFuture<'a, Result<Duration, Failure>>;
 
     /// The event as [`post`](Self::post) sends it.
     fn cloud_event(&self, ticket: &str) -> serde_json::Result<String>;
@@ -240,9 +287,7 @@ pub(crate) trait RemoteClaim: Send + Sync {
 /// The circumstances of a [`RemoteClaim::post`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sending {
-    /// A first attempt, which may share a request.
-    First,
-    Alone,
+    Usual,
     /// It follows a closed connection in the same attempt.
     Resend,
     /// The database has lost the delivery.

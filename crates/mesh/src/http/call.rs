@@ -4,6 +4,7 @@ use std::panic::AssertUnwindSafe;
 
 use envelope::FlowContext;
 use futures_util::FutureExt;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::Problem;
@@ -11,6 +12,7 @@ use super::idempotency::Claim;
 use super::operation::Operation;
 use super::reply::Rendered;
 use crate::Tx;
+use crate::base::sharing::HandlerTime;
 
 #[derive(Debug)]
 pub(super) struct Call<O: Operation> {
@@ -23,6 +25,7 @@ pub(super) struct Call<O: Operation> {
     pub(super) root_id: Uuid,
     /// Its encoded [`Record`](super::record::Record), unless the service or the operation records none.
     pub(super) record: Option<String>,
+    pub(super) handler_time: HandlerTime,
 }
 
 impl<O: Operation> Call<O> {
@@ -31,8 +34,10 @@ impl<O: Operation> Call<O> {
     pub(super) async fn execute(&self, operation: &O, tx: &mut Tx) -> Result<Rendered, Problem> {
         tx.repeat.request_digest = self.claim.as_ref().map(Claim::digest);
         tx.replace_context(self.context.clone());
+        let begun = Instant::now();
         let execution = AssertUnwindSafe(operation.execute(tx, self.path.clone(), self.body.clone()));
         let reply = execution.catch_unwind().await.unwrap_or_else(|panic| Err(Problem::panicked(panic)))?;
+        self.handler_time.add(begun.elapsed());
         if let Some(record) = &self.record {
             tx.record_request(record);
         }

@@ -7,7 +7,6 @@ mod body;
 mod call;
 mod cursor;
 mod database;
-mod gather;
 mod head;
 pub(crate) mod idempotency;
 mod layers;

@@ -15,6 +15,7 @@ use super::Problem;
 use super::call::{Call, undo};
 use super::operation::Operation;
 use super::record::Record;
+use crate::base::sharing::HandlerTime;
 use crate::{Mesh, Redo, Tx};
 
 /// The extension of a request that a replay runs again. No client can set it.
@@ -47,7 +48,8 @@ impl Rerun {
         body: O::Body,
     ) -> Result<Response, Problem> {
         let (context, root_id) = (FlowContext::of(self.0.metadata()), self.0.occurrence());
-        let call = Call { path, body, context, root_id, claim: None, record: None };
+        let call =
+            Call { path, body, context, root_id, claim: None, record: None, handler_time: HandlerTime::default() };
         let mut tx = Tx::begin_redo(&mesh.database, mesh.context(), &self.0).await?;
         if let Err(problem) = call.execute(operation, &mut tx).await {
             undo(tx).await;

@@ -12,7 +12,6 @@ use tracing::Instrument;
 
 use super::admission::Admission;
 use super::call::{Call, MAY_BE_DONE};
-use super::gather::Gathering;
 use super::idempotency::{Claim, Key, fingerprint};
 use super::operation::Operation;
 use super::record::Record;
@@ -20,6 +19,8 @@ use super::shared::{self, Member};
 use super::wait::{self, Wait, Waiters};
 use super::{Path, Problem, RequestHead, Rerun, body, transaction};
 use crate::Mesh;
+use crate::base::gathering::Gathering;
+use crate::base::sharing::HandlerTime;
 
 /// The state that all requests to one route share.
 struct Route<O: Operation> {
@@ -43,7 +44,7 @@ fn route<O: Operation>(method: MethodFilter, operation: O) -> MethodRouter<Mesh>
     let route = Arc::new(Route {
         operation: Arc::new(operation),
         admission: Admission::default(),
-        gathering: Gathering::new(),
+        gathering: Gathering::new(shared::GROUP_MAX),
         waiters: Waiters::new(),
     });
     on(method, move |State(mesh): State<Mesh>, Path(path): Path<O::Path>, raw: RawPathParams, request: Request| {
@@ -83,7 +84,8 @@ async fn accept<O: Operation>(
     });
     let record = (O::RECORDED && mesh.records_requests).then(|| Record::encode(parts, &raw, &bytes));
     let record = record.transpose().map_err(Problem::internal)?;
-    let call = Call { path, body: body.value, context, claim, record, root_id: mesh.context().clock.draw_id() };
+    let (root_id, handler_time) = (mesh.context().clock.draw_id(), HandlerTime::default());
+    let call = Call { path, body: body.value, context, claim, record, root_id, handler_time };
     let owned = (Arc::clone(&route), mesh.clone());
     let settle = async move {
         let ((route, mesh), _admitted) = (owned, admitted);

@@ -9,15 +9,19 @@ use tokio::sync::oneshot;
 use tracing::{Instrument, Span};
 
 use super::call::{Call, MAY_BE_DONE, undo};
-use super::gather::Gathering;
 use super::idempotency::{self, Claim, KeyState};
 use super::operation::Operation;
 use super::reply::Rendered;
 use super::{Problem, record, transaction};
+use crate::base::gathering::Gathering;
+use crate::base::sharing::Sample;
 use crate::base::{failpoints, metrics};
 use crate::handler::tx::Origin;
 use crate::postgres::errors::is_outage;
 use crate::{Mesh, Tx};
+
+/// The maximum number of requests in one transaction.
+pub(super) const GROUP_MAX: usize = 128;
 
 /// A request in a group.
 pub(super) struct Member<O: Operation> {
@@ -43,12 +47,16 @@ pub(super) async fn settle<O: Operation>(
     call: Call<O>,
 ) -> Result<axum::response::Response, Problem> {
     let (call, (ended, outcome)) = (Arc::new(call), oneshot::channel());
-    if let Some(mut group) = gathering.join(Member { call: Arc::clone(&call), span: Span::current(), ended }).await {
-        if group.members.len() == 1 {
-            return transaction::settle(operation, mesh, &call).await;
+    let member = Member { call: Arc::clone(&call), span: Span::current(), ended };
+    if let Some((members, turn)) = gathering.join(member).await {
+        let sample =
+            |settled| Sample { handlers: members.iter().map(|it| it.call.handler_time.take()).collect(), settled };
+        if members.len() == 1 {
+            return transaction::settle(operation, mesh, &call).await.inspect(|_| turn.end_with(sample(1)));
         }
-        let ends = run(operation, mesh, &group.members).await;
-        for (member, ended) in group.members.drain(..).zip(ends) {
+        let ends = run(operation, mesh, &members).await;
+        turn.end_with(sample(ends.iter().filter(|ended| matches!(ended, Ended::Done(_))).count()));
+        for (member, ended) in members.into_iter().zip(ends) {
             // Members wait in tasks that only the end of the process cancels.
             let _ = member.ended.send(ended);
         }

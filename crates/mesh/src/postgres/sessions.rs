@@ -51,8 +51,16 @@ pub(crate) struct Session {
     /// A kept connection stays inside this value, so sqlx goes on making savepoints of a handler's nested transactions.
     transaction: Transaction<'static, Postgres>,
     kept: Option<KeptConnection>,
-    /// The statements that reset it between two handlers. They last while the connection is kept, which any failure ends.
-    pub(crate) clean_up: Option<Arc<[String]>>,
+    /// It lasts while the connection is kept, which any failure ends.
+    pub(crate) clean_up: Option<Arc<Reset>>,
+}
+
+/// The statements that reset a session between two handlers of a shared transaction.
+#[derive(Debug)]
+pub(crate) struct Reset {
+    pub(crate) statements: Vec<String>,
+    /// A cheaper query that will do unless a handler has asked for another durability.
+    pub(crate) quick: Arc<str>,
 }
 
 #[derive(Debug)]

@@ -25,11 +25,11 @@ use crate::base::context::ServiceContext;
 use crate::handler::act::correction::Correction;
 use crate::handler::act::{self, edit};
 use crate::handler::failure::Failure;
-use crate::handler::remote::effects::spellings;
 use crate::handler::saga::outline::SagaOutline;
 use crate::handler::saga::table::{self, Row};
 use crate::handler::tx::{Database, Tx};
 use crate::outbox::PublishError;
+use crate::outbox::schedule::changes::spellings;
 use crate::outbox::schedule::timers;
 
 /// The lost acts of one recovery.

@@ -14,6 +14,7 @@ use crate::base::context::ServiceContext;
 use crate::base::errors::Refused;
 use crate::delivery::{Registry, remote};
 use crate::handler::mesh::Mesh;
+use crate::handler::remote::library::Program;
 use crate::handler::tx::{Database, Worker};
 use crate::http;
 use crate::maintenance::janitor::{self, Janitor};
@@ -159,6 +160,10 @@ impl Backend for Service {
             let erasures = Erasures::new(SqlEraser(pools.work.clone()), context, &self.registry);
             lifecycle.spawn_essential("erasures", erasures.run(Arc::clone(broker), soft.clone()));
             lifecycle.spawn_essential("rebuild", Arc::clone(&rebuilder).run(soft.clone()));
+            if let Some(program) = self.remote_operations.as_ref().map(|it| Arc::clone(&it.program)) {
+                let following = follow_hints(program, Arc::clone(context));
+                lifecycle.spawn_essential("hints", soft.clone().run_until_cancelled_owned(following));
+            }
             self.timers.into_iter().for_each(|start| start(&mesh));
             self.program_health.into_iter().for_each(|health| remote::readiness::watch(health, lifecycle));
         }
@@ -172,6 +177,14 @@ impl Backend for Service {
             openapi: self.openapi.filter(|_| *role == Role::Serve),
             mesh: Some(mesh),
         }
+    }
+}
+
+/// Wakes the relay whenever a library has committed the events of a request.
+async fn follow_hints(program: Arc<dyn Program>, context: Arc<ServiceContext>) {
+    loop {
+        program.committed().await;
+        context.wake.events_committed();
     }
 }
 

@@ -1,5 +1,6 @@
 //! Plays a program on a library, for races that the suite of the real libraries cannot arrange.
 
+use std::num::NonZeroUsize;
 use std::sync::OnceLock;
 
 use mesh::Verdict;
@@ -29,7 +30,8 @@ async fn a_step_is_asked_again_without_an_attempt_until_the_state_that_it_got_is
     };
     let database = database().await;
     let pool = POOL.get_or_init(|| database.pool().clone());
-    let role = Role::Step { saga: "tally", version: 1, key: Some("n"), has_transaction: false };
+    let role =
+        Role::Step { saga: "tally", version: 1, key: Some("n"), has_transaction: false, batch: NonZeroUsize::MIN };
     let bed = TestBed::new(on_library::<Opened, _>(role, step), pool.clone());
 
     let verdicts = bed.deliver(&Opened { id: Uuid::from_u128(1), n: 42 }).await.unwrap();
@@ -57,7 +59,10 @@ async fn a_state_and_its_deadlines_are_found_under_a_uuid_in_either_case() {
         Ok(json!({ "state": seen.unwrap_or_default() + 1, "ended": seen == Some(2), "effects": effects }))
     };
     let database = database().await;
-    let (pool, role) = (database.pool(), Role::Step { saga: "tally", version: 1, key: None, has_transaction: false });
+    let (pool, role) = (
+        database.pool(),
+        Role::Step { saga: "tally", version: 1, key: None, has_transaction: false, batch: NonZeroUsize::MIN },
+    );
     let bed = TestBed::new(on_library::<Opened, _>(role, step), pool.clone());
     let scheduled = "select count(*) from mesh.scheduled";
     bed.deliver(&Opened { id, n: 1 }).await.unwrap();

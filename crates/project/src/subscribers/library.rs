@@ -130,9 +130,7 @@ pub(super) fn check(file: &File) -> Result<bool, Located> {
         if let Some(span) = transaction_setting(table).filter(|_| table.mode == Mode::Reply) {
             return Err((span, "a subscriber in `reply` mode has no transaction: remove this".to_owned()));
         }
-        if let Some(batch) = table.batch.as_ref().filter(|batch| batch.get_ref().get() > BATCH_MAX) {
-            return Err((batch.span(), format!("a batch has at most {BATCH_MAX} deliveries")));
-        }
+        check_batch(table)?;
     }
     Ok(true)
 }
@@ -144,8 +142,18 @@ pub(super) fn subscriber_path(name: &str) -> String {
 
 /// The place of a setting that concerns the program's own transaction.
 fn transaction_setting(table: &Table) -> Option<Range<usize>> {
-    let batch = table.batch.as_ref().map(Spanned::span);
-    batch.or(table.read_model.as_ref().map(Spanned::span)).or(table.reset.as_ref().map(Spanned::span))
+    table.batch.as_ref().map(Spanned::span).or(rebuild_setting(table))
+}
+
+fn rebuild_setting(table: &Table) -> Option<Range<usize>> {
+    table.read_model.as_ref().map(Spanned::span).or(table.reset.as_ref().map(Spanned::span))
+}
+
+fn check_batch(table: &Table) -> Result<(), Located> {
+    match table.batch.as_ref().filter(|batch| batch.get_ref().get() > BATCH_MAX) {
+        Some(batch) => Err((batch.span(), format!("a batch has at most {BATCH_MAX} deliveries"))),
+        None => Ok(()),
+    }
 }
 
 pub(super) fn saga((key, table): (&Spanned<String>, &SagaTable)) -> Result<Saga, Located> {
@@ -159,10 +167,11 @@ pub(super) fn step(saga: &str, key: &Spanned<String>, table: &Table, service: &s
         let rule = format!("use at most {STEP_NAME_MAX} lower-case letters, digits, - and _");
         return Err((key.span(), format!("{name:?} cannot name a step: {rule}")));
     }
-    let misplaced = table.url.as_ref().map(Spanned::span).or(transaction_setting(table));
+    let misplaced = table.url.as_ref().map(Spanned::span).or(rebuild_setting(table));
     if let Some(span) = misplaced.or((table.mode == Mode::Reply).then(|| key.span())) {
-        return Err((span, "a step has no `url`, `mode`, `batch`, `read_model` or `reset`: remove it".to_owned()));
+        return Err((span, "a step has no `url`, `mode`, `read_model` or `reset`: remove it".to_owned()));
     }
+    check_batch(table)?;
     let has_transaction = table.transaction.as_ref().is_some_and(|it| *it.get_ref());
     let step = Step { saga: saga.to_owned(), key: table.key.as_ref().map(|it| it.get_ref().clone()), has_transaction };
     let subscriber = subscriber(name.clone(), Address::Path(format!("/mesh/steps/{name}")), table, service)?;

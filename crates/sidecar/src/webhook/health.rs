@@ -12,18 +12,20 @@ use uuid::Uuid;
 
 use super::{EXCERPT_BYTES, Signer, address, below, connect, direct, read, signed};
 
-/// The health of the program at this address.
+/// The health of the program at this address. Each check tells a library the port for its [hints](crate::hints).
 pub(crate) fn health_of(
     program: &Url,
     signer: Option<Signer>,
     has_library: bool,
+    hint_port: Option<u16>,
 ) -> anyhow::Result<Arc<ProgramHealth>> {
     if !has_library {
         return Ok(Arc::new(ProgramHealth::new(OfServer(program.clone()))));
     }
     // No connection attempt has a limit, since a program that hangs lets them wait once its backlog is full.
     let client = direct().pool_max_idle_per_host(0).build().context("cannot make an HTTP client")?;
-    Ok(Arc::new(ProgramHealth::new(OfLibrary { client, url: below(program, "/mesh/health/program")?, signer })))
+    let body = hint_port.map_or_else(|| "{}".to_owned(), |port| format!(r#"{{"hint_port":{port}}}"#));
+    Ok(Arc::new(ProgramHealth::new(OfLibrary { client, url: below(program, "/mesh/health/program")?, signer, body })))
 }
 
 /// A program without a library may take any request for an event, so this check sends none. It ends a new connection, and waits
@@ -49,13 +51,15 @@ struct OfLibrary {
     client: Client,
     url: Url,
     signer: Option<Signer>,
+    body: String,
 }
 
 impl HealthCheck for OfLibrary {
     fn ask(&self) -> BoxFuture<'_, Condition> {
         Box::pin(async {
             let request = self.client.post(self.url.clone()).header(CONTENT_TYPE, "application/vnd.mesh+json");
-            let mut response = match signed(request, self.signer.as_ref(), Uuid::nil(), "{}".to_owned()).send().await {
+            let mut response = match signed(request, self.signer.as_ref(), Uuid::nil(), self.body.clone()).send().await
+            {
                 Ok(response) => response,
                 Err(error) if error.is_connect() => {
                     let (address, error) = (address(&self.url), anyhow!(error.without_url()));

@@ -18,7 +18,7 @@ from sagamesh import Effects, Join, Personal, Problem, Reject, Reply, Request, S
 HAS_BUG = bool(os.environ.get("PROBE_BUG"))
 
 rows = import_module(f"on_{os.environ['PROBE_ADAPTER']}")
-mesh: Service[Any] = Service("probe", rows.database, schema=Path(__file__).with_name("schema.sql"))
+mesh: Service[Any] = Service("probe", rows.database, schema=Path(__file__).with_name("schema.sql"), batch=64)
 mesh.publisher("import", ev.BatchRequested, ev.ParcelWeighed)
 probe_loans.declare(mesh, rows)
 
@@ -55,7 +55,7 @@ def work_outcome(tx: Tx[Any], key: str) -> Reply | None:
     return None if note is None else Reply.ok({"id": key, "note": note})
 
 
-@mesh.operation("POST /work", context=tenant, outcome=work_outcome)
+@mesh.operation("POST /work", context=tenant, outcome=work_outcome, batch=1)
 def request_work(tx: Tx[Any, ev.WorkRequested], work: Work) -> Reply:
     rows.add(tx.db, "request", work.id, work.how)
     tx.publish(ev.WorkRequested(id=work.id, how=work.how))
@@ -122,7 +122,7 @@ def work(tx: Tx[Any, ev.WorkDone], key: str, how: str) -> None:
         probe_branches.use_savepoints(tx, rows, key)
 
 
-@mesh.subscriber(attempts=2, backoff="50ms")
+@mesh.subscriber(batch=1, attempts=2, backoff="50ms")
 def do_work(tx: Tx[Any, ev.WorkDone], event: ev.WorkRequested) -> None:
     work(tx, event.id, event.how)
 

@@ -34,7 +34,7 @@ export interface Rows<Db> {
 const hasBug = process.env.PROBE_BUG === "1";
 
 export function probe<Db>(rows: Rows<Db>): Service<Db> {
-  const mesh = service("probe", { db: rows.connect, schema: new URL("schema.sql", import.meta.url) });
+  const mesh = service("probe", { db: rows.connect, schema: new URL("schema.sql", import.meta.url), batch: 64 });
   work(mesh, rows, orders(mesh));
   for (const declare of [parcels, holds, loans]) declare(mesh, rows);
   for (const flow of events.flows) mesh.flow(flow);
@@ -57,6 +57,7 @@ function work<Db>(mesh: Service<Db>, rows: Rows<Db>, order: ReturnType<typeof or
     WorkRequested.schema,
     {
       name: "request-work",
+      batch: 1,
       publishes: [WorkRequested],
       context: ({ headers }) => ({ tenant: headers["x-tenant"]?.toString() }),
       async outcome({ db }, id) {
@@ -89,7 +90,7 @@ function work<Db>(mesh: Service<Db>, rows: Rows<Db>, order: ReturnType<typeof or
     if (how === "savepoint") await useSavepoints(tx, rows, id);
   }
   const options = { publishes: [WorkDone], attempts: 2, backoff: "50ms" } as const;
-  mesh.subscriber("do-work", WorkRequested, options, doWork);
+  mesh.subscriber("do-work", WorkRequested, { ...options, batch: 1 }, doWork);
   mesh.subscriber("do-batch", BatchRequested, { ...options, batch: 16 }, doWork);
 }
 

@@ -1,21 +1,22 @@
-//! The subscribers of a program on a library, as the delivery path sees them: claims, outside calls and steps of sagas.
+//! The subscribers of a program on a library, as the delivery path sees them: claims, outside calls and [steps](super::steps).
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use anyhow::anyhow;
-use envelope::{DecodeError, ids};
+use envelope::DecodeError;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use sqlx::PgPool;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use super::event::{Claiming, ProgramCommits, RemoteEvent};
-use super::gather::Gather;
+use super::steps::{Stepping, Steps};
+use crate::base::gathering::Gathering;
 use crate::delivery::calling::{RECORD_WITHIN, stored_result};
 use crate::delivery::registry::{
-    Declaration, ErasedSubscriber, LibraryClaims, Prepared, PreparedCall, Registry, RemoteClaim, Sending,
+    Declaration, ErasedSubscriber, LibraryClaims, LibrarySteps, Listed, Prepared, PreparedCall, Registry, RemoteClaim,
+    Sending,
 };
 use crate::delivery::{Incoming, Outage};
 use crate::handler::call::Call;
@@ -27,21 +28,22 @@ use crate::handler::remote::effects::{self, Allowed, Answered};
 use crate::handler::remote::library::{Answer, CHECK_WITHIN, EVENT, Endpoint, JSON, Program, Role};
 use crate::handler::saga::check::StateType;
 use crate::handler::saga::outline::SagaOutline;
-use crate::handler::saga::remote::{self as saga, ClaimedStep, ReadState, RemoteSaga, Stepped, Turn};
-use crate::handler::saga::table::Row;
+use crate::handler::saga::remote::{self as saga, ClaimedStep, RemoteSaga};
 use crate::handler::subscriber::{Handled, Policy};
 use crate::handler::tx::Tx;
 
 struct OfLibrary {
-    subscriber: RemoteSubscriber,
+    subscriber: Arc<RemoteSubscriber>,
     role: Role,
     endpoint: Endpoint,
-    /// One for each delivery in flight.
+    /// One for each request in flight, whether it has one delivery or a list.
     permits: Semaphore,
     /// Present if it takes lists.
-    gather: Option<Gather>,
+    gathering: Option<Gathering<Listed>>,
     /// Present if it is a step.
     saga: Option<Arc<RemoteSaga>>,
+    /// Present if that step is pure.
+    steps: Option<Arc<Steps>>,
 }
 
 /// One attempt at a delivery.
@@ -68,26 +70,6 @@ struct Recording {
     result: Box<RawValue>,
 }
 
-struct Stepping {
-    request: Request,
-    saga: Arc<RemoteSaga>,
-    field: Option<&'static str>,
-    /// The state that a rehearsal asks about.
-    supposed: Option<Row>,
-    /// The outer error is the event's own, and holds whatever the state is.
-    asked: Result<(ReadState, Result<Stepped, Failure>), Failure>,
-}
-
-/// The body of a request to a step.
-#[derive(Serialize)]
-struct StepInput<'a> {
-    event: Box<RawValue>,
-    key: &'a str,
-    state: Option<&'a RawValue>,
-    version: i32,
-    seed: Uuid,
-}
-
 impl Registry {
     /// Adds a library's subscribers, and returns the sagas that some of them are steps of.
     pub(crate) fn add_library(
@@ -100,16 +82,25 @@ impl Registry {
             let (kind, batch, saga) = match role {
                 Role::Claim { batch, .. } => ("subscribers", batch.get(), None),
                 Role::Call => ("subscribers", 1, None),
-                Role::Step { saga, has_transaction, .. } => {
+                Role::Step { saga, has_transaction, batch, .. } => {
                     let saga = sagas.iter().find(|it| it.outline.name == saga).cloned();
-                    (if has_transaction { "subscribers" } else { "steps" }, 1, saga)
+                    (if has_transaction { "subscribers" } else { "steps" }, batch.get(), saga)
                 }
             };
             let endpoint = Endpoint::new(program, kind, subscriber.name, subscriber.policy.timeout);
-            let concurrency = subscriber.concurrency.get();
-            let gather = (batch > 1).then(|| Gather::new(endpoint.clone(), batch, concurrency));
-            let permits = Semaphore::new(concurrency.saturating_mul(batch).min(Semaphore::MAX_PERMITS));
-            self.push(Arc::new(OfLibrary { subscriber, role, endpoint, permits, gather, saga }));
+            let gathering = (batch > 1).then(|| Gathering::new(batch));
+            let permits = Semaphore::new(subscriber.concurrency.get().min(Semaphore::MAX_PERMITS));
+            let subscriber = Arc::new(subscriber);
+            let steps = match (role, saga.clone()) {
+                (Role::Step { key: field, has_transaction: false, .. }, Some(saga)) => Some(Arc::new(Steps {
+                    subscriber: Arc::clone(&subscriber),
+                    endpoint: endpoint.clone(),
+                    saga,
+                    field,
+                })),
+                _ => None,
+            };
+            self.push(Arc::new(OfLibrary { subscriber, role, endpoint, permits, gathering, saga, steps }));
         }
         sagas.iter().map(|saga| saga.outline.clone()).collect()
     }
@@ -139,23 +130,17 @@ impl ErasedSubscriber for OfLibrary {
     }
 
     fn policy(&self) -> Policy {
-        // A delivery may be posted in a list and then alone, and a call's result may be posted after the call.
-        let (policy, requests) =
-            (self.subscriber.policy, if self.gather.is_some() || self.calls_outside() { 2 } else { 1 });
+        // A call's result may be posted after the call.
+        let (policy, requests) = (self.subscriber.policy, if self.calls_outside() { 2 } else { 1 });
         Policy { timeout: policy.timeout.saturating_mul(requests).saturating_add(RECORD_WITHIN), ..policy }
     }
 
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared>, DecodeError> {
-        let (event, role, saga) =
-            (RemoteEvent::read(&self.subscriber, incoming, attempt)?, self.role, self.saga.clone());
-        let request = Request { of: self, event };
-        Ok(match (role, saga) {
-            (Role::Step { key: field, has_transaction: false, .. }, Some(saga)) => {
-                let asked = Err(Failure::Retry(anyhow!("the step has not been asked")));
-                Box::new(Stepping { request, saga, field, supposed: None, asked })
-            }
-            (Role::Call, _) => Box::new(Calling { request: Arc::new(request), result: None }),
-            _ => Box::new(Claiming(Arc::new(request))),
+        let event = RemoteEvent::read(&self.subscriber, incoming, attempt)?;
+        Ok(match (self.steps.clone(), self.role) {
+            (Some(steps), _) => Box::new(Stepping::new(steps, event)),
+            (None, Role::Call) => Box::new(Calling { request: Arc::new(Request { of: self, event }), result: None }),
+            (None, _) => Box::new(Claiming(Arc::new(Request { of: self, event }))),
         })
     }
 
@@ -195,10 +180,18 @@ impl ErasedSubscriber for OfLibrary {
     fn library_claims(&self) -> Option<LibraryClaims<'_>> {
         let batch = match self.role {
             Role::Claim { batch, .. } => batch.get(),
-            Role::Step { has_transaction: true, .. } => 1,
+            Role::Step { has_transaction: true, batch, .. } => batch.get(),
             Role::Step { .. } | Role::Call => return None,
         };
         Some(LibraryClaims { endpoint: &self.endpoint, batch })
+    }
+
+    fn gathering(&self) -> Option<&Gathering<Listed>> {
+        self.gathering.as_ref()
+    }
+
+    fn library_steps(&self) -> Option<Arc<dyn LibrarySteps>> {
+        Some(self.steps.clone()?)
     }
 
     fn posts_to_own_program(&self) -> bool {
@@ -206,14 +199,14 @@ impl ErasedSubscriber for OfLibrary {
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Outage>> {
-        let RemoteSubscriber { name, transport, .. } = &self.subscriber;
+        let RemoteSubscriber { name, transport, .. } = &*self.subscriber;
         Box::pin(async move { transport.probe().await.map_err(|error| Outage(format!("{name}: {error:#}"))) })
     }
 }
 
-impl Request {
+impl OfLibrary {
     fn allowed(&self) -> Allowed<'_> {
-        Allowed { publishes: &self.of.subscriber.publishes, program: &*self.of.endpoint.program }
+        Allowed { publishes: &self.subscriber.publishes, program: &*self.endpoint.program }
     }
 }
 
@@ -235,22 +228,19 @@ impl RemoteClaim for Request {
         true
     }
 
-    fn post<'a>(&'a self, key: Uuid, ticket: &'a str, sending: Sending) -> BoxFuture<'a, Result<(), Failure>> {
+    fn post<'a>(&'a self, key: Uuid, ticket: &'a str, sending: Sending) -> BoxFuture<'a, Result<Duration, Failure>> {
         Box::pin(async move {
-            let alone = async {
-                let answer = self.of.endpoint.post(EVENT, key, self.cloud_event(ticket)?, self.event.trace()).await?;
-                committed(answer, sending)
-            };
-            let Some(gather) = &self.of.gather else { return alone.await };
-            let is_suspect = self.of.endpoint.program.health().is_some_and(|health| health.is_suspect(key));
-            let listed = (sending == Sending::First && !is_suspect).then(|| self.cloud_event(ticket)).transpose()?;
-            gather.post(key, listed, alone).await
+            let answer = self.of.endpoint.post(EVENT, key, self.cloud_event(ticket)?, self.event.trace()).await?;
+            committed(answer, sending)
         })
     }
 }
 
-fn committed(answer: Answer, sending: Sending) -> Result<(), Failure> {
-    if sending == Sending::Redo { answer.of_redo() } else { answer.body.map(drop) }
+fn committed(answer: Answer, sending: Sending) -> Result<Duration, Failure> {
+    if sending == Sending::Redo {
+        return answer.of_redo().map(|()| Duration::ZERO);
+    }
+    Ok(answer.handler_times()?.into_iter().sum())
 }
 
 impl RemoteClaim for Recording {
@@ -266,7 +256,7 @@ impl RemoteClaim for Recording {
         true
     }
 
-    fn post<'a>(&'a self, key: Uuid, ticket: &'a str, sending: Sending) -> BoxFuture<'a, Result<(), Failure>> {
+    fn post<'a>(&'a self, key: Uuid, ticket: &'a str, sending: Sending) -> BoxFuture<'a, Result<Duration, Failure>> {
         Box::pin(async move {
             let Request { of, event } = &*self.request;
             let endpoint = Endpoint::new(&of.endpoint.program, "results", of.subscriber.name, of.endpoint.timeout);
@@ -294,7 +284,7 @@ impl PreparedCall for Calling {
             }
             let answered: Answered = answer.json()?;
             // A stored answer is final, so an invalid one would outlive the program's fix.
-            self.request.allowed().check(&answered.effects)?;
+            self.request.of.allowed().check(&answered.effects)?;
             Ok(serde_json::to_string(&answered)?)
         })
     }
@@ -311,7 +301,7 @@ impl Prepared for Calling {
                 return Err(Failure::Reject(ProgramCommits.into()));
             }
             let answered: Answered = stored_result(self.result)?;
-            effects::apply(self.request.allowed().check(&answered.effects)?, tx).await?;
+            effects::apply(self.request.of.allowed().check(&answered.effects)?, tx).await?;
             Ok(Handled::Effect)
         })
     }
@@ -322,56 +312,5 @@ impl Prepared for Calling {
 
     fn remote_claim(&self) -> Option<Arc<dyn RemoteClaim>> {
         Some(Arc::new(Recording { request: Arc::clone(&self.request), result: self.returned()?.result }))
-    }
-}
-
-impl Stepping {
-    async fn ask(&self, read: &ReadState, service: &str) -> Result<Stepped, Failure> {
-        let Request { of, event } = &self.request;
-        let emitter = format!("{service}/{}", of.subscriber.name);
-        let state = read.stored.as_ref().and_then(|row| row.state.as_deref());
-        let input = StepInput {
-            event: RawValue::from_string(event.encode(None)?)?,
-            key: &read.key,
-            state: state.map(serde_json::from_str).transpose()?,
-            version: read.stored.as_ref().map_or(self.saga.version.into(), |row| row.version),
-            seed: ids::derive_named(event.metadata.occurrence(), &emitter, "saga"),
-        };
-        of.endpoint.post(JSON, input.seed, serde_json::to_string(&input)?, event.trace()).await?.json()
-    }
-}
-
-impl Prepared for Stepping {
-    fn suppose_state(&mut self, state: &Row) {
-        self.supposed = Some(state.clone());
-    }
-
-    /// The step's failure waits for the transaction, whose claim may show that the delivery is settled or has to wait.
-    fn ask_step<'a>(&'a mut self, pool: &'a PgPool, service: &'a str) -> Option<BoxFuture<'a, Option<Turn>>> {
-        Some(Box::pin(async move {
-            let RemoteEvent { metadata, data, .. } = &self.request.event;
-            let read = async { self.saga.read(pool, saga::key_of(metadata, data.get().as_bytes(), self.field)?).await };
-            match read.await {
-                Ok((turn, mut read)) => {
-                    if let Some(supposed) = self.supposed.clone() {
-                        read.stored = Some(supposed).filter(|row| row.state.is_some());
-                    }
-                    let answer = self.ask(&read, service).await;
-                    self.asked = Ok((read, answer));
-                    Some(turn)
-                }
-                Err(failure) => {
-                    self.asked = Err(failure);
-                    None
-                }
-            }
-        }))
-    }
-
-    fn run<'a>(self: Box<Self>, tx: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {
-        Box::pin(async move {
-            let Self { request, saga, asked, .. } = *self;
-            saga.commit(tx, (request.of.subscriber.name, request.allowed()), &request.event.metadata, asked?).await
-        })
     }
 }

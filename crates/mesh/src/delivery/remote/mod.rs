@@ -2,13 +2,14 @@
 
 pub(crate) mod cloud_event;
 mod event;
-mod gather;
 mod library;
 pub(crate) mod readiness;
 mod reply;
+mod steps;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
 
 use envelope::{DecodeError, FlowContext};
 use futures_util::future::BoxFuture;
@@ -156,8 +157,8 @@ impl RemoteClaim for Request {
         &self.remote.subscriber
     }
 
-    fn post<'a>(&'a self, key: Uuid, ticket: &'a str, sending: Sending) -> BoxFuture<'a, Result<(), Failure>> {
-        Box::pin(async move { self.send(key, Some(ticket), sending == Sending::Resend).await.map(drop) })
+    fn post<'a>(&'a self, key: Uuid, ticket: &'a str, sending: Sending) -> BoxFuture<'a, Result<Duration, Failure>> {
+        Box::pin(async move { self.send(key, Some(ticket), sending == Sending::Resend).await.map(|_| Duration::ZERO) })
     }
 
     fn cloud_event(&self, ticket: &str) -> serde_json::Result<String> {

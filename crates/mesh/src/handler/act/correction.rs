@@ -6,10 +6,10 @@ use sqlx::PgConnection;
 
 use super::edit;
 use crate::handler::failure::{Failure, OrReject};
-use crate::handler::remote::effects::spellings;
 use crate::handler::saga::check::Checked;
 use crate::handler::saga::outline::SagaOutline;
 use crate::handler::saga::table::{self, Changes, Row};
+use crate::outbox::schedule::changes::spellings;
 use crate::outbox::schedule::timers;
 
 /// A state, and the one that is to replace it.

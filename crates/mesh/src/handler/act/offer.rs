@@ -10,9 +10,10 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::handler::failure::{Failure, OrReject};
-use crate::handler::remote::effects::{Allowed, Answered, Effect, is_plain, spellings};
+use crate::handler::remote::effects::{Allowed, Answered, Effect, is_plain};
 use crate::handler::remote::library::{CHECK_WITHIN, Endpoint, Program};
 use crate::handler::tx::untyped::{UntypedEvent, UntypedVersion};
+use crate::outbox::schedule::changes::spellings;
 
 /// Tells how a body violates a schema, if it does.
 pub type SchemaCheck = Box<dyn Fn(&RawValue) -> Option<String> + Send + Sync>;

@@ -1,19 +1,19 @@
 //! The effects in a library's answer, which the runtime checks and then applies to its own transaction.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use envelope::{EventType, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use uuid::Uuid;
 
 use super::library::Program;
 use crate::handler::failure::{Failure, OrReject};
 use crate::handler::tx::Tx;
 use crate::handler::tx::untyped::{UntypedEvent, UntypedVersion};
-use crate::outbox::schedule::{self, Due};
+use crate::outbox::schedule::Due;
+use crate::outbox::schedule::changes::{self, Change};
 
 /// The effects as the program has sent them. For an outside call they are stored in this form.
 #[derive(Serialize, Deserialize)]
@@ -141,25 +141,21 @@ pub(crate) fn is_plain(value: &str) -> bool {
     (1..=128).contains(&value.len()) && value.bytes().all(|byte| byte.is_ascii_graphic() && !b"%\"".contains(&byte))
 }
 
-/// The spellings of a key, as `mesh.spellings` gives them. A UUID is one key in both cases.
-pub(crate) fn spellings(key: &str) -> BTreeSet<String> {
-    let is_uuid = key.len() == 36 && Uuid::try_parse(key).is_ok();
-    let cases = is_uuid.then(|| [key.to_ascii_lowercase(), key.to_ascii_uppercase()]);
-    cases.into_iter().flatten().chain([key.to_owned()]).collect()
-}
-
 /// Applies effects in a transaction that handles an event.
 pub(crate) async fn apply(effects: Vec<Effect>, tx: &mut Tx) -> Result<(), Failure> {
+    let changes = stage(effects, tx)?;
+    Ok(changes::apply(tx, &changes).await?)
+}
+
+/// Stages the published events, and returns the changes to the scheduled ones, which the caller has to apply.
+pub(crate) fn stage(effects: Vec<Effect>, tx: &mut Tx) -> Result<Vec<Change>, Failure> {
+    let mut changes = Vec::new();
     for effect in effects {
         match effect {
             Effect::Publish(event) => tx.publish_untyped(event)?,
-            Effect::Schedule(event, due) => tx.schedule_untyped(event, due).await?,
-            Effect::Cancel { event, key } => {
-                for key in spellings(&key) {
-                    schedule::cancel(tx, &event, &key).await?;
-                }
-            }
+            Effect::Schedule(event, due) => changes.push(tx.schedule_untyped(event, due)?),
+            Effect::Cancel { event, key } => changes.push(Change::Cancel { event, key }),
         }
     }
-    Ok(())
+    Ok(changes)
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 use envelope::TraceContext;
 use futures_util::future::BoxFuture;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use tokio::time::{Instant, timeout_at};
@@ -72,6 +73,8 @@ pub enum Role {
         key: Option<&'static str>,
         /// Whether it locks and stores the state in its own transaction. If not, it answers with the next state and its effects.
         has_transaction: bool,
+        /// The most deliveries in one request.
+        batch: NonZeroUsize,
     },
 }
 
@@ -127,6 +130,11 @@ pub trait Program: Send + Sync {
     /// How a body violates the schema of its event, if it does.
     fn problem(&self, event_type: &str, body: &RawValue) -> Option<String>;
 
+    /// Waits for a hint that the program has committed events of its own accord, as for a request. Hints may be lost.
+    fn committed(&self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::pending())
+    }
+
     /// See [`Transport::health`](super::Transport::health).
     fn health(&self) -> Option<&Arc<ProgramHealth>> {
         None
@@ -149,6 +157,17 @@ impl Answer {
             Err(failure) if self.status == UNAVAILABLE => Err(Failure::Outage(anyhow!("{failure}"))),
             body => body.map(drop),
         }
+    }
+
+    /// The time of each handler in a program's own transaction. A library of release 0.2.0 reports none.
+    pub(crate) fn handler_times(self) -> Result<Vec<Duration>, Failure> {
+        #[derive(Default, Deserialize)]
+        struct Committed {
+            handler_ms: Vec<f64>,
+        }
+        let Committed { handler_ms } = serde_json::from_slice(&self.body?).unwrap_or_default();
+        // The limit keeps the sums of any answer from overflowing.
+        Ok(handler_ms.into_iter().map(|millis| Duration::from_secs_f64(millis.clamp(0.0, 1e9) / 1e3)).collect())
     }
 
     pub(crate) fn json<T: DeserializeOwned>(self) -> Result<T, Failure> {
@@ -195,10 +214,21 @@ impl Endpoint {
         answer.json()
     }
 
-    /// Posts CloudEvents as one list. Each has one of `keys`.
-    pub(crate) async fn post_list(&self, keys: &[Uuid], events: &[String]) -> Result<(), Failure> {
-        let request = self.request(EVENTS, keys[0], format!("[{}]", events.join(",")), None);
-        ProgramHealth::guard(self.program.health().map(Arc::as_ref), keys, request).await?.body.map(drop)
+    /// Posts JSON values as one list, for these idempotency keys.
+    pub(crate) async fn post_list(
+        &self,
+        media_type: &'static str,
+        keys: &[Uuid],
+        items: &[String],
+    ) -> Result<Answer, Failure> {
+        let Some(first) = keys.first() else { return Err(Failure::Retry(anyhow!("no delivery can be in a list"))) };
+        let request = self.request(media_type, *first, format!("[{}]", items.join(",")), None);
+        ProgramHealth::guard(self.program.health().map(Arc::as_ref), keys, request).await
+    }
+
+    /// Whether the delivery with this idempotency key may have hung the program, and so has to be posted alone.
+    pub(crate) fn is_suspect(&self, key: Uuid) -> bool {
+        self.program.health().is_some_and(|health| health.is_suspect(key))
     }
 
     /// Posts `body`, and once more if the program has closed the connection. A library commits nothing without its claim, so a

@@ -22,6 +22,7 @@ use crate::handler::remote::RemoteSubscriber;
 use crate::handler::remote::effects::{self, Allowed, SentEffect};
 use crate::handler::subscriber::Handled;
 use crate::handler::tx::Tx;
+use crate::outbox::schedule::changes;
 
 /// The most names of compensations of one saga. The program chooses them, and each is a label of a metric.
 const COMPENSATIONS_MAX: usize = 32;
@@ -49,11 +50,18 @@ pub(crate) struct ReadState {
     has_ended: bool,
 }
 
+/// A step that has been asked about a state.
+pub(crate) struct Asked {
+    pub(crate) event: Metadata,
+    pub(crate) read: ReadState,
+    pub(crate) answer: Result<Stepped, Failure>,
+}
+
 /// The arguments of `mesh.lock_saga` and `mesh.save_saga`, for a step that runs in the program's own transaction.
 #[derive(Serialize)]
 pub(crate) struct ClaimedStep {
     saga: &'static str,
-    key: String,
+    pub(crate) key: String,
     /// The saga's steps, whose scheduled events its end cancels.
     subscribers: Vec<&'static str>,
     keyed_by_field: Vec<&'static str>,
@@ -85,54 +93,80 @@ impl RemoteSaga {
     /// Waits until no other step of this process works on the key, and reads its state.
     pub(crate) async fn read(&self, pool: &PgPool, key: String) -> Result<(Turn, ReadState), Failure> {
         locked::check_key(self.outline.name, &key)?;
-        let turn = self.queue_of(&key.to_ascii_lowercase()).lock_owned().await;
-        let (stored, has_ended) = table::read_with_end(pool, self.outline.name, &key).await?.unzip();
-        let key = stored.as_ref().map_or(key, |row| row.key.clone());
-        let stored = stored.filter(|row| row.state.is_some());
-        Ok((turn, ReadState { key, stored, has_ended: has_ended == Some(true) }))
+        let turn = self.queue_of(&key).lock_owned().await;
+        Ok((turn, self.read_all(pool, vec![key]).await?.remove(0)))
+    }
+
+    /// The turn of a valid key on which no other step of this process works.
+    pub(crate) fn free_turn(&self, key: &str) -> Option<Turn> {
+        locked::check_key(self.outline.name, key).ok()?;
+        self.queue_of(key).try_lock_owned().ok()
+    }
+
+    /// Reads the states of keys whose turns the caller has.
+    pub(crate) async fn read_all(&self, pool: &PgPool, keys: Vec<String>) -> Result<Vec<ReadState>, Failure> {
+        let found = table::read_with_ends(pool, self.outline.name, &keys).await?;
+        let read = |(key, found): (String, Option<(Row, bool)>)| {
+            let (stored, has_ended) = found.unzip();
+            let key = stored.as_ref().map_or(key, |row| row.key.clone());
+            ReadState { key, stored: stored.filter(|row| row.state.is_some()), has_ended: has_ended == Some(true) }
+        };
+        Ok(keys.into_iter().zip(found).map(read).collect())
     }
 
     fn queue_of(&self, key: &str) -> Arc<tokio::sync::Mutex<()>> {
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        let (key, mut turns) = (key.to_ascii_lowercase(), self.turns.lock().unwrap_or_else(PoisonError::into_inner));
         turns.retain(|_, queue| queue.strong_count() > 0);
-        let queue = turns.get(key).and_then(Weak::upgrade).unwrap_or_default();
-        turns.insert(key.to_owned(), Arc::downgrade(&queue));
+        let queue = turns.get(&key).and_then(Weak::upgrade).unwrap_or_default();
+        turns.insert(key, Arc::downgrade(&queue));
         queue
     }
 
-    /// Applies the answer about `read`. A failure counts only if that is still the state, too.
+    /// Applies the answers for different keys. A failure counts only if its state is still the stored one, too.
     pub(crate) async fn commit(
         &self,
         tx: &mut Tx,
         (subscriber, allowed): (&'static str, Allowed<'_>),
-        event: &Metadata,
-        (read, answer): (ReadState, Result<Stepped, Failure>),
-    ) -> Result<Handled, Failure> {
-        let (saga, key) = (self.outline.name, &read.key);
-        let mut rows = LockedRows::load(tx, saga, std::slice::from_ref(key)).await?;
-        let entry = rows.entry(key)?;
-        if content(&entry.row) != read.stored.as_ref().and_then(content) {
-            return Err(Failure::Conflict(StateChanged.into()));
+        asked: Vec<Asked>,
+    ) -> Result<Vec<Handled>, Failure> {
+        let keys: Vec<String> = asked.iter().map(|it| it.read.key.clone()).collect();
+        let mut rows = LockedRows::load(tx, self.outline.name, &keys).await?;
+        let (mut handled, mut changes, is_shared) = (Vec::new(), Vec::new(), tx.cause().is_none());
+        for Asked { event, read, answer } in asked {
+            if is_shared {
+                tx.react_to(&event);
+            }
+            let entry = rows.entry(&read.key)?;
+            if content(&entry.row) != read.stored.as_ref().and_then(content) {
+                return Err(Failure::Conflict(StateChanged.into()));
+            }
+            entry.has_ended = read.has_ended;
+            let Stepped { state, version, ended, effects, compensates } = answer?;
+            let json = self.checked_state(state.as_deref(), &read)?;
+            let new = NewState { json, version: version.unwrap_or(self.version), has_ended: ended };
+            let is_changed = rows.put(&read.key, &event, new)?;
+            changes.extend(effects::stage(allowed.check(&effects)?, tx)?);
+            handled.push(match compensates {
+                Some(action) => Handled::Compensated(self.compensation(action)),
+                None if is_changed || !effects.is_empty() => Handled::Effect,
+                None => Handled::NoEffect("state_unchanged"),
+            });
         }
-        entry.has_ended = read.has_ended;
-        let Stepped { state, version, ended, effects, compensates } = answer?;
-        let json = state.map(|state| codec::within_limit(state.get().to_owned())).transpose();
-        let json = json.map_err(|error| locked::failure(saga, key, error))?;
-        if json.is_none() && read.stored.is_some() {
+        changes::apply(tx, &changes).await?;
+        rows.respell_ended(changes::spellings);
+        rows.save(tx, &self.outline, subscriber).await?;
+        Ok(handled)
+    }
+
+    fn checked_state(&self, state: Option<&RawValue>, read: &ReadState) -> Result<Option<String>, Failure> {
+        let (saga, key) = (self.outline.name, &read.key);
+        if state.is_none() && read.stored.is_some() {
             return Err(Failure::Reject(anyhow!(
                 "saga {saga}, key {key}: the answer has no `state`, and one is stored"
             )));
         }
-        let new = NewState { json, version: version.unwrap_or(self.version), has_ended: ended };
-        let is_changed = rows.put(key, event, new)?;
-        effects::apply(allowed.check(&effects)?, tx).await?;
-        rows.respell_ended(effects::spellings);
-        rows.save(tx, &self.outline, subscriber).await?;
-        Ok(match compensates {
-            Some(action) => Handled::Compensated(self.compensation(action)),
-            None if is_changed || !effects.is_empty() => Handled::Effect,
-            None => Handled::NoEffect("state_unchanged"),
-        })
+        let json = state.map(|state| codec::within_limit(state.get().to_owned())).transpose();
+        json.map_err(|error| locked::failure(saga, key, error))
     }
 
     fn compensation(&self, action: String) -> &'static str {

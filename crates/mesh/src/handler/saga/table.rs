@@ -38,16 +38,30 @@ pub(crate) async fn read(db: impl PgExecutor<'_>, saga: &str, key: &str) -> sqlx
 
 /// Like [`read`], and tells whether the saga had ended at its last step. The row may have a UUID key in the other case.
 pub(crate) async fn read_with_end(db: impl PgExecutor<'_>, saga: &str, key: &str) -> sqlx::Result<Option<(Row, bool)>> {
+    Ok(read_with_ends(db, saga, &[key.to_owned()]).await?.pop().flatten())
+}
+
+/// Like [`read_with_end`], for each of the keys. As in [`save`], the `(select $2)` saves planning again.
+pub(crate) async fn read_with_ends(
+    db: impl PgExecutor<'_>,
+    saga: &str,
+    keys: &[String],
+) -> sqlx::Result<Vec<Option<(Row, bool)>>> {
     let select = sqlx::query!(
         r#"
-        select key, state::text, version, steps, quiet_from is not null as "has_ended!"
-        from mesh.saga_state where saga = $1 and key = (select mesh.saga_key($1, $2))
+        select s.key as "key?", s.state::text as "state?", s.version as "version?", s.steps as "steps?",
+               s.quiet_from is not null as "has_ended!"
+        from unnest((select $2::text[])) with ordinality as k (key, position)
+        left join lateral (select * from mesh.saga_state where saga = $1 and key = (select mesh.saga_key($1, k.key)) offset 0) s on true
+        order by k.position
         "#,
         saga,
-        key
+        keys
     );
-    let found = select.fetch_optional(db).await?;
-    Ok(found.map(|it| (Row { key: it.key, state: it.state, version: it.version, steps: it.steps }, it.has_ended)))
+    let rows = select.fetch_all(db).await?.into_iter();
+    Ok(rows
+        .map(|it| Some((Row { key: it.key?, state: it.state, version: it.version?, steps: it.steps? }, it.has_ended)))
+        .collect())
 }
 
 /// Locks and loads the states of `keys`. A missing row is created, because `for update` would not make two first steps wait for

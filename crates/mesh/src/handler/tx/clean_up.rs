@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 use sqlx::{AssertSqlSafe, PgConnection, Row};
 
-use crate::postgres::sessions::Session;
+use crate::postgres::sessions::{Reset, Session};
 
 /// Only `reset all` can clear a custom setting such as `app.tenant`, because PostgreSQL does not list those. It does not reset
 /// the role. `mesh.reset_settings` runs it, and keeps the commit as durable as the strictest handler has asked.
-const RESET: [&str; 5] = ["close all", "discard temp", "reset session authorization", "reset role", RESET_SETTINGS];
+const RESET: [&str; 4] = ["close all", "discard temp", "reset role", RESET_SETTINGS];
 const RESET_SETTINGS: &str = "select mesh.reset_settings()";
 
 /// Stands in for [`RESET_SETTINGS`], whose call is half the cost of a clean-up. Its two rows show whether the handler has asked for
@@ -28,6 +28,8 @@ const CONFIRM_PLAIN: &str = "select mesh.confirm_plain_schema()";
 #[derive(Debug)]
 struct Survey {
     is_plain: bool,
+    /// Only a superuser can change the session's user.
+    is_superuser: bool,
     has_deferrable: bool,
     initially_immediate: Option<String>,
     pooler_settings: Option<String>,
@@ -58,6 +60,8 @@ async fn survey(connection: &mut PgConnection) -> sqlx::Result<Survey> {
                           standard_conforming_strings, TimeZone}'::text[]) as name
         )
         select mesh.has_plain_schema() as "is_plain!", exists (select from deferrable_constraint) as "has_deferrable!",
+               exists (select from pg_roles where rolsuper and oid = (select usesysid from pg_stat_get_activity(pg_backend_pid())))
+                   as "is_superuser!",
                (select string_agg(distinct name, ', ') from deferrable_constraint where is_immediate) as initially_immediate,
                (select string_agg(format('set_config(%L, %L, false)', name, set_config(name, value, true)), ', ')
                 from parameter where value <> set_config(name, null, true)) as pooler_settings,
@@ -71,12 +75,12 @@ async fn survey(connection: &mut PgConnection) -> sqlx::Result<Survey> {
 /// The statements that end a handler's part of one transaction. They take one round trip.
 #[derive(Debug)]
 pub(super) struct CleanUp {
-    statements: Arc<[String]>,
+    reset: Arc<Reset>,
     is_plain: bool,
     /// Whether an earlier transaction surveyed the schema.
     is_reused: bool,
-    /// The statements with [`RESET_SETTINGS_QUICKLY`], until `mesh.reset_settings` has run: they would drop the durability it keeps.
-    quick: Option<Arc<str>>,
+    /// False once `mesh.reset_settings` has run, because the quick statements would drop the durability that it keeps.
+    may_be_quick: bool,
     /// The current handler's use of the database since the last clean-up. `None` before the first handler.
     used: Option<Used>,
 }
@@ -100,13 +104,15 @@ impl CleanUp {
             statements.extend(["set constraints all immediate", "set constraints all deferred"].map(str::to_owned));
             statements.extend(survey.initially_immediate.map(|names| format!("set constraints {names} immediate")));
         }
+        statements.extend(survey.is_superuser.then(|| "reset session authorization".to_owned()));
         statements.extend(RESET.map(str::to_owned));
         statements.extend(survey.pooler_settings.map(|calls| format!("select {calls}")));
         statements.push(format!("set local lock_timeout = '{}'", survey.lock_timeout));
         statements.push(format!("set local statement_timeout = '{}'", survey.statement_timeout));
-        let statements = Arc::<[String]>::from(statements);
-        session.clean_up = survey.is_plain.then(|| Arc::clone(&statements));
-        Ok(Self { is_plain: survey.is_plain, is_reused: false, ..Self::reusing(statements) })
+        let quick = statements.join("; ").replace(RESET_SETTINGS, RESET_SETTINGS_QUICKLY).into();
+        let reset = Arc::new(Reset { statements, quick });
+        session.clean_up = survey.is_plain.then(|| Arc::clone(&reset));
+        Ok(Self { is_plain: survey.is_plain, is_reused: false, ..Self::reusing(reset) })
     }
 
     /// Uses the statements of the connection's last survey, if that found a plain schema. A migration may run at any time, so the
@@ -115,15 +121,16 @@ impl CleanUp {
         session.clean_up.clone().map(Self::reusing)
     }
 
-    fn reusing(statements: Arc<[String]>) -> Self {
-        let quick = Some(statements.join("; ").replace(RESET_SETTINGS, RESET_SETTINGS_QUICKLY).into());
-        Self { statements, is_plain: true, is_reused: true, quick, used: None }
+    fn reusing(reset: Arc<Reset>) -> Self {
+        Self { reset, is_plain: true, is_reused: true, may_be_quick: true, used: None }
     }
 
     /// Cleans up after a handler that has taken the connection, if the quick statements will do. Otherwise the clean-up stays due.
     pub(super) async fn run_quickly(&mut self, connection: &mut PgConnection) -> sqlx::Result<()> {
-        let Some(quick) = self.quick.clone().filter(|_| self.used == Some(Used::Connection)) else { return Ok(()) };
-        let rows = sqlx::raw_sql(AssertSqlSafe(quick)).fetch_all(&mut *connection).await?;
+        if !self.may_be_quick || self.used != Some(Used::Connection) {
+            return Ok(());
+        }
+        let rows = sqlx::raw_sql(AssertSqlSafe(Arc::clone(&self.reset.quick))).fetch_all(&mut *connection).await?;
         let level = |index: usize| rows.get(index).ok_or(sqlx::Error::RowNotFound)?.try_get::<&str, _>(0);
         let (asked, usual) = (level(0)?, level(1)?);
         if asked == usual {
@@ -149,8 +156,8 @@ impl CleanUp {
         match self.used.replace(Used::Nothing) {
             None | Some(Used::Nothing) => (Used::Nothing, &[]),
             Some(used) => {
-                self.quick = None;
-                (used, &self.statements)
+                self.may_be_quick = false;
+                (used, &self.reset.statements)
             }
         }
     }

@@ -6,9 +6,9 @@ use envelope::{EventType, FlowContext, Metadata, ids};
 
 use super::links::move_to_own_flow;
 use super::origin::Lineage;
-use super::scheduling::OutboxError;
 use super::{Tx, repeat};
-use crate::outbox::schedule::{self, Due, Waiting};
+use crate::outbox::schedule::changes::Change;
+use crate::outbox::schedule::{Due, Waiting};
 use crate::outbox::{PublishError, StagedEvent};
 
 /// An event of the service's own domain.
@@ -43,13 +43,11 @@ impl Tx {
         self.keep_unless_held(staged.versions)
     }
 
-    /// Like [`Tx::schedule`], in a transaction that handles an event.
-    pub(crate) async fn schedule_untyped(&mut self, event: UntypedEvent, due: Due) -> Result<(), OutboxError> {
+    /// Like [`Tx::schedule`], in a transaction that handles an event. The caller has to apply the change.
+    pub(crate) fn schedule_untyped(&mut self, event: UntypedEvent, due: Due) -> Result<Change, PublishError> {
         let waiting = self.stage_untyped(event, &self.next_lineage(Some(due)))?;
-        let due = self.counted_from_start(due);
-        schedule::insert(self, &waiting, due).await?;
         self.keep(Vec::new(), self.origin.seed());
-        Ok(())
+        Ok(Change::Schedule(Box::new(waiting), self.counted_from_start(due)))
     }
 
     /// Like [`Tx::publish_due`], for any number of events. Each is the root of its own flow.

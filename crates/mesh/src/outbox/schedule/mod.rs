@@ -1,5 +1,6 @@
 //! Scheduled events: they wait in `mesh.scheduled`, and one transaction moves them to the outbox when they are due.
 
+pub(crate) mod changes;
 pub(crate) mod firing;
 pub(crate) mod scheduler;
 pub(crate) mod timers;
@@ -30,6 +31,16 @@ pub enum Due {
     At(OffsetDateTime),
 }
 
+impl Due {
+    /// The time, or else the delay in seconds.
+    fn time_and_delay(self) -> (Option<OffsetDateTime>, f64) {
+        match self {
+            Self::At(time) => (Some(time), 0.0),
+            Self::After(delay) => (None, delay.min(DELAY_MAX).as_secs_f64()),
+        }
+    }
+}
+
 impl From<Duration> for Due {
     fn from(delay: Duration) -> Self {
         Self::After(delay)
@@ -58,10 +69,7 @@ pub(crate) struct Waiting {
 /// Inserts a scheduled event. Also creates the key's version row, so that [`firing`] can skip a locked key instead of waiting.
 pub(crate) async fn insert(connection: &mut PgConnection, waiting: &Waiting, due: Due) -> sqlx::Result<()> {
     let Waiting { metadata, versions } = waiting;
-    let (at, after) = match due {
-        Due::At(time) => (Some(time), Duration::ZERO),
-        Due::After(delay) => (None, delay.min(DELAY_MAX)),
-    };
+    let (at, after) = due.time_and_delay();
     let texts = |text: fn(&StagedEvent) -> &String| versions.iter().map(text).cloned().collect::<Vec<_>>();
     let ids: Vec<Uuid> = versions.iter().map(|version| version.event_id).collect();
     let payloads: Vec<&[u8]> = versions.iter().map(|version| version.payload.as_slice()).collect();
@@ -77,7 +85,7 @@ pub(crate) async fn insert(connection: &mut PgConnection, waiting: &Waiting, due
         values (coalesce($1, clock_timestamp() + make_interval(secs => $2)), $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)
         "#,
         at,
-        after.as_secs_f64(),
+        after,
         metadata.event_type.qualified_name(),
         metadata.key,
         metadata.correlation_id,

@@ -7,6 +7,7 @@ use control::explain::{Blocked, Delivered};
 use control::subscriber::Pause;
 use futures_util::FutureExt;
 use sqlx::PgPool;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::batch::{self};
@@ -111,6 +112,9 @@ impl Inbox for SqlInbox {
             if !recorded.is_ok_and(|recorded| recorded.is_empty()) {
                 return Ok(vec![None; units.len()]);
             }
+        }
+        if units.iter().any(|unit| unit.subscriber.gathering().is_some()) {
+            return super::remote::list::run(&self, units).await;
         }
         Ok(self.context.links.bound(batch::transaction(&self, &units)).await?)
     }
@@ -225,11 +229,13 @@ impl Execution<Letter> {
             Claim::Elsewhere => return Ok(Step::Stop(Ended::Elsewhere)),
         }
         failpoints::hit("consume.after_inbox_insert");
+        let begun = Instant::now();
         let handled = if held::concerns(&inbox.context, &self.incoming, is_redrive) {
             held::run(tx, self.name, &self.incoming, prepared).await?
         } else {
             prepared.run(tx).await?
         };
+        self.incoming.handler_time.add(begun.elapsed());
         failpoints::hit("consume.after_effect_before_outbox");
         if self.attempt > 1 {
             super::attempts::forget(tx, event_id, self.name).await?;

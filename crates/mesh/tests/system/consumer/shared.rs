@@ -21,24 +21,12 @@ fn facts() -> Vec<Opened> {
     (1..=EVENTS).map(|n| Opened { id: Uuid::from_u128(n.into()), n }).collect()
 }
 
-/// The consumer batches while it measures that to be faster, so one stalled batch would end batching for the whole backlog.
-/// Slowing the first deliveries that run alone makes it return to batches. Only a batch claims with `unnest`, and a trigger
-/// would change how handlers are reset.
-const SLOWS_LONE_CLAIMS: &str = "
-    create sequence public.lone_claims;
-    alter table mesh.inbox add check (
-        case when current_query() like '%unnest%' then true
-             when nextval('public.lone_claims') > 12 then true
-             else pg_sleep(0.25)::text = '' end
-    )";
-
 /// Leaves [`EVENTS`] events in the stream, which no subscriber has handled.
 pub(super) async fn publish_backlog(world: &World) {
     let publisher = world.run(crate::probe::service()).await;
     publisher.publish(&facts()).await.unwrap();
     world.until_published().await;
     publisher.stop().await.unwrap();
-    execute(world.pool(), SLOWS_LONE_CLAIMS).await;
 }
 
 /// Publishes a backlog, then starts the service with one transaction at a time.

@@ -68,7 +68,7 @@ pub(crate) enum Undo {
 
 pub(crate) async fn transaction(inbox: &SqlInbox, units: &[Unit]) -> Result<Vec<Option<Verdict>>, Broken> {
     if !inbox.savepoints.is_due() {
-        match attempt(inbox, units, Undo::All).await {
+        match attempt(inbox, units, Undo::All, |claimed| parts(units, claimed)).await {
             Err(broken) if broken.needs_savepoints() => {
                 tracing::debug!(error = %broken, "a shared transaction is rolled back and rerun with savepoints");
                 inbox.savepoints.failed();
@@ -78,7 +78,7 @@ pub(crate) async fn transaction(inbox: &SqlInbox, units: &[Unit]) -> Result<Vec<
     }
     let mut verdicts = Vec::with_capacity(units.len());
     for units in units.chunks(savepoints::PARTS_MAX) {
-        match attempt(inbox, units, Undo::Part).await {
+        match attempt(inbox, units, Undo::Part, |claimed| parts(units, claimed)).await {
             Ok(committed) => verdicts.extend(committed),
             Err(broken) if verdicts.is_empty() => return Err(broken),
             // The earlier commits stand, and the remaining deliveries run alone.
@@ -89,12 +89,18 @@ pub(crate) async fn transaction(inbox: &SqlInbox, units: &[Unit]) -> Result<Vec<
     Ok(verdicts)
 }
 
-async fn attempt(inbox: &SqlInbox, units: &[Unit], undo: Undo) -> Result<Vec<Option<Verdict>>, Broken> {
+/// Runs one transaction. `parts_of` gives the calls for the units that it has claimed.
+pub(super) async fn attempt(
+    inbox: &SqlInbox,
+    units: &[Unit],
+    undo: Undo,
+    parts_of: impl FnOnce(&[bool]) -> Vec<Part>,
+) -> Result<Vec<Option<Verdict>>, Broken> {
     let mut tx = match undo {
         Undo::All => Tx::begin_optimistic(&inbox.database, &inbox.context).await?,
         Undo::Part => Tx::begin_shared(&inbox.database, &inbox.context).await?,
     };
-    match in_transaction(&mut tx, units, undo, inbox).await {
+    match in_transaction(&mut tx, units, undo, inbox, parts_of).await {
         Ok(verdicts) if verdicts.iter().any(Option::is_some) => {
             failpoints::hit("consume.before_commit");
             tx.commit().await?;
@@ -116,11 +122,12 @@ async fn in_transaction(
     units: &[Unit],
     undo: Undo,
     inbox: &SqlInbox,
+    parts_of: impl FnOnce(&[bool]) -> Vec<Part>,
 ) -> Result<Vec<Option<Verdict>>, Broken> {
     let claimants: Vec<Claimant<'_>> = units.iter().map(claimant).collect();
     let claimed = claims::claim_all(tx, &claimants).await?;
     failpoints::hit("consume.after_inbox_insert");
-    let handled = run_all(tx, units, &claimed, undo).await?;
+    let handled = run_all(tx, units, parts_of(&claimed), undo).await?;
     failpoints::hit("consume.after_effect_before_outbox");
     let open = |index: &usize| claimed[*index] && handled[*index].is_none();
     let open: Vec<_> = (0..units.len()).filter(open).map(|index| claimants[index]).collect();
@@ -144,18 +151,20 @@ async fn in_transaction(
 }
 
 /// Calls the handlers of the claimed units. None for each unit that is left to a transaction of its own.
-async fn run_all(tx: &mut Tx, units: &[Unit], claimed: &[bool], undo: Undo) -> Result<Vec<Option<Handled>>, Broken> {
+async fn run_all(tx: &mut Tx, units: &[Unit], parts: Vec<Part>, undo: Undo) -> Result<Vec<Option<Handled>>, Broken> {
     let begun = Instant::now();
     if undo == Undo::Part {
         tx.begin_parts().await?;
     }
     let mut all = vec![None; units.len()];
-    for part in parts(units, claimed) {
+    for part in parts {
         if begun.elapsed() > patience::limit(SHARED_MAX) {
             break;
         }
-        let about = part.units.clone();
-        match run(tx, part, units, undo).await? {
+        let (about, part_begun) = (part.units.clone(), Instant::now());
+        let ran = run(tx, part, units, undo).await?;
+        charge(about.iter().map(|&index| &units[index]), part_begun);
+        match ran {
             Ran::Handled(handled) => {
                 about.into_iter().zip(handled).for_each(|(index, handled)| all[index] = Some(handled));
             }
@@ -165,8 +174,16 @@ async fn run_all(tx: &mut Tx, units: &[Unit], claimed: &[bool], undo: Undo) -> R
             Ran::Blocked => break,
         }
     }
+    let handlers_ended = Instant::now();
     tx.send_deferred().await?;
+    charge(units.iter(), handlers_ended);
     Ok(all)
+}
+
+/// Divides the time since `begun` among the handlers of the units.
+fn charge<'a>(units: impl ExactSizeIterator<Item = &'a Unit>, begun: Instant) {
+    let each = begun.elapsed() / u32::try_from(units.len().max(1)).unwrap_or(u32::MAX);
+    units.for_each(|unit| unit.incoming.handler_time.add(each));
 }
 
 /// Runs one part.

@@ -11,7 +11,7 @@ use crate::delivery::registry::{Prepared, PreparedBatch};
 pub(crate) struct Part {
     /// The indexes of the units that the call handles.
     pub(crate) units: Vec<usize>,
-    pub(super) handler: Handler,
+    pub(crate) handler: Handler,
 }
 
 pub(crate) enum Handler {

@@ -15,7 +15,7 @@ use super::run::Run;
 use crate::delivery::registry::LibraryClaims;
 use crate::delivery::{ErasedSubscriber, Execution, Incoming};
 use crate::handler::failure::{Failure, OrReject};
-use crate::handler::remote::library::{EVENT, Endpoint, JSON};
+use crate::handler::remote::library::{EVENT, EVENTS, Endpoint, JSON};
 use crate::store::postgres::remote::ticket::{self, Purpose};
 use crate::store::postgres::{SqlInbox, calls};
 
@@ -71,7 +71,7 @@ pub(super) async fn apply(
         let key = calls::key(inbox, first.id(), name);
         match list {
             [_] => endpoint.post(EVENT, key, encoded.remove(0), None).await?.body.map(drop)?,
-            _ => endpoint.post_list(&[key], &encoded).await?,
+            _ => endpoint.post_list(EVENTS, &[key], &encoded).await?.body.map(drop)?,
         }
         if has_unapplied(inbox, run, name, &Vec::from_iter(list.iter().map(|it| it.id()))).await? {
             let has_restarted = ticket::server(inbox).await? != server;

@@ -3,7 +3,6 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use sqlx::PgPool;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
@@ -78,7 +77,8 @@ pub(super) async fn find(
 
 async fn answer_all(inbox: SqlInbox) {
     while let Some(batch) = inbox.lookups.take() {
-        let (answers, is_shared) = (inbox.ask(query(&inbox.pool, &batch)).await, batch.len() > 1);
+        let deliveries = Vec::from_iter(batch.iter().map(|lookup| (&*lookup.incoming, lookup.subscriber)));
+        let (answers, is_shared) = (find_all(&inbox, &deliveries).await, batch.len() > 1);
         // A delivery that was aborted no longer listens.
         match answers {
             Ok(found) => batch.into_iter().zip(found).for_each(|(lookup, found)| drop(lookup.reply.send(Ok(found)))),
@@ -90,28 +90,24 @@ async fn answer_all(inbox: SqlInbox) {
     }
 }
 
-async fn query(pool: &PgPool, batch: &[Lookup]) -> sqlx::Result<Vec<Answer>> {
-    let ids: Vec<Uuid> = batch.iter().map(|lookup| lookup.incoming.id()).collect();
-    let subscribers: Vec<&str> = batch.iter().map(|lookup| lookup.subscriber).collect();
-    let keys: Vec<&str> = batch.iter().map(|lookup| lookup.incoming.key()).collect();
-    // The range of ids lets the planner skip the partitions of other days.
+/// Looks up the deliveries with one query, in their order.
+pub(super) async fn find_all(inbox: &SqlInbox, deliveries: &[(&Incoming, &str)]) -> Result<Vec<Answer>, Outage> {
+    let ids: Vec<Uuid> = deliveries.iter().map(|(incoming, _)| incoming.id()).collect();
+    let subscribers: Vec<&str> = deliveries.iter().map(|(_, subscriber)| *subscriber).collect();
+    let keys: Vec<&str> = deliveries.iter().map(|(incoming, _)| incoming.key()).collect();
     let select = sqlx::query!(
         r#"
-        select (select i.no_effect is distinct from 'dead_letter' from mesh.inbox i
-                where i.event_id = d.event_id and i.subscriber = d.subscriber and i.event_id between $4 and $5) as is_settled,
-               exists (select from mesh.blocked(d.subscriber, d.key, d.event_id)) as "has_dead_letter!",
-               d.subscriber in (select subscriber from mesh.rebuild where state in ('resetting', 'feeding')) as "is_rebuilding!",
-               extract(epoch from pg_postmaster_start_time())::text as "server!"
-        from unnest($1::uuid[], $2::text[], $3::text[]) with ordinality as d (event_id, subscriber, key, position)
-        order by d.position
+        select is_settled, has_dead_letter as "has_dead_letter!", is_rebuilding as "is_rebuilding!", server as "server!"
+        from mesh.look_up($1, $2, $3)
         "#,
         &ids,
         &subscribers as &[&str],
         &keys as &[&str],
-        ids.iter().min().copied(),
-        ids.iter().max().copied(),
     );
-    let answers = select.fetch_all(pool).await?.into_iter().map(|row| {
+    let rows = inbox.ask(select.fetch_all(&inbox.pool)).await?;
+    // Connecting reveals a rollback of the database, so this check follows the query.
+    inbox.require_verified()?;
+    let answers = rows.into_iter().map(|row| {
         let state = match (row.is_settled, row.has_dead_letter) {
             (Some(true), _) => State::Settled,
             _ if row.is_rebuilding => State::Rebuilding,

@@ -2,6 +2,7 @@
 //!
 //! The inbox decides, not the reply: a delivery is settled if and only if its claim is found committed.
 
+pub(super) mod list;
 pub(super) mod lookup;
 mod request;
 pub(super) mod ticket;
@@ -17,7 +18,6 @@ use crate::delivery::remote::ProgramCommits;
 use crate::delivery::{Ended, Execution, Outage, Verdict};
 use crate::handler::failure::Failure;
 use crate::handler::remote::ClosedConnection;
-use crate::handler::tx::Worker;
 use lookup::{Answer, State};
 use ticket::Purpose;
 
@@ -54,13 +54,8 @@ pub(super) async fn run(
             ended => return Ok(ended),
         }
     }
-    let sending = match redo {
-        Some(_) => Sending::Redo,
-        None if attempt == 1 && letter.is_none() => Sending::First,
-        None => Sending::Alone,
-    };
     let post = |sending| post(inbox, &execution, remote, &before.server, redo, sending);
-    let mut posted = post(sending).await;
+    let mut posted = post(if redo.is_some() { Sending::Redo } else { Sending::Usual }).await;
     failpoints::hit("consume.before_commit");
     let mut after = look_up(inbox, &execution).await?;
     // The lookup comes first: a program that claimed and then crashed would answer the resend with success.
@@ -70,6 +65,7 @@ pub(super) async fn run(
     }
     Ok(match (after.state, posted) {
         (State::Settled, posted) => {
+            let has_failed = posted.is_err();
             // After an outage the program has not had this request, so the claim is that of another.
             let may_be_partial = |failure: &Failure| !remote.is_of_library() && !matches!(failure, Failure::Outage(_));
             if let Some(failure) = posted.err().filter(may_be_partial) {
@@ -81,8 +77,9 @@ pub(super) async fn run(
                     .ask(async { attempts::forget(&mut *inbox.pool.acquire().await?, incoming.id(), name).await })
                     .await?;
             }
-            if !remote.subscriber().publishes.is_empty() {
-                inbox.context.wake.events_committed();
+            // A request that has succeeded has woken the relay already.
+            if has_failed {
+                wake_relay(inbox, remote);
             }
             Ended::Settled(Verdict::Handled)
         }
@@ -118,12 +115,13 @@ async fn report_failure_after_claim(
 }
 
 async fn look_up(inbox: &SqlInbox, execution: &Execution<Letter>) -> Result<Answer, Outage> {
-    let found = lookup::find(inbox, execution.incoming.clone(), execution.name).await?;
-    // Connecting reveals a rollback of the database, so this check follows the query.
-    if inbox.database.worker != Worker::Recovery && !inbox.context.history.is_verified() {
-        return Err(inbox.context.history.standing().refusal().into());
+    lookup::find(inbox, execution.incoming.clone(), execution.name).await
+}
+
+fn wake_relay(inbox: &SqlInbox, remote: &dyn RemoteClaim) {
+    if !remote.subscriber().publishes.is_empty() {
+        inbox.context.wake.events_committed();
     }
-    Ok(found)
 }
 
 async fn post(
@@ -138,5 +136,8 @@ async fn post(
         return Err(Failure::Reject(anyhow!("a replay posts only to the program that it starts: make `url` a path")));
     }
     let ticket = ticket::encode(inbox, execution, remote, server, purpose)?;
-    remote.post(calls::key(inbox, execution.incoming.id(), execution.name), &ticket, sending).await
+    let took = remote.post(calls::key(inbox, execution.incoming.id(), execution.name), &ticket, sending).await?;
+    execution.incoming.handler_time.add(took);
+    wake_relay(inbox, remote);
+    Ok(())
 }

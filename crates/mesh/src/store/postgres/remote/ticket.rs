@@ -62,10 +62,12 @@ struct RequestTicket<'a> {
     purpose: Purpose,
 }
 
-/// Why a library gets an event, other than for a delivery or a redrive.
+/// Why a library gets an event, other than for a single delivery or a redrive.
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(in crate::store::postgres) enum Purpose {
+    /// It is in a list, whose transaction starts handlers for this many milliseconds, and leaves the other deliveries.
+    Batch(u64),
     /// The run of a rebuild.
     Rebuild(i32),
     Rehearsal(()),

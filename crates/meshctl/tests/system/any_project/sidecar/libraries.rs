@@ -14,6 +14,7 @@ mod replays;
 mod sagas;
 mod tickets;
 
+use super::suite::bursts::{self, Burst};
 use super::suite::deliveries::the_handlers_of_a_batch_are_kept_apart;
 use super::suite::{self, Adapter, DJANGO, DRIZZLE, PG, PRISMA, PSYCOPG, SQLALCHEMY};
 
@@ -21,6 +22,7 @@ async fn keeps_every_guarantee(adapter: Adapter) {
     let (probe, mut replica) = suite::outages::started_without_a_database(adapter).await;
     // Batches come first: a sidecar that has seen slow deliveries, as the other checks cause, is slow to try one.
     the_handlers_of_a_batch_are_kept_apart(&probe, &replica).await;
+    Burst::begin(&probe, &replica).await.finish(&probe, &replica).await;
     suite::keeps_every_guarantee(&probe, &mut replica).await;
     suite::outages::short_ones_use_no_attempt(&probe, &replica).await;
 }
@@ -49,6 +51,7 @@ async fn django_keeps_every_guarantee() {
 async fn survives_every_outage(adapter: Adapter) {
     let (probe, replica) = suite::outages::started_without_a_database(adapter).await;
     the_handlers_of_a_batch_are_kept_apart(&probe, &replica).await;
+    bursts::a_handler_without_a_batch_has_its_own_transaction(&probe, &replica, "opted-out").await;
     suite::outages::short_ones_use_no_attempt(&probe, &replica).await;
     outages::a_standby_is_waited_for(&probe, &replica).await;
     outages::long_ones_fail_no_attempt(&probe, &replica).await;

@@ -112,7 +112,7 @@ const LEAVE_STATE: &str = "
     create function leave_state() returns trigger language plpgsql as $$
     begin
         new.note := concat_ws(' ', 'found', nullif(current_setting('app.' || 'tenant', true), ''), to_regclass('scratch'),
-                              nullif(current_setting('lock_timeout'), '0'));
+                              case current_setting('lock_timeout') when '1h' then '1h' end);
         perform set_config('app.tenant', new.key, true), set_config('lock_timeout', '1h', true);
         create temporary table if not exists scratch (n int) on commit drop;
         return new;

@@ -1,6 +1,7 @@
 //! The checks that every adapter of the libraries has to pass, on the service `probe` that each library has in `tests/probe`.
 
 pub(crate) mod acts;
+pub(crate) mod bursts;
 pub(crate) mod deliveries;
 mod handlers;
 pub(crate) mod language;

@@ -23,6 +23,7 @@ pub(crate) struct Probe {
     pub(crate) postgres: Postgres,
     /// The programs' way to the database, unless a replica has its own.
     pub(crate) link: Proxy,
+    pub(super) adapter: Adapter,
     program: Program,
 }
 
@@ -100,7 +101,7 @@ impl Probe {
         assert!(migration.wait_exit(PATIENCE).await.unwrap().success(), "{}", migration.log_tail(40));
         let pool = PgPoolOptions::new().acquire_timeout(PATIENCE).connect(&url).await.unwrap();
         let link = Proxy::start(postgres.address()).await.unwrap();
-        Self { project, pool, nats, postgres, link, program }
+        Self { project, pool, nats, postgres, link, adapter: Adapter(language, adapter), program }
     }
 
     /// The URL of the database, past any proxy.

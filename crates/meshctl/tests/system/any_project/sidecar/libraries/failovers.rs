@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use crate::any_project::sidecar::execute;
+use crate::any_project::sidecar::suite::bursts::Burst;
 use crate::any_project::sidecar::suite::orders::{CANCELLED, begin, expire, finish};
 use crate::any_project::sidecar::suite::probe::Probe;
 use crate::any_project::sidecar::suite::{Adapter, PG, PSYCOPG, acts, loans};
@@ -20,6 +21,7 @@ async fn lost_work_is_redone_and_goes_on(adapter: Adapter) {
         .await;
     let standby = probe.postgres.replica().await.unwrap();
     probe.postgres.leave_behind(&standby).await.unwrap();
+    let burst = Burst::begin(&probe, &replica).await;
     for id in ["open", "late"] {
         begin(&probe, &replica, id).await;
     }
@@ -59,6 +61,7 @@ async fn lost_work_is_redone_and_goes_on(adapter: Adapter) {
     finish(&replica, "open", "a").await;
     probe.until_stored("open", "| order_placed part_done part_done part_done order_completed").await;
     probe.assert_stored("late", CANCELLED).await;
+    burst.finish(&probe, &replica).await;
 }
 
 #[tokio::test]

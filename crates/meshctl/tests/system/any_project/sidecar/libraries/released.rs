@@ -13,7 +13,7 @@ use crate::any_project::sidecar::suite::language::{
     Language, add_to_python_path, bundle_probe, empty_project, succeeds,
 };
 use crate::any_project::sidecar::suite::probe::{Probe, Replica};
-use crate::any_project::sidecar::suite::{Adapter, PG, PSYCOPG, deliveries, orders, repairs, requests};
+use crate::any_project::sidecar::suite::{Adapter, PG, PSYCOPG, bursts, deliveries, orders, repairs, requests};
 use crate::any_project::travel::checkout;
 
 /// Names the built checkout of a release, whose archives are then written before all are checked.
@@ -61,6 +61,7 @@ async fn beside_todays_sidecar(language: Language, adapter: Adapter, archive: &P
 
     deliveries::prepare(&probe).await;
     deliveries::a_bad_delivery_does_not_fail_its_batch(&probe, &replica).await;
+    bursts::a_handler_without_a_batch_has_its_own_transaction(&probe, &replica, "released").await;
     requests::the_outcome_has_the_trace_and_the_context_of_its_request(&replica).await;
     requests::one_idempotency_key_has_one_effect(&probe, &replica).await;
     deliveries::a_duplicate_has_no_effect(&probe, &replica).await;
@@ -84,8 +85,11 @@ async fn upgrade_library(project: &Project) -> PathBuf {
 async fn goes_on_after_a_restart(probe: &Probe, replica: &mut Replica) {
     // `sync` refuses a description that changes a released schema.
     probe.project.expect(0, "sync").await;
+    let batches = probe.project.read(SUBSCRIBERS).matches("\nbatch = ").count();
+    assert_eq!(batches, 1, "only the subscriber that asks for batches has them");
     replica.program.kill9().await;
     replica.program = probe.start_program(replica.address()).await;
+    bursts::a_handler_without_a_batch_has_its_own_transaction(probe, replica, "upgraded").await;
     orders::finish(replica, "open", "b").await;
     probe.until_stored("open", orders::COMPLETED).await;
     replica.expect(202, "/holds", &[], json!({ "id": "seat" })).await;

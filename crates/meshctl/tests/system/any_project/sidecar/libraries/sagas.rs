@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use testkit::wait;
 
 use super::{PG, PSYCOPG};
+use crate::any_project::sidecar::suite::bursts::Burst;
 use crate::any_project::sidecar::suite::orders::{CANCELLED, COMPLETED, begin, expire, finish, phone};
 use crate::any_project::sidecar::suite::probe::{Probe, Replica};
 use crate::any_project::sidecar::{PATIENCE, until_printed};
@@ -94,14 +95,8 @@ async fn two_replicas_share_sagas_requests_and_cron() {
     shared.await.unwrap();
     each_cron_run_is_published_once(&probe).await;
 
-    let ids = ["w", "x", "y", "z"];
-    for id in ids {
-        begin(&probe, &first, id).await;
-    }
+    let burst = Burst::begin(&probe, &first).await;
     assert!(first.sidecar.shutdown(PATIENCE).await.success());
     first.program.kill9().await;
-    for id in ids {
-        finish(&second, id, "b").await;
-        probe.until_stored(id, COMPLETED).await;
-    }
+    burst.finish(&probe, &second).await;
 }

@@ -1,0 +1,177 @@
+//! Gathers the requests or deliveries that arrive during a transaction, so that they can share the next one.
+//!
+//! Each runs in a task of its own. The one that has waited longest leads the next group, and runs it for all its members.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use futures_util::future::OptionFuture;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
+
+use super::sharing::{Run, Sample, Sharing};
+use super::surge::Surge;
+
+/// The members that wait, of the type `M`.
+#[derive(Debug)]
+pub(crate) struct Gathering<M> {
+    state: Mutex<State<M>>,
+    /// Held by the member that forms the next group.
+    lead: tokio::sync::Mutex<()>,
+    /// Wakes that member when a transaction has ended, or a full batch waits.
+    changed: Notify,
+}
+
+#[derive(Debug)]
+struct State<M> {
+    /// By the number of their arrival.
+    waiting: BTreeMap<u64, M>,
+    arrivals: u64,
+    sharing: Sharing,
+    surge: Surge,
+}
+
+/// A transaction that the next group may have to wait for, until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Turn<'a, M> {
+    gathering: &'a Gathering<M>,
+    run: Run,
+    sample: Option<Sample>,
+}
+
+/// Removes a member whose task was cancelled while it waited.
+struct Place<'a, M> {
+    gathering: &'a Gathering<M>,
+    arrival: u64,
+}
+
+impl<M> Gathering<M> {
+    /// A group has at most `most` members.
+    pub(crate) fn new(most: usize) -> Self {
+        let state =
+            State { waiting: BTreeMap::new(), arrivals: 0, sharing: Sharing::new(most), surge: Surge::default() };
+        Self { state: Mutex::new(state), lead: tokio::sync::Mutex::default(), changed: Notify::new() }
+    }
+
+    /// Returns `None` once another member's group has taken this one. Otherwise it returns the group that the caller has to run
+    /// now, with its own member first.
+    pub(crate) async fn join(&self, member: M) -> Option<(Vec<M>, Turn<'_, M>)> {
+        let place = self.enter(member);
+        let _lead = self.lead.lock().await;
+        let lingers_until = {
+            let state = self.state();
+            state.waiting.get(&place.arrival)?;
+            state.surge.start_at(state.waiting.len(), Instant::now())
+        };
+        OptionFuture::from(lingers_until.map(sleep_until)).await;
+        loop {
+            let overdue_at = {
+                let (mut state, now) = (self.state(), Instant::now());
+                if let size @ 1.. = state.sharing.start(state.waiting.len(), now) {
+                    let (members, run) = state.take(place.arrival, size, now);
+                    return Some((members, Turn { gathering: self, run, sample: None }));
+                }
+                state.sharing.overdue_at(now)
+            };
+            tokio::select! {
+                () = self.changed.notified() => {}
+                Some(()) = OptionFuture::from(overdue_at.map(sleep_until)) => {}
+            }
+        }
+    }
+
+    fn enter(&self, member: M) -> Place<'_, M> {
+        let mut state = self.state();
+        state.arrivals += 1;
+        let arrival = state.arrivals;
+        state.waiting.insert(arrival, member);
+        if state.waiting.len() >= state.sharing.size() {
+            self.changed.notify_one();
+        }
+        Place { gathering: self, arrival }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State<M>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<M> State<M> {
+    fn take(&mut self, leader: u64, size: usize, now: Instant) -> (Vec<M>, Run) {
+        let mut members = Vec::from_iter(self.waiting.remove(&leader));
+        members.extend(std::iter::from_fn(|| Some(self.waiting.pop_first()?.1)).take(size - 1));
+        self.surge.batch_began(size, now);
+        (members, self.sharing.began(size, now))
+    }
+}
+
+impl<M> Turn<'_, M> {
+    /// Ends the turn, and lets the size of later groups follow from it.
+    pub(crate) fn end_with(mut self, sample: Sample) {
+        self.sample = Some(sample);
+    }
+}
+
+impl<M> Drop for Turn<'_, M> {
+    fn drop(&mut self) {
+        self.gathering.state().sharing.ended(self.run, self.sample.take(), Instant::now());
+        self.gathering.changed.notify_one();
+    }
+}
+
+impl<M> Drop for Place<'_, M> {
+    fn drop(&mut self) {
+        self.gathering.state().waiting.remove(&self.arrival);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures_util::FutureExt;
+    use futures_util::future::join_all;
+
+    use super::*;
+
+    /// A gathering that has measured a quick handler.
+    async fn measured(most: usize) -> Gathering<usize> {
+        let gathering = Gathering::new(most);
+        let (members, turn) = gathering.join(0).await.unwrap();
+        assert_eq!(members, [0]);
+        turn.end_with(Sample { handlers: vec![Duration::ZERO], settled: 1 });
+        gathering
+    }
+
+    async fn groups(gathering: &Gathering<usize>, members: impl Iterator<Item = usize>) -> Vec<Vec<usize>> {
+        let led = join_all(members.map(|member| async move { Some(gathering.join(member).await?.0) })).await;
+        led.into_iter().flatten().collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn those_that_arrive_during_a_transaction_share_the_next_as_soon_as_it_has_ended() {
+        let (gathering, begun) = (measured(10).await, Instant::now());
+        let first = gathering.join(0).await.unwrap();
+        let (groups, ()) = tokio::join!(groups(&gathering, 1..=3), async { drop(first) });
+        assert_eq!((groups, begun.elapsed()), (vec![vec![1, 2, 3]], Duration::ZERO));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stuck_transaction_holds_up_no_full_group_and_the_rest_only_until_it_is_overdue() {
+        let (gathering, begun) = (measured(10).await, Instant::now());
+        let _stuck = gathering.join(0).await.unwrap();
+        assert_eq!(groups(&gathering, 1..=10).await, [Vec::from_iter(1..=10)]);
+        assert_eq!(begun.elapsed(), Duration::ZERO);
+        assert_eq!(groups(&gathering, 1..=9).await, [Vec::from_iter(1..=9)]);
+        assert_eq!(begun.elapsed(), Duration::from_millis(50));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_that_was_cancelled_is_in_no_group() {
+        let gathering = measured(10).await;
+        let first = gathering.join(0).await.unwrap();
+        assert!(gathering.join(1).now_or_never().is_none());
+        drop(first);
+        assert_eq!(groups(&gathering, 2..=2).await, [[2]]);
+    }
+}

@@ -1,0 +1,110 @@
+//! Runs a list of one library subscriber's first deliveries. A verdict of `None` leaves a delivery to be posted alone.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+
+use super::lookup::{self, Answer, State};
+use super::ticket::{self, Purpose};
+use super::wake_relay;
+use crate::base::{failpoints, patience};
+use crate::delivery::batch::SHARED_MAX;
+use crate::delivery::registry::{AskedList, LibrarySteps, RemoteClaim};
+use crate::delivery::{BatchError, Execution, Outage, Unit, Verdict};
+use crate::handler::remote::library::{EVENTS, Endpoint};
+use crate::store::postgres::batch::parts::{Handler, Part};
+use crate::store::postgres::batch::{self, Undo};
+use crate::store::postgres::{SqlInbox, calls};
+
+type Verdicts = Vec<Option<Verdict>>;
+
+/// A delivery in a list that the program claims.
+struct Claim {
+    /// Its index among the units.
+    unit: usize,
+    remote: Arc<dyn RemoteClaim>,
+    cloud_event: String,
+}
+
+pub(in crate::store::postgres) async fn run(inbox: &SqlInbox, units: Vec<Unit>) -> Result<Verdicts, BatchError> {
+    let Some(subscriber) = units.first().map(|unit| Arc::clone(&unit.subscriber)) else { return Ok(Vec::new()) };
+    if let Some(claims) = subscriber.library_claims() {
+        return claimed_by_program(inbox, &units, claims.endpoint).await.map_err(|Outage(why)| BatchError::Outage(why));
+    }
+    match subscriber.library_steps() {
+        Some(steps) => committed_here(inbox, units, steps).await,
+        None => Ok(vec![None; units.len()]),
+    }
+}
+
+/// As for a single delivery, the inbox decides and not the answer.
+async fn claimed_by_program(inbox: &SqlInbox, units: &[Unit], endpoint: &Endpoint) -> Result<Verdicts, Outage> {
+    let deliveries = Vec::from_iter(units.iter().map(|unit| (&*unit.incoming, unit.subscriber.name())));
+    let key = |unit: usize| calls::key(inbox, deliveries[unit].0.id(), deliveries[unit].1);
+    let before = lookup::find_all(inbox, &deliveries).await?;
+    let mut listed = claims(inbox, units, &before);
+    listed.retain(|claim| !endpoint.is_suspect(key(claim.unit)));
+    let mut verdicts = vec![None; units.len()];
+    if listed.len() < 2 {
+        return Ok(verdicts);
+    }
+    let keys = Vec::from_iter(listed.iter().map(|claim| key(claim.unit)));
+    let events = Vec::from_iter(listed.iter_mut().map(|claim| std::mem::take(&mut claim.cloud_event)));
+    match endpoint.post_list(EVENTS, &keys, &events).await.and_then(|answer| answer.handler_times()) {
+        Ok(times) => {
+            listed.iter().zip(times).for_each(|(claim, time)| units[claim.unit].incoming.handler_time.add(time))
+        }
+        Err(error) => {
+            tracing::debug!(%error, count = listed.len(), "a list has failed; its deliveries are posted alone")
+        }
+    }
+    wake_relay(inbox, &*listed[0].remote);
+    failpoints::hit("consume.before_commit");
+    let after = lookup::find_all(inbox, &deliveries).await?;
+    for Claim { unit, .. } in listed {
+        verdicts[unit] = (after[unit].state == State::Settled).then_some(Verdict::Handled);
+    }
+    Ok(verdicts)
+}
+
+/// The open deliveries that can be read. Of the steps that concern one saga's state, only the first is among them.
+fn claims(inbox: &SqlInbox, units: &[Unit], found: &[Answer]) -> Vec<Claim> {
+    let purpose = Purpose::Batch(u64::try_from(patience::limit(SHARED_MAX).as_millis()).unwrap_or(u64::MAX));
+    let mut saga_keys = HashSet::new();
+    let claim = |(index, (unit, found)): (usize, (&Unit, &Answer))| {
+        let _in_its_trace = unit.span.enter();
+        let remote = Arc::clone(&unit.subscriber).prepare(&unit.incoming, 1).ok()?.remote_claim()?;
+        let step = remote.step().ok()?;
+        if found.state != State::Open || step.is_some_and(|step| !saga_keys.insert(step.key.to_ascii_lowercase())) {
+            return None;
+        }
+        let (name, incoming) = (unit.subscriber.name(), Arc::clone(&unit.incoming));
+        let execution = Execution { name, incoming, attempt: 1, letter: None };
+        let ticket = ticket::encode(inbox, &execution, &*remote, &found.server, Some(&purpose)).ok()?;
+        Some(Claim { unit: index, cloud_event: remote.cloud_event(&ticket).ok()?, remote })
+    };
+    units.iter().zip(found).enumerate().filter_map(claim).collect()
+}
+
+/// Asks pure steps, and then commits their answers as a batch of the runtime's own.
+async fn committed_here(
+    inbox: &SqlInbox,
+    units: Vec<Unit>,
+    steps: Arc<dyn LibrarySteps>,
+) -> Result<Verdicts, BatchError> {
+    let deliveries = Vec::from_iter(units.iter().map(|unit| (&*unit.incoming, &unit.span)));
+    let asked = inbox.ask(Arc::clone(&steps).ask_all(&deliveries, &inbox.pool, inbox.context.name).map(Ok)).await;
+    let asked = asked.map_err(|Outage(why)| BatchError::Outage(why))?;
+    let AskedList { places, asked, turns: _turns } =
+        asked.map_err(|failure| BatchError::Failed(failure.to_string()))?;
+    let listed = Vec::from_iter(places.iter().map(|&place| units[place].clone()));
+    let one_part = |claimed: &[bool]| {
+        let (units, asked) = asked.into_iter().enumerate().filter(|(index, _)| claimed[*index]).unzip();
+        vec![Part { units, handler: Handler::Many(steps.prepare_commit(asked)) }]
+    };
+    let committed = inbox.context.links.bound(batch::attempt(inbox, &listed, Undo::All, one_part)).await?;
+    let mut verdicts = vec![None; units.len()];
+    places.into_iter().zip(committed).for_each(|(place, verdict)| verdicts[place] = verdict);
+    Ok(verdicts)
+}
