@@ -3,6 +3,7 @@
 A pool has no public way to change its callbacks after its construction, so this module uses private attributes.
 """
 
+from collections import deque
 from collections.abc import Callable
 from functools import cache
 from threading import Lock
@@ -46,6 +47,18 @@ def adopt(pool: Any, sentinel: Sentinel, *, is_async: bool) -> None:
     # up, it tries again for the next caller.
     if not pool._reconnect_failed:
         pool.reconnect_timeout = min(pool.reconnect_timeout, limit(CONNECT_SECONDS))
+
+
+class _LastInFirstOut(deque[Any]):
+    """The idle connections of a pool, which returns one with `append` and takes one with `popleft`."""
+
+    def append(self, connection: Any) -> None:
+        self.appendleft(connection)
+
+
+def reuse_last_connection(pool: Any) -> None:
+    """Makes a new pool hand out the connection that was used last, whose backend has its plans made and cached."""
+    pool._pool = _LastInFirstOut()
 
 
 async def connect_apart(pool: Any) -> Any:

@@ -54,7 +54,9 @@ class _OnPool(Adapter[Db]):
                 await invoke(kind.check_connection, db)
 
         options["check"] = check if self.is_async else lambda db: drive(check(db))
-        return kind(url, configure=_read_committed, **options)
+        pool = kind(url, configure=_read_committed, **options)
+        _pools.reuse_last_connection(pool)
+        return pool
 
     @asynccontextmanager
     async def _checked_out(self) -> AsyncIterator[tuple[Any, Watch]]:
