@@ -10,7 +10,6 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 use super::sharing::{Run, Sample, Sharing};
-use super::surge::Surge;
 
 /// The members that wait, of the type `M`.
 #[derive(Debug)]
@@ -28,7 +27,6 @@ struct State<M> {
     waiting: BTreeMap<u64, M>,
     arrivals: u64,
     sharing: Sharing,
-    surge: Surge,
 }
 
 /// A transaction that the next group may have to wait for, until this is dropped.
@@ -48,8 +46,7 @@ struct Place<'a, M> {
 impl<M> Gathering<M> {
     /// A group has at most `most` members.
     pub(crate) fn new(most: usize) -> Self {
-        let state =
-            State { waiting: BTreeMap::new(), arrivals: 0, sharing: Sharing::new(most), surge: Surge::default() };
+        let state = State { waiting: BTreeMap::new(), arrivals: 0, sharing: Sharing::new(most) };
         Self { state: Mutex::new(state), lead: tokio::sync::Mutex::default(), changed: Notify::new() }
     }
 
@@ -61,7 +58,7 @@ impl<M> Gathering<M> {
         let lingers_until = {
             let state = self.state();
             state.waiting.get(&place.arrival)?;
-            state.surge.start_at(state.waiting.len(), Instant::now())
+            state.sharing.lingers_until(state.waiting.len(), Instant::now())
         };
         OptionFuture::from(lingers_until.map(sleep_until)).await;
         loop {
@@ -100,7 +97,6 @@ impl<M> State<M> {
     fn take(&mut self, leader: u64, size: usize, now: Instant) -> (Vec<M>, Run) {
         let mut members = Vec::from_iter(self.waiting.remove(&leader));
         members.extend(std::iter::from_fn(|| Some(self.waiting.pop_first()?.1)).take(size - 1));
-        self.surge.batch_began(size, now);
         (members, self.sharing.began(size, now))
     }
 }

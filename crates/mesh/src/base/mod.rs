@@ -16,6 +16,5 @@ pub mod metrics;
 pub(crate) mod ops;
 pub(crate) mod patience;
 pub(crate) mod sharing;
-pub(crate) mod surge;
 pub mod telemetry;
 pub(crate) mod text_file;

@@ -8,11 +8,15 @@
 //! transaction's own statements and its commit, which are its *overhead*. The size of a batch follows from the ratio of the two, and
 //! therefore stays the same when the whole machine slows down.
 
+mod surge;
+
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
+
+use surge::Surge;
 
 /// The handlers of a batch may take this many times as long as its overhead.
 const OVERHEADS: u32 = 10;
@@ -60,6 +64,7 @@ pub(crate) struct Sharing {
     running: HashMap<Run, Running>,
     /// The transaction that began last.
     latest: Run,
+    surge: Surge,
 }
 
 /// Names a running transaction.
@@ -87,7 +92,16 @@ impl Sharing {
     /// With a `most` of 1, nothing shares and nothing waits.
     pub(crate) fn new(most: usize) -> Self {
         let (running, allowed) = (HashMap::new(), f64::from(count(most)));
-        Self { most, allowed, handler: None, overhead: Duration::ZERO, contended: 0, running, latest: Run(0) }
+        Self {
+            most,
+            allowed,
+            handler: None,
+            overhead: Duration::ZERO,
+            contended: 0,
+            running,
+            latest: Run(0),
+            surge: Surge::default(),
+        }
     }
 
     /// How many of the `ready` messages or requests start now, in one transaction.
@@ -103,6 +117,11 @@ impl Sharing {
         }
         let may_add = self.contended == 0 && (self.handler.is_some() || timely < SINGLES);
         if timely == 0 || (ready >= size && may_add) { ready.min(size) } else { 0 }
+    }
+
+    /// Until when the `ready` messages or requests wait for the rest of their burst, if they do.
+    pub(crate) fn lingers_until(&self, ready: usize, now: Instant) -> Option<Instant> {
+        self.surge.start_at(ready, self.overhead, now).filter(|_| ready < self.size())
     }
 
     /// The size of a full batch.
@@ -123,15 +142,13 @@ impl Sharing {
         self.running.values().map(|it| it.overdue_at).filter(|at| now < *at).min()
     }
 
-    pub(crate) fn is_idle(&self) -> bool {
-        self.running.is_empty()
-    }
-
     pub(crate) fn began(&mut self, size: usize, now: Instant) -> Run {
         let usual = self.overhead.min(BUDGET_MAX) + self.each().min(BUDGET_MAX) * count(size);
         let overdue_at = now + BUDGET_MIN + usual * 3;
+        self.surge.batch_began(size, now);
         self.latest = Run(self.latest.0 + 1);
-        self.running.insert(self.latest, Running { begun: now, overdue_at, began_beside_another: !self.is_idle() });
+        self.running
+            .insert(self.latest, Running { begun: now, overdue_at, began_beside_another: !self.running.is_empty() });
         self.latest
     }
 

@@ -14,7 +14,6 @@ use super::message::{KeepAlive, Pending};
 use super::work::{Answer, work, work_batch, work_calls};
 use crate::base::failpoints;
 use crate::base::sharing::{Run, Sample, Sharing};
-use crate::base::surge::Surge;
 use crate::delivery::{Delivery, Inbox};
 
 /// The maximum number of messages in one transaction.
@@ -32,7 +31,6 @@ pub(super) struct Workers<Context> {
     /// The tasks that count as workers. Those that make outside calls or park backlogs do not.
     runs: HashMap<Id, Run>,
     sharing: Sharing,
-    surge: Surge,
     /// Until when the first messages of a burst wait for the rest.
     lingers_until: Option<Instant>,
 }
@@ -71,9 +69,8 @@ type Ended<Context> = Result<(Id, Finished<Context>), JoinError>;
 impl<Context: 'static> Workers<Context> {
     /// Creates a set of at most `most` concurrent workers. Unless a subscriber `shares` transactions, each takes one message.
     pub(super) fn new(most: usize, shares: bool) -> Self {
-        let (tasks, sharing, surge) =
-            (JoinSet::new(), Sharing::new(if shares { BATCH_MAX } else { 1 }), Surge::default());
-        Self { tasks, work: HashMap::new(), most, runs: HashMap::new(), sharing, surge, lingers_until: None }
+        let sharing = Sharing::new(if shares { BATCH_MAX } else { 1 });
+        Self { tasks: JoinSet::new(), work: HashMap::new(), most, runs: HashMap::new(), sharing, lingers_until: None }
     }
 
     /// Waits for the next worker to finish. `None` if none is running.
@@ -94,7 +91,7 @@ impl<Context: 'static> Workers<Context> {
     /// Until when to start no worker for the `ready` messages, if they begin a burst.
     pub(super) fn linger(&mut self, ready: usize, now: Instant) -> Option<Instant> {
         self.lingers_until = match ready > 0 && self.runs.is_empty() {
-            true => self.lingers_until.or_else(|| self.surge.start_at(ready, now)).filter(|until| now < *until),
+            true => self.lingers_until.or_else(|| self.sharing.lingers_until(ready, now)).filter(|until| now < *until),
             false => None,
         };
         self.lingers_until
@@ -102,7 +99,6 @@ impl<Context: 'static> Workers<Context> {
 
     fn start<I: Inbox<Context = Context>>(&mut self, delivery: Delivery<I>, messages: Messages<Context>) {
         let work = work_of(&messages);
-        self.surge.batch_began(work.len(), Instant::now());
         let task = self.tasks.spawn(deliver(delivery, messages));
         self.runs.insert(task.id(), self.sharing.began(work.len(), Instant::now()));
         self.work.insert(task.id(), work);

@@ -63,7 +63,7 @@ impl<I: Inbox> Delivery<I> {
         }
         for (member, verdict) in members.into_iter().zip(verdicts) {
             // Only the end of the process keeps a member from listening.
-            drop(verdict.map(|verdict| member.verdict.send(verdict)));
+            let _ = verdict.map(|verdict| member.verdict.send(verdict));
         }
     }
 }

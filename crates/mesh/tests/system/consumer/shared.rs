@@ -12,7 +12,7 @@ use testkit::wait;
 use uuid::Uuid;
 
 use crate::probe::{Act, AnswerOpened, Answered, Entry, LOCK, Opened, service};
-use crate::world::{PATIENCE, World, execute};
+use crate::world::{PATIENCE, World};
 
 pub(super) const EVENTS: u32 = 200;
 

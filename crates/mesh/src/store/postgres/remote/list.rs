@@ -12,7 +12,7 @@ use crate::base::{failpoints, patience};
 use crate::delivery::batch::SHARED_MAX;
 use crate::delivery::registry::{AskedList, LibrarySteps, RemoteClaim};
 use crate::delivery::{BatchError, Execution, Outage, Unit, Verdict};
-use crate::handler::remote::library::{EVENTS, Endpoint};
+use crate::handler::remote::library::{self, EVENTS, Endpoint};
 use crate::store::postgres::batch::parts::{Handler, Part};
 use crate::store::postgres::batch::{self, Undo};
 use crate::store::postgres::{SqlInbox, calls};
@@ -51,12 +51,12 @@ async fn claimed_by_program(inbox: &SqlInbox, units: &[Unit], endpoint: &Endpoin
     }
     let keys = Vec::from_iter(listed.iter().map(|claim| key(claim.unit)));
     let events = Vec::from_iter(listed.iter_mut().map(|claim| std::mem::take(&mut claim.cloud_event)));
-    match endpoint.post_list(EVENTS, &keys, &events).await.and_then(|answer| answer.handler_times()) {
+    match endpoint.post_list(EVENTS, &keys, &events).await.and_then(library::Answer::handler_times) {
         Ok(times) => {
-            listed.iter().zip(times).for_each(|(claim, time)| units[claim.unit].incoming.handler_time.add(time))
+            listed.iter().zip(times).for_each(|(claim, time)| units[claim.unit].incoming.handler_time.add(time));
         }
         Err(error) => {
-            tracing::debug!(%error, count = listed.len(), "a list has failed; its deliveries are posted alone")
+            tracing::debug!(%error, count = listed.len(), "a list has failed; its deliveries are posted alone");
         }
     }
     wake_relay(inbox, &*listed[0].remote);

@@ -33,7 +33,7 @@ impl Language {
         let mut project = empty_project().await;
         let folder = project.root.join("library");
         let mut copy = project.command("sh");
-        let script = r#"mkdir library && cp "$0/../join-cases.json" . &&
+        let script = r#"mkdir library && cp "$0"/../*.json . &&
                         tar -cC "$0" --exclude=node_modules --exclude=dist --exclude=.venv --exclude='.*_cache' . | tar -xC library"#;
         copy.args(["-c", script]).arg(checkout("libraries").join(self.name()));
         assert_eq!(run(copy).await.code, 0);

@@ -1,0 +1,66 @@
+//! Decides whether work that finds its service free waits a moment for more. No I/O.
+//!
+//! Under load, events and requests arrive in bursts, as the batches of other services commit. If the first of a burst started at
+//! once, it would pay for a whole transaction and a sync of the stream, and the rest would wait behind it.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// A batch of this size shows a surge. With fewer, callers that wait for their results would lose more than batching gains.
+const BATCH_MIN: usize = 24;
+
+/// How long a surge lasts after such a batch.
+const LASTS: Duration = Duration::from_millis(250);
+
+/// A batch of this size does not wait for more.
+const BATCH_ENOUGH: usize = 64;
+
+/// The rest of a burst is waited for as long as a transaction's overhead, which the wait may save, but within these limits. So busy
+/// cores, on which a burst arrives slowly, do not split it into small batches.
+const LINGER_MIN: Duration = Duration::from_millis(3);
+const LINGER_MAX: Duration = Duration::from_millis(15);
+
+/// When the current surge ends, if there is one.
+#[derive(Debug, Default)]
+pub(super) struct Surge(Option<Instant>);
+
+impl Surge {
+    pub(super) fn batch_began(&mut self, size: usize, now: Instant) {
+        if size >= BATCH_MIN {
+            self.0 = Some(now + LASTS);
+        }
+    }
+
+    /// When a batch of `waiting` items should start, if not at once.
+    pub(super) fn start_at(&self, waiting: usize, overhead: Duration, now: Instant) -> Option<Instant> {
+        let is_surge = self.0.is_some_and(|end| now < end);
+        (is_surge && waiting < BATCH_ENOUGH).then(|| now + overhead.clamp(LINGER_MIN, LINGER_MAX))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_small_batch_soon_after_a_large_one_waits() {
+        let (mut surge, now) = (Surge::default(), Instant::now());
+        surge.batch_began(BATCH_MIN - 1, now);
+        assert_eq!(surge.start_at(1, Duration::ZERO, now), None, "a service with little load adds no delay");
+        surge.batch_began(BATCH_MIN, now);
+        assert_eq!(
+            [1, BATCH_ENOUGH].map(|waiting| surge.start_at(waiting, Duration::ZERO, now)),
+            [Some(now + LINGER_MIN), None]
+        );
+        assert_eq!(surge.start_at(1, Duration::ZERO, now + LASTS), None);
+    }
+
+    #[test]
+    fn the_wait_grows_with_the_overhead_up_to_its_limit() {
+        let (mut surge, now) = (Surge::default(), Instant::now());
+        surge.batch_began(BATCH_MIN, now);
+        let wait = |overhead| (surge.start_at(1, Duration::from_millis(overhead), now).unwrap() - now).as_millis();
+        assert_eq!([1, 8, 500].map(wait), [3, 8, 15]);
+    }
+}
