@@ -10,7 +10,7 @@
 //! reactions is a step with a transaction, and `orders` also notes the payment in a pure step, which is a fourth delivery.
 //!
 //! Restate has four partitions and keeps no finished journal, and its Rust application is built with thin LTO. DBOS starts workflows
-//! without a queue. The published comparison is `sagas --runs 5 --warm-up 5 --seconds 6`, with its rows in `--systems`.
+//! without a queue. The published comparison is `sagas --runs 5 --warm-up 4 --seconds 5`, with its rows in `--systems`.
 //!
 //! For a flame graph of the whole machine, run this beside `bench sagas` or `bench filled outbox 300000`:
 //!
