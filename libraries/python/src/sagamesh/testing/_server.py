@@ -42,7 +42,11 @@ def copy(url: str) -> Iterator[str]:
         try:
             yield parts._replace(path=f"/{name}").geturl()
         finally:
-            server.execute(SQL("drop database {} with (force)").format(Identifier(name)))
+            # `with (force)` fails for an ordinary role while autovacuum works in the database. A plain drop ends that.
+            server.execute(SQL("alter database {} allow_connections false").format(Identifier(name)))
+            clients = "pg_stat_activity where datname = %s and backend_type = 'client backend'"
+            server.execute(f"select pg_terminate_backend(pid) from {clients}", [name])
+            server.execute(SQL("drop database {}").format(Identifier(name)))
 
 
 def meshctl() -> str:
