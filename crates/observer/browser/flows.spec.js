@@ -128,7 +128,30 @@ test("filters and pages are in the address, and new flows are offered", { tag: "
   await expect(page.locator("#content")).toContainText("cursor");
 });
 
-// The shop's step is late after 30 s. The checks of all pages use that time, and no more: at 120 s the order is cancelled.
+test("every page is accessible in both themes and fits 360 px", { tag: "@shop" }, async ({ page }) => {
+  const pages = {
+    "/": "Overview",
+    "/flows": "Flows",
+    [`/flows/${seeded.hostile}`]: seeded.key,
+    "/flows/nobody-knows-this": "Flow not found",
+    "/graph": "Graph",
+    "/nowhere": "Not found",
+    "/dead": "Dead letters",
+  };
+  for (const [address, title] of Object.entries(pages)) {
+    await page.goto(address);
+    await expect(page.locator("h1")).toHaveText(title);
+    await expectAccessible(page);
+  }
+  await page.getByRole("link", { name: `${project.reader}/` }).click();
+  await expect(heading(page, "Attempts")).toBeVisible();
+  await expectAccessible(page);
+  await page.getByRole("link", { name: "Discard" }).click();
+  await expect(heading(page, "Preview")).toBeVisible();
+  await expectAccessible(page);
+});
+
+// The shop's step is late after 30 s, and at 120 s its order is cancelled. So keep slow checks out of this group.
 test.describe("while a service is stopped", () => {
   const { pid } = dev.services[project.worker][0];
   /** @type {Page} It stays open, and is never reloaded, while the other pages are checked. */
@@ -153,29 +176,6 @@ test.describe("while a service is stopped", () => {
     await page.goto("/services");
     await expect(page.locator(`#service-${project.lanes[0]} header .badge`)).toHaveText("Up");
     await expect(page.locator(`#service-${project.worker} header .badge`)).toHaveText("Down");
-  });
-
-  test("every page is accessible in both themes and fits 360 px", { tag: "@shop" }, async ({ page }) => {
-    const pages = {
-      "/": "Overview",
-      "/flows": "Flows",
-      [`/flows/${seeded.hostile}`]: seeded.key,
-      "/flows/nobody-knows-this": "Flow not found",
-      "/graph": "Graph",
-      "/services": "Services",
-      "/nowhere": "Not found",
-      "/dead": "Dead letters",
-    };
-    for (const [address, title] of Object.entries(pages)) {
-      await page.goto(address);
-      await expect(page.locator("h1")).toHaveText(title);
-      await expectAccessible(page);
-    }
-    await page.getByRole("link", { name: `${project.reader}/` }).click();
-    await expect(heading(page, "Attempts")).toBeVisible();
-    await expectAccessible(page);
-    await page.getByRole("link", { name: "Discard" }).click();
-    await expect(heading(page, "Preview")).toBeVisible();
     await expectAccessible(page);
   });
 

@@ -77,8 +77,9 @@ async fn a_subscription_is_billed_shown_with_masked_state_and_replayed() {
         dev.post("subscriptions", "/subscriptions", json!({ "email": EMAIL, "cents": 900, "period_seconds": 1 })).await;
     let id = reply["subscription_id"].as_str().unwrap();
     dev.post("charges", &format!("/subscriptions/{id}/card"), json!({})).await;
-    let shown =
-        dev.shown(id, |shown| shown.contains("InvoicePaid") && shown.contains("scheduled: ChargeRequested")).await;
+    // The states and the schedule are separate reads, so the view can have one before the other.
+    let awaited = ["InvoicePaid", "scheduled: ChargeRequested", r#""declines":1"#];
+    let shown = dev.shown(id, |shown| awaited.iter().all(|text| shown.contains(text))).await;
     assert!(shown.contains(r#""email":"[masked]""#) && !shown.contains(EMAIL), "{shown}");
 
     let declined = shown.lines().find(|line| line.contains(r#""declines":1"#)).unwrap();
