@@ -1,7 +1,9 @@
 //! Collects the output of failed tests, to repeat it at the end of a long log.
 
-/// The most lines repeated per test; the full output appears earlier in the log.
-const LINES_MAX: usize = 30;
+/// The lines repeated from the start of a test's output. The whole output appears earlier in the log.
+const FIRST_LINES: usize = 10;
+/// The lines repeated from its end, where pytest and Playwright name the error.
+const LAST_LINES: usize = 35;
 
 /// The output of failed tests, extracted from the test runner's output.
 #[derive(Debug, Default)]
@@ -21,15 +23,19 @@ impl Failures {
             // Only a list of the failed tests' names follows.
             self.is_reading = false;
         }
-        let Some(test) = self.tests.last_mut().filter(|test| self.is_reading && test.len() <= LINES_MAX) else {
-            return;
-        };
-        test.push(if test.len() < LINES_MAX { line.to_owned() } else { "[..]".to_owned() });
+        if let Some(test) = self.tests.last_mut().filter(|_| self.is_reading) {
+            test.push(line.to_owned());
+        }
     }
 
     /// The collected lines, test by test.
     pub(super) fn lines(&self) -> impl Iterator<Item = &str> {
-        self.tests.iter().flatten().map(String::as_str)
+        self.tests.iter().flat_map(|lines| {
+            let (first, rest) = lines.split_at(lines.len().min(FIRST_LINES));
+            let (left_out, last) = rest.split_at(rest.len().saturating_sub(LAST_LINES));
+            let gap = left_out.first().map(|_| "[..]");
+            first.iter().map(String::as_str).chain(gap).chain(last.iter().map(String::as_str))
+        })
     }
 }
 
@@ -47,12 +53,13 @@ mod tests {
     }
 
     #[test]
-    fn long_output_is_truncated_per_test() {
+    fn long_output_keeps_its_start_and_its_end() {
         let mut failures = Failures::default();
         failures.read("---- a stdout ----");
         (0..100).for_each(|number| failures.read(&number.to_string()));
         failures.read("---- b stdout ----");
         let lines: Vec<_> = failures.lines().collect();
-        assert_eq!((lines.len(), &lines[29..]), (32, &["28", "[..]", "---- b stdout ----"][..]));
+        assert_eq!(lines[9..12], ["8", "[..]", "65"]);
+        assert_eq!(lines[45..], ["99", "---- b stdout ----"]);
     }
 }
