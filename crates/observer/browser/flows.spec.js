@@ -135,6 +135,7 @@ test("every page is accessible in both themes and fits 360 px", { tag: "@shop" }
     [`/flows/${seeded.hostile}`]: seeded.key,
     "/flows/nobody-knows-this": "Flow not found",
     "/graph": "Graph",
+    "/services": "Services",
     "/nowhere": "Not found",
     "/dead": "Dead letters",
   };
