@@ -106,17 +106,25 @@ async fn a_failing_handler_rolls_back_only_its_own_work() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rare_failure_reruns_its_batch_once() {
     let world = World::start().await;
-    let subscriber = AnswerOpened::script(|received| match (received.event.n, received.attempt) {
-        (100, 1) => Act::Fail("at first"),
-        _ => Act::Answer,
+    // A batch may hold the whole backlog. The failure comes early, so that at most a quarter of the handlers have run before it.
+    let (begun, failing) = (AtomicU32::new(0), Arc::new(OnceLock::new()));
+    let chosen = Arc::clone(&failing);
+    let subscriber = AnswerOpened::script(move |received| {
+        if begun.fetch_add(1, Ordering::Relaxed) == EVENTS / 4 {
+            chosen.set(received.event.n).unwrap();
+        }
+        let fails = chosen.get() == Some(&received.event.n) && received.attempt == 1;
+        if fails { Act::Fail("at first") } else { Act::Answer }
     });
     let running = run(&world, service().subscribe(subscriber.clone())).await;
     world.until_count("select count(*) from effect", EVENTS.into()).await;
     assert_settled(&world, "answer-opened", 1..=EVENTS).await;
     let entries = subscriber.entries();
     let entered = |n: u32| entries.iter().filter(|entry| entry.n == n).count();
-    assert!((1..=EVENTS).filter(|n| *n != 100).all(|n| entered(n) <= 2), "once more, and not again");
-    assert!((1..=EVENTS).filter(|n| entered(*n) == 2).count() < EVENTS as usize / 3, "only one batch is rerun");
+    let others = Vec::from_iter((1..=EVENTS).filter(|n| failing.get() != Some(n)).map(entered));
+    assert!(others.iter().all(|times| *times <= 2), "once more, and not again: {others:?}");
+    let rerun = others.iter().filter(|times| **times == 2).count();
+    assert!(rerun < EVENTS as usize / 3, "only one batch is rerun, not {rerun} handlers");
     let (savepoints, transactions) = (savepoints(&world).await, transactions(&world).await);
     assert!(savepoints > transactions, "{savepoints} where {transactions} transactions settled");
     running.stop().await.unwrap();
