@@ -19,8 +19,8 @@ pub(crate) fn run(test: impl Future<Output = Result<()>>) -> Result<()> {
     runtime.block_on(async { tokio::time::timeout(TEST_LIMIT, test).await.context("the test hangs")? })
 }
 
-/// Returns a builder for a new shop.
+/// Returns a builder for a new shop. The chaos suite runs the shop with pools of the default size.
 pub(crate) fn shop(name: &str) -> ShopBuilder {
     let bed = Bed { program: env!("CARGO_BIN_EXE_shop-under-test"), directory: env!("CARGO_TARGET_TMPDIR") };
-    Shop::builder(bed, name).lenient()
+    Shop::builder(bed, name).lenient().small_pools()
 }

@@ -20,11 +20,19 @@ use tiers::{SystemPrograms, Tier};
 const TEST: [&str; 4] = ["test", "--workspace", "--locked", "--no-fail-fast"];
 
 /// These programs start first, so that none of them runs alone at the end.
-const LONGEST: [&str; 6] =
-    ["system_runtime", "system_commands", "system_e2e", "system_dev", "system_replay", "system_rentals"];
+const LONGEST: [&str; 8] = [
+    "system_runtime",
+    "system_commands",
+    "system_e2e",
+    "system_dev",
+    "system_replay",
+    "system_charts",
+    "system_rentals",
+    "system_marketplace",
+];
 
-/// System tests wait for much of their time. Three of each of two programs keep two cores busy; more only stall each other.
-const THREADS_OF_A_PROGRAM: &str = "--test-threads=3";
+/// Most tests of these programs run one service and wait for much of their time, so three run at once.
+const WAITING: [&str; 2] = ["system_runtime", "system_commands"];
 
 /// Runs the README's test command.
 pub(crate) fn quick() -> anyhow::Result<Report> {
@@ -66,7 +74,9 @@ fn side_by_side(names: &[&str]) -> anyhow::Result<Report> {
 
 fn run_program(name: &str) -> anyhow::Result<Report> {
     let begun = Instant::now();
-    let report = Report::of(tree::cargo(&TEST).args(["--test", name, "--", THREADS_OF_A_PROGRAM]))?;
+    // Two of the other tests keep the cores busy. A third would cost time in all, because stalled services go on polling.
+    let threads = if WAITING.contains(&name) { "--test-threads=3" } else { "--test-threads=2" };
+    let report = Report::of(tree::cargo(&TEST).args(["--test", name, "--", threads]))?;
     println!("== {name}: {} s", begun.elapsed().as_secs());
     Ok(report)
 }

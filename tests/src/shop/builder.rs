@@ -25,6 +25,8 @@ const END_LIMIT: Duration = Duration::from_secs(40);
 const HANG: Duration = Duration::from_secs(120);
 /// Longer than any injected fault, so that a slow test never cancels an order.
 const FLOW_DEADLINE_SECONDS: &str = "3600";
+/// The size of a [small pool](ShopBuilder::small_pools). Three handlers can run at a time.
+const SMALL_POOL: &str = "5";
 
 /// The configuration of a shop that has not been started.
 #[derive(Debug)]
@@ -37,6 +39,7 @@ pub struct ShopBuilder {
     request_limit: Duration,
     end_limit: Duration,
     expiring_leases: bool,
+    small_pools: bool,
     layout: Layout,
     declarations: Declarations,
     environment: Vec<(String, String)>,
@@ -53,6 +56,7 @@ impl ShopBuilder {
             request_limit: REQUEST_LIMIT,
             end_limit: END_LIMIT,
             expiring_leases: false,
+            small_pools: false,
             layout: Layout::default(),
             declarations: Declarations::default(),
             environment: Vec::new(),
@@ -154,6 +158,14 @@ impl ShopBuilder {
         self
     }
 
+    /// Gives each process few database connections. Every new connection makes PostgreSQL load its catalogue and plan each statement
+    /// again, which is much of the processor time of a short test.
+    #[must_use]
+    pub fn small_pools(mut self) -> ShopBuilder {
+        self.small_pools = true;
+        self
+    }
+
     /// Runs this many processes of the notifications service, which sends mails to customers.
     #[must_use]
     pub fn mailing(mut self, replicas: usize) -> ShopBuilder {
@@ -248,6 +260,9 @@ impl ShopBuilder {
     async fn service(&self, service: Service, servers: &Servers, logs: &Logs) -> Result<Vec<Replica>> {
         let mut environment = servers.environment(service)?;
         environment.push(("ORDERS_FLOW_DEADLINE_SECONDS".to_owned(), FLOW_DEADLINE_SECONDS.to_owned()));
+        if self.small_pools {
+            environment.push(("MESH_DATABASE_CONNECTIONS_MAX".to_owned(), SMALL_POOL.to_owned()));
+        }
         if self.declarations.without_max_age {
             let retentions = ["MESH_IDEMPOTENCY_RETENTION_DAYS", "MESH_OUTBOX_SENT_RETENTION_DAYS"];
             environment.extend(retentions.map(|name| (name.to_owned(), "3650".to_owned())));

@@ -133,7 +133,10 @@ pub(super) async fn start(world: &World) -> Running {
     start_with(world, wallet(), world.config()).await
 }
 
-pub(super) async fn start_with(world: &World, service: Service, config: Config) -> Running {
+pub(super) async fn start_with(world: &World, service: Service, mut config: Config) -> Running {
+    // Every failover replaces all connections, and a new connection costs PostgreSQL more than these tests' statements do.
+    config.database_connections_max = 5;
+    config.process.concurrency = 3;
     execute(world.pool(), "create table if not exists due (id uuid, outcome text)").await;
     let running = Running::start(service, config).await.unwrap();
     world.until_count("select count(checkpoint) from mesh.history", 1).await;
