@@ -27,7 +27,7 @@ const STEPS: &[Step] = &[
     ("formatting", || tree::run(&mut tree::cargo(&["fmt", "--all", "--check"]))),
     ("tidy", || own(&["tidy"])),
     ("generated files", || own(&["schemas", "--check"])),
-    ("the shop's files against its code", sync),
+    ("the files of the shop and of loyalty against their code", sync),
 ];
 
 /// Arguments of `cargo xtask ci`.
@@ -78,5 +78,9 @@ fn sync() -> anyhow::Result<()> {
     let targets = ["--bins", "--test", "*", "--bench", "*"];
     tree::run(tree::cargo(&["build", "--workspace", "--locked", "--quiet"]).args(targets))?;
     let meshctl = std::env::current_exe().context("cannot find this program's own file")?.with_file_name("meshctl");
-    tree::run(Command::new(meshctl).args(["sync", "--check", "--no-build"]).current_dir(tree::root()))
+    // Each of the other examples has a test that does this.
+    for project in [tree::root(), tree::root().join("examples/loyalty")] {
+        tree::run(Command::new(&meshctl).args(["sync", "--check", "--no-build"]).current_dir(project))?;
+    }
+    Ok(())
 }
