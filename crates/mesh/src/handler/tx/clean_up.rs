@@ -77,8 +77,8 @@ async fn survey(connection: &mut PgConnection) -> sqlx::Result<Survey> {
 pub(super) struct CleanUp {
     reset: Arc<Reset>,
     is_plain: bool,
-    /// Whether an earlier transaction surveyed the schema.
-    is_reused: bool,
+    /// Whether the transaction relies on a plain schema. A migration may run at any time, so the commit then confirms it.
+    must_confirm: bool,
     /// False once `mesh.reset_settings` has run, because the quick statements would drop the durability that it keeps.
     may_be_quick: bool,
     /// The current handler's use of the database since the last clean-up. `None` before the first handler.
@@ -112,17 +112,16 @@ impl CleanUp {
         let quick = statements.join("; ").replace(RESET_SETTINGS, RESET_SETTINGS_QUICKLY).into();
         let reset = Arc::new(Reset { statements, quick });
         session.clean_up = survey.is_plain.then(|| Arc::clone(&reset));
-        Ok(Self { is_plain: survey.is_plain, is_reused: false, ..Self::reusing(reset) })
+        Ok(Self { is_plain: survey.is_plain, must_confirm: false, ..Self::reusing(reset) })
     }
 
-    /// Uses the statements of the connection's last survey, if that found a plain schema. A migration may run at any time, so the
-    /// commit then confirms it.
+    /// Uses the statements of the connection's last survey, if that found a plain schema.
     pub(super) fn reuse(session: &Session) -> Option<Self> {
         session.clean_up.clone().map(Self::reusing)
     }
 
     fn reusing(reset: Arc<Reset>) -> Self {
-        Self { reset, is_plain: true, is_reused: true, may_be_quick: true, used: None }
+        Self { reset, is_plain: true, must_confirm: true, may_be_quick: true, used: None }
     }
 
     /// Cleans up after a handler that has taken the connection, if the quick statements will do. Otherwise the clean-up stays due.
@@ -146,7 +145,10 @@ impl CleanUp {
     }
 
     pub(super) fn write_deferred(&mut self) {
-        if !self.is_plain {
+        if self.is_plain {
+            // A write that is held back has not locked its table, so a trigger can be added even after this transaction's survey.
+            self.must_confirm = true;
+        } else {
             self.used = self.used.max(Some(Used::Writes));
         }
     }
@@ -164,7 +166,7 @@ impl CleanUp {
 
     /// Ends the last part, and returns the statements that precede the commit.
     pub(super) fn before_commit(&mut self) -> Vec<&str> {
-        let confirmation = self.is_reused.then_some(CONFIRM_PLAIN);
+        let confirmation = self.must_confirm.then_some(CONFIRM_PLAIN);
         self.end_part().1.iter().map(String::as_str).chain(confirmation).collect()
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use mesh::testing::TestBed;
 use mesh::{Failure, Handled, Received, Subscriber, Tx};
+use sqlx::PgPool;
 use sqlx::postgres::PgPoolOptions;
 use testkit::TestDatabase;
 
@@ -102,4 +103,42 @@ async fn a_null_element_stays_null_with_array_nulls_off() {
     let elements: Vec<Option<String>> = select.fetch_all(bed.pool()).await.unwrap();
     assert_eq!(elements, [Some("NULL".to_owned()), None, Some("NULL".to_owned())]);
     assert_eq!(held_back(&bed).await, [1, 3]);
+}
+
+/// Notes the tenant that its deferred write finds. In event 1, a migration first adds a trigger that sets the tenant.
+struct MeetsMigration(PgPool);
+
+impl Subscriber for MeetsMigration {
+    type Event = Opened;
+    const NAME: &'static str = "meets-migration";
+
+    async fn handle(&self, tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {
+        if received.event.n == 1 {
+            let migration = "
+                create function set_tenant() returns trigger language plpgsql as $$ begin
+                    perform set_config('app.tenant', 'of an earlier handler', true);
+                    return null;
+                end $$;
+                create trigger set_tenant after insert on found for each row execute function set_tenant()";
+            let is_applied = count(&self.0, "select count(*) from pg_trigger where tgname = 'set_tenant'").await == 1;
+            if !is_applied {
+                sqlx::raw_sql(migration).execute(&self.0).await?;
+            }
+        }
+        tx.defer("insert into found values (nullif(current_setting('app.tenant', true), ''))").await?;
+        Ok(Handled::Effect)
+    }
+}
+
+/// The transaction is the connection's first, so it has surveyed the schema itself, just before the migration.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_trigger_that_is_added_after_the_survey_of_the_same_transaction_is_noticed() {
+    let database = database().await;
+    let pool = database.pool();
+    execute(pool, "create table found (tenant text)").await;
+    let bed = TestBed::new(service().subscribe(MeetsMigration(pool.clone())), pool.clone());
+    assert_eq!(deliver(&bed, 1..=3).await, ["handled"; 3]);
+
+    let tenants: Vec<Option<String>> = sqlx::query_scalar("select tenant from found").fetch_all(pool).await.unwrap();
+    assert_eq!(tenants, [None, None, None]);
 }
