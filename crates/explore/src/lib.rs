@@ -89,7 +89,9 @@ pub struct Explore {
     /// How often scheduled events of one type and key fire in an order, which bounds a recurring flow
     #[arg(long, value_name = "N", default_value_t = 1)]
     rounds: usize,
-    /// Run this SQL in a service's database first; may be repeated
+    /// Run this SQL in a service's database before a flow is explored; may be repeated
+    ///
+    /// The demo requests are first captured without it. If they need its rows, capture the flow from `meshctl dev` instead.
     #[arg(long, value_name = "SERVICE=FILE.sql")]
     load: Vec<Load>,
     /// Use the services' existing binaries instead of building them

@@ -6,7 +6,7 @@ from uuid import UUID
 
 import psycopg
 import pytest
-from fastapi import Body, FastAPI
+from fastapi import Body, FastAPI, HTTPException
 from pydantic import Field
 
 from sagamesh import Effects, Event, Join, Model, Personal, Saga, Service, database_url, downcast, step, upcast
@@ -129,7 +129,9 @@ def in_kilos(new: BagWeighedV2) -> BagWeighed:
 
 
 @app.put("/files/{file_id}", status_code=204)
-def upload(file_id: UUID, content: Annotated[bytes, Body(max_length=2_000_000)]) -> None:
+def upload(file_id: UUID, content: Annotated[bytes, Body()]) -> None:
+    if len(content) > 2_000_000:
+        raise HTTPException(413)
     with psycopg.connect(database_url()) as db:
         db.execute("insert into file values (%s, %s) on conflict do nothing", [file_id, content])
 
@@ -173,11 +175,15 @@ def test_a_step_of_version_2_takes_version_1_and_the_reverse() -> None:
     assert old.state(TRIP) == InKilos(kilos=23)
 
 
-def test_a_file_of_one_megabyte_is_stored_once(start_bed: StartBed, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_file_of_one_megabyte_is_stored_once_and_a_larger_one_is_refused(
+    start_bed: StartBed, monkeypatch: pytest.MonkeyPatch
+) -> None:
     bed = start_bed(Service("shop", Psycopg()))
     bed.sql("create table file (id uuid primary key, content bytea not null)")
     monkeypatch.setenv("MESH_DATABASE_URL", bed.url)
     for _ in range(2):
         request = send(app, f"PUT /files/{TRIP}", bytes(1_000_000), {"content-type": "application/pdf"})
         assert asyncio.run(request).status == 204
+    too_large = send(app, f"PUT /files/{OUTBOUND}", b"\xff" * 2_000_001, {"content-type": "application/pdf"})
+    assert asyncio.run(too_large).status == 413
     assert bed.sql("select length(content) from file") == [(1_000_000,)]
