@@ -37,6 +37,20 @@ pub(super) async fn run(world: &World, service: Service) -> Running {
     Running::start(service, config).await.unwrap()
 }
 
+/// A subscriber that answers every event but the one that begins after a quarter of the backlog. For that event, `act` gets the
+/// attempt and decides. Also returns the event's number, which is set once it has begun.
+fn single_out_one_event(act: fn(u32) -> Act) -> (AnswerOpened, Arc<OnceLock<u32>>) {
+    let (begun, number) = (AtomicU32::new(0), Arc::new(OnceLock::new()));
+    let chosen = Arc::clone(&number);
+    let subscriber = AnswerOpened::script(move |received| {
+        if begun.fetch_add(1, Ordering::Relaxed) == EVENTS / 4 {
+            chosen.set(received.event.n).unwrap();
+        }
+        if chosen.get() == Some(&received.event.n) { act(received.attempt) } else { Act::Answer }
+    });
+    (subscriber, number)
+}
+
 /// The number of transactions that settled the events.
 async fn transactions(world: &World) -> i64 {
     world.count("select count(distinct xmin::text) from mesh.inbox where subscriber like 'answer%'").await
@@ -107,15 +121,8 @@ async fn a_failing_handler_rolls_back_only_its_own_work() {
 async fn a_rare_failure_reruns_its_batch_once() {
     let world = World::start().await;
     // A batch may hold the whole backlog. The failure comes early, so that at most a quarter of the handlers have run before it.
-    let (begun, failing) = (AtomicU32::new(0), Arc::new(OnceLock::new()));
-    let chosen = Arc::clone(&failing);
-    let subscriber = AnswerOpened::script(move |received| {
-        if begun.fetch_add(1, Ordering::Relaxed) == EVENTS / 4 {
-            chosen.set(received.event.n).unwrap();
-        }
-        let fails = chosen.get() == Some(&received.event.n) && received.attempt == 1;
-        if fails { Act::Fail("at first") } else { Act::Answer }
-    });
+    let (subscriber, failing) =
+        single_out_one_event(|attempt| if attempt == 1 { Act::Fail("at first") } else { Act::Answer });
     let running = run(&world, service().subscribe(subscriber.clone())).await;
     world.until_count("select count(*) from effect", EVENTS.into()).await;
     assert_settled(&world, "answer-opened", 1..=EVENTS).await;
@@ -137,14 +144,7 @@ async fn a_locked_row_ends_the_batch_which_commits_its_earlier_work() {
     let mut other = world.pool().begin().await.unwrap();
     sqlx::query(LOCK).execute(&mut *other).await.unwrap();
     // One event in the middle of the backlog needs the locked row.
-    let (begun, hot) = (AtomicU32::new(0), Arc::new(OnceLock::new()));
-    let chosen = Arc::clone(&hot);
-    let subscriber = AnswerOpened::script(move |received| {
-        if begun.fetch_add(1, Ordering::Relaxed) == EVENTS / 4 {
-            chosen.set(received.event.n).unwrap();
-        }
-        if chosen.get() == Some(&received.event.n) { Act::Lock } else { Act::Answer }
-    });
+    let (subscriber, hot) = single_out_one_event(|_| Act::Lock);
     let running = run(&world, service().subscribe(subscriber.clone())).await;
     let needs_it = |(_, entry): &(usize, Entry)| Some(&entry.n) == hot.get();
     let tries = || subscriber.entries().into_iter().enumerate().filter(needs_it).map(|(place, _)| place).collect();
