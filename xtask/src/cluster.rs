@@ -37,6 +37,8 @@ use stages::Stage;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Cluster {
     /// Take the programs from this folder instead of building them: meshctl, the four shop services, loyalty, trips, flights and hotels
+    ///
+    /// The run then does not check that the programs are static and within the size limits of `cargo xtask image`.
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
     /// The stages to run [default: all]

@@ -23,8 +23,10 @@ use platform::Platform;
 pub(crate) const PROGRAMS: [&str; 5] = ["orders", "payments", "inventory", "notifications", "meshctl"];
 /// The locations of the system CA bundle on common distributions.
 const CA_BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
-/// Size limit of a program. A larger one has linked something that no service needs.
-const MIB_MAX: u64 = 64;
+/// Size limit of a service. A larger one has linked something that no service needs.
+const SERVICE_MIB_MAX: u64 = 64;
+/// Size limit of `meshctl`, which holds the observer, the sidecar and the shop's four services besides its commands.
+const MESHCTL_MIB_MAX: u64 = 96;
 
 /// Arguments of `cargo xtask image`.
 #[derive(Debug, clap::Args)]
@@ -125,8 +127,9 @@ fn link(program: &str, platform: Platform, purpose: Build) -> anyhow::Result<Pat
     );
     let mut build = tree::cargo(&["rustc", "--quiet", "--locked", "--package", program, "--bin", program]);
     let folder = platform.aim(&mut build)?;
-    // A service keeps its symbols for backtraces. Those of `meshctl` are a quarter of its size, and would put it over the limit.
-    let strip = if program == "meshctl" { "strip=symbols" } else { "strip=debuginfo" };
+    let is_meshctl = program == "meshctl";
+    // A service keeps its symbols for backtraces. Those of `meshctl` are a fifth of its size, and would put it over its limit.
+    let strip = if is_meshctl { "strip=symbols" } else { "strip=debuginfo" };
     build.args(flags).args(["--", "-C", "target-feature=+crt-static", "-C", strip]);
     tree::run(&mut build)?;
     let built = tree::target().join(folder).join(profile).join(program);
@@ -135,7 +138,8 @@ fn link(program: &str, platform: Platform, purpose: Build) -> anyhow::Result<Pat
     let needs: Vec<&str> = sections.lines().filter(|line| line.contains("(NEEDED)")).collect();
     ensure!(needs.is_empty(), "{program} is not static, it needs:\n{}", needs.join("\n"));
     let mib = fs::metadata(&built)?.len() >> 20;
-    ensure!(mib < MIB_MAX, "{program} has {mib} MiB, and every node has to load it: at most {MIB_MAX} were expected");
+    let limit = if is_meshctl { MESHCTL_MIB_MAX } else { SERVICE_MIB_MAX };
+    ensure!(mib < limit, "{program} has {mib} MiB, and every node has to load it: at most {limit} were expected");
     Ok(built)
 }
 
