@@ -27,7 +27,7 @@ class NewOrder(BaseModel):
     lines: tuple[Line]
 
 
-@mesh.operation("POST /orders")
+@mesh.operation("POST /orders", batch=128)
 def place(tx: Tx[ev.OrderPlaced], order: NewOrder) -> Reply:
     (line,) = order.lines
     order_id, total = tx.derive_id("order"), line.quantity * line.unit_price

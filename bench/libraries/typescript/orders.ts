@@ -14,7 +14,8 @@ const NewOrder = z.object({ customer_id: z.guid(), currency: z.string(), lines: 
 
 const mesh = service("orders", { db: postgres, batch: 256 });
 
-mesh.operation("POST /orders", NewOrder, { publishes: [OrderPlaced] }, async (tx, { customer_id, currency, lines }) => {
+const placing = { publishes: [OrderPlaced], batch: 128 };
+mesh.operation("POST /orders", NewOrder, placing, async (tx, { customer_id, currency, lines }) => {
   const [{ sku, quantity, unit_price }] = lines;
   const placed = { order_id: tx.deriveId("order"), customer_id, total: quantity * unit_price, sku, quantity };
   await tx.db.query(PLACE, [placed.order_id, customer_id, currency, placed.total, JSON.stringify(lines)]);
