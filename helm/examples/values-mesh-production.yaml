@@ -9,7 +9,7 @@ provisioning:
   consumers:
     loyalty:
       description: What gives and takes points
-      metadata: { mesh.order: across_replicas }
+      metadata: { mesh.order: across_replicas, mesh.key_order: across_subscribers }
       filter_subjects:
         - evt.payments.payment_processed.v1.*
         - evt.payments.refund_issued.v1.*

@@ -8,7 +8,8 @@ use crate::{ACK_WAIT, run, shop};
 #[test]
 fn a_paused_replica_is_taken_over_and_does_no_harm_when_it_resumes() -> Result<()> {
     run(async {
-        let shop = shop("pauses").replicas(2).ack_wait(ACK_WAIT).start().await?;
+        // A takeover must also keep the guarantees with the settings of an older project.
+        let shop = shop("pauses").without_key_order().replicas(2).ack_wait(ACK_WAIT).start().await?;
         let workload = Workload::prepare(&shop).await?;
         let pids = shop.pids().await?;
         shop.buckets_shared().await?;

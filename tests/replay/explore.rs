@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::process::Command;
 
 use serde_json::{Value, json};
 
@@ -71,7 +70,7 @@ fn with_ledger_check(project: Project) -> Project {
 fn the_demo_passes_in_as_many_orders_as_a_brute_force_enumeration_has() {
     let mut cancelled = BTreeSet::new();
     enumerate(&Histories::default(), &["created", "cancel request"], &mut cancelled);
-    let report = with_ledger_check(Project::shop()).json(0, &["explore", "--strict"]);
+    let report = with_ledger_check(Project::shop().without_key_order()).json(0, &["explore", "--strict"]);
     let flows = report["flows"].as_array().unwrap();
     assert!(flows.iter().all(|flow| flow["ended_by"].is_null() && flow["cut_short"] == json!([])), "{report:#}");
     // Without a cancellation, only inventory has a choice: which of its first two events comes first.
@@ -118,12 +117,8 @@ fn a_failed_delivery_is_shown_without_the_steps_that_it_does_not_need() {
 #[test]
 fn only_the_orders_that_the_key_order_of_a_service_allows_are_tried() {
     let project = Project::with_bug("assumed-payment");
-    assert!(Command::new("cp").arg("-R").arg(checkout("nats")).arg(project.path("nats")).status().unwrap().success());
-    let manifest = fs::read_to_string(project.path("mesh.toml")).unwrap();
-    project.write("mesh.toml", &manifest.replace(&format!("{:?}", checkout("nats")), "'nats'"));
-    let mut consumer: Value = fs::read_to_string(checkout("nats/consumers/payments.json")).unwrap().parse().unwrap();
-    consumer["metadata"]["mesh.key_order"] = json!("across_subscribers");
-    project.write("nats/consumers/payments.json", &consumer.to_string());
+    let with_key_order = "nats/consumers/payments.json";
+    fs::copy(checkout(with_key_order), project.path(with_key_order)).unwrap();
     let printed = project.expect(0, &["explore", &flow("cancelled_in_flight"), "--strict"]);
     assert!(printed.contains("  not tried: the orders that mesh.key_order rules out in payments\n"), "{printed}");
 }

@@ -35,9 +35,9 @@ impl Project {
         Self::with_payments(&of_the_shop("payments"))
     }
 
-    /// The shop with a buggy build of payments.
+    /// The shop with a buggy build of payments. Several of the bugs need an order that `mesh.key_order` rules out.
     pub(crate) fn with_bug(build: &str) -> Self {
-        Self::with_payments(&other_build("payments", build))
+        Self::with_payments(&other_build("payments", build)).without_key_order()
     }
 
     /// The shop with a buggy build of orders.
@@ -47,6 +47,21 @@ impl Project {
             "nats",
             &[other_build("orders", build), of_the_shop("inventory"), of_the_shop("payments")].concat(),
         )
+        .without_key_order()
+    }
+
+    /// Gives the project a copy of the shop's consumers without `mesh.key_order`, as in a project from before that setting.
+    pub(crate) fn without_key_order(self) -> Self {
+        ended_with(0, Command::new("cp").arg("-R").arg(checkout("nats")).arg(self.path("nats")));
+        let manifest = fs::read_to_string(self.path("mesh.toml")).unwrap();
+        self.write("mesh.toml", &manifest.replace(&format!("{:?}", checkout("nats")), "'nats'"));
+        for service in ["orders", "payments", "inventory"] {
+            let file = format!("nats/consumers/{service}.json");
+            let mut consumer: Value = fs::read_to_string(self.path(&file)).unwrap().parse().unwrap();
+            consumer["metadata"].as_object_mut().unwrap().remove("mesh.key_order");
+            self.write(&file, &consumer.to_string());
+        }
+        self
     }
 
     pub(crate) fn with_payments(payments: &str) -> Self {

@@ -49,8 +49,9 @@ struct Options {
     /// The smallest shop to start; a schedule that needs the full profile always gets it
     #[arg(long, global = true, value_enum, default_value = "small")]
     profile: Profile,
-    /// Give the services with a database the setting `mesh.key_order`
-    #[arg(long, global = true)]
+    /// Whether the services with a database have `mesh.key_order`, as in a new project
+    #[arg(long, global = true, default_value_t = true, action = clap::ArgAction::Set)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     key_order: bool,
     /// Directory for the report and the data of failed runs
     #[arg(long, global = true, default_value = "target/chaos")]

@@ -48,11 +48,15 @@ fn a_cluster_survives_one_killed_or_damaged_node() {
     assert_eq!(report["invariants"]["histories"], 3 * messages.sum::<u64>());
 }
 
-/// This seed selects the schedule in which PostgreSQL crashes because it has no room for its WAL.
+/// This seed selects the schedule in which PostgreSQL crashes because it has no room for its WAL. The shop has an older
+/// project's settings.
 #[test]
 fn everything_runs_a_sample_of_one_set() {
     let out = testkit::scratch::dir("chaos-set").unwrap();
-    let report = suite(out.path(), &["everything", "--only", "disks", "--sample", "1", "--seeds", "26..27"]);
+    let report = suite(
+        out.path(),
+        &["everything", "--only", "disks", "--sample", "1", "--seeds", "26..27", "--key-order=false"],
+    );
     assert_eq!((&report["runs"], &report["failed"]), (&1.into(), &0.into()));
     let [run] = &report["outcomes"].as_array().unwrap()[..] else { panic!("{report}") };
     assert_eq!(run["schedule"]["name"], "the log of PostgreSQL has no room: payments");

@@ -181,10 +181,10 @@ impl ShopBuilder {
         self
     }
 
-    /// Makes each service with a database keep a key's order across its subscribers.
+    /// Takes `mesh.key_order` from the consumers, as in a project from before that setting.
     #[must_use]
-    pub fn key_order(mut self) -> ShopBuilder {
-        self.declarations.key_order = true;
+    pub fn without_key_order(mut self) -> ShopBuilder {
+        self.declarations.without_key_order = true;
         self
     }
 

@@ -19,6 +19,12 @@ const QUIET_LIMIT: Duration = Duration::from_secs(120);
 const ORPHANED_ATTEMPTS: &str =
     "select count(*) from mesh.delivery_attempt join mesh.inbox using (event_id, subscriber)
     where (event_id, subscriber) not in (select event_id, subscriber from mesh.dead_letter)";
+/// Counts the parked deliveries that go on without an operator. They are acknowledged, so their consumer does not show them.
+const PARKED: &str = "
+    select count(*) from mesh.dead_letter parked
+    where state = 'parked' and reason in ('behind', 'retrying')
+      and not exists (select from mesh.dead_letter
+                      where partition_key = parked.partition_key and state <> 'discarded' and reason not in ('behind', 'retrying'))";
 
 impl Shop {
     /// Waits until every order has ended, every outbox is empty, and every durable consumer has acknowledged all its messages.
@@ -92,6 +98,7 @@ impl Shop {
             Err(error) => Err(format!("{error:#}")),
         };
         for service in Service::ALL {
+            count(service, "parked deliveries", PARKED).await?;
             count(service, "unsent events", "select count(*) from mesh.outbox").await?;
             count(service, "attempts that the janitor is to remove", ORPHANED_ATTEMPTS).await?;
         }

@@ -50,8 +50,8 @@ pub(super) struct Declarations {
     pub(super) ack_wait: Option<Duration>,
     /// Additional filter subjects for every durable consumer.
     pub(super) extra_subjects: Vec<&'static str>,
-    /// The services with a database keep a key's order across their subscribers.
-    pub(super) key_order: bool,
+    /// The services with a database lack `mesh.key_order`.
+    pub(super) without_key_order: bool,
     /// Also declares the consumer and buckets of the notifications service.
     pub(super) mailing: bool,
     /// No stream or bucket has a `max_age`.
@@ -399,8 +399,10 @@ fn declare(directory: &Path, declarations: &Declarations) -> Result<()> {
         if let Some(ack_wait) = declarations.ack_wait {
             consumer["ack_wait"] = json!(u64::try_from(ack_wait.as_nanos())?);
         }
-        if declarations.key_order && service != mails::SERVICE {
-            consumer["metadata"]["mesh.key_order"] = json!("across_subscribers");
+        if declarations.without_key_order
+            && let Some(metadata) = consumer["metadata"].as_object_mut()
+        {
+            metadata.remove("mesh.key_order");
         }
         let filters = consumer["filter_subjects"].as_array_mut();
         let filters = filters.ok_or_else(|| anyhow!("the consumer of {service} has no filters"))?;

@@ -18,7 +18,7 @@ provisioning:
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64
-    metadata: {"mesh.order":"across_replicas"}
+    metadata: {"mesh.key_order":"across_subscribers","mesh.order":"across_replicas"}
     name: "charges"
     num_replicas: 0
     replay_policy: "instant"

@@ -46,39 +46,48 @@ sidecar:
     version = 1
 
     [sagas.order.steps.order-on-cancellation-requested]
+    batch = 256
     event = "orders.cancellation_requested.v1"
     publishes = ["orders.order_cancelled.v1"]
 
     [sagas.order.steps.order-on-order-approved]
+    batch = 256
     event = "orders.order_approved.v1"
     publishes = ["orders.payment_requested.v1"]
 
     [sagas.order.steps.order-on-order-expired]
+    batch = 256
     event = "orders.order_expired.v1"
     publishes = ["orders.order_cancelled.v1"]
 
     [sagas.order.steps.order-on-order-placed]
+    batch = 256
     event = "orders.order_placed.v1"
     publishes = ["orders.order_expired.v1"]
 
     [sagas.order.steps.order-on-payment-received]
+    batch = 256
     event = "payments.payment_received.v1"
     publishes = ["orders.order_confirmed.v1", "orders.payment_unneeded.v1"]
 
     [sagas.order.steps.order-on-seats-held]
+    batch = 256
     event = "seats.seats_held.v1"
     publishes = ["orders.approval_requested.v1", "orders.payment_requested.v1"]
 
     [sagas.order.steps.order-on-sold-out]
+    batch = 256
     event = "seats.sold_out.v1"
     publishes = ["orders.order_cancelled.v1"]
 
     [subscribers.join-waiting-list]
+    batch = 256
     event = "seats.sold_out.v1"
     mode = "claim"
     url = "/mesh/subscribers/join-waiting-list"
 
     [subscribers.serve-waiting-list]
+    batch = 256
     event = "seats.seats_released.v1"
     mode = "claim"
     publishes = ["orders.order_placed.v1"]

@@ -24,18 +24,21 @@ sidecar:
     rests = ["payments.checkout_opened.v1"]
 
     [subscribers.open-checkout]
+    batch = 256
     event = "orders.payment_requested.v1"
     mode = "claim"
     publishes = ["payments.checkout_opened.v1"]
     url = "/mesh/subscribers/open-checkout"
 
     [subscribers.refund-late-payment]
+    batch = 256
     event = "orders.payment_unneeded.v1"
     mode = "claim"
     publishes = ["payments.payment_refunded.v1"]
     url = "/mesh/subscribers/refund-late-payment"
 
     [subscribers.refund-tickets]
+    batch = 256
     event = "seats.tickets_voided.v1"
     mode = "claim"
     publishes = ["payments.payment_refunded.v1"]

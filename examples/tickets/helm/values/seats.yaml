@@ -23,24 +23,28 @@ sidecar:
     after_end = ["seats.tickets_voided.v1"]
 
     [subscribers.hold-seats]
+    batch = 256
     event = "orders.order_placed.v1"
     mode = "claim"
     publishes = ["seats.seats_held.v1", "seats.sold_out.v1"]
     url = "/mesh/subscribers/hold-seats"
 
     [subscribers.release-seats]
+    batch = 256
     event = "orders.order_cancelled.v1"
     mode = "claim"
     publishes = ["seats.seats_released.v1"]
     url = "/mesh/subscribers/release-seats"
 
     [subscribers.sell-seats]
+    batch = 256
     event = "orders.order_confirmed.v1"
     mode = "claim"
     publishes = ["seats.tickets_voided.v1"]
     url = "/mesh/subscribers/sell-seats"
 
     [subscribers.void-tickets]
+    batch = 256
     event = "seats.concert_cancelled.v1"
     mode = "claim"
     publishes = ["seats.tickets_voided.v1"]

@@ -171,7 +171,8 @@ impl Run<'_> {
         let rest = async {
             self.shop.ready().await?;
             self.restored().await?;
-            if self.key_order { key_order::until_quiet(self.shop).await } else { self.shop.quiet().await }
+            self.shop.quiet().await?;
+            if self.key_order { key_order::until_in_force(self.shop).await } else { Ok(()) }
         };
         let rest = rest.await;
         seen.tally = tally::of_processes(self.shop);

@@ -46,8 +46,8 @@ pub(super) fn builder(bench: &Bench, schedule: &Schedule) -> ShopBuilder {
     if has(|fault| matches!(fault, Fault::DatabaseDiskSlow { .. } | Fault::DatabaseFlushesFail { .. })) {
         builder = builder.durable();
     }
-    if bench.key_order {
-        builder = builder.key_order();
+    if !bench.key_order {
+        builder = builder.without_key_order();
     }
     if schedule.machine_clocks {
         builder = builder.machine_clocks();
