@@ -23,13 +23,6 @@ export interface Database<Db> {
   close(): Promise<void>;
 }
 
-/**
- * The adapters' functions `transaction` that neither read nor set an asynchronous context. Only those can serve
- * requests that each run in a context of their own. Any other may choose a tenant by it, or pass its transaction on
- * through it.
- */
-export const contextFree = new WeakSet<object>();
-
 export const TIMEOUT_MS = 30_000;
 
 /**

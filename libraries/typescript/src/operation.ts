@@ -50,14 +50,15 @@ export interface OperationOptions<Db, Declared extends AnyEvent, Path> extends P
   /** With false, the requests are not stored, and cannot be replayed. The default is true. */
   recorded?: boolean;
   /**
-   * Lets up to this many requests share a transaction, but never more than 128. The default is the service's `batch`.
+   * Lets up to this many requests share a transaction, but never more than 128. The default is 1, whatever the
+   * service's `batch` is.
    *
    * A lone request runs at once. Those that arrive during a transaction share the next one, as the deliveries of
    * `SubscriberOptions.batch` do. Each has its own reply, span and `AsyncLocalStorage`. If one handler throws, the
    * batch is rolled back and each request runs alone, so a handler may run once more: keep outside effects out of it.
    *
-   * Requests run alone if their handlers are slow or fail often, or if their body exceeds 16 KiB. They also do on a
-   * `Database` that you write, since its `transaction` may depend on the context of the request.
+   * Requests run alone if their handlers are slow or fail often, or if their body exceeds 16 KiB. They also do if you
+   * have hooked into transactions or the pool: see `SubscriberOptions.batch`.
    */
   batch?: number;
 }
@@ -140,7 +141,8 @@ export function accept<Db>(registry: Registry<Db>, operation: Operation<Db>, sub
     context: submission.context,
     hasKey: submission.idempotency_key !== undefined,
     claim,
-    input: () => unused.pop() ?? parse(operation, submission),
+    // Zod passes some values on without a copy, so the first run may have changed `submission`.
+    input: () => unused.pop() ?? parse(operation, JSON.parse(claim) as Submission),
   };
 }
 

@@ -34,7 +34,7 @@ export interface ServiceOptions<Db> {
    *
    * With Prisma 6's Rust engine, another driver for Prisma, or a `Database` that you write, the library cannot reach
    * the connection. It still tells outages from failures. But it notices neither silence nor savepoints, and it is up
-   * to the adapter to refuse queries after the handler has ended.
+   * to the adapter to refuse queries after the handler has ended. Handlers share no transactions there.
    */
   db?: Database<Db> | ((url: string) => Database<Db>);
   /**
@@ -43,9 +43,9 @@ export interface ServiceOptions<Db> {
    */
   schema?: URL | string;
   /**
-   * Lets up to this many deliveries or requests share a transaction, which is several times faster under load. It is
-   * the default of the option `batch` of each subscriber, saga step and operation, and `batch: 1` opts one of them out.
-   * The default is 1, and the maximum 256. See `SubscriberOptions.batch` and `OperationOptions.batch`.
+   * Lets up to this many deliveries share a transaction, which is several times faster under load. It is the default of
+   * `SubscriberOptions.batch` for each subscriber and saga step, and `batch: 1` opts one of them out. The default is 1,
+   * and the maximum 256. Requests share a transaction only if their operation sets `OperationOptions.batch`.
    */
   batch?: number;
   /** Reports a failed handler or request; by default on the standard error. */

@@ -3,6 +3,7 @@
 import type { z } from "zod";
 
 import { runBatch, type Batch } from "./batch/run.ts";
+import { refuseHooks } from "./connection/hooks.ts";
 import { call, Rollback, TIMEOUT_MS, transactInTime, type Database } from "./database.ts";
 import { milliseconds, type Duration } from "./duration.ts";
 import { contextOf, recorder, type Effect, type Effects, type Emitter, type Envelope, type Tx } from "./effects.ts";
@@ -63,14 +64,20 @@ export interface SubscriberOptions<Db, Declared extends AnyEvent = never> extend
    * the service's `batch`, and the maximum 256.
    *
    * Your handler stays the same. It runs for one event after the other, and starts each time as in a transaction of its
-   * own. If it fails for one event, the whole batch is rolled back and each event is delivered alone. The batch uses no
-   * attempt.
+   * own. The batch is rolled back if a handler fails, runs for a second, or may have waited 100 ms for a lock. Each event
+   * is then delivered alone, and the batch has used no attempt. "Share transactions under load" in the guide to
+   * services lists what still differs, such as `now()`.
+   *
+   * Deliveries always run alone where your code could notice a batch. `NODE_DEBUG=sagamesh` logs the reason:
+   *
+   * - You have written the adapter's `transaction`, or replaced that of the ORM or the pool's `connect`.
+   * - Something listens to the pool's `acquire` or `release`, as some instrumentation does.
+   * - Middleware puts an object into an `AsyncLocalStorage`. Mount `{ only: "sidecar" }` before it.
    *
    * After a handler that may have changed its session, the library restores the settings that the connection had before
    * the first one, and those outlast the transaction. PostgreSQL does not list custom settings such as `app.region`, so
    * the library restores only those that a policy, function, default or view reads. Set any other in the connection's
-   * `options`, or with `alter role`. The handlers share `now()`, locks and the queue of `notify`, and a batch fails if
-   * it waits 100 ms for a lock.
+   * `options`, or with `alter role`.
    *
    * Batches are fastest if their handlers only read and write rows, and the schema has no function or deferrable
    * constraint of yours, because nothing has to be restored then.
@@ -145,13 +152,14 @@ export async function deliverAlone<Db>(
   return (await settle(database, timeoutMs, delivery, timed, finish)) ?? timesOf([ms]);
 }
 
-/** Runs a list of deliveries in one transaction. The answer leaves out those for which there was no time. */
+/** Runs a list of deliveries in one transaction. The answer leaves out those for which there was no time or room. */
 export function deliverTogether<Db>(
   database: Database<Db>,
   timeoutMs: number,
   events: Posted[],
   { part, handle }: Pick<Batch<Db>, "part" | "handle">,
 ): Promise<unknown> {
+  refuseHooks(database);
   const claim = ["claim_all", JSON.stringify(events.map(({ delivery }) => delivery))] as const;
   return transactInTime(database, timeoutMs, async (db) => {
     const members = await runBatch({ database, db }, { part, claim, handle });
@@ -169,8 +177,9 @@ export async function consume<Db>(
 ): Promise<Effect[]> {
   const { data, delivery: _, ...envelope } = posted;
   const body = decode(consumer.event, envelope.type, data, consumer.service);
+  const kind = claim.isShared ? "listed" : "delivery";
   const { effects } = await runHandler({ ...claim, causeKey: envelope.subject }, consumer, contextOf(envelope), (tx) =>
-    traced("delivery", consumer.name, envelope, () => handle(Object.assign(tx, { envelope }) as never, body as never)),
+    traced(kind, consumer.name, envelope, () => handle(Object.assign(tx, { envelope }) as never, body as never)),
   );
   return effects;
 }

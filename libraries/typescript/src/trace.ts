@@ -34,7 +34,8 @@ interface Span {
 }
 
 const PACKAGE = "@opentelemetry/api";
-const KINDS = { request: 0, delivery: 4 };
+/** OpenTelemetry's kinds of spans. A listed delivery that fails runs again alone, and only that run is an error. */
+const KINDS = { request: 0, delivery: 4, listed: 4 };
 const STATUS_ERROR = 2;
 
 /** It is null if the package is missing, and undefined until that is known. */
@@ -58,7 +59,7 @@ export function traced<Result>(
   const { trace } = api;
   let parent = api.context.active();
   // An instrumented server has begun a span for a request. The events of a batch each have their own trace.
-  if (traceId && spanId && flags && (kind === "delivery" || !trace.getSpanContext(parent))) {
+  if (traceId && spanId && flags && (kind !== "request" || !trace.getSpanContext(parent))) {
     const traceState = typeof carrier.tracestate === "string" ? api.createTraceState(carrier.tracestate) : undefined;
     parent = trace.setSpanContext(parent, {
       traceId,
@@ -74,7 +75,7 @@ export function traced<Result>(
     try {
       return await work(trace.isSpanContextValid(own) ? traceparent : undefined);
     } catch (error) {
-      span.setStatus({ code: STATUS_ERROR });
+      if (kind !== "listed") span.setStatus({ code: STATUS_ERROR });
       throw error;
     } finally {
       span.end();

@@ -3,8 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -14,22 +13,17 @@ import { z } from "zod";
 
 import { poolOptions, postgres } from "../src/adapters/pg.ts";
 import { event, Reply, service, type Database, type Delivery } from "../src/index.ts";
-import { startDatabase } from "../src/testing/meshctl.ts";
 import { withTicket } from "../src/testing/ticket.ts";
-import { posted, postgresError, send } from "./harness.ts";
+import { posted, postgresError, send, stopClock } from "./harness.ts";
 import { link } from "./link.ts";
 import { ORMS } from "./orms.ts";
+import { startServer } from "./server.ts";
 
 const id = z.object({ id: z.string() });
 const [Asked, Done] = [event("desk.asked", id, { key: "id" }), event("done", id, { key: "id" })];
 type Handler = (tx: Delivery<unknown, typeof Done>) => unknown;
 
-const folder = mkdtempSync(join(tmpdir(), "adapters-"));
-writeFileSync(
-  join(folder, "mesh.toml"),
-  "[project]\nname = 'shop'\n[services.shop]\ncommand = ['node']\nrelay = true\n",
-);
-const server = await startDatabase("shop", folder);
+const server = await startServer();
 const direct = new pg.Pool({ connectionString: server.url });
 await direct.query("create table note (name text)");
 
@@ -93,6 +87,7 @@ async function hold(name: string) {
   return () => client.query("commit").finally(() => client.release());
 }
 
+const startClock = stopClock();
 await each("whatever a handler has kept is refused after its end, also within its batch", async (bench) => {
   const { write, savepoint, deliver, committed } = bench;
   const uses: (() => unknown)[] = [];
@@ -115,6 +110,7 @@ await each("whatever a handler has kept is refused after its end, also within it
   await assertRefused(...uses);
   assert.deepEqual(await committed(), { rows: ["second"], events: [] });
 });
+startClock();
 
 await each("an outcome's db ends with it, and a publisher's stays the application's", async (bench) => {
   const { name, mesh, write, own, committed } = bench;
@@ -293,7 +289,7 @@ await test("the health check says why the program cannot work, also on an adapte
 });
 
 await test("TLS is set up as libpq's parameters say", async (t) => {
-  const [cert, key] = [join(folder, "cert.pem"), join(folder, "key.pem")];
+  const [cert, key] = [join(server.folder, "cert.pem"), join(server.folder, "key.pem")];
   const request = "req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=own -addext".split(" ");
   execFileSync("openssl", [...request, "subjectAltName=IP:127.0.0.1", "-out", cert, "-keyout", key], { stdio: "pipe" });
   const secured = await link(server.url, { cert: readFileSync(cert), key: readFileSync(key) });
@@ -320,4 +316,3 @@ await test("TLS is set up as libpq's parameters say", async (t) => {
 for (const { way } of benches) way.close();
 await Promise.all([direct.end(), ...benches.map(({ database }) => database.close())]);
 await server.stop();
-rmSync(folder, { recursive: true });

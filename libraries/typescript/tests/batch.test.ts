@@ -5,25 +5,23 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { mock, test } from "node:test";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
 
 import pg from "pg";
 import { z } from "zod";
 
 import { isPlain } from "../src/batch/plain.ts";
 import { Sharing } from "../src/batch/sharing.ts";
-import { contextFree } from "../src/database.ts";
+import { hookChecks } from "../src/connection/hooks.ts";
 import { describe } from "../src/describe.ts";
 import type { Emitter } from "../src/effects.ts";
 import { Outage } from "../src/failure.ts";
 import { event, Problem, service, type Database, type RequestTx, type Tx } from "../src/index.ts";
-import { startDatabase } from "../src/testing/meshctl.ts";
 import { withTicket } from "../src/testing/ticket.ts";
-import { posted, send } from "./harness.ts";
+import { posted, send, stopClock } from "./harness.ts";
 import { ORMS, type Orm } from "./orms.ts";
+import { startServer } from "./server.ts";
 
 const id = z.object({ id: z.string() });
 const [Asked, Done] = [event("desk.asked", id, { key: "id" }), event("done", id, { key: "id" })];
@@ -31,14 +29,9 @@ type Handler = (tx: Tx<unknown, typeof Done>, id: string) => unknown;
 
 // The clock stands still unless a test moves it, so that the machine's speed does not decide what shares a batch.
 let now = 0;
-mock.method(performance, "now", () => now);
+stopClock(() => now);
 
-const folder = mkdtempSync(join(tmpdir(), "batch-"));
-writeFileSync(
-  join(folder, "mesh.toml"),
-  "[project]\nname = 'shop'\n[services.shop]\ncommand = ['node']\nrelay = true\n",
-);
-const server = await startDatabase("shop", folder);
+const server = await startServer();
 const direct = new pg.Pool({ connectionString: server.url });
 await direct.query(`create table note (id text, xid text default pg_current_xact_id(),
                                        zone text default current_setting('timezone'))`);
@@ -73,8 +66,8 @@ function bench({ database, statement }: Orm<unknown>, changes: Partial<Database<
     return { id, user: user.getStore(), tenant: tx.context.tenant };
   };
   const options = { publishes: [Done], context: () => ({ tenant: user.getStore() }) };
-  mesh.operation("POST /shared", id, options, handle);
-  mesh.operation("POST /alone", id, { ...options, batch: 1 }, handle);
+  mesh.operation("POST /shared", id, { ...options, batch: 256 }, handle);
+  mesh.operation("POST /alone", id, options, handle);
   mesh.subscriber("work", Asked, { publishes: [Done] }, handle);
   const saga = mesh.saga("count", z.object({ runs: z.int().default(0) }));
   saga.onWithTx(Asked, { name: "step", publishes: [Done] }, (state, tx, body) => (state.runs++, handle(tx, body)));
@@ -120,14 +113,14 @@ for (const [name, orm] of Object.entries(orms)) {
       return all;
     };
     const [set, configured] = [moving("set local timezone = -9"), moving("select set_config('timezone', '-9', true)")];
-    const statuses = [];
+    const handled = [];
     for (const all of [set, ids(3), ids(3), configured, configured, ids(3), ids(3)]) {
-      statuses.push((await deliver("work", all)).status);
+      handled.push((await deliver("work", all)).body.handler_ms.length);
     }
-    assert.deepEqual(statuses, [200, 200, 200, 500, 200, 200, 200]);
+    assert.deepEqual(handled, [3, 3, 3, 0, 3, 3, 3]);
     assert.deepEqual(await column("select count(distinct zone) from note"), ["1"]);
     const plain = (asks: boolean) => ["claim_all", `begin_batch ${asks}`, "apply_batch"];
-    const reset = plain(true).toSpliced(2, 0, "reset_session");
+    const reset = plain(true).toSpliced(2, 0, "reset_session", "batch_room");
     const failed = plain(false).slice(0, 2);
     assert.deepEqual(calls, [reset, plain(true), plain(false), failed, reset, plain(true), plain(true)].flat());
   });
@@ -142,14 +135,25 @@ await test("the session is reset after whatever the library cannot see", async (
   raw.special.set(all[0] as string, ({ db }) => (db as pg.Client).connection);
   assert.equal(await resets(raw, all), 1);
 
-  const own = bench(orms.pg, { transaction: (work) => orms.pg.own(work) as never });
-  assert.equal(await resets(own), 2);
-  const requests = ids(3);
-  await own.together(() => requests.map((id) => own.post(id)));
-  assert.deepEqual(await transactions(requests), [0, 1, 2]);
-
   await direct.query("create function one() returns int language sql return 1");
   assert.equal(await resets(bench(orms.pg)).finally(() => direct.query("drop function one")), 2);
+});
+
+await test("a batch ends before it has more subtransactions than PostgreSQL caches", async () => {
+  const insert = (id: string) => `insert into note values ('${id}')`;
+  const block = (id: string) => `begin ${insert(id)}; exception when others then null; end;`;
+  const handlers: Handler[] = [
+    ({ db }, id) => orms.pg.savepoint(db, async (inner) => orms.pg.statement(inner, insert(id))),
+    ({ db }, id) => orms.pg.statement(db, `do $$ begin ${block(id).repeat(3)} end $$`),
+  ];
+  for (const handler of handlers) {
+    const { special, deliver } = bench(orms.pg);
+    const all = ids(70);
+    for (const id of all) special.set(id, handler);
+    const { body } = await deliver("work", all, 50);
+    const [count] = await column("select count(distinct xmin::text)::int - 1 from note where id = any ($1)", all);
+    assert.ok(body.handler_ms.length > 1 && count <= 64, `${body.handler_ms.length} handlers have made ${count}`);
+  }
 });
 
 await test("a key that is repeated in a batch or after it has one effect", async () => {
@@ -180,7 +184,7 @@ await test("after a commit without an answer, only a request with a key runs aga
     if (calls.at(-1) === "apply_batch") throw new Outage(new Error("the connection was reset"));
     return result;
   };
-  contextFree.add(transaction);
+  hookChecks.set(transaction, () => false);
   const [{ calls, post, together }, [a = "", b = ""]] = [bench(orms.pg, { transaction }), ids(2)];
   const [keyed, bare] = await together(() => [post(a, a), post(b)]);
   assert.deepEqual([keyed?.status, keyed?.headers["idempotency-replayed"], bare?.status], [200, "true", 503]);
@@ -214,14 +218,19 @@ await test("steps come in lists, with a transaction or pure", async () => {
   assert.deepEqual(await transactions(all), [0, 1, 1]);
   for (const id of all) assert.deepEqual(await saga.read(id), { runs: 1 });
 
-  saga.on(Done, { name: "pure" }, (state) => void state.runs++);
+  saga.on(Done, { name: "pure" }, (state) => {
+    assert.equal(user.getStore(), undefined);
+    user.enterWith("an earlier step");
+    state.runs++;
+  });
   const step = (runs: unknown) => ({ event: posted("shop.done.v1", { id: "k" }), state: { runs }, version: 1 });
   const answer = (runs: number) => ({ state: { runs }, version: 1, ended: false, effects: [] });
   assert.deepEqual((await send(mesh, "POST /mesh/steps/pure", [step(1), step(5)])).body, [answer(2), answer(6)]);
-  assert.equal((await send(mesh, "POST /mesh/steps/pure", [step(1), step("x")])).status, 422);
+  assert.deepEqual((await send(mesh, "POST /mesh/steps/pure", [step(1), step("x")])).body, { handler_ms: [] });
+  assert.equal((await send(mesh, "POST /mesh/steps/pure", step("x"))).status, 422);
 });
 
-await test("a part takes the service's batch, unless it has its own", async () => {
+await test("subscribers and steps take the service's batch unless they have their own, and requests do not", async () => {
   const [{ mesh, saga, post }, all] = [bench(orms.pg), ids(12)];
   await Promise.all(all.map((id) => post(id, undefined, "alone")));
   assert.deepEqual(await transactions(all), [...all.keys()]);
@@ -271,4 +280,3 @@ await test("statements are plain or not as in the shared cases", () => {
 
 await Promise.all([direct.end(), ...Object.values(orms).map(({ database }) => database.close())]);
 await server.stop();
-rmSync(folder, { recursive: true });

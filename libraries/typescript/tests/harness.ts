@@ -1,5 +1,7 @@
 // Drives a service as the sidecar or a client would, on a database that only records its statements.
 
+import { mock } from "node:test";
+
 import { route } from "../src/http/node.ts";
 import { service, type Database, type Service } from "../src/index.ts";
 
@@ -62,4 +64,14 @@ export function posted(type: string, data: unknown, attributes: object = {}) {
 /** Numbers below a bound, from a fixed seed. */
 export function random(seed: number): (bound: number) => number {
   return (bound) => (seed = (seed * 48_271) % 2_147_483_647) % bound;
+}
+
+/** Replaces the library's clock and lengthens its limits, so that no stall ends a batch. The result undoes that. */
+export function stopClock(now = () => 0): () => void {
+  const clock = mock.method(performance, "now", now);
+  process.env.TESTKIT_PATIENT = "1";
+  return () => {
+    clock.mock.restore();
+    delete process.env.TESTKIT_PATIENT;
+  };
 }

@@ -1,4 +1,4 @@
-// The three adapters behind one face, for adapters.test.ts.
+// The three adapters behind one face.
 
 import { PrismaPg } from "@prisma/adapter-pg";
 import { sql } from "drizzle-orm";
@@ -11,10 +11,13 @@ import { prisma } from "../src/adapters/prisma.ts";
 import type { Database } from "../src/index.ts";
 import { PrismaClient } from "./probe/prisma/client/client.ts";
 
+type Source = pg.PoolConfig | pg.Pool;
 type Work<Db> = (db: Db) => Promise<unknown>;
 
 export interface Orm<Db> {
   readonly database: Database<Db>;
+  /** The object and the name of the method that an application wraps to hook into transactions. */
+  readonly transactionMethod: readonly [object, string];
   /** Builds a statement, which an ORM sends only when it is awaited. */
   statement(db: Db, text: string, ...values: unknown[]): PromiseLike<unknown>;
   savepoint(db: Db, work: Work<Db>): Promise<unknown>;
@@ -24,15 +27,17 @@ export interface Orm<Db> {
 
 const erased = <Db>(orm: Orm<Db>) => orm as Orm<unknown>;
 
-function onPg(options: pg.PoolConfig) {
-  const pool = new pg.Pool(options);
+function onPg(source: Source) {
+  const pool = source instanceof pg.Pool ? source : new pg.Pool(source);
+  const database = postgres(pool);
   const between = async (db: pg.ClientBase, work: Work<pg.ClientBase>, [begin, keep, undo]: string[]) => {
     await db.query(`${begin}`);
     await work(db).catch((error: unknown) => db.query(`${undo}`).then(() => Promise.reject(error)));
     await db.query(`${keep}`);
   };
   return erased({
-    database: postgres(pool),
+    database,
+    transactionMethod: [database, "transaction"],
     statement: (db, text, ...values) => ({ then: (ok, failed) => db.query(text, values).then(ok, failed) }),
     savepoint: (db, work) => between(db, work, ["savepoint s", "release s", "rollback to s; release s"]),
     async own(work) {
@@ -42,10 +47,11 @@ function onPg(options: pg.PoolConfig) {
   });
 }
 
-function onDrizzle(connection: pg.PoolConfig) {
-  const client = connect({ connection });
+function onDrizzle(source: Source) {
+  const client = source instanceof pg.Pool ? connect(source) : connect({ connection: source });
   return erased({
     database: drizzle(client),
+    transactionMethod: [client, "transaction"],
     // A value in a comment is bound, and has no place in the statement.
     statement: (db, text, ...values) =>
       db.execute(values.length > 0 ? sql`${sql.raw(text)} -- ${values}` : sql.raw(text)),
@@ -54,12 +60,16 @@ function onDrizzle(connection: pg.PoolConfig) {
   });
 }
 
-async function onPrisma(options: pg.PoolConfig) {
-  const client = new PrismaClient({ adapter: new PrismaPg(options) }).$extends({});
+async function onPrisma(source: Source) {
+  const client = new PrismaClient({ adapter: new PrismaPg(source) }).$extends({});
   // The library has to find a pool that Prisma has made before.
   await client.$connect();
+  const database = prisma(client);
+  // The sidecar's health check does this before any list comes.
+  await database.inspect?.(async () => undefined);
   return erased({
-    database: prisma(client),
+    database,
+    transactionMethod: [client, "$transaction"],
     statement: (db, text, ...values) => db.$executeRawUnsafe(text, ...values),
     savepoint: (db, work) => db.$transaction(work),
     own: (work) => client.$transaction(work, { maxWait: 600_000, timeout: 600_000 }),

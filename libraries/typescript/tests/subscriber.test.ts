@@ -19,13 +19,10 @@ const fail = (error: unknown) => () => {
   throw error;
 };
 
-await test("a batch is one claim, the new deliveries in turn, one apply and one commit", async () => {
-  const { mesh, log, answers } = recorded();
-  answers.begin_batch = () => ({ is_plain: true, survey: { role: "none" } });
-  mesh.subscriber("work", Asked, { publishes: [Done, Grams] }, async (tx, { id }) => {
-    log.push(`begin ${id} for ${tx.context.tenant}`);
-    await new Promise(setImmediate);
-    log.push(`end ${id}`);
+await test("a delivery is a claim, the handler if it is new, an apply and a commit", async () => {
+  const { mesh, log } = recorded();
+  mesh.subscriber("work", Asked, { publishes: [Done, Grams] }, (tx, { id }) => {
+    log.push(`${id} for ${tx.context.tenant}`);
     if (id === "a") return tx.publish(Done, Object.assign({ id, note: null }, { secret: 1 }));
     tx.cancelScheduled(Done, id);
     tx.setContext("region", "eu");
@@ -36,7 +33,9 @@ await test("a batch is one claim, the new deliveries in turn, one apply and one 
     ["b", "duplicate"],
     ["c", "t3"],
   ].map(([id, delivery]) => posted("desk.asked.v1", { id }, { delivery, ctxtenant: `${id}-inc` }));
-  assert.equal((await send(mesh, PATH, events)).status, 200);
+  // The application has written this adapter, so a list has to come again one by one.
+  assert.deepEqual((await send(mesh, PATH, events)).body, { handler_ms: [] });
+  for (const event of events) assert.equal((await send(mesh, PATH, event)).status, 200);
   const older = [{ type: "shop.weighed.v1", revision: 3, data: { id: "c", kilos: 2 } }];
   const scheduled = {
     type: "shop.weighed.v2",
@@ -54,10 +53,12 @@ await test("a batch is one claim, the new deliveries in turn, one apply and one 
       { do: "schedule", ...scheduled, delay_ms: 90_000 },
     ],
   ];
-  const reset = { reset_session: { role: "none" } };
-  const handled = [{ begin_batch: true }, "begin a for a-inc", "end a", reset, "begin c for c-inc", "end c", reset];
-  const applied = { apply_batch: effects.map((effects) => ({ effects })) };
-  assert.deepEqual(log, [{ claim_all: ["t1", "duplicate", "t3"] }, ...handled, applied, "commit"]);
+  const [a, b, c] = effects.map((list) => ({ apply: { effects: [list] } }));
+  assert.deepEqual(log, [
+    ...[{ claim_all: ["t1"] }, "a for a-inc", a, "commit"],
+    ...[{ claim_all: ["duplicate"] }, b, "commit"],
+    ...[{ claim_all: ["t3"] }, "c for c-inc", c, "commit"],
+  ]);
 });
 
 await test("a body is upcast, and a missing nullable field is null", async () => {

@@ -5,6 +5,7 @@ import { EventEmitter } from "node:events";
 import { sql, type SQL } from "drizzle-orm";
 
 import type { Client as Connection, Pool } from "../connection/driver.ts";
+import { isOverridden } from "../connection/hooks.ts";
 import { allowLoans, borrow } from "../connection/loan.ts";
 import { applicationClients } from "../connection/savepoints.ts";
 import type { Database } from "../database.ts";
@@ -32,8 +33,11 @@ export function drizzle<Db extends Transaction>(client: Client<Db>): Database<Db
   const pool = client.$client as unknown as Pool;
   allowLoans(pool);
   return {
-    ...onPool<Db>(pool, (connection, work) =>
-      borrow({ pool }, connection, (run) => client.transaction(run, { isolationLevel: "read committed" }), work),
+    ...onPool<Db>(
+      pool,
+      (connection, work) =>
+        borrow({ pool }, connection, (run) => client.transaction(run, { isolationLevel: "read committed" }), work),
+      () => isOverridden(client, "transaction"),
     ),
     async query(db, text, values) {
       applicationClients.set(db, (db as { session?: { client?: Connection } }).session?.client);

@@ -1,18 +1,20 @@
 // The half of an adapter that is the same for everything on a pool of node-postgres.
 
 import type { Pool } from "../connection/driver.ts";
+import { hasCheckoutHooks, hookChecks } from "../connection/hooks.ts";
 import { Session, type Wrap } from "../connection/session.ts";
 import { Watch } from "../connection/watch.ts";
-import { contextFree, TIMEOUT_MS, type Database } from "../database.ts";
+import { TIMEOUT_MS, type Database } from "../database.ts";
 
 export type Pooled<Db> = Required<Pick<Database<Db>, "transaction" | "inspect">>;
 
-export function onPool<Db>(pool: Pool, wrap: Wrap<Db>): Pooled<Db> {
+/** `hasOrmHooks` says whether the application has wrapped the transaction that `wrap` opens. */
+export function onPool<Db>(pool: Pool, wrap: Wrap<Db>, hasOrmHooks = () => false): Pooled<Db> {
   const watch = Watch.of(pool);
   const pooled: Pooled<Db> = {
     transaction: (work, timeoutMs = TIMEOUT_MS) => Session.run(watch, wrap, work, timeoutMs),
     inspect: (check) => watch.inspect((client) => check(async (text) => (await client.query(text)).rows)),
   };
-  contextFree.add(pooled.transaction);
+  hookChecks.set(pooled.transaction, () => hasOrmHooks() || hasCheckoutHooks(pool));
   return pooled;
 }

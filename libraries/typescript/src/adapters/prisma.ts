@@ -3,12 +3,13 @@
 import { EventEmitter } from "node:events";
 
 import type { Client as Connection, Pool } from "../connection/driver.ts";
+import { hasHooks, hookChecks, isOverridden, ownListener } from "../connection/hooks.ts";
 import { allowLoans, borrow, type Loan } from "../connection/loan.ts";
 import { applicationClients } from "../connection/savepoints.ts";
 import { sessionOf } from "../connection/session.ts";
-import { contextFree, type Database } from "../database.ts";
+import type { Database } from "../database.ts";
 import { FOREVER_MS } from "../deadline.ts";
-import { onPool } from "./pool.ts";
+import { onPool, type Pooled } from "./pool.ts";
 
 interface Transaction {
   $queryRawUnsafe(text: string, ...values: unknown[]): PromiseLike<unknown>;
@@ -66,7 +67,8 @@ function followClaims(pool: Pool): (answer: unknown) => Connection | undefined {
       if (typeof first === "string" && first.startsWith('{"seed"')) answers.set(client, first);
     });
   pool._clients.forEach(listen);
-  pool.on("connect", listen).on("release", (_: unknown, client: Connection) => answers.delete(client));
+  const forget = (_: unknown, client: Connection) => answers.delete(client);
+  pool.on("connect", listen).on("release", ownListener(forget));
   return (answer) => pool._clients.find((client) => answers.get(client) === answer);
 }
 
@@ -85,13 +87,14 @@ export function prisma<PrismaClient extends Client>(client: PrismaClient): Datab
     close: () => client.$disconnect(),
   };
   const driver = driverOf(client);
-  contextFree.add(plain.transaction);
   if (!driver) return plain;
 
+  const isWrapped = () => isOverridden(client, "$transaction");
+  let pooled: Pooled<Db> | undefined;
   const attach = async () => {
     const pool = driver.externalPool ?? (await findPool(driver, interact));
     allowLoans(pool);
-    const pooled = onPool<Db>(pool, (connection, work) => borrow({ pool }, connection, interact, work));
+    pooled = onPool<Db>(pool, (connection, work) => borrow({ pool }, connection, interact, work), isWrapped);
     return { ...pooled, pool, claimant: followClaims(pool) };
   };
   let attached: ReturnType<typeof attach> | undefined;
@@ -102,7 +105,8 @@ export function prisma<PrismaClient extends Client>(client: PrismaClient): Datab
   };
   const transaction: Database<Db>["transaction"] = async (work, timeoutMs) =>
     (await current()).transaction(work, timeoutMs);
-  contextFree.add(transaction);
+  // Until the first transaction or health check has found the pool, its hooks are unknown.
+  hookChecks.set(transaction, () => !pooled || hasHooks(pooled));
   return {
     ...plain,
     transaction,

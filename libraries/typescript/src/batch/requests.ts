@@ -2,13 +2,15 @@
 
 import { AsyncResource } from "node:async_hooks";
 
-import { contextFree, Rollback, TIMEOUT_MS, transact } from "../database.ts";
+import { hasHooks, refuseHooks } from "../connection/hooks.ts";
+import { Rollback, TIMEOUT_MS, transact } from "../database.ts";
 import { limit } from "../deadline.ts";
 import { Busy, LostCommit, Outage } from "../failure.ts";
 import { execute, handleRequest, type Accepted, type Executed } from "../operation.ts";
 import type { ReplyData } from "../reply.ts";
+import { inOwnContext } from "./context.ts";
 import { Gathering } from "./gathering.ts";
-import { runBatch, type Batch, type Handled } from "./run.ts";
+import { noteAlone, runBatch, type Batch, type Handled } from "./run.ts";
 import type { Sample } from "./sharing.ts";
 
 const MEMBERS_MAX = 128;
@@ -33,7 +35,7 @@ export function gatherRequests<Db>(batch = 1): Gathering<Member<Db>> | undefined
 /** Runs a client's request, whose body has `bytes` bytes. */
 export function submit<Db>(request: Accepted<Db>, bytes: number): Promise<Executed> {
   const { gathering } = request.operation;
-  if (!gathering || bytes > BODY_BYTES_MAX || !contextFree.has(request.database.transaction)) return execute(request);
+  if (!gathering || bytes > BODY_BYTES_MAX || hasHooks(request.database)) return execute(request);
   return new Promise((answer) => gathering.add({ request, scope: new AsyncResource("sagamesh.request"), answer }));
 }
 
@@ -54,16 +56,19 @@ async function runTogether<Db>(members: [Member<Db>, ...Member<Db>[]]): Promise<
     withinMs: limit(WITHIN_MS),
     handle(claim, index) {
       const { request, scope } = members[index] as Member<Db>;
-      return scope.runInAsyncScope(() => handleRequest(claim, request));
+      // The request may still run alone, so its context has to stay as it is.
+      return scope.runInAsyncScope(() => inOwnContext(() => handleRequest(claim, request)));
     },
   };
   let handled: (Handled | undefined)[] = [];
   try {
+    refuseHooks(database);
     await transact(database, TIMEOUT_MS, async (db) => {
       handled = await runBatch({ database, db }, batch);
       return handled.some(Boolean) ? undefined : new Rollback(undefined);
     });
   } catch (error) {
+    noteAlone(operation.name, error);
     for (const [index, member] of members.entries()) {
       // Without a key, another run could not find out whether the commit has succeeded.
       const isInDoubt = error instanceof LostCommit && handled[index] && !member.request.hasKey;

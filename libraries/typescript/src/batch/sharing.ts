@@ -8,7 +8,8 @@
 /** The handlers of a batch may take this many times as long as its overhead. */
 const OVERHEADS = 10;
 /** The limits of that budget. A batch holds its locks that long. */
-const [BUDGET_MIN_MS, BUDGET_MAX_MS] = [50, 500];
+const BUDGET_MIN_MS = 50;
+const BUDGET_MAX_MS = 500;
 /** Handlers of which fewer fit in the budget run alone. A smaller batch is not worth the loss of concurrency. */
 const SHARED_MIN = 4;
 /** Up to this many run alone while the handlers are not measured yet, or while a transaction is overdue. */
@@ -46,7 +47,8 @@ export class Sharing {
   start(ready: number, now: number): number {
     const size = this.#size();
     if (size === 1 || ready === 0) return Math.min(ready, 1);
-    const [timely, isMeasured] = [this.#timely(now).length, this.#handlerMs !== undefined];
+    const timely = this.#timely(now).length;
+    const isMeasured = this.#handlerMs !== undefined;
     const isInDoubt = !isMeasured || timely < this.#running.size;
     if (isInDoubt && ready + this.#running.size <= SINGLES) return 1;
     const mayAdd = this.#contended === 0 && (isMeasured || timely < SINGLES);
@@ -82,11 +84,16 @@ export class Sharing {
 
   /** Leaves out the wait for a row that all transactions need. A batch would end that wait, so it must not count. */
   #measure({ begunAt, isConcurrent }: Run, handlers: readonly number[], now: number): void {
-    const [all, before] = [handlers.reduce((sum, ms) => sum + ms), this.#handlerMs];
+    const all = handlers.reduce((sum, ms) => sum + ms);
+    const before = this.#handlerMs;
     const overhead = Math.max(now - begunAt - all, 0);
     // In a batch, only the first handler waits.
     let each = handlers.length > 1 ? (all - (handlers[0] ?? 0)) / (handlers.length - 1) : all;
-    if (before === undefined) return void ([this.#handlerMs, this.#overheadMs] = [each, overhead]);
+    if (before === undefined) {
+      this.#handlerMs = each;
+      this.#overheadMs = overhead;
+      return;
+    }
     // A lone handler may have waited, so it only lowers the estimate, until a batch is tried again.
     if (handlers.length === 1 && isConcurrent && all < BUDGET_MAX_MS) each = Math.min(all, (before * 63) / 64);
     this.#handlerMs = smoothed(before, each);

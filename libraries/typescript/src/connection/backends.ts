@@ -6,6 +6,8 @@ import type { Client, Pool } from "./driver.ts";
 import { hangUp, isFull, logIn } from "./outside.ts";
 
 const ANSWER_WITHIN_MS = 5000;
+/** How long the server waits for a terminated process to exit, which releases its locks. */
+const EXIT_WITHIN_MS = 4000;
 
 /**
  * A pooler whose own connections have all fallen silent looks busy too, and replaces them only when its clients leave.
@@ -73,7 +75,7 @@ export async function unattended<Item extends Suspect>(pool: Pool, suspects: Ite
  */
 export async function terminate(pool: Pool, names: string[]): Promise<boolean> {
   // Ending the wait for a standby would show a commit that the standby lacks.
-  const text = `select pg_terminate_backend(pid) from pg_stat_activity
+  const text = `select pg_terminate_backend(pid, ${EXIT_WITHIN_MS}) from pg_stat_activity
                 where ${NAME} = any ($1) and wait_event is distinct from 'SyncRep'`;
   return ask(pool, text, () => names).then(
     (answer) => !answer,

@@ -7,6 +7,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 
 import { Interruption } from "../failure.ts";
 import { overlay, type Client, type Pool } from "./driver.ts";
+import { wrappedMethods } from "./hooks.ts";
 
 /** The statements with which an ORM begins and ends its transaction. */
 const FRAME = /^(begin\b|set transaction isolation level |commit$|rollback$)/i;
@@ -33,6 +34,7 @@ export function allowLoans(pools: Pool): void {
     loan.client = undefined;
     return Promise.resolve(client);
   };
+  wrappedMethods.set(pools.connect, connect);
 }
 
 /** Runs `work` in the ORM's `transaction`, whose own begin and commit are not sent. */

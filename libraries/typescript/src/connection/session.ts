@@ -59,6 +59,7 @@ export class Session<Db> {
   readonly #aborted: Promise<never>;
   #reject: (cause: Error) => void = () => undefined;
   #isOpen = false;
+  #isAbandoned = false;
   /** Why it was aborted. */
   #cause: Error | undefined;
   /** The server has reported that it is unavailable. A handler may recover from that in a savepoint. */
@@ -85,12 +86,14 @@ export class Session<Db> {
       throw Object.assign(new Error("the transaction had failed"), { severity: "ERROR", code: "25P02" });
     } catch (error) {
       session.#isOpen = false;
-      hasEnded = await within(ROLLBACK_WITHIN_MS, client.query("rollback")).then(Boolean, () => false);
+      hasEnded = await session.#rollBack();
       throw session.#cause ?? session.#outage ?? error;
     } finally {
       unlisten();
       // A connection that is read-only may stay so when new ones are not.
       watch.release(client, { hasEnded, isFit: !session.#outage });
+      // The work is about to run again, and a request would find its own idempotency key locked.
+      if (session.#isAbandoned && !hasEnded) await watch.endAbandoned();
     }
   }
 
@@ -129,9 +132,23 @@ export class Session<Db> {
     this.#reject((this.#cause ??= cause));
   }
 
+  /** As `abort`, without waiting for a running statement either. Returns the error with which the transaction fails. */
+  abandon(reason: string): Error {
+    const cause = new Interruption(reason);
+    this.#isAbandoned = true;
+    this.abort(cause);
+    return cause;
+  }
+
   /** Whether an error can have come from this connection, and not from another database. */
   hasReported({ code }: ServerError): boolean {
     return !this.client.connection || this.#reported.has(code);
+  }
+
+  /** Returns whether the transaction has ended. */
+  async #rollBack(): Promise<boolean> {
+    if (this.#isAbandoned && !this.client.readyForQuery) return false;
+    return within(ROLLBACK_WITHIN_MS, this.client.query("rollback")).then(Boolean, () => false);
   }
 
   #race<Result>(work: Promise<Result>): Promise<Result> {

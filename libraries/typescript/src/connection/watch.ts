@@ -11,6 +11,7 @@ import { limit, within } from "../deadline.ts";
 import { Busy } from "../failure.ts";
 import { terminate, unattended, type Suspect } from "./backends.ts";
 import type { Client, Pool } from "./driver.ts";
+import { ownListener } from "./hooks.ts";
 import { hangUp, isFull, logIn } from "./outside.ts";
 
 /** The server is asked after so long without a byte of the answer, and then again at this interval. */
@@ -131,7 +132,7 @@ export class Watch {
     }
     if (this.#isAsking || suspects.length + this.#abandoned.size === 0) return;
     this.#isAsking = true;
-    void Promise.allSettled([this.#cutSilent(suspects), this.#endAbandoned()]).then(() => (this.#isAsking = false));
+    void Promise.allSettled([this.#cutSilent(suspects), this.endAbandoned()]).then(() => (this.#isAsking = false));
   }
 
   #countWait(client: Client): Wait | undefined {
@@ -154,7 +155,8 @@ export class Watch {
     for (const { client } of silent) cut(client);
   }
 
-  async #endAbandoned(): Promise<void> {
+  /** Ends the transactions of the connections that were given up. Each tick does so too. */
+  async endAbandoned(): Promise<void> {
     const names = [...this.#abandoned];
     if (names.length === 0 || (await terminate(this.#pool, names))) return;
     for (const name of names) this.#abandoned.delete(name);
@@ -183,8 +185,8 @@ function discard(client: Client): void {
 function releaseOnError(pool: Pool): void {
   const [guarded, inUse] = [new WeakSet<Client>(), new WeakSet<Client>()];
   pool.on("error", () => undefined);
-  pool.on("release", (_: unknown, client: Client) => inUse.delete(client));
-  pool.on("acquire", (client: Client) => {
+  const onRelease = (_: unknown, client: Client) => inUse.delete(client);
+  const onAcquire = (client: Client) => {
     inUse.add(client);
     if (guarded.has(client)) return;
     guarded.add(client);
@@ -193,5 +195,6 @@ function releaseOnError(pool: Pool): void {
       client.release(error);
       client.release = () => undefined;
     });
-  });
+  };
+  pool.on("release", ownListener(onRelease)).on("acquire", ownListener(onAcquire));
 }

@@ -1,6 +1,8 @@
 // Answers the sidecar's requests, below /mesh/.
 
 import { checkOffer, checkState, findOffer, type OfferRequest, type StateRequest } from "../acts.ts";
+import { inOwnContext } from "../batch/context.ts";
+import { answerList } from "../batch/lists.ts";
 import { checkSynchronous, recorder, type Effect } from "../effects.ts";
 import { Reject, RetryAfter } from "../errors.ts";
 import { Outage, reasonOf } from "../failure.ts";
@@ -30,11 +32,16 @@ export function runCron(cron: Cron, due: Date): Effect[] {
   return finish();
 }
 
+function isList(body: unknown): boolean {
+  return Array.isArray(body) && body.length > 1;
+}
+
 /** Answers one request for a pure step, or a list of them. */
 async function runSteps(step: Step, body: StepRequest | StepRequest[]) {
+  const kind = isList(body) ? "listed" : "delivery";
   const answers = [];
   for (const request of [body].flat()) {
-    answers.push(await traced("delivery", step.name, request.event, () => runStep(step, request)));
+    answers.push(await inOwnContext(() => traced(kind, step.name, request.event, () => runStep(step, request))));
   }
   return Array.isArray(body) ? answers : answers[0];
 }
@@ -101,7 +108,7 @@ export async function serveSidecar<Db>(
   name: string,
   request: Request,
 ): Promise<Response> {
-  let body;
+  let body: unknown;
   try {
     const bytes = await readBody(request, BODY_BYTES_MAX);
     const refused = refusal(request, bytes, secrets());
@@ -111,7 +118,8 @@ export async function serveSidecar<Db>(
     return text(error instanceof Problem ? error.status : 500, reasonOf(error));
   }
   try {
-    return await dispatch(registry, kind, name, body, request);
+    const run = () => dispatch(registry, kind, name, body, request);
+    return await (isList(body) ? answerList(name, run) : run());
   } catch (error) {
     if (error instanceof Reject) return text(422, error.message);
     if (error instanceof Outage) registry.log(`${name} waits:`, error.message);

@@ -24,7 +24,7 @@ export function loans<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): void {
   }
 
   mesh
-    .operation("POST /loans", loan, { name: "ask-loan", publishes: [LoanAsked] }, ask)
+    .operation("POST /loans", loan, { name: "ask-loan", publishes: [LoanAsked], batch: 64 }, ask)
     .redo(LoanAsked, (tx, asked) => ask(tx, asked.how === "drift" ? { ...asked, how: "drifted" } : asked));
   mesh.call(
     "score-loan",
@@ -38,7 +38,7 @@ export function loans<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): void {
       await refuseUntilFixed(tx.db, asked, "record");
     },
   );
-  const signing = { name: "sign-loan", publishes: [LoanSigned], onlyPublishes: true };
+  const signing = { name: "sign-loan", publishes: [LoanSigned], onlyPublishes: true, batch: 64 };
   mesh.operation("POST /signatures", LoanSigned.schema, signing, (tx, signed) => {
     tx.continueFlow(signed.loan);
     tx.publish(LoanSigned, signed);

@@ -57,7 +57,6 @@ function work<Db>(mesh: Service<Db>, rows: Rows<Db>, order: ReturnType<typeof or
     WorkRequested.schema,
     {
       name: "request-work",
-      batch: 1,
       publishes: [WorkRequested],
       context: ({ headers }) => ({ tenant: headers["x-tenant"]?.toString() }),
       async outcome({ db }, id) {
@@ -142,7 +141,7 @@ function orders<Db>(mesh: Service<Db>) {
   mesh.operation(
     "POST /orders",
     OrderPlaced.schema,
-    { name: "place-order", publishes: [OrderPlaced], onlyPublishes: true },
+    { name: "place-order", publishes: [OrderPlaced], onlyPublishes: true, batch: 64 },
     (tx, order) => {
       tx.publish(OrderPlaced, order);
       return Reply.accepted({ id: order.id });
