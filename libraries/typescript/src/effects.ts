@@ -69,8 +69,9 @@ export interface Tx<Db, Declared extends AnyEvent = never> extends Effects<Decla
    * Await every query. Once the handler has returned or thrown, `db` and everything made from it refuse further use. So
    * when one branch of a `Promise.all` fails, the other branches commit nothing.
    *
-   * To go on after a database error, use a savepoint: `db.transaction` in Drizzle, `db.$transaction` in Prisma, or SQL.
-   * Rolling it back also drops the events that you have published, scheduled or cancelled since it began.
+   * To go on after a database error, use a savepoint: `db.transaction` in Drizzle, `db.$transaction` in Prisma 7.5
+   * or newer, or else the statements `savepoint` and `rollback to`. Rolling it back also drops the events that you have
+   * published, scheduled or cancelled since it began.
    */
   readonly db: Db;
 }

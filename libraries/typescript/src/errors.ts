@@ -1,11 +1,13 @@
 // The errors with which a handler decides what becomes of its delivery.
 
+import { brand } from "./copies.ts";
 import { milliseconds, type Duration } from "./duration.ts";
 
 /** Makes the delivery a dead letter at once. Throw it when another attempt cannot succeed; any other error is retried. */
 export class Reject extends Error {
   override readonly name = "Reject";
 }
+brand(Reject, "Reject");
 
 /** An event's key is invalid. In an operation, the value has most likely come from the client. */
 export class BadKey extends Reject {
@@ -18,6 +20,7 @@ export class BadKey extends Reject {
     this.message = `${type}: the key \`${field}\` ${this.detail}`;
   }
 }
+brand(BadKey, "BadKey");
 
 /** Has the delivery repeated after `delay`, without using an attempt, as when another system asks for a pause. */
 export class RetryAfter extends Error {
@@ -30,6 +33,7 @@ export class RetryAfter extends Error {
     this.seconds = Math.max(1, Math.ceil(milliseconds(delay) / 1000));
   }
 }
+brand(RetryAfter, "RetryAfter");
 
 export function messageOf(error: unknown): string {
   // A test runner's sandbox has another class `Error` than Node.js. A refused connection to two addresses has only a

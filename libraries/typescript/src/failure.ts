@@ -1,5 +1,6 @@
 // Reads the errors of the database, however a driver or an ORM has wrapped them.
 
+import { brand } from "./copies.ts";
 import { messageOf, Reject, RetryAfter } from "./errors.ts";
 import { isObject } from "./json.ts";
 
@@ -60,9 +61,11 @@ export class Outage extends RetryAfter {
     super("1s", `the database does not answer: ${reasonOf(cause)}`, { cause });
   }
 }
+brand(Outage, "Outage");
 
 /** An outage during the commit, which may have succeeded. */
 export class LostCommit extends Outage {}
+brand(LostCommit, "LostCommit");
 
 /** Every connection is in use. The work waits as in an outage, but other work goes on. */
 export class Busy extends RetryAfter {
@@ -70,6 +73,8 @@ export class Busy extends RetryAfter {
     super("1s", "no connection to the database has become free in time");
   }
 }
+brand(Busy, "Busy");
 
 /** The library itself has ended a transaction. That is the reason, whatever error the handler then meets. */
 export class Interruption extends Error {}
+brand(Interruption, "Interruption");

@@ -8,8 +8,10 @@ import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";
 
 import { transact } from "./database.ts";
+import { within } from "./deadline.ts";
 import { describe } from "./describe.ts";
 import { reasonOf } from "./failure.ts";
+import { followRequests } from "./http/drain.ts";
 import { json } from "./http/message.ts";
 import { requestOf, route, send } from "./http/node.ts";
 import { secrets } from "./http/signature.ts";
@@ -17,6 +19,9 @@ import type { Registry } from "./registry.ts";
 import { Problem } from "./reply.ts";
 
 const MIGRATION_TIMEOUT_MS = 600_000;
+/** An application may keep a connection of its pool for ever, as for `listen`, and the pool would wait for that. */
+const CLOSE_WITHIN_MS = 5000;
+const SIGNALS = ["SIGTERM", "SIGINT"] as const;
 
 /** Where to listen, from `MESH_LISTEN`. */
 export interface Address {
@@ -67,9 +72,26 @@ async function serve<Db>(registry: Registry<Db>, { host, port }: Address): Promi
     answer(request, response).catch((error: Error) => response.destroy(error));
   });
   await once(server.listen(port, host), "listening");
-  await Promise.race([once(process, "SIGTERM"), once(process, "SIGINT")]);
+  await Promise.race(SIGNALS.map((signal) => once(process, signal)));
   registry.stop();
   await once(server.close(), "close");
+}
+
+/** Finishes the requests in flight at a signal, and exits. An application that handles the signal does that itself. */
+function drainAtSignal<Db>(registry: Registry<Db>): void {
+  const drain = followRequests();
+  const shutDown = async () => {
+    await drain();
+    await within(CLOSE_WITHIN_MS, Promise.allSettled([registry.connected?.close()]));
+    process.exit();
+  };
+  for (const signal of SIGNALS) {
+    // This listener comes first, so that it still counts those that the application has added with `once`.
+    process.prependOnceListener(signal, () => {
+      registry.stop();
+      if (process.listenerCount(signal) === 0) void shutDown();
+    });
+  }
 }
 
 export async function main<Db>(registry: Registry<Db>, listen?: (address: Address) => unknown): Promise<void> {
@@ -83,7 +105,11 @@ export async function main<Db>(registry: Registry<Db>, listen?: (address: Addres
     // A bad setting should stop the start, and not each delivery.
     secrets();
     if (registry.options.db) registry.database();
-    if (listen) return void (await listen(address()));
+    if (listen) {
+      drainAtSignal(registry);
+      await listen(address());
+      return;
+    }
     if (command !== undefined)
       throw new Error(`unknown argument ${JSON.stringify(command)}: give describe, migrate, or none to serve`);
     await serve(registry, address());

@@ -2,6 +2,7 @@
 
 import { STATUS_CODES, validateHeaderValue } from "node:http";
 
+import { brand } from "./copies.ts";
 import { toExactJson, type FieldError } from "./json.ts";
 
 /** A response as the protocol has it. */
@@ -43,6 +44,7 @@ export class Reply {
     return new Reply({ ...this.data, awaiting: String(key) });
   }
 }
+brand(Reply, "Reply");
 
 /** The protocol's form of a handler's result. It is made before the commit, so that a bad one rolls back. */
 export function toReply(result: unknown): ReplyData {
@@ -108,3 +110,4 @@ export class Problem extends Error {
     return { type, title, status, detail, ...(errors.length > 0 && { errors }) };
   }
 }
+brand(Problem, "Problem");

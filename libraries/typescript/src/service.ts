@@ -195,6 +195,9 @@ export class Service<Db> {
   /**
    * Describes the service or applies its `schema` if `meshctl` asks for that, and exits. Otherwise it serves on `MESH_LISTEN`
    * until SIGTERM. An application that has mounted the service passes its own `listen`.
+   *
+   * At SIGTERM or SIGINT, the server stops listening, the requests in flight finish, and the process exits. If you pass
+   * `listen` and also handle that signal, closing the server and exiting are left to you.
    */
   main(listen?: (address: Address) => unknown): Promise<void> {
     return main(this.registry, listen);

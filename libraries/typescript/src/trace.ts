@@ -33,7 +33,6 @@ interface Span {
   end(): void;
 }
 
-const PACKAGE = "@opentelemetry/api";
 /** OpenTelemetry's kinds of spans. A listed delivery that fails runs again alone, and only that run is an error. */
 const KINDS = { request: 0, delivery: 4, listed: 4 };
 const STATUS_ERROR = 2;
@@ -41,6 +40,16 @@ const STATUS_ERROR = 2;
 /** It is null if the package is missing, and undefined until that is known. */
 let api: Api | null | undefined;
 let loading: Promise<unknown> | undefined;
+
+/** A bundler includes the package because its name is a literal, and does without it because of the `try`. */
+async function load(): Promise<void> {
+  try {
+    // The cast keeps the compiler from looking for the package.
+    api = (await import("@opentelemetry/api" as string)) as Api;
+  } catch {
+    api = null;
+  }
+}
 
 /** Runs `work` in a span, and gives it the `traceparent` for the events that it publishes. */
 export function traced<Result>(
@@ -50,7 +59,7 @@ export function traced<Result>(
   work: (traceparent: string | undefined) => Result | Promise<Result>,
 ): Result | Promise<Result> {
   if (api === undefined) {
-    loading ??= import(PACKAGE).catch(() => null).then((loaded: Api | null) => (api = loaded));
+    loading ??= load();
     return loading.then(() => traced(kind, name, carrier, work));
   }
   const [given, traceId, spanId, flags] =

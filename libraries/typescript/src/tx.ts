@@ -4,6 +4,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 
 import { followSavepoints } from "./connection/savepoints.ts";
 import { sessionOf } from "./connection/session.ts";
+import { processWide } from "./copies.ts";
 import { call, type Database } from "./database.ts";
 import { recorder, type Context, type Effect, type Emitter, type RequestTx } from "./effects.ts";
 import type { AnyEvent } from "./event.ts";
@@ -32,7 +33,7 @@ interface Ran<Result> {
 
 type Handle<Db, Result> = (tx: RequestTx<Db, AnyEvent>) => Result | Promise<Result>;
 
-const running = new AsyncLocalStorage<{ service: string; open: Open<unknown> | undefined }>();
+const running = processWide("running", new AsyncLocalStorage<{ service: string; open: Open<unknown> | undefined }>());
 
 /** The transaction of the service's handler from which this is called, if that is still running. */
 export function currentTransaction(service: string): Open<unknown> | undefined {

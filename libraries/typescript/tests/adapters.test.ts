@@ -3,20 +3,23 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { once } from "node:events";
+import { cpSync, readFileSync, symlinkSync } from "node:fs";
+import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
+import express from "express";
 import pg from "pg";
 import { z } from "zod";
 
 import { poolOptions, postgres } from "../src/adapters/pg.ts";
-import { event, Reply, service, type Database, type Delivery } from "../src/index.ts";
+import { event, Reject, Reply, service, type Database, type Delivery } from "../src/index.ts";
 import { withTicket } from "../src/testing/ticket.ts";
 import { posted, postgresError, send, stopClock } from "./harness.ts";
 import { link } from "./link.ts";
-import { ORMS } from "./orms.ts";
+import { ORMS, type Orm } from "./orms.ts";
 import { startServer } from "./server.ts";
 
 const id = z.object({ id: z.string() });
@@ -28,7 +31,7 @@ const direct = new pg.Pool({ connectionString: server.url });
 await direct.query("create table note (name text)");
 
 /** A service whose subscribers run the handler that each delivery brings along. */
-async function bench(name: string, connect: (typeof ORMS)[keyof typeof ORMS]) {
+async function bench(name: string, connect: (options: pg.PoolConfig) => Orm<unknown> | Promise<Orm<unknown>>) {
   const way = await link(server.url);
   const orm = await connect({ connectionString: way.url, max: 4, idleTimeoutMillis: 0 });
   const mesh = service("shop", { db: orm.database, log: () => undefined });
@@ -201,6 +204,66 @@ await each("an error is an outage only if the service's own database or connecti
     [() => undefined, 200],
   ];
   for (const [handler, status] of cases) assert.equal((await deliver(handler)).status, status, String(handler));
+});
+
+await test("the adapter, errors and replies of another copy of the library work as its own", async (t) => {
+  const folder = join(server.folder, "copy");
+  for (const name of ["src", "package.json"])
+    cpSync(new URL(`../${name}`, import.meta.url), join(folder, name), { recursive: true });
+  symlinkSync(new URL("../node_modules", import.meta.url), join(folder, "node_modules"));
+  const copy: typeof import("../src/index.ts") = await import(join(folder, "src/index.ts"));
+  const adapter: typeof import("../src/adapters/pg.ts") = await import(join(folder, "src/adapters/pg.ts"));
+  assert.notEqual(copy.Reject, Reject);
+  const connect = (source: pg.PoolConfig) => ({ ...ORMS.pg(source), database: adapter.postgres(new pg.Pool(source)) });
+  const { mesh, database, way, deliver, statement, savepoint, committed } = await bench("copy", connect);
+  t.after(() => database.close().then(way.close));
+
+  class NoAddress extends copy.Reject {}
+  assert.ok(!(new Reject() instanceof NoAddress));
+  const undone: Handler = ({ db, publish }) =>
+    assert.rejects(
+      savepoint(db, async () => {
+        publish(Done, { id: "copy/undone" });
+        throw new Error("undone");
+      }),
+    );
+  mesh.operation("POST /accept", z.undefined(), {}, () => copy.Reply.accepted());
+  mesh.operation("POST /refuse", z.undefined(), {}, () => Promise.reject(copy.Problem.conflict("sold out")));
+  const answers = [
+    await send(mesh, "POST /accept", undefined),
+    await send(mesh, "POST /refuse", undefined),
+    await deliver(() => Promise.reject(new NoAddress())),
+    await deliver(() => Promise.reject(new copy.RetryAfter("1s"))),
+    await deliver(({ db }) => statement(db, "select pg_terminate_backend(pg_backend_pid())")),
+    await deliver(undone),
+  ];
+  assert.deepEqual(
+    answers.map(({ status }) => status),
+    [202, 409, 422, 429, 503, 200],
+  );
+  assert.deepEqual(await committed(), { rows: [], events: [] });
+});
+
+await each("a webhook that is a form continues its flow from the application's own route", async (bench) => {
+  const { name, mesh, own, committed } = bench;
+  const publisher = mesh.publisher("webhook", [Done]);
+  const app = express().post("/webhook", express.urlencoded(), async ({ body }, response) => {
+    await own((db) =>
+      publisher.within(db, (tx) => {
+        tx.continueFlow(body.order);
+        tx.publish(Done, { id: body.id });
+      }),
+    );
+    response.sendStatus(204);
+  });
+  const listening = app.listen(0, "127.0.0.1");
+  await once(listening, "listening");
+  const url = `http://127.0.0.1:${(listening.address() as AddressInfo).port}/webhook`;
+  const body = new URLSearchParams({ order: name, id: `${name}/paid` });
+  assert.equal((await fetch(url, { method: "POST", body }).finally(() => listening.close())).status, 204);
+  const inFlow = "select from mesh.outbox where strpos(headers, mesh.flow_id($1)::text) > 0";
+  assert.equal((await direct.query(inFlow, [name])).rowCount, 1);
+  assert.deepEqual(await committed(), { rows: [], events: ["paid"] });
 });
 
 await each("a handler that outlives its timeout gives back its connection and its locks", async (bench) => {

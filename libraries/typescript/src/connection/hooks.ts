@@ -2,10 +2,11 @@
 //
 // A hook may set a tenant when a transaction begins, or act when it ends. A batch would run it once for all handlers.
 
+import { processWide } from "../copies.ts";
 import type { Pool } from "./driver.ts";
 
 /** By the function `transaction` of each of the library's adapters, whether its pool or its ORM has a hook now. */
-export const hookChecks = new WeakMap<object, () => boolean>();
+export const hookChecks = processWide("hookChecks", new WeakMap<object, () => boolean>());
 
 /** By each method that the library has put on a pool, the one that it wraps. */
 export const wrappedMethods = new WeakMap<object, object>();

@@ -3,6 +3,7 @@
 // The server's answer names the command that it has run, whether an ORM or the handler wrote it. So a statement is read
 // only once it is known to concern a savepoint, and no statement is added.
 
+import { processWide } from "../copies.ts";
 import type { Client } from "./driver.ts";
 import { sessionOf } from "./session.ts";
 
@@ -46,7 +47,7 @@ export function savepointStatements(text: string): { command: string; name: stri
 }
 
 /** The connections of the application's own transactions, as far as their adapters know them. */
-export const applicationClients = new WeakMap<object, Client | undefined>();
+export const applicationClients = processWide("applicationClients", new WeakMap<object, Client | undefined>());
 
 /**
  * Shortens `effects` whenever the transaction `db` is rolled back to a savepoint. The function that it returns ends

@@ -3,6 +3,7 @@
 // A client sends its statements in the order in which it gets them. So whatever a handler has queued runs before the
 // commit or the rollback, and it is enough to refuse what comes after the handler's end.
 
+import { processWide } from "../copies.ts";
 import { limit, within } from "../deadline.ts";
 import { Interruption, isUnavailable, Outage, type ServerError } from "../failure.ts";
 import { transactionName } from "./backends.ts";
@@ -18,7 +19,7 @@ const ENDED =
 /** Runs `work` with an ORM's transaction on `client`, which is in a transaction already. */
 export type Wrap<Db> = <Result>(client: Client, work: (db: Db) => Promise<Result>) => Promise<Result>;
 
-const sessions = new WeakMap<object, Session<unknown>>();
+const sessions = processWide("sessions", new WeakMap<object, Session<unknown>>());
 
 /** The session that has lent `db`. There is none for the application's own transactions and adapters. */
 export function sessionOf<Db>(db: Db): Session<Db> | undefined {

@@ -3,6 +3,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { IncomingMessage } from "node:http";
 
+import { processWide } from "../copies.ts";
 import type { Context } from "../effects.ts";
 import { BODY_BYTES_MAX, encodeRecord, type PublisherOptions } from "./record.ts";
 import { isDirect } from "./signature.ts";
@@ -31,7 +32,7 @@ interface Rerun {
 /** Express and Fastify keep the client's URL in `originalUrl` if they change `url`. */
 type Message = IncomingMessage & { originalUrl?: string };
 
-const serving = new AsyncLocalStorage<Incoming>();
+const serving = processWide("serving", new AsyncLocalStorage<Incoming>());
 
 export class Incoming {
   readonly rerun: Rerun | undefined;

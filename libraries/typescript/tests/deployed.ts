@@ -1,0 +1,55 @@
+// The program that deployment.test.ts bundles. Its call and its own route end only once their server has stopped listening.
+
+import { once } from "node:events";
+import type { Server } from "node:http";
+import type { AddressInfo } from "node:net";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { context, trace } from "@opentelemetry/api";
+import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
+import express from "express";
+import fastify from "fastify";
+import { z } from "zod";
+
+import { event, service } from "../src/index.ts";
+import { middleware } from "../src/mounts/express.ts";
+import { plugin } from "../src/mounts/fastify.ts";
+
+context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+let server: Server;
+
+async function outlastServer(): Promise<string> {
+  console.log("begun");
+  while (server.listening) await sleep(20);
+  return "finished";
+}
+
+const Asked = event("asked", z.object({ id: z.string() }), { key: "id" });
+const Traced = event("traced", Asked.schema, { key: "id" });
+const mesh = service("shop");
+mesh.call("mail", Asked, { publishes: [Traced] }, async (call) => {
+  await outlastServer();
+  call.publish(Traced, { id: trace.getActiveSpan()?.spanContext().traceId ?? "none" });
+});
+
+if (process.env.OWN_SHUTDOWN) {
+  process.once("SIGTERM", () => {
+    server.close((error) => process.exit(error ? 1 : 7));
+    setInterval(() => server.closeIdleConnections(), 20);
+  });
+}
+// An application's timer must not keep it running.
+setInterval(() => undefined, 1000);
+
+await mesh.main(async ({ host, port }) => {
+  if (process.env.FRAMEWORK === "fastify") {
+    const app = fastify().register(plugin(mesh)).get("/own", outlastServer);
+    server = app.server;
+    await app.listen({ host, port });
+  } else {
+    const app = express().use(middleware(mesh));
+    server = app.get("/own", async (_, response) => response.send(await outlastServer())).listen(port, host);
+    await once(server, "listening");
+  }
+  console.log((server.address() as AddressInfo).port);
+});

@@ -1,0 +1,64 @@
+// A service as it is deployed: mounted, bundled, without node_modules, and stopped by a signal.
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { test } from "node:test";
+import { fileURLToPath, pathToFileURL } from "node:url";
+
+import { build } from "esbuild";
+
+import { posted } from "./harness.ts";
+
+const TRACE = "0af7651916cd43dd8448eb211c80319d";
+const TRACEPARENT = `00-${TRACE}-b7ad6b7169203331-01`;
+
+const folder = mkdtempSync(join(tmpdir(), "deployment-"));
+
+async function bundle(source: string, name: string, alias = {}): Promise<string> {
+  const outfile = join(folder, name);
+  const entryPoints = [fileURLToPath(new URL(source, import.meta.url))];
+  // The packages in CommonJS need `require`.
+  const banner = { js: "const require = (await import('node:module')).createRequire(import.meta.url);" };
+  await build({ entryPoints, outfile, banner, alias, bundle: true, minify: true, platform: "node", format: "esm" });
+  return outfile;
+}
+
+const program = await bundle("deployed.ts", "program.mjs");
+const cases = [
+  { title: "Express", env: {}, code: 0 },
+  { title: "Fastify", env: { FRAMEWORK: "fastify" }, code: 0 },
+  { title: "an application with its own shutdown", env: { OWN_SHUTDOWN: "1" }, code: 7 },
+];
+for (const { title, env, code } of cases) {
+  await test(`${title} drains at SIGTERM, and its bundle keeps the trace`, { timeout: 120_000 }, async (t) => {
+    const child = spawn(process.execPath, [program], {
+      env: { ...env, MESH_LISTEN: "127.0.0.1:0" },
+      stdio: ["ignore", "pipe", "inherit"],
+    });
+    t.after(() => child.kill("SIGKILL"));
+    const exited = once(child, "exit");
+    const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
+    const url = `http://127.0.0.1:${(await lines.next()).value}`;
+    const body = JSON.stringify(posted("shop.asked.v1", { id: "k" }, { traceparent: TRACEPARENT }));
+    const responses = [fetch(`${url}/own`), fetch(`${url}/mesh/subscribers/mail`, { method: "POST", body })];
+    for (const _ of responses) assert.equal((await lines.next()).value, "begun");
+    child.kill("SIGTERM");
+    const [own, called = ""] = await Promise.all(responses.map(async (response) => (await response).text()));
+    assert.equal(own, "finished");
+    assert.equal(JSON.parse(called).effects[0].key, TRACE);
+    assert.deepEqual(await exited, [code, null]);
+  });
+}
+
+await test("a bundle without OpenTelemetry builds, and passes the trace on", async () => {
+  const file = await bundle("../src/trace.ts", "trace.mjs", { "@opentelemetry/api": "./not-installed" });
+  const { traced }: typeof import("../src/trace.ts") = await import(pathToFileURL(file).href);
+  assert.equal(await traced("request", "order", { traceparent: TRACEPARENT }, (given) => given), TRACEPARENT);
+});
+
+rmSync(folder, { recursive: true });
