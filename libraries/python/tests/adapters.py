@@ -63,6 +63,14 @@ async def execute(db: Any, statement: str) -> None:
         await invoke(db.cursor().execute, statement)
 
 
+async def scalar(db: Any, statement: str) -> Any:
+    if isinstance(db, Session | AsyncSession):
+        return await invoke(db.scalar, text(statement))
+    cursor = db.cursor()
+    await invoke(cursor.execute, statement)
+    return (await invoke(cursor.fetchone))[0]
+
+
 @asynccontextmanager
 async def savepoint(db: Any) -> AsyncIterator[None]:
     """The ORM's own."""

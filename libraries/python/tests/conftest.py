@@ -1,3 +1,4 @@
+import math
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -47,3 +48,10 @@ def start_reused_bed(_reused_url: str) -> Iterator[StartBed]:
 def _without_the_settings_of_a_mesh(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("MESH_WEBHOOK_SECRET", "MESH_DESCRIPTION", "MESH_DATABASE_URL", "TESTKIT_PATIENT"):
         monkeypatch.delenv(name, raising=False)
+
+
+@pytest.fixture(autouse=True)
+def _without_the_time_limits_of_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A stalled machine would otherwise fail any batch. The differential test sets these limits again."""
+    monkeypatch.setattr("sagamesh._batch._LOCK_TIMEOUT_SECONDS", math.inf)
+    monkeypatch.setattr("sagamesh._batch._MEMBER_SECONDS_MAX", math.inf)

@@ -19,8 +19,10 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 from adapters import ADAPTERS, execute, savepoint, styled
 from sagamesh import Call, Database, DeclarationError, Effects, Problem, Saga, Service, Tx, step
 from sagamesh._database import invoke, run
+from sagamesh._failures import Fault, blame
 from sagamesh._sharing import Sharing
 from sagamesh._statements import is_plain
+from sagamesh._tx import transaction
 from sagamesh.asgi import application
 from sagamesh.django import Django
 from sagamesh.psycopg import AsyncPsycopg, Psycopg
@@ -32,17 +34,12 @@ user: ContextVar[str] = ContextVar("user", default="nobody")
 
 
 class Own(Database[psycopg.Connection[Any]]):
-    """An application's adapter, whose statements the library cannot see."""
-
-    loses_commits = False
+    """An application's adapter."""
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[psycopg.Connection[Any]]:
         with psycopg.connect(self.url) as db:
             yield db
-        if self.loses_commits:
-            self.loses_commits = False
-            raise psycopg.OperationalError("the connection is lost")
 
     async def select(self, db: psycopg.Connection[Any], function: str, *arguments: str) -> str:
         statement = f"select mesh.{function}({', '.join(['%s'] * len(arguments))})"
@@ -104,8 +101,8 @@ class Shop:
         mesh.saga(Tally)
         mesh.subscriber()(styled(mesh, stock))
         operation = partial(mesh.operation, context=lambda _: {"tenant": f"of-{user.get()}"})
-        operation("POST /items/{name}")(styled(mesh, order))
-        operation("POST /alone/{name}", name="alone", batch=1)(styled(mesh, order))
+        operation("POST /items/{name}", batch=128)(styled(mesh, order))
+        operation("POST /alone/{name}", name="alone")(styled(mesh, order))
         self.importer = mesh.publisher("import", Stocked)
         self.bed: Bed = start_bed(mesh)
 
@@ -128,7 +125,7 @@ class Shop:
         return len(self.bed.sql("select distinct xmin::text from item"))
 
 
-@pytest.fixture(params=[*ADAPTERS, Own])
+@pytest.fixture(params=ADAPTERS)
 def shop(start_reused_bed: StartBed, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Shop:
     monkeypatch.setenv("TESTKIT_PATIENT", "1")
     return Shop(request.param(), start_reused_bed)
@@ -185,8 +182,24 @@ def test_a_key_counts_once_and_a_failure_is_only_its_own_request_s(shop: Shop) -
 
 @on(Own)
 @pytest.mark.usefixtures("in_threes")
-def test_after_a_commit_of_unknown_outcome_no_handler_runs_again(shop: Shop) -> None:
-    vars(shop.mesh.database)["loses_commits"] = True
+def test_work_on_an_application_s_own_adapter_runs_alone(shop: Shop) -> None:
+    assert (shop.deliver("a", "b").json, shop.runs) == ({"handler_ms": []}, [])
+    assert [it.status for it in shop.together(*map(shop.request, "cde"))] == [200] * 3
+    assert (shop.together(shop.request("waits-for-no-other"))[0].status, shop.transactions()) == (200, 4)
+
+
+@on(Psycopg)
+@pytest.mark.usefixtures("in_threes")
+def test_after_a_commit_of_unknown_outcome_no_handler_runs_again(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    @asynccontextmanager
+    async def losing_the_answer(database: Database[Any], seconds: float | None) -> AsyncIterator[Any]:
+        async with transaction(database, seconds) as db:
+            yield db
+        error = psycopg.OperationalError("the connection is lost")
+        blame(error, Fault.OUTAGE)
+        raise error
+
+    monkeypatch.setattr("sagamesh._batch.transaction", losing_the_answer)
     keyed, *others = shop.together(shop.request("pen", str(uuid4())), shop.request("ink"), shop.request("pad"))
     assert (keyed.status, keyed.headers["idempotency-replayed"]) == (200, "true")
     assert [(it.status, "may have been done" in it.text) for it in others] == [(503, True)] * 2
@@ -210,7 +223,7 @@ def test_a_client_that_leaves_does_not_end_its_batch(shop: Shop) -> None:
 
 
 @on(AsyncPsycopg)
-def test_a_burst_is_gathered_unless_its_operation_opts_out(shop: Shop, calls: list[str]) -> None:
+def test_a_burst_is_gathered_only_if_its_operation_asks(shop: Shop, calls: list[str]) -> None:
     assert (shop.together(shop.request("lone"))[0].status, calls) == (200, ["claim_request", "apply"])
     shop.together(*(shop.request(f"alone-{n}", route="alone") for n in range(3)))
     assert shop.transactions() == 4
@@ -219,23 +232,30 @@ def test_a_burst_is_gathered_unless_its_operation_opts_out(shop: Shop, calls: li
     assert "claim_requests" in calls
 
 
-@on(*ADAPTERS)
 def test_a_plain_batch_sends_three_statements_and_a_later_setting_still_reaches_no_other_handler(
     shop: Shop, calls: list[str]
 ) -> None:
-    async def plain(tx: Any, name: str) -> None:
-        async with savepoint(tx.db):
-            await insert(tx, name)
-
-    shop.act = plain
     assert [len(shop.deliver(*names).json["handler_ms"]) for names in ("ab", "cde")] == [2, 3]
     assert calls == ["claim_all", "true", "apply_batch", "claim_all", "false", "apply_batch"]
     shop.act = leave_a_setting
-    assert (shop.deliver("f", "g").status, committed(shop.bed)) == (500, (5, 5, 5))
+    assert (shop.deliver("f", "g").json, committed(shop.bed)) == ({"handler_ms": []}, (5, 5, 5))
     shop.act = insert
-    assert shop.deliver("h", "i").status == 200
+    assert shop.deliver("h", "i").json["handler_ms"]
     shop.act = leave_a_setting
-    assert (shop.deliver("j", "k").status, shop.bed.sql("select max(count) from item")) == (200, [(0,)])
+    assert (shop.deliver("j", "k").status, shop.bed.sql("select count(*), max(count) from item")) == (200, [(9, 0)])
+
+
+@on(Psycopg, AsyncSQLAlchemy, Django)
+def test_a_batch_ends_before_its_subtransactions_overflow_the_cache(shop: Shop) -> None:
+    async def act(tx: Any, name: str) -> None:
+        for number in range(10):
+            async with savepoint(tx.db):
+                await insert(tx, f"{name}-{number}")
+
+    shop.act = act
+    handled = len(shop.deliver(*"abcdefgh", batch=600_000).json["handler_ms"])
+    assert 2 <= handled <= 6
+    assert committed(shop.bed) == (handled, handled * 10, handled)
 
 
 FOUND = "insert into item values ('{}', (current_setting('work_mem') = '77MB')::int)"
@@ -370,7 +390,8 @@ def test_the_default_of_a_service_reaches_its_subscribers_and_steps_and_pure_ste
 
         @step()
         def ordered(self, effects: Effects, event: Ordered) -> None:
-            self.count += 1
+            self.count += user.get() == "nobody"
+            user.set(event.name)
 
         @step(batch=1)
         def stocked(self, effects: Effects, event: Stocked) -> None: ...
@@ -396,7 +417,7 @@ def test_the_default_of_a_service_reaches_its_subscribers_and_steps_and_pure_ste
     body = {"event": cloud_event("pen"), "key": "pen", "version": 1, "seed": str(uuid4())}
     good, bad = ([body | {"state": {"count": it}} for it in counts] for counts in ([1, 5], [1, "many"]))
     assert [it["state"]["count"] for it in post(mesh, "/mesh/steps/tally-on-ordered", good).json] == [2, 6]
-    assert post(mesh, "/mesh/steps/tally-on-ordered", bad).status == 422
+    assert post(mesh, "/mesh/steps/tally-on-ordered", bad).json == {"handler_ms": []}
 
 
 def test_statements_are_plain_as_in_every_library() -> None:

@@ -4,7 +4,7 @@ import asyncio
 import json
 from collections.abc import Iterator
 from typing import Annotated, Any
-from urllib.parse import quote
+from urllib.parse import parse_qsl, quote
 from uuid import uuid4
 
 import psycopg
@@ -99,6 +99,23 @@ def test_a_request_is_recorded_under_its_first_event_without_its_credentials(sho
         first = bed.sql("select event_id from mesh.outbox where partition_key = %s order by seq", [name])[0][0]
         records = bed.sql("delete from mesh.request returning event_id, request::json")
         assert records == ([(first, record)] if stored else []), name
+
+
+def test_a_webhook_that_is_a_form_continues_its_flow_from_a_route_of_the_application(start_bed: StartBed) -> None:
+    mesh = Service("shop", Psycopg())
+    webhook = mesh.publisher("webhook", Stocked)
+    bed, app, flow = start_bed(mesh), FastAPI(), str(uuid4())
+
+    @app.put("/items/pen/{token}")
+    async def note_delivery(request: Request) -> None:
+        form = dict(parse_qsl((await request.body()).decode()))
+        with psycopg.connect(bed.url) as db, webhook.within(db) as tx:
+            tx.continue_flow(form["order"])
+            tx.publish(Stocked(name="pen"))
+
+    assert put(app, "pen", f"order={flow}".encode(), content_type="application/x-www-form-urlencoded").status == 200
+    [(headers,)] = bed.sql("select headers::json from mesh.outbox")
+    assert dict(headers)["ce-correlationid"] == flow
 
 
 def test_only_in_a_sandbox_is_a_request_a_rerun(shop: tuple[Bed, FastAPI], monkeypatch: pytest.MonkeyPatch) -> None:

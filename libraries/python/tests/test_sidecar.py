@@ -74,6 +74,22 @@ def test_a_failure_is_answered_with_its_status_and_reason(name: str, status: int
     assert (answer.status, answer.text[: len(text)]) == (status, text)
 
 
+def test_a_failure_is_logged_in_its_trace_with_its_event_and_key(caplog: pytest.LogCaptureFixture) -> None:
+    event_id, trace_id = str(uuid4()), "0af7651916cd43dd8448eb211c80319c"
+    attributes = {"id": event_id, "traceparent": f"00-{trace_id}-b7ad6b7169203331-01"}
+
+    def is_in_trace(_: object) -> bool:
+        return trace.get_current_span().get_span_context().trace_id == int(trace_id, 16)
+
+    only_in_trace: Any = is_in_trace
+    with caplog.filtering(only_in_trace):
+        call("crash", **attributes)
+        too_new = {"event": cloud_event("crash") | attributes, "state": {}, "version": 4}
+        post(mesh, "/mesh/steps/tally-on-ordered", too_new)
+    fields = f'event="{event_id}" key="crash" trace="{trace_id}"'
+    assert caplog.messages == [f"ask failed {fields}", f"tally-on-ordered failed {fields}"]
+
+
 def test_a_handler_can_ask_for_a_later_delivery() -> None:
     answer = call("later")
     assert (answer.status, answer.headers["retry-after"]) == (429, "7")

@@ -113,7 +113,8 @@ def test_a_django_handler_that_asks_for_a_rollback_fails(start_bed: StartBed) ->
 def test_a_batch_is_one_commit_and_skips_what_is_claimed(start_bed: StartBed) -> None:
     mesh, bed = start(start_bed, Psycopg, lambda db: db.execute("select 1 / (3 - count(*)) from item"))
     pen, ink, pad = (delivery(bed, "stock", name) for name in ("pen", "ink", "pad"))
-    assert (post(mesh, "/mesh/subscribers/stock", [pen, ink, pad]).status, committed(bed)) == (500, (0, 0, 0))
+    failed = post(mesh, "/mesh/subscribers/stock", [pen, ink, pad])
+    assert (failed.json, committed(bed)) == ({"handler_ms": []}, (0, 0, 0))
     assert post(mesh, "/mesh/subscribers/stock", pen).status == 200
     assert (post(mesh, "/mesh/subscribers/stock", [pen, ink]).status, committed(bed)) == (200, (2, 2, 2))
 

@@ -9,6 +9,7 @@ from threading import Thread
 from typing import Any
 
 from ._database import Database, Db, drive
+from ._hooks import refuse_hooks
 from ._sentinel import Sentinel
 
 
@@ -18,6 +19,9 @@ class Adapter(Database[Db]):
     @cached_property
     def _sentinel(self) -> Sentinel:
         return Sentinel(self._connect_apart, self._run_apart, is_async=self.is_async)
+
+    def _refuse_hooks(self) -> None:
+        refuse_hooks("the adapter's `transaction`", [self.transaction])
 
     @abstractmethod
     async def _connect_apart(self) -> Any:

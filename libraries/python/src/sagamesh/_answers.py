@@ -1,5 +1,6 @@
 """Runs the handlers without a transaction, whose answers the sidecar commits."""
 
+from contextvars import copy_context
 from datetime import datetime
 from typing import Any
 from uuid import NAMESPACE_URL, UUID, uuid5
@@ -36,7 +37,9 @@ async def cron(cron: Cron, body: dict[str, Any]) -> Response:
 
 
 def steps(step: SagaStep, body: dict[str, Any] | list[dict[str, Any]]) -> Response:
-    return Response.json([_step(step, it) for it in body] if isinstance(body, list) else _step(step, body))
+    if isinstance(body, list):
+        return Response.json([copy_context().run(_step, step, it) for it in body])
+    return Response.json(_step(step, body))
 
 
 def _step(step: SagaStep, body: dict[str, Any]) -> dict[str, Any]:

@@ -1,32 +1,44 @@
-"""Runs several deliveries or requests in one transaction, each as if the transaction were its own."""
+"""Runs several deliveries or requests in one transaction, each as if the transaction were its own.
+
+A batch never decides a failure. If a handler could tell the difference, the batch fails and its members run alone.
+"""
 
 import json
+import logging
 import time
 from collections.abc import Callable, Coroutine, Sequence
-from contextvars import Context
+from contextvars import Context, copy_context
 from dataclasses import dataclass
 from typing import Any
 from uuid import UUID
 
 from ._database import Database, call, in_context
 from ._handlers import Batchable
+from ._hooks import MustRunAlone
+from ._patience import limit
 from ._statements import Statements
 from ._tx import transaction
-from ._watch import current_watch
+from ._watch import Watch, current_watch
 
 Work = Callable[[Any, UUID, Any], Coroutine[Any, Any, dict[str, Any]]]
 """Runs a handler with its `db`, its seed and a step's locked state. It returns its object for `mesh.apply_batch`."""
 
+# `mesh.begin_batch` sets this `lock_timeout`, so a handler that is quicker cannot have met it.
+_LOCK_TIMEOUT_SECONDS = 0.1
+_MEMBER_SECONDS_MAX = 1
 
-class SurveyMissing(Exception):
-    """A handler may have changed the session, and the batch has no survey to restore it from."""
+log = logging.getLogger("sagamesh")
+
+
+class BatchFailed(Exception):
+    """This batch must not commit, although none of its handlers has failed."""
 
 
 @dataclass(frozen=True)
 class Member:
     work: Work
     variables: Context | None = None
-    """The context variables of a request, which its handler runs with."""
+    """The context variables of a request. A delivery starts with those of its list."""
 
 
 @dataclass(frozen=True)
@@ -42,45 +54,73 @@ class Batch:
         self._database, self._handler, self._members = database, handler, members
         self._statements = Statements()
         self._has_reset = False
+        # The handlers that may have opened a subtransaction, and how many of those the server has allowed so far.
+        self._nesting = 0
+        self._nesting_allowed = 1
         self.handled: list[Handled | None] = []
-        """In the members' order, with `None` for an unclaimed one. Those for which no time was left are missing."""
+        """In order, with `None` for an unclaimed one. Those for which no time or room was left are missing."""
         self.is_committing = False
 
     async def run(self, claim: str, claimed: str, *, timeout_seconds: float | None, within_seconds: float) -> None:
         """Claims with `mesh.<claim>(<claimed>)`. No handler starts after `within_seconds`, or the sidecar's limit."""
-        database, surveys = self._database, self._handler.surveys
-        async with transaction(database, timeout_seconds) as db:
-            began = time.perf_counter()
+        if self._handler.habits.runs_alone:
+            raise MustRunAlone("an earlier batch has found a hook")
+        try:
+            self._database._refuse_hooks()
+            async with transaction(self._database, timeout_seconds) as db:
+                await self._run_in(db, claim, claimed, within_seconds)
+        except MustRunAlone:
+            self._handler.habits.runs_alone = True
+            raise
+
+    async def _run_in(self, db: Any, claim: str, claimed: str, within_seconds: float) -> None:
+        database, habits = self._database, self._handler.habits
+        began = time.perf_counter()
+        with database._share(db) as renew:
             claims = await call(database, db, claim, claimed)
             if not any(claims):
                 self.handled = [None] * len(claims)
                 return
-            begun = await call(database, db, "begin_batch", json.dumps(surveys.is_wanted))
+            begun = await call(database, db, "begin_batch", json.dumps(habits.wants_survey))
             deadline = began + (within_seconds if begun["within_ms"] is None else begun["within_ms"] / 1000)
             with database._observe(db, self._statements):
-                await self._handle_all(db, claims, begun, deadline)
-            surveys.note_batch(has_reset=self._has_reset)
+                await self._handle_all(db, claims, begun, deadline, renew)
+            habits.has_always_reset &= self._has_reset
             results = [it.result if it else {"effects": []} for it in self.handled]
             await call(database, db, "apply_batch", json.dumps(results))
-            self.is_committing = True
+            renew()
+        self.is_committing = True
 
-    async def _handle_all(self, db: Any, claims: list[Any], begun: dict[str, Any], deadline: float) -> None:
-        is_first = True
+    async def _handle_all(
+        self, db: Any, claims: list[Any], begun: dict[str, Any], deadline: float, renew: Callable[[], None]
+    ) -> None:
+        watch = current_watch.get()
+        assert watch, "only the library's adapters share, and they watch each transaction"
         for member, claim, state in zip(self._members, claims, begun["states"] or [None] * len(claims), strict=True):
             if claim is None:
                 self.handled.append(None)
                 continue
+            if any(self.handled) and (time.perf_counter() > deadline or not await self._has_room(db)):
+                return
+            renew()
             began = time.perf_counter()
-            if not is_first:
-                if began > deadline:
-                    return
-                self._database._forget(db)
-            is_first = False
-            work = self._handle(db, member, UUID(claim["seed"]), state)
-            result = await (work if member.variables is None else in_context(_watched(member.variables), work))
-            if self._statements.may_have_changed_session(is_schema_plain=begun["is_plain"]):
-                await self._reset(db, begun["survey"])
-            self.handled.append(Handled(result, time.perf_counter() - began))
+            with watch.limiting_member(limit(_MEMBER_SECONDS_MAX)):
+                work = self._handle(db, member, UUID(claim["seed"]), state)
+                result = await in_context(_variables_of(member, watch), work)
+                may_have_nested = self._statements.may_have_opened_subtransaction(is_schema_plain=begun["is_plain"])
+                if self._statements.may_have_changed_session(is_schema_plain=begun["is_plain"]):
+                    await self._reset(db, begun["survey"])
+            seconds = time.perf_counter() - began
+            if may_have_nested and seconds >= _LOCK_TIMEOUT_SECONDS:
+                raise BatchFailed("a handler may have caught the batch's lock timeout")
+            self._nesting += may_have_nested
+            self.handled.append(Handled(result, seconds))
+
+    async def _has_room(self, db: Any) -> bool:
+        """PostgreSQL caches 64 subtransactions of a transaction. Any more slow down every session of the server."""
+        if self._nesting >= self._nesting_allowed:
+            self._nesting_allowed += await call(self._database, db, "batch_room", str(self._nesting))
+        return self._nesting < self._nesting_allowed
 
     async def _handle(self, db: Any, member: Member, seed: UUID, state: Any) -> dict[str, Any]:
         self._statements.clear()
@@ -90,14 +130,20 @@ class Batch:
 
     async def _reset(self, db: Any, survey: Any) -> None:
         if survey is None:
-            self._handler.surveys.insist()
-            raise SurveyMissing(f"{self._handler.name} may have changed its session: later batches will restore it")
+            self._handler.habits.has_missed_survey = True
+            raise BatchFailed("a handler may have changed its session, which later batches will restore")
         self._has_reset = True
         await call(self._database, db, "reset_session", json.dumps(survey))
 
 
-def _watched(variables: Context) -> Context:
+def _variables_of(member: Member, watch: Watch) -> Context:
     """A copy that belongs to this transaction. The original stays as it is, in case its request has to run alone."""
-    copy = variables.copy()
-    copy.run(current_watch.set, current_watch.get())
+    copy = copy_context() if member.variables is None else member.variables.copy()
+    copy.run(current_watch.set, watch)
     return copy
+
+
+def log_failed_batch(name: str, error: Exception) -> None:
+    """A member's own error is logged when it runs alone. Its text may quote values, so only its type appears here."""
+    why = error if isinstance(error, BatchFailed | MustRunAlone) else type(error).__name__
+    log.debug("the members of a batch of %s run alone: %s", name, why)

@@ -9,12 +9,14 @@ from types import FrameType
 from typing import Any
 
 from ._address import database_url, for_libpq
+from ._main_module import refuse_lost_handlers
 from ._registry import Registry
 from ._signature import secrets
 from .asgi import application
 
 
 def main(service: Registry[Any], schema: Path | None, app: Any) -> None:
+    refuse_lost_handlers(service)
     if file := os.environ.get("MESH_DESCRIPTION"):
         Path(file).write_text(json.dumps(service.describe()), encoding="utf-8")
         return

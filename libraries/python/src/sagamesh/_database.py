@@ -4,33 +4,33 @@ The protocol is written once, as coroutines. With a blocking adapter they never 
 their end in a worker thread, without an event loop.
 """
 
-import asyncio
 import contextvars
 import inspect
 import json
 import types
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine, Generator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from typing import Any, ClassVar, Generic, TypeVar
 
 from ._failures import sqlstate, transaction_ended
+from ._hooks import MustRunAlone
 from ._lease import Lease
 from ._savepoints import Savepoints
 from ._statements import Statements
+from ._threads import workers
 from ._watch import current_watch
 
 Db = TypeVar("Db")
 T = TypeVar("T")
 InThread = Callable[[Callable[[], Any]], Awaitable[Any]]
 
-# The event loop's own executor has too few threads on a small machine for the sidecar's concurrency.
-_THREADS = ThreadPoolExecutor(64, "sagamesh")
-
 
 class Database(ABC, Generic[Db]):
-    """An adapter. `Db` is the type of `tx.db`."""
+    """An adapter. `Db` is the type of `tx.db`.
+
+    With an adapter of your own, or a subclass that overrides `transaction`, work never shares a transaction.
+    """
 
     is_async: ClassVar[bool] = False
 
@@ -65,8 +65,16 @@ class Database(ABC, Generic[Db]):
     async def _flush(self, db: Db) -> None:
         """Sends the ORM's pending writes, at the end of each handler of a batch."""
 
-    def _forget(self, db: Db) -> None:
-        """Drops the objects that the ORM has loaded, so that the next handler of a batch reads its own."""
+    def _refuse_hooks(self) -> None:
+        """Raises `MustRunAlone` if the application's code runs at the checkout, begin or end of a transaction."""
+        raise MustRunAlone("the application's own adapter makes its transactions")
+
+    def _share(self, db: Db) -> AbstractContextManager[Callable[[], None]]:
+        """The block in which handlers share `db`. Call its function before each handler, and after the last.
+
+        That function drops what the ORM has kept, and raises `MustRunAlone` if a handler has added a hook.
+        """
+        return nullcontext(lambda: None)
 
     def _after_commit(self, db: Db, function: Callable[[], None]) -> None:
         """Calls `function` after the commit of the application's own transaction, if the adapter can see that."""
@@ -123,10 +131,6 @@ def in_context(variables: contextvars.Context, coroutine: Coroutine[Any, Any, T]
             resume, value = coroutine.throw, error
 
 
-async def in_worker(function: Callable[[], T]) -> T:
-    return await asyncio.get_running_loop().run_in_executor(_THREADS, contextvars.copy_context().run, function)
-
-
-async def run(work: Coroutine[Any, Any, T], *, is_async: bool, in_thread: InThread = in_worker) -> T:
+async def run(work: Coroutine[Any, Any, T], *, is_async: bool, in_thread: InThread = workers.run) -> T:
     result: T = await (work if is_async else in_thread(lambda: drive(work)))
     return result

@@ -38,7 +38,8 @@ class Options(TypedDict, total=False):
     """The time for one attempt. The default is 30 seconds.
 
     After that the transaction is rolled back, and the pool gets a new connection. An async handler is cancelled, and a
-    blocking handler fails at its next statement.
+    blocking handler fails at its next statement. A blocking call keeps its thread until it returns, while other work
+    gets new threads. With 512 such threads the program is no longer live, so give your HTTP client a timeout too.
     """
     concurrency: int
     """The most deliveries in flight on each replica, each for a different key. The default is 16."""
@@ -59,22 +60,19 @@ class Handler(Emitter):
     function: Callable[..., Any]
 
 
-class Surveys:
-    """Whether a handler's batches ask for a survey of the session, which is slow and is needed only for a reset."""
+@dataclass
+class Habits:
+    """What the earlier batches of a handler have shown."""
 
-    def __init__(self) -> None:
-        self._is_likely, self._is_certain = True, False
+    runs_alone: bool = False
+    """Its code could tell a shared transaction from its own."""
+    has_always_reset: bool = True
+    has_missed_survey: bool = False
 
     @property
-    def is_wanted(self) -> bool:
-        return self._is_likely or self._is_certain
-
-    def note_batch(self, *, has_reset: bool) -> None:
-        self._is_likely &= has_reset
-
-    def insist(self) -> None:
-        """A batch has failed for lack of a survey, which must not happen again."""
-        self._is_certain = True
+    def wants_survey(self) -> bool:
+        """A survey of the session is slow, and only a reset needs it. No second batch must fail for lack of one."""
+        return self.has_always_reset or self.has_missed_survey
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -82,7 +80,7 @@ class Batchable(Handler):
     """A handler of which up to `batch` runs can share a transaction."""
 
     batch: int | None = None
-    surveys: Surveys = field(default_factory=Surveys, compare=False)
+    habits: Habits = field(default_factory=Habits, compare=False)
 
     def __post_init__(self) -> None:
         check_batch(self.batch, self.name)

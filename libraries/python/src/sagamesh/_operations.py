@@ -18,7 +18,7 @@ from pydantic import ValidationError
 from pydantic_core import from_json
 
 from ._batch import Member
-from ._database import InThread, Rollback, call, in_context, in_worker, invoke, run
+from ._database import InThread, Rollback, call, in_context, invoke, run
 from ._effects import Tx
 from ._errors import Reject, RetryAfter, faults, summary
 from ._events import BadKey
@@ -26,12 +26,16 @@ from ._failures import Fault, fault_of, reason, sqlstate
 from ._gathering import Gathering
 from ._handlers import Handler, Operation
 from ._http import BODY_BYTES_MAX, Problem, Request, Response, encode_reply
+from ._patience import limit
 from ._registry import Registry
 from ._requests import REQUESTS_MAX, SHARED_BODY_BYTES_MAX, Joined, share
-from ._tracing import continued, traceparent
+from ._threads import spares, workers
+from ._tracing import continued, log_failure, traceparent
 from ._tx import handling, transaction
 
 _WAIT_SECONDS_MAX = 60
+_HELD_KEY_SECONDS_MAX = 30
+_HELD_KEY_PAUSE_SECONDS = 0.1
 # The reruns and the statuses are those of the runtime's operations.
 _RUNS_MAX = 3
 _PAUSE_SECONDS = 0.02
@@ -50,7 +54,9 @@ log = logging.getLogger("sagamesh")
 class Host:
     """The conventions of the web framework."""
 
-    in_thread: InThread = in_worker
+    in_thread: InThread = workers.run
+    in_spare_thread: InThread = spares.run
+    """Runs work that may be abandoned, so that its request is answered without it."""
     answered_errors: tuple[type[BaseException], ...] = ()
     """The errors that it has a response for, such as `HTTPException`. They pass after the rollback."""
     can_share: bool = True
@@ -111,7 +117,8 @@ class Invocation:
 
     def _can_share(self) -> bool:
         is_small = len(self.request.body) <= SHARED_BODY_BYTES_MAX
-        return (self.operation.batch or 1) > 1 and self.host.can_share and self.rerun is None and is_small
+        may_share = (self.operation.batch or 1) > 1 and not self.operation.habits.runs_alone
+        return may_share and self.host.can_share and self.rerun is None and is_small
 
     async def _gather(self) -> Any:
         """Settles the request in a batch if others wait too, and otherwise alone."""
@@ -124,9 +131,21 @@ class Invocation:
                 return {"reply": joined.reply}
             if joined.may_be_done and "idempotency-key" not in self.request.headers:
                 raise Problem(503, _MAY_BE_DONE)
-            result = await in_context(variables, self._settle((arguments, body) if place.lone_run else None))
+            unused = (arguments, body) if place.lone_run else None
+            work = self._settle_when_key_is_free() if joined.was_abandoned else self._settle(unused)
+            result = await in_context(variables, work)
             place.handlers = [self._handler_seconds] if self.committed else None
             return result
+
+    async def _settle_when_key_is_free(self) -> Any:
+        """The claim answers 409 while the request's abandoned batch holds its key, which the client must not see."""
+        deadline = time.monotonic() + limit(_HELD_KEY_SECONDS_MAX)
+        while True:
+            result = await self._settle()
+            is_held = result["reply"]["status"] == 409 and not (self.committed or result.get("replayed"))
+            if not is_held or time.monotonic() > deadline:
+                return result
+            await asyncio.sleep(_HELD_KEY_PAUSE_SECONDS)
 
     async def _settle(self, unused: tuple[dict[str, Any], str] | None = None) -> Any:
         """Runs the request alone. Each run gets new arguments, or `unused` ones, since the handler may change them."""
@@ -250,7 +269,7 @@ class Invocation:
             return Problem.conflict("something with this identity exists already")
         if code == "22023" and "is held after a rollback" in reason(error):
             return Problem.conflict("this is held after a rollback of the database, until an operator has settled it")
-        log.error("%s failed", self.operation.name, exc_info=error)
+        log_failure(self.operation.name, error, self.request.headers)
         return Problem(500, "the request failed inside the service")
 
 

@@ -13,9 +13,12 @@ from psycopg.conninfo import conninfo_to_dict
 
 from ._address import CONNECT_SECONDS, for_libpq, with_defaults
 from ._database import drive, invoke
+from ._hooks import refuse_hooks, refuse_overrides
 from ._patience import limit
 from ._sentinel import Sentinel
 from ._watch import current_watch
+
+_OWN_CHECK = "_sagamesh_own_check"
 
 _resizing = Lock()
 
@@ -25,6 +28,7 @@ def adopt(pool: Any, sentinel: Sentinel, *, is_async: bool) -> None:
     if not sentinel.adopts(pool):
         return
     check, getconn = pool._check, pool.getconn
+    vars(pool).setdefault(_OWN_CHECK, check)
 
     async def hold_and_check(connection: Any) -> None:
         sentinel.hold(connection)
@@ -47,6 +51,15 @@ def adopt(pool: Any, sentinel: Sentinel, *, is_async: bool) -> None:
     # up, it tries again for the next caller.
     if not pool._reconnect_failed:
         pool.reconnect_timeout = min(pool.reconnect_timeout, limit(CONNECT_SECONDS))
+
+
+def refuse_callbacks(pool: Any) -> None:
+    """Raises `MustRunAlone` if the application's code runs whenever `pool` serves a transaction."""
+    refuse_hooks("the pool's `check` or `reset`", [vars(pool).get(_OWN_CHECK, pool._check), pool._reset])
+    refuse_overrides(type(pool), "getconn", "putconn")
+    refuse_overrides(pool.connection_class, "transaction", "commit", "rollback")
+    if not pool.min_size:
+        refuse_hooks("`configure` of a pool that keeps no connection", [pool._configure])
 
 
 class _LastInFirstOut(deque[Any]):

@@ -15,7 +15,7 @@ from ._effects import Emitter
 from ._errors import DeclarationError
 from ._events import Event, check_name, consumed_versions, info, published_versions
 from ._gathering import Gathering
-from ._handlers import Batchable, Consumer, Cron, Operation, Redo, Subscriber, check_batch
+from ._handlers import Consumer, Cron, Operation, Redo, Subscriber, check_batch
 from ._hint import Hint
 from ._personal import personal_fields
 from ._record import Recording
@@ -60,7 +60,7 @@ class Registry(Generic[Db]):
         if isinstance(emitter, Operation) and self._is_mounted:
             raise DeclarationError(f"{name} would have no route: mount {self.name} after its operations are declared")
         is_call = isinstance(emitter, Subscriber) and emitter.is_call
-        if isinstance(emitter, Batchable) and emitter.batch is None and not is_call:
+        if isinstance(emitter, Consumer) and emitter.batch is None and not is_call:
             emitter = replace(emitter, batch=self._batch)
         self._emitters[name] = emitter
 

@@ -6,10 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from ._adapter import Adapter
-from ._batch import Batch, Member
-from ._database import Database, run
-from ._failures import FailedAfterCommit, Fault, fault_of, reason, sqlstate
+from ._batch import Batch, Member, log_failed_batch
+from ._database import run
+from ._failures import FailedAfterCommit, Fault, fault_of, reason
 from ._handlers import Operation
 from ._patience import limit
 from ._registry import Registry
@@ -31,6 +30,8 @@ class Joined:
     reply: dict[str, Any] | None = None
     may_be_done: bool = False
     """The outcome of its batch's commit is unknown."""
+    was_abandoned: bool = False
+    """Its batch was cut off, and holds its `Idempotency-Key` until the server has ended that session."""
 
 
 async def share(service: Registry[Any], operation: Operation, requests: Sequence[Joined]) -> list[float] | None:
@@ -49,8 +50,10 @@ async def share(service: Registry[Any], operation: Operation, requests: Sequence
     except FailedAfterCommit:
         log.exception("%s failed after the commit of a batch", operation.name)
     except Exception as error:
-        log.debug("a batch of %s failed, so its requests run alone: %s", operation.name, type(error).__name__)
-        if batch.is_committing and _may_have_committed(database, error):
+        log_failed_batch(operation.name, error)
+        for request in requests:
+            request.was_abandoned = isinstance(error, TimeoutError)
+        if batch.is_committing and fault_of(error) is Fault.OUTAGE:
             log.warning("%s: the outcome of a commit is unknown: %s", operation.name, reason(error))
             for request, handled in zip(requests, batch.handled, strict=False):
                 request.may_be_done = handled is not None
@@ -61,8 +64,3 @@ async def share(service: Registry[Any], operation: Operation, requests: Sequence
     if any(handled.result["effects"] for _, handled in done):
         service._hint.send()
     return [handled.seconds for _, handled in done] or None
-
-
-def _may_have_committed(database: Database[Any], error: Exception) -> bool:
-    """With an application's own adapter, only the server's refusal shows that a commit has not happened."""
-    return fault_of(error) is Fault.OUTAGE or not (isinstance(database, Adapter) or sqlstate(error))

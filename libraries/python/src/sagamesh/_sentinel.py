@@ -73,9 +73,7 @@ class Sentinel:
                 yield watch
         except Exception as error:
             if watch.is_overdue and not isinstance(error, FailedAfterCommit):
-                overdue = TimeoutError(f"the transaction took more than {watch.seconds:g} s: raise its `timeout`")
-                blame(overdue, Fault.WORK)
-                raise overdue from None
+                raise watch.overdue() from None
             blame(error, fault := self._judge(watch, error))
             self._is_suspect |= fault is not Fault.WORK
             raise

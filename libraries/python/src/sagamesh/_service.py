@@ -8,7 +8,7 @@ from types import ModuleType
 from typing import Any, Concatenate, ParamSpec, TypeVar, Unpack
 from uuid import UUID
 
-from . import _command
+from . import _command, _main_module
 from ._annotations import dashed
 from ._database import Database, Db, call, drive, run
 from ._effects import Call, Effects, Emitter, Tx
@@ -35,8 +35,8 @@ class Service(Registry[Db]):
     """A service: its subscribers, outside calls, operations, sagas, cron schedules and flows.
 
     A service has one adapter, so its handlers with a `tx` are all `def` or all `async def`. Blocking handlers run in up
-    to 64 threads, or under Django in the request's thread. Your own pool or engine has to use `READ COMMITTED`, which
-    is PostgreSQL's default.
+    to 64 threads, or under Django in the request's thread. Outside calls, cron runs and batches of deliveries get
+    threads beside those. Your own pool or engine has to use `READ COMMITTED`, which is PostgreSQL's default.
 
     The library keeps one connection beside the pool, and probes the database on it every second. That tells the sidecar
     whether your program can work, also with a pool of your own:
@@ -68,11 +68,12 @@ class Service(Registry[Db]):
             database: The adapter, such as `Psycopg()`. It connects when it is first used.
             events: A module whose events of this service are declared, also those that nothing publishes yet.
             schema: A file of SQL that is safe to repeat, which `main` runs for the argument `migrate`.
-            batch: The default of `batch` for its subscribers, saga steps and operations, from 1 to 256. Under load they
-                then share transactions, which is several times as fast. Without it, each has its own.
+            batch: The default of `batch` for its subscribers and saga steps, from 1 to 256. Under load they then share
+                transactions, which is several times as fast. An operation shares only if it sets `batch` itself.
         """
         super().__init__(name, database, events, batch)
         self._schema = Path(schema) if schema else None
+        _main_module.register_under_its_name()
 
     def subscriber(
         self,
@@ -99,8 +100,9 @@ class Service(Registry[Db]):
                 a failure, each event comes alone. After a call that may have changed the session, the library restores
                 the settings that the connection had before the first one, and those outlast the transaction. PostgreSQL
                 does not list custom settings such as `app.region`, so only those that a policy, function, default or
-                view reads are restored. Set any other in the connection's `options`, or with `alter role`. The calls
-                share `now()`, locks and the queue of `notify`. A wait of more than 100 ms for a lock fails the batch.
+                view reads are restored. Set any other in the connection's `options`, or with `alter role`. Work runs
+                alone if its transaction has hooks, or if a call waits 100 ms for a lock or takes a second. "Share
+                transactions under load" in docs/guides/services.md lists what still differs, such as `now()`.
             read_model: The name under which it is rebuilt together with other subscribers.
             reset: A function of `tx` that deletes the subscriber's rows, for a rebuild.
             options: The settings in `Options`, such as `attempts=3` or `timeout=timedelta(seconds=5)`.
@@ -189,11 +191,10 @@ class Service(Registry[Db]):
             only_publishes: It writes no row and schedules nothing, so recovery can redo it from its events.
             recorded: Whether its requests are stored for captures.
             batch: Lets up to this many requests share a transaction, as a subscriber's deliveries do, but at most 128.
-                The default is the service's, and 1 opts out. Only requests that arrive during another's transaction
-                wait. The function runs with the context variables of its own request, but hooks at the transaction's
-                begin and commit run once, with those of none. After a failure each request runs again alone, so opt
-                out if the function acts outside the database. A request with a body above 16 KiB always runs alone,
-                and so does each under Django's URLs, where it has its own thread and connection.
+                Without it each has its own, whatever the service's `batch`. Only requests that arrive during another's
+                transaction wait. After a failure each request runs again alone, so do not set it if the function acts
+                outside the database. A request with a body above 16 KiB always runs alone, and so does each under
+                Django's URLs, where it has its own thread and connection.
         """
 
         def declare(

@@ -1,34 +1,44 @@
 """Routes the sidecar's requests below `/mesh/`, and gives their errors a status."""
 
+import asyncio
 import inspect
 import json
+from collections.abc import Coroutine
+from datetime import timedelta
 from typing import Any
 
 from pydantic import ValidationError
 
-from . import _acts, _answers, _deliveries
-from ._batch import SurveyMissing
+from . import _acts, _answers, _deliveries, _threads
+from ._batch import log_failed_batch
 from ._database import run
+from ._durations import seconds_of
 from ._effects import Emitter
 from ._errors import Reject, RetryAfter, summary
 from ._events import consumed_versions, info
-from ._failures import Fault, fault_of, reason, sqlstate
+from ._failures import FailedAfterCommit, Fault, fault_of, reason, sqlstate
 from ._handlers import Cron, Handler, Operation, Record, Redo, Subscriber
-from ._health import health
+from ._health import health, stay_silent
 from ._http import Request, Response
 from ._operations import Host, Invocation, log
+from ._patience import limit
 from ._registry import Registry
 from ._saga import SagaStep
 from ._signature import refusal
+from ._tracing import log_failure
 
 # A full batch of the largest events fits.
 BATCH_BYTES_MAX = 32 * 1024 * 1024
+# The sidecar waits this long for a cron run, and for a call without a `timeout`.
+_TIMEOUT = timedelta(seconds=30)
 
 
 async def answer(service: Registry[Any], kind: str, name: str, request: Request, host: Host) -> Response:
     """Answers `POST /mesh/<kind>/<name>`."""
     if why := refusal(request):
         return Response.text(401, why)
+    if _threads.are_exhausted():
+        return await stay_silent(service)
     if (kind, name) == ("health", "program"):
         service._hint.learn(request.body)
         return await health(service)
@@ -44,12 +54,12 @@ async def answer(service: Registry[Any], kind: str, name: str, request: Request,
     try:
         return await dispatch(service, kind, name, body, request, host)
     except Exception as error:
-        return _failure(name, handler, error)
+        return _failure(name, handler, body, error)
 
 
 async def dispatch(service: Registry[Any], kind: str, name: str, body: Any, request: Request, host: Host) -> Response:
     """Runs the handler, and raises its error."""
-    database, is_async = service.database, service.database.is_async
+    database = service.database
     match kind, service._emitters.get(name):
         case "steps", SagaStep(has_transaction=False) as step:
             return _answers.steps(step, body)
@@ -58,10 +68,10 @@ async def dispatch(service: Registry[Any], kind: str, name: str, body: Any, requ
         case "states", _ if saga := _acts.find_saga(service, name):
             return _acts.check_state(saga, body)
         case "crons", Cron() as cron:
-            work, is_async = _answers.cron(cron, body), inspect.iscoroutinefunction(cron.function)
+            return await _run_within(_TIMEOUT, cron, _answers.cron(cron, body), host)
         case "subscribers", Subscriber(is_call=True) as it:
             work = _answers.call(it, body, request.headers["webhook-id"])
-            is_async = inspect.iscoroutinefunction(it.function)
+            return await _run_within(it.options.get("timeout", _TIMEOUT), it, work, host)
         case "subscribers", (Subscriber() | SagaStep(has_transaction=True)) as consumer:
             work = _deliveries.deliver(database, consumer, body if isinstance(body, list) else [body])
         case "results", Subscriber(record=Record() as record) as it:
@@ -72,7 +82,27 @@ async def dispatch(service: Registry[Any], kind: str, name: str, body: Any, requ
             work = _deliveries.reset(database, hooks, body["delivery"])
         case _:
             return Response.text(404, f"{service.name} has no {kind}/{name}: run `meshctl sync`, and deploy both")
-    return await run(work, is_async=is_async, in_thread=host.in_thread)
+    in_thread = host.in_spare_thread if _is_batch(body) else host.in_thread
+    return await run(work, is_async=database.is_async, in_thread=in_thread)
+
+
+async def _run_within(
+    duration: timedelta | str, handler: Handler, work: Coroutine[Any, Any, Response], host: Host
+) -> Response:
+    """Runs a handler without a transaction. After `duration`, it is cancelled if it is async, and else abandoned."""
+    seconds = seconds_of(duration)
+    is_async = inspect.iscoroutinefunction(handler.function)
+    try:
+        async with asyncio.timeout(seconds and limit(seconds)) as timeout:
+            return await run(work, is_async=is_async, in_thread=host.in_spare_thread)
+    except TimeoutError as error:
+        if timeout.expired():
+            raise TimeoutError(f"{handler.name} took more than {seconds:g} s") from error
+        raise
+
+
+def _is_batch(body: Any) -> bool:
+    return isinstance(body, list) and len(body) > 1
 
 
 def _redo_of(service: Registry[Any], name: str, event_type: str) -> Redo | None:
@@ -88,13 +118,17 @@ def _reset_hooks(service: Registry[Any], name: str) -> list[Handler]:
     return [Handler(name, (), hook) for hook in hooks]
 
 
-def _failure(name: str, handler: Emitter | None, error: Exception) -> Response:
+def _failure(name: str, handler: Emitter | None, body: Any, error: Exception) -> Response:
     # The sidecar pauses all deliveries after a 503, and only this one after a 429.
     if fault_of(error) is Fault.OUTAGE:
         log.warning("%s: the database is unavailable: %s", name, reason(error))
         return Response.text(503, f"the database is unavailable: {reason(error)}").with_header("retry-after", 1)
     if fault_of(error) is Fault.BUSY_POOL:
         return Response.text(429, "the program's pool has no free connection").with_header("retry-after", 1)
+    if _is_batch(body) and not isinstance(error, FailedAfterCommit):
+        # The sidecar posts each delivery alone, with no attempt used.
+        log_failed_batch(name, error)
+        return Response.json({"handler_ms": []})
     if isinstance(error, RetryAfter):
         return Response.text(429, str(error)).with_header("retry-after", error.seconds)
     if isinstance(error, Reject):
@@ -104,11 +138,18 @@ def _failure(name: str, handler: Emitter | None, error: Exception) -> Response:
         return Response.text(422, f"{name} made an invalid {error.title}: {summary(error)}")
     if sqlstate(error) == "22023":
         return Response.text(422, reason(error))
-    # The sidecar posts the deliveries alone, so nothing is wrong that a log should show.
-    if isinstance(error, SurveyMissing):
-        return Response.text(500, str(error))
-    log.error("%s failed", name, exc_info=error)
+    cloud_event = _cloud_event_in(body)
+    log_failure(name, error, cloud_event, event=cloud_event.get("id"), key=cloud_event.get("subject"))
     # An ORM's error quotes the values of its statement.
     is_of_database = sqlstate(error) or hasattr(error, "statement")
     detail = summary(error) if isinstance(error, ValidationError) else reason(error) if is_of_database else error
     return Response.text(500, f"{type(error).__name__}: {detail}")
+
+
+def _cloud_event_in(body: Any) -> dict[str, Any]:
+    match body:
+        case [only]:
+            return _cloud_event_in(only)
+        case {"event": dict(cloud_event)} | dict(cloud_event):
+            return cloud_event
+    return {}

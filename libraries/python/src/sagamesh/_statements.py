@@ -1,4 +1,4 @@
-"""Tells from a handler's statements whether it may have changed its session, such as its role or a setting."""
+"""Tells from a handler's statements whether it may have changed its session, or opened a subtransaction."""
 
 import re
 from functools import lru_cache
@@ -24,21 +24,28 @@ class Statements:
     def __init__(self) -> None:
         self.is_observed = False
         """Whether the adapter reports everything that is sent. Otherwise any handler may have sent anything."""
-        self._has_any = self._has_suspect = False
+        self.clear()
+
+    def clear(self) -> None:
+        self._has_any = False
+        self._has_suspect = False
+        self._has_savepoint = False
 
     def note(self, text: str) -> None:
         self._has_any = True
+        self._has_savepoint |= "savepoint" in text.lower()
         self._has_suspect |= not (_is_plain_cached if len(text) <= _CACHED_LENGTH_MAX else is_plain)(text)
 
     def note_unknown(self) -> None:
         self._has_suspect = True
 
-    def clear(self) -> None:
-        self._has_any = self._has_suspect = False
-
     def may_have_changed_session(self, *, is_schema_plain: bool) -> bool:
         """In a schema that is not plain, any statement may call a function or a trigger that changes the session."""
         return not self.is_observed or self._has_suspect or (self._has_any and not is_schema_plain)
+
+    def may_have_opened_subtransaction(self, *, is_schema_plain: bool) -> bool:
+        """Code that can change the session unseen can also catch an error, in a block of PL/pgSQL."""
+        return self._has_savepoint or self.may_have_changed_session(is_schema_plain=is_schema_plain)
 
 
 def is_plain(text: str) -> bool:

@@ -1,14 +1,18 @@
 """The state that one transaction shares with its adapter's sentinel."""
 
+import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from concurrent.futures import InvalidStateError
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from threading import Lock
 from typing import Any
 
 from ._drivers import cut, takes_writes
-from ._failures import reports_trouble, sqlstate
+from ._failures import Fault, blame, reports_trouble, sqlstate
 from ._patience import limit
+from ._threads import current_job
 
 _CHECKOUT_SECONDS_MAX = 15
 _IDLE_SECONDS_MAX = 30
@@ -30,7 +34,9 @@ class Watch:
         self.give_back: Callable[[], Callable[[], None] | None] = lambda: None
         """Frees the connection's place in the pool while the handler still runs. Its result undoes that."""
         self.has_begun = self.is_committing = self.is_down = self.is_overdue = False
-        self._began_at = time.monotonic()
+        self._deadline = math.inf if seconds is None else time.monotonic() + seconds
+        self._member_deadline = math.inf
+        self._job = current_job()
         self._is_released = False
         self._undo: Callable[[], None] | None = None
         self._lock = Lock()
@@ -52,15 +58,40 @@ class Watch:
             # A handler can make its own transaction read-only. Behind a pooler the announcements may be stale.
             self.is_down |= not (sqlstate(error) == "25006" and self._is_direct() and takes_writes(self.connection))
 
+    @contextmanager
+    def limiting_member(self, seconds: float) -> Iterator[None]:
+        """The block of one handler of a batch. The transaction expires if that takes more than `seconds`."""
+        self._member_deadline = time.monotonic() + seconds
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._member_deadline = math.inf
+        if self.is_overdue:
+            raise self.overdue()
+
     def expire(self) -> bool:
-        """Cuts the connection if the time is up, and returns whether it has."""
+        """Cuts the connection and abandons a blocking handler if the time is up, and returns whether it has."""
         with self._lock:
-            is_late = self.seconds is not None and time.monotonic() > self._began_at + self.seconds
+            is_late = time.monotonic() > min(self._deadline, self._member_deadline)
             if not (is_late and self.has_begun) or self.is_overdue or self._is_released:
                 return False
-            self.is_overdue, self._undo = True, self.give_back()
+            self.is_overdue = True
+            self._undo = self.give_back()
             cut(self.connection)
-            return True
+        if self._job:
+            with suppress(InvalidStateError):
+                self._job.set_exception(self.overdue())
+        return True
+
+    def overdue(self) -> TimeoutError:
+        """The error of a transaction that has expired."""
+        if time.monotonic() > self._deadline:
+            error = TimeoutError(f"the transaction took more than {self.seconds:g} s: raise its `timeout`")
+        else:
+            error = TimeoutError("a handler is too slow for its batch")
+        blame(error, Fault.WORK)
+        return error
 
     def release(self) -> None:
         """Call it before the connection returns to its pool, where it is no longer this transaction's to cut."""

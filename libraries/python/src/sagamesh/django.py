@@ -9,6 +9,7 @@ from asgiref.sync import sync_to_async
 from django.core.exceptions import BadRequest, PermissionDenied
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.backends.signals import connection_created
 from django.db.backends.utils import CursorWrapper
 from django.db.utils import load_backend
 from django.http import Http404, HttpRequest, HttpResponse
@@ -22,9 +23,11 @@ from ._address import database_url, for_libpq, with_defaults
 from ._connections import observing, text_of
 from ._database import drive
 from ._django_recording import record_requests
+from ._django_threads import in_spare_thread
 from ._effects import Publishes
 from ._failures import FailedAfterCommit, transaction_ended
 from ._handlers import PLACEHOLDER, Operation
+from ._hooks import MustRunAlone, package_of, refuse_hooks
 from ._http import Problem, Request, Response
 from ._lease import Lease, guarding
 from ._operations import Host, Invocation
@@ -37,8 +40,13 @@ __all__ = ["Django", "Tx", "database_settings", "record_requests", "urls"]
 
 Tx: TypeAlias = _effects.Tx[BaseDatabaseWrapper, Publishes]
 
-# Handlers run in the request's own thread, whose connections Django manages.
-_HOST = Host(lambda function: sync_to_async(function)(), (Http404, PermissionDenied, BadRequest), can_share=False)
+# A lone transaction runs in the request's own thread, whose connections Django manages.
+_HOST = Host(
+    in_thread=lambda function: sync_to_async(function)(),
+    in_spare_thread=in_spare_thread,
+    answered_errors=(Http404, PermissionDenied, BadRequest),
+    can_share=False,
+)
 _ADDRESS = {"NAME": "dbname", "USER": "user", "PASSWORD": "password", "HOST": "host", "PORT": "port"}
 
 
@@ -67,6 +75,9 @@ class Django(Adapter[BaseDatabaseWrapper]):
     Use models only in the handler's own thread, and only until the handler ends. Models use their thread's connection,
     which the library cannot take away, so any other write commits on its own. With several databases, only the alias
     `using` commits with the handler's events. If an `on_commit` function fails, the commit stands.
+
+    A handler that uses `on_commit` runs alone, whatever its `batch`. So does all work if you receive the signal
+    `connection_created`, or if the `ENGINE` is not one of Django's own.
     """
 
     def __init__(self, using: str = DEFAULT_DB_ALIAS) -> None:
@@ -177,6 +188,24 @@ class Django(Adapter[BaseDatabaseWrapper]):
 
     def _observe(self, db: BaseDatabaseWrapper, statements: Statements) -> AbstractContextManager[None]:
         return observing(db.connection, statements) if isinstance(db.connection, Connection) else nullcontext()
+
+    def _refuse_hooks(self) -> None:
+        super()._refuse_hooks()
+        db: Any = connections[self.using]
+        refuse_hooks("the database's ENGINE", [type(db)])
+        for receivers in connection_created._live_receivers(type(db)):
+            refuse_hooks("connection_created", receivers)
+        if db.pool:
+            _pools.refuse_callbacks(db.pool)
+
+    def _share(self, db: BaseDatabaseWrapper) -> AbstractContextManager[Callable[[], None]]:
+        earlier = len(db.run_on_commit)
+
+        def refuse_on_commit() -> None:
+            if any(package_of(hook[1]) != __package__ for hook in db.run_on_commit[earlier:]):
+                raise MustRunAlone("it uses `on_commit`")
+
+        return nullcontext(refuse_on_commit)
 
     def _after_commit(self, db: BaseDatabaseWrapper, function: Callable[[], None]) -> None:
         if db.in_atomic_block:

@@ -99,6 +99,10 @@ class _OnPool(Adapter[Db]):
         with _connections.following(db, savepoints) if _is_connection(db) else nullcontext():
             yield
 
+    def _refuse_hooks(self) -> None:
+        super()._refuse_hooks()
+        _pools.refuse_callbacks(self.pool)
+
     def _observe(self, db: Db, statements: Statements) -> AbstractContextManager[None]:
         return _connections.observing(db, statements) if _is_connection(db) else nullcontext()
 
@@ -106,7 +110,8 @@ class _OnPool(Adapter[Db]):
 class Psycopg(_OnPool[Connection[Any]]):
     """For `def` handlers. It takes your pool or a URL, and by default makes a pool for `MESH_DATABASE_URL`.
 
-    The default pool has 16 connections.
+    The default pool has 16 connections. If your pool has a `check` or `reset` function of your own, work runs alone
+    whatever its `batch`, so that the function runs for each handler.
     """
 
     pool: ConnectionPool[Any]

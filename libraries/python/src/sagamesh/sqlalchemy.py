@@ -25,6 +25,7 @@ from ._lease import Lease, guarding
 from ._patience import limit
 from ._savepoints import Savepoints
 from ._sessions import Owned, followers_of, note_error, owner_of
+from ._shared_sessions import refuse_listeners, sharing
 from ._statements import Statements
 from ._watch import Watch, selection
 
@@ -165,8 +166,12 @@ class _OnEngine(Adapter[Db]):
     async def _flush(self, db: Db) -> None:
         await self._blocking(_flush, _session(db))
 
-    def _forget(self, db: Db) -> None:
-        _session(db).expunge_all()
+    def _refuse_hooks(self) -> None:
+        super()._refuse_hooks()
+        refuse_listeners(self.sessions, self._adopt())
+
+    def _share(self, db: Db) -> AbstractContextManager[Callable[[], None]]:
+        return sharing(db, _session(db), self.sessions.kw.get("info") or {})
 
     def _after_commit(self, db: Db, function: Callable[[], None]) -> None:
         session = _session(db)
@@ -181,9 +186,11 @@ class SQLAlchemy(_OnEngine[Session]):
     The default engine has 16 connections. Your own engine may use psycopg, psycopg2 or, with `AsyncSQLAlchemy`,
     asyncpg.
 
-    Your `before_commit` and `after_commit` listeners run around the real commit, once for a batch, and not for a
-    rollback. As always, they also run when a `begin_nested()` block ends. If `after_commit` fails, the commit stands.
-    The handlers of a batch share the session and its `info`. Between them it is flushed, and its objects are expunged.
+    Your `before_commit` and `after_commit` listeners run around the real commit, and not for a rollback. As always,
+    they also run when a `begin_nested()` block ends. If `after_commit` fails, the commit stands.
+
+    Work runs alone, whatever its `batch`, if you listen to the begin or end of a transaction or to the pool's checkout,
+    or override those methods of `Session`. So does a handler that adds a listener or an option to its session.
     """
 
     sessions: sessionmaker[Session]

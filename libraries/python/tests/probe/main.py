@@ -68,25 +68,25 @@ def request_work(tx: Tx[Any, ev.WorkRequested], work: Work) -> Reply:
     return Reply.accepted({"id": work.id, "ticket": tx.derive_id("ticket")}).awaiting(work.id)
 
 
-@mesh.operation("POST /parcels/{id}/weight", only_publishes=True)
+@mesh.operation("POST /parcels/{id}/weight", only_publishes=True, batch=64)
 def weigh_parcel(tx: Tx[Any, ev.ParcelWeighedV2], id: str, weight: Weight) -> Reply:
     tx.publish(ev.ParcelWeighedV2(id=id, grams=weight.grams))
     return Reply.accepted({"id": id})
 
 
-@mesh.operation("POST /orders", only_publishes=True)
+@mesh.operation("POST /orders", only_publishes=True, batch=64)
 def place_order(tx: Tx[Any, ev.OrderPlaced], order: NewOrder) -> Reply:
     tx.publish(ev.OrderPlaced(id=order.id, phone=order.phone, wait_ms=order.wait_ms))
     return Reply.accepted({"id": order.id})
 
 
-@mesh.operation("POST /orders/{id}/parts", only_publishes=True)
+@mesh.operation("POST /orders/{id}/parts", only_publishes=True, batch=64)
 def finish_part(tx: Tx[Any, ev.PartDone], id: str, body: Part) -> Reply:
     tx.publish(ev.PartDone(id=id, part=body.part))
     return Reply.accepted({"id": id})
 
 
-@mesh.operation("POST /holds")
+@mesh.operation("POST /holds", batch=64)
 def hold_seat(tx: Tx[Any, ev.SeatHeld | ev.HoldExpired], hold: Hold) -> Reply:
     rows.add(tx.db, "hold", hold.id, "")
     tx.publish(ev.SeatHeld(id=hold.id))

@@ -42,7 +42,7 @@ def declare(mesh: Service[Any], rows: Any) -> None:
         if loan.how == at and rows.find(db, "fixed", loan.id) is None:
             raise Reject("the probe refuses")
 
-    @mesh.operation("POST /loans")
+    @mesh.operation("POST /loans", batch=64)
     def ask_loan(tx: Tx[Any, LoanAsked], asked: LoanAsked) -> Reply:
         rows.add(tx.db, "loan", asked.id, asked.how)
         tx.publish(asked)
@@ -63,7 +63,7 @@ def declare(mesh: Service[Any], rows: Any) -> None:
     def score_loan(call: Call, asked: LoanAsked) -> Score:
         return Score(score=7)
 
-    @mesh.operation("POST /signatures", only_publishes=True)
+    @mesh.operation("POST /signatures", only_publishes=True, batch=64)
     def sign_loan(tx: Tx[Any, LoanSigned], signed: LoanSigned) -> Reply:
         tx.continue_flow(signed.loan)
         tx.publish(signed)

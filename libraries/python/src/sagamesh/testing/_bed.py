@@ -172,6 +172,8 @@ def _watched(consumer: Consumer, given: list[Effects[Any]]) -> Consumer:
 
         return awaiting if inspect.iscoroutinefunction(function) else noting
 
+    # A test may stop in a debugger.
+    consumer = replace(consumer, options={**consumer.options, "timeout": timedelta(days=1)})
     if isinstance(consumer, SagaStep):
         # A pure step runs as one with SQL does, so that both find the state in the database.
         return replace(consumer, function=watch(consumer.function), has_transaction=True)

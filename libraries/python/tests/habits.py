@@ -1,0 +1,137 @@
+"""Ordinary habits of handlers, each of which could behave differently in a shared transaction."""
+
+import asyncio
+import threading
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from contextvars import ContextVar
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any
+
+import psycopg
+from asgiref.local import Local
+from django.db import transaction
+from sqlalchemy import event
+
+from adapters import execute, savepoint, scalar
+from sagamesh import Problem, Reject, RetryAfter
+from sagamesh._database import invoke
+from shop import Stocked
+
+SCHEMA = """
+    create table note (member text, what text check (what <> 'forbidden'));
+    create table account as select 'a' as tenant union select 'b' union select 'c' union select 'd';
+    alter table account enable row level security, force row level security;
+    create policy own on account using (tenant = current_setting('app.tenant', true));
+"""
+
+actor: ContextVar[str] = ContextVar("actor", default="nobody")
+local = Local()
+
+
+@dataclass
+class Run:
+    """One run of a handler."""
+
+    tx: Any
+    name: str
+    url: str
+    hook_calls: list[str]
+    test_has_ended: threading.Event
+    is_async: bool
+
+    @property
+    def session(self) -> Any:
+        return getattr(self.tx.db, "sync_session", self.tx.db)
+
+    async def note(self, what: object) -> None:
+        self.tx.publish(Stocked(name=f"{self.name}/{what}"))
+        await execute(self.tx.db, f"insert into note values ('{self.name}', '{what}')")
+
+    async def look_around(self) -> str:
+        """All that another handler could have left behind."""
+        seen = [actor.get(), getattr(local, "actor", None), await scalar(self.tx.db, "select min(tenant) from account")]
+        if hasattr(self.session, "autoflush"):
+            seen += [self.session.info.get("actor"), self.session.autoflush]
+        return "-".join(map(str, seen))
+
+    def hold_lock_briefly(self) -> None:
+        other = psycopg.connect(self.url)
+        other.execute("select pg_advisory_xact_lock(88)")
+        threading.Timer(0.2, other.close).start()
+
+
+Habit = Callable[[Run], Awaitable[None]]
+
+
+async def set_variables(run: Run) -> None:
+    actor.set(run.name)
+    local.actor = run.name
+
+
+async def enter_tenant(run: Run) -> None:
+    await execute(run.tx.db, f"set local app.tenant = '{run.name}'")
+
+
+async def write_in_savepoint(run: Run) -> None:
+    async with savepoint(run.tx.db):
+        await run.note("saved")
+
+
+async def catch_error(run: Run) -> None:
+    with suppress(Exception):
+        async with savepoint(run.tx.db):
+            await run.note("forbidden")
+
+
+async def fill_session_info(run: Run) -> None:
+    run.session.info["actor"] = run.name
+
+
+async def catch_error_of_lock(run: Run) -> None:
+    run.hold_lock_briefly()
+    try:
+        async with savepoint(run.tx.db):
+            await execute(run.tx.db, "select pg_advisory_xact_lock(88)")
+    except Exception:
+        await run.note("refused")
+
+
+async def catch_error_of_lock_in_sql(run: Run) -> None:
+    run.hold_lock_briefly()
+    refuse = "insert into note (what) values ('refused')"
+    block = f"begin perform pg_advisory_xact_lock(88); exception when others then {refuse}; end"
+    await execute(run.tx.db, f"do $$ {block} $$")
+
+
+async def hang_in_sql(run: Run) -> None:
+    """It hangs only in a batch, so a batch that waits for it never ends."""
+    await execute(run.tx.db, "select pg_sleep(3600) where current_setting('lock_timeout') <> '0'")
+
+
+async def hang_in_program(run: Run) -> None:
+    if await scalar(run.tx.db, "select current_setting('lock_timeout') <> '0'"):
+        await invoke(asyncio.Event().wait if run.is_async else run.test_has_ended.wait)
+
+
+async def fail(run: Run) -> None:
+    errors = {"a": Reject("no"), "b": Problem.conflict("no"), "c": RetryAfter(timedelta(seconds=1))}
+    raise errors.get(run.name, KeyError(run.name))
+
+
+async def fail_on_commit(run: Run) -> None:
+    def hook() -> None:
+        run.hook_calls.append(f"{run.name} commits as {actor.get()}")
+        raise KeyError(run.name)
+
+    transaction.on_commit(hook)
+
+
+async def listen_to_session(run: Run) -> None:
+    event.listen(run.session, "after_commit", lambda _: run.hook_calls.append(f"{run.name} commits as {actor.get()}"))
+    event.listen(run.session, "after_rollback", lambda _: run.hook_calls.append(f"{run.name} rolls back"))
+
+
+async def stop_autoflush(run: Run) -> None:
+    run.session.autoflush = False
