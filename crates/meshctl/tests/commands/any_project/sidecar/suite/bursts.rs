@@ -79,7 +79,7 @@ async fn have_shared(probe: &Probe, rows: &str) -> bool {
     probe.value(&format!("select count(distinct xmin::text) < count(*) from {rows}")).await == "true"
 }
 
-/// The requests and deliveries of `/work` have no batch: a released probe sets none, and today's opts out.
+/// The requests and deliveries of `/work` have no batch: its operation asks for none, and its subscriber opts out of any.
 pub(crate) async fn a_handler_without_a_batch_has_its_own_transaction(probe: &Probe, replica: &Replica, prefix: &str) {
     let request =
         |number| replica.expect(202, "/work", &[], json!({ "id": format!("{prefix}-{number}"), "how": "ok" }));

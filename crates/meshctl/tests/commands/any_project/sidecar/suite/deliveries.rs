@@ -86,7 +86,8 @@ pub(crate) async fn a_failure_after_a_write_leaves_nothing(probe: &Probe, replic
 }
 
 /// Publishes twelve events in one commit, of which the sixth is handled as `how` says. Returns the prefix of their keys, once the sixth
-/// has come in a list. Timing decides what the sidecar puts together, so that may take several rounds.
+/// has come in a list and, if it is sound, a batch has committed. Timing decides what the sidecar puts together, and a stall ends
+/// a batch, so that may take several rounds.
 async fn publish_batch(probe: &Probe, replica: &Replica, how: &str) -> String {
     let round = std::cell::Cell::new(0);
     let batched = wait::until("a batch", PATIENCE, || async {
@@ -102,7 +103,11 @@ async fn publish_batch(probe: &Probe, replica: &Replica, how: &str) -> String {
         let posted = replica.tap.answered("do-batch", &format!(r#""subject":"{prefix}-6""#));
         let is_batch =
             |posted: &Posted| serde_json::from_str::<Vec<Value>>(&posted.body).is_ok_and(|list| list.len() > 1);
-        if posted.iter().any(|(posted, _)| is_batch(posted)) { Ok(prefix) } else { Err("it came alone") }
+        if !posted.iter().any(|(posted, _)| is_batch(posted)) {
+            return Err("it came alone");
+        }
+        let shared = format!("select count(distinct transaction) < 12 from probe_row where key like '{prefix}-%'");
+        if how != "ok" || probe.value(&shared).await == "true" { Ok(prefix) } else { Err("each ran alone") }
     });
     batched.await.unwrap()
 }
@@ -129,9 +134,7 @@ pub(crate) async fn the_handlers_of_a_batch_are_kept_apart(probe: &Probe, replic
 
 pub(crate) async fn a_bad_delivery_does_not_fail_its_batch(probe: &Probe, replica: &Replica) {
     let prefix = publish_batch(probe, replica, "ok").await;
-    let shared =
-        format!("select count(*) = 12 and count(distinct transaction) < 12 from probe_row where key like '{prefix}-%'");
-    assert_eq!(probe.value(&shared).await, "true");
+    assert_eq!(probe.value(&format!("select count(*) from probe_row where key like '{prefix}-%'")).await, "12");
     let (repeated, _) = replica.tap.answered("do-batch", &format!(r#""subject":"{prefix}-6""#)).remove(0);
     assert!(replica.tap.send(repeated).await.unwrap().status().is_success());
     probe.assert_stored(&format!("{prefix}-6"), "work | batch_requested work_done").await;
