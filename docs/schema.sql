@@ -781,6 +781,24 @@ AS $function$
                         or pg_catalog.clock_timestamp() < pg_catalog.pg_postmaster_start_time() + interval '10 seconds' end)
 $function$;
 
+-- How many more handlers that may open a subtransaction can run before their batch has to ask again
+CREATE OR REPLACE FUNCTION mesh.batch_room(handlers text)
+ RETURNS text
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+declare
+    -- The rest of the 64 are left for the statements that end the batch.
+    most        constant integer := 62;
+    used        constant integer := mesh.count_subtransactions();
+    per_handler constant integer := greatest(1, ceil(used::numeric / greatest(1, handlers::integer)));
+    fitting     constant integer := greatest(0, most - used) / per_handler;
+begin
+    -- Only half of those that fit may run, since later handlers may need more than the earlier ones.
+    return ceil(fitting / 2.0);
+end
+$function$;
+
 -- Prepares the claimed batch for its handlers, and locks the states of its steps
 CREATE OR REPLACE FUNCTION mesh.begin_batch(wants_survey text)
  RETURNS text
@@ -1480,6 +1498,43 @@ begin
     end if;
     setting := set_config('mesh.delivery', (ticket || jsonb_build_object('flow', flow))::text, true);
     return 'null';
+end
+$function$;
+
+-- The subtransactions of this transaction that have written; on PostgreSQL 15, an upper bound
+CREATE OR REPLACE FUNCTION mesh.count_subtransactions()
+ RETURNS integer
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+declare
+    id      bigint := pg_current_xact_id_if_assigned()::text;
+    others  bigint[];
+    running integer := 0;
+begin
+    if id is null then
+        return 0;
+    end if;
+    if current_setting('server_version_num')::integer >= 160000 then
+        perform pg_stat_clear_snapshot();
+        return (select (pg_stat_get_backend_subxact(backend)).subxact_count from pg_stat_get_backend_idset() as backend
+                where pg_stat_get_backend_pid(backend) = pg_backend_pid());
+    end if;
+
+    -- PostgreSQL 15 does not report the number. Each subtransaction has a later id that is still in progress, so count those. The
+    -- subtransactions of other sessions are counted too, which only ends a batch earlier.
+    others := array(select pg_snapshot_xip(pg_current_snapshot())::text::bigint);
+    begin
+        loop
+            id := id + 1;
+            if pg_xact_status(id::text::xid8) = 'in progress' and id <> all (others) then
+                running := running + 1;
+            end if;
+        end loop;
+    exception when invalid_parameter_value then
+        -- That id has not been assigned yet.
+        return running;
+    end;
 end
 $function$;
 

@@ -34,6 +34,9 @@ const SINGLES: usize = 8;
 /// The number of batches that run one at a time after one has failed beside another, as happens when they lock the same rows.
 const AFTER_CONTENTION: u32 = 128;
 
+/// A batch whose handlers open a subtransaction each ends after about this many, and leaves the rest to run alone.
+const WITH_SUBTRANSACTIONS: usize = 60;
+
 /// The time that the handlers of one message or request have taken, as far as it is not measured yet.
 #[derive(Debug, Default)]
 pub(crate) struct HandlerTime(AtomicU64);
@@ -171,6 +174,8 @@ impl Sharing {
             self.contended = AFTER_CONTENTION;
         } else if settled == 0 {
             self.allowed = (self.allowed / 2.0).max(1.0);
+        } else if size > WITH_SUBTRANSACTIONS && settled < size * 3 / 4 {
+            self.allowed = self.allowed.min(f64::from(count(settled.max(WITH_SUBTRANSACTIONS))));
         } else {
             self.contended = self.contended.saturating_sub(u32::from(size > 1));
             self.allowed = (self.allowed + f64::from(count(settled)) / 16.0).min(f64::from(count(self.most)));

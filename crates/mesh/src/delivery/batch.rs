@@ -11,9 +11,7 @@ use super::absent;
 use super::execution::abort_late;
 use super::pacing::{Source, bounded};
 use super::{BatchError, Delivery, ErasedSubscriber, Inbox, Incoming, Next, Outage, Outcome, Unit, Verdict};
-
-/// How long a shared transaction keeps starting handlers. The remaining deliveries run alone.
-pub(crate) const SHARED_MAX: Duration = Duration::from_secs(1);
+use crate::handler::tx::limits::SHARED_MAX;
 
 impl<I: Inbox> Delivery<I> {
     /// Whether the delivery may share one of the runtime's transactions with those of other subscribers.

@@ -66,6 +66,10 @@ pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
     /// write the tables in the schema `mesh`. The commit has the strictest `synchronous_commit` that any handler has set, and at
     /// least the session's own.
     ///
+    /// A handler that waits 100 ms for a lock is rolled back and runs again alone, even if it catches that error. The runtime cannot
+    /// see what a handler catches, so it does the same to any handler that uses the connection and takes that long. A handler that
+    /// is still running after a second is interrupted, so that the others can go on. Neither uses an attempt.
+    ///
     /// Turn it off when the handler needs what only a transaction of its own gives:
     /// - its own `now()` or transaction id, where `clock_timestamp()` or the event's time and id will not do;
     /// - an immediate check of a deferrable constraint in a schema that the role may not use;

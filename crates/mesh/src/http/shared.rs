@@ -3,13 +3,14 @@
 //! A shared transaction only produces successful responses. A request whose key is already used or locked, and every request of
 //! a failed transaction, is rerun alone and gets its response from that run.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
 use tracing::{Instrument, Span};
 
 use super::call::{Call, MAY_BE_DONE, undo};
-use super::idempotency::{self, Claim, KeyState};
+use super::idempotency::{self, Claim, Key, KeyState};
 use super::operation::Operation;
 use super::reply::Rendered;
 use super::{Problem, record, transaction};
@@ -18,6 +19,7 @@ use crate::base::sharing::Sample;
 use crate::base::{failpoints, metrics};
 use crate::handler::tx::Origin;
 use crate::postgres::errors::is_outage;
+use crate::postgres::watchdog::Watchdog;
 use crate::{Mesh, Tx};
 
 /// The maximum number of requests in one transaction.
@@ -96,25 +98,18 @@ async fn run<O: Operation>(operation: &O, mesh: &Mesh, members: &[Member<O>]) ->
     members.iter().zip(replies).map(end).collect()
 }
 
-/// The reply to each request, or none where its key is not new.
+/// The reply to each request, or none where it has to run alone.
 async fn work<O: Operation>(
     operation: &O,
     tx: &mut Tx,
     members: &[Member<O>],
 ) -> Result<Vec<Option<Rendered>>, Problem> {
     let claims: Vec<&Claim> = members.iter().filter_map(|member| member.call.claim.as_ref()).collect();
-    let mut new_keys = idempotency::claim_new(tx, O::NAME, &claims).await?;
-    let mut replies = Vec::with_capacity(members.len());
-    for Member { call, span, .. } in members {
-        // Remove each key as it is used, so that a second request with the same key counts as a repeat.
-        if call.claim.as_ref().is_some_and(|claim| !new_keys.remove(&claim.key)) {
-            replies.push(None);
-            continue;
-        }
-        tx.begin_handler(O::NAME, Origin::root(call.root_id)).instrument(span.clone()).await?;
-        replies.push(Some(call.execute(operation, tx).instrument(span.clone()).await?));
-    }
-    tx.send_deferred().await?;
+    let new_keys = idempotency::claim_new(tx, O::NAME, &claims).await?;
+    let watchdog = tx.watch_handlers().await?;
+    let replies = execute_all(operation, tx, members, new_keys, &watchdog).await;
+    watchdog.stop().await;
+    let replies = replies?;
     let done: Vec<_> = members
         .iter()
         .zip(&replies)
@@ -122,5 +117,36 @@ async fn work<O: Operation>(
         .collect();
     idempotency::store_all(tx, O::NAME, &done).await?;
     record::store(tx).await?;
+    Ok(replies)
+}
+
+/// Runs the requests that have no key or one of the `new_keys`, for as long as the transaction has room.
+async fn execute_all<O: Operation>(
+    operation: &O,
+    tx: &mut Tx,
+    members: &[Member<O>],
+    mut new_keys: HashSet<Key>,
+    watchdog: &Watchdog,
+) -> Result<Vec<Option<Rendered>>, Problem> {
+    let too_slow = || Problem::unavailable("a request took too long to share its transaction");
+    let mut replies = Vec::with_capacity(members.len());
+    for Member { call, span, .. } in members {
+        // Remove each key as it is used, so that a second request with the same key counts as a repeat.
+        if call.claim.as_ref().is_some_and(|claim| !new_keys.remove(&claim.key)) {
+            replies.push(None);
+            continue;
+        }
+        if !tx.has_room().await? {
+            break;
+        }
+        let execution = async {
+            tx.begin_handler(O::NAME, Origin::root(call.root_id)).await?;
+            let reply = call.execute(operation, tx).await?;
+            tx.end_handler().await?.map(|()| reply).map_err(|_| too_slow())
+        };
+        replies.push(Some(watchdog.wait_for(execution.instrument(span.clone())).await.ok_or_else(too_slow)??));
+    }
+    watchdog.wait_for(tx.send_deferred()).await.ok_or_else(too_slow)??;
+    replies.resize_with(members.len(), || None);
     Ok(replies)
 }

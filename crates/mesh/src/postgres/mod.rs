@@ -11,3 +11,4 @@ mod sentinel;
 pub(crate) mod sessions;
 pub(crate) mod stranded;
 pub(crate) mod task_lease;
+pub(crate) mod watchdog;

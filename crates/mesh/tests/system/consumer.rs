@@ -3,6 +3,7 @@
 mod backlog;
 mod cluster;
 mod deferred;
+mod differential;
 mod fatal;
 mod faults;
 mod gateway;

@@ -33,6 +33,15 @@ fn quick_handlers_wait_for_the_transaction_in_progress_unless_their_batch_is_ful
 }
 
 #[test]
+fn a_large_batch_that_ends_early_limits_the_next_to_what_it_has_settled() {
+    let mut sharing = quick();
+    let now = Instant::now();
+    let run = sharing.began(100, now);
+    sharing.ended(run, Some(Sample { handlers: vec![Duration::ZERO; 100], settled: 62 }), now);
+    assert_eq!(sharing.size(), 62);
+}
+
+#[test]
 fn nothing_waits_for_an_overdue_transaction() {
     let (mut sharing, now) = (quick(), Instant::now());
     sharing.began(10, now);

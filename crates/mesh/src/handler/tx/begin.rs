@@ -49,6 +49,9 @@ pub(super) const REACTION: Begin = begin_limited!("");
 /// their locks until the deadlock detector runs. A handler that times out is rerun alone, without this limit.
 pub(super) const SHARED: Begin = begin_limited!("; set local lock_timeout = '100ms'");
 
+/// The lock timeout that [`SHARED`] sets.
+pub(super) const SHARED_LOCK_TIMEOUT: Duration = Duration::from_millis(100);
+
 /// How long a request waits for the comparison of a restarted database with the stream.
 const VERIFICATION_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -31,6 +31,8 @@ struct Survey {
     /// Only a superuser can change the session's user.
     is_superuser: bool,
     has_deferrable: bool,
+    /// Whether a function of the application has an exception block, or is in a language that may have one.
+    catches_errors: bool,
     initially_immediate: Option<String>,
     pooler_settings: Option<String>,
     lock_timeout: String,
@@ -60,6 +62,9 @@ async fn survey(connection: &mut PgConnection) -> sqlx::Result<Survey> {
                           standard_conforming_strings, TimeZone}'::text[]) as name
         )
         select mesh.has_plain_schema() as "is_plain!", exists (select from deferrable_constraint) as "has_deferrable!",
+               exists (select from pg_proc p join pg_language l on l.oid = p.prolang
+                       where p.oid >= 16384 and p.pronamespace <> 'mesh'::regnamespace and l.lanispl
+                         and (l.lanname <> 'plpgsql' or p.prosrc ~* 'exception[[:space:]]*(when|--|/[*])')) as "catches_errors!",
                exists (select from pg_roles where rolsuper and oid = (select usesysid from pg_stat_get_activity(pg_backend_pid())))
                    as "is_superuser!",
                (select string_agg(distinct name, ', ') from deferrable_constraint where is_immediate) as initially_immediate,
@@ -77,6 +82,7 @@ async fn survey(connection: &mut PgConnection) -> sqlx::Result<Survey> {
 pub(super) struct CleanUp {
     reset: Arc<Reset>,
     is_plain: bool,
+    catches_errors: bool,
     /// Whether the transaction relies on a plain schema. A migration may run at any time, so the commit then confirms it.
     must_confirm: bool,
     /// False once `mesh.reset_settings` has run, because the quick statements would drop the durability that it keeps.
@@ -112,7 +118,12 @@ impl CleanUp {
         let quick = statements.join("; ").replace(RESET_SETTINGS, RESET_SETTINGS_QUICKLY).into();
         let reset = Arc::new(Reset { statements, quick });
         session.clean_up = survey.is_plain.then(|| Arc::clone(&reset));
-        Ok(Self { is_plain: survey.is_plain, must_confirm: false, ..Self::reusing(reset) })
+        Ok(Self {
+            is_plain: survey.is_plain,
+            catches_errors: survey.catches_errors,
+            must_confirm: false,
+            ..Self::reusing(reset)
+        })
     }
 
     /// Uses the statements of the connection's last survey, if that found a plain schema.
@@ -121,12 +132,12 @@ impl CleanUp {
     }
 
     fn reusing(reset: Arc<Reset>) -> Self {
-        Self { reset, is_plain: true, must_confirm: true, may_be_quick: true, used: None }
+        Self { reset, is_plain: true, catches_errors: false, must_confirm: true, may_be_quick: true, used: None }
     }
 
     /// Cleans up after a handler that has taken the connection, if the quick statements will do. Otherwise the clean-up stays due.
     pub(super) async fn run_quickly(&mut self, connection: &mut PgConnection) -> sqlx::Result<()> {
-        if !self.may_be_quick || self.used != Some(Used::Connection) {
+        if !self.may_be_quick || !self.is_connection_taken() {
             return Ok(());
         }
         let rows = sqlx::raw_sql(AssertSqlSafe(Arc::clone(&self.reset.quick))).fetch_all(&mut *connection).await?;
@@ -138,6 +149,14 @@ impl CleanUp {
             sqlx::raw_sql(AssertSqlSafe(format!("set local mesh.durability = '{asked}'"))).execute(connection).await?;
         }
         Ok(())
+    }
+
+    pub(super) fn schema_catches_errors(&self) -> bool {
+        self.catches_errors
+    }
+
+    pub(super) fn is_connection_taken(&self) -> bool {
+        self.used == Some(Used::Connection)
     }
 
     pub(super) fn connection_taken(&mut self) {

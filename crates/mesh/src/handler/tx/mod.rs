@@ -5,6 +5,7 @@ mod begin;
 mod clean_up;
 mod context;
 pub(crate) mod deferred;
+pub(crate) mod limits;
 mod links;
 mod origin;
 pub(crate) mod publisher;
@@ -30,6 +31,7 @@ use crate::postgres::errors::is_outage;
 use crate::postgres::sessions::{CHECK, Session};
 use clean_up::CleanUp;
 use deferred::Unsent;
+use limits::Limits;
 use origin::Lineage;
 use repeat::Repeat;
 
@@ -84,6 +86,7 @@ pub struct Tx {
     compensations: Vec<&'static str>,
     /// Present when several handlers share this transaction.
     clean_up: Option<CleanUp>,
+    limits: Limits,
     unsent: Unsent,
     pub(crate) repeat: Repeat,
 }
@@ -123,6 +126,7 @@ impl Tx {
             told: HashMap::new(),
             compensations: Vec::new(),
             clean_up: None,
+            limits: Limits::new(),
             unsent: Unsent::default(),
             repeat: Repeat::default(),
         }

@@ -25,7 +25,9 @@ impl Tx {
             None => CleanUp::prepare(&mut session).await?,
         };
         let tx = Self::around(session, database, context, "", Origin::Batch);
-        Ok(Self { clean_up: Some(clean_up), unsent: Unsent::holding_writes(), ..tx })
+        // A trigger that catches errors has to run during its own handler, where its time and its subtransactions are counted.
+        let unsent = if clean_up.schema_catches_errors() { Unsent::default() } else { Unsent::holding_writes() };
+        Ok(Self { clean_up: Some(clean_up), unsent, ..tx })
     }
 
     /// Gives each of the following parts a savepoint.
@@ -39,6 +41,18 @@ impl Tx {
     /// # Errors
     /// When the database fails, or the previous part cannot be completed; see [`Tx::keep_part`].
     pub(crate) async fn begin_handler(&mut self, name: &str, origin: Origin) -> sqlx::Result<()> {
+        self.close_part().await?;
+        self.limits.handler_began();
+        self.emitter = format!("{}/{name}", self.context.name);
+        self.origin = origin;
+        self.trace = crate::base::telemetry::trace::current_context();
+        self.staged_before = self.staged.len();
+        self.told.clear();
+        Ok(())
+    }
+
+    /// Ends the open part. Its clean-up runs now if it has taken the connection, and is queued otherwise.
+    pub(super) async fn close_part(&mut self) -> sqlx::Result<()> {
         if let Some(clean_up) = self.clean_up.as_mut().filter(|_| self.unsent.is_empty()) {
             clean_up.run_quickly(&mut self.inner).await?;
         }
@@ -46,11 +60,6 @@ impl Tx {
         if self.end_part() == Used::Connection {
             self.send_deferred().await?;
         }
-        self.emitter = format!("{}/{name}", self.context.name);
-        self.origin = origin;
-        self.trace = crate::base::telemetry::trace::current_context();
-        self.staged_before = self.staged.len();
-        self.told.clear();
         Ok(())
     }
 

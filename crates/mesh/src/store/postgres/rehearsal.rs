@@ -23,12 +23,12 @@ use super::dead_letter::{Letter, held_order, preview};
 use super::inbox::Step;
 use super::remote::ticket::{self, Purpose};
 use crate::base::patience;
-use crate::delivery::batch::SHARED_MAX;
 use crate::delivery::dead_letter::plan::Plan;
 use crate::delivery::remote::ProgramCommits;
 use crate::delivery::{Ended, ErasedSubscriber, Execution, Prepared, Registry};
 use crate::handler::failure::Failure;
 use crate::handler::remote::library::EVENT;
+use crate::handler::tx::limits::SHARED_MAX;
 use crate::handler::tx::{Origin, Tx};
 
 /// The most dead letters in one rehearsal. It holds their locks on live rows until it ends.

@@ -17,9 +17,8 @@ pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage], handled:
         verdicts.extend(trial.deliver_batch(&group).await);
     }
     for ((shared, alone), n) in verdicts.iter().zip(&handled.verdicts).zip(1..) {
-        if shared.as_ref() != Some(alone) {
-            let shared = shared.as_ref().map_or_else(|| "nothing".to_owned(), |verdict| format!("{verdict:?}"));
-            return trial.broken(Rule::Shared, format!("sample {n} ended as {shared} instead of {alone:?}"));
+        if shared != alone {
+            return trial.broken(Rule::Shared, format!("sample {n} ended as {shared:?} instead of {alone:?}"));
         }
     }
     match handled.effect.stable_difference(&trial.snapshot().await?) {

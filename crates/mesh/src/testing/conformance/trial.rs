@@ -56,14 +56,22 @@ impl<G> Trial<G> {
         self.subscriber.call_permits().is_none()
     }
 
-    /// Delivers messages in one transaction. None for each that this transaction did not settle.
-    pub(super) async fn deliver_batch(&self, raws: &[&RawMessage]) -> Vec<Option<Verdict>> {
+    /// Delivers messages in one transaction. As in a service, those that it leaves, such as slow ones, then run alone.
+    pub(super) async fn deliver_batch(&self, raws: &[&RawMessage]) -> Vec<Verdict> {
         let unit = |raw: &&RawMessage| Unit {
             subscriber: Arc::clone(&self.subscriber),
             incoming: self.incoming(raw, false),
             span: tracing::Span::current(),
         };
-        self.delivery.deliver_batch(raws.iter().map(unit).collect()).await
+        let shared = self.delivery.deliver_batch(raws.iter().map(unit).collect()).await;
+        let mut verdicts = Vec::new();
+        for (raw, verdict) in raws.iter().zip(shared) {
+            verdicts.push(match verdict {
+                Some(verdict) => verdict,
+                None => self.deliver(raw, false).await,
+            });
+        }
+        verdicts
     }
 
     pub(super) fn incoming(&self, raw: &RawMessage, redelivered: bool) -> Arc<Incoming> {

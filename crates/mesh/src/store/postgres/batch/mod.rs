@@ -15,13 +15,14 @@ use tracing::Instrument;
 use super::SqlInbox;
 use super::claims::{self, Claimant};
 use crate::base::failpoints;
-use crate::base::patience::{self, HandlerTimeout};
-use crate::delivery::batch::SHARED_MAX;
+use crate::base::patience::HandlerTimeout;
 use crate::delivery::{BatchError, Unit, Verdict};
 use crate::handler::failure::Failure;
 use crate::handler::subscriber::Handled;
+use crate::handler::tx::limits::MayHaveWaited;
 use crate::handler::tx::{Origin, Tx};
 use crate::postgres::errors::{database_error, is_locked, is_outage};
+use crate::postgres::watchdog::{HANDLER_MAX, Watchdog};
 use parts::{Handler, Part, parts};
 
 /// How a part ended that did not end the transaction.
@@ -29,7 +30,7 @@ pub(crate) enum Ran {
     Handled(Vec<Handled>),
     /// The handler failed and was rolled back.
     Failed,
-    /// The handler timed out on a row lock, and was rolled back.
+    /// The handler timed out on a lock, or may have, and was rolled back.
     Blocked,
 }
 
@@ -127,7 +128,13 @@ async fn in_transaction(
     let claimants: Vec<Claimant<'_>> = units.iter().map(claimant).collect();
     let claimed = claims::claim_all(tx, &claimants).await?;
     failpoints::hit("consume.after_inbox_insert");
-    let handled = run_all(tx, units, parts_of(&claimed), undo).await?;
+    let watchdog = tx.watch_handlers().await?;
+    let handled = run_all(tx, units, parts_of(&claimed), undo, &watchdog).await;
+    match handled {
+        Err(Broken::TimedOut(_)) => watchdog.interrupt().await,
+        _ => watchdog.stop().await,
+    }
+    let handled = handled?;
     failpoints::hit("consume.after_effect_before_outbox");
     let open = |index: &usize| claimed[*index] && handled[*index].is_none();
     let open: Vec<_> = (0..units.len()).filter(open).map(|index| claimants[index]).collect();
@@ -151,18 +158,23 @@ async fn in_transaction(
 }
 
 /// Calls the handlers of the claimed units. None for each unit that is left to a transaction of its own.
-async fn run_all(tx: &mut Tx, units: &[Unit], parts: Vec<Part>, undo: Undo) -> Result<Vec<Option<Handled>>, Broken> {
-    let begun = Instant::now();
+async fn run_all(
+    tx: &mut Tx,
+    units: &[Unit],
+    parts: Vec<Part>,
+    undo: Undo,
+    watchdog: &Watchdog,
+) -> Result<Vec<Option<Handled>>, Broken> {
     if undo == Undo::Part {
         tx.begin_parts().await?;
     }
     let mut all = vec![None; units.len()];
     for part in parts {
-        if begun.elapsed() > patience::limit(SHARED_MAX) {
+        if !tx.has_room().await? {
             break;
         }
         let (about, part_begun) = (part.units.clone(), Instant::now());
-        let ran = run(tx, part, units, undo).await?;
+        let ran = watchdog.wait_for(run(tx, part, units, undo)).await.ok_or(Broken::TimedOut(HANDLER_MAX))??;
         charge(about.iter().map(|&index| &units[index]), part_begun);
         match ran {
             Ran::Handled(handled) => {
@@ -175,7 +187,7 @@ async fn run_all(tx: &mut Tx, units: &[Unit], parts: Vec<Part>, undo: Undo) -> R
         }
     }
     let handlers_ended = Instant::now();
-    tx.send_deferred().await?;
+    watchdog.wait_for(tx.send_deferred()).await.ok_or(Broken::TimedOut(HANDLER_MAX))??;
     charge(units.iter(), handlers_ended);
     Ok(all)
 }
@@ -195,45 +207,55 @@ pub(crate) async fn run(tx: &mut Tx, part: Part, units: &[Unit], undo: Undo) -> 
         Handler::Many(_) => Origin::Batch,
     };
     tx.begin_handler(name, origin).instrument(first.span.clone()).await?;
+    if first.subscriber.takes_batches() {
+        tx.extend_lock_timeout().await?;
+    }
     let handled = async {
         match part.handler {
             Handler::One(prepared) => prepared.run(tx).await.map(|handled| vec![handled]),
             Handler::Many(prepared) => prepared.run(tx).await,
         }
     };
-    // A handler that times out is abandoned, and the transaction ends with it: the other deliveries wait only for a statement
-    // that it has begun. No other part of the transaction is ever cancelled.
+    // A handler that times out is abandoned, and the transaction ends with it.
     let timeout = first.subscriber.policy().timeout;
     let limit = HandlerTimeout::new(timeout);
     let Some(handled) = limit.wait_for(limit.attach(handled.instrument(first.span.clone()))).await else {
         return Err(Broken::TimedOut(timeout));
     };
-    match (undo, accept_part(tx, handled, undo).await?) {
+    // A library's pure steps have run already. The runtime only stores their answers, and catches no error.
+    let is_users_code = first.subscriber.library_steps().is_none();
+    let handled = match handled {
+        Ok(handled) => accept_part(tx, undo, is_users_code).await?.map(|()| handled),
+        failed => failed,
+    };
+    match (undo, handled) {
         (_, Ok(handled)) => Ok(Ran::Handled(handled)),
         (Undo::All, Err(failure)) => Err(Broken::Failed(failure)),
         (Undo::Part, Err(failure)) => {
             tracing::debug!(subscriber = name, error = %failure, "a handler failed in a shared transaction; it runs alone");
             tx.roll_back_part().await?;
-            let blocked = database_error(failure.error()).is_some_and(is_locked);
+            let blocked =
+                database_error(failure.error()).is_some_and(is_locked) || failure.error().is::<MayHaveWaited>();
             Ok(if blocked { Ran::Blocked } else { Ran::Failed })
         }
     }
 }
 
-/// Accepts the work of a successful handler, unless it swallowed a statement's error. Without a savepoint, such an error shows
-/// in the next statement, at the latest in the insert of the events.
-async fn accept_part(
-    tx: &mut Tx,
-    handled: Result<Vec<Handled>, Failure>,
-    undo: Undo,
-) -> sqlx::Result<Result<Vec<Handled>, Failure>> {
-    if undo == Undo::All || handled.is_err() {
-        return Ok(handled);
-    }
-    match tx.keep_part().await {
-        Ok(()) => Ok(handled),
-        Err(error) if is_outage(&error) => Err(error),
-        Err(error) => Ok(Err(error.into())),
+/// Accepts the work of a successful handler, unless it may have caught the lock timeout, or swallowed a statement's error. Without a
+/// savepoint, such an error shows in the next statement, at the latest in the insert of the events.
+async fn accept_part(tx: &mut Tx, undo: Undo, is_users_code: bool) -> sqlx::Result<Result<(), Failure>> {
+    let accepted = async {
+        if is_users_code && let Err(doubt) = tx.end_handler().await? {
+            return Ok(Err(doubt.into()));
+        }
+        if undo == Undo::Part {
+            tx.keep_part().await?;
+        }
+        sqlx::Result::Ok(Ok(()))
+    };
+    match accepted.await {
+        Err(error) if !is_outage(&error) => Ok(Err(error.into())),
+        accepted => accepted,
     }
 }
 

@@ -1,0 +1,145 @@
+//! A subscriber and an operation whose handlers are composed of ordinary habits.
+
+use anyhow::anyhow;
+use envelope::ContextKey;
+use mesh::http::{NoBody, Operation, Problem, Reply};
+use mesh::{Failure, Handled, Received, Subscriber, Tx};
+use sqlx::{Connection, PgPool};
+use uuid::Uuid;
+
+use crate::probe::{Answered, Opened};
+
+const USER: ContextKey<u32> = ContextKey::new("user");
+
+/// `seen` has what each handler found. Each tenant owns another number of secrets.
+pub(super) const TABLES: &str = "
+    create table seen (n bigint, place int, found text, tx xid8 default pg_current_xact_id());
+    create table secret as select unnest('{t0, t1, t1, t2, t2, t2}'::text[]) as tenant;
+    alter table secret enable row level security, force row level security;
+    create policy own on secret using (tenant = current_setting('app.tenant', true));
+    create table wish (n bigint);";
+
+/// A hook on the commit, which waits for a lock and catches any error.
+pub(super) const TRIGGER: &str = "
+    create function grant_wish() returns trigger language plpgsql as $$ begin
+        perform pg_advisory_xact_lock(new.n);
+        insert into seen values (new.n, -1, concat('granted to ', current_setting('app.tenant', true)));
+        return null;
+    exception when others then
+        insert into seen values (new.n, -1, 'refused');
+        return null;
+    end $$;
+    create constraint trigger grant_wish after insert on wish deferrable initially deferred
+        for each row execute function grant_wish();";
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Habit {
+    ShowsAttempt,
+    SetsTenant,
+    CountsSecrets,
+    SetsContext,
+    Publishes,
+    CatchesItsOwnError,
+    WritesInSavepoint,
+    Wishes,
+    CatchesWhileLocked,
+    WishesWhileLocked,
+    CatchesWhileSlow,
+    Fails,
+    Rejects,
+    HangsInStatement,
+    HangsInDeferredWrite,
+    HangsInProgram,
+}
+
+/// Does for the number `n` what `habits_of` gives for it.
+#[derive(Clone)]
+pub(super) struct Habitual {
+    pub(super) habits_of: fn(u32) -> Vec<Habit>,
+    /// For the transactions that hold locks against the handlers.
+    pub(super) pool: PgPool,
+}
+
+impl Habitual {
+    async fn run(&self, tx: &mut Tx, n: u32, attempt: u32) -> Result<Vec<String>, Failure> {
+        let mut all = Vec::new();
+        for (habit, place) in (self.habits_of)(n).into_iter().zip(0_i32..) {
+            let found = format!("{habit:?} {}", self.follow(tx, habit, n, attempt).await?);
+            tx.defer("insert into seen values ($1, $2, $3)").bind(i64::from(n)).bind(place).bind(&found).await?;
+            all.push(found);
+        }
+        Ok(all)
+    }
+
+    /// Returns what the handler has found out, if anything.
+    async fn follow(&self, tx: &mut Tx, habit: Habit, n: u32, attempt: u32) -> Result<String, Failure> {
+        let number = i64::from(n);
+        if matches!(habit, Habit::CatchesWhileLocked | Habit::WishesWhileLocked) {
+            self.hold_lock(number).await?;
+        }
+        match habit {
+            Habit::ShowsAttempt => return Ok(attempt.to_string()),
+            Habit::SetsTenant => return text(tx, "select set_config('app.tenant', 't' || $1 % 3, true)", number).await,
+            Habit::CountsSecrets => return text(tx, "select count(*) || ' for ' || $1 from secret", number).await,
+            Habit::CatchesItsOwnError => return catching(tx, "select 1 / ($1 % 2)", number).await,
+            Habit::WritesInSavepoint => {
+                return catching(tx, "insert into seen values ($1, -2, 'nested')", number).await;
+            }
+            Habit::CatchesWhileLocked => return catching(tx, "select pg_advisory_xact_lock($1)", number).await,
+            Habit::CatchesWhileSlow => return catching(tx, "select $1, pg_sleep(1.2)", number).await,
+            Habit::SetsContext => tx.set_context(USER, &n)?,
+            Habit::Publishes => drop(tx.publish(&Answered { id: Uuid::from_u128(u128::from(n) + 1), n })?),
+            Habit::Wishes | Habit::WishesWhileLocked => tx.defer("insert into wish values ($1)").bind(number).await?,
+            Habit::Fails => return Err(Failure::Retry(anyhow!("failed"))),
+            Habit::Rejects => return Err(Failure::Reject(anyhow!("rejected"))),
+            Habit::HangsInStatement => return text(tx, "select $1::text from pg_sleep(3600)", number).await,
+            Habit::HangsInDeferredWrite => tx.defer("insert into wish select 0 from pg_sleep(3600)").await?,
+            Habit::HangsInProgram => std::future::pending().await,
+        }
+        Ok(String::new())
+    }
+
+    /// Takes the lock `number` in another transaction, for longer than a batch waits.
+    async fn hold_lock(&self, number: i64) -> sqlx::Result<()> {
+        let mut other = self.pool.begin().await?;
+        sqlx::query("select pg_advisory_xact_lock($1)").bind(number).execute(&mut *other).await?;
+        tokio::spawn(async move { sqlx::query("select pg_sleep(0.25)").execute(&mut *other).await });
+        Ok(())
+    }
+}
+
+async fn text(tx: &mut Tx, sql: &'static str, number: i64) -> Result<String, Failure> {
+    Ok(sqlx::query_scalar(sql).bind(number).fetch_one(&mut **tx).await?)
+}
+
+/// Runs a statement in a savepoint, and takes any error for a refusal.
+async fn catching(tx: &mut Tx, sql: &'static str, number: i64) -> Result<String, Failure> {
+    let mut savepoint = tx.begin().await?;
+    if sqlx::query(sql).bind(number).execute(&mut *savepoint).await.is_err() {
+        savepoint.rollback().await?;
+        return Ok("refused".to_owned());
+    }
+    savepoint.commit().await?;
+    Ok("done".to_owned())
+}
+
+impl Subscriber for Habitual {
+    type Event = Opened;
+    const NAME: &'static str = "habitual";
+
+    async fn handle(&self, tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {
+        self.run(tx, received.event.n, received.attempt).await.map(|_| Handled::Effect)
+    }
+}
+
+impl Operation for Habitual {
+    const NAME: &'static str = "ask";
+    const SHARES_TRANSACTIONS: bool = true;
+    type Path = u32;
+    type Body = NoBody;
+
+    async fn execute(&self, tx: &mut Tx, n: u32, _: NoBody) -> Result<Reply, Problem> {
+        let found = self.run(tx, n, 1).await.map_err(|failure| Problem::conflict(failure.to_string()))?;
+        Ok(Reply::ok(&found))
+    }
+}
