@@ -29,6 +29,8 @@ impl Chaos {
             "chaos",
             "--bin",
             "shop-under-chaos",
+            "--bin",
+            "meshctl",
         ]))?;
         if self.arguments.iter().any(|argument| argument == "mutations" || argument == "teeth") {
             mutations::build()?;

@@ -28,6 +28,7 @@ const TYPESCRIPT_LIBRARY: &str = "libraries/typescript";
 const PYTHON_LIBRARY: &str = "libraries/python";
 const TICKETS: &str = "examples/tickets";
 const PLANTED_BUGS: &str = "tests/planted";
+const CHAOS_SHOPS: &str = "tests/chaos/libraries";
 const BENCH_ON_LIBRARY: &str = "bench/sidecar/library.ts";
 const BENCH_IN_TYPESCRIPT: &str = "bench/libraries/typescript";
 const BENCH_IN_PYTHON: &str = "bench/libraries/python";
@@ -76,6 +77,7 @@ fn python(runtime: &Runtime, copies: &Path) -> anyhow::Result<()> {
         (app, of_app),
         (tree::root().join(TICKETS), of_library.clone()),
         (tree::root().join(PLANTED_BUGS), of_library.clone()),
+        (tree::root().join(CHAOS_SHOPS), of_library.clone()),
         (tree::root().join(BENCH_ON_DBOS), install(&read(&format!("{BENCH_ON_DBOS}/requirements.txt"))?)?),
         (tree::root().join(BENCH_IN_PYTHON), of_library.clone()),
         (tree::root().join(PYTHON_LIBRARY), of_library),
@@ -105,12 +107,13 @@ fn javascript(runtime: &Runtime, tree: &Tree, copies: &Path) -> anyhow::Result<(
     Ok(())
 }
 
-/// Checks the library with its tests, and the benchmarks' programs as some of those.
+/// Checks the library with its tests, and the programs of the benchmarks and of the chaos suite as some of those.
 fn typescript_library(runtime: &Runtime, tree: &Tree, copies: &Path) -> anyhow::Result<()> {
     let (node, folder, lint) = (runtime.block_on(install::node())?, copies.join(TYPESCRIPT_LIBRARY), copies.join(LINT));
     let subscriber = fs::read_to_string(tree::root().join(BENCH_ON_LIBRARY))?;
     fs::write(folder.join("tests/bench.ts"), subscriber.replace(&format!("../../{TYPESCRIPT_LIBRARY}"), ".."))?;
     copy(tree, BENCH_IN_TYPESCRIPT, &folder.join("tests/sagas"))?;
+    copy(tree, CHAOS_SHOPS, &folder)?;
     link_dependencies(runtime, tree, TYPESCRIPT_LIBRARY, &folder)?;
     let eslint = link_dependencies(runtime, tree, LINT, &lint)?.join("eslint/bin/eslint.js");
     tree::run(Command::new(&node).args(["--import", "tsx", "scripts/generate.ts"]).current_dir(&folder))?;

@@ -3,6 +3,7 @@
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use acceptance::shop::Bed;
@@ -16,7 +17,7 @@ use crate::generate;
 use crate::mutations;
 use crate::outcome::Outcome;
 use crate::report::{self, Report};
-use crate::schedule::{Profile, Schedule};
+use crate::schedule::{Application, Profile, Schedule};
 use crate::sets;
 use crate::suite::{self, Plan};
 use crate::sweep;
@@ -29,7 +30,7 @@ use everything::Everything;
 const SHOP: &str = "shop-under-chaos";
 /// The name of the shop's binary that is built with mutations.
 const BROKEN: &str = "broken-shop";
-/// A random suite with at least this many runs must reach every fail-point that random schedules can reach.
+/// A random suite with at least this many runs of the shop in Rust must reach every fail-point that random schedules can reach.
 const WHOLE_RUNS: usize = 100;
 /// Exit code when the suite could not run at all.
 const HARNESS: u8 = 8;
@@ -85,12 +86,18 @@ enum ChaosCommand {
         /// Range of seeds as A..B, excluding B
         #[arg(long, value_parser = seeds)]
         seeds: std::ops::Range<u64>,
+        /// The shop that runs each seed; may be repeated
+        #[arg(long, value_enum, default_values_t = Application::ALL)]
+        application: Vec<Application>,
     },
     /// Repeat one schedule, to measure how often it fails
     Rerun {
         /// The schedule's seed
         #[arg(long, required_unless_present = "schedule")]
         seed: Option<u64>,
+        /// The shop that runs the seed
+        #[arg(long, value_enum, default_value = "rust", conflicts_with = "schedule")]
+        application: Application,
         /// The schedule's file, as saved by a failed run
         #[arg(long, conflicts_with = "seed")]
         schedule: Option<PathBuf>,
@@ -161,7 +168,7 @@ impl Cli {
         let options = &self.options;
         let plan =
             Plan { minimise: options.minimise, until: None, jobs: options.jobs.get(), versions: options.versions() };
-        let profile = self.options.profile;
+        let profile = options.profile;
         let (outcomes, required) = match self.subcommand {
             ChaosCommand::Sweep { only } => {
                 let schedules = sweep::all(profile).into_iter();
@@ -172,13 +179,14 @@ impl Cli {
                 )
             }
             ChaosCommand::Everything(chosen) => (chosen.run(&bench, &plan, profile).await, chosen.required()),
-            ChaosCommand::Random { seeds } => {
-                let outcomes = suite::run(&bench, seeds.map(|seed| generate::random(seed, profile)), &plan).await;
-                let required = if outcomes.len() >= WHOLE_RUNS { Required::Anywhere } else { Required::Nothing };
+            ChaosCommand::Random { seeds, application } => {
+                let of_seed = |seed| application.iter().map(move |shop| generate::of(*shop, seed, profile));
+                let outcomes = suite::run(&bench, seeds.flat_map(of_seed), &plan).await;
+                let required = required_of_random(&outcomes);
                 (outcomes, required)
             }
-            ChaosCommand::Rerun { seed, schedule, times } => {
-                let schedule = load_schedule(seed, schedule, profile)?;
+            ChaosCommand::Rerun { seed, application, schedule, times } => {
+                let schedule = load_schedule(application, seed, schedule, profile)?;
                 let plan = Plan { minimise: false, ..plan };
                 let outcomes = suite::run(&bench, std::iter::repeat_n(schedule, times), &plan).await;
                 println!("{}", report::rate(&outcomes));
@@ -190,10 +198,8 @@ impl Cli {
                 let until = Instant::now() + Duration::from_secs(minutes * 60);
                 let plan = Plan { until: Some(until), ..plan };
                 println!("seeds from {seed}");
-                (
-                    suite::run(&bench, (seed..).map(|seed| generate::random(seed, profile)), &plan).await,
-                    Required::Nothing,
-                )
+                let schedules = (seed..).map(|seed| generate::random(seed, profile));
+                (suite::run(&bench, schedules, &plan).await, Required::Nothing)
             }
         };
         let code = self.options.write_report(command, &outcomes, required)?;
@@ -221,6 +227,7 @@ impl Options {
         let bed = Bed { program: text(shop)?, directory: text(directory)? };
         Ok(Bench {
             bed,
+            projects: Arc::default(),
             environment: Vec::new(),
             versions: Versions::default(),
             key_order: self.key_order,
@@ -247,12 +254,28 @@ impl Options {
     }
 }
 
-fn load_schedule(seed: Option<u64>, file: Option<PathBuf>, profile: Profile) -> Result<Schedule> {
+/// The fail-points that random runs must have reached.
+fn required_of_random(outcomes: &[Outcome]) -> Required {
+    let in_rust = outcomes.iter().filter(|outcome| outcome.schedule.application == Application::Rust);
+    if in_rust.count() >= WHOLE_RUNS { Required::Anywhere } else { Required::Nothing }
+}
+
+fn load_schedule(
+    application: Application,
+    seed: Option<u64>,
+    file: Option<PathBuf>,
+    profile: Profile,
+) -> Result<Schedule> {
     if let Some(file) = file {
         let text = std::fs::read(&file).with_context(|| format!("read {}", file.display()))?;
         return serde_json::from_slice(&text).with_context(|| format!("{} is not a schedule", file.display()));
     }
-    Ok(sets::of_seed(seed.context("a seed or a file")?, profile))
+    let seed = seed.context("a seed or a file")?;
+    Ok(if application == Application::Rust {
+        sets::of_seed(seed, profile)
+    } else {
+        generate::of(application, seed, profile)
+    })
 }
 
 fn seeds(text: &str) -> Result<std::ops::Range<u64>, String> {
@@ -307,6 +330,6 @@ mod tests {
     #[test]
     fn a_sweep_schedule_is_found_by_its_seed() {
         let first = sweep::all(Profile::Small).swap_remove(0);
-        assert_eq!(load_schedule(Some(first.seed), None, Profile::Small).unwrap(), first);
+        assert_eq!(load_schedule(Application::Rust, Some(first.seed), None, Profile::Small).unwrap(), first);
     }
 }

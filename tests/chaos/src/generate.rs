@@ -2,14 +2,17 @@
 
 use crate::dice::SeededRng;
 use crate::schedule::{
-    Action, Break, Corruption, Cut, End, Event, Fault, Load, PoisonTarget, Process, Profile, Schedule, Service,
-    SmtpFailure, Trigger,
+    Action, Application, Break, Corruption, Cut, End, Event, Fault, Load, PoisonTarget, Process, Profile, Schedule,
+    Service, SmtpFailure, Trigger,
 };
 
 /// The range of the number of faults in a run.
 const FAULTS: (u64, u64) = (3, 7);
 /// The range of a run's minimum number of orders.
 const ORDERS: (u64, u64) = (60, 120);
+/// A shop on a library gets more orders and clients, so that batches form.
+const LIBRARY_ORDERS: (u64, u64) = (120, 200);
+const LIBRARY_CLIENTS: usize = 48;
 /// The points that every service reaches under load, each with the fewest hits that a run produces.
 const POINTS: [(&str, u64); 12] = [
     ("api.before_commit", 4),
@@ -30,7 +33,20 @@ const HOURS: i64 = 2 * 3_600;
 /// The range of delays after which a fault follows the previous one, to hit the recovery from it.
 const RECOVERY_MILLIS: (u64, u64) = (50, 2_500);
 
-/// Generates the schedule of a seed.
+/// Generates the schedule of a seed for any of the shops.
+pub(crate) fn of(application: Application, seed: u64, profile: Profile) -> Schedule {
+    if application == Application::Rust {
+        return random(seed, profile);
+    }
+    let mut dice = SeededRng::new(seed);
+    let orders = narrow(dice.between(LIBRARY_ORDERS.0, LIBRARY_ORDERS.1));
+    let load = Load { orders, clients: LIBRARY_CLIENTS, per_second: narrow(dice.between(20, 40)) };
+    let events = events(&mut dice, orders, of_a_library);
+    let name = format!("random {seed} in {}", application.name());
+    Schedule { application, aimed: false, ..Schedule::aimed(seed, name, Profile::Small, load, events) }
+}
+
+/// Generates the schedule of a seed for the shop in Rust.
 pub(crate) fn random(seed: u64, profile: Profile) -> Schedule {
     let mut dice = SeededRng::new(seed);
     let orders = narrow(dice.between(ORDERS.0, ORDERS.1));
@@ -39,11 +55,25 @@ pub(crate) fn random(seed: u64, profile: Profile) -> Schedule {
         clients: usize::try_from(dice.between(3, 10)).unwrap_or(3),
         per_second: narrow(dice.between(15, 50)),
     };
+    let mut events = events(&mut dice, orders, |dice| fault(dice, profile));
+    // A stream that loses events reuses their sequences, and the checker identifies poison messages by sequence.
+    let loses = |event: &Event| {
+        let what = &event.what;
+        matches!(what, Fault::StoreRolledBack { .. } | Fault::NodesRolledBack { .. } | Fault::StreamRecreated)
+    };
+    if events.iter().any(loses) {
+        events.retain(|event| !matches!(event.what, Fault::Poison { .. }));
+    }
+    Schedule { aimed: false, ..Schedule::aimed(seed, format!("random {seed}"), profile, load, events) }
+}
+
+/// Picks the faults of a run, and when each begins.
+fn events(dice: &mut SeededRng, orders: u32, fault: impl Fn(&mut SeededRng) -> Fault) -> Vec<Event> {
     let count = dice.between(FAULTS.0, FAULTS.1);
     let mut events = Vec::new();
     let mut before = Trigger::after(0);
     for _ in 0..count {
-        let what = fault(&mut dice, profile);
+        let what = fault(dice);
         let when = match what {
             // Arming a fail-point restarts the process, so do it before the load, when a restart loses nothing.
             Fault::FailPoint { .. } => Trigger::after(0),
@@ -59,15 +89,27 @@ pub(crate) fn random(seed: u64, profile: Profile) -> Schedule {
         }
         events.push(Event { when, what });
     }
-    // A stream that loses events reuses their sequences, and the checker identifies poison messages by sequence.
-    let loses = |event: &Event| {
-        let what = &event.what;
-        matches!(what, Fault::StoreRolledBack { .. } | Fault::NodesRolledBack { .. } | Fault::StreamRecreated)
-    };
-    if events.iter().any(loses) {
-        events.retain(|event| !matches!(event.what, Fault::Poison { .. }));
+    events
+}
+
+/// Picks a fault for a shop on a library, which has sidecars and no fail-points.
+fn of_a_library(dice: &mut SeededRng) -> Fault {
+    let service = dice.pick(&Service::ALL);
+    let process = Process::new(service, dice.pick(&[0, 1]));
+    // These pauses outlast a batch's lock timeout, its limit for a slow member, and the wait for an acknowledgement.
+    let millis = dice.pick(&[500, 3_000, 12_000]);
+    match dice.between(1, 16) {
+        1..=3 => Fault::Kill { process },
+        4 => Fault::KillBoth { service },
+        5 => Fault::Terminate { process },
+        6..=7 => Fault::Pause { process, millis },
+        8..=10 => Fault::SidecarKill { process },
+        11..=12 => Fault::SidecarPause { process, millis },
+        13 => Fault::BrokerKill { millis: dice.between(0, 3_000) },
+        14 => Fault::BrokerRestart,
+        15 => Fault::DatabaseCrash { service, millis: dice.between(0, 3_000) },
+        _ => Fault::DatabaseRestart { service },
     }
-    Schedule { aimed: false, ..Schedule::aimed(seed, format!("random {seed}"), profile, load, events) }
 }
 
 fn fault(dice: &mut SeededRng, profile: Profile) -> Fault {
@@ -161,7 +203,7 @@ fn narrow(number: u64) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use std::collections::{BTreeSet, HashSet};
     use std::mem::discriminant;
 
     use super::*;
@@ -208,6 +250,12 @@ mod tests {
             })
             .collect();
         assert_eq!(points, POINTS.iter().map(|(point, _)| *point).collect());
+    }
+
+    #[test]
+    fn ten_seeds_cover_every_fault_of_a_shop_on_a_library() {
+        let events = (1..11).flat_map(|seed| of(Application::Python, seed, Profile::Small).events);
+        assert_eq!(events.map(|event| discriminant(&event.what)).collect::<HashSet<_>>().len(), 10);
     }
 
     #[test]

@@ -19,7 +19,7 @@ pub(crate) enum Verdict {
     NotQuiet(String),
     /// The suite itself failed.
     Harness(String),
-    /// Every guarantee held, but a fault that the run targets never fired, so the run proves nothing.
+    /// Every guarantee held, but a fault that the run targets never fired, or no batch formed, so the run proves nothing.
     NotStruck(String),
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct Tally {
 /// One injected fault, with its actual start and end.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Fired {
-    /// Milliseconds since the load began.
+    /// Milliseconds since the shop was ready.
     pub(crate) begun_millis: u64,
     pub(crate) healed_millis: u64,
     pub(crate) fault: String,

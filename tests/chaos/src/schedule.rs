@@ -13,6 +13,20 @@ pub(crate) use fault::{Action, Break, Cut, End, Fault};
 pub(crate) use mail::SmtpFailure;
 pub(crate) use poison::{Corruption, PoisonTarget};
 
+/// Which shop to start.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+#[value(rename_all = "lower")]
+pub(crate) enum Application {
+    /// The example shop.
+    #[default]
+    Rust,
+    /// A smaller shop on the Python library, always in the small profile.
+    Python,
+    /// The same on the TypeScript library.
+    TypeScript,
+}
+
 /// The size of the shop to start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]
@@ -76,6 +90,8 @@ pub(crate) struct Schedule {
     pub(crate) seed: u64,
     /// The run's name in reports.
     pub(crate) name: String,
+    #[serde(default)]
+    pub(crate) application: Application,
     pub(crate) profile: Profile,
     pub(crate) load: Load,
     pub(crate) events: Vec<Event>,
@@ -94,12 +110,34 @@ impl Schedule {
     /// A targeted schedule, in which every armed fail-point must fire. Uses a larger profile if the faults need one.
     pub(crate) fn aimed(seed: u64, name: String, profile: Profile, load: Load, events: Vec<Event>) -> Schedule {
         let profile = events.iter().map(|event| event.what.needs()).fold(profile, Profile::max);
-        Schedule { seed, name, profile, load, events, aimed: true, default_sync: false, machine_clocks: false }
+        Schedule {
+            seed,
+            name,
+            application: Application::Rust,
+            profile,
+            load,
+            events,
+            aimed: true,
+            default_sync: false,
+            machine_clocks: false,
+        }
     }
 
     /// The same run with other faults.
     pub(crate) fn with_events(&self, events: Vec<Event>) -> Schedule {
         Schedule { events, ..self.clone() }
+    }
+}
+
+impl Application {
+    pub(crate) const ALL: [Application; 3] = [Application::Rust, Application::Python, Application::TypeScript];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Application::Rust => "rust",
+            Application::Python => "python",
+            Application::TypeScript => "typescript",
+        }
     }
 }
 

@@ -21,7 +21,7 @@ fn suite(out: &Path, arguments: &[&str]) -> Value {
 #[test]
 fn a_few_seeded_runs_keep_every_guarantee() {
     let out = testkit::scratch::dir("chaos-sample").unwrap();
-    let report = suite(out.path(), &["random", "--seeds", SEEDS]);
+    let report = suite(out.path(), &["random", "--seeds", SEEDS, "--application", "rust"]);
     assert_eq!((&report["runs"], &report["failed"]), (&2.into(), &0.into()));
     // These have a reason instead of a count.
     assert_eq!(Vec::from_iter(report["unchecked"].as_object().unwrap().keys()), ["observer", "replicas"]);
@@ -31,6 +31,18 @@ fn a_few_seeded_runs_keep_every_guarantee() {
     assert!(looked.values().all(|items| items.as_u64() > Some(0)), "{looked:?}");
     let page = std::fs::read_to_string(out.path().join("chaos-report.html")).unwrap();
     assert!(page.contains("2 runs, 0 failed"), "{page}");
+}
+
+/// This seed kills programs and a sidecar, pauses a program, and restarts PostgreSQL.
+#[test]
+fn the_shops_on_the_libraries_conserve_money_in_batches() {
+    let out = testkit::scratch::dir("chaos-libraries").unwrap();
+    let report =
+        suite(out.path(), &["random", "--seeds", "3..4", "--application", "python", "--application", "typescript"]);
+    assert_eq!((&report["runs"], &report["failed"]), (&2.into(), &0.into()));
+    for check in ["money", "ends", "outbox", "once", "order", "batches"] {
+        assert!(report["invariants"][check].as_u64() > Some(0), "{check}");
+    }
 }
 
 /// The cluster must survive a killed leader, and a node with a damaged store.

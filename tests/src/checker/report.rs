@@ -74,7 +74,9 @@ pub struct Report {
 }
 
 impl Report {
-    pub(super) fn new(checks: Vec<Check>) -> Report {
+    /// A report of these checks.
+    #[must_use]
+    pub fn new(checks: Vec<Check>) -> Report {
         Report { checks }
     }
 

@@ -13,14 +13,14 @@ use testkit::{AdjustableClock, NatsOptions, PostgresOptions, Smtp};
 use super::logs::Logs;
 use super::mails;
 use super::migration;
-use super::replica::{Environment, Handling};
+use super::replica::{Environment, Handling, Role};
 use super::servers::{Declarations, Layout};
-use super::{Bed, Mails, Replica, Servers, Service, Shop};
+use super::{Bed, LibraryProject, Mails, Replica, Servers, Service, Shop};
 
 /// How long one request of a client may take.
 const REQUEST_LIMIT: Duration = Duration::from_secs(30);
 /// How long a process may take to exit after SIGTERM: its drain time plus a margin.
-const END_LIMIT: Duration = Duration::from_secs(40);
+pub(super) const END_LIMIT: Duration = Duration::from_secs(40);
 /// The limit that replaces both limits in a [lenient](ShopBuilder::lenient) shop.
 const HANG: Duration = Duration::from_secs(120);
 /// Longer than any injected fault, so that a slow test never cancels an order.
@@ -40,6 +40,7 @@ pub struct ShopBuilder {
     end_limit: Duration,
     expiring_leases: bool,
     small_pools: bool,
+    library: Option<LibraryProject>,
     layout: Layout,
     declarations: Declarations,
     environment: Vec<(String, String)>,
@@ -57,6 +58,7 @@ impl ShopBuilder {
             end_limit: END_LIMIT,
             expiring_leases: false,
             small_pools: false,
+            library: None,
             layout: Layout::default(),
             declarations: Declarations::default(),
             environment: Vec::new(),
@@ -210,6 +212,13 @@ impl ShopBuilder {
         self
     }
 
+    /// Runs this project's services instead of those in Rust. [`Workload`](super::Workload) and the checker do not know them.
+    #[must_use]
+    pub fn on_library(mut self, project: &LibraryProject) -> ShopBuilder {
+        self.library = Some(project.clone());
+        self.declared_in(project.folder.join("nats"))
+    }
+
     /// Starts from what [`Shop::save`] wrote, instead of from empty servers.
     #[must_use]
     pub fn restored_from(mut self, archive: PathBuf) -> ShopBuilder {
@@ -258,6 +267,9 @@ impl ShopBuilder {
     }
 
     async fn service(&self, service: Service, servers: &Servers, logs: &Logs) -> Result<Vec<Replica>> {
+        if let Some(project) = &self.library {
+            return project.launch(service, self.replicas, servers, logs);
+        }
         let mut environment = servers.environment(service)?;
         environment.push(("ORDERS_FLOW_DEADLINE_SECONDS".to_owned(), FLOW_DEADLINE_SECONDS.to_owned()));
         if self.small_pools {
@@ -316,12 +328,15 @@ impl ShopBuilder {
         let clock = self.machine_clocks.then(|| AdjustableClock::new(log.with_extension("clock"))).transpose()?;
         let leased = Service::ALL.into_iter().find(|leased| self.expiring_leases && leased.name() == service);
         let leases_in = leased.map(|service| servers.superuser_url(service));
-        let handling = Handling { machine_clock: clock, end_limit: self.end_limit, leases_in };
+        let handling = Handling { role: Role::Service, machine_clock: clock, end_limit: self.end_limit, leases_in };
         Ok(Replica::start(service, name, PathBuf::from(self.bed.program), log, environment, handling))
     }
 
     async fn migrate(&self, service: Service, servers: &Servers, logs: &Logs) -> Result<()> {
+        if let Some(project) = &self.library {
+            return project.migrate(service, servers, logs).await;
+        }
         let log = logs.file(&format!("{service}-migrate"));
-        migration::run(self.bed.program.as_ref(), service.name(), &servers.environment(service)?, &log).await
+        migration::run(self.bed.program.as_ref(), &[service.name()], &servers.environment(service)?, &log).await
     }
 }

@@ -63,6 +63,7 @@ impl Shop {
     async fn has_equal_shares(&self, replicas: &[Replica]) -> Result<()> {
         let mut shares = Vec::new();
         for replica in replicas {
+            let replica = replica.sidecar().unwrap_or(replica);
             let url = format!("http://{}/metrics", replica.address().await?);
             let metrics = self.http.get(url).send().await?.text().await?;
             let share = metrics.lines().find_map(|line| line.strip_prefix("consumer_buckets ")?.parse::<usize>().ok());

@@ -9,9 +9,15 @@ use testkit::{ChildProcess, Program};
 /// How long migrations may take.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Runs the release's `migrate` subcommand, with only the database variables in its environment.
-pub(super) async fn run(program: &Path, release: &str, environment: &[(String, String)], log: &Path) -> Result<()> {
-    let migrate = Program::new(format!("{release}-migrate"), program).args([release, "migrate"]).clear_env();
+/// Runs `migrate` after the arguments that select the service or its release, with only the database variables in its environment.
+pub(super) async fn run(
+    program: &Path,
+    selection: &[&str],
+    environment: &[(String, String)],
+    log: &Path,
+) -> Result<()> {
+    let release = selection.join("-");
+    let migrate = Program::new(format!("{release}-migrate"), program).args(selection).arg("migrate").clear_env();
     let database = environment.iter().filter(|(name, _)| name == "MESH_DATABASE_URL" || name.starts_with("PGSSL"));
     let migrate = database.fold(migrate, |migrate, (name, value)| migrate.env(name, value));
     let migration = ChildProcess::spawn(migrate.log_to(log))?;

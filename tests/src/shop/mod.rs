@@ -20,6 +20,7 @@ mod control;
 mod deliveries;
 mod failover;
 mod forge;
+mod library;
 mod load;
 mod logs;
 mod mails;
@@ -48,6 +49,7 @@ pub use builder::ShopBuilder;
 pub use client::{Method, Reply, Request};
 pub use deliveries::Deliveries;
 pub use forge::{Forged, bucket};
+pub use library::LibraryProject;
 pub use load::{Flow, Placed, Workload};
 pub use mails::Mails;
 pub use replica::{Ended, Replica};
@@ -152,7 +154,8 @@ impl Shop {
     /// Every replica of every service.
     pub fn all_replicas(&self) -> impl Iterator<Item = &Replica> {
         let mailing = self.mails.iter().flat_map(Mails::replicas);
-        self.replicas.values().flatten().chain(mailing)
+        let sidecars = self.replicas.values().flatten().filter_map(Replica::sidecar);
+        self.replicas.values().flatten().chain(sidecars).chain(mailing)
     }
 
     /// The notifications service and its mail server.

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
+use sandbox::ports::Port;
 use testkit::{AdjustableClock, ChildProcess, wait};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -25,9 +26,21 @@ const READY_LIMIT: Duration = Duration::from_secs(60);
 /// Environment variables of one process, as names and values.
 pub(super) type Environment = Vec<(String, String)>;
 
+/// The kind of process that a replica runs.
+#[derive(Debug)]
+pub(super) enum Role {
+    /// A service in Rust.
+    Service,
+    /// A program on a library. It keeps its port across restarts, because its sidecar posts to it.
+    Program { script: PathBuf, port: Port },
+    /// The sidecar of such a program.
+    Sidecar,
+}
+
 /// How the processes of a replica are run and replaced.
 #[derive(Debug)]
 pub(super) struct Handling {
+    pub(super) role: Role,
     /// A clock that skews the whole process. Without it, only the service's injected clock can be skewed.
     pub(super) machine_clock: Option<AdjustableClock>,
     /// How long a process may take to exit after SIGTERM.
@@ -62,6 +75,7 @@ impl Ended {
 pub struct Replica {
     supervisor: Arc<Supervisor>,
     task: JoinHandle<()>,
+    sidecar: Option<Box<Replica>>,
 }
 
 impl Replica {
@@ -83,7 +97,17 @@ impl Replica {
             state: Mutex::new(State { release: service, ..State::default() }),
         });
         let task = tokio::spawn(Arc::clone(&supervisor).supervise());
-        Replica { supervisor, task }
+        Replica { supervisor, task, sidecar: None }
+    }
+
+    pub(super) fn beside(mut self, sidecar: Replica) -> Replica {
+        self.sidecar = Some(Box::new(sidecar));
+        self
+    }
+
+    /// The sidecar of a program on a library. It has a supervisor of its own.
+    pub fn sidecar(&self) -> Option<&Replica> {
+        self.sidecar.as_deref()
     }
 
     /// The replica's name, such as `orders-0`.
@@ -109,14 +133,15 @@ impl Replica {
         Ok(wait::until(&awaited, READY_LIMIT, || async { self.supervisor.address() }).await?)
     }
 
-    /// Waits until `/readyz` succeeds.
+    /// Waits until `/readyz` succeeds. A sidecar answers it for its program too.
     ///
     /// # Errors
     /// When it does not in time. The error includes the last response and the end of the log.
     pub async fn ready(&self) -> Result<()> {
         let client = reqwest::Client::new();
+        let probed = self.sidecar().unwrap_or(self);
         let poll = || async {
-            let url = format!("http://{}/readyz", self.supervisor.address()?);
+            let url = format!("http://{}/readyz", probed.supervisor.address()?);
             let answer = client.get(url).send().await.map_err(|error| error.to_string())?;
             let ready = answer.status().is_success();
             let text = answer.text().await.map_err(|error| error.to_string())?;
@@ -189,7 +214,7 @@ impl Replica {
     /// Those of [`term`](Replica::term) and [`ready`](Replica::ready), and when a migration fails.
     pub async fn roll_to(&self, release: &'static str) -> Result<()> {
         let Supervisor { program, environment, log, .. } = &*self.supervisor;
-        migration::run(program, release, environment, log).await?;
+        migration::run(program, &[release], environment, log).await?;
         self.supervisor.state().release = release;
         let status = self.term().await?;
         ensure!(status.success(), "{} ended with {status}: {}", self.name(), self.log_tail(20));

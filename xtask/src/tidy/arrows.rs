@@ -151,6 +151,7 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
             "events",
             "mesh",
             "meshctl",
+            "sandbox",
             "testkit",
             "loyalty",
             "orders",

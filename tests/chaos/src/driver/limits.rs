@@ -16,7 +16,7 @@ const DIES_WITHIN: Duration = Duration::from_secs(30);
 impl Run<'_> {
     /// Prevents a process from opening more files. It either continues with those that it has, or exits and is restarted.
     pub(super) async fn limit_files(&self, process: Process, millis: u64) -> Result<()> {
-        let _held = self.lock(&process.to_string()).await;
+        let _held = self.lock(self.replica(process).name()).await;
         let limited = self.replica(process).process().await?;
         limited.limit_files(true)?;
         hold(millis).await;
@@ -29,7 +29,7 @@ impl Run<'_> {
 
     /// Denies a process any more memory, and sends it large requests until it dies.
     pub(super) async fn limit_memory(&self, process: Process, millis: u64) -> Result<()> {
-        let _held = self.lock(&process.to_string()).await;
+        let _held = self.lock(self.replica(process).name()).await;
         let replica = self.replica(process);
         let limited = replica.process().await?;
         let (client, address) = (reqwest::Client::new(), replica.address().await?);

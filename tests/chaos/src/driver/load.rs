@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use acceptance::shop::{Flow, Placed};
+use acceptance::shop::{Flow, Placed, Workload};
 use anyhow::Result;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::{Interval, MissedTickBehavior, interval};
@@ -31,39 +31,45 @@ const SHARES: [Flow; 10] = [
     Flow::Cancelled,
 ];
 
-/// Places the scheduled orders, and more while a fault is active.
-pub(super) async fn place(run: &Run<'_>) -> Result<Vec<Placed>> {
-    let load = run.schedule.load;
-    let mut pace = interval(Duration::from_secs(1) / load.per_second.max(1));
-    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let start = (0_u32, SeededRng::new(run.schedule.seed ^ FLOWS), pace);
-    let flows = stream::unfold(start, |(sent, dice, pace)| next(run, sent, dice, pace));
-    let orders = flows.map(|(turn, flow)| async move {
-        let placed = run.workload.place(run.shop, flow).await?;
-        if turn % OTHERS_EVERY == 0 {
-            run.workload.pay_in(run.shop).await?;
-            run.workload.restock(run.shop).await?;
+/// Places the orders of the shop in Rust.
+pub(super) async fn place(run: &Run<'_>, workload: &Workload) -> Result<Vec<Placed>> {
+    let order = async |number: u32, flow| {
+        let placed = workload.place(run.shop, flow).await?;
+        if number.is_multiple_of(OTHERS_EVERY) {
+            workload.pay_in(run.shop).await?;
+            workload.restock(run.shop).await?;
         }
-        run.accepted.send_modify(|accepted| *accepted += 1);
         Ok(placed)
-    });
-    let placed = orders.buffer_unordered(load.clients).try_collect().await;
+    };
+    in_bursts(run, 1, |number, dice| order(number, dice.pick(&SHARES))).await
+}
+
+/// Places the scheduled orders, `burst` at a time, and more while a fault is active.
+pub(super) async fn in_bursts<T, F: Future<Output = Result<T>>>(
+    run: &Run<'_>,
+    burst: u32,
+    order: impl Fn(u32, &mut SeededRng) -> F,
+) -> Result<Vec<T>> {
+    let load = run.schedule.load;
+    let mut pace = interval(Duration::from_secs(burst.into()) / load.per_second.max(1));
+    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut dice = SeededRng::new(run.schedule.seed ^ FLOWS);
+    let numbers = stream::unfold((0, pace), |(sent, pace)| next(run, burst, sent, pace));
+    let orders = numbers.map(|number| order(number, &mut dice)).buffer_unordered(load.clients);
+    let placed = orders.inspect_ok(|_| run.accepted.send_modify(|accepted| *accepted += 1)).try_collect().await;
     // Release any trigger that still waits for more orders.
     run.accepted.send_replace(u32::MAX);
     placed
 }
 
-async fn next(
-    run: &Run<'_>,
-    sent: u32,
-    mut dice: SeededRng,
-    mut pace: Interval,
-) -> Option<((u32, Flow), (u32, SeededRng, Interval))> {
+async fn next(run: &Run<'_>, burst: u32, sent: u32, mut pace: Interval) -> Option<(u32, (u32, Interval))> {
     let load = run.schedule.load;
     let enough = sent >= load.orders && run.calm.load(Relaxed);
     if enough || sent >= load.orders.saturating_mul(MOST) {
         return None;
     }
-    pace.tick().await;
-    Some(((sent, dice.pick(&SHARES)), (sent + 1, dice, pace)))
+    if sent.is_multiple_of(burst) {
+        pace.tick().await;
+    }
+    Some((sent, (sent + 1, pace)))
 }

@@ -9,6 +9,7 @@ mod disk;
 mod histories;
 mod keep;
 mod key_order;
+mod library;
 mod limits;
 mod links;
 mod load;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use acceptance::shop::Replica;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use futures_util::future::{try_join, try_join_all};
 
 use super::run::{Run, hold};
@@ -17,21 +17,20 @@ impl Run<'_> {
     pub(super) async fn inject(&self, fault: &Fault) -> Result<()> {
         match fault {
             Fault::FailPoint { process, action, .. } => self.attend(*process, *action).await,
-            Fault::Kill { process } => {
-                let _held = self.lock(&process.to_string()).await;
-                self.replica(*process).kill9().await
-            }
+            Fault::Kill { process } => self.kill(self.replica(*process)).await,
+            Fault::SidecarKill { process } => self.kill(self.sidecar(*process)?).await,
+            Fault::SidecarPause { process, millis } => self.pause(self.sidecar(*process)?, *millis).await,
             Fault::KillBoth { service } => self.kill_both(*service).await,
             Fault::MailerKill { replica } => self.kill_mailer(*replica).await,
             // The armed processes kill themselves.
             Fault::MailersDie { .. } => Ok(()),
             Fault::MailServer { how, millis } => self.spoil_mail_server(*how, *millis).await,
             Fault::Terminate { process } => {
-                let _held = self.lock(&process.to_string()).await;
+                let _held = self.lock(self.replica(*process).name()).await;
                 self.replica(*process).term().await.map(drop)
             }
             Fault::Rescaled { service } => self.rescale(*service).await,
-            Fault::Pause { process, millis } => self.pause(*process, *millis).await,
+            Fault::Pause { process, millis } => self.pause(self.replica(*process), *millis).await,
             Fault::Clock { process, seconds, millis } => self.wrong_clock(*process, *seconds, *millis).await,
             Fault::FilesLimited { process, millis } => self.limit_files(*process, *millis).await,
             Fault::MemoryLimited { process, millis } => self.limit_memory(*process, *millis).await,
@@ -84,9 +83,9 @@ impl Run<'_> {
     }
 
     pub(super) async fn kill_both(&self, service: Service) -> Result<()> {
-        let [first, second] = [0, 1].map(|replica| Process::new(service, replica));
-        let _held = (self.lock(&first.to_string()).await, self.lock(&second.to_string()).await);
-        try_join(self.replica(first).kill9(), self.replica(second).kill9()).await.map(drop)
+        let [first, second] = [0, 1].map(|replica| self.replica(Process::new(service, replica)));
+        let _held = (self.lock(first.name()).await, self.lock(second.name()).await);
+        try_join(first.kill9(), second.kill9()).await.map(drop)
     }
 
     async fn rescale(&self, service: Service) -> Result<()> {
@@ -94,9 +93,9 @@ impl Run<'_> {
         try_join_all(replicas[2..].iter().map(Replica::down)).await?;
         hold(STEP_MILLIS).await;
         replicas[2..].iter().for_each(Replica::up);
-        for (index, replica) in replicas.iter().enumerate() {
+        for replica in replicas {
             hold(STEP_MILLIS).await;
-            let _held = self.lock(&Process::new(service, index).to_string()).await;
+            let _held = self.lock(replica.name()).await;
             replica.ready().await?;
             replica.term().await?;
         }
@@ -106,6 +105,10 @@ impl Run<'_> {
     pub(super) fn replica(&self, process: Process) -> &Replica {
         // Every service was started with at least two.
         &self.shop.replicas(process.service.of_shop())[process.replica]
+    }
+
+    fn sidecar(&self, process: Process) -> Result<&Replica> {
+        self.replica(process).sidecar().with_context(|| format!("{process} has no sidecar"))
     }
 
     /// Restarts processes with their fail-points armed. Several faults for one replica go to its successive processes.
@@ -144,7 +147,7 @@ impl Run<'_> {
             Action::Kill | Action::Panic | Action::Sleep { .. } => Ok(()),
             // The point never fired, which the verdict reports.
             _ if replica.stopped().await.is_err() => Ok(()),
-            Action::Stop { millis } => self.pause(process, millis).await,
+            Action::Stop { millis } => self.pause(replica, millis).await,
             Action::CutOff { millis } => {
                 let alone = async {
                     replica.thaw().await?;
@@ -156,9 +159,13 @@ impl Run<'_> {
         }
     }
 
-    async fn pause(&self, process: Process, millis: u64) -> Result<()> {
-        let _held = self.lock(&process.to_string()).await;
-        let replica = self.replica(process);
+    async fn kill(&self, replica: &Replica) -> Result<()> {
+        let _held = self.lock(replica.name()).await;
+        replica.kill9().await
+    }
+
+    async fn pause(&self, replica: &Replica, millis: u64) -> Result<()> {
+        let _held = self.lock(replica.name()).await;
         let paused = replica.process().await?;
         replica.freeze().await?;
         hold(millis).await;

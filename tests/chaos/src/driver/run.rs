@@ -17,8 +17,9 @@ use tokio::time::{Instant, sleep_until};
 use super::{books, commits, histories, keep, key_order, load, tally, topology};
 use crate::coverage;
 use crate::invariants;
+use crate::library::project::Projects;
 use crate::outcome::{Fired, Outcome, Tally, Verdict};
-use crate::schedule::{Event, Fault, Schedule};
+use crate::schedule::{Application, Event, Fault, Schedule};
 
 /// The timeout of a run: several times the duration of its load, faults and recovery.
 const RUN_LIMIT: Duration = Duration::from_secs(420);
@@ -28,6 +29,8 @@ const RUN_LIMIT: Duration = Duration::from_secs(420);
 pub(crate) struct Bench {
     /// The shop's binary, and the directory for the data of failed runs.
     pub(crate) bed: Bed,
+    /// The shops on the libraries.
+    pub(crate) projects: Arc<Projects>,
     /// Additional environment variables for every service.
     pub(crate) environment: Vec<(String, String)>,
     /// The versions of NATS and PostgreSQL.
@@ -49,7 +52,6 @@ pub(crate) struct Versions {
 /// The state that a run's load and faults share.
 pub(super) struct Run<'a> {
     pub(super) shop: &'a Shop,
-    pub(super) workload: &'a Workload,
     pub(super) schedule: &'a Schedule,
     key_order: bool,
     /// The number of orders accepted so far.
@@ -65,10 +67,10 @@ pub(super) struct Run<'a> {
 }
 
 /// The results of a completed run.
-struct Seen {
-    verdict: Verdict,
-    looked: Vec<crate::outcome::CheckStats>,
-    tally: Tally,
+pub(super) struct Seen {
+    pub(super) verdict: Verdict,
+    pub(super) looked: Vec<crate::outcome::CheckStats>,
+    pub(super) tally: Tally,
     recovery: Option<Duration>,
 }
 
@@ -100,7 +102,11 @@ async fn within<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Re
 }
 
 async fn start(bench: &Bench, schedule: &Schedule, outcome: &mut Outcome) -> Result<()> {
-    let shop = topology::builder(bench, schedule).start().await.context("start the shop")?;
+    let mut builder = topology::builder(bench, schedule);
+    if let Some(project) = bench.projects.of(schedule.application).await.context("make the project")? {
+        builder = builder.on_library(project);
+    }
+    let shop = builder.start().await.context("start the shop")?;
     let postgres = shop.servers().postgres(Service::Orders)?.version();
     outcome.servers = format!("nats-server {}, PostgreSQL {postgres}", shop.nats().version());
     if let Some((service, sql)) = bench.sabotage {
@@ -113,10 +119,8 @@ async fn start(bench: &Bench, schedule: &Schedule, outcome: &mut Outcome) -> Res
         // Such a run must have no redelivery, and a handover of buckets may rightly cause some.
         shop.buckets_shared().await?;
     }
-    let workload = Workload::prepare(&shop).await.context("open accounts and create stock")?;
     let run = Run {
         shop: &shop,
-        workload: &workload,
         schedule,
         key_order: bench.key_order,
         accepted: watch::Sender::new(0),
@@ -149,40 +153,55 @@ async fn start(bench: &Bench, schedule: &Schedule, outcome: &mut Outcome) -> Res
 
 impl Run<'_> {
     async fn through(&self) -> Result<Seen> {
+        if self.schedule.application != Application::Rust {
+            return self.through_library().await;
+        }
+        let workload = Workload::prepare(self.shop).await.context("open accounts and create stock")?;
         self.arm().await.context("arm the fail-points")?;
-        let faults = async {
-            let done = try_join_all(self.schedule.events.iter().map(|event| self.trigger(event))).await;
-            self.calm.store(true, Relaxed);
-            done.map(drop)
-        };
-        let everything = async { tokio::join!(load::place(self), faults) };
-        let ((placed, done), books) = books::watched(self.shop, everything).await;
-        done?;
-        let healed = Instant::now();
-        let mut seen = Seen { verdict: Verdict::Passed, looked: Vec::new(), tally: Tally::default(), recovery: None };
+        let everything = async { tokio::join!(load::place(self, &workload), self.faults()) };
+        let ((placed, healed), books) = books::watched(self.shop, everything).await;
+        healed?;
         let placed = match placed {
             Ok(placed) => placed,
-            Err(error) => {
-                seen.verdict = Verdict::NotQuiet(format!("a customer gave up: {error:#}"));
-                seen.tally = tally::of_processes(self.shop);
-                return Ok(seen);
-            }
+            Err(error) => return Ok(self.given_up(&error)),
         };
-        let rest = async {
+        let mut seen = self.recovery().await;
+        match &mut seen.verdict {
+            Verdict::NotQuiet(why) => *why += &format!("\n{}", self.unfinished().await),
+            _ => self.judge(&placed, books, &mut seen).await?,
+        }
+        Ok(seen)
+    }
+
+    /// Injects every fault, and returns when all have ended.
+    pub(super) async fn faults(&self) -> Result<()> {
+        let done = try_join_all(self.schedule.events.iter().map(|event| self.trigger(event))).await;
+        self.calm.store(true, Relaxed);
+        done.map(drop)
+    }
+
+    /// The results of a run in which a request was never accepted.
+    pub(super) fn given_up(&self, error: &anyhow::Error) -> Seen {
+        self.seen(Verdict::NotQuiet(format!("a customer gave up: {error:#}")), None)
+    }
+
+    /// Waits until the shop is idle. Returns the results before any check.
+    pub(super) async fn recovery(&self) -> Seen {
+        let healed = Instant::now();
+        let idle = async {
             self.shop.ready().await?;
             self.restored().await?;
             self.shop.quiet().await?;
             if self.key_order { key_order::until_in_force(self.shop).await } else { Ok(()) }
         };
-        let rest = rest.await;
-        seen.tally = tally::of_processes(self.shop);
-        if let Err(error) = rest {
-            seen.verdict = Verdict::NotQuiet(format!("{error:#}\n{}", self.unfinished().await));
-            return Ok(seen);
+        match idle.await {
+            Ok(()) => self.seen(Verdict::Passed, Some(healed.elapsed())),
+            Err(error) => self.seen(Verdict::NotQuiet(format!("{error:#}")), None),
         }
-        seen.recovery = Some(healed.elapsed());
-        self.judge(&placed, books, &mut seen).await?;
-        Ok(seen)
+    }
+
+    fn seen(&self, verdict: Verdict, recovery: Option<Duration>) -> Seen {
+        Seen { verdict, looked: Vec::new(), tally: tally::of_processes(self.shop), recovery }
     }
 
     /// Runs all checks, and sets the verdict.

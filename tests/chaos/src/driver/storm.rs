@@ -27,7 +27,8 @@ impl Run<'_> {
     pub(super) async fn redelivery_storm(&self, service: Service, millis: u64) -> Result<()> {
         let _held = self.lock(BROKER).await;
         let processes = [0, 1].map(|replica| Process::new(service, replica));
-        let _held = (self.lock(&processes[0].to_string()).await, self.lock(&processes[1].to_string()).await);
+        let _held =
+            (self.lock(self.replica(processes[0]).name()).await, self.lock(self.replica(processes[1]).name()).await);
         let replicas = processes.map(|process| self.replica(process));
         try_join_all(replicas.map(|replica| replica.replace_with("MESH_FAILPOINT", SLOW_HANDLERS))).await?;
 

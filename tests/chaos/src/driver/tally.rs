@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::os::unix::process::ExitStatusExt;
 
-use acceptance::checker::Evidence;
+use acceptance::checker::{Evidence, Stored};
 use acceptance::shop::{Deliveries, Shop};
 use anyhow::Result;
 use serde_json::Value;
@@ -41,10 +41,15 @@ pub(super) fn of_evidence(tally: &mut Tally, evidence: &Evidence) {
         let end = order.cancel_reason.as_ref().map_or(order.status.clone(), |why| format!("{}: {why}", order.status));
         *tally.orders.entry(end).or_default() += 1;
     }
-    let ids: BTreeSet<_> = evidence.stream.iter().filter_map(acceptance::checker::Stored::id).collect();
-    tally.messages = evidence.stream.len();
-    tally.repeats_in_stream = evidence.stream.iter().filter(|stored| stored.id().is_some()).count() - ids.len();
     tally.dead_letters = evidence.mesh.values().map(|tables| tables.dead.len()).sum();
+    of_stream(tally, &evidence.stream);
+}
+
+/// Counts the messages, and the repeats among them.
+pub(super) fn of_stream(tally: &mut Tally, stream: &[Stored]) {
+    let ids: BTreeSet<_> = stream.iter().filter_map(Stored::id).collect();
+    tally.messages = stream.len();
+    tally.repeats_in_stream = stream.iter().filter_map(Stored::id).count() - ids.len();
 }
 
 /// Counts redeliveries: how many more messages the durable consumers delivered than the stream holds for them.
@@ -52,9 +57,9 @@ pub(super) fn of_durables(tally: &mut Tally, durables: &[Deliveries]) {
     tally.redeliveries = durables.iter().map(|durable| durable.delivered.saturating_sub(durable.events) as u64).sum();
 }
 
-/// Adds up the counters of the processes that are running at the end.
+/// Adds up the counters of the processes that are running at the end. Those of a program on a library are in its sidecar.
 pub(super) async fn of_metrics(tally: &mut Tally, shop: &Shop) -> Result<()> {
-    for replica in shop.all_replicas() {
+    for replica in shop.all_replicas().filter(|replica| replica.sidecar().is_none()) {
         let text = reqwest::get(format!("http://{}/metrics", replica.address().await?)).await?.text().await?;
         let sum = |name: &str| -> u64 {
             let samples = text.lines().filter_map(|line| line.rsplit_once(' '));

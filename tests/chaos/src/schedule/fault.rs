@@ -89,6 +89,10 @@ pub(crate) enum Fault {
     Rescaled { service: Service },
     /// SIGSTOP, and SIGCONT later.
     Pause { process: Process, millis: u64 },
+    /// SIGKILL for the sidecar of a program on a library.
+    SidecarKill { process: Process },
+    /// SIGSTOP for that sidecar, and SIGCONT later.
+    SidecarPause { process: Process, millis: u64 },
     /// A network fault between both processes of a service and one of their servers.
     Link { service: Service, end: End, how: Break, millis: u64 },
     /// A process's clock jumps ahead or back, and is corrected later.

@@ -10,7 +10,7 @@ use serde_json::Value;
 use testkit::{ChildProcess, Program, wait};
 use tokio::sync::watch;
 
-use super::{Ended, Environment, Handling, READY_LIMIT, leases};
+use super::{Ended, Environment, Handling, READY_LIMIT, Role, leases};
 use crate::program::clock;
 
 /// How many log lines are searched for the listen address, which is logged near the start.
@@ -98,7 +98,12 @@ impl Supervisor {
 
     fn spawn(&self, additional: &Environment) -> testkit::Result<Arc<ChildProcess>> {
         let mut state = self.state();
-        let program = Program::new(&self.name, &self.program).args([state.release, "serve"]).clear_env();
+        let program = Program::new(&self.name, &self.program).clear_env();
+        let program = match &self.handling.role {
+            Role::Service => program.args([state.release, "serve"]),
+            Role::Program { script, .. } => program.arg(script),
+            Role::Sidecar => program.args(["relay", state.release, "serve"]),
+        };
         let program = match &self.handling.machine_clock {
             Some(clock) => clock.given_to(program),
             None => program.env(clock::VARIABLE, self.clock_file()),
@@ -117,8 +122,11 @@ impl Supervisor {
         running.cloned().ok_or_else(|| state.failed.clone().unwrap_or_else(last))
     }
 
-    /// Reads the listen address from the process's log.
+    /// Reads the listen address from the process's log, unless its port is fixed.
     pub(super) fn address(&self) -> Result<SocketAddr, String> {
+        if let Role::Program { port, .. } = &self.handling.role {
+            return Ok(port.address());
+        }
         let log = self.running()?.log_tail(LOG_LINES);
         let started = log
             .lines()

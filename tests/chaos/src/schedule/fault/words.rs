@@ -18,6 +18,8 @@ impl fmt::Display for Fault {
             Fault::Rescaled { service } => write!(out, "{} is scaled down, up and restarted", service.of_shop()),
             Fault::Terminate { process } => write!(out, "SIGTERM {process}"),
             Fault::Pause { process, millis } => write!(out, "SIGSTOP {process} for {millis} ms"),
+            Fault::SidecarKill { process } => write!(out, "SIGKILL the sidecar of {process}"),
+            Fault::SidecarPause { process, millis } => write!(out, "SIGSTOP the sidecar of {process} for {millis} ms"),
             Fault::Link { service, end, how, millis } => {
                 write!(out, "link {} to {end:?}: {how:?} for {millis} ms", service.of_shop())
             }
