@@ -44,8 +44,9 @@ let loading: Promise<unknown> | undefined;
 /** A bundler includes the package because its name is a literal, and does without it because of the `try`. */
 async function load(): Promise<void> {
   try {
-    // The cast keeps the compiler from looking for the package.
-    api = (await import("@opentelemetry/api" as string)) as Api;
+    // eslint-disable-next-line @typescript-eslint/ban-ts-comment
+    // @ts-ignore: the package is optional, so a project that compiles this source may lack it.
+    api = (await import("@opentelemetry/api")) as Api;
   } catch {
     api = null;
   }

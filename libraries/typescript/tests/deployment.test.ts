@@ -1,9 +1,9 @@
 // A service as it is deployed: mounted, bundled, without node_modules, and stopped by a signal.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -59,6 +59,12 @@ await test("a bundle without OpenTelemetry builds, and passes the trace on", asy
   const file = await bundle("../src/trace.ts", "trace.mjs", { "@opentelemetry/api": "./not-installed" });
   const { traced }: typeof import("../src/trace.ts") = await import(pathToFileURL(file).href);
   assert.equal(await traced("request", "order", { traceparent: TRACEPARENT }, (given) => given), TRACEPARENT);
+});
+
+await test("the compiled package still imports OpenTelemetry by a literal, which a bundler can follow", () => {
+  const tsc = ["node_modules/typescript/bin/tsc", "-p", "tsconfig.build.json", "--noCheck", "--outDir", folder];
+  execFileSync(process.execPath, tsc, { cwd: new URL("..", import.meta.url) });
+  assert.match(readFileSync(join(folder, "trace.js"), "utf8"), /import\("@opentelemetry\/api"\)/);
 });
 
 rmSync(folder, { recursive: true });

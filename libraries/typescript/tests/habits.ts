@@ -13,7 +13,7 @@ export const TABLES = `
   alter table invoice enable row level security, force row level security;
   create policy own on invoice using (tenant = current_setting('app.tenant', true))`;
 
-/** What a habit has to work with. */
+/** The handler in which a habit runs. */
 export interface Scene {
   readonly orm: Orm<unknown>;
   readonly tx: Tx<unknown, typeof Noted>;

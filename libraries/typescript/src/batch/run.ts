@@ -61,7 +61,7 @@ interface Begun {
   states: (Locked | null)[] | null;
 }
 
-/** What the statements of one handler may have done. */
+/** The possible effects of one handler's statements. */
 interface Observed {
   mayHaveChangedSession: boolean;
   mayHaveSubtransactions: boolean;
