@@ -4,7 +4,6 @@
 //! get the same checks.
 
 pub mod check;
-pub mod compatible;
 mod docs;
 mod list;
 pub(crate) mod obstacles;
@@ -21,6 +20,7 @@ use cli_base::output::Format;
 use client::declarations::{Contracts, Declarations, Sources};
 use client::selection::Selection;
 use project::Project;
+pub use project::contracts::compatible;
 use project::contracts::files::ContractFiles;
 use project::contracts::folder::ContractFolder;
 use serde::Serialize;
@@ -99,7 +99,7 @@ impl Verb {
     pub async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         let sources = match (self.named()?, &self) {
             (Some(named), _) => return self.run_on(named, None, format),
-            (None, Self::Check(_)) => Sources::find_with_others(selection).await?,
+            (None, Self::Check(_)) => Sources::find_with_others(selection, true).await?,
             (None, _) => Sources::find(selection).await?,
         };
         self.run_on(sources.contracts()?, sources.project(), format)
@@ -129,7 +129,12 @@ impl Verb {
         match self {
             Self::Check(folders) => {
                 let written = as_written(&files, &[&own[..], &others[..]].concat(), project)?;
-                let mut findings = [check::among(&own, others, &roles), written].concat();
+                let unchecked = check::unchecked(own.iter().chain(&others));
+                let mut findings = [check::among(&own, others, &roles), written, unchecked].concat();
+                for files in &files {
+                    let retired = files.retired()?;
+                    findings.retain(|finding| finding.rule != "undeclared" || !retired.contains(&finding.subject));
+                }
                 if folders.dir.is_empty() {
                     findings.extend(crate::shop_contracts::check_sources(&own)?);
                 }

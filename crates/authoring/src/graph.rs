@@ -86,7 +86,7 @@ impl Draw {
         if !self.catalogue.is_empty() {
             return self.run(format);
         }
-        self.draw(&Sources::find_with_others(selection).await?.contracts()?.declarations()?, format)
+        self.draw(&Sources::find_with_others(selection, self.check).await?.contracts()?.declarations()?, format)
     }
 
     fn draw(&self, declarations: &Declarations, format: Format) -> anyhow::Result<Outcome> {

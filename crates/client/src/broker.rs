@@ -8,6 +8,7 @@ use async_nats::jetstream::{self, context::ContextBuilder};
 use async_nats::{Auth, AuthError, Client, ConnectOptions, Event, HeaderMap, Message, Request};
 use cli_base::outcome::Failure;
 use cli_base::output::{Escaped, say};
+use futures_util::StreamExt;
 use mesh::patience;
 use nats_rules::Api;
 use project::permissions::inbox_prefix;
@@ -212,6 +213,18 @@ impl Broker {
                 }
                 Err(error) => Err(RequestError::NoAnswer { subject: subject.to_owned(), why: error.to_string() }),
             },
+            refusal = refusal_of(subject, refusals) => Err(RequestError::Refused(refusal)),
+        }
+    }
+
+    /// Collects the messages on a subject for a while. A subscription that the server refuses is an error, and not silence.
+    pub(crate) async fn listen(&self, subject: &str, duration: Duration) -> Result<Vec<Message>, RequestError> {
+        let refusals = self.refusals.subscribe();
+        let messages = self.client.subscribe(subject.to_owned()).await;
+        let messages =
+            messages.map_err(|error| RequestError::NoAnswer { subject: subject.to_owned(), why: error.to_string() })?;
+        tokio::select! {
+            messages = messages.take_until(tokio::time::sleep(duration)).collect() => Ok(messages),
             refusal = refusal_of(subject, refusals) => Err(RequestError::Refused(refusal)),
         }
     }

@@ -3,6 +3,7 @@
 //! [`of_mesh`] serves the commands that read a mesh, `Sources` those that also work without one, and `Submission` those that
 //! compare a mesh with what an owner declares.
 
+mod history;
 mod installed;
 mod sources;
 pub mod store;
@@ -21,7 +22,8 @@ use project::{Project, shop};
 
 use crate::STREAM;
 use crate::broker::Broker;
-pub use installed::{Installed, Record, asset};
+pub use history::{History, Override};
+pub use installed::{Installed, Record, asset, in_force};
 pub use sources::{Contracts, Sources};
 pub use submission::Submission;
 

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cli_base::outcome::Failure;
 pub use flows::{Handler, Heartbeat, Retry as Trouble};
-use futures_util::StreamExt;
 use serde::Deserialize;
-use tokio::time::{Instant, timeout_at};
+use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
-use crate::broker::Broker;
+use crate::broker::{Broker, RequestError};
+
+/// The subjects of all services' heartbeats.
+pub const SUBJECTS: &str = "mesh.ops.*";
 
 /// Heartbeats come every second, so a process that is silent for this long has stopped or is disconnected.
 const LISTEN_DURATION: Duration = Duration::from_millis(2_200);
@@ -18,8 +19,8 @@ const LISTEN_DURATION: Duration = Duration::from_millis(2_200);
 /// A message on the heartbeat subject. Only heartbeats are used.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
-enum OpsMessage {
-    Heartbeat(Heartbeat),
+enum OpsMessage<H> {
+    Heartbeat(H),
     #[serde(other)]
     Other,
 }
@@ -29,19 +30,27 @@ enum OpsMessage {
 /// # Errors
 /// Unreachable when subscribing fails.
 pub async fn heartbeats(broker: &Broker) -> anyhow::Result<BTreeMap<String, Vec<Heartbeat>>> {
-    let lost = |error: String| Failure::unreachable(format!("cannot listen to heartbeats: {error}"));
-    let mut messages = broker.client.subscribe("mesh.ops.*").await.map_err(|error| lost(error.to_string()))?;
-    let deadline = Instant::now() + LISTEN_DURATION;
-    let mut last: BTreeMap<Uuid, Heartbeat> = BTreeMap::new();
-    while let Ok(Some(message)) = timeout_at(deadline, messages.next()).await {
-        // A message that does not parse comes from another build, and is ignored.
-        if let Ok(OpsMessage::Heartbeat(heartbeat)) = serde_json::from_slice(&message.payload) {
-            last.insert(heartbeat.instance, heartbeat);
-        }
-    }
+    let received: Vec<Heartbeat> = match listen(broker).await {
+        Err(error) if error.is_refused() => Vec::new(),
+        received => received.map_err(|error| error.during("cannot listen to heartbeats"))?,
+    };
+    let last: BTreeMap<Uuid, Heartbeat> =
+        received.into_iter().map(|heartbeat| (heartbeat.instance, heartbeat)).collect();
     let mut services: BTreeMap<String, Vec<Heartbeat>> = BTreeMap::new();
     for heartbeat in last.into_values() {
         services.entry(heartbeat.service.clone()).or_default().push(heartbeat);
     }
     Ok(services)
+}
+
+/// Listens for just over two heartbeat intervals, and returns every heartbeat, with the fields that `H` reads.
+pub async fn listen<H: DeserializeOwned>(broker: &Broker) -> Result<Vec<H>, RequestError> {
+    let mut heartbeats = Vec::new();
+    for message in broker.listen(SUBJECTS, LISTEN_DURATION).await? {
+        // A message that does not parse comes from another build, and is ignored.
+        if let Ok(OpsMessage::Heartbeat(heartbeat)) = serde_json::from_slice(&message.payload) {
+            heartbeats.push(heartbeat);
+        }
+    }
+    Ok(heartbeats)
 }

@@ -105,8 +105,12 @@ impl Selection {
 
     /// Like `resolve`, but returns `None` when no mesh is named and none is running.
     pub(crate) fn resolve_if_any(&self) -> anyhow::Result<Option<Target>> {
-        let is_named = self.names.state_dir.is_some() || self.names.nats_url.is_some();
-        if is_named { self.resolve().map(Some) } else { Ok(self.resolve().ok()) }
+        if self.is_explicit() { self.resolve().map(Some) } else { Ok(self.resolve().ok()) }
+    }
+
+    /// Whether a flag or a variable names a mesh.
+    pub(crate) fn is_explicit(&self) -> bool {
+        self.names.state_dir.is_some() || self.names.nats_url.is_some()
     }
 
     /// Whether the command line itself names a mesh.

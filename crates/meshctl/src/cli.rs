@@ -23,6 +23,7 @@ use crate::commands::doctor::Doctor;
 use crate::commands::erase::Erase;
 use crate::commands::reconcile::Reconcile;
 use crate::commands::replay::Replay;
+use crate::commands::retire::Retire;
 use crate::commands::{dead, demo, flows, nats, outbox, pod, secrets, shop, subscribers};
 
 /// Sagamesh: create, run and operate event-driven services on PostgreSQL and NATS JetStream
@@ -90,6 +91,8 @@ enum Verb {
     Reconcile(Reconcile),
     /// Plan, apply and diff the streams, buckets and consumers declared in nats/
     Streams(streams::Streams),
+    /// Retire a service, an event or a version; exits 1 while something deployed depends on it
+    Retire(Retire),
     /// Generate the permissions and keys of the NATS users
     #[command(subcommand)]
     Nats(nats::Verb),
@@ -169,6 +172,7 @@ impl Cli {
             Verb::Graph(draw) => draw.run_for(&selection, format).await,
             Verb::Contracts(command) => command.run_for(&selection, format).await,
             Verb::Streams(streams) => streams.run(&selection.resolve()?, selection.project()?.as_ref(), format).await,
+            Verb::Retire(retire) => retire.run(&selection, format).await,
             Verb::Nats(command) => command.run_for(&selection, format).await,
             Verb::Secrets(command) => command.run(&selection),
             Verb::Pod(command) => command.run(&selection).await,

@@ -15,6 +15,7 @@ pub(crate) mod pod;
 mod received;
 pub mod reconcile;
 pub mod replay;
+pub(crate) mod retire;
 pub(crate) mod secrets;
 #[cfg_attr(not(feature = "shop"), path = "commands/no_shop.rs")]
 pub(crate) mod shop;

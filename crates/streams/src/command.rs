@@ -1,12 +1,11 @@
 //! The command line of `streams`: the subcommand, and the owner that it runs as.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use cli_base::outcome::{Failure, Outcome};
-use cli_base::output::{Format, say};
+use cli_base::output::Format;
 use client::broker::Broker;
 use client::declarations::{Installed, Submission, store};
 use client::target::Target;
@@ -14,14 +13,11 @@ use project::Project;
 use project::contracts::files::ContractFiles;
 use project::nats::Declaration;
 use project::permissions::{self, OPERATOR};
-use tokio::time::{Instant, sleep};
 
+use crate::gate::HASH_DIGITS;
+use crate::install::{Gate, Request};
 use crate::patience::WaitOptions;
 use crate::{Folders, Verb, install};
-
-/// How long a service's release waits for the stream of declarations, and how often it looks.
-const DECLARATIONS_WITHIN: Duration = Duration::from_secs(15);
-const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// The end of `streams --help`.
 const DETAILS: &str = "\
@@ -40,9 +36,14 @@ consumer belongs to the first owner that applies it. Others may declare it ident
 to change it. That prevents mistakes, and is not access control. Another owner's consumer is not drift. An \
 unowned consumer is drift for the stream's owner, and so are contracts that differ from the installed ones.\n\n\
 The store is the stream DECLARATIONS, which is replicated like EVT, and has 16 MiB if the account requires a \
-limit. No service depends on it: if writing fails, `apply` only warns, and the next run restores it. To retire \
-an owner, delete its consumers and run `nats stream purge DECLARATIONS --subject \
-'mesh.ctl._declarations.OWNER.>'`.\n\n\
+limit; `nats stream edit` raises that. No running service depends on it, but `apply` fails if it cannot write \
+there. `meshctl retire` removes a service or an event.\n\n\
+The gate: `plan` and `apply` refuse a change after which a subscriber would lack its event, every version that it \
+reads, or a field that it needs. Harm that exists already is not refused, nor is a subscriber that comes before \
+its event. An owner's last 10 contracts are stored. They are accepted again for 14 days after their replacement, \
+and their needs count while heartbeats show a replica that runs them. A replica is known by its subscriptions and \
+its start, so one that restarts with an old build passes for a new one if only its fields differ. A key that may \
+not subscribe to mesh.ops.* counts old replicas for an hour, and then only warns.\n\n\
 Shared or hosted NATS: `plan` names each field that exceeds an account's limit, and services respect \
 `max_request_batch`. For `max_bytes_required`, the chart has `provisioning.maxBytes` and `bucketMaxBytes`. A \
 server-wide `max_ack_pending` is detected only once EVT exists, so declare less, or omit the field. For a \
@@ -55,6 +56,11 @@ use `meshctl nats permissions --domain NAME`.";
 pub struct Streams {
     #[command(subcommand)]
     pub(crate) verb: Verb,
+    /// Accept the harm that the declaration with this hash does to subscribers; a refusal prints the hash, and `doctor` lists
+    /// each use
+    #[arg(long = "override", global = true, env = "MESH_OVERRIDE", value_name = "HASH")]
+    #[arg(value_delimiter = ',', value_parser = parse_hash)]
+    pub(crate) overrides: Vec<String>,
     #[command(flatten)]
     pub(crate) owner: Owner,
     #[command(flatten)]
@@ -67,14 +73,15 @@ pub(crate) struct Owner {
     /// The owner of these declarations, such as a Helm release [default: the project's name]
     #[arg(long, global = true, env = "MESH_OWNER", value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     owner: Option<String>,
-    /// The folder with catalogue/, schemas/ and flows.json to install [default: the project's]
+    /// The folder with catalogue/, schemas/ and flows.json to install, or their bundle from a service's Helm values
+    /// [default: the project's]
     #[arg(long, global = true, value_name = "DIR")]
     contracts: Option<PathBuf>,
     /// Take ownership of declared streams, buckets and consumers that belong to another owner
     #[arg(long, global = true)]
     take_over: bool,
     /// Connect as this service's deploy user, as the chart `service` does: the stream must exist, and buckets get as many
-    /// replicas as it has
+    /// replicas as it has. In a project, this selects the part that the service's installed release owns
     #[arg(long, global = true, value_name = "SERVICE")]
     for_service: Option<String>,
 }
@@ -98,16 +105,28 @@ impl Streams {
     ) -> anyhow::Result<Outcome> {
         let (broker, submission, installed) = self.owner.open(folders, target, project).await?;
         if self.owner.for_service.is_some() && matches!(self.verb, Verb::Apply(_)) {
-            wait_for_declarations(&broker).await;
+            require_declarations(&broker).await?;
         }
+        let take_over = self.owner.take_over;
+        let request =
+            Request { submission: &submission, take_over, gate: Gate::Enforced { overrides: &self.overrides } };
         let report = match self.verb {
-            Verb::Apply(_) => install::install(&broker, &submission, &installed, self.owner.take_over).await?,
-            _ => install::compare(&broker, &submission, &installed, self.owner.take_over).await?,
+            Verb::Apply(_) => request.apply(&broker).await?,
+            Verb::Plan(_) => request.plan(&broker).await?,
+            _ => install::compare(&broker, &submission, &installed, take_over).await?,
         };
         format.print(&report)?;
         let is_diff = matches!(self.verb, Verb::Diff(_));
-        Ok(Outcome::from_answer(if is_diff { report.is_clean() } else { report.plan.refused().next().is_none() }))
+        Ok(Outcome::from_answer(if is_diff { report.is_clean() } else { !report.is_refused() }))
     }
+}
+
+/// Accepts an empty text too, which is how a template leaves a variable unset.
+fn parse_hash(text: &str) -> Result<String, String> {
+    if text.is_empty() || text.len() == HASH_DIGITS && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Ok(text.to_ascii_lowercase());
+    }
+    Err(format!("expected the {HASH_DIGITS} hexadecimal digits that the refusal printed"))
 }
 
 impl Owner {
@@ -128,7 +147,10 @@ impl Owner {
             Some(owner) => {
                 self.owner.iter().for_each(|chosen| owner.clone_from(chosen));
                 if let Some(contracts) = contracts {
-                    submission.contracts = vec![ContractFiles { name: owner.clone(), ..contracts }];
+                    // A bundle has no title.
+                    let title = project.filter(|_| contracts.path.is_file()).map_or(&contracts.title, |it| &it.name);
+                    submission.contracts =
+                        vec![ContractFiles { name: owner.clone(), title: title.clone(), ..contracts }];
                 }
             }
             None if self.owner.is_some() || contracts.is_some() || self.take_over => {
@@ -136,7 +158,12 @@ impl Owner {
             }
             None => {}
         }
-        if self.for_service.is_some() {
+        if let Some(service) = &self.for_service {
+            let release = installed.0.iter().find(|record| record.released_service() == Some(service));
+            if let Some(release) = release.filter(|_| self.owner.is_none() && submission.owner.is_some()) {
+                submission.owner = Some(release.owner.clone());
+                submission.narrow_to(service)?;
+            }
             join(&broker, &mut submission.declaration).await?;
         }
         Ok((broker, submission, installed))
@@ -164,15 +191,13 @@ async fn join(broker: &Broker, declaration: &mut Declaration) -> anyhow::Result<
     Ok(())
 }
 
-/// Waits for the stream of declarations, which the platform's release creates last and a deploy user may not create. The wait
-/// is limited, because a mesh can run without that stream.
-async fn wait_for_declarations(broker: &Broker) {
-    let is_missing = async || broker.stream_info(store::STREAM).await.is_err_and(|error| error.is_not_found());
-    let deadline = Instant::now() + DECLARATIONS_WITHIN;
-    if is_missing().await {
-        say(format_args!("waiting: there is no stream {} yet", store::STREAM));
-        while is_missing().await && Instant::now() < deadline {
-            sleep(LOOK_EVERY).await;
-        }
+/// Makes `--wait` wait for the stream of declarations, which the platform's release creates last and a deploy user may not create.
+async fn require_declarations(broker: &Broker) -> anyhow::Result<()> {
+    match broker.stream_info(store::STREAM).await {
+        Err(error) if error.is_not_found() => Err(Failure::unreachable(format!(
+            "there is no stream {} yet: install or upgrade the chart mesh",
+            store::STREAM
+        ))),
+        _ => Ok(()),
     }
 }

@@ -11,6 +11,7 @@ mod command;
 mod compare;
 mod copies;
 mod fields;
+pub mod gate;
 mod install;
 mod ownership;
 mod patience;
@@ -47,10 +48,10 @@ pub use rules::Verdict;
 /// The subcommands of `streams`.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Verb {
-    /// Show what `apply` would change, field by field; exits 1 if it would refuse
+    /// Answer "can I deploy?": show what `apply` would change, and whom that would harm; exits 1 if it would refuse
     Plan(Folders),
     /// Create and update what is declared, and store the declarations in the mesh; never deletes, and refuses changes
-    /// that would lose events or consumer positions
+    /// that would lose events or consumer positions, or harm a subscriber
     ///
     /// Nothing changes if any field is refused. That includes a value that the server would reject or silently replace, such as
     /// overlapping filters; one that a service would not start on, such as an `ack_wait` below 10 s; and one that loses data:
@@ -126,7 +127,12 @@ pub struct Applied {
 /// # Errors
 /// When the declaration or the server cannot be read, or the server refuses.
 pub async fn run(verb: Verb, target: &Target, format: Format) -> anyhow::Result<Outcome> {
-    let streams = Streams { verb, owner: command::Owner::default(), patience: patience::WaitOptions::default() };
+    let streams = Streams {
+        verb,
+        overrides: Vec::new(),
+        owner: command::Owner::default(),
+        patience: patience::WaitOptions::default(),
+    };
     streams.run(target, Project::find(None)?.as_ref(), format).await
 }
 

@@ -82,6 +82,22 @@ impl Ownership<'_> {
         !is_borrowed && (self.take_over || self.other(kind, name).is_none())
     }
 
+    /// Lets a project plan the changes that the Helm releases of its own services will apply.
+    pub(crate) fn leave_to_releases(&self, plan: &mut Plan) {
+        if self.submission.owner.as_deref().is_some_and(|owner| owner.starts_with("helm/")) {
+            return;
+        }
+        let is_own = |service: &str| self.submission.declaration.consumers.contains_key(service);
+        for planned in &mut plan.assets {
+            let other = self.other(planned.kind, &planned.name);
+            let Some(release) = other.filter(|record| record.released_service().is_some_and(is_own)) else { continue };
+            for change in planned.changes.iter_mut().filter(|change| change.field == "owner" && !self.take_over) {
+                let text = format!("upgrade the release {} to apply this", release.owner);
+                change.verdict = Verdict::Note { text };
+            }
+        }
+    }
+
     /// Refuses changes to other owners' assets, and excludes their consumers from the drift. Returns the other owners' assets.
     pub(crate) fn review(&self, plan: &mut Plan, live: &Live) -> Vec<Foreign> {
         let me = self.submission.owner.as_deref();

@@ -27,7 +27,7 @@ pub fn all(folders: &[ContractFolder]) -> Vec<Finding> {
 
 fn with_roles(folders: &[ContractFolder], roles: &Roles) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for folder in folders {
+    for folder in folders.iter().filter(|folder| !folder.is_unchecked()) {
         findings.extend(schemas(folder));
         findings.extend(declared(folder));
     }
@@ -65,6 +65,13 @@ pub(super) fn among(own: &[ContractFolder], mut others: Vec<ContractFolder>, rol
     let mut findings = with_roles(&[own, &others].concat(), roles);
     findings.retain(|finding| !theirs.contains(finding));
     findings
+}
+
+/// Lists the deployed services whose fields cannot be checked.
+pub(super) fn unchecked<'a>(folders: impl Iterator<Item = &'a ContractFolder>) -> Vec<Finding> {
+    let detail = "it was deployed without its schemas and needs: run `meshctl sync` in its project, and deploy it";
+    let entries = folders.filter(|folder| folder.is_unchecked()).flat_map(|folder| &folder.catalogue.services);
+    entries.map(|entry| Finding::warning("unchecked", &entry.service, detail)).collect()
 }
 
 /// Checks that released files are unchanged.
@@ -218,6 +225,9 @@ fn needed(folders: &[ContractFolder]) -> Vec<Finding> {
                 findings.push(Finding::error("need", &subject, "it is not of the form <domain>.<event>.v<major>"));
                 continue;
             };
+            if folders.iter().any(|other| other.is_unchecked() && other.catalogue.event(event).is_some()) {
+                continue;
+            }
             let publisher = folders.iter().find_map(|other| other.newest(event, major).map(|schema| (other, schema)));
             let Some((publisher, schema)) = publisher else {
                 let detail = "the schema is not in any of these folders: name its folder with --dir as well, or the mesh that has it";

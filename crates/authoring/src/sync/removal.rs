@@ -53,7 +53,7 @@ pub(super) fn plan(plan: &mut Plan, project: &Project, typed: &[String]) -> anyh
         }
         if plan.bytes(&consumer(project, name))?.is_some() {
             notes.push(format!(
-                "a running mesh keeps the consumer {name}: delete it with `nats consumer rm EVT {name}`"
+                "a running mesh keeps the consumer {name}: delete it with `meshctl retire service {name}`"
             ));
         }
         let changes = plan.changes().len();

@@ -2,8 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use envelope::Timestamp;
+use project::contracts::files::ContractFiles;
 use project::nats::{AssetKind, Config, Declaration};
 use serde::{Deserialize, Serialize};
+
+use super::history::{Earlier, History, KEPT, Override, Parts};
 
 /// The declarations that one owner last applied.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -16,14 +20,9 @@ pub struct Record {
     pub owns: BTreeSet<String>,
     /// Where its contracts are, if it has installed any.
     pub contracts: Option<Parts>,
-}
-
-/// A reference to stored contracts, which are split over as many messages as needed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Parts {
-    /// SHA-256 of all parts together.
-    pub(crate) digest: String,
-    pub(crate) count: usize,
+    /// Its earlier contracts, and its overrides.
+    #[serde(default)]
+    pub history: History,
 }
 
 /// The records of all owners, the latest first.
@@ -35,7 +34,56 @@ pub fn asset(kind: AssetKind, name: &str) -> String {
     format!("{kind} {name}")
 }
 
+/// Selects one declaration of each service from the owners' contracts, which are given with the latest first. The latest wins,
+/// except that a project's own installation wins over a copy that another project has applied together with its own.
+pub fn in_force(owners: &[(Record, Vec<ContractFiles>)]) -> anyhow::Result<Vec<ContractFiles>> {
+    let installed = owners.iter().flat_map(|(record, all)| all.iter().map(move |files| (record, files, all.len())));
+    let is_original =
+        |name: &str| installed.clone().any(|(record, files, _)| record.owner == name && files.name == name);
+    let (mut all, mut seen) = (Vec::<ContractFiles>::new(), BTreeSet::new());
+    for (record, files, count) in installed.clone() {
+        let services = files.services()?;
+        let is_copy = files.name != record.owner && count > 1 && is_original(&files.name);
+        let is_replaced =
+            if services.is_empty() { all.iter().any(|it| it.name == files.name) } else { services.is_subset(&seen) };
+        if !is_copy && !is_replaced {
+            all.push(files.without(&seen)?);
+            seen.extend(services);
+        }
+    }
+    all.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(all)
+}
+
 impl Record {
+    /// Whether it claims an asset. A later record may have taken it over.
+    pub fn claims(&self, kind: AssetKind, name: &str) -> bool {
+        self.owns.contains(&asset(kind, name))
+    }
+
+    /// The service whose release of the chart `service` applied it.
+    pub fn released_service(&self) -> Option<&str> {
+        Some(self.owner.strip_prefix("helm/")?.split_once("/service/")?.1)
+    }
+
+    /// Continues the history of the record that this one replaces.
+    pub fn succeed(&mut self, before: Option<&Self>, overrides: Vec<Override>, now: Timestamp) {
+        let mut history = before.map(|record| record.history.clone()).unwrap_or_default();
+        let replaced = before.and_then(|record| record.contracts.clone());
+        if replaced != self.contracts {
+            let applied_at = history.applied_at.replace(now);
+            let replaced = replaced.map(|contracts| Earlier { contracts, applied_at, replaced_at: now });
+            history.earlier = replaced.into_iter().chain(history.earlier).take(KEPT).collect();
+        }
+        history.overrides = overrides.into_iter().chain(history.overrides).take(KEPT).collect();
+        self.history = history;
+    }
+
+    /// Its current and earlier contracts.
+    pub(super) fn all_parts(&self) -> impl Iterator<Item = &Parts> {
+        self.contracts.iter().chain(self.history.earlier.iter().map(|earlier| &earlier.contracts))
+    }
+
     /// Whether a Helm release applied it. The charts name their owners `helm/<namespace>/…`.
     pub fn is_of_helm(&self) -> bool {
         self.owner.starts_with("helm/")
@@ -55,8 +103,15 @@ impl Installed {
 
     /// The owner of an asset. The latest claim wins, so a takeover need not rewrite the previous owner's record.
     pub fn owner_of(&self, kind: AssetKind, name: &str) -> Option<&Record> {
-        let asset = asset(kind, name);
-        self.0.iter().find(|record| record.owns.contains(&asset))
+        self.0.iter().find(|record| record.claims(kind, name))
+    }
+
+    /// Drops the claims that later records have taken over, so that storing the record again does not take them back.
+    pub fn without_lost_claims(&self, mut record: Record) -> Record {
+        for later in self.0.iter().take_while(|other| other.owner != record.owner) {
+            record.owns.retain(|asset| !later.owns.contains(asset));
+        }
+        record
     }
 
     /// The owners, sorted.

@@ -8,12 +8,13 @@ use cli_base::output::say;
 use project::Project;
 use project::contracts::files::ContractFiles;
 use project::nats::Declaration;
-use project::permissions::OPERATOR;
+use project::permissions::{OPERATOR, deploy_user};
 use project::shop;
 
 use super::{Declarations, Installed, Submission, fall_back, files_of, running, store};
-use crate::broker::Broker;
+use crate::broker::{Broker, RequestError};
 use crate::selection::Selection;
+use crate::target::Target;
 
 /// Where a folder without `mesh.toml` may have contracts.
 const CONTRACTS_HERE: &str = "events";
@@ -27,6 +28,8 @@ pub struct Sources {
     running: Vec<ContractFiles>,
     /// Whether the command line names the mesh. The mesh is then used even inside an unrelated project.
     is_named: bool,
+    /// Whether the project is installed in the mesh, under its own name or as its services.
+    is_deployed: bool,
 }
 
 /// The contracts that a command works on.
@@ -50,11 +53,15 @@ impl Sources {
         if sources.project.is_some() && !sources.is_named { Ok(sources) } else { sources.with_mesh(selection).await }
     }
 
-    /// Like `find`, but inside a project also queries a running mesh, if any, for its other owners' contracts.
-    pub async fn find_with_others(selection: &Selection) -> anyhow::Result<Self> {
+    /// Like `find`, but inside a project also queries a running mesh, if any, for its other owners' contracts. A check
+    /// fails if it cannot read a mesh that a variable names.
+    pub async fn find_with_others(selection: &Selection, is_check: bool) -> anyhow::Result<Self> {
         let sources = Self::find(selection).await?;
         if sources.project.is_none() || sources.is_named {
             return Ok(sources);
+        }
+        if is_check && selection.is_explicit() {
+            return sources.with_mesh(selection).await;
         }
         Ok(Self::local(sources.project.clone()).with_mesh(selection).await.unwrap_or_else(|error| {
             say(format_args!("continuing with only the project's files: {error:#}"));
@@ -63,20 +70,44 @@ impl Sources {
     }
 
     async fn with_mesh(mut self, selection: &Selection) -> anyhow::Result<Self> {
-        if let Some(target) = selection.resolve_if_any()? {
-            let broker = Broker::connect(&target, OPERATOR).await?;
-            self.installed = store::read(&broker).await?;
-            let own = self.project.as_ref().map(files_of).transpose()?;
-            self.running = running(&broker, &self.installed, own.as_ref()).await?;
+        let Some(target) = selection.resolve_if_any()? else { return Ok(self) };
+        let (broker, installed) = self.connect(&target).await?;
+        let own = self.project.as_ref().map(files_of).transpose()?;
+        self.running = running(&broker, &installed, own.as_ref()).await?;
+        if let Some(own) = &own {
+            self.is_deployed = installed.record(&own.name).is_some();
+            // A `dev` run that merely happens to be there may be another project's, with services of the same names.
+            for files in self.running.iter().filter(|files| selection.is_explicit() && *files != own) {
+                self.is_deployed |= !files.services()?.is_disjoint(&own.services()?);
+            }
         }
-        Ok(self)
+        Ok(Self { installed, ..self })
+    }
+
+    /// Reads the records as the operator, or else as one of the project's deploy users. A key does not name its user, and gets
+    /// replies only in that user's inbox.
+    async fn connect(&self, target: &Target) -> anyhow::Result<(Broker, Installed)> {
+        let read_as = async |user: &str| {
+            let broker = Broker::connect(target, user).await?;
+            let installed = store::snapshot(&broker).await?.installed;
+            anyhow::Ok((broker, installed))
+        };
+        let refusal = match read_as(OPERATOR).await {
+            Err(error) if error.downcast_ref().is_some_and(RequestError::is_refused) => error,
+            read => return read,
+        };
+        for service in self.project.iter().flat_map(Project::service_names) {
+            if let Ok(read) = read_as(&deploy_user(service)).await {
+                return Ok(read);
+            }
+        }
+        Err(refusal.context("this needs the operator's key, or the deploy key of one of the project's services"))
     }
 
     /// The project, unless the command line names a mesh in which only other owners have installed declarations.
     pub fn project(&self) -> Option<&Project> {
-        let is_foreign =
-            |project: &Project| self.installed.record(&project.name).is_none() && !self.installed.is_empty();
-        self.project.as_ref().filter(|project| !(self.is_named && is_foreign(project)))
+        let is_foreign = !self.is_deployed && !self.installed.is_empty();
+        self.project.as_ref().filter(|_| !(self.is_named && is_foreign))
     }
 
     /// Selects the contracts: those of the project, else of the working directory, else of the mesh, else of the example shop.
@@ -84,8 +115,10 @@ impl Sources {
         let alone = |own| Ok(Contracts { own, others: Vec::new() });
         if let Some(project) = &self.project {
             let own = files_of(project)?;
-            let others: Vec<_> = self.running.iter().filter(|files| files.name != own.name).cloned().collect();
-            if self.installed.record(&project.name).is_some() || subscribes_to(&own, &others)? {
+            let services = own.services()?;
+            let others = self.running.iter().filter(|files| files.name != own.name);
+            let others: Vec<_> = others.map(|files| files.without(&services)).collect::<anyhow::Result<_>>()?;
+            if self.is_deployed || subscribes_to(&own, &others)? {
                 return Ok(Contracts { own: vec![own], others });
             }
             if self.project().is_some() {

@@ -5,21 +5,28 @@
 //!
 //! An owner has one record, and its contracts in parts below the server's message size. The parts are named by their digest and
 //! written first, so a reader finds the old contracts or the new ones, never a mixture.
+//!
+//! A record is stored only if the stream has not changed since its writer last read all records. So of two deployments that were
+//! checked against the same records, one has to check again. That needs no lock, and no subject that owners share.
 
 use std::collections::BTreeMap;
 
 use anyhow::Context;
+use async_nats::HeaderMap;
+use async_nats::header::NATS_EXPECTED_LAST_SEQUENCE;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use cli_base::json;
 use cli_base::output::say;
+use cli_base::{clock, json};
+use envelope::Timestamp;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use project::contracts::files::ContractFiles;
+use project::contracts::files::{ContractFiles, installed_by};
 use project::contracts::folder::hash;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::installed::{Installed, Parts, Record};
+use super::history::Parts;
+use super::installed::{Installed, Record, in_force};
 use crate::broker::{Broker, RequestError};
 use crate::jetstream::StreamInfo;
 
@@ -34,6 +41,19 @@ const PART_BYTES: usize = 256 << 10;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'/');
 /// JetStream's error for a stream without `max_bytes`, in an account that requires it.
 const LIMIT_REQUIRED: u64 = 10_113;
+/// JetStream's errors for a message whose expected last sequence is not the stream's.
+const WRONG_LAST_SEQUENCE: [u64; 2] = [10_071, 10_164];
+
+/// The records of all owners at one moment.
+#[derive(Debug)]
+pub struct Snapshot {
+    /// The records.
+    pub installed: Installed,
+    /// The server's clock.
+    pub at: Timestamp,
+    /// The stream's last sequence before the records were read.
+    sequence: u64,
+}
 
 /// One project's contracts as they are stored.
 #[derive(Serialize, Deserialize)]
@@ -73,16 +93,23 @@ pub fn subject(owner: &str, rest: &str) -> String {
     format!("{SUBJECTS}.{}.{rest}", utf8_percent_encode(owner, ESCAPED))
 }
 
-/// The records of all owners; none in a mesh that was set up without them.
+/// The records of all owners, for a command that can do without them: a key that may not read them gets none, with a notice.
 pub async fn read(broker: &Broker) -> anyhow::Result<Installed> {
+    match snapshot(broker).await {
+        Err(error) if error.downcast_ref().is_some_and(RequestError::is_refused) => {
+            say(format_args!("continuing without the installed declarations: {}", error.root_cause()));
+            Ok(Installed::default())
+        }
+        snapshot => Ok(snapshot?.installed),
+    }
+}
+
+/// The records of all owners; none in a mesh that was set up without them.
+pub async fn snapshot(broker: &Broker) -> anyhow::Result<Snapshot> {
     let unreadable = |error: RequestError| error.during("cannot read the installed declarations");
     let records = json!({ "subjects_filter": format!("{SUBJECTS}.*.record") });
     let info: StreamInfo = match broker.api_as(&format!("STREAM.INFO.{STREAM}"), &records).await {
-        Err(error) if error.is_not_found() => return Ok(Installed::default()),
-        Err(error) if error.is_refused() => {
-            say(format_args!("continuing without the installed declarations: {error}"));
-            return Ok(Installed::default());
-        }
+        Err(error) if error.is_not_found() => StreamInfo::default(),
         info => info.map_err(unreadable)?,
     };
     let mut records = Vec::new();
@@ -95,37 +122,46 @@ pub async fn read(broker: &Broker) -> anyhow::Result<Installed> {
         }
     }
     records.sort_by_key(|(sequence, _)| *sequence);
-    Ok(Installed(records.into_iter().map(|(_, record)| record).collect()))
+    let installed = Installed(records.into_iter().map(|(_, record)| record).collect());
+    Ok(Snapshot { installed, at: info.ts.unwrap_or_else(clock::now), sequence: info.state.last_seq })
 }
 
-/// The installed contracts, once per project. A project's own installation wins over a copy applied by another owner.
+/// The installed contracts that are [`in_force`].
 pub async fn contracts(broker: &Broker, installed: &Installed) -> anyhow::Result<Vec<ContractFiles>> {
-    let mut all = BTreeMap::new();
+    let mut owners = Vec::new();
     for record in &installed.0 {
-        for Stored { name, title, files } in unpack(broker, record).await? {
-            if name == record.owner || !all.contains_key(&name) {
-                let files = files.into_iter().map(|(name, text)| (name, text.into_bytes())).collect();
-                let path = format!("(installed by {})", record.owner).into();
-                all.insert(name.clone(), ContractFiles { name, title, path, files });
-            }
-        }
-    }
-    Ok(all.into_values().collect())
-}
-
-async fn unpack(broker: &Broker, Record { owner, contracts, .. }: &Record) -> anyhow::Result<Vec<Stored>> {
-    let Some(Parts { digest, count }) = contracts else { return Ok(Vec::new()) };
-    let mut bytes = Vec::new();
-    for part in 0..*count {
-        let found = last(broker, &subject(owner, &format!("{digest}.{part}"))).await?;
-        let gone = || {
+        let (owner, Some(parts)) = (&record.owner, &record.contracts) else { continue };
+        let contracts = unpack(broker, owner, parts).await?.with_context(|| {
             format!(
                 "the contracts of {owner} are being replaced, or were deleted: `meshctl streams apply` restores them"
             )
-        };
-        bytes.extend(found.with_context(gone)?.1);
+        })?;
+        owners.push((record.clone(), contracts));
     }
-    serde_json::from_slice(&bytes).with_context(|| format!("cannot read the contracts that {owner} installed"))
+    in_force(&owners)
+}
+
+/// Reads an owner's current or earlier contracts. `None` if a part is missing or damaged.
+pub async fn unpack(broker: &Broker, owner: &str, parts: &Parts) -> anyhow::Result<Option<Vec<ContractFiles>>> {
+    let mut bytes = Vec::new();
+    for subject in subjects(owner, parts) {
+        let Some((_, part)) = last(broker, &subject).await? else { return Ok(None) };
+        bytes.extend(part);
+    }
+    if hash(&bytes) != parts.digest {
+        return Ok(None);
+    }
+    let all: Vec<Stored> =
+        serde_json::from_slice(&bytes).with_context(|| format!("cannot read the contracts that {owner} installed"))?;
+    let unpacked = |Stored { name, title, files }| {
+        let files = files.into_iter().map(|(name, text)| (name, text.into_bytes())).collect();
+        ContractFiles { name, title, path: installed_by(owner), files }
+    };
+    Ok(Some(all.into_iter().map(unpacked).collect()))
+}
+
+fn subjects(owner: &str, parts: &Parts) -> impl Iterator<Item = String> {
+    (0..parts.count).map(move |part| subject(owner, &format!("{}.{part}", parts.digest)))
 }
 
 /// The stream sequence and the body of the message on a subject.
@@ -141,34 +177,52 @@ async fn last(broker: &Broker, subject: &str) -> anyhow::Result<Option<(u64, Vec
     }
 }
 
-/// Replaces one owner's record; `before` is its previous record. The stream gets at least `replicas` replicas.
+/// Replaces one owner's record, if the records of all owners are still the `expected` ones. Returns whether they were.
 pub async fn write(
     broker: &Broker,
-    (record, before): (&Record, Option<&Record>),
+    record: &Record,
     contracts: Option<&Packed>,
-    replicas: u64,
-) -> Result<(), RequestError> {
-    prepare(broker, replicas).await?;
+    expected: &Installed,
+) -> anyhow::Result<bool> {
     if let Some(packed) = contracts {
-        let digest = packed.parts().digest;
-        for (part, bytes) in packed.0.chunks(PART_BYTES).enumerate() {
-            publish(broker, &subject(&record.owner, &format!("{digest}.{part}")), bytes.to_vec()).await?;
+        for (subject, bytes) in subjects(&record.owner, &packed.parts()).zip(packed.0.chunks(PART_BYTES)) {
+            publish(broker, &subject, HeaderMap::new(), bytes.to_vec()).await.map_err(not_stored)?;
         }
     }
-    publish(broker, &subject(&record.owner, "record"), json!(record).to_string().into_bytes()).await?;
-    if let Some(old) = before.filter(|before| before.contracts != record.contracts).and_then(|it| it.contracts.as_ref())
-    {
-        let filter = subject(&record.owner, &format!("{}.*", old.digest));
-        match broker.api(&format!("STREAM.PURGE.{STREAM}"), &json!({ "filter": filter })).await {
-            // A deploy user may not purge, because a purge cannot be limited to its own subjects. The old parts are unused.
-            Ok(_) | Err(RequestError::Refused(_)) => {}
-            Err(error) => return Err(error),
+    loop {
+        let Snapshot { installed, sequence, .. } = snapshot(broker).await?;
+        if installed != *expected {
+            return Ok(false);
         }
+        let mut headers = HeaderMap::new();
+        headers.insert(NATS_EXPECTED_LAST_SEQUENCE, sequence.to_string());
+        match publish(broker, &subject(&record.owner, "record"), headers, serde_json::to_vec(record)?).await {
+            Err(RequestError::Api { code, .. }) if WRONG_LAST_SEQUENCE.contains(&code) => {}
+            stored => return stored.map(|()| true).map_err(not_stored),
+        }
+    }
+}
+
+/// Removes the contracts that an owner's previous record referred to, and its new one does not.
+pub async fn remove_unused(broker: &Broker, before: Option<&Record>, record: &Record) -> anyhow::Result<()> {
+    let unused = before.into_iter().flat_map(Record::all_parts).filter(|old| record.all_parts().all(|it| it != *old));
+    for subject in Vec::from_iter(unused.flat_map(|parts| subjects(&record.owner, parts))) {
+        let removed = match broker.api(&format!("STREAM.PURGE.{STREAM}"), &json!({ "filter": subject })).await {
+            // A deploy user may not purge, because a purge cannot be limited to its own subjects. It empties the part instead.
+            Err(RequestError::Refused(_)) => publish(broker, &subject, HeaderMap::new(), Vec::new()).await,
+            purged => purged.map(drop),
+        };
+        removed.map_err(|error| error.during("cannot remove old contracts"))?;
     }
     Ok(())
 }
 
-async fn prepare(broker: &Broker, replicas: u64) -> Result<(), RequestError> {
+fn not_stored(error: RequestError) -> anyhow::Error {
+    error.during(format!("cannot store the declarations in the stream {STREAM}"))
+}
+
+/// Creates the stream if it is missing, and gives it at least `replicas` replicas.
+pub async fn prepare(broker: &Broker, replicas: u64) -> anyhow::Result<()> {
     let (action, mut config) = match broker.stream_info(STREAM).await {
         Ok(info) if info.config["num_replicas"].as_u64() >= Some(replicas) => return Ok(()),
         Ok(info) => ("UPDATE", info.config),
@@ -183,21 +237,24 @@ async fn prepare(broker: &Broker, replicas: u64) -> Result<(), RequestError> {
             });
             ("CREATE", config)
         }
-        Err(error) => return Err(error),
+        Err(error) => return Err(not_stored(error)),
     };
     config["num_replicas"] = replicas.into();
     let subject = format!("STREAM.{action}.{STREAM}");
     match broker.api(&subject, &config).await {
         Err(RequestError::Api { code: LIMIT_REQUIRED, .. }) => {
             config["max_bytes"] = BYTES_MAX.into();
-            broker.api(&subject, &config).await.map(drop)
+            broker.api(&subject, &config).await.map(drop).map_err(not_stored)
         }
-        done => done.map(drop),
+        // A deploy user leaves the replicas to the platform.
+        Err(RequestError::Refused(_)) if action == "UPDATE" => Ok(()),
+        done => done.map(drop).map_err(not_stored),
     }
 }
 
-async fn publish(broker: &Broker, subject: &str, body: Vec<u8>) -> Result<(), RequestError> {
-    let ack: Value = serde_json::from_slice(&broker.request(subject, body).await?).unwrap_or_default();
+async fn publish(broker: &Broker, subject: &str, headers: HeaderMap, body: Vec<u8>) -> Result<(), RequestError> {
+    let ack: Value =
+        serde_json::from_slice(&broker.request_with_headers(subject, headers, body).await?).unwrap_or_default();
     match (ack.get("error"), ack["stream"] == STREAM) {
         (Some(error), _) => Err(RequestError::of_api(error)),
         (None, true) => Ok(()),

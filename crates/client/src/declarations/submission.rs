@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use project::Project;
 use project::contracts::files::ContractFiles;
 use project::nats::{Declaration, STREAM_FILE};
+use project::permissions::bucket_owner;
 use project::shop;
 
 use super::{Installed, fall_back, files_of};
@@ -60,6 +61,18 @@ impl Submission {
             submission.contracts.push(files_of(project)?);
         }
         Ok(submission)
+    }
+
+    /// Reduces a project's declarations to those that one service's Helm release applies.
+    pub fn narrow_to(&mut self, service: &str) -> anyhow::Result<()> {
+        let Declaration { consumers, buckets, .. } = &mut self.declaration;
+        let names = || consumers.keys().map(String::as_str);
+        buckets.retain(|bucket, _| bucket_owner(bucket, names()).is_none_or(|owner| owner == service));
+        consumers.retain(|name, _| name == service);
+        for files in &mut self.contracts {
+            *files = files.of_service(service)?;
+        }
+        Ok(())
     }
 
     fn of_project(project: &Project) -> anyhow::Result<Self> {

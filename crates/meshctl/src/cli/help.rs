@@ -9,7 +9,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Build", &["init", "new", "sync", "dev", "demo", "graph", "contracts", "explore", "completions"]),
     ("Debug", &["doctor", "flows", "observer", "capture", "replay"]),
     ("Repair", &["dead", "outbox", "subscribers", "reconcile", "erase"]),
-    ("Deploy", &["streams", "nats", "secrets", "relay"]),
+    ("Deploy", &["streams", "retire", "nats", "secrets", "relay"]),
     (SHOP, &["order", "load"]),
 ];
 

@@ -3,6 +3,7 @@
 mod accounts;
 mod certificates;
 mod checks;
+mod contracts;
 mod dead_letters;
 mod examine;
 mod expected;

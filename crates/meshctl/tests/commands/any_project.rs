@@ -1,6 +1,7 @@
 //! Tests the commands on a project other than the shop: in its folder, from elsewhere, and beside a second project.
 
 mod flows;
+mod gate;
 mod owners;
 mod repairs;
 mod sidecar;

@@ -287,13 +287,13 @@ async fn graph_check_finds_each_planted_mistake() {
 #[tokio::test]
 async fn the_contracts_and_their_graph_are_sound_and_need_no_mesh() {
     let caller = Caller { url: "nats://127.0.0.1:1".to_owned(), creds: None };
-    let (code, graph) = caller.run(&["graph", "--check"]).await;
+    let (code, graph) = Caller::without_mesh(&["graph", "--check"]).await;
     assert_eq!((code, &graph["ok"]), (0, &json!(true)));
     assert_eq!(graph["cycles"][0]["ended_by"][0]["at_most_per_key"], 1);
     let (code, drawn) = caller.run(&["graph"]).await;
     assert_eq!((code, drawn["facts"].as_array().unwrap().len()), (0, events::all().len()));
     assert_eq!(caller.code(&["graph", "--format", "mermaid"]).await, 0);
-    let (code, gate) = caller.run(&["contracts", "check"]).await;
+    let (code, gate) = Caller::without_mesh(&["contracts", "check"]).await;
     assert_eq!((code, &gate["ok"]), (0, &json!(true)), "{gate}");
     assert_eq!(caller.code(&["contracts", "docs"]).await, 0);
     let (code, schema) = caller.run(&["contracts", "schemas", "payments.refund_issued"]).await;

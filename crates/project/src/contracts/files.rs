@@ -1,6 +1,6 @@
 //! The files of a contracts folder in memory, whether they come from a disk, from a running mesh or from this program.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use cli_base::json;
@@ -15,6 +15,20 @@ use crate::catalogue::{Catalogue, FLOWS, ROLES};
 
 /// The file that lists the fields with personal data.
 pub const PERSONAL: &str = "personal.json";
+/// The file that lists the retired versions of events.
+pub const RETIRED: &str = "retired.json";
+/// Begins the `path` of contracts that were read from a mesh.
+const INSTALLED_BY: &str = "(installed by ";
+
+/// The `path` of the contracts that an owner has installed.
+pub fn installed_by(owner: &str) -> PathBuf {
+    format!("{INSTALLED_BY}{owner})").into()
+}
+
+/// Whether this is the `path` of contracts that were read from a mesh.
+pub(super) fn is_installed(path: &Path) -> bool {
+    path.to_string_lossy().starts_with(INSTALLED_BY)
+}
 
 /// One project's contracts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,8 +52,11 @@ pub struct Personal {
 }
 
 impl ContractFiles {
-    /// Reads a folder that the user named, and fails unless it holds contracts.
+    /// Reads a folder or a bundle that the user named, and fails unless it holds contracts.
     pub fn named(folder: &Path) -> anyhow::Result<Self> {
+        if folder.is_file() {
+            return Self::of_bundle("events", folder);
+        }
         if !folder.join("schemas").is_dir() && !folder.join("catalogue").is_dir() {
             return Err(Failure::usage(format!("{} has neither schemas nor a catalogue", folder.display())));
         }
@@ -56,11 +73,11 @@ impl ContractFiles {
         for (part, extension) in [("catalogue", "json"), ("schemas", "json"), ("waivers", "md")] {
             read.add_below(&folder.join(part), extension)?;
         }
-        for file in [FLOWS, PERSONAL, ROLES].into_iter().filter(|file| folder.join(file).is_file()) {
+        for file in [FLOWS, PERSONAL, ROLES, RETIRED].into_iter().filter(|file| folder.join(file).is_file()) {
             read.add(file)?;
         }
         for need in read.catalogue()?.services.iter().flat_map(|entry| entry.needs.values()) {
-            // Only `meshctl contracts` reads these files, and it reports missing ones.
+            // `meshctl contracts` reports a missing file.
             if folder.join(need).is_file() {
                 read.add(need)?;
             }
@@ -104,11 +121,32 @@ impl ContractFiles {
         self.files.get(name).map(|bytes| json::parse(bytes, &self.path.join(name))).transpose()
     }
 
+    /// A schema, if it is there. The several ways to write an optional field are normalized, so that rules see only one.
+    pub fn schema(&self, name: &str) -> anyhow::Result<Option<Value>> {
+        let mut schema = self.json(name)?;
+        schema.iter_mut().for_each(contracts::contract::never_null);
+        Ok(schema)
+    }
+
+    /// Each entry of the catalogue, with the name of its file.
+    pub(super) fn entries(&self) -> anyhow::Result<Vec<(String, ServiceEntry)>> {
+        let mut entries = Vec::new();
+        for (name, bytes) in self.below("catalogue").filter(|(name, _)| *name != FLOWS && !name.contains('/')) {
+            let file = format!("catalogue/{name}");
+            let entry = json::parse(bytes, &self.path.join(&file))?;
+            entries.push((file, entry));
+        }
+        Ok(entries)
+    }
+
+    /// The versions that `meshctl retire event` has retired, as `<domain>.<event>.v<major>`.
+    pub fn retired(&self) -> anyhow::Result<BTreeSet<String>> {
+        Ok(self.json(RETIRED)?.unwrap_or_default())
+    }
+
     /// Services and flows. As for [`Catalogue::read`], `flows.json` may stand in `catalogue/` or beside it.
     pub fn catalogue(&self) -> anyhow::Result<Catalogue> {
-        let entries = self.below("catalogue").filter(|(name, _)| *name != FLOWS && !name.contains('/'));
-        let services = entries.map(|(name, bytes)| json::parse(bytes, &self.path.join("catalogue").join(name)));
-        let services: Vec<ServiceEntry> = services.collect::<anyhow::Result<_>>()?;
+        let services = self.entries()?.into_iter().map(|(_, entry)| entry).collect();
         let flows = match self.json(&format!("catalogue/{FLOWS}"))? {
             Some(flows) => flows,
             None => self.json(FLOWS)?.unwrap_or_default(),

@@ -9,7 +9,7 @@ use cli_base::outcome::Failure;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::files::ContractFiles;
+use super::files::{ContractFiles, is_installed};
 use crate::catalogue::Catalogue;
 
 /// The file with the hashes of everything that was released.
@@ -128,6 +128,12 @@ impl ContractFolder {
         Ok(())
     }
 
+    /// Whether it was installed without the schemas and needs that its catalogue names, as by an earlier release's Helm values.
+    pub fn is_unchecked(&self) -> bool {
+        let names_some = self.catalogue.services.iter().any(|entry| !entry.facts.is_empty() || !entry.needs.is_empty());
+        is_installed(&self.path) && names_some && self.schemas.is_empty() && self.needs.is_empty()
+    }
+
     /// Each event and major version, once.
     pub fn facts(&self) -> BTreeSet<(&str, u16)> {
         self.schemas.iter().map(|schema| (schema.fact.as_str(), schema.major)).collect()
@@ -193,16 +199,16 @@ fn needs(files: &ContractFiles, catalogue: &Catalogue) -> anyhow::Result<Vec<(St
     let mut needs = Vec::new();
     for entry in &catalogue.services {
         for (event_type, file) in &entry.needs {
-            needs.push((entry.service.clone(), event_type.clone(), read_schema(files, file)?));
+            // The Helm values of earlier releases name these files, and do not have them.
+            if files.files.contains_key(file) || !is_installed(&files.path) {
+                needs.push((entry.service.clone(), event_type.clone(), read_schema(files, file)?));
+            }
         }
     }
     Ok(needs)
 }
 
-/// Reads a schema, and normalizes the several ways to write an optional field, so that rules see only one.
 fn read_schema(files: &ContractFiles, name: &str) -> anyhow::Result<Value> {
     let missing = || Failure::usage(format!("there is no file {}", files.path.join(name).display()));
-    let mut schema: Value = files.json(name)?.ok_or_else(missing)?;
-    contracts::contract::never_null(&mut schema);
-    Ok(schema)
+    files.schema(name)?.ok_or_else(missing)
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use cli_base::output::say;
 use client::broker::Broker;
-use client::declarations::{Submission, store};
+use client::declarations::Submission;
 use client::shop::demo_data;
 use client::target::{DevRecord, NatsRecord, Target};
 use futures_util::future::{join_all, try_join_all};
@@ -106,10 +106,7 @@ impl DevMesh {
 
     pub(super) async fn declare(&self, submission: &Submission) -> anyhow::Result<()> {
         let operator = Broker::connect(&self.target(), OPERATOR).await?;
-        // The server belongs to this run, so take ownership even if the data was saved under another project name.
-        let (installed, take_over) = (store::read(&operator).await?, true);
-        let report =
-            streams::install(&operator, submission, &installed, take_over).await.context("cannot apply nats/")?;
+        let report = streams::install(&operator, submission).await.context("cannot apply nats/")?;
         anyhow::ensure!(
             report.applied == Some(true),
             "the existing streams cannot become what nats/ declares:\n{report}"

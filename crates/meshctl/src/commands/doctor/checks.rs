@@ -188,7 +188,9 @@ pub(super) fn replicas(service: &str, answers: &[Status]) -> Check {
     let ready = answers.iter().filter(|answer| answer.ready).count();
     let detail = format!("{ready} of {} replicas are ready", answers.len());
     if answers.is_empty() {
-        return Check::failed(Finding::ServiceSilent, name, "no replica answers", format!("start {service}; {ENDED}"));
+        let remedy =
+            format!("start {service}; {ENDED}. If it is gone for good, run `meshctl retire service {service}`");
+        return Check::failed(Finding::ServiceSilent, name, "no replica answers", remedy);
     }
     if ready < answers.len() {
         let faults = if faults.is_empty() { "they are draining".to_owned() } else { faults.join("; ") };

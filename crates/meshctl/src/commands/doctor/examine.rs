@@ -18,7 +18,9 @@ use serde_json::Value;
 
 use super::checks::{self, Status};
 use super::expected::{Expected, Local};
-use super::{Check, Finding, State, accounts, certificates, dead_letters, order, replies, route, subscribers};
+use super::{
+    Check, Finding, State, accounts, certificates, contracts, dead_letters, order, replies, route, subscribers,
+};
 use crate::commands::outbox;
 
 /// The number of samples of a consumer, and the interval between them.
@@ -69,6 +71,7 @@ pub(super) async fn all(
     }
     if is_there {
         found.extend(assets(&broker, &expected).await);
+        found.extend(contracts::check(&broker, &expected.installed).await);
     }
     let consumers = declaration.consumers.iter().filter(|_| is_there);
     let deliveries = join_all(consumers.map(|(service, config)| pulling(&broker, stream, service, config)));

@@ -2,6 +2,7 @@
 
 use cli_base::outcome::Failure;
 use client::declarations::store;
+use client::heartbeat;
 use contracts::catalogue::ServiceEntry;
 use project::Project;
 use project::nats::{Declaration, Permissions, User};
@@ -76,5 +77,7 @@ fn deploy_user(service: &str, project: &Project, declaration: &Declaration, name
     // This is the owner name that the chart `service` uses.
     publish.push(store::subject(&format!("helm/{namespace}/service/{service}"), ">"));
     let name = permissions::deploy_user(service);
-    permissions::user(&name, publish, vec![format!("{}.>", permissions::inbox_prefix(&name))])
+    // The heartbeats show whether another service's old replicas still need what a deployment removes.
+    let subscribe = vec![format!("{}.>", permissions::inbox_prefix(&name)), heartbeat::SUBJECTS.to_owned()];
+    permissions::user(&name, publish, subscribe)
 }

@@ -118,11 +118,11 @@ async fn a_shop_that_installed_nothing_is_still_known_when_a_project_joins_it() 
 async fn contracts_larger_than_a_message_are_installed_whole_and_replaced_whole() {
     let world = World::new(&OPERATOR).await;
     let schema = "travel/contracts/schemas/hotels.hotel_full/v1/r1.schema.json";
-    for (description, messages) in [("ü".repeat(600_000), 6), ("No room.".to_owned(), 2)] {
+    for (description, messages) in [("ü".repeat(600_000), 6), ("No room.".to_owned(), 7)] {
         world.edit(schema, |schema| schema["description"] = json!(description));
         world.expect(0, "travel", "streams apply").await;
         assert!(world.json(0, "elsewhere", "contracts schemas hotels.hotel_full").await["description"] == description);
-        // The record, and parts of 256 KiB.
+        // The record, and parts of 256 KiB. The earlier contracts are kept for a rollback.
         assert_eq!(ask(&world, "STREAM.INFO.DECLARATIONS", json!({})).await["state"]["messages"], messages);
     }
 }

@@ -37,7 +37,18 @@ impl Caller {
 
     /// Runs a subcommand with `--json`. Returns its exit code and its output, if any.
     pub(super) async fn run(&self, arguments: &[&str]) -> (i32, Value) {
-        let output = self.command(arguments).arg("--json").output().await.unwrap();
+        Self::json(&mut self.command(arguments)).await
+    }
+
+    /// Like [`Self::run`], with no mesh named and no `dev` run to be found.
+    pub(super) async fn without_mesh(arguments: &[&str]) -> (i32, Value) {
+        let home = tempfile::tempdir().unwrap();
+        Self::json(Command::new(env!("CARGO_BIN_EXE_meshctl")).args(arguments).env_clear().env("HOME", home.path()))
+            .await
+    }
+
+    async fn json(command: &mut Command) -> (i32, Value) {
+        let output = command.arg("--json").output().await.unwrap();
         (output.status.code().unwrap(), serde_json::from_slice(&output.stdout).unwrap_or_default())
     }
 

@@ -100,13 +100,13 @@ fn open_set(branches: &Value) -> Option<BTreeSet<&str>> {
 }
 
 /// Whether a branch accepts any string: it has the type `string` and no other constraint.
-pub(super) fn takes_any_text(branch: &Value) -> bool {
+pub fn takes_any_text(branch: &Value) -> bool {
     let is_open = |keyword: &String| matches!(keyword.as_str(), "type" | "title" | "description");
     branch["type"] == "string" && branch.as_object().is_some_and(|keywords| keywords.keys().all(is_open))
 }
 
 /// The codes in a branch: one as `const`, or several as `enum`.
-pub(super) fn codes_of(branch: &Value) -> Vec<&Value> {
+pub fn codes_of(branch: &Value) -> Vec<&Value> {
     branch["enum"].as_array().map_or_else(|| vec![&branch["const"]], |codes| codes.iter().collect())
 }
 
