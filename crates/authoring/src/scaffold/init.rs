@@ -78,7 +78,7 @@ fn empty_project(root: &Path) -> anyhow::Result<(Changes, String)> {
     let (mut changes, name) = (Changes::new(root), project_name(root)?);
     refuse_existing(GENERATED.map(|generated| root.join(generated)))?;
     changes.create(project::FILE, fill(template!("project/mesh.toml.in"), &[("project", &name)]));
-    changes.add_lines(".gitignore", "/keys/")?;
+    super::ignored::by_git(&mut changes, Path::new(""), "/keys/")?;
     changes.add_lines(".gitattributes", template!("project/gitattributes.in"))?;
     Ok((changes, name))
 }
@@ -181,12 +181,13 @@ impl Init {
     ) -> anyhow::Result<String> {
         let package = Package { language, directory: Path::new("") };
         package.create(changes, project, first, self.mesh.as_deref())?;
+        let layout = library::Layout::generated(language);
         if self.service.is_some() {
-            return package.add_service(changes, first);
+            return package.add_service(changes, first, &layout);
         }
         package.copy(changes, "travel", &[("project", project)]);
         EXAMPLE.iter().try_fold(template!("travel/mesh.toml.in").to_owned(), |tables, name| {
-            Ok(tables.replace(&format!("[services.{name}]\n"), &package.table(name)?))
+            Ok(tables.replace(&format!("[services.{name}]\n"), &package.table(name, &layout)?))
         })
     }
 }

@@ -3,6 +3,8 @@
 
 mod code;
 mod imports;
+mod layout;
+mod modules;
 mod parts;
 mod saga;
 mod vendor;
@@ -15,8 +17,9 @@ use project::Project;
 use project::language::Language;
 
 use super::changes::Changes;
-use super::fill;
+use super::{fill, ignored};
 pub(super) use code::Code;
+pub(super) use layout::Layout;
 
 static TYPESCRIPT: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/templates/typescript");
 static PYTHON: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/templates/python");
@@ -51,19 +54,25 @@ impl Package<'_> {
             }
         };
         self.copy(changes, "package", &[("project", project), ("service", service), ("library", &library)]);
-        changes.add_lines(self.directory.join(".gitignore"), installed)?;
-        changes.add_lines(self.directory.join(".dockerignore"), &format!(".git\nkeys\n{installed}"))?;
+        ignored::by_git(changes, self.directory, installed)?;
+        ignored::by_docker(changes, self.directory, installed)?;
         changes.add_lines(self.directory.join(".gitattributes"), super::template!("library/gitattributes.in"))
     }
 
     /// Adds a service that does nothing yet. Returns its table in `mesh.toml`.
-    pub(super) fn add_service(self, changes: &mut Changes, service: &str) -> anyhow::Result<String> {
-        self.copy(changes, "service", &[("service", service)]);
-        Ok(format!("\n{}", self.table(service)?))
+    pub(super) fn add_service(self, changes: &mut Changes, service: &str, layout: &Layout) -> anyhow::Result<String> {
+        let path = layout.folder.join(service).display().to_string();
+        let values = [("service", service), ("path", &path), ("import_events", &layout.import_events)];
+        Package { language: self.language, directory: &self.directory.join(&layout.folder) }
+            .copy(changes, "service", &values);
+        Ok(format!("\n{}", self.table(service, layout)?))
     }
 
-    pub(super) fn table(self, service: &str) -> anyhow::Result<String> {
-        let table = fill(template(self.language, "service.toml.in")?.trim_start(), &[("service", service)]);
+    pub(super) fn table(self, service: &str, layout: &Layout) -> anyhow::Result<String> {
+        let path = layout.folder.join(service).display().to_string();
+        let module = format!("{}{service}", layout.module_prefix);
+        let values = [("service", service), ("path", &path), ("module", &module)];
+        let table = fill(template(self.language, "service.toml.in")?.trim_start(), &values) + &layout.settings;
         if self.directory.as_os_str().is_empty() {
             return Ok(table);
         }

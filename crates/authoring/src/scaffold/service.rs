@@ -10,7 +10,7 @@ use project::permissions::{OBSERVER, OPERATOR};
 use project::{FILE, Project};
 
 use super::changes::{Changes, refuse_existing};
-use super::library::{self, Code, Package};
+use super::library::{self, Code, Layout, Package};
 use super::lookup::Source;
 use super::manifest::Origin;
 use super::name::Name;
@@ -156,7 +156,8 @@ impl NewService {
             refuse_existing([project.root.join(&directory)])?;
             package.create(changes, &project.name, name, self.mesh.as_deref())?;
         }
-        let table = package.add_service(changes, name)?;
+        let layout = if joins { Layout::of_root(project, language) } else { Layout::generated(language) };
+        let table = package.add_service(changes, name, &layout)?;
         add_table(changes, &table)?;
         changes.next = next(&self.name);
         let source = self.on.clone().map(|on| Source { on, from: self.from.clone(), key: self.key.clone() });
@@ -164,7 +165,8 @@ impl NewService {
             return Ok(());
         }
         let project = changes.project()?;
-        Code::of(&project, name)?.context("the template has no `describe`")?.add_notes(changes, source.as_ref())
+        let code = Code::after(changes, &project, name)?.context("the template has no `describe`")?;
+        code.add_notes(changes, source.as_ref())
     }
 
     fn refuse_mesh(&self, manifest: &str) -> anyhow::Result<()> {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::changes::Changes;
 use super::manifest::{self, Origin};
-use super::{fill, template};
+use super::{fill, ignored, template};
 
 /// `service` is its first.
 pub(super) fn create(changes: &mut Changes, project: &str, service: &str, origin: &Origin) -> anyhow::Result<()> {
@@ -22,6 +22,6 @@ pub(super) fn create(changes: &mut Changes, project: &str, service: &str, origin
     changes.create("Cargo.lock", manifest::LOCK);
     changes.create("rustfmt.toml", include_str!("../../../../rustfmt.toml"));
     changes.create(".cargo/config.toml", template!("project/config.toml.in"));
-    changes.add_lines(".gitignore", "/target/")?;
-    changes.add_lines(".dockerignore", ".git\nkeys\ntarget")
+    ignored::by_git(changes, Path::new(""), "/target/")?;
+    ignored::by_docker(changes, Path::new(""), "target")
 }

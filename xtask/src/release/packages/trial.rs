@@ -44,6 +44,12 @@ const PYPI: Steps = Steps {
     manifest: "requirements.txt",
     test: ".venv/bin/pytest",
 };
+/// Adds a dependency to a new project with uv. The project's own build must then install it.
+const WITH_UV: [&str; 3] = [
+    "../tools/bin/pip install --quiet --disable-pip-version-check uv==0.14.0",
+    "uv add --frozen six",
+    "sh build.sh && .venv/bin/python -c 'import six'",
+];
 
 pub(in crate::release) fn run(registry: Registry, release: &Path) -> anyhow::Result<()> {
     let (steps, ending) = match registry {
@@ -74,6 +80,11 @@ pub(in crate::release) fn run(registry: Registry, release: &Path) -> anyhow::Res
     ensure!(manifest.contains("vendor/sagamesh-"), "the project does not take the library from its file:\n{manifest}");
     for line in ["meshctl demo", steps.test] {
         shell(&project, line, &[])?;
+    }
+    if matches!(registry, Registry::Pypi) {
+        for line in WITH_UV {
+            shell(&project, line, &[])?;
+        }
     }
     println!("{registry:?}: without Rust, the install, and a new project's demo and tests passed");
     Ok(())

@@ -9,7 +9,7 @@ use project::{Project, Service};
 use serde_json::{Value, json};
 
 use super::imports::{self, local, mentions};
-use super::template;
+use super::{modules, template};
 use crate::scaffold::changes::Changes;
 use crate::scaffold::fill;
 use crate::scaffold::lookup::Source;
@@ -50,16 +50,33 @@ impl Named {
 impl<'a> Code<'a> {
     /// `None` for a service that is not on a library.
     pub(in crate::scaffold) fn of(project: &'a Project, name: &str) -> anyhow::Result<Option<Self>> {
+        Self::after(&Changes::new(&project.root), project, name)
+    }
+
+    /// Like [`Self::of`], for a service whose files may be among the `changes`.
+    pub(in crate::scaffold) fn after(
+        changes: &Changes,
+        project: &'a Project,
+        name: &str,
+    ) -> anyhow::Result<Option<Self>> {
         let service = project.service(name)?;
         let Some(words) = &service.describe else { return Ok(None) };
-        let module = words.iter().skip_while(|word| *word != "-m").nth(1).map(|it| it.replace('.', "/") + ".py");
-        let mut files = module.iter().chain(words).map(|word| service.directory.join(word));
+        let module = words.iter().skip_while(|word| *word != "-m").nth(1);
+        let of_module = module.and_then(|module| modules::python_file(service, module, |file| changes.has(file)));
+        let mut files = of_module.into_iter().chain(words.iter().map(|word| service.directory.join(word)));
         let Some((language, file)) = files.find_map(|file| Some((Language::of_file(&file)?, file))) else {
-            return Err(Failure::usage(format!("the `describe` of {name} names no .ts or .py file to add to")));
+            return Err(Failure::usage(match module {
+                Some(module) => format!(
+                    "the module {module} is neither in the directory of {name} nor in its src/: \
+                     name its folder in the service's `env.PYTHONPATH`, or add the code by hand"
+                ),
+                None => format!("the `describe` of {name} names no .ts or .py file to add to"),
+            }));
         };
         let events = format!("events.{}", language.extension());
-        let events =
-            Some(file.with_file_name(&events)).filter(|it| it.is_file()).unwrap_or(service.directory.join(events));
+        let folders = file.ancestors().skip(1).take_while(|folder| folder.starts_with(&service.directory));
+        let nearest = folders.map(|folder| folder.join(&events)).find(|file| file.is_file());
+        let events = nearest.unwrap_or_else(|| service.directory.join(events));
         Ok(Some(Self { project, service, language, file, events }))
     }
 
@@ -98,7 +115,7 @@ impl<'a> Code<'a> {
     fn module(&self, importer: &Path, file: &Path) -> String {
         let below = |folder: &Path| Some(file.strip_prefix(folder).ok()?.to_string_lossy().into_owned());
         if self.language == Language::Python {
-            return below(&self.service.directory).unwrap_or_default().trim_end_matches(".py").replace('/', ".");
+            return modules::python_module(self.service, file);
         }
         let found = importer.ancestors().skip(1).enumerate().find_map(|(up, folder)| Some((up, below(folder)?)));
         found.map(|(up, path)| if up == 0 { format!("./{path}") } else { "../".repeat(up) + &path }).unwrap_or_default()
@@ -130,7 +147,8 @@ impl<'a> Code<'a> {
             let name = types::plain_name(&event_type);
             let declares = |file: &&PathBuf| changes.text(file).is_ok_and(|text| mentions(&text, &name));
             let file = [&self.events, &self.file].into_iter().find(declares).ok_or_else(|| {
-                Failure::usage(format!("{} has no `{name}`: give {event_type} that name", self.relative(&self.events)))
+                let events = self.relative(&self.events);
+                Failure::usage(format!("found no `{name}` in {events}: declare or import {event_type} there under that name, or add the code by hand"))
             })?;
             return Ok(Named { import: name, file: file.clone(), schema });
         }

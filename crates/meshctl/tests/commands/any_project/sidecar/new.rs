@@ -56,3 +56,41 @@ async fn new_keeps_how_a_file_is_saved_and_changes_nothing_when_it_refuses() {
         }
     }
 }
+
+#[tokio::test]
+async fn env_files_stay_out_of_git_and_of_images_in_every_language() {
+    let project = Project::new();
+    let mesh = checkout("").display().to_string();
+    for language in ["rust", "typescript", "python"] {
+        project.expect(0, &format!("init {language} --language {language} --mesh {mesh} --no-sync")).await;
+        for file in [".gitignore", ".dockerignore"] {
+            let patterns = project.read(&format!("{language}/{file}"));
+            assert!(patterns.contains("**/.env\n**/.env.*\n"), "{language}/{file}: {patterns}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn new_follows_a_package_that_has_moved_into_src() {
+    let project = Project::new();
+    project.expect(0, "init . --language python --service trips --no-sync").await;
+    std::fs::create_dir_all(project.root.join("src/travel")).unwrap();
+    for moved in ["events.py", "services"] {
+        std::fs::rename(project.root.join(moved), project.root.join("src/travel").join(moved)).unwrap();
+    }
+    let refusal = project.expect(2, "new event Moved --service trips --no-sync").await.err;
+    assert!(refusal.contains("the module services.trips is neither"), "{refusal}");
+
+    project.write("mesh.toml", &project.read("mesh.toml").replace("\"services.", "\"travel.services."));
+    project.expect(0, "new subscriber note --service trips --on rooms.booked --key code --no-sync").await;
+    assert!(project.read("src/travel/services/trips.py").contains("from generated.events import Booked"));
+    assert!(project.read("tests/test_trips_note.py").contains("from travel.services.trips import mesh"));
+
+    project.expect(0, "new service cars --on rooms.booked --key code --no-sync").await;
+    let code = project.read("src/travel/services/cars.py");
+    for text in ["from travel import events", "from travel.events import NoteTaken", "src/travel/services/cars.sql"] {
+        assert!(code.contains(text), "{text}: {code}");
+    }
+    assert!(project.read("mesh.toml").contains(r#""-m", "travel.services.cars""#));
+    assert!(project.read("src/travel/events.py").contains("class NoteTaken"));
+}

@@ -1,0 +1,18 @@
+//! Writes the files that keep secrets and build output out of git and out of images.
+
+use std::path::Path;
+
+use super::changes::Changes;
+
+/// Files of environment variables, at any depth. Git and Docker read these patterns alike.
+const ENV_FILES: &str = "**/.env\n**/.env.*\n!**/.env.example";
+
+/// Adds the secrets and the patterns of `others` to a folder's `.gitignore`.
+pub(super) fn by_git(changes: &mut Changes, folder: &Path, others: &str) -> anyhow::Result<()> {
+    changes.add_lines(folder.join(".gitignore"), &format!("{ENV_FILES}\n{others}"))
+}
+
+/// Adds the secrets and the patterns of `others` to a folder's `.dockerignore`. The Dockerfiles copy everything else.
+pub(super) fn by_docker(changes: &mut Changes, folder: &Path, others: &str) -> anyhow::Result<()> {
+    changes.add_lines(folder.join(".dockerignore"), &format!(".git\nkeys\n{ENV_FILES}\n{others}"))
+}
