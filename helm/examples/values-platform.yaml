@@ -3,6 +3,7 @@ global:
   defaultSecrets: true
 server:
   enabled: true
+  minNodes: 3
 provisioning:
   shop: false
 toolbox:

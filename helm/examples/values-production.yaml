@@ -2,7 +2,7 @@
 global:
   defaultSecrets: true
 mesh:
-  server: { enabled: true, storage: 20Gi }
+  server: { enabled: true, minNodes: 3, storage: 20Gi }
   toolbox: { enabled: true }
   networkPolicy: { enabled: true }
   provisioning: { without: [] }

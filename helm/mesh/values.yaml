@@ -47,10 +47,14 @@ nats:
 server:
   # -- Whether to install it. It needs `global.defaultSecrets`.
   enabled: false
-  # -- Its image, 2.14 or newer, with `nats-server` on its PATH.
+  # -- Its image, 2.14 or newer, with `nats-server` on its PATH. A name without a registry gets `global.imageRegistry`, here and in
+  # `devStack`, unless the installed server already pulls from Docker Hub.
   image: nats:2.15.1
   # -- Servers: 1, 3 or 5. They spread over nodes. The stream and buckets default to as many replicas.
   replicas: 3
+  # -- Nodes that the servers need. While fewer are available, as during a drain, a server waits and does not share a node, whose loss
+  # would take the majority. Set it to `replicas` if the cluster has that many nodes.
+  minNodes: 1
   # -- Size of each server's volume, 1Gi or more. It cannot be changed later. `provisioning.maxBytes` defaults to four fifths of it.
   storage: 20Gi
   # -- Storage class of the volumes. Defaults to the cluster's.
@@ -94,7 +98,8 @@ authorization:
 provisioning:
   # -- How the declarations are applied: by a `job` on every install and upgrade, by NACK's custom resources (`nack`), or not at all
   # (`none`).
-  # The Job also runs on a rollback, and the release owns what it applies. Uninstalling leaves all of that in NATS.
+  # The Job also runs on a rollback, and on every sync of Argo CD. The release owns what it applies.
+  # Uninstalling leaves all of that in NATS.
   # Before an upgrade, a hook runs `meshctl streams plan`, and fails the upgrade if a change would be refused. Helm 4 prints the
   # reason; with Helm 3.17, read the log of the Job `…-plan` within the hour.
   # NACK needs `jetstream.controlLoop: true`, and its definitions of May 2026. It does not check whether a change loses events, so
@@ -273,7 +278,8 @@ serviceAccount:
   # -- Whether pods get a token for the Kubernetes API. No program of the mesh uses one.
   automount: false
 
-# -- Pod security context. Set a key to null to omit it, such as `runAsUser` on OpenShift.
+# -- Pod security context. Set a key to `""` to omit it, such as `runAsUser` on OpenShift. Null works too, except in a parent
+# chart's values.yaml under Helm 4.2.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -289,7 +295,7 @@ securityContext:
   capabilities:
     drop:
       - ALL
-# -- Annotations of the pods.
+# -- Annotations of all pods, those of Jobs and of `helm test` included.
 podAnnotations: {}
 # -- Labels of all pods, that of `helm test` and those of `devStack` included.
 podLabels: {}

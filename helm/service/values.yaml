@@ -13,7 +13,8 @@ image:
   registry: ""
   # -- Image name, required. Its entry point must be the service's program.
   repository: ""
-  # -- Image tag. Defaults to 0.1.0, or to the chart's `appVersion` for an image below `event-mesh/`.
+  # -- Image tag. Defaults to 0.1.0, or to the chart's `appVersion` for an image below `event-mesh/`. In a file, quote it: YAML reads
+  # 1.0 as 1.
   tag: ""
   # -- Image digest, `sha256:` and 64 hex digits. Overrides the tag.
   digest: ""
@@ -79,7 +80,7 @@ database:
     # -- Key of the private key.
     keyKey: tls.key
 
-# What the release declares in NATS. `meshctl sync` writes the first four values.
+# What the release declares in NATS. `meshctl sync` writes the first five values.
 provisioning:
   # -- The service's name in the mesh. If empty, nothing is declared.
   service: ""
@@ -89,13 +90,18 @@ provisioning:
   buckets: {}
   # -- Its `catalogue` entry, `flows`, `roles` and `personal` fields, for the observer and `meshctl`.
   contracts: {}
-  # -- Whether a Job applies them before every install, upgrade and rollback. Set it to false if somebody else does.
-  # The Job also declares the subscribers, and installs `contracts`, but no schemas. Uninstalling leaves the consumer and the
-  # buckets.
+  # -- Its schemas, samples, needs and waivers, as one text, so that Helm neither merges them nor rounds their numbers. Without it, the
+  # service installs and is listed as unchecked.
+  bundle: ""
+  # -- The hash that a refusal has printed, to deploy that one declaration anyway. The mesh records it. It covers no later change.
+  override: ""
+  # -- Whether Jobs check and apply the declarations on every install, upgrade and rollback. Set it to false if somebody else does.
+  # Below a parent chart, the first install does so while the pods start. Argo CD runs the hooks then too, so create their Secret first.
+  # If the parent includes the chart `mesh`, upgrades pass while NATS is down. Uninstalling leaves everything in NATS: see `meshctl retire`.
   enabled: true
-  # -- Secret with the credentials for that Job, under `nats.credsKey`. Defaults to `<service>-deploy-nats`, which `meshctl secrets` makes.
+  # -- Secret with the credentials for those Jobs, under `nats.credsKey`. Defaults to `<service>-deploy-nats`, which `meshctl secrets` makes.
   existingSecret: ""
-  # -- Deadline of the Job in seconds. It is below Helm's five minutes, so that the Job fails first and its log says why.
+  # -- Deadline of each hook in seconds. It is below Helm's five minutes, so that the Job fails first and its log says why.
   deadlineSeconds: 240
   image:
     # -- Registry of `meshctl`. Defaults to `global.imageRegistry`, else to `image.registry`.
@@ -109,7 +115,7 @@ provisioning:
 
 migrations:
   # -- How migrations run: in an `initContainer` of every pod, in a `hook` before install and upgrade, or not at all (`disabled`). The hook
-  # can use only Secrets that already exist.
+  # can use only Secrets and a ServiceAccount that already exist. It runs after the declarations are checked, and before they are applied.
   # Init containers migrate one pod at a time. A failed migration leaves the old pods serving.
   mode: initContainer
   # -- Deadline of the hook in seconds, one retry included. It is below Helm's five minutes, so that the Job fails first and its log says
@@ -145,7 +151,8 @@ relay:
 sidecar:
   # -- The service's name in the mesh. If empty, there is no sidecar.
   of: ""
-  # -- The text of its `subscribers.toml`.
+  # -- The text of its `subscribers.toml`. Above 100 kB, each version gets a ConfigMap, which Helm never deletes, because old pods need it.
+  # They have the label `app.kubernetes.io/component=subscribers`.
   subscribers: ""
   # -- The command, in the program's image, that migrates its own tables.
   migrate: []
@@ -221,11 +228,12 @@ serviceAccount:
   # -- Whether pods get a token for the Kubernetes API. No program of the mesh uses one.
   automount: false
 
-# -- Annotations of the pods.
+# -- Annotations of all pods, those of Jobs and of `helm test` included.
 podAnnotations: {}
 # -- Labels of all pods, those of migrations and of `helm test` included.
 podLabels: {}
-# -- Pod security context. Set a key to null to omit it, such as `runAsUser` on OpenShift.
+# -- Pod security context. Set a key to `""` to omit it, such as `runAsUser` on OpenShift. Null works too, except in a parent
+# chart's values.yaml under Helm 4.2.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -254,7 +262,7 @@ resources:
 nodeSelector: {}
 # -- Tolerations of the pods.
 tolerations: []
-# -- Affinity of the pods.
+# -- Affinity of the pods. Replicas prefer different nodes, unless you set `podAntiAffinity` or `topologySpreadConstraints`.
 affinity: {}
 # -- Topology spread constraints. The default spreads pods over nodes and zones where possible.
 topologySpreadConstraints: []
@@ -301,8 +309,9 @@ autoscaling:
     monitoringEndpoint: ""
     # -- Whether that endpoint uses TLS.
     useHttps: false
-    # -- NATS account of the stream: `MESH` where each service has its own account, as in a new mesh of `meshctl secrets`.
-    account: $G
+    # -- NATS account of the stream. Defaults to the key `account` of the service's NATS Secret, which `meshctl secrets` writes, else to
+    # `$G`. With the mesh's `authorization.accounts=separate`, it is `MESH`.
+    account: ""
     # -- Durable consumer, as declared in `nats/consumers/`. Defaults to the service's name.
     durable: ""
     # -- Target number of pending events per pod.

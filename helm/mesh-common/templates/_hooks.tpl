@@ -1,6 +1,6 @@
 {{/*
-Files for a hook's pod, as a map from path to text. A hook runs before the release's ConfigMaps exist or change, and a ConfigMap that
-is a hook would outlive the release. So the files are annotations of the pod, which the downward API mounts.
+Small files for a hook's pod, as a map from path to text. A hook runs before the release's ConfigMaps exist or change, so the files
+are annotations of the pod, which the downward API mounts. A pod's annotations hold 256 KiB.
 */}}
 {{- define "mesh-common.fileAnnotations" -}}
 {{- range $number, $path := keys . | sortAlpha }}
@@ -42,3 +42,24 @@ helm.sh/hook: {{ . }}
 helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 helm.sh/hook-output-log-policy: hook-failed
 {{- end }}
+
+{{/*
+Annotations of a Job that every revision runs. Argo CD has no revisions, so the Job keeps its name there, and runs again only as a hook
+of Argo CD. The phase is that of the other objects, because NATS may be among them.
+*/}}
+{{- define "mesh-common.everySync" -}}
+argocd.argoproj.io/hook: Sync
+argocd.argoproj.io/hook-delete-policy: BeforeHookCreation,HookSucceeded
+{{- end }}
+
+{{/*
+`true` if a rollback must first delete the Job of its target revision. A refused upgrade leaves that Job in place, and Helm 3 fails a
+rollback on an object that exists although the last revision lacks it. A hook with the Job's name deletes it. Tools that only render
+the chart refuse a repeated name, and `lookup` gives them nothing.
+*/}}
+{{- define "mesh-common.rollbackDeletesJob" -}}
+{{- if and (hasPrefix "v3." .Capabilities.HelmVersion.Version) (lookup "batch/v1" "Job" .Release.Namespace "") }}true{{ end }}
+{{- end }}
+
+{{/* `true` if the release includes the chart `mesh`, which redefines this. An empty definition never replaces another. */}}
+{{- define "mesh-common.releaseHasMesh" }}{{ end }}

@@ -16,7 +16,7 @@
 {{/* The image's tag. Only our own images follow the chart's version: a newer chart must not ask for a tag that a team never pushed. */}}
 {{- define "mesh-common.tag" -}}
 {{- $isOurs := regexMatch "(^|/)event-mesh/|meshctl$" (.Values.image.repository | default "") -}}
-{{- .Values.image.tag | default (ternary .Chart.AppVersion "0.1.0" $isOurs) -}}
+{{- include "mesh-common.text" .Values.image.tag | default (ternary .Chart.AppVersion "0.1.0" $isOurs) -}}
 {{- end }}
 
 {{- define "mesh-common.imagePullSecrets" -}}

@@ -61,3 +61,8 @@ helm.sh/chart: {{ printf "%s-%s" .root.Chart.Name .root.Chart.Version | replace 
 {{- else }}{{ .Values.serviceAccount.name | default "default" }}
 {{- end }}
 {{- end }}
+
+{{/* A tag or a hash as text. Helm reads one that has only digits as a number, and would print a long one with an exponent. */}}
+{{- define "mesh-common.text" -}}
+{{- if kindIs "string" . }}{{ . }}{{ else if not (kindIs "invalid" .) }}{{ int64 . }}{{ end }}
+{{- end }}

@@ -17,10 +17,13 @@ credentials are read again at every connect.
 {{- include "mesh-common.natsUrl" . | default (printf "Secret %s, key url" (include "mesh-common.natsSecret" .)) }}
 {{- end }}
 
-{{/* The Secret with the credentials, if any. A root that is made for another user than the chart's names it as `natsUser`. */}}
+{{/*
+The Secret with the credentials, if any. A root that is made for another user than the chart's names it as `natsUser`. The chart `mesh`
+is recognised by its values, because an alias replaces its name.
+*/}}
 {{- define "mesh-common.natsSecret" -}}
 {{- if .Values.nats.existingSecret }}{{ .Values.nats.existingSecret }}
-{{- else if (.Values.global).defaultSecrets }}{{ .natsUser | default (ternary "operator" (include "mesh-common.name" .) (eq .Chart.Name "mesh")) }}-nats
+{{- else if (.Values.global).defaultSecrets }}{{ .natsUser | default (ternary "operator" (include "mesh-common.name" .) (hasKey .Values "authorization")) }}-nats
 {{- end }}
 {{- end }}
 

@@ -1,5 +1,5 @@
 {{/*
-What every pod of ours has, hooks and tests included. `dict "root" $`.
+What every pod of ours has, hooks and tests included. `dict "root" $ "component" "serve"`.
 Kubernetes makes variables for every Service of a namespace unless told not to; programs read their own variables only.
 */}}
 {{- define "mesh-common.pod" -}}
@@ -7,7 +7,10 @@ Kubernetes makes variables for every Service of a namespace unless told not to; 
 automountServiceAccountToken: {{ $values.serviceAccount.automount }}
 enableServiceLinks: false
 {{- include "mesh-common.imagePullSecrets" .root }}
-{{- with $values.podSecurityContext }}
+{{- /* Helm 4.2 drops a null in a parent chart's values.yaml before this chart sees it, so an empty string omits a key too. */}}
+{{- $security := dict }}
+{{- range $key, $value := $values.podSecurityContext }}{{ if toString $value }}{{ $_ := set $security $key $value }}{{ end }}{{ end }}
+{{- with $security }}
 securityContext:
   {{- toYaml . | nindent 2 }}
 {{- end }}
@@ -22,7 +25,11 @@ nodeSelector:
 tolerations:
   {{- toYaml . | nindent 2 }}
 {{- end }}
-{{- with $values.affinity }}
+{{- $affinity := deepCopy ($values.affinity | default dict) }}
+{{- if and (has .component (list "serve" "relay")) (not $values.topologySpreadConstraints) (not (hasKey $affinity "podAntiAffinity")) }}
+{{- $_ := set $affinity "podAntiAffinity" (include "mesh-common.antiAffinity" . | fromYaml) }}
+{{- end }}
+{{- with $affinity }}
 affinity:
   {{- toYaml . | nindent 2 }}
 {{- end }}
@@ -46,4 +53,15 @@ topologySpreadConstraints:
       - pod-template-hash
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* The scheduler ignores both constraints above on a node without a zone label. This keeps replicas apart on such nodes. */}}
+{{- define "mesh-common.antiAffinity" -}}
+preferredDuringSchedulingIgnoredDuringExecution:
+  - weight: 1
+    podAffinityTerm:
+      topologyKey: kubernetes.io/hostname
+      labelSelector:
+        matchLabels:
+          {{- include "mesh-common.selectorLabels" . | nindent 10 }}
 {{- end }}

@@ -141,3 +141,6 @@ Rendered as JSON: callers take it apart with `fromJson`.
         path: {{ $path }}
       {{- end }}
 {{- end }}
+
+{{/* Tells the services of the same release that the stream may not exist when their hooks run. */}}
+{{- define "mesh-common.releaseHasMesh" }}true{{ end }}

@@ -63,3 +63,23 @@ priority_policy: priorityPolicy
 priority_timeout: pinnedTtl
 replay_policy: replayPolicy
 {{- end }}
+
+{{/*
+The stream in which the services' releases store their declarations, and which they may not create: `dict "root" $ "events" CONFIG`.
+In the other modes, `meshctl streams apply` creates it with the same settings.
+*/}}
+{{- define "mesh.declarationsStream" -}}
+name: DECLARATIONS
+subjects: [mesh.ctl._declarations.>]
+retention: limits
+storage: file
+discard: new
+num_replicas: {{ .events.num_replicas }}
+max_consumers: -1
+max_msgs: -1
+max_msgs_per_subject: 1
+max_msg_size: -1
+max_bytes: {{ if .root.Values.provisioning.bucketMaxBytes }}16777216{{ else }}-1{{ end }}
+max_age: 0
+duplicate_window: 2m
+{{- end }}

@@ -81,3 +81,19 @@ read the limit, and would be killed before it collects its garbage.
   value: {{ div (mul $bytes 9) 10 | quote }}
 {{- end }}
 {{- end }}
+
+{{/*
+The image of a NATS or PostgreSQL server: `dict "root" $ "image" "nats:2" "statefulSet" "nats"`. A name without a registry gets
+`global.imageRegistry`. An installed server that pulls from Docker Hub goes on doing so, because the registry may have no copy.
+*/}}
+{{- define "mesh.serverImage" -}}
+{{- $hasRegistry := "^(localhost|[^/]*[.:][^/]*)/" -}}
+{{- $registry := ternary "" (.root.Values.global).imageRegistry (regexMatch $hasRegistry .image) -}}
+{{- if and $registry .root.Release.IsUpgrade -}}
+{{- $installed := lookup "apps/v1" "StatefulSet" .root.Release.Namespace .statefulSet -}}
+{{- range dig "spec" "template" "spec" "containers" list $installed -}}
+{{- if and (has .name (list "nats" "postgres")) (not (regexMatch $hasRegistry .image)) }}{{ $registry = "" }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- with $registry }}{{ trimSuffix "/" . }}/{{ end }}{{ .image }}
+{{- end }}

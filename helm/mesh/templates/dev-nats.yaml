@@ -38,6 +38,7 @@ spec:
     - name: client
       port: 4222
       targetPort: client
+      appProtocol: tcp
     - name: monitor
       port: 8222
       targetPort: monitor
@@ -60,14 +61,14 @@ spec:
       labels:
         {{- include "mesh-common.podLabels" $of | nindent 8 }}
       annotations:
-        checksum/config: {{ print $config $users | sha256sum }}
+        {{- toYaml (merge (dict "checksum/config" (print $config $users | sha256sum)) (.Values.podAnnotations | default dict)) | nindent 8 }}
     spec:
       {{- include "mesh-common.pod" $of | nindent 6 }}
       serviceAccountName: {{ include "mesh-common.serviceAccountName" . }}
       terminationGracePeriodSeconds: 60
       containers:
         - name: nats
-          image: {{ $server.image | quote }}
+          image: {{ include "mesh.serverImage" (dict "root" . "image" $server.image "statefulSet" $name) | quote }}
           args: ["--config", "/etc/nats/nats.conf"]
           {{- with .Values.securityContext }}
           securityContext:

@@ -63,7 +63,7 @@ spec:
         {{- include "mesh-common.podLabels" $of | nindent 8 }}
       annotations:
         # The databases are made when the volume is empty, and never again.
-        checksum/databases: {{ join "," $databases | sha256sum }}
+        {{- toYaml (merge (dict "checksum/databases" (join "," $databases | sha256sum)) (.Values.podAnnotations | default dict)) | nindent 8 }}
     spec:
       automountServiceAccountToken: {{ .Values.serviceAccount.automount }}
       enableServiceLinks: false
@@ -80,7 +80,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
         - name: postgres
-          image: {{ $server.image | quote }}
+          image: {{ include "mesh.serverImage" (dict "root" . "image" $server.image "statefulSet" $name) | quote }}
           {{- with .Values.securityContext }}
           securityContext:
             {{- toYaml . | nindent 12 }}

@@ -4,7 +4,9 @@
 {{- end }}
 {{- $streamWords := include "mesh.nackStreamWords" . | fromYaml }}
 {{- $consumerWords := include "mesh.nackConsumerWords" . | fromYaml }}
-{{- range $path, $config := omit (include "mesh.declaration" . | fromJson) "users.json" }}
+{{- $files := omit (include "mesh.declaration" . | fromJson) "users.json" }}
+{{- $_ := set $files "streams/DECLARATIONS.json" (include "mesh.declarationsStream" (dict "root" . "events" (get $files "stream.json")) | fromYaml) }}
+{{- range $path, $config := $files }}
 {{- $kind := ternary "Consumer" "Stream" (hasPrefix "consumers/" $path) }}
 {{- $name := $config.name }}
 {{- $words := $streamWords }}

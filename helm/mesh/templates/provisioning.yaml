@@ -5,18 +5,44 @@ away. Nothing is deleted in NATS, and what would lose facts is refused: applying
 rollback, loses none. A pod that failed stays, with its log.
 */}}
 {{- $spec := include "mesh.provisioningSpec" . }}
+{{- $hash := print .Release.Revision (include "mesh.declaration" .) $spec | sha256sum | trunc 8 }}
+{{- $of := dict "root" . "component" "provisioning" }}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "mesh-common.fullname" . }}-apply-{{ print .Release.Revision (include "mesh.declaration" .) $spec | sha256sum | trunc 8 }}
+  name: {{ include "mesh-common.fullname" . }}-apply-{{ $hash }}
   labels:
-    {{- include "mesh-common.labels" (dict "root" . "component" "provisioning") | nindent 4 }}
-  {{- with .Values.provisioning.annotations }}
+    {{- include "mesh-common.labels" $of | nindent 4 }}
   annotations:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
+    {{- toYaml (merge dict (.Values.provisioning.annotations | default dict) (include "mesh-common.everySync" . | fromYaml)) | nindent 4 }}
 spec:
   {{- $spec | nindent 2 }}
+{{- if include "mesh-common.rollbackDeletesJob" . }}
+---
+# This hook has no work. Helm deletes the Job above to make room for it.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "mesh-common.fullname" . }}-apply-{{ $hash }}
+  labels:
+    {{- include "mesh-common.labels" $of | nindent 4 }}
+  annotations:
+    {{- include "mesh-common.jobHookAnnotations" "pre-rollback" | nindent 4 }}
+spec:
+  activeDeadlineSeconds: 120
+  template:
+    metadata:
+      labels:
+        {{- include "mesh-common.podLabels" $of | nindent 8 }}
+      annotations: {{ toJson .Values.podAnnotations }}
+    spec:
+      {{- include "mesh-common.pod" $of | nindent 6 }}
+      restartPolicy: Never
+      containers:
+        {{- include "mesh.container" (dict "root" . "name" "version" "args" (list "--version")) | nindent 8 }}
+          resources:
+            {{- toYaml .Values.provisioning.resources | nindent 12 }}
+{{- end }}
 {{- end }}
 {{- define "mesh.provisioningSpec" -}}
 {{- $of := dict "root" . "component" "provisioning" -}}

@@ -28,6 +28,8 @@ spec:
     - name: client
       port: 4222
       targetPort: client
+      # NATS speaks first, so a proxy that waits for the client's first bytes to detect the protocol would hang.
+      appProtocol: tcp
 ---
 apiVersion: v1
 kind: Service
@@ -45,6 +47,7 @@ spec:
     - name: cluster
       port: 6222
       targetPort: cluster
+      appProtocol: tcp
     - name: monitor
       port: 8222
       targetPort: monitor
@@ -81,6 +84,10 @@ spec:
         - maxSkew: 1
           topologyKey: {{ $key }}
           whenUnsatisfiable: {{ $otherwise }}
+          {{- if and (eq $otherwise "DoNotSchedule") (gt (int $server.minNodes) 1) }}
+          # While a node is drained, its server waits, and does not join another.
+          minDomains: {{ min $server.minNodes $server.replicas }}
+          {{- end }}
           # A node that repels the pods would count as an empty one, and keep them off the others.
           nodeTaintsPolicy: Honor
           labelSelector:
@@ -105,7 +112,7 @@ spec:
             - name: pid
               mountPath: /var/run/nats
         - name: nats
-          image: {{ $server.image | quote }}
+          image: {{ include "mesh.serverImage" (dict "root" . "image" $server.image "statefulSet" "nats") | quote }}
           args: ["--config", "/etc/nats/nats.conf"]
           {{- with .Values.securityContext }}
           securityContext:

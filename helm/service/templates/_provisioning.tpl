@@ -55,8 +55,20 @@ must be able to start while NATS is down.
 {{- $files := dict "mesh.toml" (printf "[project]\nname = %q\n" $name) -}}
 {{- with $provisioning.consumer }}{{ $_ := set $files (printf "nats/consumers/%s.json" $name) (toJson .) }}{{ end -}}
 {{- range $bucket, $config := $provisioning.buckets }}{{ $_ := set $files (printf "nats/buckets/%s.json" $bucket) (toJson $config) }}{{ end -}}
-{{- range $part, $content := $provisioning.contracts -}}
-{{- $_ := set $files (printf "contracts/%s.json" (ternary (printf "catalogue/%s" $name) $part (eq $part "catalogue"))) (toJson $content) -}}
+{{- $bundle := $provisioning.bundle | default "{}" | mustFromJson -}}
+{{- $contracts := deepCopy ($provisioning.contracts | default dict) -}}
+{{- /* `--reuse-values` merges maps, so it keeps a need that `sync` has removed. It replaces the bundle, which is a string. */ -}}
+{{- range $event, $path := ($contracts.catalogue).needs -}}
+{{- if and $provisioning.bundle (not (hasKey $bundle $path)) }}{{ $_ := unset $contracts.catalogue.needs $event }}{{ end -}}
+{{- end -}}
+{{- range $part, $content := $contracts -}}
+{{- $_ := set $bundle (printf "%s.json" (ternary (printf "catalogue/%s" $name) $part (eq $part "catalogue"))) (toJson $content) -}}
+{{- end -}}
+{{- if $provisioning.bundle -}}
+{{- $_ := set $files "bundle.json" (toRawJson $bundle) -}}
+{{- else -}}
+{{- /* The values of an earlier release may come with an earlier `meshctl`, which reads only a folder. */ -}}
+{{- range $path, $text := $bundle }}{{ $_ := set $files (print "contracts/" $path) $text }}{{ end -}}
 {{- end -}}
 {{- toJson $files -}}
 {{- end }}

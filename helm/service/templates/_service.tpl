@@ -94,13 +94,13 @@ envFrom:
 
 {{/* Mounts of a process: nats and database are left out where it uses neither. */}}
 {{- define "service.mounts" -}}
-{{- $mounts := include "mesh-common.natsMounts" . -}}
+{{- $mounts := print (include "mesh-common.natsMounts" .) (include "service.subscribersMounts" .) -}}
 {{- if .Values.database.enabled }}{{ $mounts = printf "%s%s" $mounts (include "mesh-common.databaseMounts" (dict "root" .)) }}{{ end -}}
 {{- include "service.withExtra" (dict "key" "volumeMounts" "items" $mounts "extra" .Values.extraVolumeMounts) }}
 {{- end }}
 
 {{- define "service.volumes" -}}
-{{- $volumes := print (include "mesh-common.natsVolumes" .) (include "service.programVolumes" .) -}}
+{{- $volumes := print (include "mesh-common.natsVolumes" .) (include "service.programVolumes" .) (include "service.subscribersVolumes" .) -}}
 {{- $of := dict "root" . "migrates" (eq .Values.migrations.mode "initContainer") -}}
 {{- if .Values.database.enabled }}{{ $volumes = printf "%s%s" $volumes (include "mesh-common.databaseVolumes" $of) }}{{ end -}}
 {{- include "service.withExtra" (dict "key" "volumes" "items" $volumes "extra" .Values.extraVolumes) }}

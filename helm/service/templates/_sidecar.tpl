@@ -6,11 +6,39 @@ After `helm upgrade --reuse-values` from an older chart there are no values for 
 {{/* The variables that make `meshctl relay` deliver. Kubernetes expands `$(NAME)` in a value, and reads `$$` as one `$`. */}}
 {{- define "service.sidecarEnv" -}}
 {{- if (.Values.sidecar).of }}
+{{- if include "service.subscribersMap" . }}
+- name: MESH_SUBSCRIBERS
+  value: /etc/mesh/subscribers/subscribers.toml
+{{- else }}
 - name: MESH_SUBSCRIBERS_TOML
   value: {{ .Values.sidecar.subscribers | replace "$" "$$" | toJson }}
+{{- end }}
 - name: MESH_PROGRAM_URL
   value: {{ printf "http://%s:%d" (ternary "[::1]" "127.0.0.1" (contains ":" .Values.config.address)) (int .Values.sidecar.port) | quote }}
 {{- include "service.webhookSecret" . }}
+{{- end }}
+{{- end }}
+
+{{/* The name of the ConfigMap with `subscribers.toml`, if the text is too long for a variable. Linux allows one 128 KiB. */}}
+{{- define "service.subscribersMap" -}}
+{{- if and (.Values.sidecar).of (gt (len .Values.sidecar.subscribers) 100000) -}}
+{{ include "mesh-common.fullname" . }}-subscribers-{{ sha256sum .Values.sidecar.subscribers | trunc 8 }}
+{{- end }}
+{{- end }}
+
+{{- define "service.subscribersMounts" -}}
+{{- if include "service.subscribersMap" . }}
+- name: subscribers
+  mountPath: /etc/mesh/subscribers
+  readOnly: true
+{{- end }}
+{{- end }}
+
+{{- define "service.subscribersVolumes" -}}
+{{- with include "service.subscribersMap" . }}
+- name: subscribers
+  configMap:
+    name: {{ . }}
 {{- end }}
 {{- end }}
 

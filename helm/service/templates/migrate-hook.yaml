@@ -1,7 +1,7 @@
 {{- if and .Values.database.enabled (eq .Values.migrations.mode "hook") }}
 {{- /*
-Runs before anything of the release exists or changes, so it uses nothing of the release: no account of ours, no
-ConfigMap, only Secrets that the user made. A failed Job stays, with its log, until the next attempt.
+Runs before anything of the release exists or changes, so it uses only the Secrets and the ServiceAccount that the user
+made. A failed Job stays, with its log, until the next attempt.
 */}}
 {{- $of := dict "root" . "component" "migrate" }}
 apiVersion: batch/v1
@@ -20,8 +20,15 @@ spec:
     metadata:
       labels:
         {{- include "mesh-common.podLabels" $of | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       {{- include "mesh-common.pod" $of | nindent 6 }}
+      {{- if not .Values.serviceAccount.create }}
+      serviceAccountName: {{ include "mesh-common.serviceAccountName" . }}
+      {{- end }}
       restartPolicy: Never
       {{- $ofProgram := include "service.programMigrate" . | trim }}
       {{- if $ofProgram }}

@@ -1,83 +1,39 @@
 {{- if include "service.provisions" . }}
 {{- /*
-Creates the service's consumer and buckets, as a user of its own: the service's pods never get the right to. As a hook it runs before
-the pods, and a refusal fails the release with nothing changed. Below a parent chart it is a plain Job, because the stream may come
-with the same release.
+Checks and applies the service's declarations, as a user of its own: the service's pods never get the right to. Hooks run before the
+pods change, so a refusal fails the release with nothing changed.
+
+Below a parent chart, the first install has no hooks, because the stream or the Secrets may come with the same release.
 */}}
-{{- $of := dict "root" . "component" "provisioning" }}
-{{- $service := .Values.provisioning.service }}
+{{- $name := include "mesh-common.fullname" . }}
+{{- $events := ternary "pre-install,pre-upgrade" "pre-upgrade" .Chart.IsRoot }}
+{{- $migrationWeight := get (.Values.migrations.hookAnnotations | default dict) "helm.sh/hook-weight" | int }}
 {{- $files := include "service.project" . | fromJson }}
-{{- $secret := .Values.provisioning.existingSecret }}
-{{- if and (not $secret) (include "mesh-common.natsSecret" .) }}{{ $secret = printf "%s-deploy-nats" (replace "_" "-" $service) }}{{ end }}
-{{- /* The library's templates read `nats` at the top of the values, so they get a root with the deploy user's Secret there. */}}
-{{- $own := dict "Chart" .Chart "Release" .Release "Values" (dict "global" .Values.global "nats" (merge (dict "existingSecret" $secret) .Values.nats)) }}
-{{- $deadline := int .Values.provisioning.deadlineSeconds }}
-{{- $args := list "streams" "apply" "--project" "/etc/mesh/project" "--for-service" $service "--wait" (toString (sub $deadline 30)) }}
-apiVersion: batch/v1
-kind: Job
-metadata:
-  {{- if .Chart.IsRoot }}
-  name: {{ include "mesh-common.fullname" . }}-apply
-  annotations:
-    {{- include "mesh-common.jobHookAnnotations" "pre-install,pre-upgrade,pre-rollback" | nindent 4 }}
-  {{- else }}
-  name: {{ include "mesh-common.fullname" . }}-apply-{{ print .Release.Revision .Chart.Version (toJson .Values) | sha256sum | trunc 8 }}
-  {{- end }}
-  labels:
-    {{- include "mesh-common.labels" $of | nindent 4 }}
-spec:
-  backoffLimit: 1
-  activeDeadlineSeconds: {{ $deadline }}
-  {{- if .Chart.IsRoot }}
-  ttlSecondsAfterFinished: 3600
-  {{- end }}
-  {{- include "mesh-common.failAtOnce" . | nindent 2 }}
-  template:
-    metadata:
-      labels:
-        {{- include "mesh-common.podLabels" $of | nindent 8 }}
-      annotations:
-        {{- toYaml (merge (include "mesh-common.fileAnnotations" $files | fromYaml) (.Values.podAnnotations | default dict)) | nindent 8 }}
-    spec:
-      {{- include "mesh-common.pod" $of | nindent 6 }}
-      restartPolicy: Never
-      containers:
-        {{- include "service.meshctl" (dict "root" . "name" "streams" "args" $args) | nindent 8 }}
-          env:
-            {{- include "mesh-common.natsEnv" $own | nindent 12 }}
-            # The deploy user may store declarations under this name only.
-            - name: MESH_OWNER
-              value: {{ printf "helm/%s/service/%s" .Release.Namespace $service | quote }}
-          volumeMounts:
-            - name: declaration
-              mountPath: /etc/mesh/project
-              readOnly: true
-            {{- include "mesh-common.natsMounts" $own | nindent 12 }}
-      volumes:
-        {{- include "mesh-common.fileVolume" $files | nindent 8 }}
-        {{- include "mesh-common.natsVolumes" $own | nindent 8 }}
-{{- if .Values.networkPolicy.enabled }}
----
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata:
-  name: {{ include "mesh-common.fullname" . }}-provisioning
-  labels:
-    {{- include "mesh-common.labels" $of | nindent 4 }}
-  {{- if .Chart.IsRoot }}
-  annotations:
-    helm.sh/hook: pre-install,pre-upgrade,pre-rollback
-    helm.sh/hook-weight: "-1"
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-  {{- end }}
-spec:
-  podSelector:
-    matchLabels:
-      {{- include "mesh-common.selectorLabels" $of | nindent 6 }}
-  policyTypes:
-    - Egress
-  egress:
-    {{- include "mesh-common.dnsEgress" .Values.networkPolicy.dns | nindent 4 }}
-    {{- include "mesh-common.egress" .Values.networkPolicy.nats | nindent 4 }}
+{{- $hook := dict "root" . "files" $files "inputs" (print $name "-provisioning") "deadline" (int .Values.provisioning.deadlineSeconds) }}
+{{- /* An upgrade that includes the mesh may be what repairs NATS, and Argo CD runs these hooks on a first install too. */}}
+{{- $upgrade := merge (dict "events" $events "ifReachable" (include "mesh-common.releaseHasMesh" .)) $hook }}
+{{ include "service.jobInputs" (merge (dict "events" (print $events ",pre-rollback") "weight" (sub $migrationWeight 2)) $hook) }}
+
+{{- /* `apply` checks too, so a separate check is needed only if a migration or another service's `apply` could precede it. */}}
+{{- if or (eq .Values.migrations.mode "hook") (not .Chart.IsRoot) }}
+{{ include "service.job" (merge (dict "name" (print $name "-check") "verb" "plan" "weight" (sub $migrationWeight 1)) $upgrade) }}
 {{- end }}
+{{ include "service.job" (merge (dict "name" (print $name "-apply") "verb" "apply" "weight" (add $migrationWeight 1)) $upgrade) }}
+
+{{- /*
+Each revision also has a plain Job, which Helm does not wait for, and which the next revision removes. It waits a day for NATS, and
+applies what no hook could. A Job cannot be changed, so its name has a hash of its content.
+*/}}
+{{- $plain := dict "root" . "files" $files "inputs" (print $name "-apply") "deadline" 86400 "verb" "apply" }}
+{{- $hash := print .Release.Revision (toJson $files) (include "service.job" $plain) | sha256sum | trunc 8 }}
+{{- $_ := set $plain "name" (print $name "-apply-" $hash) }}
+{{ include "service.jobInputs" $plain }}
+{{ include "service.job" $plain }}
+
+{{- /*
+A rollback is checked too, because Helm keeps a refused upgrade as a revision. Its hook passes while NATS is down. It does not share the
+name of an upgrade's hook, so that `--atomic` leaves the log of the refusal.
+*/}}
+{{- $rollback := ternary (print $name "-rollback") $plain.name (empty (include "mesh-common.rollbackDeletesJob" .)) }}
+{{ include "service.job" (merge (dict "name" $rollback "verb" "apply" "events" "pre-rollback" "weight" $migrationWeight "ifReachable" true) $hook) }}
 {{- end }}

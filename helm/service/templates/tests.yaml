@@ -7,9 +7,10 @@ metadata:
   labels:
     {{- include "mesh-common.podLabels" $of | nindent 4 }}
   annotations:
-    {{- include "mesh-common.testAnnotations" . | nindent 4 }}
+    {{- toYaml (merge (include "mesh-common.testAnnotations" . | fromYaml) (.Values.podAnnotations | default dict)) | nindent 4 }}
 spec:
   {{- include "mesh-common.pod" $of | nindent 2 }}
+  serviceAccountName: {{ include "mesh-common.serviceAccountName" . }}
   restartPolicy: Never
   activeDeadlineSeconds: 120
   containers:

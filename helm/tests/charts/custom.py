@@ -4,7 +4,7 @@ import json
 import sys
 from typing import Literal
 
-from cloudcoil.models.keda.v1alpha1 import ScaledObject
+from cloudcoil.models.keda.v1alpha1 import ScaledObject, TriggerAuthentication
 from cloudcoil.models.prometheus_operator.v1 import PrometheusRule, ServiceMonitor
 from pydantic import BaseModel, ValidationError
 
@@ -82,7 +82,8 @@ class Consumer(Nack):
     spec: ConsumerSpec
 
 
-MODELS = {model.__name__: model for model in (PrometheusRule, ScaledObject, ServiceMonitor, Stream, Consumer)}
+KINDS = (PrometheusRule, ScaledObject, TriggerAuthentication, ServiceMonitor, Stream, Consumer)
+MODELS = {model.__name__: model for model in KINDS}
 
 
 def unknown(given, known, path):

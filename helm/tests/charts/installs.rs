@@ -104,14 +104,14 @@ fn a_teams_user_needs_a_key_and_a_name_of_its_own() {
 fn a_refusal_fails_the_release_before_it_changes_anything() {
     let hooks = [
         (case("mesh, production").the("Job", "mesh-plan"), "pre-upgrade"),
-        (case("service, synced").the("Job", "loyalty-apply"), "pre-install,pre-upgrade,pre-rollback"),
+        (case("service, synced").the("Job", "loyalty-apply"), "pre-install,pre-upgrade"),
     ];
     for (hook, events) in hooks {
         assert_eq!(hook.at("/metadata/annotations/helm.sh~1hook"), events);
         assert_eq!(hook.at("/metadata/annotations/helm.sh~1hook-output-log-policy"), "hook-failed");
         assert_eq!(hook.at("/spec/podFailurePolicy/rules/0/onExitCodes/values"), &json!([1, 2]));
-        // When the hook runs, the release's own objects are missing or outdated.
-        assert!(hook.pod()["serviceAccountName"].is_null() && !hook.pod()["volumes"].to_string().contains("configMap"));
+        // When the hook runs, the release's own ServiceAccount may be missing.
+        assert!(hook.pod()["serviceAccountName"].is_null());
     }
     let notes = helm().notes("mesh", &Values::new().set("nats.url=nats://nats:4222")).unwrap();
     assert!(notes.contains("logs --tail=-1 --selector"), "with a selector, kubectl prints ten lines: {notes}");
@@ -130,15 +130,6 @@ fn only_the_job_of_a_service_gets_the_deploy_user() {
     }
     let values = Values::new().file("examples/loyalty/helm/values/loyalty.yaml").set("provisioning.enabled=false");
     assert!(helm().template("service", &values).unwrap().manifest.of("Job").is_empty());
-}
-
-/// A hook would run before the Job that creates the stream, and time out waiting for the stream.
-#[test]
-fn a_services_job_is_not_a_hook_in_a_subchart() {
-    let values = Values::new().file("helm/examples/values-shop-trial.yaml").set("orders.provisioning.service=orders");
-    let manifest = helm().template("shop", &values).unwrap().manifest;
-    let job = manifest.of("Job").into_iter().find(|job| job.name().starts_with("shop-orders-apply-")).unwrap();
-    assert!(!job.is_hook());
 }
 
 #[test]

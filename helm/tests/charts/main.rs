@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic in a test helper fails the test")]
 
+mod api_server;
+mod hooks;
 mod image;
 mod installs;
 mod migrations;
@@ -11,6 +13,7 @@ mod network;
 mod observer;
 mod order;
 mod packages;
+mod parents;
 mod pods;
 mod provisioning;
 mod refused;

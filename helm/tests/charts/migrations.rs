@@ -86,8 +86,8 @@ fn jobs_are_upgradable_and_have_a_deadline() {
     for (title, rendering) in rendered() {
         for job in rendering.manifest.of("Job") {
             // Helm waits five minutes for hooks by default.
-            let limit = if job.is_hook() { 300 } else { 86_400 };
-            assert!(job.at("/spec/activeDeadlineSeconds").as_u64().is_some_and(|seconds| seconds < limit), "{title}");
+            let limit = if job.is_hook() { 299 } else { 86_400 };
+            assert!(job.at("/spec/activeDeadlineSeconds").as_u64().is_some_and(|seconds| seconds <= limit), "{title}");
             // With `OnFailure`, a failed Job would delete its pod, and the log with it.
             assert_eq!(job.at("/spec/template/spec/restartPolicy"), "Never", "{title}");
             // GitOps tools ignore hooks when comparing, and `helm uninstall` leaves them behind.

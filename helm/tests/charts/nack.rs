@@ -22,7 +22,8 @@ fn streams_buckets_and_consumers_are_resources_and_there_is_no_job() {
     let manifest = helm().template("mesh", &values()).unwrap().manifest;
     let names = |kind: &str| manifest.of(kind).iter().map(|object| object.name().to_owned()).collect::<Vec<_>>();
     let buckets = ["dead", "inbox", "recipients"].map(|what| format!("shop-mesh-kv-{what}-notifications"));
-    assert_eq!(names("Stream"), [&buckets[..], &["shop-mesh-evt".to_owned(), "shop-mesh-ops".to_owned()]].concat());
+    let streams = ["evt", "declarations", "ops"].map(|stream| format!("shop-mesh-{stream}"));
+    assert_eq!(names("Stream"), [buckets, streams].concat());
     let services = ["inventory", "notifications", "orders", "payments"].map(|service| format!("shop-mesh-{service}"));
     assert_eq!(names("Consumer"), services);
     assert!(manifest.of("Job").is_empty());

@@ -161,10 +161,11 @@ fn the_listen_address_changes_only_mesh_listen() {
     }
 }
 
-/// Labels used for billing, admission or network policies must also be on Jobs and test pods.
+/// Labels used for billing, admission or network policies must also be on Jobs and test pods, and so must the annotations
+/// that configure a proxy.
 #[test]
-fn pod_labels_are_on_every_pod() {
-    let team = "podLabels.team=checkout";
+fn pod_labels_and_annotations_are_on_every_pod() {
+    let team = "podLabels.team=checkout,podAnnotations.proxy=none";
     let cases = [
         (
             service(&[team, "relay.mode=deployment", "migrations.mode=hook"]),
@@ -177,14 +178,15 @@ fn pod_labels_are_on_every_pod() {
         kinds.sort_unstable();
         assert_eq!(kinds, expected);
         for workload in rendering.manifest.workloads() {
-            assert_eq!(labels(workload)["team"], "checkout", "{workload:?}");
+            assert_eq!(metadata(workload)["labels"]["team"], "checkout", "{workload:?}");
+            assert_eq!(metadata(workload)["annotations"]["proxy"], "none", "{workload:?}");
         }
     }
 }
 
-/// The labels of a workload's pod.
-fn labels(workload: &Object) -> &Value {
-    workload.at(if workload.kind() == "Pod" { "/metadata/labels" } else { "/spec/template/metadata/labels" })
+/// The metadata of a workload's pod.
+fn metadata(workload: &Object) -> &Value {
+    workload.at(if workload.kind() == "Pod" { "/metadata" } else { "/spec/template/metadata" })
 }
 
 /// Strict YAML parsers, including ours, refuse a duplicate key; lenient ones would let the team's label override a selector
@@ -212,7 +214,7 @@ fn custom_labels_override_defaults_but_not_selector_labels() {
     ];
     for rendering in [service(&[&set[..], &of_service].concat()), mesh(&[&set[..], &of_mesh].concat())] {
         for workload in rendering.manifest.workloads() {
-            let labels = labels(workload);
+            let labels = &metadata(workload)["labels"];
             assert_eq!(labels["app.kubernetes.io/part-of"], "checkout", "{workload:?}");
             assert_ne!(labels["app.kubernetes.io/component"], "mine", "{workload:?}");
         }

@@ -44,7 +44,8 @@ certifi==2026.10.19.post1
 ";
 
 /// The kinds that need a CRD.
-const CUSTOM: [&str; 5] = ["ServiceMonitor", "PrometheusRule", "ScaledObject", "Stream", "Consumer"];
+const CUSTOM: [&str; 6] =
+    ["ServiceMonitor", "PrometheusRule", "ScaledObject", "TriggerAuthentication", "Stream", "Consumer"];
 
 #[test]
 fn both_helms_find_nothing_to_lint() {
@@ -97,7 +98,7 @@ fn objects_are_valid_for_every_supported_kubernetes() {
     let mut objects: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
     for version in KUBERNETES {
         let distinct = objects.entry(version).or_default();
-        for (chart, _, values) in cases() {
+        for (chart, _, values) in cases().into_iter().chain(super::installed_cases()) {
             let manifest = render_once(helm(), chart, &values.kubernetes(&format!("{version}.0"))).manifest;
             for object in manifest.objects().filter(|object| !CUSTOM.contains(&object.kind())) {
                 if !distinct.contains(&object.0) {

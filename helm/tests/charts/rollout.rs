@@ -48,6 +48,11 @@ fn keda_scales_on_consumer_lag_and_has_a_fallback() {
         "lagThreshold": "100",
     });
     assert_eq!(trigger["metadata"], expected);
+    // The account in the Secret takes precedence.
+    let source =
+        rendering.manifest.the("TriggerAuthentication", trigger["authenticationRef"]["name"].as_str().unwrap());
+    let account = serde_json::json!([{ "parameter": "account", "name": "orders-nats", "key": "account" }]);
+    assert_eq!(*source.at("/spec/secretTargetRef"), account);
 }
 
 /// A disruption budget for a single pod blocks the drain of its node.
@@ -119,6 +124,18 @@ fn pods_are_spread_over_nodes_and_zones_by_rollout() {
                 assert_eq!(constraint["labelSelector"], *deployment.at("/spec/selector"), "{title}");
             }
         }
+    }
+}
+
+/// The scheduler ignores all soft constraints on a node that lacks the label of one.
+#[test]
+fn pods_prefer_different_nodes_without_zone_labels() {
+    let rendering = service(&["relay.mode=deployment"]);
+    for deployment in rendering.manifest.of("Deployment") {
+        let apart = &deployment.pod()["affinity"]["podAntiAffinity"];
+        let term = &apart["preferredDuringSchedulingIgnoredDuringExecution"][0]["podAffinityTerm"];
+        assert_eq!(term["topologyKey"], "kubernetes.io/hostname");
+        assert_eq!(term["labelSelector"], *deployment.at("/spec/selector"));
     }
 }
 

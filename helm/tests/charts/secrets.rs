@@ -11,8 +11,11 @@ fn no_template_generates_or_looks_up_secrets() {
     for chart in ["mesh-common", "service", "mesh", "shop"] {
         for entry in std::fs::read_dir(root().join("helm").join(chart).join("templates")).unwrap() {
             let path = entry.unwrap().path();
-            // The guard against removing NATS reads ConfigMaps, which hold no secret.
-            let text = std::fs::read_to_string(&path).unwrap().replace(r#"lookup "v1" "ConfigMap""#, "");
+            // The charts look up only these kinds, and take no secret from them.
+            let mut text = std::fs::read_to_string(&path).unwrap();
+            for kind in [r#""v1" "ConfigMap""#, r#""apps/v1" "StatefulSet""#, r#""batch/v1" "Job""#] {
+                text = text.replace(&format!("lookup {kind}"), "");
+            }
             for word in [
                 "rand",
                 "genCA",

@@ -1,11 +1,10 @@
-//! Tests the NATS servers of the chart `mesh`: their memory, their shutdown, and upgrades that would remove them.
+//! Tests the NATS servers of the chart `mesh`: their image, memory, placement and shutdown, and upgrades that would remove them.
 
-use charts::{Object, Values, root};
-use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpListener;
+use charts::{Manifest, Values};
+use serde_json::json;
 
-use super::{RUNTIME, helm, helms};
+use super::api_server::{installed, upgrade};
+use super::{helm, rendered};
 
 const PRODUCTION: &str = "helm/examples/values-production.yaml";
 const TRIAL: &str = "helm/examples/values-shop-trial.yaml";
@@ -46,40 +45,6 @@ fn a_server_enters_lame_duck_mode_and_ends_before_it_is_killed() {
     assert!(needed < servers.pod()["terminationGracePeriodSeconds"].as_u64().unwrap());
 }
 
-/// Starts a fake API server that answers Helm's `lookup` with the ConfigMaps of a shop release, and returns its address. `cargo
-/// xtask cluster` tests against a real one.
-fn installed(values: &Values) -> String {
-    let manifest = helm().template("shop", values).unwrap().manifest;
-    let maps: Vec<Object> = manifest.of("ConfigMap").into_iter().cloned().collect();
-    let listener = RUNTIME.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
-    let address = format!("http://{}", listener.local_addr().unwrap());
-    RUNTIME.spawn(async move {
-        while let Ok((socket, _)) = listener.accept().await {
-            let (mut socket, mut head) = (BufReader::new(socket), String::new());
-            while !head.ends_with("\r\n\r\n") && socket.read_line(&mut head).await.unwrap() > 0 {}
-            let found = resource(head.split([' ', '?']).nth(1).unwrap_or_default(), &maps);
-            let (status, body) = found.map_or(("404 Not Found", String::new()), |body| ("200 OK", body.to_string()));
-            let reply =
-                format!("HTTP/1.1 {status}\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n{body}");
-            socket.write_all(reply.as_bytes()).await.unwrap();
-        }
-    });
-    address
-}
-
-fn resource(path: &str, maps: &[Object]) -> Option<Value> {
-    if path == "/api/v1" {
-        let resource = json!({ "name": "configmaps", "kind": "ConfigMap", "namespaced": true });
-        return Some(json!({ "kind": "APIResourceList", "groupVersion": "v1", "resources": [resource] }));
-    }
-    match path.strip_prefix("/api/v1/namespaces/default/configmaps")? {
-        "" => Some(
-            json!({ "apiVersion": "v1", "kind": "ConfigMapList", "items": Vec::from_iter(maps.iter().map(|map| &map.0)) }),
-        ),
-        name => maps.iter().find(|map| map.name() == &name[1..]).map(|map| map.0.clone()),
-    }
-}
-
 #[test]
 fn an_upgrade_that_would_remove_nats_is_refused_unless_it_is_allowed() {
     let three = installed(&Values::new().file(PRODUCTION));
@@ -98,16 +63,53 @@ fn an_upgrade_that_would_remove_nats_is_refused_unless_it_is_allowed() {
         (&trial, "shop", TRIAL, "", None),
         (&three, "another", OWN_NATS, "", None),
     ] {
-        let line = format!(
-            "template {release} helm/shop --is-upgrade --dry-run=server --kube-apiserver {cluster} --values {file} --set={set}"
-        );
-        // Use Helm 3, which sends the cluster only the lookups.
-        let found = helms()[1].run(&Vec::from_iter(line.split(' ')), &root()).err();
+        let found = upgrade(cluster, release, file, set).err();
         match (&found, refusal) {
             (Some(found), Some(why)) => {
                 assert!(found.contains(why) && found.contains("allowNatsRemoval=true"), "{found}");
             }
-            _ => assert_eq!(found.as_deref(), refusal, "{line}"),
+            _ => assert_eq!(found.as_deref(), refusal, "{file} {set}"),
         }
     }
+}
+
+/// Without `minDomains`, two schedulable nodes allow two servers on one. With more than the cluster has, servers stay pending.
+#[test]
+fn production_servers_stay_apart_during_a_drain_and_other_values_need_one_node() {
+    let platform = Values::new().file("helm/examples/values-platform.yaml");
+    for (chart, values, nodes) in [
+        ("shop", Values::new().file(PRODUCTION), 3),
+        ("mesh", platform.clone(), 3),
+        ("mesh", platform.set("server.replicas=1"), 1),
+        ("mesh", server("server.replicas=3"), 1),
+    ] {
+        let manifest = helm().template(chart, &values).unwrap().manifest;
+        let constraints = &manifest.the("StatefulSet", "nats").pod()["topologySpreadConstraints"];
+        assert_eq!(constraints[0]["whenUnsatisfiable"], "DoNotSchedule");
+        assert_eq!(constraints[0]["minDomains"].as_u64().unwrap_or(1), nodes, "{values:?}");
+        assert!(constraints[1]["minDomains"].is_null(), "Kubernetes refuses it on a soft constraint");
+    }
+    assert!(helm().notes("mesh", &server("server.replicas=3")).unwrap().contains("set server.minNodes=3"));
+}
+
+/// NATS speaks first, and Istio waits for the client's first bytes on a port without a protocol.
+#[test]
+fn the_ports_of_nats_declare_tcp() {
+    let services = rendered().flat_map(|(_, rendering)| rendering.manifest.of("Service"));
+    let ports = services.flat_map(|service| service.at("/spec/ports").as_array().unwrap());
+    let of_nats = ports.filter(|port| port["port"] == 4222 || port["port"] == 6222);
+    assert_eq!(Vec::from_iter(of_nats.map(|port| &port["appProtocol"])), ["tcp"; 3]);
+}
+
+#[test]
+fn servers_use_the_global_registry_unless_they_name_one_or_were_installed_without() {
+    let image = |manifest: Manifest| manifest.the("StatefulSet", "nats").container("nats")["image"].clone();
+    let mirrored = "global.imageRegistry=mirror.example.org,mesh.server.image=nats:2";
+    let values = Values::new().file(PRODUCTION).set(mirrored);
+    let install = |values: &Values| image(helm().template("shop", values).unwrap().manifest);
+    assert_eq!(install(&values), "mirror.example.org/nats:2");
+    assert_eq!(install(&values.clone().set("mesh.server.image=own:5000/nats:2")), "own:5000/nats:2");
+    let upgrade_from = |values: &Values| image(upgrade(&installed(values), "shop", PRODUCTION, mirrored).unwrap());
+    assert_eq!(upgrade_from(&values), "mirror.example.org/nats:2");
+    assert_eq!(upgrade_from(&Values::new().file(PRODUCTION)), "nats:2");
 }

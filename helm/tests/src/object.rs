@@ -43,6 +43,14 @@ impl Manifest {
         &self.0[found.unwrap_or_default()]
     }
 
+    /// The Jobs that Helm runs as hooks on this event, in its order: by weight, then by name.
+    pub fn hook_jobs(&self, event: &str) -> Vec<&Object> {
+        let mut jobs = self.of("Job");
+        jobs.retain(|job| job.runs_on(event));
+        jobs.sort_by_key(|job| (job.hook_weight(), job.name()));
+        jobs
+    }
+
     /// The objects that hold pods, a bare pod included.
     pub fn workloads(&self) -> impl Iterator<Item = &Object> {
         self.0.iter().filter(|object| object.pod().is_object())
@@ -99,6 +107,20 @@ impl Object {
     #[must_use]
     pub fn is_hook(&self) -> bool {
         self.0["metadata"]["annotations"]["helm.sh/hook"].is_string()
+    }
+
+    /// Whether the object is a hook of this event, such as `pre-upgrade`.
+    #[must_use]
+    pub fn runs_on(&self, event: &str) -> bool {
+        let events = self.at("/metadata/annotations/helm.sh~1hook").as_str().unwrap_or_default();
+        events.split(',').any(|listed| listed == event)
+    }
+
+    /// The weight of a hook. Lighter ones run first.
+    #[must_use]
+    pub fn hook_weight(&self) -> i64 {
+        let weight = self.at("/metadata/annotations/helm.sh~1hook-weight").as_str();
+        weight.and_then(|weight| weight.parse().ok()).unwrap_or_default()
     }
 
     /// An environment variable of a container; null if it is not set.

@@ -1,5 +1,5 @@
 //! Builds the images as archives for `ctr images import`. The cluster reaches no registry, so the NATS and PostgreSQL images
-//! are built here too, under the charts' default names.
+//! are built here too, under the names of their copies in the registry.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -15,8 +15,8 @@ use crate::{image, tree};
 /// The registry that the commands of `docs/install.md` use.
 pub(super) const REGISTRY: &str = "registry.example.org";
 pub(super) const PAUSE: &str = "localhost/pause:1";
-pub(super) const POSTGRES: &str = "docker.io/library/postgres:18";
-const NATS: &str = "docker.io/library/nats:2.15.1";
+pub(super) const POSTGRES: &str = "registry.example.org/postgres:18";
+const NATS: &str = "registry.example.org/nats:2.15.1";
 /// The version that an upgrade goes to: the same programs under another tag.
 pub(super) const NEXT: &str = concat!(env!("CARGO_PKG_VERSION"), "-next");
 /// The tag that the chart `service` takes for a team's own image.
@@ -163,7 +163,9 @@ mod tests {
     fn server_image_names_match_the_chart_defaults() {
         let values = fs::read_to_string(tree::root().join("helm/mesh/values.yaml")).unwrap();
         let pulled = values.lines().filter_map(|line| line.trim().strip_prefix("image: "));
-        let pulled: Vec<String> = pulled.map(|image| format!("docker.io/library/{image}")).collect();
+        let pulled: Vec<String> = pulled.map(|image| format!("{REGISTRY}/{image}")).collect();
         assert_eq!(pulled, [NATS, NATS, POSTGRES]);
+        let page = fs::read_to_string(tree::root().join(crate::cluster::page::PAGE)).unwrap();
+        assert!(page.contains(NATS) && page.contains(POSTGRES), "the page must say to copy them");
     }
 }

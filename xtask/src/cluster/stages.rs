@@ -71,7 +71,9 @@ async fn prepare_working_directory(shell: &Shell) -> anyhow::Result<()> {
         symlink(tree::root().join(name), shell.desk.join(name))?;
     }
     symlink(shell.state.join("travel"), shell.desk.join("travel"))?;
-    shell.run(&format!("cp -R '{0}/helm' '{0}/nats' .", tree::root().display())).await.map(drop)
+    shell.run(&format!("cp -R '{0}/helm' '{0}/nats' .", tree::root().display())).await?;
+    // The page asks for this on a cluster with fewer than three nodes.
+    shell.run("sed -i 's/minNodes: 3/minNodes: 1/' helm/examples/*.yaml").await.map(drop)
 }
 
 async fn trial(shell: &Shell, page: &Page) -> anyhow::Result<()> {

@@ -7,6 +7,7 @@ use cli_base::json;
 use contracts::Roles;
 use contracts::description::ServiceDescription;
 use project::catalogue::{FLOWS, ROLES};
+use project::contracts::files::{ContractFiles, PERSONAL, RETIRED};
 use project::nats::Config;
 use project::{Program, Project, Service};
 use serde_json::{Value, json};
@@ -21,6 +22,9 @@ pub(super) const FOLDER: &str = "helm/values";
 const MARK: &str =
     "# Written by `meshctl sync`. Put your own values into a second file, or remove this line to edit this one.";
 
+/// The limit of a service's declarations in its values, and again of its sidecar's. Each goes into a ConfigMap, which holds 1 MiB.
+const BYTES_MAX: usize = 900_000;
+
 pub(super) fn plan(
     plan: &mut Plan,
     project: &Project,
@@ -28,21 +32,36 @@ pub(super) fn plan(
     schemas: &Schemas,
     is_check: bool,
 ) -> anyhow::Result<()> {
+    let contracts = plan.contracts(project)?;
     for service in services {
-        let render = |schemas: &Schemas| -> anyhow::Result<String> {
-            Ok(values(&project.name, service)
-                + &sidecar(plan, project, &service.service, schemas)?
-                + &provisioning(plan, project, service, services)?)
-        };
-        let (values, written) = (render(schemas)?, read(plan, project, &service.service)?);
-        // Values that an earlier release has written lack the schemas, and are not out of date for that.
-        if is_check && written == Some(render(&Schemas::new())?) {
+        let name = &service.service;
+        let written = read(plan, project, name)?;
+        if written.as_ref().is_some_and(|written| !written.starts_with(MARK)) {
             continue;
         }
-        if written.is_none_or(|written| written.starts_with(MARK) && written != values) {
-            plan.set(path(project, &service.service), values.into_bytes());
+        let head = values(&project.name, service);
+        let of_sidecar = sidecar(plan, project, name, schemas)?;
+        let declarations = provisioning(plan, project, service, services)?;
+        // Values that an earlier release has written lack the bundle, and may lack the sidecar's schemas. They still install.
+        let is_earlier = |sidecar: &str| written == Some(format!("{head}{sidecar}{declarations}"));
+        if is_check && (is_earlier(&of_sidecar) || is_earlier(&sidecar(plan, project, name, &Schemas::new())?)) {
+            continue;
         }
+        let declarations = declarations + &bundle(&contracts, name)?;
+        check_size(name, declarations.len().max(of_sidecar.len()))?;
+        plan.set_text(path(project, name), head + &of_sidecar + &declarations)?;
     }
+    Ok(())
+}
+
+fn check_size(service: &str, bytes: usize) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        bytes <= BYTES_MAX,
+        "the contracts of {service} take {} kB, and its chart can install {} kB: shorten the new schemas or samples, or move \
+         events to another service. If you deploy without the chart, empty {FOLDER}/{service}.yaml",
+        bytes.div_ceil(1000),
+        BYTES_MAX / 1000,
+    );
     Ok(())
 }
 
@@ -145,11 +164,38 @@ fn provisioning(
     let contracts = [
         ("catalogue", read(&format!("catalogue/{name}.json"))?),
         ("flows", (!flows.is_empty()).then(|| flows.into())),
-        ("personal", read("personal.json")?),
+        ("personal", read(PERSONAL)?),
         ("roles", (!roles.is_empty()).then(|| json!(roles))),
     ];
     let contracts: Config = contracts.into_iter().filter_map(|(part, value)| Some((part.to_owned(), value?))).collect();
     Ok(text + &block(1, "contracts", &contracts))
+}
+
+/// Renders the files that `provisioning.contracts` does not hold as one text, in which Helm neither merges maps nor rounds numbers.
+fn bundle(contracts: &ContractFiles, service: &str) -> anyhow::Result<String> {
+    let mut own = contracts.of_service(service)?;
+    let needs = Vec::from_iter(own.catalogue()?.services.into_iter().flat_map(|entry| entry.needs.into_values()));
+    for (name, bytes) in std::mem::take(&mut own.files) {
+        if needs.contains(&name) || [RETIRED, "schemas/lock.json"].contains(&name.as_str()) {
+            // A formatter may change the layout of these. Schemas and samples keep theirs, because the lock has their hashes.
+            let value: Value = json::parse(&bytes, &own.path.join(&name))?;
+            own.files.insert(name, value.to_string().into_bytes());
+        } else if name.starts_with("schemas/") || name.starts_with("waivers/") {
+            own.files.insert(name, bytes);
+        }
+    }
+    let mut text = "  bundle: |\n    ".to_owned();
+    for character in own.bundle().trim_end().chars() {
+        match character {
+            '\n' => text += "\n    ",
+            // JSON allows these in a string, but YAML refuses them or takes them for line breaks.
+            '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {
+                text += &format!("\\u{:04x}", u32::from(character));
+            }
+            _ => text.push(character),
+        }
+    }
+    Ok(text + "\n")
 }
 
 /// Renders a YAML map with one line for each field.

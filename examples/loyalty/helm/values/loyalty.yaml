@@ -24,3 +24,8 @@ provisioning:
     replay_policy: "instant"
   contracts:
     catalogue: {"facts":[],"needs":{"payments.payment_processed.v1":"needs/loyalty/payments.payment_processed.v1.schema.json","payments.refund_issued.v1":"needs/loyalty/payments.refund_issued.v1.schema.json"},"reactions":[{"emits":[],"majors":[1],"on":"payments.payment_processed","subscriber":"award-points"},{"emits":[],"majors":[1],"on":"payments.refund_issued","subscriber":"take-back-points"}],"service":"loyalty"}
+  bundle: |
+    {
+      "needs/loyalty/payments.payment_processed.v1.schema.json": "{\"$schema\":\"https://json-schema.org/draft/2020-12/schema\",\"properties\":{\"amount\":{\"properties\":{\"minor\":{\"type\":\"integer\"},\"scale\":{\"type\":\"integer\"}},\"required\":[\"minor\",\"scale\"],\"type\":\"object\"},\"customer_id\":{\"format\":\"uuid\",\"type\":\"string\"},\"order_id\":{\"format\":\"uuid\",\"type\":\"string\"}},\"required\":[\"order_id\",\"customer_id\",\"amount\"],\"title\":\"What loyalty reads of payments.payment_processed.v1\",\"type\":\"object\",\"x-headers\":[\"ce-id\",\"ce-type\"]}",
+      "needs/loyalty/payments.refund_issued.v1.schema.json": "{\"$schema\":\"https://json-schema.org/draft/2020-12/schema\",\"properties\":{\"order_id\":{\"format\":\"uuid\",\"type\":\"string\"}},\"required\":[\"order_id\"],\"title\":\"What loyalty reads of payments.refund_issued.v1\",\"type\":\"object\",\"x-headers\":[\"ce-id\",\"ce-type\"]}"
+    }

@@ -32,11 +32,17 @@ pub(super) fn list(keyring: &Keyring) -> anyhow::Result<Value> {
         secret["type"] = "kubernetes.io/tls".into();
         items.push(secret);
     }
+    // KEDA needs the stream's account to find a consumer's lag.
+    let stream_account = match keyring.accounts {
+        Accounts::Shared => "$G",
+        Accounts::Separate => accounts::HUB,
+    };
     for user in &keyring.users {
         let data = Data::from([
             ("nats.creds".to_owned(), read_bytes(&keyring.seeds().file(&user.name, Key::Current))?),
             ("ca.crt".to_owned(), read(authority)?),
             ("url".to_owned(), format!("tls://nats.{nats_namespace}.svc:4222").into_bytes()),
+            ("account".to_owned(), stream_account.into()),
         ]);
         // Kubernetes names cannot contain underscores.
         items.push(secret(&user.namespace, &format!("{}-nats", user.name.replace('_', "-")), &data));

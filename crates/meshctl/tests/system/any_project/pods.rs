@@ -85,8 +85,13 @@ impl Desk {
     /// Renders a release in the namespace `default`, and applies its ConfigMaps.
     pub(crate) fn install(&mut self, chart: &str, values: &Values) -> Manifest {
         let manifest = self.helm.template(chart, values).unwrap().manifest;
-        manifest.of("ConfigMap").iter().for_each(|map| self.store(&map.0));
+        self.apply(&manifest);
         manifest
+    }
+
+    /// Applies the ConfigMaps of a revision.
+    pub(crate) fn apply(&mut self, revision: &Manifest) {
+        revision.of("ConfigMap").iter().for_each(|map| self.store(&map.0));
     }
 
     /// Writes a container's volumes below a folder, as kubelet does whenever an object changes. Returns that folder.

@@ -1,0 +1,130 @@
+{{/*
+A Job of `meshctl streams`. It takes a dict with:
+
+  root, name, verb  the chart, the Job's name, and `plan` or `apply`
+  files, inputs     the files of `service.project`, and the name of their ConfigMap
+  deadline          in seconds
+  ifReachable       whether it passes while NATS is down
+  events, weight    if it is a hook
+*/}}
+{{- define "service.job" -}}
+{{- $values := .root.Values }}
+{{- $of := dict "root" .root "component" "provisioning" }}
+{{- $service := $values.provisioning.service }}
+{{- $secret := $values.provisioning.existingSecret }}
+{{- if and (not $secret) (include "mesh-common.natsSecret" .root) }}{{ $secret = printf "%s-deploy-nats" (replace "_" "-" $service) }}{{ end }}
+{{- /* The library's templates read `nats` at the top of the values, so they get a root with the deploy user's Secret there. */}}
+{{- $own := dict "Chart" .root.Chart "Release" .root.Release "Values" (dict "global" $values.global "nats" (merge (dict "existingSecret" $secret) $values.nats)) }}
+{{- $args := list "streams" .verb "--project" "/etc/mesh/project" "--for-service" $service }}
+{{- if hasKey .files "bundle.json" }}{{ $args = concat $args (list "--contracts" "/etc/mesh/project/bundle.json") }}{{ end }}
+{{- /* It gives up before the deadline, at which Kubernetes would delete the pod and its log. */}}
+{{- $wait := list "--wait" (toString (sub .deadline 30)) }}
+{{- if .ifReachable }}{{ $wait = list "--wait" "10" "--if-reachable" }}{{ end -}}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ .name }}
+  labels:
+    {{- include "mesh-common.labels" $of | nindent 4 }}
+  annotations:
+    {{- if .events }}
+    {{- include "mesh-common.jobHookAnnotations" .events | nindent 4 }}
+    helm.sh/hook-weight: {{ int .weight | quote }}
+    {{- else }}
+    {{- include "mesh-common.everySync" . | nindent 4 }}
+    {{- end }}
+spec:
+  activeDeadlineSeconds: {{ .deadline }}
+  {{- if .events }}
+  backoffLimit: 1
+  ttlSecondsAfterFinished: 3600
+  {{- else }}
+  # An eviction during the long wait counts as a failure.
+  backoffLimit: 8
+  {{- end }}
+  {{- include "mesh-common.failAtOnce" . | nindent 2 }}
+  template:
+    metadata:
+      labels:
+        {{- include "mesh-common.podLabels" $of | nindent 8 }}
+      {{- with $values.podAnnotations }}
+      annotations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      {{- include "mesh-common.pod" $of | nindent 6 }}
+      restartPolicy: Never
+      containers:
+        {{- include "service.meshctl" (dict "root" .root "name" "streams" "args" (concat $args $wait)) | nindent 8 }}
+          env:
+            {{- include "mesh-common.natsEnv" $own | nindent 12 }}
+            # The deploy user may store declarations under this name only.
+            - name: MESH_OWNER
+              value: {{ printf "helm/%s/service/%s" .root.Release.Namespace $service | quote }}
+            {{- with include "mesh-common.text" $values.provisioning.override }}
+            - name: MESH_OVERRIDE
+              value: {{ quote . }}
+            {{- end }}
+          volumeMounts:
+            - name: declaration
+              mountPath: /etc/mesh/project
+              readOnly: true
+            {{- include "mesh-common.natsMounts" $own | nindent 12 }}
+      volumes:
+        - name: declaration
+          configMap:
+            name: {{ .inputs }}
+            items:
+              {{- range keys .files | sortAlpha }}
+              - key: {{ replace "/" "." . }}
+                path: {{ . }}
+              {{- end }}
+        {{- include "mesh-common.natsVolumes" $own | nindent 8 }}
+{{- end }}
+
+{{/*
+The ConfigMap and the NetworkPolicy that such Jobs need, from the same dict. Hooks run before the release's objects exist or change, so
+theirs are hooks too. Helm deletes those when all hooks of the event have succeeded.
+*/}}
+{{- define "service.jobInputs" -}}
+{{- $policy := .root.Values.networkPolicy -}}
+---
+apiVersion: v1
+kind: ConfigMap
+{{ include "service.jobInputMetadata" . }}
+data:
+  {{- range $path, $text := .files }}
+  {{ replace "/" "." $path }}: {{ quote $text }}
+  {{- end }}
+{{- if $policy.enabled }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+{{ include "service.jobInputMetadata" . }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "mesh-common.selectorLabels" (dict "root" .root "component" "provisioning") | nindent 6 }}
+  policyTypes:
+    - Egress
+  egress:
+    {{- include "mesh-common.dnsEgress" $policy.dns | nindent 4 }}
+    {{- include "mesh-common.egress" $policy.nats | nindent 4 }}
+{{- end }}
+{{- end }}
+
+{{- define "service.jobInputMetadata" -}}
+metadata:
+  name: {{ .inputs }}
+  labels:
+    {{- include "mesh-common.labels" (dict "root" .root "component" "provisioning") | nindent 4 }}
+  annotations:
+    # A client-side apply copies the object into an annotation, which holds only 256 KiB.
+    argocd.argoproj.io/sync-options: ServerSideApply=true
+    {{- if .events }}
+    helm.sh/hook: {{ .events }}
+    helm.sh/hook-weight: {{ int .weight | quote }}
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    {{- end }}
+{{- end }}
