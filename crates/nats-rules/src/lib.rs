@@ -19,8 +19,8 @@ pub use bucket::{bucket, forgets_at_restart};
 pub use consumer::{ACROSS_REPLICAS, ORDER, consumer, covers, is_ordered_across_replicas};
 pub use credentials::jwt_and_seed;
 pub use subscribers::{
-    ACROSS_SUBSCRIBERS, DECLARATIONS_AGE_MAX, DeclaredSubscriber, KEY_ORDER, KEY_ORDER_EXCEPT, KeyOrder,
-    SUBSCRIBER_PREFIX,
+    ACROSS_SUBSCRIBERS, AWAITED_PREFIX, DECLARATIONS_AGE_MAX, DeclaredSubscriber, KEY_ORDER, KEY_ORDER_EXCEPT,
+    KeyOrder, REPLACED, SUBSCRIBER_PREFIX, replaced,
 };
 
 /// The reply subject with which `meshctl doctor` verifies that services may not reply to arbitrary subjects. A service expects

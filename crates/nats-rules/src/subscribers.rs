@@ -24,6 +24,13 @@ pub const KEY_ORDER_EXCEPT: &str = "mesh.key_order.except";
 /// Begins the key of a [`DeclaredSubscriber`]. Its name follows.
 pub const SUBSCRIBER_PREFIX: &str = "mesh.subscriber.";
 
+/// Begins the key of a subscriber that a rollout adds. Its name follows. The value is a time in RFC 3339, until which the
+/// subscriber has its place in the [`KeyOrder`] even if no replica has its code.
+pub const AWAITED_PREFIX: &str = "mesh.awaited.";
+
+/// The key that lists, separated by commas, the subscribers that were replaced on purpose, and not renamed by mistake.
+pub const REPLACED: &str = "mesh.replaced";
+
 /// A replica delivers a message by declarations that it read at most this long before the message arrived. So a subscriber gets
 /// every event that is published this long after its declaration.
 pub const DECLARATIONS_AGE_MAX: Duration = Duration::from_secs(1);
@@ -40,10 +47,9 @@ pub struct KeyOrder {
 impl KeyOrder {
     /// Reads the setting of a consumer.
     pub fn of(config: &Config) -> Self {
-        let names = entry(config, KEY_ORDER_EXCEPT).unwrap_or_default().split(',').map(str::trim);
         Self {
             is_across_subscribers: entry(config, KEY_ORDER) == Some(ACROSS_SUBSCRIBERS),
-            except: names.filter(|name| !name.is_empty()).map(str::to_owned).collect(),
+            except: names(config, KEY_ORDER_EXCEPT),
         }
     }
 
@@ -99,6 +105,11 @@ impl DeclaredSubscriber {
     }
 }
 
+/// The names in a consumer's [`REPLACED`].
+pub fn replaced(config: &Config) -> BTreeSet<String> {
+    names(config, REPLACED)
+}
+
 /// The entries that a service cannot read.
 pub(crate) fn violations(config: &Config) -> Vec<Violation> {
     let mut found = Vec::new();
@@ -121,6 +132,11 @@ pub(crate) fn violations(config: &Config) -> Vec<Violation> {
 
 fn entry<'a>(config: &'a Config, key: &str) -> Option<&'a str> {
     config.get("metadata")?.get(key)?.as_str()
+}
+
+fn names(config: &Config, key: &str) -> BTreeSet<String> {
+    let names = entry(config, key).unwrap_or_default().split(',').map(str::trim);
+    names.filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
 /// The name and the value of each subscriber's entry.

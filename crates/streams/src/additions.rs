@@ -1,16 +1,24 @@
 //! Records from which stream sequence on a new subscriber is owed its events, and waits until every replica knows of it.
 
+use std::time::Duration;
+
+use cli_base::clock;
 use client::broker::Broker;
 use client::consumers;
 use client::declarations::{Declarations, Installed, store};
 use client::jetstream::ConsumerInfo;
-use nats_rules::DECLARATIONS_AGE_MAX;
+use envelope::Timestamp;
+use nats_rules::{DECLARATIONS_AGE_MAX, DeclaredSubscriber};
 use project::nats::Declaration;
 
 use crate::plan::Live;
 use crate::subscribers;
 
-/// Gives each subscriber that is new to an existing consumer its `since`.
+/// How long a new subscriber's keys wait for its first replica. Kubernetes gives a rollout ten minutes to pull and start an image.
+/// Without a limit, a rollout that was abandoned would stop those keys for good.
+const AWAITED_FOR: Duration = Duration::from_mins(15);
+
+/// Gives each subscriber that is new to an existing consumer its `since`, and the time until which it is awaited.
 pub(crate) async fn dated(
     broker: &Broker,
     declaration: &Declaration,
@@ -18,6 +26,8 @@ pub(crate) async fn dated(
     installed: &Installed,
 ) -> anyhow::Result<Declaration> {
     let (mut dated, mut added) = (declaration.clone(), subscribers::added(declaration, live));
+    let until = Timestamp::from_offset(clock::now().as_offset() + AWAITED_FOR);
+    await_returning(&mut dated, live, installed, until);
     if added.is_empty() {
         return Ok(dated);
     }
@@ -29,16 +39,30 @@ pub(crate) async fn dated(
         let since = infos.iter().find(|info| info.name == added.service).map_or(1, first_undelivered);
         if let Some(config) = dated.consumers.get_mut(&added.service) {
             added.set_since(config, since);
+            subscribers::await_until(config, &added.name, until);
         }
     }
     Ok(dated)
+}
+
+/// Awaits the subscribers that a consumer has only kept, and that the files have again, as in a second attempt at a rollout.
+fn await_returning(declaration: &mut Declaration, live: &Live, installed: &Installed, until: Timestamp) {
+    for (service, config) in &mut declaration.consumers {
+        let declared = live.consumers.get(service).map(DeclaredSubscriber::all).unwrap_or_default();
+        let applied = subscribers::last_applied(service, live, installed);
+        for name in DeclaredSubscriber::all(config).keys() {
+            if declared.contains_key(name) && !applied.contains_key(name) {
+                subscribers::await_until(config, name, until);
+            }
+        }
+    }
 }
 
 /// Returns once no replica delivers by the declarations of `before`. A replica may rightly have acknowledged events without the
 /// new subscribers until then, so their `since` moves past those.
 pub(crate) async fn take_effect(broker: &Broker, applied: &Declaration, before: &Live) -> anyhow::Result<()> {
     let added = subscribers::added(applied, before);
-    if added.is_empty() {
+    if added.is_empty() && !subscribers::begins_to_await(applied, before) {
         return Ok(());
     }
     tokio::time::sleep(DECLARATIONS_AGE_MAX).await;

@@ -2,7 +2,7 @@
 //! I/O.
 
 use envelope::Timestamp;
-use nats_rules::{SUBSCRIBER_PREFIX, limit, list};
+use nats_rules::{AWAITED_PREFIX, SUBSCRIBER_PREFIX, limit, list};
 use project::nats::Config;
 use serde_json::Value;
 
@@ -41,6 +41,10 @@ fn normalised(config: &Config) -> Config {
     let mut subscribers = Config::new();
     if let Some(metadata) = config.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.retain(|key, value| {
+            if key.starts_with(AWAITED_PREFIX) {
+                subscribers.insert(key.clone(), value.take());
+                return false;
+            }
             let entry = value.as_str().filter(|_| key.starts_with(SUBSCRIBER_PREFIX));
             let Some(entry) = entry.and_then(|text| serde_json::from_str::<Config>(text).ok()) else { return true };
             subscribers.insert(key.clone(), entry.into());

@@ -3,17 +3,23 @@
 //! A rollback applies older files, and so looks like a removal. A subscriber therefore stays declared, with its filters, until it
 //! is retired.
 
+mod edits;
+
+use std::collections::BTreeMap;
 use std::fmt;
 
 use cli_base::output::Escaped;
+use client::declarations::Installed;
 use client::services::should_answer;
 use contracts::catalogue::{Reaction, ServiceEntry};
-use nats_rules::{DeclaredSubscriber, SUBSCRIBER_PREFIX, covers, list, text};
-use project::nats::{Config, Declaration};
+use envelope::Timestamp;
+use nats_rules::{AWAITED_PREFIX, DeclaredSubscriber, KeyOrder, SUBSCRIBER_PREFIX, covers, list, text};
+use project::nats::{AssetKind, Config, Declaration};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::plan::Live;
+pub use edits::{UnsafeEdit, unsafe_edits};
 
 /// A subscriber that stays declared although the files do not have it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -48,11 +54,18 @@ pub(crate) fn derive(config: &mut Config, entry: Option<&ServiceEntry>) {
     }
 }
 
-/// Adds what the server has and no file can: each subscriber's `since`, and the subscribers that the files lack.
+/// Adds what the server has and no file can: each subscriber's `since`, until when it is awaited, and the subscribers that the
+/// files lack. Those are no longer awaited, so a rollback releases the keys that wait for them.
 pub(crate) fn merged(mut declaration: Declaration, live: &Live) -> Declaration {
+    let kept = kept(&declaration, live);
     for (service, config) in declaration.consumers.iter_mut().filter(|(_, config)| has_runtime(config)) {
         let mut wanted = DeclaredSubscriber::all(config);
-        for (name, living) in live.consumers.get(service).map(DeclaredSubscriber::all).unwrap_or_default() {
+        let Some(consumer) = live.consumers.get(service) else { continue };
+        for (name, living) in DeclaredSubscriber::all(consumer) {
+            let is_kept = kept.iter().any(|kept| kept.service == *service && kept.subscriber == name);
+            if !is_kept && let Some(until) = awaited_until(config, &name).or_else(|| awaited_until(consumer, &name)) {
+                set_metadata(config, format!("{AWAITED_PREFIX}{name}"), until);
+            }
             match wanted.remove(&name) {
                 Some(wanted) if wanted.event == living.event => {
                     insert(config, &name, &DeclaredSubscriber { since: living.since, ..wanted });
@@ -95,6 +108,38 @@ pub(crate) fn added(declaration: &Declaration, live: &Live) -> Vec<Added> {
         }
     }
     added
+}
+
+/// The subscribers of the files that were last applied to a consumer, without those that it only keeps. If that is not on record,
+/// all that it declares.
+pub(crate) fn last_applied(service: &str, live: &Live, installed: &Installed) -> BTreeMap<String, DeclaredSubscriber> {
+    let mut declared = live.consumers.get(service).map(DeclaredSubscriber::all).unwrap_or_default();
+    let file = installed.owner_of(AssetKind::Consumer, service).and_then(|record| record.nats.consumers.get(service));
+    if let Some(applied) = file.map(DeclaredSubscriber::all).filter(|applied| !applied.is_empty()) {
+        declared.retain(|name, _| applied.contains_key(name));
+    }
+    declared
+}
+
+/// Gives a subscriber its place in the key order until a time, whether or not a replica has it.
+pub(crate) fn await_until(config: &mut Config, name: &str, until: Timestamp) {
+    if KeyOrder::of(config).includes(name) {
+        set_metadata(config, format!("{AWAITED_PREFIX}{name}"), until.to_string().into());
+    }
+}
+
+/// Whether the declaration awaits a subscriber that its existing consumer does not await yet.
+pub(crate) fn begins_to_await(declaration: &Declaration, live: &Live) -> bool {
+    declaration.consumers.iter().any(|(service, config)| {
+        let Some(living) = live.consumers.get(service) else { return false };
+        let is_new =
+            |name: &String| awaited_until(config, name).is_some_and(|until| Some(until) != awaited_until(living, name));
+        DeclaredSubscriber::all(config).keys().any(is_new)
+    })
+}
+
+fn awaited_until(config: &Config, name: &str) -> Option<Value> {
+    config.get("metadata")?.get(format!("{AWAITED_PREFIX}{name}")).cloned()
 }
 
 impl Added {
@@ -140,19 +185,25 @@ fn has_runtime(config: &Config) -> bool {
 }
 
 fn insert(config: &mut Config, name: &str, subscriber: &DeclaredSubscriber) {
+    set_metadata(config, format!("{SUBSCRIBER_PREFIX}{name}"), subscriber.to_value());
+}
+
+fn set_metadata(config: &mut Config, key: String, value: Value) {
     let metadata = config.entry("metadata").or_insert(Value::Null);
     if metadata.is_null() {
         *metadata = json!({});
     }
     // Metadata of another type is refused with the plan.
     if let Some(metadata) = metadata.as_object_mut() {
-        metadata.insert(format!("{SUBSCRIBER_PREFIX}{name}"), subscriber.to_value());
+        metadata.insert(key, value);
     }
 }
 
 fn remove_where(config: &mut Config, is_removed: impl Fn(&str) -> bool) {
     if let Some(metadata) = config.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.retain(|key, _| !key.strip_prefix(SUBSCRIBER_PREFIX).is_some_and(&is_removed));
+        for prefix in [SUBSCRIBER_PREFIX, AWAITED_PREFIX] {
+            metadata.retain(|key, _| !key.strip_prefix(prefix).is_some_and(&is_removed));
+        }
     }
 }
 

@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use async_nats::jetstream::consumer::Config;
-use nats_rules::{DECLARATIONS_AGE_MAX, DeclaredSubscriber, KeyOrder, covers};
+use envelope::Timestamp;
+use nats_rules::{AWAITED_PREFIX, DECLARATIONS_AGE_MAX, DeclaredSubscriber, KeyOrder, covers};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::durable::{as_json, filters};
-use crate::delivery::{Delivery, Inbox, Registry};
+use crate::delivery::{DeclaredOrder, Delivery, Inbox, Registry};
 use crate::nats::{Broker, STREAM};
 
 /// How often the declarations are read while no message arrives. The order setting also concerns parked deliveries.
@@ -31,6 +32,12 @@ const RETRY_AFTER: Duration = Duration::from_millis(250);
 /// The subscribers that a consumer declares, by name.
 pub(crate) fn declared_subscribers(config: &Config) -> BTreeMap<String, DeclaredSubscriber> {
     DeclaredSubscriber::all(&as_json(config))
+}
+
+/// Whether the rollout that adds a subscriber still has time to start its first replica.
+fn is_awaited(config: &Config, subscriber: &str, now: Timestamp) -> bool {
+    let until = config.metadata.get(&format!("{AWAITED_PREFIX}{subscriber}"));
+    until.and_then(|until| Timestamp::from_rfc3339(until).ok()).is_some_and(|until| now < until)
 }
 
 /// The result of one read.
@@ -146,10 +153,14 @@ impl<I: Inbox> Reader<I> {
     }
 
     async fn adopt(&self, config: &Config, valid_until: Instant) {
-        if I::QUEUES {
-            self.delivery.order_setting.declare(KeyOrder::of(&as_json(config))).await;
-        }
         let absent = self.registry.absent(&declared_subscribers(config));
+        if I::QUEUES {
+            let now = self.delivery.context.clock.now();
+            let names = absent.iter().map(|subscriber| subscriber.name());
+            let awaited = names.filter(|name| is_awaited(config, name, now)).collect();
+            let key_order = KeyOrder::of(&as_json(config));
+            self.delivery.order_setting.declare(DeclaredOrder { key_order, awaited }).await;
+        }
         let filters = filters(config).into_iter().map(str::to_owned).collect();
         let before =
             self.publish.send_replace(Some(Arc::new(Declared { absent: absent.clone(), filters, valid_until })));

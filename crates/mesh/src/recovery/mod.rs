@@ -304,7 +304,7 @@ impl Recovery {
         let inbox = SqlInbox::new(database.clone(), Arc::clone(&self.context));
         let delivery = Delivery::new(inbox, Arc::clone(&self.context), self.newer_version_wait).paced(true);
         // The retry of a subscriber that has opted out of the key's order must not hold back the others.
-        delivery.order_setting.mark_as_stored(subscribers.key_order.clone());
+        delivery.order_setting.mark_as_stored(subscribers.key_order.clone().into());
         let fence = Arc::new(fence);
         Redoer {
             acts: LostActs::new(database.clone(), Arc::clone(&self.context), Arc::clone(&fence), self.sagas.clone()),

@@ -1,7 +1,5 @@
 //! Tests how declared subscribers are merged and retired.
 
-use std::collections::BTreeMap;
-
 use super::*;
 
 /// A consumer with these filters, and with a subscriber for each name and event.
@@ -80,4 +78,36 @@ fn retiring_removes_only_a_filter_that_nothing_needs_and_never_the_last() {
     assert_eq!(retired(shared, None).1, consumer(&[b, c], &[("count", "a.b")]));
     let (removed, last) = retired(consumer(&[b], &[("book", "a.b")]), None);
     assert_eq!((removed.len(), Value::from(last)), (0, json!({ "filter_subjects": [b], "metadata": {} })));
+}
+
+#[test]
+fn a_subscriber_is_awaited_until_the_files_lack_it_or_it_is_retired() {
+    let both = [("book", "a.b"), ("mail", "a.c")];
+    let mut live = consumer(&[], &both);
+    live["metadata"]["mesh.awaited.mail"] = json!("2030-01-01T00:00:00.000Z");
+    for (of_file, is_awaited) in [(&both[..], true), (&both[..1], false)] {
+        let (declaration, live) = ledger(consumer(&[], of_file), live.clone());
+        assert_eq!(awaited_until(&merged(declaration, &live).consumers["ledger"], "mail").is_some(), is_awaited);
+    }
+    for (before, is_new) in [(consumer(&[], &both), true), (live.clone(), false)] {
+        let (declaration, before) = ledger(live.clone(), before);
+        assert_eq!(begins_to_await(&declaration, &before), is_new);
+    }
+    retire(&mut live, "mail", None);
+    assert_eq!(live, consumer(&[], &both[..1]));
+}
+
+#[test]
+fn a_move_is_unsafe_and_so_is_a_rename_that_is_not_listed_as_a_replacement() {
+    let count = |subscribers: &[(&str, &str)], replaced: &str| {
+        let mut file = consumer(&[], subscribers);
+        file["metadata"]["mesh.replaced"] = json!(replaced);
+        let (declaration, live) = ledger(file, consumer(&[], &[("book", "a.b"), ("count", "a.b")]));
+        unsafe_edits(&declaration, &live, &Installed::default()).len()
+    };
+    assert_eq!(count(&[("count", "a.b"), ("reserve", "a.b")], ""), 1);
+    assert_eq!(count(&[("count", "a.b"), ("reserve", "a.b")], "mail, book"), 0);
+    assert_eq!(count(&[("count", "a.b"), ("book", "a.c")], "book"), 1);
+    assert_eq!(count(&[("count", "a.b"), ("reserve", "a.c")], ""), 0);
+    assert_eq!(count(&[("count", "a.b"), ("book", "a.b"), ("mail", "a.b")], ""), 0);
 }

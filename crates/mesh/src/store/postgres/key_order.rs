@@ -1,7 +1,7 @@
 //! Keeps `mesh.subscriber.keeps_key_order` equal to the service's setting. `mesh.earlier_of_key` enforces the order by it.
 //!
-//! Each replica confirms its own subscribers again and again. One that nobody confirms is in no running build, and is taken out
-//! of the order: its deliveries cannot run, and would hold back their keys for good.
+//! Each replica confirms its own subscribers again and again, and those that a rollout is about to bring. One that nobody confirms
+//! is taken out of the order: its deliveries cannot run, and would hold back their keys for good.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use super::SqlInbox;
 use crate::base::patience;
-use crate::delivery::{OrderSetting, Outage};
+use crate::delivery::{DeclaredOrder, OrderSetting, Outage};
 
 const CONFIRM_EVERY: Duration = Duration::from_secs(3);
 
@@ -34,7 +34,7 @@ pub(super) async fn keep(inbox: &SqlInbox, subscribers: &[&'static str], setting
             None => Duration::MAX,
             Some(order) => match store(inbox, subscribers, &order, &mut confirmations).await {
                 Ok(()) => {
-                    let pause = if order.is_across_subscribers { CONFIRM_EVERY } else { Duration::MAX };
+                    let pause = if order.key_order.is_across_subscribers { CONFIRM_EVERY } else { Duration::MAX };
                     setting.mark_as_stored(order);
                     pause
                 }
@@ -52,10 +52,10 @@ pub(super) async fn keep(inbox: &SqlInbox, subscribers: &[&'static str], setting
 async fn store(
     inbox: &SqlInbox,
     subscribers: &[&'static str],
-    order: &KeyOrder,
+    DeclaredOrder { key_order: order, awaited }: &DeclaredOrder,
     confirmations: &mut u32,
 ) -> Result<(), Outage> {
-    let included: Vec<&str> = subscribers.iter().copied().filter(|name| order.includes(name)).collect();
+    let included: Vec<&str> = subscribers.iter().chain(awaited).copied().filter(|name| order.includes(name)).collect();
     let began = Instant::now();
     if !included.is_empty() {
         inbox.ask(confirm(&inbox.pool, &included)).await?;

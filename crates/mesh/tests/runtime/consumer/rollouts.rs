@@ -63,16 +63,29 @@ async fn a_new_subscriber_gets_every_event_across_a_rollout_a_rollback_and_a_sec
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_subscriber_keeps_its_place_in_the_order_until_no_replica_has_it() {
+async fn a_subscriber_has_its_place_in_the_order_while_it_is_awaited_or_a_replica_has_it() {
     let world = ledger::start(json!({ "metadata": { "mesh.key_order": "across_subscribers" } })).await;
-    ledger::reconfigure(&world.jetstream().await, |config| declare(config, "cancel", "answered")).await;
+    let await_until = async |time: &str| {
+        ledger::reconfigure(&world.jetstream().await, |config| {
+            declare(config, "cancel", "answered");
+            config.metadata.insert("mesh.awaited.cancel".to_owned(), time.to_owned());
+        })
+        .await;
+    };
+    await_until("2999-01-01T00:00:00Z").await;
+    let old = world.run(old_build()).await;
+    publish(&world, 1, (1, 3)).await;
+    world.until_acknowledged(3).await;
+    assert_eq!(handled(&world, 1, &["confirm"]).await, [1], "no replica has had it yet");
+    old.stop().await.unwrap();
+
+    await_until("2001-01-01T00:00:00Z").await;
     let new = world.run(old_build().subscribe(Cancel)).await;
-    publish(&world, 1, (1, 2)).await;
-    world.until_acknowledged(2).await;
+    expect(&world, 1, &["confirm", "cancel"], 1..=3).await;
     new.stop().await.unwrap();
 
     let old = world.run(old_build()).await;
-    publish(&world, 1, (3, 5)).await;
+    publish(&world, 1, (4, 5)).await;
     world.until_acknowledged(5).await;
     assert_eq!(handled(&world, 1, &["confirm", "cancel"]).await, [1, 2, 3], "a replica may still have it");
     execute(world.pool(), "update mesh.subscriber set seen_at = '-infinity' where name = 'cancel'").await;
