@@ -6,6 +6,7 @@
 mod catalogue;
 mod describe;
 mod flows;
+mod handlers;
 mod helm;
 mod library;
 mod names;
@@ -56,6 +57,13 @@ pub struct SyncFiles {
     /// Remove the files of a service that mesh.toml no longer lists, including its released schemas; may be repeated
     #[arg(long, value_name = "SERVICE", conflicts_with = "check")]
     remove: Vec<String>,
+    /// Give up the stored name of a subscriber, call, step, saga or operation, because it was never deployed or what replaces it
+    /// does other work; may be repeated
+    #[arg(long, value_name = "SERVICE/NAME", conflicts_with = "check")]
+    replace: Vec<String>,
+    /// Whether an edit of a handler that is unsafe to deploy gets only a warning. The next `sync` still refuses it.
+    #[arg(skip)]
+    is_local: bool,
     /// Whether some services are not asked, and keep their files.
     #[arg(skip)]
     is_partial: bool,
@@ -84,7 +92,13 @@ impl SyncFiles {
         Ok(Outcome::from_answer(report.written || (report.changes.is_empty() && report.leftovers.is_empty())))
     }
 
-    pub(crate) async fn of(&self, project: &Project) -> anyhow::Result<Report> {
+    /// The options of a sync that another command runs in passing, while the code is still being written.
+    pub(crate) fn local() -> Self {
+        Self { is_local: true, ..Self::default() }
+    }
+
+    /// Like [`Self::run`], without printing the report.
+    pub async fn of(&self, project: &Project) -> anyhow::Result<Report> {
         let launches =
             if self.no_build { programs::find(project).await? } else { programs::build_binaries(project).await? };
         let _lock = lock(project).await;
@@ -95,7 +109,7 @@ impl SyncFiles {
     /// Syncs only these services on a library, for `dev`.
     pub async fn of_libraries(project: &Project, asked: Vec<&Service>, build: bool) -> anyhow::Result<Report> {
         let _lock = lock(project).await;
-        let options = Self { no_build: !build, is_partial: true, ..Self::default() };
+        let options = Self { no_build: !build, is_partial: true, ..Self::local() };
         options.with_libraries(project, Vec::new(), asked).await
     }
 
@@ -162,6 +176,7 @@ impl SyncFiles {
         }
         notes.extend(names::check(&plan, project, services, &entries)?);
         nats::plan(&mut plan, project, services, &entries)?;
+        notes.extend(handlers::plan(&mut plan, project, services, &schemas, self)?);
         sidecar::plan(&mut plan, project, &entries, &schemas)?;
         for (path, text) in types::modules(&plan, project, services)? {
             plan.set_text(path, text)?;

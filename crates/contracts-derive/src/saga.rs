@@ -4,6 +4,7 @@ mod arguments;
 
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote, quote_spanned};
+use syn::ext::IdentExt;
 use syn::spanned::Spanned;
 use syn::{Error, FnArg, ImplItem, ItemImpl, Meta, Result, ReturnType, Signature, Type};
 
@@ -122,8 +123,9 @@ fn step(state: &Type, method: &Signature, arguments: &StepArguments, event: &Typ
     let name = arguments.name.as_ref().map_or(derived_name, |name| quote!(#name));
     let publishes = arguments.publishes.as_ref().map_or(quote!(::mesh::publishes![]), |events| quote!(#events));
     let key = arguments.key.iter().map(|field| {
+        let field_name = field.unraw().to_string();
         quote! {
-            const IS_KEYED_BY_FIELD: bool = true;
+            const KEY_FIELD: ::std::option::Option<&'static str> = ::std::option::Option::Some(#field_name);
             fn key(event: &#event) -> ::std::string::String {
                 ::std::string::ToString::to_string(&event.#field)
             }

@@ -56,6 +56,12 @@ pub struct SubscriberDescription {
     /// The schema of the Rust type that it reads the body into, when the type has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reads: Option<Value>,
+    /// The saga whose step it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub saga: Option<String>,
+    /// The field by which such a step selects its state, instead of the event's key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub saga_key: Option<String>,
 }
 
 /// One major version of one event.

@@ -55,6 +55,10 @@ pub(super) fn describe(name: &str, declared: Subscribers, events: Vec<EventDescr
         (described.name, described.hears) = (subscriber.name, subscriber.event.to_string());
         (described.lifts, described.at_most_per_key) = (subscriber.older_majors, subscriber.at_most_per_key);
         described.publishes = Some(names(&subscriber.publishes));
+        if let Some(step) = subscriber.step {
+            described.saga = Some(step.saga);
+            described.saga_key = step.key;
+        }
         service.subscribers.push(described);
     }
     for (name, events) in declared.publishers {

@@ -1,6 +1,7 @@
 //! Tests `sync` on the descriptions of two services, edited to simulate changes to their code.
 
 mod hand_written;
+mod handlers;
 mod key_order;
 mod roles;
 
@@ -70,6 +71,13 @@ impl Travel {
         paths.into_iter().map(|path| (path.clone(), fs::read(path).unwrap())).collect()
     }
 
+    /// Gives `flights` a subscriber of another event in place of its only one.
+    fn consume_cancellations(&mut self) {
+        let subscriber = &mut self.code[0]["subscribers"][0];
+        subscriber["name"] = json!("rebook-flight");
+        subscriber["hears"] = json!("trips.trip_cancelled.v1");
+    }
+
     /// The description of `TripRequested`.
     fn requested(&mut self) -> &mut Value {
         &mut self.code[1]["events"][0]
@@ -89,7 +97,7 @@ fn generated_files_pass_the_check_and_sync_is_idempotent() {
 #[test]
 fn a_check_names_the_files_and_writes_none() {
     let mut travel = Travel::synced();
-    travel.code[0]["subscribers"][0]["hears"] = json!("trips.trip_cancelled.v1");
+    travel.consume_cancellations();
     let before = travel.files();
     let differing = travel.run(&SyncFiles { check: true, ..SyncFiles::default() }).unwrap();
     assert!(differing.contains(&"nats/consumers/flights.json".to_owned()), "{differing:?}");
@@ -232,7 +240,9 @@ fn hand_written_entries_stay_and_get_their_consumer_and_user() {
     let trips = &mut travel.code[1];
     (trips["events"], trips["actions"], trips["flows"]) = (json!([]), json!([]), json!([]));
     trips["subscribers"][0]["publishes"] = Value::Null;
-    assert_eq!(travel.sync().unwrap(), ["contracts/asyncapi.json", "nats/consumers/audit.json", "nats/users.json"]);
+    let changed =
+        ["contracts/asyncapi.json", "contracts/handlers.lock.json", "nats/consumers/audit.json", "nats/users.json"];
+    assert_eq!(travel.sync().unwrap(), changed);
     assert_eq!(travel.json("nats/consumers/audit.json")["filter_subjects"], json!(["evt.trips.trip_cancelled.v1.*"]));
     assert_eq!(travel.json("nats/users.json")["users"][2]["name"], "audit");
 }
@@ -281,7 +291,7 @@ fn the_output_of_nats_consumer_info_keeps_its_settings_and_follows_the_code() {
 
     travel.write(stream, r#"{ "config": { "name": "EVT", "num_replicas": 3 }, "state": {} }"#);
     travel.code[0]["buckets"] = json!(["dead_flights"]);
-    travel.code[0]["subscribers"][0]["hears"] = json!("trips.trip_cancelled.v1");
+    travel.consume_cancellations();
     travel.sync().unwrap();
     assert_eq!(travel.json("nats/buckets/dead_flights.json")["num_replicas"], 3);
     let config = travel.json(consumer);

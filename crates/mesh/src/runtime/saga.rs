@@ -2,6 +2,8 @@
 
 use std::marker::PhantomData;
 
+use contracts::description::SubscriberDescription;
+
 use super::fields;
 use super::service::Service;
 use crate::delivery::Registry;
@@ -18,6 +20,17 @@ impl Service {
         self.sagas.push(SagaOutline::of::<S>());
         self.declared.mistakes.extend(fields::mistake(&format!("the saga {}", S::NAME), S::PERSONAL, fields::of::<S>));
         self
+    }
+
+    /// Adds the saga and the key to the description of each step.
+    pub(super) fn describe_steps(&self, subscribers: &mut [SubscriberDescription]) {
+        for saga in &self.sagas {
+            for step in &saga.steps {
+                let Some(described) = subscribers.iter_mut().find(|it| it.name == step.subscriber) else { continue };
+                described.saga = Some(saga.name.to_owned());
+                described.saga_key = step.key_field.map(str::to_owned);
+            }
+        }
     }
 
     /// Finds a name that two sagas share, which would mix up their states.

@@ -36,7 +36,7 @@ fn a_new_project_has_the_setting_and_so_do_its_later_services_with_a_database() 
 fn an_existing_file_keeps_its_setting_and_a_project_without_it_stays_so() {
     let mut travel = Travel::synced();
     travel.edit(FLIGHTS, |config| config["metadata"] = json!({ "mesh.order": "across_replicas" }));
-    travel.code[0]["subscribers"][0]["hears"] = json!("trips.trip_cancelled.v1");
+    travel.consume_cancellations();
     assert!(travel.sync().unwrap().contains(&FLIGHTS.to_owned()));
     assert_eq!([travel.key_order(FLIGHTS), travel.key_order(TRIPS)], [Value::Null, json!("across_subscribers")]);
     assert_eq!(travel.key_order_of_new(TRIPS), Value::Null);

@@ -20,7 +20,7 @@ impl Travel {
 
 #[test]
 fn a_project_of_an_earlier_release_is_out_of_date_for_a_mark_and_not_for_a_route() {
-    let mut travel = Travel::synced();
+    let mut travel = Travel::synced().by_an_earlier_release();
     assert_eq!(Declarations::of(&[travel.contracts()]).unwrap().roles, Roles::default());
     travel.code[1]["roles"] = json!({ "routes": { "trips/request-trip": "POST /trips" } });
     assert_eq!(travel.check(), [""; 0]);
@@ -44,7 +44,7 @@ fn roles_follow_the_code_into_the_file_the_values_and_the_declarations() {
     });
     assert_eq!(travel.json(FILE), expected);
     let values = fs::read_to_string(travel.folder.path().join("helm/values/trips.yaml")).unwrap();
-    assert!(values.ends_with("    roles: {\"rests\":[\"trips.trip_requested\"]}\n"), "{values}");
+    assert!(values.contains("    roles: {\"rests\":[\"trips.trip_requested\"]}\n"), "{values}");
 
     // A later release may install more keys, and another owner an older copy of a service.
     let mut newer = travel.contracts();

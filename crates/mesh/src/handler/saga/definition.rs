@@ -71,8 +71,8 @@ pub trait Step: Send + Sync + 'static {
     const NAME: &'static str;
     /// The events that it may publish or schedule.
     const PUBLISHES: Publishes;
-    /// Whether [`Step::key`] is another field than the event's key.
-    const IS_KEYED_BY_FIELD: bool = false;
+    /// The field that [`Step::key`] reads instead of the event's key.
+    const KEY_FIELD: Option<&'static str> = None;
 
     /// The key of the state that an event concerns.
     fn key(event: &Self::Event) -> String {

@@ -16,7 +16,7 @@ pub(crate) struct SagaOutline {
 #[derive(Clone)]
 pub(crate) struct StepOutline {
     pub(crate) subscriber: &'static str,
-    pub(crate) is_keyed_by_field: bool,
+    pub(crate) key_field: Option<&'static str>,
     /// Finds the key of the state that a message concerns; `None` if the step cannot read the message.
     pub(crate) key: &'static (dyn Fn(&RawMessage) -> Option<String> + Send + Sync),
 }
@@ -29,7 +29,7 @@ impl SagaOutline {
 
     /// The names of the steps that find a state by another field than their event's key.
     pub(crate) fn keyed_by_field(&self) -> Vec<&'static str> {
-        self.steps.iter().filter(|step| step.is_keyed_by_field).map(|step| step.subscriber).collect()
+        self.steps.iter().filter(|step| step.key_field.is_some()).map(|step| step.subscriber).collect()
     }
 
     pub(crate) fn of<S: Saga>() -> Self {
@@ -41,7 +41,7 @@ impl SagaOutline {
 
     fn add<T: Step>(&mut self) {
         let key = &|raw: &RawMessage| envelope::decode(raw).ok().map(|(_, event)| T::key(&event));
-        self.steps.push(StepOutline { subscriber: T::NAME, is_keyed_by_field: T::IS_KEYED_BY_FIELD, key });
+        self.steps.push(StepOutline { subscriber: T::NAME, key_field: T::KEY_FIELD, key });
     }
 }
 

@@ -197,7 +197,7 @@ pub(crate) fn step_outline(subscriber: &RemoteSubscriber, field: Option<&'static
         is_read.then(|| key_of(&metadata, &raw.data(), field).ok()).flatten()
     };
     // A service's definition lives as long as the process.
-    StepOutline { subscriber: subscriber.name, is_keyed_by_field: field.is_some(), key: Box::leak(Box::new(key)) }
+    StepOutline { subscriber: subscriber.name, key_field: field, key: Box::leak(Box::new(key)) }
 }
 
 /// The key of the state that an event concerns.

@@ -1,6 +1,7 @@
 //! Tests services in other languages behind `meshctl relay`: the example, services on a library, and a scripted program.
 
 mod declared;
+mod edits;
 mod libraries;
 mod notes;
 mod programs;

@@ -270,10 +270,10 @@ async fn sync_follows_the_subscribers_file() {
     let copy = project.root.join("apps/notes/event-schemas/orders_order_created_v1.json");
     project.replace("apps/notes/subscribers.toml", "event = \"notes.note_requested", "event = \"orders.order_created");
     project.expect(1, "sync --check").await;
-    project.expect(0, "sync").await;
+    project.expect(0, "sync --replace notes/take-note").await;
     assert!(copy.exists() && !read("nats/consumers/notes.json").contains("note_requested"));
     project.replace("apps/notes/subscribers.toml", "orders.order_created", "orders.order_cancelled");
-    project.expect(0, "sync").await;
+    project.expect(0, "sync --replace notes/take-note").await;
     assert!(!copy.exists());
     project.replace("apps/notes/subscribers.toml", "notes.note_taken", "notes.note_lost");
     for (line, problem) in [

@@ -104,9 +104,11 @@ async fn dev_reloads_changed_code_and_outlives_broken_code() {
     let pool = PgPool::connect(dev.recorded(0)["database_url"].as_str().unwrap()).await.unwrap();
     execute(&pool, r#"select mesh.publish('clock.ticked.v1', 'a', '{"id": "a"}'::jsonb, emitter => 'tick')"#).await;
     until(&pool, "select count(*) from mesh.inbox", 1).await;
+    dev.project.expect(0, "sync --check").await;
     dev.project.replace("clock.py", "\"listen\"", "\"renamed\"");
     dev.until_logged("clock/listen is retired", 1).await;
-    dev.project.expect(0, "sync --check").await;
+    dev.until_logged("`meshctl sync --replace clock/listen`", 1).await;
+    dev.project.expect(1, "sync --check").await;
     assert!(dev.process.shutdown(PATIENCE).await.success());
 }
 

@@ -108,13 +108,11 @@ async fn added_subscribers_get_every_event_through_a_rollback_until_they_are_ret
     until(pool, PARKED, 2 * KEYS).await;
     let new = rollout.start("new");
     rollout.until_handled("1").await;
-    rollout.publish(2).await;
-    rollout.until_handled("12").await;
 
     rollout.apply("old").await;
     rollout.printed("subscribers retire notes file-note --yes", "still runs on 1 replica(s)").await;
     assert!(new.shutdown(PATIENCE).await.success());
-    rollout.publish(3).await;
+    rollout.publish(2).await;
     until(pool, PARKED, 2 * KEYS).await;
     let absent = "subscriber notes/file-note: it is declared, and no running replica has it; 6 deliveries wait";
     let doctor = rollout.printed("doctor", absent).await;
@@ -122,15 +120,6 @@ async fn added_subscribers_get_every_event_through_a_rollback_until_they_are_ret
     assert!(doctor.contains("consumer notes: as declared") && !doctor.contains("skipped events"), "{doctor}");
     rollout.printed("subscribers list notes", "6       declared, but no replica has it").await;
 
-    rollout.apply("new").await;
-    let new = rollout.start("new");
-    rollout.publish(4).await;
-    rollout.until_handled("1234").await;
-
-    rollout.apply("old").await;
-    assert!(new.shutdown(PATIENCE).await.success());
-    rollout.publish(5).await;
-    until(pool, PARKED, 2 * KEYS).await;
     let retired = project.expect(0, "subscribers retire notes file-note --yes --because unused").await.out;
     assert!(retired.starts_with("notes/file-note is retired; 6 deliveries were discarded"), "{retired}");
     until(

@@ -166,7 +166,7 @@ impl Probe {
     }
 }
 
-fn reserve_port() -> TcpSocket {
+pub(crate) fn reserve_port() -> TcpSocket {
     let port = TcpSocket::new_v4().unwrap();
     port.set_reuseaddr(true).unwrap();
     port.bind(([127, 0, 0, 1], 0).into()).unwrap();
