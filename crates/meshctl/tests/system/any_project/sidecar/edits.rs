@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::{execute, until};
 use site::{Code, Replica, Site};
 
-const ORDER_EVERY: Duration = Duration::from_millis(500);
+const ORDER_EVERY: Duration = Duration::from_secs(1);
 
 /// Publishes the three events of a new order.
 const ORDER: &str = "
