@@ -6,6 +6,7 @@
 mod changes;
 mod event;
 mod foreign;
+mod ignored;
 mod init;
 mod library;
 mod lookup;
@@ -68,7 +69,7 @@ impl New {
         };
         let mut report = changes.write()?;
         if !self.no_sync {
-            let synced = SyncFiles::default().of(&Project::load(&report.root)?).await;
+            let synced = SyncFiles::local().of(&Project::load(&report.root)?).await;
             report.synced =
                 Some(synced.context("the code is written, and not yet declared: run `meshctl sync` again")?);
         }
