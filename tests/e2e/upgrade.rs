@@ -4,6 +4,7 @@
 //! `cargo xtask released data COMMIT`.
 
 mod projects;
+mod repairs;
 mod tools;
 
 use std::collections::BTreeMap;
@@ -16,8 +17,7 @@ use acceptance::shop::{Bed, End, Flow, Forged, Request, Service, Shop, ShopBuild
 use anyhow::{Context, Result, ensure};
 use async_nats::jetstream;
 use async_nats::jetstream::consumer::PullConsumer;
-use futures_util::StreamExt;
-use futures_util::future::try_join_all;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use meshctl::outcome::Outcome;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -35,6 +35,8 @@ const CLIENTS: &str = "clients.json";
 const WITHOUT_TOOLS: &str = "b4f7d95";
 /// The releases from before sagas, the sidecar and recorded requests.
 const WITHOUT_PROJECTS: [&str; 2] = [WITHOUT_TOOLS, "251450b"];
+/// The releases from before an operator's acts and links between flows.
+const WITHOUT_REPAIRS: [&str; 4] = [WITHOUT_TOOLS, "251450b", "dde6a15", "2204bfe"];
 
 /// The state of the clients and the mail server when the release stopped.
 #[derive(Serialize, Deserialize)]
@@ -68,10 +70,13 @@ fn what_a_release_stored_opens_whole_and_its_unfinished_work_is_done_once() -> R
             let tools = async { if release.ends_with(WITHOUT_TOOLS) { Ok(()) } else { tools::check(release).await } };
             let sidecars =
                 async { if has_projects(release) { projects::check_sidecars(release).await } else { Ok(()) } };
-            tokio::try_join!(upgrade(release), tools, sidecars)
+            let has_repairs = !WITHOUT_REPAIRS.iter().any(|commit| release.ends_with(commit));
+            let repairs = async { if has_repairs { repairs::check(release).await } else { Ok(()) } };
+            tokio::try_join!(upgrade(release), tools, sidecars, repairs)
                 .with_context(|| format!("the upgrade from {}", release.display()))
         });
-        try_join_all(checks).await.map(drop)
+        // Each check runs about ten programs, so all of them at once would starve each other on two cores.
+        stream::iter(checks).buffer_unordered(2).try_collect().await
     })
 }
 
@@ -231,5 +236,6 @@ async fn record(checkout: &Path, folder: &Path) -> Result<()> {
     shop.forget_logs();
     fs::write(folder.join(CLIENTS), serde_json::to_string_pretty(&clients)? + "\n")?;
     recorder.save(folder).await?;
+    repairs::record(checkout, folder).await?;
     projects::record(checkout, folder).await
 }

@@ -12,7 +12,7 @@ use sqlx::PgPool;
 use testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions, Program, scratch, wait};
 use tokio::process::Command;
 
-use super::tools::{LIMIT, MESHCTL, client, ensure_includes, output};
+use super::tools::{LIMIT, MESHCTL, client, ensure_includes, output, unpack};
 
 /// The release's example in TypeScript and Python without a library, and its own graph of it.
 const SIDECARS: &str = "sidecars.tar.gz";
@@ -55,8 +55,7 @@ async fn record_sidecars(checkout: &Path, folder: &Path) -> Result<()> {
 
 /// Today's `meshctl` derives the same contracts from the release's `subscribers.toml` files and schemas.
 pub(super) async fn check_sidecars(release: &Path) -> Result<()> {
-    let files = scratch::dir("sidecars")?;
-    output(Command::new("tar").arg("-xzf").arg(release.join(SIDECARS)).arg("-C").arg(files.path())).await?;
+    let files = unpack(&release.join(SIDECARS)).await?;
     let meshctl = |line| meshctl_in(MESHCTL.as_ref(), &files.path().join(PROJECT), line);
     for line in ["contracts check", "sync", "contracts check"] {
         output(&mut meshctl(line)).await?;
@@ -91,6 +90,7 @@ async fn record_exploration(checkout: &Path, folder: &Path) -> Result<()> {
         (scratch.path(), checkout.join("examples/marketplace"), checkout.join("target/debug"));
     let mut settings: Value = serde_json::from_slice(&fs::read(example.join("explore.json"))?)?;
     settings["repeatable"] = json!(["payouts.payout_reversed"]);
+    settings["waive"] = json!({ "checks": { "ends": "only payouts runs", "stalls": "only payouts runs" } });
     fs::write(files.join("explore.json"), settings.to_string())?;
     fs::copy(example.join("flows/completed.jsonl"), files.join("capture.jsonl"))?;
     let [contracts, nats, payouts] =
@@ -108,21 +108,21 @@ async fn record_exploration(checkout: &Path, folder: &Path) -> Result<()> {
 }
 
 /// The servers of one of a release's examples.
-struct Example {
+pub(super) struct Example {
     programs: PathBuf,
-    nats: Nats,
-    postgres: Postgres,
+    pub(super) nats: Nats,
+    pub(super) postgres: Postgres,
 }
 
 /// A running service of an [`Example`].
-struct Service {
+pub(super) struct Service {
     process: ChildProcess,
     address: SocketAddr,
-    pool: PgPool,
+    pub(super) pool: PgPool,
 }
 
 impl Example {
-    async fn start(checkout: &Path, name: &str) -> Result<Self> {
+    pub(super) async fn start(checkout: &Path, name: &str) -> Result<Self> {
         let postgres = Postgres::start(PostgresOptions::default().without_fsync());
         let (nats, postgres) = tokio::try_join!(Nats::start(NatsOptions::new()), postgres)?;
         let (programs, project) = (checkout.join("target/debug"), checkout.join("examples").join(name));
@@ -130,7 +130,7 @@ impl Example {
         Ok(Self { programs, nats, postgres })
     }
 
-    async fn serve(&self, name: &str) -> Result<Service> {
+    pub(super) async fn serve(&self, name: &str) -> Result<Service> {
         self.postgres.create_role_database(name, name).await?;
         let (program, url) = (self.programs.join(name), self.postgres.url_for(name, name));
         output(Command::new(&program).arg("migrate").env("MESH_DATABASE_URL", &url)).await?;
@@ -163,7 +163,7 @@ impl Service {
         wait::until(path, LIMIT, post).await.map(drop).with_context(|| self.process.log_tail(20))
     }
 
-    async fn until_row(&self, sql: &'static str) -> Result<()> {
+    pub(super) async fn until_row(&self, sql: &'static str) -> Result<()> {
         let found = wait::until(sql, LIMIT, || sqlx::query(sql).fetch_one(&self.pool)).await;
         found.map(drop).with_context(|| self.process.log_tail(20))
     }

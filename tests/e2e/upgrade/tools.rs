@@ -28,9 +28,9 @@ const TOOLS: &str = "tools.tar.gz";
 const CAPTURE: &str = "capture.jsonl";
 const SHOP_PROJECT: &str = "shop.toml";
 const TEMPLATE_PROJECT: &str = "template.toml";
-const OBSERVER_DUMP: &str = "observer.sql";
+pub(super) const OBSERVER_DUMP: &str = "observer.sql";
 /// The release's own output for its observer's database, and for its installed contracts.
-const FLOWS: &str = "flows.json";
+pub(super) const FLOWS: &str = "flows.json";
 const GRAPH: &str = "graph.json";
 
 /// The observer's role and database, as in its manual. Its schema has this name too, which puts it on the role's `search_path`.
@@ -68,9 +68,8 @@ impl Recorder {
     /// Has the observer read the NATS store that is saved in `folder`, adds the project files, and writes the archive.
     pub(super) async fn save(self, folder: &Path) -> Result<()> {
         let files = self.files.path();
-        let (nats, postgres) = servers(folder).await?;
-        fs::write(files.join(FLOWS), observed_flows(&self.meshctl, files, &nats, &postgres).await?.to_string())?;
-        fs::write(files.join(OBSERVER_DUMP), snapshot::dump(&postgres, OBSERVER)?)?;
+        let (nats, postgres) = servers(&folder.join(STORES)).await?;
+        record_observer(&self.meshctl, files, &nats, &postgres).await?;
 
         let template = scratch::dir("template")?;
         let mut init = Command::new(&self.meshctl);
@@ -84,13 +83,26 @@ impl Recorder {
     }
 }
 
+/// Has a release's observer read the stream, and writes its flows and its database into `files`.
+pub(super) async fn record_observer(meshctl: &Path, files: &Path, nats: &Nats, postgres: &Postgres) -> Result<()> {
+    postgres.create_role_database(OBSERVER, OBSERVER).await?;
+    fs::write(files.join(FLOWS), observed_flows(meshctl, files, nats, postgres).await?.to_string())?;
+    Ok(fs::write(files.join(OBSERVER_DUMP), snapshot::dump(postgres, OBSERVER)?)?)
+}
+
+/// A temporary folder with the files of an archive.
+pub(super) async fn unpack(archive: &Path) -> Result<TempDir> {
+    let folder = scratch::dir("released")?;
+    output(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(folder.path())).await?;
+    Ok(folder)
+}
+
 /// Checks everything that [`Recorder`] wrote into the folder of a release.
 pub(super) async fn check(release: &Path) -> Result<()> {
-    let folder = scratch::dir("tools")?;
+    let folder = unpack(&release.join(TOOLS)).await?;
     let files = folder.path();
-    output(Command::new("tar").arg("-xzf").arg(release.join(TOOLS)).arg("-C").arg(files)).await?;
     template_loads(files, release.ends_with("251450b")).context("the template's mesh.toml")?;
-    let (nats, postgres) = servers(release).await?;
+    let (nats, postgres) = servers(&release.join(STORES)).await?;
     declarations_are_read(files, &nats).await.context("the installed declarations")?;
     observer_keeps_its_flows(files, &nats, &postgres).await.context("the observer's database")?;
     capture_replays(files).await.context("the capture, with the shop's mesh.toml")
@@ -120,7 +132,8 @@ async fn declarations_are_read(files: &Path, nats: &Nats) -> Result<()> {
     ensure_includes(&serde_json::from_str(&graph)?, &files.join(GRAPH))
 }
 
-async fn observer_keeps_its_flows(files: &Path, nats: &Nats, postgres: &Postgres) -> Result<()> {
+pub(super) async fn observer_keeps_its_flows(files: &Path, nats: &Nats, postgres: &Postgres) -> Result<()> {
+    postgres.create_role_database(OBSERVER, OBSERVER).await?;
     snapshot::load(postgres, OBSERVER, fs::read_to_string(files.join(OBSERVER_DUMP))?).await?;
     // The stream drops all but its last event, so an observer that rebuilt its database would lose the flows.
     let stream = jetstream::new(nats.admin().await?).get_stream("EVT").await?;
@@ -156,12 +169,11 @@ async fn capture_replays(files: &Path) -> Result<()> {
     Ok(())
 }
 
-/// NATS with the store of a release, and an empty database for the observer. No service runs.
-async fn servers(release: &Path) -> Result<(Nats, Postgres)> {
+/// NATS with the store in a release's archive, and PostgreSQL for the observer. No service runs.
+pub(super) async fn servers(archive: &Path) -> Result<(Nats, Postgres)> {
     let postgres = Postgres::start(PostgresOptions::default().without_fsync());
     let (nats, postgres) = tokio::try_join!(Nats::start(NatsOptions::new()), postgres)?;
-    snapshot::restore_store(&nats, &release.join(STORES)).await?;
-    postgres.create_role_database(OBSERVER, OBSERVER).await?;
+    snapshot::restore_store(&nats, archive).await?;
     Ok((nats, postgres))
 }
 
@@ -204,6 +216,9 @@ async fn observed_flows(meshctl: &Path, folder: &Path, nats: &Nats, postgres: &P
         let timeline = get(&format!("flows/{}", row["flow_id"].as_str().context("a flow id")?)).await?;
         let events = timeline["events"].as_array().context("a list of events")?.iter();
         flow["events"] = events.map(|event| json!([event["id"], event["event_type"], event["time"]])).collect();
+        let listed = |field: &str| timeline[field].as_array().into_iter().flatten();
+        flow["acts"] = listed("acts").map(|act| json!([act["who"], act["what"], act["reason"]])).collect();
+        flow["started_by"] = listed("started_by").map(|link| link["flow"]["key"].clone()).collect();
         flows.push(flow);
     }
     ensure!(!flows.is_empty(), "the observer has no flows");

@@ -11,6 +11,8 @@ mod release_2204bfe;
 #[rustfmt::skip]
 mod release_251450b;
 #[rustfmt::skip]
+mod release_48d61dc;
+#[rustfmt::skip]
 mod release_b4f7d95;
 #[rustfmt::skip]
 mod release_dde6a15;

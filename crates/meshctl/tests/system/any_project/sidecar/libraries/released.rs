@@ -83,10 +83,11 @@ async fn upgrade_library(project: &Project) -> PathBuf {
 }
 
 async fn goes_on_after_a_restart(probe: &Probe, replica: &mut Replica) {
+    let batches = || probe.project.read(SUBSCRIBERS).matches("\nbatch = ").count();
+    let released_batches = batches();
     // `sync` refuses a description that changes a released schema.
     probe.project.expect(0, "sync").await;
-    let batches = probe.project.read(SUBSCRIBERS).matches("\nbatch = ").count();
-    assert_eq!(batches, 1, "only the subscriber that asks for batches has them");
+    assert_eq!(batches(), released_batches, "only the subscribers that have asked for batches have them");
     replica.program.kill9().await;
     replica.program = probe.start_program(replica.address()).await;
     bursts::a_handler_without_a_batch_has_its_own_transaction(probe, replica, "upgraded").await;
