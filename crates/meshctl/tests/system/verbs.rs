@@ -1,5 +1,6 @@
 //! Tests subcommands across outages, and those that collect the replies of several services within a short window.
 
+#[expect(dead_code, reason = "the quick tests use the rest")]
 #[path = "../commands/verbs/caller.rs"]
 mod caller;
 mod dead_letters;
