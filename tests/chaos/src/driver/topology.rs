@@ -6,7 +6,7 @@ use acceptance::shop::{Shop, ShopBuilder};
 use testkit::{NatsOptions, PostgresOptions};
 
 use super::run::Bench;
-use crate::schedule::{Fault, Profile, Schedule};
+use crate::schedule::{Application, Fault, Profile, Schedule};
 
 /// The minimum that services accept. A message whose acknowledgement was lost is redelivered after this time.
 const ACK_WAIT: Duration = Duration::from_secs(10);
@@ -38,9 +38,10 @@ pub(super) fn builder(bench: &Bench, schedule: &Schedule) -> ShopBuilder {
     if has(|fault| matches!(fault, Fault::DatabaseClock { .. })) {
         postgres = postgres.adjustable_clock();
     }
-    let mut replicas = REPLICAS;
-    if has(|fault| matches!(fault, Fault::Rescaled { .. })) {
-        (replicas, postgres) = (4, postgres.setting("max_connections", "400"));
+    let replicas = if has(|fault| matches!(fault, Fault::Rescaled { .. })) { 4 } else { REPLICAS };
+    // On a library, each replica has the pools of a program and of its sidecar.
+    if replicas > REPLICAS || schedule.application != Application::Rust {
+        postgres = postgres.setting("max_connections", "400");
     }
     let mut builder = Shop::builder(bench.bed, format!("chaos-{}", schedule.seed)).nats(nats).postgres(postgres);
     if has(|fault| matches!(fault, Fault::DatabaseDiskSlow { .. } | Fault::DatabaseFlushesFail { .. })) {
