@@ -24,6 +24,7 @@ pub mod services;
 pub mod shop;
 pub mod state_dir;
 pub mod target;
+pub mod with;
 
 /// The stream that carries all events.
 pub const STREAM: &str = "EVT";

@@ -32,6 +32,8 @@ pub(crate) struct Coverage {
     skipped: BTreeMap<Check, BTreeSet<String>>,
     /// The limits of checks that were made, where the project can do nothing about them.
     notes: BTreeMap<Check, BTreeSet<String>>,
+    /// The checks that need another team's services, and are that team's to make.
+    left_to_others: BTreeSet<Check>,
     failed: BTreeSet<Check>,
     warned: BTreeSet<Check>,
 }
@@ -59,6 +61,8 @@ pub(crate) enum State {
     Skipped,
     /// It was skipped, and the project accepts that.
     Waived,
+    /// It needs another team's services, and is that team's to make.
+    OtherTeam,
     /// The flows have nothing that it looks at, or it was not asked for.
     NotNeeded,
 }
@@ -132,6 +136,7 @@ impl fmt::Display for State {
             Self::Warned => "warning",
             Self::Skipped => "SKIPPED",
             Self::Waived => "waived",
+            Self::OtherTeam => "other team",
             Self::NotNeeded => "not needed",
         })
     }
@@ -158,6 +163,11 @@ impl Coverage {
         self.notes.entry(check).or_default().insert(note);
     }
 
+    pub(crate) fn leave_to_others(&mut self, check: Check, reason: String) {
+        self.left_to_others.insert(check);
+        self.note(check, reason);
+    }
+
     /// Records that a check has found something, which `fails` the run or is a warning.
     pub(crate) fn found(&mut self, check: Check, fails: bool) {
         if fails { &mut self.failed } else { &mut self.warned }.insert(check);
@@ -171,6 +181,7 @@ impl Coverage {
     /// Adds the coverage of another flow.
     pub(crate) fn merge(&mut self, other: &Self) {
         self.made.extend(&other.made);
+        self.left_to_others.extend(&other.left_to_others);
         self.failed.extend(&other.failed);
         self.warned.extend(&other.warned);
         other
@@ -189,6 +200,7 @@ impl Coverage {
             let state = self.state(check, waiver.is_some());
             let mut reasons =
                 Vec::from_iter([&self.skipped, &self.notes].iter().filter_map(|it| it.get(&check)).flatten().cloned());
+            reasons.dedup();
             reasons.extend((state == State::NotNeeded).then(|| check.why_not_needed().to_owned()));
             Entry { check, state, reasons, waiver }
         };
@@ -202,6 +214,8 @@ impl Coverage {
             if is_waived { State::Waived } else { State::Skipped }
         } else if self.warned.contains(&check) {
             State::Warned
+        } else if self.left_to_others.contains(&check) {
+            State::OtherTeam
         } else if self.is_made(check) {
             State::Made
         } else {

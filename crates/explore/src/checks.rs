@@ -8,7 +8,6 @@ use cli_base::outcome::Failure;
 use cli_base::text;
 use flows::TimelineEvent;
 use project::Project;
-use project::contracts::folder::ContractFolder;
 use replay::{Flow, StoredEvent};
 use sandbox::judge::{self, Judge, Judged, Trial, is_setback};
 use sqlx::postgres::PgRow;
@@ -75,33 +74,13 @@ struct Query {
 
 impl Checks {
     pub(crate) fn read(project: &Project) -> anyhow::Result<Self> {
-        let (folder, mut queries, mut not_run) = (project.root.join(FOLDER), Vec::new(), Vec::new());
-        for path in if folder.is_dir() { files_below(&folder)? } else { Vec::new() } {
-            let file = path.strip_prefix(&project.root)?.display().to_string();
-            if !path.extension().is_some_and(|it| it.eq_ignore_ascii_case("sql")) {
-                not_run.push(file);
-                continue;
-            }
-            let service = path.strip_prefix(&folder)?.iter().next().unwrap_or_default().to_string_lossy().into_owned();
-            if !project.service(&service).is_ok_and(|service| service.database) {
-                return Err(Failure::usage(format!(
-                    "{file}: a check belongs in {FOLDER}/SERVICE/, of a service with a database"
-                )));
-            }
-            let bytes = std::fs::read(path).map_err(|error| Failure::usage(format!("cannot read {file}: {error}")))?;
-            let sql = text::decode(&bytes)
-                .map_err(|line| Failure::usage(format!("{file}: line {line}: {}", text::NOT_UTF_8)))?;
-            // PostgreSQL would take all of such a file for its first comment.
-            let sql = if sql.contains('\n') { sql } else { sql.replace('\r', "\n") };
-            if !has_statement(&sql) {
-                return Err(Failure::usage(format!(
-                    "{file} has no query, and so could never fail: write one that returns a row for each violation, or delete it"
-                )));
-            }
-            queries.push(Query { service, file, sql });
+        let mut queries = Vec::new();
+        let mut not_run = Vec::new();
+        for member in project.members() {
+            queries.extend(Query::read_all(project, &member.root.join(FOLDER), &mut not_run)?);
         }
         let judge = Judge::of(project)?;
-        let mut settings = Settings::read(project, &judge.catalogue)?;
+        let mut settings = Settings::read(project, &judge)?;
         calls::accept_plain_results(&mut settings.calls, project);
         let services = project.service_names().map(str::to_owned).collect();
         Ok(Self { services, queries, not_run, ..Self::new(judge, settings, key_fields(project)?) })
@@ -126,6 +105,11 @@ impl Checks {
     /// Whether a finding of this check fails the run. A stall that is only suspected counts as a skipped check, and is waived as one.
     pub(crate) fn fails_on(&self, check: Check) -> bool {
         self.is_thorough && !(check == Check::Stalls && self.waivers.checks.contains_key(&check))
+    }
+
+    /// Whether this flow is of none of the project's kinds, because another team is in charge of it.
+    pub(crate) fn is_led_by_others(&self, flow: &Flow) -> bool {
+        self.judge.teams.is_led_by_others(flow) && self.judge.flows(flow).is_empty()
     }
 
     pub(crate) fn has_queries(&self) -> bool {
@@ -274,6 +258,36 @@ impl Checks {
 }
 
 impl Query {
+    /// Reads the queries in a folder, and adds its other files to `not_run`.
+    fn read_all(project: &Project, folder: &Path, not_run: &mut Vec<String>) -> anyhow::Result<Vec<Self>> {
+        let mut queries = Vec::new();
+        for path in if folder.is_dir() { files_below(folder)? } else { Vec::new() } {
+            let file = path.strip_prefix(&project.root).unwrap_or(&path).display().to_string();
+            if !path.extension().is_some_and(|it| it.eq_ignore_ascii_case("sql")) {
+                not_run.push(file);
+                continue;
+            }
+            let service = path.strip_prefix(folder)?.iter().next().unwrap_or_default().to_string_lossy().into_owned();
+            if !project.service(&service).is_ok_and(|service| service.database) {
+                return Err(Failure::usage(format!(
+                    "{file}: a check belongs in {FOLDER}/SERVICE/, of a service with a database"
+                )));
+            }
+            let bytes = std::fs::read(path).map_err(|error| Failure::usage(format!("cannot read {file}: {error}")))?;
+            let sql = text::decode(&bytes)
+                .map_err(|line| Failure::usage(format!("{file}: line {line}: {}", text::NOT_UTF_8)))?;
+            // PostgreSQL would take all of such a file for its first comment.
+            let sql = if sql.contains('\n') { sql } else { sql.replace('\r', "\n") };
+            if !has_statement(&sql) {
+                return Err(Failure::usage(format!(
+                    "{file} has no query, and so could never fail: write one that returns a row for each violation, or delete it"
+                )));
+            }
+            queries.push(Self { service, file, sql });
+        }
+        Ok(queries)
+    }
+
     /// Describes the first row that the query returns.
     async fn run(&self, connection: &mut PgConnection, flow: &Flow) -> anyhow::Result<Option<String>> {
         let column = |value: fn(&StoredEvent) -> String| Vec::from_iter(occurrences(flow).map(value));
@@ -295,9 +309,8 @@ impl Query {
 
 /// The field that is the key of each event with a schema.
 fn key_fields(project: &Project) -> anyhow::Result<BTreeMap<String, String>> {
-    let has_schemas = project.contracts.join("schemas").is_dir();
-    let files = if has_schemas { ContractFolder::read(&project.contracts)?.schemas } else { Vec::new() };
-    Ok(files
+    Ok(project
+        .schemas()?
         .iter()
         .filter_map(|it| Some((it.fact.clone(), it.schema["x-event"]["key"].as_str()?.to_owned())))
         .collect())

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use contracts::Roles;
 use flows::display_name;
 use replay::{Flow, StoredEvent};
+use sandbox::teams::{self, Names};
 
 use crate::checklist::{Check, Coverage};
 use crate::checks::{Checks, Undone};
@@ -70,6 +71,13 @@ pub(crate) fn of_flow(flow: &Flow, checks: &Checks, runner: &Runner, reached: &R
     coverage.made_if(Check::Undos, has_effects);
     coverage.made_if(Check::Ends, reached.has_whole_order);
     coverage.made_if(Check::Sql, checks.has_queries() && reached.has_whole_order);
+    if checks.has_queries() && !reached.has_whole_order {
+        coverage.skipped(Check::Sql, NO_WHOLE_ORDER);
+    }
+    of_absent_teams(flow, checks, reached, coverage);
+    if checks.is_led_by_others(flow) {
+        return;
+    }
     if !has_kind {
         coverage.skipped(Check::Ends, NO_KIND);
     } else if !reached.has_whole_order && (reached.recurring.is_empty() || !reached.ends.is_empty()) {
@@ -78,13 +86,44 @@ pub(crate) fn of_flow(flow: &Flow, checks: &Checks, runner: &Runner, reached: &R
     if has_effects && !has_kind {
         coverage.skipped(Check::Undos, NO_KIND);
     }
-    if checks.has_queries() && !reached.has_whole_order {
-        coverage.skipped(Check::Sql, NO_WHOLE_ORDER);
-    }
     let publishers = BTreeSet::from_iter(flow.events.iter().map(StoredEvent::service));
     for service in publishers.into_iter().filter(|service| !runner.services.contains_key(*service)) {
         coverage
             .skipped(Check::Ends, format!("the events of {service} come from the capture, so an end may be missing"));
+    }
+}
+
+/// The checks that need the services of other teams. They count as skipped where this project's flow depends on those services.
+fn of_absent_teams(flow: &Flow, checks: &Checks, reached: &Reached, coverage: &mut Coverage) {
+    let teams = &checks.judge.teams;
+    let mut events = &teams::events_of(flow) | &reached.events;
+    for external in flow.events.iter().map(StoredEvent::metadata).filter(|it| teams::is_of_no_team(it)) {
+        events.remove(&external.event_type.qualified_name());
+    }
+    let with_effects = teams.with_effects(&events);
+    let involved = &teams.involved(&events) | &with_effects;
+    if involved.is_empty() {
+        return;
+    }
+    let mut left = vec![Check::Undos, Check::SameRows, Check::RestoredRows, Check::Deadlines, Check::Renewals];
+    left.retain(|check| !coverage.is_made(*check));
+    left.extend((!with_effects.is_empty()).then_some(Check::Undos));
+    if checks.is_led_by_others(flow) {
+        left.extend([Check::Ends, Check::Undos, Check::Stalls]);
+    } else {
+        let awaited = teams.awaited(&events);
+        let publishers = Names::from_iter(events.iter().map(|event| Roles::owner(event).to_owned()));
+        let for_ends = &(&publishers & &involved) | &awaited;
+        let for_undos = Names::from_iter(with_effects.into_iter().filter(|it| teams.listens_to(it)));
+        for (check, services) in [(Check::Ends, for_ends), (Check::Undos, for_undos), (Check::Stalls, awaited)] {
+            if !services.is_empty() {
+                coverage.skipped(check, teams::needs(&services));
+                left.retain(|other| *other != check);
+            }
+        }
+    }
+    for check in left {
+        coverage.leave_to_others(check, teams::needs(&involved));
     }
 }
 

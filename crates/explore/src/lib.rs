@@ -38,6 +38,7 @@ use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::Format;
 use cli_base::signals::Signals;
 use client::selection::Selection;
+use client::with::With;
 use project::Project;
 use replay::Capture;
 use sandbox::servers::Load;
@@ -50,23 +51,7 @@ use progress::Status;
 const SUMS_UP_WITHIN: Duration = Duration::from_secs(3);
 
 /// The end of `explore --help`.
-pub const AFTER_HELP: &str = "Limits:
-  --budget, a million states, 500 steps in one order, 2,000 standstills, and 2,000 states after a failure each end a search.
-  An order stops early at a call with no known result, and beyond --rounds. Its end, its undos and your queries are then not checked.
-  The work multiplies with each subscriber and deadline of one service. Every step reads all rows of its service, so keep --load small.
-  Of captured call results that differ only in ids and times, one stands for all. Those are texts with a digit, unless the field's
-  name ends in code, status, reason or type, and numbers in a field whose name ends in id, ref, reference or number. List a result in
-  explore.json to be sure that it runs.
-  Two services with mesh.key_order may get two independent events in opposite orders, although one stream cannot cause that. The events
-  of another project may also change places, if the earlier one waits for a step of this project.
-  The saved failure holds no duplicate delivery; `explore` on that file finds it again.
-
-Exit codes:
-  0  nothing that was run failed
-  1  an order or a race failed, or the captured ending is out of reach; with --strict, something was cut short;
-     with `thorough` in explore.json, a check was skipped or has a finding
-  2  a file or the command line cannot be used
-  3  the sandbox did not start, a service in it ended, or the run was interrupted";
+pub const AFTER_HELP: &str = include_str!("help.txt");
 
 /// The arguments of `explore`.
 #[derive(Debug, Clone, Args)]
@@ -97,6 +82,8 @@ pub struct Explore {
     /// Use the services' existing binaries instead of building them
     #[arg(long)]
     no_build: bool,
+    #[command(flatten)]
+    with: With,
 }
 
 /// Runs the demo requests of a project, and captures their flows.
@@ -113,7 +100,7 @@ impl Explore {
         if selection.has_address_flag() {
             return Err(Failure::usage("explore takes no address: it always starts a sandbox of its own"));
         }
-        let project = Project::find_or_shop(selection.project_dir())?;
+        let project = self.with.project(selection.project_dir())?;
         let status = Status::default();
         let mut command = Command::new(&self, &project, status.clone())?;
         // These are tasks of their own, because the search can compute for long without waiting for anything.

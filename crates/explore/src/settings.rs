@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use anyhow::Context;
 use cli_base::json::read_json;
 use cli_base::outcome::Failure;
 use envelope::json::Json;
 use project::Project;
-use project::catalogue::Catalogue;
+use sandbox::judge::Judge;
 use serde::Deserialize;
 
 use crate::checklist::Check;
@@ -41,24 +42,44 @@ pub(crate) struct Waivers {
 }
 
 impl Settings {
-    pub(crate) fn read(project: &Project, catalogue: &Catalogue) -> anyhow::Result<Self> {
+    /// An added project says how its services behave. How strict the run is remains the choice of the project that runs it.
+    pub(crate) fn read(project: &Project, judge: &Judge) -> anyhow::Result<Self> {
+        let mut all = Self::read_file(project, judge)?;
+        for other in &project.added {
+            let theirs = Self::read_file(other, judge).with_context(|| format!("in {}", other.root.display()))?;
+            for (call, results) in theirs.calls {
+                all.calls.entry(call).or_default().extend(results);
+            }
+            for (first, later) in theirs.before {
+                all.before.entry(first).or_default().extend(later);
+            }
+            all.repeatable.extend(theirs.repeatable);
+            all.waive.rows.extend(theirs.waive.rows);
+            all.waive.scheduled.extend(theirs.waive.scheduled);
+        }
+        Ok(all)
+    }
+
+    fn read_file(project: &Project, judge: &Judge) -> anyhow::Result<Self> {
         let path = project.root.join(FILE);
         let settings: Self = if path.exists() { read_json(&path)? } else { Self::default() };
-        settings.refuse_unknown_events(catalogue)?;
+        settings.refuse_unknown_events(judge)?;
         if let Some((name, _)) = settings.before.iter().find(|(first, later)| later.contains(*first)) {
             return Err(Failure::usage(format!("{FILE}: `before` puts {name} before itself")));
         }
         Ok(settings)
     }
 
-    fn refuse_unknown_events(&self, catalogue: &Catalogue) -> anyhow::Result<()> {
+    fn refuse_unknown_events(&self, judge: &Judge) -> anyhow::Result<()> {
         let lists = [
             ("repeatable", Vec::from_iter(&self.repeatable)),
             ("before", Vec::from_iter(self.before.keys().chain(self.before.values().flatten()))),
             ("waive.scheduled", Vec::from_iter(self.waive.scheduled.keys())),
         ];
         for (setting, names) in lists {
-            if let Some(name) = names.into_iter().find(|name| catalogue.event(name).is_none()) {
+            if let Some(name) =
+                names.into_iter().find(|name| judge.catalogue.event(name).is_none() && !judge.teams.declares(name))
+            {
                 return Err(Failure::usage(format!(
                     "{FILE}: `{setting}` names {name:?}, which is no declared DOMAIN.EVENT"
                 )));

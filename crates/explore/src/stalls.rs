@@ -66,6 +66,9 @@ impl Standstill<'_> {
         if self.has_unknown_sequel || self.is_moved_on(|trigger| matches!(trigger, Trigger::Due(_))) {
             return Reading::AwaitsSchedule;
         }
+        if self.trial.awaits_team {
+            return Reading::Unknown;
+        }
         let is_unaided = |flow: &&Judged<'_>| flow.kind.runs_unaided(self.catalogue, self.running);
         let stalled = Vec::from_iter(open.iter().copied().filter(is_unaided).filter(|flow| self.has_stalled(flow)));
         if !stalled.is_empty() {

@@ -5,7 +5,7 @@ mod names;
 
 use authoring::contracts;
 use authoring::graph::Draw;
-use authoring::scaffold::{Init, New};
+use authoring::scaffold::{Init, New, Pull};
 use authoring::sync::SyncFiles;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
@@ -69,9 +69,9 @@ enum Verb {
     Explore(Explore),
     /// Draw or check the graph of events, publishers and subscribers
     Graph(Draw),
-    /// Check, document and list event contracts
+    /// Pull, check, document and list event contracts
     #[command(subcommand)]
-    Contracts(contracts::Verb),
+    Contracts(Contracts),
     /// Migrate and relay the outbox of a service in another language, which publishes with the SQL function mesh.publish
     #[command(visible_alias = "sidecar")]
     Relay(Relay),
@@ -120,6 +120,15 @@ enum FlowsVerb {
     Act(Box<flows::act::Verb>),
 }
 
+/// The subcommands of `contracts`.
+#[derive(Debug, Clone, Subcommand)]
+enum Contracts {
+    /// Copy other teams' contracts into the project from a mesh, a git address or a folder, and update their types
+    Pull(Pull),
+    #[command(flatten)]
+    Read(contracts::Verb),
+}
+
 impl Cli {
     /// Parses this process's command line, with the project's services and subscribers in any spelling that `new` takes.
     /// Exits on a usage error.
@@ -152,7 +161,10 @@ impl Cli {
             Verb::Init(init) => init.run(format),
             Verb::New(new) => new.run(&selection, format).await,
             Verb::Sync(sync) => sync.run(&selection, format).await,
-            Verb::Dev(dev) => dev.of_project(selection.project_dir()).run(selection.into_state_dir(), format).await,
+            Verb::Dev(dev) => {
+                dev.refuse_address(&selection)?;
+                dev.of_project(selection.project_dir()).run(selection.into_state_dir(), format).await
+            }
             Verb::Demo(demo) => demo.of_project(selection.project_dir()).run(format).await,
             Verb::Shop(command) => command.run(&selection, format).await,
             Verb::Relay(relay) => relay.run(),
@@ -170,7 +182,8 @@ impl Cli {
             Verb::Replay(replay) => replay.run(&selection, format).await,
             Verb::Explore(explore) => explore.run(&selection, format, demo::capture_all).await,
             Verb::Graph(draw) => draw.run_for(&selection, format).await,
-            Verb::Contracts(command) => command.run_for(&selection, format).await,
+            Verb::Contracts(Contracts::Pull(command)) => command.run(&selection, format).await,
+            Verb::Contracts(Contracts::Read(command)) => command.run_for(&selection, format).await,
             Verb::Streams(streams) => streams.run(&selection.resolve()?, selection.project()?.as_ref(), format).await,
             Verb::Retire(retire) => retire.run(&selection, format).await,
             Verb::Nats(command) => command.run_for(&selection, format).await,

@@ -19,7 +19,7 @@ pub(crate) fn all(text: &str) -> Result<Vec<Option<Json>>, (Range<usize>, String
 }
 
 /// The items of an array of values or of tables.
-fn items(array: &Item) -> impl Iterator<Item = &Item> {
+pub(crate) fn items(array: &Item) -> impl Iterator<Item = &Item> {
     (0_usize..).map_while(|index| array.get(index))
 }
 

@@ -74,17 +74,19 @@ enum BuiltIn {
     Shop,
 }
 
-/// One request of `meshctl demo`.
+/// One step of `meshctl demo`: a request, or another team's event.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct DemoRequest {
     /// Printed above its flow.
     pub title: String,
-    service: Spanned<String>,
+    service: Option<Spanned<String>>,
+    pub(crate) event: Option<Spanned<String>>,
     /// The HTTP method; `POST` by default.
     pub method: Option<String>,
     /// The URL path, starting with `/`.
+    #[serde(default)]
     pub path: String,
     /// Its body as a `Value`, in which long numbers are rounded.
     pub body: Option<serde_json::Value>,
@@ -104,9 +106,17 @@ impl Demo {
 }
 
 impl DemoRequest {
-    /// The service that receives the request.
+    /// The service that receives the request, or whose event is published.
     pub fn service(&self) -> &str {
-        self.service.get_ref()
+        match &self.service {
+            Some(service) => service.get_ref(),
+            None => contracts::Roles::owner(self.event().unwrap_or_default()),
+        }
+    }
+
+    /// The event that is published in place of a request. The body then overrides the fields of its sample.
+    pub fn event(&self) -> Option<&str> {
+        self.event.as_ref().map(|event| event.get_ref().as_str())
     }
 }
 
@@ -127,7 +137,10 @@ impl fmt::Display for Mistake {
 pub(crate) type Located = (Range<usize>, String);
 
 pub(crate) fn parse(bytes: &[u8], root: &Path) -> Result<Project, Mistake> {
-    parse_toml(bytes, |file, text| project(with_exact_bodies(file, text)?, root))
+    parse_toml(bytes, |file, text| {
+        crate::demo_keys::check(text)?;
+        project(with_exact_bodies(file, text)?, root)
+    })
 }
 
 /// Decodes and deserializes a file, and passes it to `check` with its text.
@@ -166,12 +179,18 @@ fn project(file: File, root: &Path) -> Result<Project, Located> {
     if name.is_empty() || !name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter)) {
         return Err((project.name.span(), format!("{name:?} cannot name a project: use letters, digits, - and _")));
     }
-    if let Some(request) = demo.requests.iter().find(|request| !services.contains_key(&request.service)) {
+    for request in &demo.requests {
+        let is_own = services.keys().any(|name| name.get_ref() == request.service());
         let name = request.service().escape_debug();
-        return Err((
-            request.service.span(),
-            format!("there is no service `{name}`: add [services.{name}], or name another"),
-        ));
+        if let Some(service) = request.service.as_ref().filter(|_| !is_own) {
+            return Err((
+                service.span(),
+                format!("there is no service `{name}`: add [services.{name}], or name another"),
+            ));
+        }
+        if let Some(event) = request.event.as_ref().filter(|_| is_own) {
+            return Err((event.span(), format!("`event` is for another team's event: send {name} a request instead")));
+        }
     }
     let mut checked: Vec<Service> = Vec::new();
     for (name, table) in services {
@@ -188,6 +207,7 @@ fn project(file: File, root: &Path) -> Result<Project, Located> {
         nats: root.join(project.nats.unwrap_or_else(|| "nats".into())),
         services: checked,
         demo,
+        added: Vec::new(),
     })
 }
 

@@ -6,11 +6,13 @@
 //! This crate is a part of `meshctl`, and has no stable interface of its own.
 
 pub mod accounts;
+mod added;
 mod built_in;
 pub mod catalogue;
 pub mod contracts;
 mod demo_body;
 mod demo_headers;
+mod demo_keys;
 mod environment;
 mod file;
 pub mod language;
@@ -30,7 +32,10 @@ use anyhow::Context;
 use cli_base::json::read_json;
 use cli_base::outcome::Failure;
 use cli_base::output::say;
+use envelope::EventType;
+use serde_json::Value;
 
+use crate::contracts::folder::{ContractFolder, SchemaFile};
 use catalogue::Catalogue;
 pub use file::{Demo, DemoRequest};
 use nats::{Config, Declaration, Users, folder};
@@ -57,6 +62,8 @@ pub struct Project {
     pub services: Vec<Service>,
     /// The configuration of `meshctl demo`.
     pub demo: Demo,
+    /// The projects that [`Project::with`] has added. Their services are among `services` too.
+    pub added: Vec<Project>,
 }
 
 /// One service of a project.
@@ -180,6 +187,9 @@ impl Project {
     pub fn without(mut self, names: &[String]) -> anyhow::Result<Self> {
         names.iter().try_for_each(|name| self.service(name).map(drop))?;
         self.services.retain(|service| !names.contains(&service.name));
+        for other in &mut self.added {
+            other.services.retain(|service| !names.contains(&service.name));
+        }
         Ok(self)
     }
 
@@ -188,6 +198,20 @@ impl Project {
     /// # Errors
     /// A usage error when a file cannot be read.
     pub fn catalogue(&self) -> anyhow::Result<Catalogue> {
+        let mut all = self.own_catalogue()?;
+        for other in &self.added {
+            let Catalogue { mut services, mut flows } = other.catalogue()?;
+            // A project may hold a copy of another's entry, and the original counts.
+            all.services.retain(|entry| other.service(&entry.service).is_err());
+            services.retain(|entry| all.services.iter().all(|known| known.service != entry.service));
+            flows.retain(|flow| !all.flows.contains(flow));
+            all.services.extend(services);
+            all.flows.extend(flows);
+        }
+        Ok(all)
+    }
+
+    fn own_catalogue(&self) -> anyhow::Result<Catalogue> {
         if self.contracts.join("catalogue").is_dir() {
             Catalogue::read(&self.contracts)
         } else {
@@ -200,7 +224,32 @@ impl Project {
     /// # Errors
     /// A usage error when the file cannot be read.
     pub fn roles(&self) -> anyhow::Result<Roles> {
-        catalogue::roles(&self.contracts)
+        let mut all = Roles::default();
+        for member in self.members() {
+            all.merge(catalogue::roles(&member.contracts)?);
+        }
+        Ok(all)
+    }
+
+    /// The schemas of its events, with the revisions of each from the oldest to the newest.
+    pub fn schemas(&self) -> anyhow::Result<Vec<SchemaFile>> {
+        let mut all = Vec::new();
+        for member in self.members().filter(|member| member.contracts.join("schemas").is_dir()) {
+            all.extend(ContractFolder::read(&member.contracts)?.schemas);
+        }
+        Ok(all)
+    }
+
+    /// Its needs that are copies of another team's schema, and so name the event's key and roles.
+    pub fn copied_schemas(&self) -> anyhow::Result<Vec<(EventType, Value)>> {
+        let mut copies = Vec::new();
+        let needs = self.own_catalogue()?.services.into_iter().flat_map(|entry| entry.needs.into_values());
+        for path in needs.map(|file| self.contracts.join(file)).filter(|path| path.is_file()) {
+            let schema: Value = read_json(&path)?;
+            let event_type = schema["x-event"]["type"].as_str().and_then(|name| name.parse::<EventType>().ok());
+            copies.extend(event_type.map(|event_type| (event_type, schema)));
+        }
+        Ok(copies)
     }
 
     /// Streams, consumers, buckets and users. Without `stream.json` the streams are the default ones. A service that
@@ -224,6 +273,7 @@ impl Project {
             buckets: folder::buckets(&self.nats.join("buckets"))?,
             users: if users.is_file() { read_json::<Users>(&users)?.users } else { Vec::new() },
         };
+        self.added.iter().try_for_each(|other| declaration.include(other))?;
         self.add_missing_users(&mut declaration)?;
         Ok(declaration)
     }

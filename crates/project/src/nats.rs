@@ -113,7 +113,7 @@ impl Declaration {
     }
 
     /// Adds the consumers, buckets and users of a team.
-    fn add(&mut self, directory: &Path) -> anyhow::Result<()> {
+    pub fn add(&mut self, directory: &Path) -> anyhow::Result<()> {
         let consumers = folder::consumers(&directory.join("consumers"))?;
         let buckets = folder::buckets(&directory.join("buckets"))?;
         if consumers.is_empty() && buckets.is_empty() {

@@ -64,12 +64,29 @@ impl CommandLine {
 /// # Errors
 /// When the build fails; a usage error when the workspace has no such binary.
 pub async fn build(project: &Project) -> anyhow::Result<Vec<Launch>> {
-    build_commands(&Vec::from_iter(&project.services)).await?;
-    build_binaries(project).await
+    let own = project.alone();
+    build_commands(&Vec::from_iter(&own.services)).await?;
+    let mut launches = build_binaries(&own).await?;
+    for other in &project.added {
+        run_build_commands(&Vec::from_iter(&other.services), LockFiles::Keep).await?;
+        launches.extend(run_cargo(other, LockFiles::Keep).await?);
+    }
+    Ok(launches)
+}
+
+/// Whether Cargo and npm may rewrite an existing lock file. In another team's project they may not.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LockFiles {
+    Update,
+    Keep,
 }
 
 /// Runs the services' `build` commands. Those that share a directory and a command are built once.
 pub async fn build_commands(services: &[&Service]) -> anyhow::Result<()> {
+    run_build_commands(services, LockFiles::Update).await
+}
+
+async fn run_build_commands(services: &[&Service], lock_files: LockFiles) -> anyhow::Result<()> {
     for service in services {
         let sharing = services.iter().filter(|it| (&it.directory, &it.build) == (&service.directory, &service.build));
         let names = Vec::from_iter(sharing.map(|it| it.name.as_str()));
@@ -78,6 +95,9 @@ pub async fn build_commands(services: &[&Service]) -> anyhow::Result<()> {
         say(format_args!("building {name}"));
         let mut command = Command::new(program);
         command.args(arguments).current_dir(&service.directory).stdin(Stdio::null()).kill_on_drop(true);
+        if lock_files == LockFiles::Keep && service.directory.join("package-lock.json").is_file() {
+            command.env("npm_config_save", "false");
+        }
         // Standard output is for this program's own report.
         let status = command.stdout(std::io::stderr()).status().await;
         let status = status.with_context(|| format!("cannot run {} in {}", words[0], service.directory.display()))?;
@@ -88,9 +108,13 @@ pub async fn build_commands(services: &[&Service]) -> anyhow::Result<()> {
 
 /// Like [`build`], for the Cargo binaries only. The other programs may need what `sync` has yet to generate.
 pub async fn build_binaries(project: &Project) -> anyhow::Result<Vec<Launch>> {
+    run_cargo(project, LockFiles::Update).await
+}
+
+async fn run_cargo(project: &Project, lock_files: LockFiles) -> anyhow::Result<Vec<Launch>> {
     let workspace = Workspace::of(project).await?;
     if let Some(workspace) = &workspace {
-        workspace.build(project).await?;
+        workspace.build(project, lock_files).await?;
     }
     launches(project, workspace.as_ref())
 }
@@ -100,8 +124,13 @@ pub async fn build_binaries(project: &Project) -> anyhow::Result<Vec<Launch>> {
 /// # Errors
 /// A usage error when one has not been built.
 pub async fn find(project: &Project) -> anyhow::Result<Vec<Launch>> {
-    // Without Cargo, the programs may still be next to this executable.
-    launches(project, Workspace::of(project).await.unwrap_or_default().as_ref())
+    let own = project.alone();
+    let mut all = Vec::new();
+    for member in std::iter::once(&own).chain(&project.added) {
+        // Without Cargo, the programs may still be next to this executable.
+        all.extend(launches(member, Workspace::of(member).await.unwrap_or_default().as_ref())?);
+    }
+    Ok(all)
 }
 
 fn launches(project: &Project, workspace: Option<&Workspace>) -> anyhow::Result<Vec<Launch>> {
@@ -178,12 +207,15 @@ impl Workspace {
         Ok(if own.parent() == Some(&target) { own } else { target.join("debug") })
     }
 
-    async fn build(&self, project: &Project) -> anyhow::Result<()> {
+    async fn build(&self, project: &Project, lock_files: LockFiles) -> anyhow::Result<()> {
         let (binaries, output) = (binaries(project), self.output()?);
         // Cargo writes the profile `dev` to `debug/`, and other profiles to a directory of their own name.
         let profile = output.file_name().filter(|name| *name != "debug").unwrap_or(OsStr::new("dev"));
         let mut command = cargo(project);
         command.arg("build").arg("--profile").arg(profile);
+        if lock_files == LockFiles::Keep && project.root.ancestors().any(|folder| folder.join("Cargo.lock").is_file()) {
+            command.arg("--locked");
+        }
         let packages = binaries.iter().map(|bin| self.package_of(bin)).collect::<anyhow::Result<Vec<_>>>()?;
         if profile == "dev" {
             // Resolving features for the whole workspace reuses the libraries that its tests have compiled.

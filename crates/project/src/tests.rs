@@ -122,3 +122,32 @@ fn a_bucket_belongs_to_the_service_with_the_longest_matching_name() {
     assert_eq!(permissions::bucket_owner("inbox_history", services), Some("history"));
     assert_eq!(permissions::bucket_owner("inbox_prehistory", services), None);
 }
+
+#[test]
+fn a_demo_step_is_a_request_or_another_teams_event() {
+    for (keys, problem) in [
+        ("service = 'trips'", ":11: missing key `path`"),
+        ("event = 'shop.placed'\npath = '/'", ":11: a step with `event` sends no request"),
+        ("event = 'trips.booked'", ":13: `event` is for another team's event"),
+    ] {
+        let error = load(&format!("{TRAVEL}[[demo.requests]]\ntitle = 't'\n{keys}")).1.unwrap_err().to_string();
+        assert!(error.contains(problem), "{error}");
+    }
+}
+
+#[test]
+fn an_added_project_replaces_the_demo_steps_that_stood_in_for_it() {
+    let steps = "demo.requests = [{ title = 'a', event = 'shop.placed' }, { title = 'b', event = 'bank.charged' }]";
+    let (_folder, travel) = load(&format!("{steps}\n{TRAVEL}"));
+    let text =
+        "project.name = 'shop'\nservices.shop = {}\ndemo.requests = [{ title = 'c', service = 'shop', path = '/' }]";
+    let (shop, _) = load(text);
+    let both = travel.unwrap().with(&[shop.path().to_owned(), shop.path().to_owned()]).unwrap();
+    assert_eq!(Vec::from_iter(both.demo.requests.iter().map(|step| step.title.as_str())), ["c", "b"]);
+    assert_eq!(Vec::from_iter(both.service_names()), ["audit", "shop", "trips"]);
+    assert_eq!(Vec::from_iter(both.alone().service_names()), ["audit", "trips"]);
+
+    let (copy, _) = load(text);
+    let error = both.with(&[copy.path().to_owned()]).unwrap_err().to_string();
+    assert!(error.contains("already has a service `shop`"), "{error}");
+}

@@ -6,7 +6,6 @@ use std::path::Path;
 use cli_base::outcome::Failure;
 use project::Project;
 use project::catalogue::Catalogue;
-use project::contracts::folder::ContractFolder;
 use replay::{Capture, Flow, StoredEvent};
 use serde_json::Value;
 
@@ -35,13 +34,11 @@ impl Contracts {
     /// Compiles the newest schema of each event type, and notes the types that the catalogue lists.
     pub fn of(project: &Project, catalogue: &Catalogue) -> anyhow::Result<Self> {
         let mut schemas = BTreeMap::new();
-        if project.contracts.join("schemas").is_dir() {
-            // The files are sorted by revision, so the newest wins.
-            for file in ContractFolder::read(&project.contracts)?.schemas {
-                let schema = jsonschema::options().should_validate_formats(true).build(&file.schema);
-                let schema = schema.map_err(|error| Failure::usage(format!("{}: {error}", file.name)))?;
-                schemas.insert(file.type_name(), schema);
-            }
+        // The files are sorted by revision, so the newest wins.
+        for file in project.schemas()? {
+            let schema = jsonschema::options().should_validate_formats(true).build(&file.schema);
+            let schema = schema.map_err(|error| Failure::usage(format!("{}: {error}", file.name)))?;
+            schemas.insert(file.type_name(), schema);
         }
         let mut listed = BTreeSet::new();
         for entry in &catalogue.services {

@@ -14,6 +14,7 @@ use project::catalogue::Catalogue;
 use replay::{Flow, Services};
 use uuid::Uuid;
 
+use crate::teams::{Teams, events_of};
 pub use needs::{Kind, is_setback};
 
 /// How the [`state`](Judge::state) of a finished flow begins.
@@ -28,6 +29,8 @@ pub struct Judge {
     pub kinds: Kinds,
     /// The marks that the catalogue has no place for.
     pub roles: Roles,
+    /// The other teams' services that the run lacks.
+    pub teams: Teams,
     /// The kinds that have an end.
     ending_kinds: Vec<Kind>,
 }
@@ -59,12 +62,16 @@ pub struct Trial<'a> {
     running: &'a Services,
     /// Captured events of a service that is not running cannot adapt to a flow that takes another path, so the end may be missing.
     all_run: bool,
+    /// Whether the run may wait for the answer of a team whose project is absent.
+    pub awaits_team: bool,
 }
 
 impl Judge {
     /// A judge for the project's catalogue and roles.
     pub fn of(project: &Project) -> anyhow::Result<Self> {
-        Ok(Self::new(project.catalogue()?, &project.roles()?))
+        let catalogue = project.catalogue()?;
+        let teams = Teams::of(project, &catalogue)?;
+        Ok(Self { teams, ..Self::new(catalogue, &project.roles()?) })
     }
 
     /// A judge for every kind of flow that has an end, a step or an event at which it may rest.
@@ -75,7 +82,7 @@ impl Judge {
             |flow: &&Declaration| !flow.terminal.is_empty() || !flow.steps.is_empty() || !roles.rests.is_empty();
         let with_ends = kinds.flows().filter(can_be_judged);
         let ending_kinds = with_ends.map(|flow| Kind::new(flow, &catalogue, roles)).collect();
-        Self { catalogue, kinds, roles: roles.clone(), ending_kinds }
+        Self { catalogue, kinds, roles: roles.clone(), teams: Teams::default(), ending_kinds }
     }
 
     /// The flows that have a kind with an end, in the order in which they begin.
@@ -111,8 +118,16 @@ impl Judge {
 
     /// Evaluates `flow`, which is a run of `captured` with the services in `running`.
     pub fn trial<'a>(&'a self, captured: &Flow, flow: &Flow, running: &'a Services) -> Trial<'a> {
+        let awaits_team = !self.teams.awaited(&events_of(flow)).is_empty();
         let all_run = captured.events.iter().all(|event| running.contains_key(event.service()));
-        Trial { flows: self.flows(flow), captured: self.flows(captured), catalogue: &self.catalogue, running, all_run }
+        Trial {
+            flows: self.flows(flow),
+            captured: self.flows(captured),
+            catalogue: &self.catalogue,
+            running,
+            all_run,
+            awaits_team,
+        }
     }
 
     /// Summarises the flow's state in a few words; `None` if nothing says how it ends.
@@ -196,7 +211,7 @@ impl<'a> Trial<'a> {
     /// The steps that a flow has left open, and an end that it lacks or has in more than one way.
     pub fn unfinished(&self, flow: &Judged<'_>) -> Vec<String> {
         let mut problems = Vec::new();
-        if !self.waits(flow) {
+        if !self.waits(flow) && !self.awaits_team {
             let steps = flow.open_steps().filter(|step| self.all_run || self.running.contains_key(&step.owner));
             problems.extend(steps.filter(|step| !self.is_answered_below(flow, &step.expect)).map(owed));
             problems.extend((self.all_run && self.lacks_end(flow)).then(|| "it has no terminal event".to_owned()));

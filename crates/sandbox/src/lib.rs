@@ -18,4 +18,5 @@ pub mod source;
 pub mod stepped;
 #[cfg(feature = "testing")]
 pub mod story;
+pub mod teams;
 pub mod users;

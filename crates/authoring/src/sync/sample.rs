@@ -25,7 +25,7 @@ pub(crate) fn fits(schema: &Value, body: &Value) -> bool {
 }
 
 /// Why `body` does not satisfy `schema`.
-pub(super) fn problem(schema: &Value, body: &Value) -> Option<String> {
+pub fn problem(schema: &Value, body: &Value) -> Option<String> {
     match jsonschema::options().should_validate_formats(true).build(schema) {
         Ok(validator) => validator.validate(body).err().map(|error| format!("body{}: {error}", error.instance_path())),
         Err(error) => Some(format!("it is not a valid JSON Schema: {error}")),
@@ -33,7 +33,7 @@ pub(super) fn problem(schema: &Value, body: &Value) -> Option<String> {
 }
 
 /// Generates a value for `schema`. The caller must validate it, because some constraints cannot be satisfied by guessing.
-pub(crate) fn of(schema: &Value) -> Value {
+pub fn of(schema: &Value) -> Value {
     let given = [&schema["examples"][0], &schema["const"], &schema["enum"][0]];
     if let Some(value) = given.into_iter().find(|value| !value.is_null()) {
         return value.clone();

@@ -55,10 +55,26 @@ impl Submission {
 
     /// The submission of a `dev` run. It includes the project's contracts even when `folders` replace its NATS declarations.
     pub fn of_run(project: &Project, folders: &[PathBuf]) -> anyhow::Result<Self> {
-        let mut submission =
-            if folders.is_empty() { Self::of_project(project)? } else { Self::of_folders(folders, Some(project))? };
-        if submission.contracts.iter().all(|files| files.name != project.name) {
-            submission.contracts.push(files_of(project)?);
+        let has_platform = folders.iter().any(|folder| folder.join(STREAM_FILE).is_file());
+        let mut others = project.added.clone();
+        let mut submission;
+        if has_platform {
+            submission = Self::of_folders(folders, Some(project))?;
+        } else {
+            // The project has the default streams, and each folder adds to them.
+            submission = Self::of_project(project)?;
+            for folder in folders {
+                match project_of(folder, Some(project)) {
+                    Some(other) => others.push(other),
+                    None => submission.declaration.add(folder)?,
+                }
+            }
+        }
+        others.iter().try_for_each(|other| submission.declaration.include(other))?;
+        for member in std::iter::once(project).chain(&others) {
+            if submission.contracts.iter().all(|files| files.name != member.name) {
+                submission.contracts.push(files_of(member)?);
+            }
         }
         Ok(submission)
     }

@@ -28,6 +28,7 @@ impl Explorer<'_> {
         let read = Vec::from_iter(standstills.nodes.iter().map(|node| (&node.point, self.read(node))));
         let mut stalls = Stalls::default();
         let mut suspicions = Vec::new();
+        let is_led_by_others = self.checks.is_led_by_others(self.captured);
         for (point, reading) in &read {
             let compare = |(other, its_reading): &(&Point, Reading)| {
                 stalls::overtaken(&self.checks.roles, (&point.run, reading), (&other.run, its_reading))
@@ -47,7 +48,7 @@ impl Explorer<'_> {
                     suspicions.push((*point, format!("the flow stands still after {last}, where it does not rest")));
                     continue;
                 }
-                (Reading::Unknown, None) => {
+                (Reading::Unknown, None) if !is_led_by_others => {
                     coverage
                         .skipped(Check::Stalls, format!("nothing says whether a flow may stand still after {last}"));
                     continue;

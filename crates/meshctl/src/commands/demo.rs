@@ -1,6 +1,7 @@
 //! `demo`: starts a project, sends its requests and prints each flow. For the shop these are four orders that end in four
 //! ways, with a check that money and stock agree. It ends by capturing one flow and replaying it.
 
+mod events;
 mod requests;
 
 use std::fmt;
@@ -11,6 +12,7 @@ use cli_base::outcome::Outcome;
 use cli_base::output::{Format, say};
 use cli_base::signals::Signals;
 use client::broker::Broker;
+use client::with::With;
 use project::Project;
 use project::permissions::OPERATOR;
 use serde::Serialize;
@@ -32,6 +34,8 @@ pub struct Demo {
     #[arg(long)]
     no_build: bool,
     #[command(flatten)]
+    with: With,
+    #[command(flatten)]
     folders: Folders,
 
     #[arg(skip)]
@@ -50,7 +54,7 @@ impl Demo {
     /// # Errors
     /// When the mesh does not start or cannot be reached.
     pub async fn run(self, format: Format) -> anyhow::Result<Outcome> {
-        let project = Project::find_or_shop(self.project_dir.as_deref())?;
+        let project = self.with.project(self.project_dir.as_deref())?;
         requests::check(&project)?;
         let mut signals = Signals::new()?;
         let logs = testkit::scratch::dir("demo")?;
@@ -78,9 +82,15 @@ pub(crate) async fn capture_all(project: &Project, build: bool) -> anyhow::Resul
         requests::send_all(project, &mesh).await?.flows
     };
     anyhow::ensure!(!flows.is_empty(), "no demo request published an event");
-    let file = folder.path().join(CAPTURE_FILE);
-    capture_flows(&mesh, project, &flows, &file).await?;
+    let capture = captured(&mesh, project, &flows).await?;
     mesh.stop().await?;
+    Ok(capture)
+}
+
+async fn captured(mesh: &DevMesh, project: &Project, flows: &[Uuid]) -> anyhow::Result<::replay::Capture> {
+    let folder = testkit::scratch::dir("capture")?;
+    let file = folder.path().join(CAPTURE_FILE);
+    capture_flows(mesh, project, flows, &file).await?;
     sandbox::source::read_whole(&file)
 }
 

@@ -6,7 +6,9 @@ mod detach;
 mod home;
 pub mod mesh;
 mod observer;
+pub(crate) mod publish;
 mod reload;
+pub(crate) mod sample;
 mod sources;
 pub(crate) mod table;
 
@@ -15,11 +17,13 @@ use std::time::Duration;
 
 use authoring::sync;
 use clap::{Args, Subcommand};
-use cli_base::outcome::Outcome;
+use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::{Format, say};
 use cli_base::signals::Signals;
+use client::selection::Selection;
 use client::state_dir::StateDir;
 use client::target::RunRecord;
+use client::with::With;
 use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
 use project::Project;
@@ -33,7 +37,7 @@ use table::Table;
 
 /// The arguments of `dev`.
 #[derive(Debug, Clone, Args)]
-#[command(args_conflicts_with_subcommands = true)]
+#[command(args_conflicts_with_subcommands = true, after_long_help = include_str!("dev/help.txt"))]
 pub struct Dev {
     #[command(subcommand)]
     verb: Option<Verb>,
@@ -57,6 +61,8 @@ pub struct Dev {
     #[arg(long)]
     no_build: bool,
     #[command(flatten)]
+    with: With,
+    #[command(flatten)]
     folders: Folders,
     /// Detach from the terminal; used by --detach
     #[arg(long, hide = true)]
@@ -71,6 +77,8 @@ pub struct Dev {
 enum Verb {
     /// Stop the run, and wait until all its processes have exited
     Stop,
+    /// Publish another team's event in the run, made from its sample and checked against its contract
+    Publish(publish::Publish),
     /// Start a throwaway PostgreSQL with a service's tables, print {"url": ...}, and stop when standard input closes
     Database {
         /// The service
@@ -85,9 +93,17 @@ impl Dev {
         Self { project_dir: directory.map(Path::to_owned), ..self }
     }
 
+    /// Refuses `dev publish --nats-url`, whose user would take the event for published there.
+    pub(crate) fn refuse_address(&self, selection: &Selection) -> anyhow::Result<()> {
+        if matches!(self.verb, Some(Verb::Publish(_))) && selection.has_address_flag() {
+            return Err(Failure::usage("`dev publish` takes no address: it works only in a dev run on this machine"));
+        }
+        Ok(())
+    }
+
     /// Returns the project without the `--without` services, and whether to run the observer.
     fn project(&self) -> anyhow::Result<(Project, bool)> {
-        let project = Project::find_or_shop(self.project_dir.as_deref())?;
+        let project = self.with.project(self.project_dir.as_deref())?;
         // If the project has a service named `observer`, the flag refers to that service.
         let is_observer = |name: &String| name == observer::NAME && project.service(name).is_err();
         let (observer, services): (Vec<_>, Vec<_>) = self.without.iter().cloned().partition(is_observer);
@@ -104,6 +120,10 @@ impl Dev {
             Some(Verb::Database { service }) => {
                 let project = Project::find(self.project_dir.as_deref())?.ok_or_else(sync::no_project)?;
                 database::run(project, service).await
+            }
+            Some(Verb::Publish(publish)) => {
+                let project = Project::find(self.project_dir.as_deref())?.ok_or_else(sync::no_project)?;
+                publish.run(&project, &state()?, format).await
             }
             Some(Verb::Stop) => detach::stop(&state()?).await,
             None if self.detach => detach::start(&self, &state()?, state_dir.is_some(), format).await,
@@ -124,9 +144,10 @@ impl Dev {
             let _ = std::fs::remove_dir_all(state.logs());
         }
         let options = self.options(data, state.logs());
+        let own = project.alone();
         let start = async {
-            let reloader = Reloader::synced(&project, &options).await?;
-            // The sync has built the services on a library.
+            let reloader = Reloader::synced(&own, &project.added, &options).await?;
+            // The sync has built this project's services on a library.
             let mut rest = project.clone();
             rest.services.iter_mut().filter(|it| it.describe.is_some()).for_each(|it| it.build = None);
             anyhow::Ok((reloader, DevMesh::start_project(&rest, &options).await?))

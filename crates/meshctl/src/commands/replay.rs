@@ -13,6 +13,7 @@ use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::{Format, Progress};
 use cli_base::signals::Signals;
 use client::selection::Selection;
+use client::with::With;
 use project::catalogue::Catalogue;
 use project::{Program, Project, programs};
 use replay::{Flow, FlowReport, Header, Mutations, Options, Replayed, Sandbox};
@@ -80,6 +81,8 @@ pub struct Replay {
     /// Use the services' existing binaries instead of building them
     #[arg(long)]
     no_build: bool,
+    #[command(flatten)]
+    with: With,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -104,7 +107,7 @@ impl Replay {
         if selection.has_address_flag() {
             return Err(Failure::usage("replay takes no address: it always starts a sandbox of its own"));
         }
-        let project = Project::find_or_shop(selection.project_dir())?;
+        let project = self.with.project(selection.project_dir())?;
         let mut signals = Signals::new()?;
         let (mut report, kept) = tokio::select! {
             replayed = self.replay(&project, format) => replayed?,
@@ -196,8 +199,8 @@ impl Replay {
         let Some(folder) = &self.against else {
             return Ok((Servers::start(running, !self.no_build, &self.load).await?, None));
         };
-        let other = self.running(&Project::load(folder)?)?;
-        if other.root == running.root || (self.no_build && share_binaries(running, &other).await?) {
+        let other = self.running(&Project::load(folder)?.with(&self.with.folders)?)?;
+        if other.root == running.root || (self.no_build && share_binaries(&running.alone(), &other.alone()).await?) {
             return Err(Failure::usage(format!("--against {} would run the same programs", folder.display())));
         }
         // The other project is done before this one is built, since the two may share a target directory.

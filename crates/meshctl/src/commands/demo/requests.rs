@@ -14,12 +14,16 @@ use client::reader::Following;
 use client::target::Target;
 use project::permissions::OPERATOR;
 use project::{DemoRequest, FILE, Project};
+use sandbox::judge;
+use sandbox::teams::{self, Names, Teams};
 use serde::Serialize;
 use testkit::wait;
 use uuid::Uuid;
 
+use super::events;
 use crate::commands::demo_run::{DemoRun, all_handled};
 use crate::commands::dev::mesh::DevMesh;
+use crate::commands::dev::publish::publish;
 use crate::commands::flows;
 use crate::commands::flows::exact::ExactTimeline;
 
@@ -30,10 +34,16 @@ const HANDLED_WITHIN: Duration = Duration::from_secs(5);
 /// How long a request, and then its flow, may take on a busy machine.
 const FINISHED_WITHIN: Duration = Duration::from_secs(30);
 
+/// A flow that needs another team has gone as far as it can once no event has come for this long.
+const QUIET_FOR: Duration = Duration::from_secs(1);
+
 /// The flows that the requests started.
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
     requests: Vec<Sent>,
+    /// The failed deliveries of the flows that need another team. Such a flow has no end that would show them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    failures: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -43,37 +53,61 @@ struct Sent {
     timeline: Option<ExactTimeline>,
     /// Whether its flow rests until someone outside acts.
     rests: bool,
+    /// The other teams' services without which its flow cannot be followed further.
+    #[serde(skip_serializing_if = "Names::is_empty")]
+    needs: Names,
 }
 
-/// Rejects a project without demo requests, before anything is built.
+/// Rejects a project without demo requests, or with an event that breaks its contract, before anything is built.
 pub(super) fn check(project: &Project) -> anyhow::Result<()> {
     if project.demo.is_shop() || !project.demo.requests.is_empty() {
-        return Ok(());
+        return project.demo.requests.iter().try_for_each(|step| events::of_step(project, step, None).map(drop));
     }
-    Err(Failure::usage(format!("{FILE} lists no request: add [[demo.requests]] with title, service, path and body")))
+    Err(Failure::usage(format!(
+        "{FILE} lists no request: add [[demo.requests]] with title, service, path and body, or with title and another team's event"
+    )))
 }
 
 pub(super) async fn send_all(project: &Project, mesh: &DevMesh) -> anyhow::Result<DemoRun<Report>> {
     let target = mesh.target();
     let broker = Broker::connect(&target, OPERATOR).await?;
     let declarations = declarations::of_mesh(&broker, Some(project)).await?;
-    let mut requests = Vec::new();
+    let teams = Teams::of(project, &project.catalogue()?)?;
+    let mut report = Report { requests: Vec::new(), failures: Vec::new() };
     for request in &project.demo.requests {
-        say(format_args!("sending a request: {}", request.title));
-        let mut events = Following::from_now_on(&broker, "evt.>").await?;
-        send(request, &target).await.with_context(|| format!("the request `{}`", request.title))?;
-        let mut sent = Sent { title: request.title.clone(), timeline: None, rests: false };
-        if let Ok(flow_id) = tokio::time::timeout(FIRST_EVENT_WITHIN, requested_flow(&mut events)).await {
-            let flow_id = flow_id?;
-            sent.rests = ends_or_rests(&broker, flow_id, &declarations).await == Some(Halt::Rests);
+        let mut sent = Sent { title: request.title.clone(), timeline: None, rests: false, needs: Names::new() };
+        let previous = report.requests.last().and_then(|sent| sent.timeline.as_ref());
+        let flow_id = if let Some(event) = events::of_step(project, request, previous)? {
+            say(format_args!("publishing an event: {}", request.title));
+            let flow = report.flow_with_key(&event.checked_key()?);
+            Some(publish(mesh.record(), event, flow).await?.flow_id)
+        } else {
+            say(format_args!("sending a request: {}", request.title));
+            let mut events = Following::from_now_on(&broker, "evt.>").await?;
+            send(request, &target).await.with_context(|| format!("the request `{}`", request.title))?;
+            tokio::time::timeout(FIRST_EVENT_WITHIN, requested_flow(&mut events)).await.ok().transpose()?
+        };
+        if let Some(flow_id) = flow_id {
+            match halt(&broker, flow_id, &declarations, &teams).await {
+                Some(Halt::Rests) => sent.rests = true,
+                Some(Halt::Needs(services)) => sent.needs = services,
+                Some(Halt::Ended) | None => {}
+            }
             sent.timeline = flows::exact_timeline(&broker, flow_id, &declarations).await?;
         }
-        requests.push(sent);
+        report.requests.push(sent);
     }
-    let report = Report { requests };
     let last_of_each = report.last_of_each_flow();
     let flows: Vec<Uuid> = last_of_each.iter().map(|(timeline, _)| timeline.flow_id).collect();
-    let passed = !flows.is_empty() && last_of_each.iter().all(|(timeline, rests)| timeline.finished || *rests);
+    let have_halted =
+        last_of_each.iter().all(|(timeline, sent)| timeline.finished || sent.rests || !sent.needs.is_empty());
+    let partial = last_of_each.iter().filter(|(_, sent)| !sent.needs.is_empty());
+    let partial = Vec::from_iter(partial.map(|(timeline, _)| timeline.flow_id));
+    if !partial.is_empty() {
+        report.failures =
+            super::captured(mesh, project, &partial).await?.flows.iter().flat_map(judge::failures).collect();
+    }
+    let passed = !flows.is_empty() && have_halted && report.failures.is_empty();
     Ok(DemoRun { report, passed, to_replay: flows.last().copied(), flows })
 }
 
@@ -107,24 +141,39 @@ async fn requested_flow(events: &mut Following) -> anyhow::Result<Uuid> {
 enum Halt {
     Ended,
     Rests,
+    /// The rest of it is up to these services of other teams.
+    Needs(Names),
 }
 
-/// Waits until a flow has ended or rests, and all events are handled; `None` if that takes too long.
+/// Waits until a flow has ended, rests or needs another team, and all events are handled; `None` if that takes too long.
 ///
 /// Without declared steps, a flow counts as finished while its subscribers may still add to it.
-async fn ends_or_rests(broker: &Broker, flow_id: Uuid, declarations: &Declarations) -> Option<Halt> {
+async fn halt(broker: &Broker, flow_id: Uuid, declarations: &Declarations, teams: &Teams) -> Option<Halt> {
     let halted = wait::until("the end of the flow", FINISHED_WITHIN, || async {
         // A consumer that no process serves must not hold up the demo.
         let _ = wait::until("all events to be handled", HANDLED_WITHIN, || all_handled(broker)).await;
         let Ok(Some(timeline)) = flows::exact_timeline(broker, flow_id, declarations).await else {
             return Err("no timeline".to_owned());
         };
-        if !timeline.state.is_open() {
+        let events = Names::from_iter(timeline.facts.iter().map(|event| event.qualified_name().to_owned()));
+        let is_foreign = timeline.kind.is_none()
+            && timeline.facts.first().is_some_and(|first| teams.is_absent(first.qualified_name()));
+        if !timeline.state.is_open() && !is_foreign {
             return Ok(Halt::Ended);
         }
         let may_rest = declarations.roles.rests.iter().any(|event| timeline.has(event));
         if may_rest && flows::rests(broker, flow_id, declarations).await.unwrap_or(false) {
             return Ok(Halt::Rests);
+        }
+        let needed = if is_foreign { teams.involved(&events) } else { teams.awaited(&events) };
+        if !needed.is_empty() {
+            // An event of the last handler may still be in its outbox.
+            tokio::time::sleep(QUIET_FOR).await;
+            all_handled(broker).await?;
+            let later = flows::exact_timeline(broker, flow_id, declarations).await.ok().flatten();
+            if later.is_some_and(|later| later.facts.len() == timeline.facts.len()) {
+                return Ok(Halt::Needs(needed));
+            }
         }
         Err("an open flow".to_owned())
     });
@@ -132,13 +181,19 @@ async fn ends_or_rests(broker: &Broker, flow_id: Uuid, declarations: &Declaratio
 }
 
 impl Report {
-    /// Each flow as its last request has left it, and whether it rests. A later request may continue a flow.
-    fn last_of_each_flow(&self) -> Vec<(&ExactTimeline, bool)> {
-        let mut flows: Vec<(&ExactTimeline, bool)> = Vec::new();
+    /// The latest flow that has an event with this key.
+    fn flow_with_key(&self, key: &str) -> Option<Uuid> {
+        let mut timelines = self.requests.iter().filter_map(|sent| sent.timeline.as_ref());
+        timelines.rfind(|timeline| timeline.facts.iter().any(|event| event.key == key)).map(|timeline| timeline.flow_id)
+    }
+
+    /// Each flow as its last request has left it, with that request. A later request may continue a flow.
+    fn last_of_each_flow(&self) -> Vec<(&ExactTimeline, &Sent)> {
+        let mut flows: Vec<(&ExactTimeline, &Sent)> = Vec::new();
         for sent in &self.requests {
             let Some(timeline) = &sent.timeline else { continue };
             flows.retain(|(earlier, _)| earlier.flow_id != timeline.flow_id);
-            flows.push((timeline, sent.rests));
+            flows.push((timeline, sent));
         }
         flows
     }
@@ -156,11 +211,15 @@ impl fmt::Display for Report {
         let flows = self.last_of_each_flow();
         let finished = flows.iter().filter(|(timeline, _)| timeline.finished).count();
         write!(f, "{finished} of {} flows finished.", flows.len())?;
-        match flows.iter().filter(|(_, rests)| *rests).count() {
+        match flows.iter().filter(|(_, sent)| sent.rests).count() {
             0 => writeln!(f),
             1 => writeln!(f, " 1 rests until someone outside acts."),
             resting => writeln!(f, " {resting} rest until someone outside acts."),
+        }?;
+        for (timeline, sent) in flows.iter().filter(|(_, sent)| !sent.needs.is_empty()) {
+            writeln!(f, "The rest of flow {} {}.", timeline.flow_id, teams::needs(&sent.needs))?;
         }
+        self.failures.iter().try_for_each(|failure| writeln!(f, "FAILED: {failure}"))
     }
 }
 

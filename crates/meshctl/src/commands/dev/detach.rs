@@ -89,6 +89,9 @@ fn command(dev: &Dev, state: &StateDir, is_persistent: bool) -> anyhow::Result<C
         command.arg("--project").arg(project);
     }
     command.args(dev.without.iter().flat_map(|service| ["--without", service]));
+    for folder in &dev.with.folders {
+        command.arg("--with").arg(folder);
+    }
     for folder in &dev.folders.dir {
         command.arg("--dir").arg(folder);
     }

@@ -86,6 +86,7 @@ impl DevMesh {
         if users.iter().all(|user| user.name != OBSERVER) {
             users.push(permissions::observer(submission.declaration.stream_name()));
         }
+        users.push(super::publish::user());
         // A reload cannot change permissions, and may bring a service its first event or subscriber.
         for user in users.iter_mut().filter(|user| project.library_services().any(|it| it.name == user.name)) {
             permissions::extend_to_every_role(user, submission.declaration.stream_name());

@@ -47,6 +47,8 @@ struct Files {
 pub(super) struct Reloader<'a> {
     /// The project as the run began, without the services that it leaves out.
     project: &'a Project,
+    /// The other teams' projects in the run, which are neither watched nor synced.
+    added: &'a [Project],
     options: &'a Options,
     sources: Sources,
     running: Versions,
@@ -57,7 +59,11 @@ pub(super) struct Reloader<'a> {
 
 impl<'a> Reloader<'a> {
     /// Syncs the services before their first start, because their code may have changed since the last run.
-    pub(super) async fn synced(project: &'a Project, options: &'a Options) -> anyhow::Result<Self> {
+    pub(super) async fn synced(
+        project: &'a Project,
+        added: &'a [Project],
+        options: &'a Options,
+    ) -> anyhow::Result<Self> {
         let mut sources = Sources::default();
         let of_run = options.data.iter().chain([&options.logs]).filter_map(|path| path.canonicalize().ok());
         sources.excluded.extend(project.library_services().filter_map(|service| service.types.clone()).chain(of_run));
@@ -65,7 +71,7 @@ impl<'a> Reloader<'a> {
         sources.excluded.extend(project.services.iter().map(|service| service.directory.clone()));
         let (tried, project_file) =
             (Files { versions: Versions::new(), lock: 0 }, hash_of_file(&project.root.join(FILE)));
-        let mut reloader = Self { project, options, sources, running: Versions::new(), tried, project_file };
+        let mut reloader = Self { project, added, options, sources, running: Versions::new(), tried, project_file };
         reloader.tried = reloader.files();
         if !reloader.changed().is_empty() {
             reloader.sync().await?;
@@ -138,7 +144,8 @@ impl<'a> Reloader<'a> {
             return Ok(());
         }
         let kept = || "nothing was reloaded";
-        let project = self.sync().await.with_context(kept)?;
+        let mut project = self.sync().await.with_context(kept)?;
+        project.added = self.added.to_vec();
         let changed = self.changed();
         if changed.is_empty() {
             return Ok(());

@@ -3,7 +3,7 @@
 
 mod batch;
 mod chosen;
-mod correct;
+pub(crate) mod correct;
 mod entry;
 mod event_name;
 mod possible;

@@ -50,7 +50,8 @@ pub(crate) struct Correct {
     key: Option<String>,
 }
 
-fn assignment(text: &str) -> Result<Edit, String> {
+/// Parses the value of `--set`.
+pub(crate) fn assignment(text: &str) -> Result<Edit, String> {
     let (field, value) = text.split_once('=').ok_or("write it as FIELD=VALUE")?;
     flows::acts::edit(field, Some(value))
 }
