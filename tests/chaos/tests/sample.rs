@@ -3,14 +3,19 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::{Mutex, PoisonError};
 
 use serde_json::Value;
 
 /// Seeds whose schedules kill, cut and pause, and take little time.
 const SEEDS: &str = "1..3";
 
+/// The suites take turns. On an overloaded machine every handler is slow, and slow handlers form no batches.
+static MACHINE: Mutex<()> = Mutex::new(());
+
 /// Runs a suite that must pass, and returns its report.
 fn suite(out: &Path, arguments: &[&str]) -> Value {
+    let _turn = MACHINE.lock().unwrap_or_else(PoisonError::into_inner);
     let mut chaos = Command::new(env!("CARGO_BIN_EXE_chaos"));
     let run = chaos.args(arguments).args(["--minimise", "false", "--out"]).arg(out).output().unwrap();
     let stdout = String::from_utf8_lossy(&run.stdout);
