@@ -11,7 +11,7 @@ pub(crate) mod waiver;
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use cli_base::clock;
@@ -19,6 +19,7 @@ use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::Format;
 use client::declarations::{Contracts, Declarations, Sources};
 use client::selection::Selection;
+pub use docs::{FieldDoc, fields};
 use project::Project;
 pub use project::contracts::compatible;
 use project::contracts::files::ContractFiles;
@@ -26,8 +27,9 @@ use project::contracts::folder::ContractFolder;
 use serde::Serialize;
 
 use crate::graph::Finding;
+use crate::versions;
 
-/// The subcommands of `contracts`.
+/// The subcommands of `contracts` that read contracts.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Verb {
     /// Check that released files are unchanged, changes are compatible, and samples and needs hold; exits 1 if not
@@ -85,7 +87,7 @@ struct Report {
 /// # Errors
 /// When a folder or a file cannot be read.
 pub fn run(subcommand: Verb, format: Format) -> anyhow::Result<Outcome> {
-    match subcommand.named()? {
+    match subcommand.named(None)? {
         Some(named) => subcommand.run_on(named, None, format),
         None => {
             let sources = Sources::local(Project::find(None)?);
@@ -97,7 +99,7 @@ pub fn run(subcommand: Verb, format: Format) -> anyhow::Result<Outcome> {
 impl Verb {
     /// Like [`run`], for the project or mesh that the command line selects.
     pub async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
-        let sources = match (self.named()?, &self) {
+        let sources = match (self.named(selection.project_dir())?, &self) {
             (Some(named), _) => return self.run_on(named, None, format),
             (None, Self::Check(_)) => Sources::find_with_others(selection, true).await?,
             (None, _) => Sources::find(selection).await?,
@@ -105,12 +107,17 @@ impl Verb {
         self.run_on(sources.contracts()?, sources.project(), format)
     }
 
-    /// Reads the contracts in the `--dir` folders, if any are given.
-    fn named(&self) -> anyhow::Result<Option<Contracts>> {
+    /// Reads the contracts in the `--dir` folders, if any are given. A check that begins with the project's own folder takes
+    /// the rest for other teams'.
+    fn named(&self, project_dir: Option<&Path>) -> anyhow::Result<Option<Contracts>> {
         let (Self::Check(folders) | Self::Docs(Docs { folders, .. }) | Self::Schemas(Schemas { folders, .. })) = self;
-        let own: Vec<ContractFiles> =
+        let mut own: Vec<ContractFiles> =
             folders.dir.iter().map(|path| ContractFiles::named(path)).collect::<Result<_, _>>()?;
-        Ok((!own.is_empty()).then_some(Contracts { own, others: Vec::new() }))
+        let Some(first) = folders.dir.first() else { return Ok(None) };
+        let project = Project::find(project_dir).ok().flatten();
+        let is_own = project.is_some_and(|project| project.contracts.canonicalize().ok() == first.canonicalize().ok());
+        let others = if is_own && matches!(self, Self::Check(_)) { own.split_off(1) } else { Vec::new() };
+        Ok(Some(Contracts { own, others }))
     }
 
     fn run_on(self, contracts: Contracts, project: Option<&Project>, format: Format) -> anyhow::Result<Outcome> {
@@ -123,7 +130,8 @@ impl Verb {
                 path.display()
             )));
         }
-        let roles = Declarations::of(&[&files[..], &others[..]].concat())?.roles;
+        let together = [&files[..], &others[..]].concat();
+        let roles = Declarations::of(&together)?.roles;
         let read = |all: &[ContractFiles]| all.iter().map(ContractFolder::of).collect::<anyhow::Result<Vec<_>>>();
         let (own, others) = (read(&files)?, read(&others)?);
         match self {
@@ -131,6 +139,8 @@ impl Verb {
                 let written = as_written(&files, &[&own[..], &others[..]].concat(), project)?;
                 let unchecked = check::unchecked(own.iter().chain(&others));
                 let mut findings = [check::among(&own, others, &roles), written, unchecked].concat();
+                let versions = versions::of(&together)?;
+                findings.extend(own.iter().flat_map(|folder| check::missed_versions(folder, &versions)));
                 for files in &files {
                     let retired = files.retired()?;
                     findings.retain(|finding| finding.rule != "undeclared" || !retired.contains(&finding.subject));

@@ -27,7 +27,7 @@ pub(crate) use text::word;
 #[command(after_help = include_str!("graph/help.txt"))]
 pub struct Draw {
     /// A folder with one <service>.json for each service, from any repository; may be repeated [default: the project's
-    /// catalogue, plus those of the other owners in its running mesh]
+    /// catalogue, plus the pulled ones and those of the other owners in its running mesh]
     #[arg(long, value_name = "DIR")]
     catalogue: Vec<PathBuf>,
     /// The output format; --json is the same as json
@@ -71,14 +71,14 @@ impl Draw {
     /// When the catalogue cannot be read.
     pub fn run(self, format: Format) -> anyhow::Result<Outcome> {
         if self.catalogue.is_empty() {
-            return self.draw(&Sources::local(Project::find(None)?).contracts()?.declarations()?, format);
+            return self.draw_from(&Sources::local(Project::find(None)?), format);
         }
         let mut named = Declarations::default();
         named.catalogue = Catalogue::load(&self.catalogue)?;
         for folder in &self.catalogue {
             named.roles.merge(catalogue::roles(folder)?);
         }
-        self.draw(&named, format)
+        self.draw(&named, Declarations::default(), format)
     }
 
     /// Like [`Self::run`], for the project or mesh that the command line selects.
@@ -86,16 +86,23 @@ impl Draw {
         if !self.catalogue.is_empty() {
             return self.run(format);
         }
-        self.draw(&Sources::find_with_others(selection, self.check).await?.contracts()?.declarations()?, format)
+        self.draw_from(&Sources::find_with_others(selection, self.check).await?, format)
     }
 
-    fn draw(&self, declarations: &Declarations, format: Format) -> anyhow::Result<Outcome> {
+    fn draw_from(&self, sources: &Sources, format: Format) -> anyhow::Result<Outcome> {
+        let contracts = sources.contracts()?;
+        // Unlike the contracts of a mesh, the pulled folders may lack the teams that they depend on.
+        let pulled = Vec::from_iter(contracts.others.iter().filter(|files| files.path.is_dir()).cloned());
+        self.draw(&contracts.declarations()?, Declarations::of(&pulled)?, format)
+    }
+
+    fn draw(&self, declarations: &Declarations, pulled: Declarations, format: Format) -> anyhow::Result<Outcome> {
         let Declarations { catalogue, roles, .. } = declarations;
         if catalogue.services.is_empty() {
             return Err(Failure::usage("the project has no catalogue yet: `meshctl sync` writes it"));
         }
         let graph = Graph::new(catalogue);
-        let findings = check::with_roles(catalogue, roles);
+        let findings = check::without_theirs(catalogue.clone(), roles, pulled);
         if self.check {
             let report = Report {
                 ok: !findings.iter().any(Finding::is_error),

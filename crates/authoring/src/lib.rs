@@ -9,3 +9,4 @@ pub mod scaffold;
 #[cfg_attr(not(feature = "shop"), path = "no_shop_contracts.rs")]
 pub mod shop_contracts;
 pub mod sync;
+mod versions;

@@ -1,9 +1,10 @@
 //! `init` and `new`: generate a project, service, event, subscriber or saga as code that compiles, and declare it.
 //!
 //! Both create files and add lines to existing ones. They never overwrite, and write only after checking every file for
-//! conflicts.
+//! conflicts. `contracts pull` keeps the generated types of other teams' events current.
 
 mod changes;
+mod copy;
 mod event;
 mod foreign;
 mod ignored;
@@ -12,21 +13,27 @@ mod library;
 mod lookup;
 mod manifest;
 mod name;
+mod pull;
+mod refresh;
 mod saga;
 mod service;
 mod source_file;
 mod subscriber;
 mod workspace;
 
+use std::path::PathBuf;
+
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use cli_base::outcome::Outcome;
-use cli_base::output::Format;
+use cli_base::output::{Format, say};
 use client::selection::Selection;
 use project::Project;
 
 use crate::sync::{self, SyncFiles};
 pub use init::Init;
+use pull::Fetched;
+pub use pull::Pull;
 
 /// The arguments of `new`.
 #[derive(Debug, Clone, Args)]
@@ -53,6 +60,18 @@ enum Part {
     Saga(saga::NewSaga),
 }
 
+impl Part {
+    /// The folders of `--from`.
+    fn folders(&self) -> &[PathBuf] {
+        match self {
+            Self::Service(service) => service.from.as_slice(),
+            Self::Event(_) => &[],
+            Self::Subscriber(subscriber) => &subscriber.source.from,
+            Self::Saga(saga) => &saga.from,
+        }
+    }
+}
+
 impl New {
     /// Writes the code, then runs `sync`.
     ///
@@ -67,7 +86,12 @@ impl New {
             (Part::Subscriber(subscriber), Some(project)) => subscriber.changes(&project)?,
             (Part::Saga(saga), Some(project)) => saga.changes(&project)?,
         };
+        let fetch = |folder: &PathBuf| Fetched::of_folder(&changes.project()?, folder.clone());
+        let fetched = self.part.folders().iter().map(fetch).collect::<anyhow::Result<Vec<_>>>()?;
         let mut report = changes.write()?;
+        if !fetched.is_empty() {
+            say(pull::store(&Project::load(&report.root)?, &fetched)?);
+        }
         if !self.no_sync {
             let synced = SyncFiles::local().of(&Project::load(&report.root)?).await;
             report.synced =
@@ -81,6 +105,11 @@ impl New {
 /// Replaces each `{{name}}` in a template with its value.
 fn fill(template: &str, values: &[(&str, &str)]) -> String {
     values.iter().fold(template.to_owned(), |text, (name, value)| text.replace(&["{{", name, "}}"].concat(), value))
+}
+
+/// JSON in whose strings [`fill`] finds no `{{name}}`.
+fn inert_json(value: &serde_json::Value) -> String {
+    value.to_string().replace("{{", r"{\u007b")
 }
 
 /// The text of a file in `templates/`.

@@ -108,13 +108,18 @@ impl Selection {
         if self.is_explicit() { self.resolve().map(Some) } else { Ok(self.resolve().ok()) }
     }
 
+    /// Whether a flag or a variable names a NATS server. A state directory only says where a `dev` run would be.
+    pub(crate) fn names_a_server(&self) -> bool {
+        self.names.nats_url.is_some()
+    }
+
     /// Whether a flag or a variable names a mesh.
     pub(crate) fn is_explicit(&self) -> bool {
         self.names.state_dir.is_some() || self.names.nats_url.is_some()
     }
 
     /// Whether the command line itself names a mesh.
-    pub(crate) fn names_a_mesh(&self) -> bool {
+    pub fn names_a_mesh(&self) -> bool {
         self.is_named
     }
 

@@ -12,9 +12,9 @@
 use serde_json::{Value, json};
 
 use crate::nats::{Permissions, User};
-use crate::permissions::inbox_prefix;
+use crate::permissions::{READ_ONLY, inbox_prefix};
 
-/// The account of JetStream, and of every user that is not a service. No service can have this name.
+/// The account of JetStream, and of every user that is neither a service nor read-only. No service can have this name.
 pub const HUB: &str = "MESH";
 
 /// In an account that does not import this subject, the server also answers each API request with "JetStream not enabled".
@@ -51,7 +51,8 @@ pub fn section<'a>(users: impl Iterator<Item = (&'a str, &'a Permissions)>) -> V
 
 /// The account of a user. A service is recognised by the control endpoints that it may serve.
 pub fn account_of<'a>(user: &'a str, permissions: &Permissions) -> &'a str {
-    if permissions.subscribe.allow.contains(&format!("mesh.ctl.{user}.>")) { user } else { HUB }
+    let is_service = permissions.subscribe.allow.contains(&format!("mesh.ctl.{user}.>"));
+    if is_service || user.ends_with(READ_ONLY) { user } else { HUB }
 }
 
 /// The subjects that cross the border of a service's account: outwards as a `service`, inwards as a `stream`. Its inbox

@@ -5,3 +5,4 @@ pub mod compatible;
 pub mod files;
 pub mod folder;
 mod parts;
+mod pulled;

@@ -19,6 +19,9 @@ pub const OPERATOR: &str = "operator";
 /// The user of `meshctl observer`. No service can have this name.
 pub const OBSERVER: &str = replay::erasure::OBSERVER;
 
+/// Ends the name of each team's read-only user, and names the inbox that these share. No service can have this name.
+pub const READ_ONLY: &str = "read-only";
+
 /// The users of a mesh of these services on the stream `stream`. A bucket belongs to the service that ends its name,
 /// `inbox_<service>` for instance.
 pub fn users(services: &[ServiceEntry], stream: &str, buckets: &[String]) -> Users {
@@ -62,6 +65,8 @@ pub fn filters(entry: &ServiceEntry) -> Vec<String> {
 
 /// The prefix of a user's reply subjects. With the shared default, any user could read its replies and pulled events.
 pub fn inbox_prefix(user: &str) -> String {
+    // A key does not name its user. With one prefix for all teams, a read-only key works outside its project too.
+    let user = if user.ends_with(READ_ONLY) { READ_ONLY } else { user };
     // Every service may reply below `_INBOX.`, so adding the observer changes no other user.
     if user == OBSERVER { format!("_INBOX.{user}") } else { format!("_INBOX_{user}") }
 }

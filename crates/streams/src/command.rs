@@ -6,7 +6,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::Format;
-use client::broker::Broker;
+use client::broker::{Broker, RequestError};
 use client::declarations::{Installed, Submission, store};
 use client::target::Target;
 use project::Project;
@@ -140,8 +140,15 @@ impl Owner {
         let local = Submission::local(&folders.dir, project)?;
         let contracts = self.contracts.as_deref().map(ContractFiles::named).transpose()?;
         let user = self.for_service.as_deref().map_or_else(|| OPERATOR.to_owned(), permissions::deploy_user);
-        let broker = Broker::connect(target, &user).await?;
-        let installed = store::read(&broker).await?;
+        let (broker, installed) = match store::connect(target, &user, &[]).await {
+            // `diff` can do without the records.
+            Err(error) if error.downcast_ref().is_some_and(RequestError::is_refused) => {
+                let broker = Broker::connect(target, &user).await?;
+                let installed = store::read(&broker).await?;
+                (broker, installed)
+            }
+            connected => connected?,
+        };
         let mut submission = local.map_or_else(|| Submission::installed_or_shop(&installed), Ok)?;
         match &mut submission.owner {
             Some(owner) => {

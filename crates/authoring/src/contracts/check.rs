@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use super::compatible::{problems, unmet};
 use crate::graph::{Finding, check as graph};
+use crate::versions::{Status, Versions};
 
 /// The field of a need that lists the headers which the consumer reads.
 const HEADERS: &str = "x-headers";
@@ -59,11 +60,44 @@ pub(super) fn among(own: &[ContractFolder], mut others: Vec<ContractFolder>, rol
     let is_own =
         |name: &str| own.iter().flat_map(|folder| &folder.catalogue.services).any(|entry| entry.service == name);
     others.iter_mut().for_each(|folder| folder.catalogue.services.retain(|entry| !is_own(&entry.service)));
+    let entries = own.iter().chain(&others).flat_map(|folder| &folder.catalogue.services);
+    let known: BTreeSet<String> = entries.map(|entry| entry.service.clone()).collect();
+    for entry in others.iter_mut().flat_map(|folder| &mut folder.catalogue.services) {
+        graph::assume_fed(entry, |service| !known.contains(service));
+    }
     let mut their_roles = roles.clone();
     their_roles.retain(|name| !is_own(Roles::owner(name)));
-    let theirs = with_roles(&others, &their_roles);
     let mut findings = with_roles(&[own, &others].concat(), roles);
+    // A subscriber of an event that `own` lacks concerns both teams. In a mesh, `streams plan` knows which of them came first.
+    for folder in others.iter_mut().filter(|folder| folder.path.exists()) {
+        folder.catalogue.services.iter_mut().for_each(|entry| graph::assume_fed(entry, is_own));
+    }
+    let theirs = with_roles(&others, &their_roles);
     findings.retain(|finding| !theirs.contains(finding));
+    findings
+}
+
+/// Warns of subscribers that miss an older version of another team's event, which is no longer published but may be stored.
+pub(super) fn missed_versions(folder: &ContractFolder, versions: &Versions) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (stored, _) in versions.iter().filter(|(_, version)| version.status == Status::Stored) {
+        let (event, major) = (stored.qualified_name(), stored.major);
+        if folder.catalogue.event(&event).is_some() {
+            continue;
+        }
+        let detail = format!(
+            "it does not upcast version {major} of {event}, which is not retired: the events that the stream holds only in \
+             that version do not reach it"
+        );
+        for entry in &folder.catalogue.services {
+            for reaction in entry.reactions.iter().filter(|reaction| reaction.on == event) {
+                if reaction.majors.iter().all(|read| *read > major) && !reaction.lifts.contains(&major) {
+                    let name = format!("{}/{}", entry.service, reaction.subscriber);
+                    findings.push(Finding::warning("unlifted-major", name, &detail));
+                }
+            }
+        }
+    }
     findings
 }
 
@@ -230,7 +264,7 @@ fn needed(folders: &[ContractFolder]) -> Vec<Finding> {
             }
             let publisher = folders.iter().find_map(|other| other.newest(event, major).map(|schema| (other, schema)));
             let Some((publisher, schema)) = publisher else {
-                let detail = "the schema is not in any of these folders: name its folder with --dir as well, or the mesh that has it";
+                let detail = "the schema is not in any of these folders: run `meshctl contracts pull`, or name its folder with --dir as well, or the mesh that has it";
                 findings.push(Finding::error("need", &subject, detail));
                 continue;
             };

@@ -40,13 +40,17 @@ struct EventDoc {
 
 /// One field of an event's body.
 #[derive(Debug, PartialEq, Serialize)]
-struct FieldDoc {
-    path: String,
-    form: String,
-    required: bool,
-    about: String,
+pub struct FieldDoc {
+    /// Its path, such as `items[].sku`.
+    pub path: String,
+    /// Its type in a few words.
+    pub form: String,
+    /// Whether it is always present.
+    pub required: bool,
+    /// Its description.
+    pub about: String,
     /// The services that read the field, according to their `needs`.
-    read_by: Vec<String>,
+    pub read_by: Vec<String>,
 }
 
 /// Builds the reference for the events in the folders.
@@ -80,10 +84,7 @@ fn describe(file: &SchemaFile, graph: &Graph, roles: &Roles, folders: &[Contract
     let node: Option<&FactNode> = graph.fact(&file.fact);
     let name = |publisher: &crate::graph::model::Publisher| format!("{}/{}", publisher.service, publisher.name);
     let event_type = file.type_name();
-    let mut members = Vec::new();
-    let needs = folders.iter().flat_map(|folder| &folder.needs).filter(|(_, of, _)| *of == event_type);
-    let needs: Vec<(&str, &Value)> = needs.map(|(service, _, need)| (service.as_str(), need)).collect();
-    collect("", &file.schema, &needs, &mut members);
+    let members = fields(file, folders);
     let marks = roles.marks().into_iter().filter(|(_, events)| events.contains(&file.fact));
     EventDoc {
         name: display_name(&file.fact),
@@ -94,11 +95,34 @@ fn describe(file: &SchemaFile, graph: &Graph, roles: &Roles, folders: &[Contract
         undone_by: node.and_then(|node| node.undone_by.clone()),
         key: text(&file.schema["x-event"], "key"),
         said_by: graph.publishers_of(&file.fact).map(name).collect(),
-        heard_by: graph.subscribers_of(&file.fact).map(name).collect(),
+        heard_by: readers(&event_type, folders),
         revision: file.revision,
         event_type,
         members,
     }
+}
+
+/// The fields of a schema, including nested ones, with their readers among the services of `folders`.
+pub fn fields(file: &SchemaFile, folders: &[ContractFolder]) -> Vec<FieldDoc> {
+    let event_type = file.type_name();
+    let mut members = Vec::new();
+    let needs = folders.iter().flat_map(|folder| &folder.needs).filter(|(_, of, _)| *of == event_type);
+    let needs: Vec<(&str, &Value)> = needs.map(|(service, _, need)| (service.as_str(), need)).collect();
+    collect("", &file.schema, &needs, &mut members);
+    members
+}
+
+/// The subscribers that read this version of an event, or upcast it.
+fn readers(event_type: &str, folders: &[ContractFolder]) -> Vec<String> {
+    let mut names = Vec::new();
+    for entry in folders.iter().flat_map(|folder| &folder.catalogue.services) {
+        for reaction in entry.reactions.iter().filter(|reaction| reaction.types().any(|it| it == event_type)) {
+            let is_upcast = reaction.lifts.iter().any(|major| event_type.ends_with(&format!(".v{major}")));
+            let how = if is_upcast { " (by upcast)" } else { "" };
+            names.push(format!("{}/{}{how}", entry.service, reaction.subscriber));
+        }
+    }
+    names
 }
 
 fn collect(prefix: &str, schema: &Value, needs: &[(&str, &Value)], members: &mut Vec<FieldDoc>) {

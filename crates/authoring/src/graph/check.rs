@@ -7,7 +7,8 @@ mod undo;
 use std::collections::BTreeSet;
 use std::fmt;
 
-use contracts::catalogue::Reaction;
+use client::declarations::Declarations;
+use contracts::catalogue::{Action, Reaction, ServiceEntry};
 use contracts::{OutcomeKind, Roles};
 use flows::display_name;
 use project::catalogue::Catalogue;
@@ -83,6 +84,25 @@ pub fn with_roles(catalogue: &Catalogue, roles: &Roles) -> Vec<Finding> {
     findings.extend(unending(&graph, roles));
     findings.extend(marks::check(&graph, roles));
     findings
+}
+
+/// Turns another team's subscribers of missing services into actions. What they publish then counts as published,
+/// although its cause is out of sight.
+pub(crate) fn assume_fed(entry: &mut ServiceEntry, is_missing: impl Fn(&str) -> bool) {
+    let unseen = entry.reactions.extract_if(.., |reaction| is_missing(Roles::owner(&reaction.on)));
+    entry.actions.extend(unseen.map(|reaction| Action { name: reaction.subscriber, emits: reaction.emits }));
+}
+
+/// Like [`with_roles`], without the findings that concern only `theirs`, which is a part of the catalogue.
+pub(super) fn without_theirs(mut catalogue: Catalogue, roles: &Roles, mut theirs: Declarations) -> Vec<Finding> {
+    let known: BTreeSet<String> = catalogue.services.iter().map(|entry| entry.service.clone()).collect();
+    for entry in catalogue.services.iter_mut().filter(|entry| theirs.catalogue.services.contains(entry)) {
+        assume_fed(entry, |service| !known.contains(service));
+    }
+    let known: BTreeSet<String> = theirs.catalogue.services.iter().map(|entry| entry.service.clone()).collect();
+    theirs.catalogue.services.iter_mut().for_each(|entry| assume_fed(entry, |service| !known.contains(service)));
+    let theirs = with_roles(&theirs.catalogue, &theirs.roles);
+    with_roles(&catalogue, roles).into_iter().filter(|finding| !theirs.contains(finding)).collect()
 }
 
 fn endless_cycles(graph: &Graph) -> Vec<Finding> {

@@ -59,6 +59,11 @@ impl Changes {
         self.created.contains_key(&self.root.join(path)) || self.root.join(path).exists()
     }
 
+    /// The contents of the new files below a folder.
+    pub(super) fn created_below(&self, folder: &Path) -> impl Iterator<Item = &Vec<u8>> {
+        self.created.iter().filter(move |(path, _)| path.starts_with(folder)).map(|(_, bytes)| bytes)
+    }
+
     /// The project as it will be.
     pub(super) fn project(&self) -> anyhow::Result<Project> {
         Project::parse(self.text(FILE)?.as_bytes(), &self.root, &self.root.join(FILE))
@@ -139,6 +144,12 @@ fn is_rust(path: &Path) -> bool {
 fn create(path: &Path, bytes: &[u8]) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     File::create_new(path)?.write_all(bytes)
+}
+
+impl Report {
+    pub(super) fn into_paths(self) -> Vec<PathBuf> {
+        [self.created, self.edited].concat()
+    }
 }
 
 impl fmt::Display for Report {

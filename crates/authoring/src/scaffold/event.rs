@@ -79,7 +79,8 @@ impl Key {
             Some("integer") => "i64",
             _ => "uuid::Uuid",
         };
-        let (ident, mut declaration) = name::field(key, rust_type);
+        let ident = name::ident(key);
+        let mut declaration = name::declaration(&ident, key, rust_type);
         if rust_type == "String" {
             let pattern = shape["pattern"].as_str().unwrap_or(r"^\S+$");
             declaration = format!("#[schemars(pattern({pattern:?}))]\n    {declaration}");

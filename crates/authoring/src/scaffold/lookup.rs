@@ -1,16 +1,19 @@
 //! Finds an event by the name that a user has typed, in this project's contracts or another's.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use cli_base::json::{json_files, read_json};
 use cli_base::outcome::Failure;
+use cli_base::output::say;
 use contracts::catalogue::FactEntry;
 use envelope::EventType;
 use heck::ToSnakeCase;
-use project::contracts::folder::ContractFolder;
-use project::{FILE, Project};
+use project::Project;
+use project::contracts::files::ContractFiles;
 use serde_json::{Value, json};
+
+use crate::versions::{self, Versions};
 
 /// Where to find a consumed event.
 #[derive(Debug, Clone, Args)]
@@ -18,23 +21,24 @@ pub(super) struct Source {
     /// The event that it consumes: TripRequested, or trips.trip_requested
     #[arg(long, value_name = "EVENT")]
     pub(super) on: String,
-    /// For another project's event: that project's folder, or its contracts folder
+    /// Also pull another project's contracts from its folder, as `meshctl contracts pull` does
     #[arg(long, value_name = "DIR")]
-    pub(super) from: Option<PathBuf>,
+    pub(super) from: Vec<PathBuf>,
     /// For another project's event whose contracts are not available: the name of its key field
     #[arg(long, value_name = "FIELD", conflicts_with = "from")]
     pub(super) key: Option<String>,
+    /// In a saga: the name of its step, if a namesake from another domain has the default one.
+    #[arg(skip)]
+    pub(super) step: Option<String>,
 }
 
 impl Source {
     /// Finds the event. Returns its type, its schema, and a sample if this project has one.
     pub(super) fn find(&self, project: &Project) -> anyhow::Result<(EventType, Value, Option<PathBuf>)> {
-        if let Some(folder) = &self.from {
-            return self.in_folder(folder).map(|(event_type, schema)| (event_type, schema, None));
-        }
         let own = published(project)?;
-        let Some(found) = self.choose(own.iter().map(|event| (&event.event_type, event)))? else {
-            return self.by_key(&own).map(|(event_type, schema)| (event_type, schema, None));
+        let candidates = own.iter().filter(|_| self.from.is_empty());
+        let Some(found) = self.choose(candidates.map(|event| (&event.event_type, event)))? else {
+            return self.find_foreign(project, &own).map(|(event_type, schema)| (event_type, schema, None));
         };
         let samples = json_files(&folder(project, found).join("samples")).unwrap_or_default();
         Ok((found.event_type.clone(), schema(project, found)?, samples.into_iter().next()))
@@ -63,28 +67,57 @@ impl Source {
         Ok(named.pop().map(|(_, found)| found))
     }
 
-    fn in_folder(&self, folder: &Path) -> anyhow::Result<(EventType, Value)> {
-        let contracts = if folder.join(FILE).is_file() { Project::load(folder)?.contracts } else { folder.to_owned() };
-        let mut events = Vec::new();
-        for file in ContractFolder::read(&contracts)?.schemas {
-            events.push((file.type_name().parse::<EventType>()?, file.schema));
+    /// Whether the event is in the contracts of `--from`, or without that flag in the pulled ones.
+    pub(super) fn is_foreign(&self, project: &Project) -> anyhow::Result<bool> {
+        Ok(self.choose(self.foreign(project)?.iter())?.is_some())
+    }
+
+    fn foreign(&self, project: &Project) -> anyhow::Result<Versions> {
+        let named: Vec<_> =
+            self.from.iter().map(|folder| ContractFiles::of_team(folder)).collect::<anyhow::Result<_>>()?;
+        versions::consumable(&if named.is_empty() { ContractFiles::pulled(project)? } else { named })
+    }
+
+    fn find_foreign(&self, project: &Project, own: &[FactEntry]) -> anyhow::Result<(EventType, Value)> {
+        let foreign = self.foreign(project)?;
+        if let Some((event_type, version)) = self.choose(foreign.iter().map(|found| (found.0, found)))? {
+            return Ok((event_type.clone(), version.schema.clone()));
         }
-        let found = self.choose(events.iter().map(|event| (&event.0, event)))?;
-        found.cloned().ok_or_else(|| {
-            let known = listed(events.iter().map(|(event_type, _)| event_type));
-            Failure::usage(format!("{} has no event `{}`; its events are {known}", contracts.display(), self.on))
-        })
+        if self.from.is_empty() {
+            return self.by_key(&listed(own.iter().map(|event| &event.event_type).chain(foreign.keys())));
+        }
+        let folders = Vec::from_iter(self.from.iter().map(|folder| folder.display().to_string())).join(" with ");
+        Err(Failure::usage(format!("{folders} has no event `{}`; its events are {}", self.on, listed(foreign.keys()))))
+    }
+
+    /// Warns of each older version of another project's event that the stream may hold. Only the team can write the upcast, so
+    /// `add_type` generates the type that it starts from, and returns its name.
+    pub(super) fn offer_older_versions(
+        &self,
+        project: &Project,
+        read: &EventType,
+        mut add_type: impl FnMut(&EventType, &Value) -> anyhow::Result<String>,
+    ) -> anyhow::Result<()> {
+        for (older, version) in self.foreign(project)? {
+            if older.same_event(read) && older.major < read.major {
+                let name = add_type(&older, &version.schema)?;
+                say(format_args!(
+                    "warning: the stream may hold events that exist only as {older}. To receive them, declare an upcast \
+                     from the generated type {name} before you first deploy this subscriber"
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Builds a minimal schema for an event of which only the key field is known.
-    fn by_key(&self, own: &[FactEntry]) -> anyhow::Result<(EventType, Value)> {
+    fn by_key(&self, known: &str) -> anyhow::Result<(EventType, Value)> {
         let event_type = self.on.parse().or_else(|_| format!("{}.v1", self.on).parse::<EventType>());
         let (Ok(event_type), Some(key)) = (event_type, &self.key) else {
             return Err(Failure::usage(format!(
-                "this project has no event `{}`; its events are {}. For another project's event, add --from with that \
-                 project's folder, or write --on DOMAIN.EVENT --key FIELD",
-                self.on,
-                listed(own.iter().map(|event| &event.event_type))
+                "this project has no event `{}`; its events are {known}. For another project's event, run `meshctl \
+                 contracts pull`, add --from with that project's folder, or write --on DOMAIN.EVENT --key FIELD",
+                self.on
             )));
         };
         let field = json!({ "type": "string", "description": "The key." });

@@ -1,5 +1,6 @@
 //! Validates a user-supplied name, and converts it to the spellings that Rust, subjects and the inbox need.
 
+use cli_base::outcome::Failure;
 use envelope::EventType;
 use heck::{ToKebabCase, ToSnakeCase, ToUpperCamelCase};
 
@@ -42,11 +43,18 @@ impl Name {
         Ok(name)
     }
 
+    /// Like [`Self::parse_event`], for a name that begins with a saga's.
+    pub(super) fn of_saga_event(text: &str) -> anyhow::Result<Self> {
+        let refusal = |why| Failure::usage(format!("rename the saga, whose event cannot be called {text}: {why}"));
+        Self::parse_event(text).map_err(refusal)
+    }
+
     /// The names for the type of another project's event, in order of preference. That event cannot be renamed, so its
-    /// domain is added where its name is reserved or taken.
-    pub(super) fn candidates(event: &EventType) -> impl Iterator<Item = Self> {
+    /// domain or its version is added where its name is reserved or taken.
+    pub(super) fn candidates(event: &EventType, has_other_version: bool) -> impl Iterator<Item = Self> {
         let qualified = Self(format!("{}_{}", event.domain, event.name).to_snake_case());
-        Self::parse_event(&event.name).into_iter().chain([qualified])
+        let suffix = if has_other_version { format!("_v{}", event.major) } else { String::new() };
+        Self::parse_event(&event.name).into_iter().chain([qualified]).map(move |name| Self(name.0 + &suffix))
     }
 
     pub(super) fn snake(&self) -> &str {
@@ -66,12 +74,15 @@ fn is_keyword(word: &str) -> bool {
     KEYWORDS.split(' ').any(|keyword| keyword == word)
 }
 
-/// Returns the Rust identifier for a body field, and its declaration with the type `kind`.
-pub(super) fn field(json_name: &str, kind: &str) -> (String, String) {
+/// The Rust identifier for a body field.
+pub(super) fn ident(json_name: &str) -> String {
     let snake: String = json_name.to_snake_case().chars().filter(char::is_ascii).collect();
     let usable = snake.starts_with(|first: char| first.is_ascii_lowercase()) && !is_keyword(&snake);
-    let ident = if usable { snake } else { format!("field_{snake}") };
+    if usable { snake } else { format!("field_{snake}") }
+}
+
+/// The declaration of a body field with the type `kind`.
+pub(super) fn declaration(ident: &str, json_name: &str, kind: &str) -> String {
     let rename = if ident == json_name { String::new() } else { format!("#[serde(rename = {json_name:?})]\n    ") };
-    let declaration = format!("{rename}pub {ident}: {kind}");
-    (ident, declaration)
+    format!("{rename}pub {ident}: {kind}")
 }

@@ -39,9 +39,9 @@ pub(super) struct NewSaga {
     /// The events that cancel it: FlightRefused,HotelRefused
     #[arg(long, value_name = "EVENTS", value_delimiter = ',')]
     cancel_on: Vec<String>,
-    /// For events that this project lacks: another project's folder, or its contracts folder
+    /// For events that this project lacks: also pull another project's contracts from its folder; may be repeated
     #[arg(long, value_name = "DIR")]
-    from: Option<PathBuf>,
+    pub(super) from: Vec<PathBuf>,
 }
 
 impl NewSaga {
@@ -68,7 +68,7 @@ impl NewSaga {
         let key = Key::like(&start.schema, None);
         let own = ["Expired", "Completed", "Cancelled"].map(|ending| format!("{camel}{ending}"));
         for event in own.into_iter().chain(parts.iter().map(|part| self.revoked(part))) {
-            event::add(&mut changes, project, &Name::parse_event(&event).map_err(Failure::usage)?, service, &key)?;
+            event::add(&mut changes, project, &Name::of_saga_event(&event)?, service, &key)?;
         }
         let path = main.with_file_name(format!("{module}.rs"));
         changes.create(&path, self.code(start, parts, failures, &key));
@@ -85,13 +85,21 @@ impl NewSaga {
     /// Finds the events of `--on`, `--join` and `--cancel-on`, in that order.
     fn sources(&self, project: &Project) -> anyhow::Result<Vec<Source>> {
         let (mut sources, mut seen) = (Vec::new(), HashSet::new());
+        let mut names = HashSet::new();
         for on in [&self.on].into_iter().chain(&self.join).chain(&self.cancel_on) {
-            let own = Source { on: on.trim().to_owned(), from: None, key: None };
-            let source = if own.find(project).is_ok() { own } else { Source { from: self.from.clone(), ..own } };
-            if !seen.insert(source.find(project)?.0.qualified_name()) {
+            let here = Source { on: on.trim().to_owned(), from: Vec::new(), key: None, step: None };
+            let named = Source { from: self.from.clone(), ..here.clone() };
+            let source = match here.find(project) {
+                Ok((found, ..)) if project.service(&found.domain).is_ok() || !named.is_foreign(project)? => here,
+                _ => named,
+            };
+            let (event, ..) = source.find(project)?;
+            if !seen.insert(event.qualified_name()) {
                 return Err(Failure::usage(format!("`{on}` is named twice: a saga has one step for each event")));
             }
-            sources.push(source);
+            let step = format!("{}-on-{}", self.name.kebab(), event.qualified_name().replace(['.', '_'], "-"));
+            let is_namesake = !names.insert(event.name.clone());
+            sources.push(Source { step: is_namesake.then_some(step), ..source });
         }
         Ok(sources)
     }
@@ -109,10 +117,15 @@ impl NewSaga {
                 sample[key_of(event)] = sample::of(&start.schema)[key_of(start)].take();
                 let (snake, revoked, sample) =
                     (event.camel.to_snake_case(), self.revoked(event), string_literal(&sample));
-                fill(template, &[("Part", &event.camel), ("part", &snake), ("Revoked", &revoked), ("sample", &sample)])
+                let step = event.step.as_ref().map(|name| format!("\n        name = {name:?},")).unwrap_or_default();
+                let template = fill(template, &[("step_name", &step)]);
+                fill(&template, &[("Part", &event.camel), ("part", &snake), ("Revoked", &revoked), ("sample", &sample)])
             };
             events.iter().map(filled).collect()
         };
+        let (named, failures): (Vec<_>, Vec<_>) = failures.iter().cloned().partition(|event| event.step.is_some());
+        let steps =
+            each(parts, template!("service/saga_step.rs.in")) + &each(&named, template!("service/saga_failure.rs.in"));
         let Key { ident, rust_type, .. } = key;
         let revocation =
             "        effects.publish_if(decision.undoes(\"{{part}}\"), events::{{Revoked}} { {{key}} });\n";
@@ -121,8 +134,8 @@ impl NewSaga {
             template!("service/saga.rs.in"),
             &[
                 ("names", each(parts, "\"{{part}}\", ").trim_end_matches(", ")),
-                ("steps", &each(parts, template!("service/saga_step.rs.in"))),
-                ("failures", &each(failures, "events::{{Part}} | ")),
+                ("steps", &steps),
+                ("failures", &each(&failures, "events::{{Part}} | ")),
                 ("revoked", &each(parts, ", events::{{Revoked}}")),
                 ("revocations", &each(parts, revocation)),
                 ("samples", &each(parts, sample)),

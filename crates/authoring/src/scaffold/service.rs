@@ -70,7 +70,7 @@ pub(super) struct NewService {
     on: Option<String>,
     /// For another project's event: that project's folder, or its contracts folder
     #[arg(long, value_name = "DIR", requires = "on")]
-    from: Option<PathBuf>,
+    pub(super) from: Option<PathBuf>,
     /// For another project's event whose contracts are not available: the name of its key field
     #[arg(long, value_name = "FIELD", requires = "on", conflicts_with = "from")]
     key: Option<String>,
@@ -160,7 +160,12 @@ impl NewService {
         let table = package.add_service(changes, name, &layout)?;
         add_table(changes, &table)?;
         changes.next = next(&self.name);
-        let source = self.on.clone().map(|on| Source { on, from: self.from.clone(), key: self.key.clone() });
+        let source = self.on.clone().map(|on| Source {
+            on,
+            from: Vec::from_iter(self.from.clone()),
+            key: self.key.clone(),
+            step: None,
+        });
         if joins && source.is_none() {
             return Ok(());
         }

@@ -14,7 +14,7 @@ use super::library::Code;
 use super::lookup::{self, Source};
 use super::name::Name;
 use super::source_file::read;
-use super::{event, fill, foreign, source_file, template};
+use super::{event, fill, foreign, inert_json, source_file, template};
 use crate::sync::sample;
 
 /// Names that a subscriber's file imports or uses.
@@ -29,17 +29,21 @@ pub(super) struct NewSubscriber {
     #[arg(long)]
     service: String,
     #[command(flatten)]
-    source: Source,
+    pub(super) source: Source,
 }
 
 /// The event that is subscribed to.
+#[derive(Clone)]
 pub(super) struct Consumed {
     /// The name of its type in the `events` crate.
     pub(super) camel: String,
     pub(super) schema: Value,
+    /// See [`Source::step`].
+    pub(super) step: Option<String>,
     sample: Sample,
 }
 
+#[derive(Clone)]
 enum Sample {
     File(PathBuf),
     Body(Value),
@@ -130,8 +134,8 @@ impl NewSubscriber {
 
 /// JSON as a Rust string literal.
 pub(super) fn string_literal(body: &Value) -> String {
-    let json = body.to_string();
-    if json.contains("\"#") { format!("{json:?}") } else { format!("r#\"{json}\"#") }
+    let json = inert_json(body);
+    if json.contains("\"#") || !json.is_ascii() { format!("{json:?}") } else { format!("r#\"{json}\"#") }
 }
 
 impl Source {
@@ -144,19 +148,36 @@ impl Source {
             Some(title) => title.to_owned(),
             None => foreign_type(changes, project, &event_type, &schema)?,
         };
-        Ok(Consumed { camel, sample: file.map_or_else(|| Sample::Body(sample::of(&schema)), Sample::File), schema })
+        self.offer_older_versions(project, &event_type, |older, schema| foreign_type(changes, project, older, schema))?;
+        Ok(Consumed {
+            camel,
+            sample: file.map_or_else(|| Sample::Body(sample::of(&schema)), Sample::File),
+            schema,
+            step: self.step.clone(),
+        })
     }
 }
 
 /// Returns the type for an event that the project does not define, generating it unless an earlier subscriber already did.
-fn foreign_type(changes: &mut Changes, project: &Project, of: &EventType, schema: &Value) -> anyhow::Result<String> {
-    for name in Name::candidates(of) {
-        let (module, camel) =
-            (project.root.join(event::EVENTS).with_file_name(format!("{}.rs", name.snake())), name.camel());
-        if read(&module).is_ok_and(|text| text.contains(&format!("domain = \"{}\"", of.domain))) {
-            return Ok(camel);
+pub(super) fn foreign_type(
+    changes: &mut Changes,
+    project: &Project,
+    of: &EventType,
+    schema: &Value,
+) -> anyhow::Result<String> {
+    let module = |name: &Name| project.root.join(event::EVENTS).with_file_name(format!("{}.rs", name.snake()));
+    let mut has_other_version = false;
+    for name in Name::candidates(of, false).chain(Name::candidates(of, true)) {
+        let text = changes.text(module(&name)).unwrap_or_default();
+        match foreign::event_type(&text) {
+            Some(other) if other != *of => has_other_version |= other.same_event(of),
+            _ if text.contains(&format!("domain = \"{}\"", of.domain)) => return Ok(name.camel()),
+            _ => {}
         }
-        if !module.exists() && !event::exports(project, &camel)? {
+    }
+    for name in Name::candidates(of, has_other_version) {
+        let camel = name.camel();
+        if !changes.has(&module(&name)) && !event::exports(project, &camel)? {
             event::add_module(changes, project, &name, foreign::module(of, &camel, schema))?;
             return Ok(camel);
         }

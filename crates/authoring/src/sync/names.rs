@@ -39,8 +39,7 @@ pub(super) fn check(
         }
         for name in declared.subscribers.iter().map(|subscriber| subscriber.event.to_string()) {
             if !entry.needs.contains_key(&name) {
-                let advice =
-                    "if another project publishes it, name that project's contracts in `meshctl contracts check --dir`";
+                let advice = "if another project publishes it, run `meshctl contracts pull`";
                 warnings.push(format!("warning: {}: this project has no schema of {name}: {advice}", at(&name)));
             }
         }

@@ -6,10 +6,12 @@ use contracts::catalogue::ServiceEntry;
 use contracts::description::ServiceDescription;
 use envelope::EventType;
 use project::Project;
+use project::contracts::files::ContractFiles;
 use serde_json::{Map, Value, json};
 
 use super::plan::Plan;
 use super::schemas::Schemas;
+use crate::versions;
 
 /// Marks a generated file. The code reveals a body's type but not which fields a handler uses, so a user may remove this marker
 /// and narrow the file by hand.
@@ -23,10 +25,13 @@ pub(super) fn plan(
     schemas: &Schemas,
     entries: &mut [ServiceEntry],
 ) -> anyhow::Result<()> {
+    let pulled = versions::of(&ContractFiles::pulled(project)?)?;
+    let pulled = pulled.into_iter().map(|(event_type, version)| (event_type, version.schema));
+    let schemas: Schemas = pulled.chain(schemas.clone()).collect();
     for entry in entries {
         let Some(service) = services.iter().find(|service| service.service == entry.service) else { continue };
         let mut before = std::mem::take(&mut entry.needs);
-        for (event_type, need) in needs(service, schemas)? {
+        for (event_type, need) in needs(service, &schemas)? {
             let default = || format!("needs/{}/{event_type}.schema.json", service.service);
             let name = before.remove(&event_type).unwrap_or_else(default);
             let path = project.contracts.join(&name);

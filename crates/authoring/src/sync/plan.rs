@@ -21,7 +21,7 @@ pub(super) const GENERATED: &str = "Written by `meshctl sync`";
 
 /// New file contents by absolute path; `None` for a file to remove.
 #[derive(Debug)]
-pub(super) struct Plan {
+pub(crate) struct Plan {
     root: PathBuf,
     files: BTreeMap<PathBuf, Option<Vec<u8>>>,
 }
@@ -56,7 +56,7 @@ impl Action {
 }
 
 impl Plan {
-    pub(super) fn new(root: &Path) -> Self {
+    pub(crate) fn new(root: &Path) -> Self {
         Self { root: root.to_owned(), files: BTreeMap::new() }
     }
 
@@ -73,7 +73,7 @@ impl Plan {
     }
 
     /// Reads a JSON file. An unreadable file is an error and is never replaced, because it may hold a user's settings.
-    pub(super) fn json<T: DeserializeOwned>(&self, path: &Path) -> anyhow::Result<Option<T>> {
+    pub(crate) fn json<T: DeserializeOwned>(&self, path: &Path) -> anyhow::Result<Option<T>> {
         let Some(bytes) = self.bytes(path)? else { return Ok(None) };
         json::parse(&bytes, path).map_err(|error| Failure::usage(format!("{error}; correct the file, or delete it")))
     }
@@ -84,7 +84,7 @@ impl Plan {
     }
 
     /// Lists the JSON files under a folder, sorted.
-    pub(super) fn files_below(&self, folder: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
+    pub(crate) fn files_below(&self, folder: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
         let mut found: BTreeSet<PathBuf> = self.files.keys().filter(|path| path.starts_with(folder)).cloned().collect();
         if folder.is_dir() {
             for entry in fs::read_dir(folder).with_context(|| format!("cannot list {}", folder.display()))? {
@@ -122,7 +122,7 @@ impl Plan {
     }
 
     /// Sets a JSON file. One that already has this value keeps its layout.
-    pub(super) fn set_json(&mut self, path: PathBuf, value: &impl Serialize) -> anyhow::Result<()> {
+    pub(crate) fn set_json(&mut self, path: PathBuf, value: &impl Serialize) -> anyhow::Result<()> {
         if self.json::<Value>(&path)? != Some(serde_json::to_value(value)?) {
             self.set(path, pretty(value)?);
         }
@@ -130,7 +130,7 @@ impl Plan {
     }
 
     /// Sets a text file. One that differs only in its byte order mark or line endings, as git may check it out, stays.
-    pub(super) fn set_text(&mut self, path: PathBuf, text: String) -> anyhow::Result<()> {
+    pub(crate) fn set_text(&mut self, path: PathBuf, text: String) -> anyhow::Result<()> {
         if !self.has_text(&path, &text)? {
             self.set(path, text.into_bytes());
         }
@@ -163,7 +163,7 @@ impl Plan {
         self.files.insert(path, Some(bytes));
     }
 
-    pub(super) fn remove(&mut self, path: PathBuf) {
+    pub(crate) fn remove(&mut self, path: PathBuf) {
         self.files.insert(path, None);
     }
 
@@ -180,7 +180,7 @@ impl Plan {
         self.files.iter().filter_map(change).collect()
     }
 
-    pub(super) fn write(&self) -> anyhow::Result<()> {
+    pub(crate) fn write(&self) -> anyhow::Result<()> {
         for change in self.changes() {
             let path = self.root.join(&change.path);
             let written = match self.files.get(&path).and_then(Option::as_ref) {

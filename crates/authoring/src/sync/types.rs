@@ -6,7 +6,7 @@ mod python;
 mod shape;
 mod typescript;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use contracts::description::ServiceDescription;
@@ -22,6 +22,9 @@ pub(crate) use python::attribute;
 
 /// Names that a generated module imports, or that Python reserves.
 const RESERVED: [&str; 8] = ["Any", "AwareDatetime", "Event", "False", "Field", "Model", "None", "True"];
+
+/// Marks the copy of an event whose name another had first. Only its type gets the domain, so that no import breaks.
+pub(crate) const PREFIXED: &str = "x-prefixed";
 
 /// One major version of an event, in a generated module.
 struct Declaration<'a> {
@@ -99,17 +102,29 @@ fn outside(
 /// The name of an event's type. Each major version has its own, so that a new one moves no consumer unasked.
 pub(crate) fn name(event_type: &EventType, known: &BTreeMap<EventType, Value>) -> String {
     let prefixed = |it: &EventType| it.domain.to_upper_camel_case() + &plain_name(it);
+    let plain = |it: &EventType| {
+        let is_marked = known.get(it).is_some_and(|schema| schema[PREFIXED] == true);
+        if is_marked { prefixed(it) } else { plain_name(it) }
+    };
     let is_free = |name: &String| {
         let mut others = known.keys().filter(|other| *other != event_type);
-        !RESERVED.contains(&name.as_str()) && others.all(|other| plain_name(other) != *name && prefixed(other) != *name)
+        !RESERVED.contains(&name.as_str()) && others.all(|other| plain(other) != *name && prefixed(other) != *name)
     };
     let unique = || format!("Event__{}", event_type.to_string().replace('.', "__"));
-    [plain_name(event_type), prefixed(event_type)].into_iter().find(is_free).unwrap_or_else(unique)
+    [plain(event_type), prefixed(event_type)].into_iter().find(is_free).unwrap_or_else(unique)
 }
 
 /// `TripRequested`, or `TripRequestedV2`.
 pub(crate) fn plain_name(EventType { name, major, .. }: &EventType) -> String {
     name.to_upper_camel_case() + &if *major == 1 { String::new() } else { format!("V{major}") }
+}
+
+/// Appends underscores until the name is free, and takes it.
+pub(crate) fn unique(mut name: String, taken: &mut BTreeSet<String>) -> String {
+    while !taken.insert(name.clone()) {
+        name.push('_');
+    }
+    name
 }
 
 /// A string literal of both languages.

@@ -12,7 +12,7 @@ use project::permissions::{OPERATOR, deploy_user};
 use project::shop;
 
 use super::{Declarations, Installed, Submission, fall_back, files_of, running, store};
-use crate::broker::{Broker, RequestError};
+use crate::broker::Broker;
 use crate::selection::Selection;
 use crate::target::Target;
 
@@ -30,6 +30,8 @@ pub struct Sources {
     is_named: bool,
     /// Whether the project is installed in the mesh, under its own name or as its services.
     is_deployed: bool,
+    /// Whether the mesh is a real one, and not a `dev` run. A pulled service that it lacks is then really missing.
+    is_shared: bool,
 }
 
 /// The contracts that a command works on.
@@ -37,7 +39,7 @@ pub struct Sources {
 pub struct Contracts {
     /// The contracts that the command checks or shows.
     pub own: Vec<ContractFiles>,
-    /// The contracts of the mesh's other owners.
+    /// The contracts of the mesh's other owners, and the pulled ones.
     pub others: Vec<ContractFiles>,
 }
 
@@ -60,7 +62,7 @@ impl Sources {
         if sources.project.is_none() || sources.is_named {
             return Ok(sources);
         }
-        if is_check && selection.is_explicit() {
+        if is_check && selection.names_a_server() {
             return sources.with_mesh(selection).await;
         }
         Ok(Self::local(sources.project.clone()).with_mesh(selection).await.unwrap_or_else(|error| {
@@ -81,27 +83,29 @@ impl Sources {
                 self.is_deployed |= !files.services()?.is_disjoint(&own.services()?);
             }
         }
-        Ok(Self { installed, ..self })
+        Ok(Self { installed, is_shared: target.dev.is_none(), ..self })
     }
 
-    /// Reads the records as the operator, or else as one of the project's deploy users. A key does not name its user, and gets
-    /// replies only in that user's inbox.
     async fn connect(&self, target: &Target) -> anyhow::Result<(Broker, Installed)> {
-        let read_as = async |user: &str| {
-            let broker = Broker::connect(target, user).await?;
-            let installed = store::snapshot(&broker).await?.installed;
-            anyhow::Ok((broker, installed))
-        };
-        let refusal = match read_as(OPERATOR).await {
-            Err(error) if error.downcast_ref().is_some_and(RequestError::is_refused) => error,
-            read => return read,
-        };
-        for service in self.project.iter().flat_map(Project::service_names) {
-            if let Ok(read) = read_as(&deploy_user(service)).await {
-                return Ok(read);
-            }
+        let deploy_users: Vec<String> = self.project.iter().flat_map(Project::service_names).map(deploy_user).collect();
+        store::connect(target, OPERATOR, &deploy_users).await
+    }
+
+    /// The contracts that are installed in the selected mesh, and no others.
+    pub async fn deployed(selection: &Selection) -> anyhow::Result<Vec<ContractFiles>> {
+        let (sources, target) = (Self::local(selection.project()?), selection.resolve()?);
+        let (broker, installed) = sources.connect(&target).await?;
+        store::contracts(&broker, &installed).await
+    }
+
+    /// Adds the pulled services that `others` lack.
+    fn with_pulled(&self, project: &Project, mut others: Vec<ContractFiles>) -> anyhow::Result<Vec<ContractFiles>> {
+        if !self.is_shared {
+            let known = Declarations::of(&others)?.catalogue.services;
+            let pulled = ContractFiles::pulled(project)?.into_iter();
+            others.extend(pulled.filter(|files| known.iter().all(|entry| entry.service != files.name)));
         }
-        Err(refusal.context("this needs the operator's key, or the deploy key of one of the project's services"))
+        Ok(others)
     }
 
     /// The project, unless the command line names a mesh in which only other owners have installed declarations.
@@ -119,10 +123,10 @@ impl Sources {
             let others = self.running.iter().filter(|files| files.name != own.name);
             let others: Vec<_> = others.map(|files| files.without(&services)).collect::<anyhow::Result<_>>()?;
             if self.is_deployed || subscribes_to(&own, &others)? {
-                return Ok(Contracts { own: vec![own], others });
+                return Ok(Contracts { own: vec![own], others: self.with_pulled(project, others)? });
             }
             if self.project().is_some() {
-                return alone(vec![own]);
+                return Ok(Contracts { own: vec![own], others: self.with_pulled(project, Vec::new())? });
             }
         }
         if !self.is_named && Path::new(CONTRACTS_HERE).join("schemas").is_dir() {

@@ -22,6 +22,7 @@ use envelope::Timestamp;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use project::contracts::files::{ContractFiles, installed_by};
 use project::contracts::folder::hash;
+use project::permissions::READ_ONLY;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -29,6 +30,7 @@ use super::history::Parts;
 use super::installed::{Installed, Record, in_force};
 use crate::broker::{Broker, RequestError};
 use crate::jetstream::StreamInfo;
+use crate::target::Target;
 
 /// The name of the stream that holds the installed declarations.
 pub const STREAM: &str = "DECLARATIONS";
@@ -102,6 +104,28 @@ pub async fn read(broker: &Broker) -> anyhow::Result<Installed> {
         }
         snapshot => Ok(snapshot?.installed),
     }
+}
+
+/// Connects as the first of the users that may read the records. A key does not name its user, and gets replies only in that
+/// user's inbox. A team's read-only user is tried too.
+pub async fn connect(target: &Target, user: &str, others: &[String]) -> anyhow::Result<(Broker, Installed)> {
+    let refusal = match read_as(target, user).await {
+        Err(error) if error.downcast_ref().is_some_and(RequestError::is_refused) => error,
+        read => return read,
+    };
+    for other in [&[READ_ONLY.to_owned()], others].concat() {
+        if let Ok(read) = read_as(target, &other).await {
+            return Ok(read);
+        }
+    }
+    Err(refusal
+        .context("this needs the operator's key, a read-only key, or the deploy key of one of the project's services"))
+}
+
+async fn read_as(target: &Target, user: &str) -> anyhow::Result<(Broker, Installed)> {
+    let broker = Broker::connect(target, user).await?;
+    let installed = snapshot(&broker).await?.installed;
+    Ok((broker, installed))
 }
 
 /// The records of all owners; none in a mesh that was set up without them.

@@ -30,7 +30,8 @@ pub(crate) enum Verb {
     /// The certificates last ten years, and tokens are written to values/ in the folder. To use your own CA, first put ca.crt,
     /// server.crt and server.key into the folder, for the name nats.NAMESPACE.svc.
     ///
-    /// Every subcommand prints all objects, and can be repeated. Repeat this one when a service's events change.
+    /// Every subcommand prints all objects, and can be repeated. Repeat this one for a new service or bucket, and
+    /// for a service's first event or first subscriber.
     Create {
         #[command(flatten)]
         folder: Folder,
@@ -47,7 +48,14 @@ pub(crate) enum Verb {
         #[arg(long, value_name = "SECRET/KEY", value_parser = entry)]
         from_env: Vec<Entry>,
     },
-    /// Add users for a team's services, with permissions derived from its catalogue; run it again when they change
+    /// Add users for a team's services, with permissions derived from its catalogue, and a read-only user for the team
+    ///
+    /// Run it again for a new service or bucket, and for a service's first event or first subscriber.
+    ///
+    /// Give the team PROJECT-read-only.nk and ca.crt from the folder, for MESH_NATS_CREDS and MESH_NATS_CA. That key serves
+    /// `contracts pull`, `contracts check`, `graph` and `streams plan`. It sees declarations and the stream's subjects,
+    /// which end in the events' keys. It reads no event. With separate accounts, it can change nothing. Since it
+    /// sees no heartbeats, its `streams plan` assumes that old replicas run for an hour after a deployment.
     Admit {
         #[command(flatten)]
         folder: Folder,
@@ -77,7 +85,7 @@ pub(crate) enum Verb {
         /// The step
         step: Step,
     },
-    /// Remove a user and its keys; for a service, also remove its deploy user
+    /// Remove a user and its keys; for a service, also remove its deploy user, and with a team's last one its read-only user
     Revoke {
         #[command(flatten)]
         folder: Folder,

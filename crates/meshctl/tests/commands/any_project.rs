@@ -3,6 +3,7 @@
 mod flows;
 mod gate;
 mod owners;
+mod pull;
 mod repairs;
 mod sidecar;
 mod subscribers;

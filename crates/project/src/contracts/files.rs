@@ -17,6 +17,8 @@ use crate::catalogue::{Catalogue, FLOWS, ROLES};
 pub const PERSONAL: &str = "personal.json";
 /// The file that lists the retired versions of events.
 pub const RETIRED: &str = "retired.json";
+/// The folder, among a project's contracts, that has a contracts folder for each pulled service.
+pub const PULLED: &str = "pulled";
 /// Begins the `path` of contracts that were read from a mesh.
 const INSTALLED_BY: &str = "(installed by ";
 
@@ -25,9 +27,9 @@ pub fn installed_by(owner: &str) -> PathBuf {
     format!("{INSTALLED_BY}{owner})").into()
 }
 
-/// Whether this is the `path` of contracts that were read from a mesh.
+/// Whether this is the `path` of contracts that were read from a mesh, or may have been pulled from one.
 pub(super) fn is_installed(path: &Path) -> bool {
-    path.to_string_lossy().starts_with(INSTALLED_BY)
+    path.to_string_lossy().starts_with(INSTALLED_BY) || path.parent().is_some_and(|parent| parent.ends_with(PULLED))
 }
 
 /// One project's contracts.

@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 use super::imports::{self, local, mentions};
 use super::{modules, template};
 use crate::scaffold::changes::Changes;
-use crate::scaffold::fill;
 use crate::scaffold::lookup::Source;
 use crate::scaffold::name::Name;
+use crate::scaffold::{copy, fill, inert_json};
 use crate::sync::types;
 
 /// The code of one service.
@@ -35,6 +35,8 @@ pub(super) struct Named {
     /// The file that declares it.
     pub(super) file: PathBuf,
     pub(super) schema: Value,
+    /// See [`Source::step`].
+    pub(super) step: Option<String>,
 }
 
 impl Named {
@@ -142,7 +144,7 @@ impl<'a> Code<'a> {
     /// Finds a consumed event. Of another project's event the service gets a copy of the schema, from which `sync` makes a type.
     pub(super) fn consumed(&self, changes: &mut Changes, source: &Source) -> anyhow::Result<Named> {
         let (Service { name: service, directory, types, .. }, project) = (self.service, self.project);
-        let (event_type, mut schema, _) = source.find(project)?;
+        let (event_type, schema, _) = source.find(project)?;
         if types::is_of_package(project, directory, &event_type) {
             let name = types::plain_name(&event_type);
             let declares = |file: &&PathBuf| changes.text(file).is_ok_and(|text| mentions(&text, &name));
@@ -150,24 +152,21 @@ impl<'a> Code<'a> {
                 let events = self.relative(&self.events);
                 Failure::usage(format!("found no `{name}` in {events}: declare or import {event_type} there under that name, or add the code by hand"))
             })?;
-            return Ok(Named { import: name, file: file.clone(), schema });
+            return Ok(Named { import: name, file: file.clone(), schema, step: source.step.clone() });
         }
         let Some(file) = types.clone() else {
             return Err(Failure::usage(format!(
                 "{service} has no types of other services' events: set `types` for it"
             )));
         };
-        let mut known = types::known(project, directory)?;
-        if known.insert(event_type.clone(), schema.clone()).is_none() {
-            schema["x-event"]["type"] = json!(event_type.to_string());
-            let need = project.contracts.join(format!("needs/{service}/{event_type}.schema.json"));
-            changes.create(need, format!("{schema:#}\n"));
-        }
-        let mut import = types::name(&event_type, &known);
+        let mut import = copy::add(changes, project, self.service, &event_type, &schema)?;
+        source.offer_older_versions(project, &event_type, |older, schema| {
+            copy::add(changes, project, self.service, older, schema)
+        })?;
         if changes.text(&self.events).is_ok_and(|own| mentions(&own, &import)) {
             import = format!("{import} as {}{import}", event_type.domain.to_upper_camel_case());
         }
-        Ok(Named { import, file, schema })
+        Ok(Named { import, file, schema, step: source.step.clone() })
     }
 
     /// Creates a test file from a snippet, which may use these events and the service's `exports`.
@@ -190,7 +189,7 @@ impl<'a> Code<'a> {
         let is_python = self.language == Language::Python;
         let inner = format!("{indent}{}", if is_python { "    " } else { "  " });
         let field = |(name, value): (&String, &Value)| {
-            let name = if is_python || !is_identifier(name) { json!(name).to_string() } else { name.clone() };
+            let name = if is_python || !is_identifier(name) { inert_json(&json!(name)) } else { name.clone() };
             format!("{inner}{name}: {},\n", self.literal(value, &inner))
         };
         let item = |value: &Value| format!("{inner}{},\n", self.literal(value, &inner));
@@ -202,7 +201,7 @@ impl<'a> Code<'a> {
                 format!("[\n{}{indent}]", String::from_iter(items.iter().map(item)))
             }
             Value::Bool(_) if is_python => value.to_string().to_upper_camel_case(),
-            _ => value.to_string(),
+            _ => inert_json(value),
         }
     }
 

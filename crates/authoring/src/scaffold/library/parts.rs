@@ -74,7 +74,7 @@ impl Code<'_> {
             ("arguments", &(alias + constraint)),
         ];
         self.add(changes, &self.events, &self.snippet("event", &values)?, &[])?;
-        Ok(Named { import: camel, file: self.events.clone(), schema: Value::Null })
+        Ok(Named { import: camel, file: self.events.clone(), schema: Value::Null, step: None })
     }
 
     /// Refuses a name that the service's file cannot declare or import.

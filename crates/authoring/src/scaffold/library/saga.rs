@@ -6,7 +6,7 @@ use cli_base::outcome::Failure;
 use heck::{ToLowerCamelCase, ToSnakeCase};
 use project::language::Language;
 
-use super::code::{Code, Named};
+use super::code::{Code, Named, is_identifier};
 use crate::scaffold::changes::Changes;
 use crate::scaffold::lookup::Source;
 use crate::scaffold::name::Name;
@@ -27,13 +27,19 @@ impl Code<'_> {
         self.check_name(changes, &exported)?;
         let consumed =
             sources.iter().map(|source| self.consumed(changes, source)).collect::<anyhow::Result<Vec<_>>>()?;
+        // The steps read each key as an attribute, which Python respells and TypeScript does not.
+        let is_attribute = |key: &str| is_identifier(self.attribute(key).trim_start_matches(['_', '$']));
+        if let Some(event) = consumed.iter().find(|event| !is_attribute(event.key())) {
+            let (key, event) = (event.key(), event.name());
+            return Err(Failure::usage(format!("the key {key:?} of {event} is no identifier: add its step by hand")));
+        }
         let (start, (parts, failures)) = (&consumed[0], consumed[1..].split_at(joined));
         let revoked = Vec::from_iter(parts.iter().map(|part| format!("{camel}Revoked{}", part.name())));
         let mut used = consumed.clone();
         for event in
             ["Expired", "Completed", "Cancelled"].map(|ending| format!("{camel}{ending}")).iter().chain(&revoked)
         {
-            let (event, key) = (Name::parse_event(event).map_err(Failure::usage)?, start.key());
+            let (event, key) = (Name::of_saga_event(event)?, start.key());
             used.push(self.event(changes, &event, (key, &start.schema["properties"][key]), None)?);
         }
         let expired = Named { schema: start.schema.clone(), ..used[consumed.len()].clone() };
@@ -70,6 +76,7 @@ impl Code<'_> {
                 ("Part", event.name()),
                 ("part", &event.name().to_snake_case()),
                 ("partName", &format!("part{}", event.name())),
+                ("step_name", &self.step_name(event.step.as_deref())),
                 ("part_key", &self.attribute(event.key())),
                 ("Revoked", &format!("{saga}Revoked{}", event.name())),
                 ("sample", &self.literal(&body, self.indent())),
@@ -79,18 +86,34 @@ impl Code<'_> {
         events.iter().map(filled).collect()
     }
 
-    /// The steps that cancel the saga. Events share one if their keys have the same name.
+    /// The steps that cancel the saga. Events share one if their keys have the same name, unless a step needs its own name.
     fn cancellations(&self, events: &[Named]) -> anyhow::Result<String> {
-        let mut by_key: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+        let mut groups: BTreeMap<(String, Option<&str>), Vec<&str>> = BTreeMap::new();
         for event in events {
-            by_key.entry(self.attribute(event.key())).or_default().push(event.name());
+            groups.entry((self.attribute(event.key()), event.step.as_deref())).or_default().push(event.name());
         }
-        let step = |(key, names): (&String, &Vec<&str>)| {
-            let suffix = if by_key.len() > 1 { format!("_by_{key}") } else { String::new() };
-            let values = [("failures", &*names.join(self.separator())), ("failure_key", key), ("suffix", &suffix)];
-            self.snippet("saga_cancellation", &values)
-        };
-        by_key.iter().map(step).collect()
+        let mut code = String::new();
+        for ((key, step), names) in &groups {
+            let failures = names.join(self.separator());
+            let suffix = match step {
+                Some(_) => format!("_on_{}", failures.to_snake_case()),
+                None if groups.len() > 1 => format!("_by_{key}"),
+                None => String::new(),
+            };
+            let step = self.step_name(*step);
+            let values = [("failures", &*failures), ("failure_key", key), ("suffix", &suffix), ("step_name", &step)];
+            code += &self.snippet("saga_cancellation", &values)?;
+        }
+        Ok(code)
+    }
+
+    /// The argument that names a step.
+    fn step_name(&self, name: Option<&str>) -> String {
+        match (name, self.language) {
+            (None, _) => String::new(),
+            (Some(name), Language::Python) => format!("{name:?}"),
+            (Some(name), Language::TypeScript) => format!("name: {name:?}, "),
+        }
     }
 
     /// The separator of events: Python has a union where TypeScript has a list.

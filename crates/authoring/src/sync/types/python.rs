@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use heck::{ToSnakeCase, ToUpperCamelCase};
 
 use super::shape::{Field, Object, Shape};
-use super::{Declaration, RESERVED, quoted};
+use super::{Declaration, RESERVED, quoted, unique};
 
 /// Python's keywords, the types that annotations name, and the attributes of a model.
 const TAKEN: &str = "and as assert async await break class continue def del elif else except finally for from global if import \
@@ -113,11 +113,4 @@ pub(crate) fn attribute(name: &str) -> String {
     } else {
         plain
     }
-}
-
-fn unique(mut name: String, taken: &mut BTreeSet<String>) -> String {
-    while !taken.insert(name.clone()) {
-        name.push('_');
-    }
-    name
 }

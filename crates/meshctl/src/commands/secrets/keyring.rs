@@ -12,7 +12,7 @@ use client::seeds::{Key, Seeds, write_private};
 use project::permissions::{self, OPERATOR};
 use serde::{Deserialize, Serialize};
 
-use super::users::Admitted;
+use super::users::{Admitted, read_only_name};
 use super::{Accounts, Entry, Step};
 
 const FILE: &str = "mesh.json";
@@ -102,7 +102,15 @@ impl Keyring {
         if user == OPERATOR {
             return Err(Failure::usage("a mesh needs its operator: rotate the key instead"));
         }
-        for name in [user.to_owned(), permissions::deploy_user(user)] {
+        let mut names = vec![user.to_owned(), permissions::deploy_user(user)];
+        // A team's read-only user goes with its last service.
+        if let Some(Admitted { project, .. }) = self.users.iter().find(|known| known.name == user) {
+            let mut left = self.users.iter().filter(|known| known.project == *project && !names.contains(&known.name));
+            if left.all(|known| known.name == read_only_name(project)) {
+                names.push(read_only_name(project));
+            }
+        }
+        for name in names {
             self.seeds().files(&name).iter().try_for_each(|file| remove(file))?;
             self.users.retain(|known| known.name != name);
         }

@@ -6,7 +6,7 @@ use client::heartbeat;
 use contracts::catalogue::ServiceEntry;
 use project::Project;
 use project::nats::{Declaration, Permissions, User};
-use project::permissions::{self, OPERATOR};
+use project::permissions::{self, OPERATOR, READ_ONLY};
 use serde::{Deserialize, Serialize};
 
 /// A user that the servers admit.
@@ -30,7 +30,7 @@ pub(super) fn of_platform(project: &Project, namespace: &str) -> anyhow::Result<
     Ok(with_deploy_users(users, project, &declaration, namespace))
 }
 
-/// The users of a team's services. Their permissions are derived here: the team's `users.json` could grant anything.
+/// The users of a team's services, and its read-only user. Their permissions are derived here: the team's `users.json` could grant anything.
 pub(super) fn of_team(project: &Project, namespace: &str) -> anyhow::Result<Vec<Admitted>> {
     let (declaration, catalogue) = (project.declaration()?, project.catalogue()?);
     let entry = |name: &String| {
@@ -44,6 +44,7 @@ pub(super) fn of_team(project: &Project, namespace: &str) -> anyhow::Result<Vec<
     let buckets: Vec<String> = declaration.buckets.keys().cloned().collect();
     let mut users = permissions::users(&entries, declaration.stream_name(), &buckets).users;
     users.retain(|user| user.name != OPERATOR);
+    users.push(read_only_user(project, &declaration));
     Ok(with_deploy_users(users, project, &declaration, namespace))
 }
 
@@ -58,17 +59,39 @@ fn with_deploy_users(users: Vec<User>, project: &Project, declaration: &Declarat
     users.into_iter().chain(deploying).map(admitted).collect()
 }
 
-/// The user for `streams apply --for-service`, which may manage only this service's consumer, buckets and declarations.
-fn deploy_user(service: &str, project: &Project, declaration: &Declaration, namespace: &str) -> User {
-    let stream = declaration.stream_name();
-    let mut requests = vec![
+/// The JetStream requests that read the installed declarations, and the configurations of the stream and its consumers.
+fn reads(stream: &str) -> Vec<String> {
+    vec![
         "INFO".to_owned(),
         format!("STREAM.INFO.{stream}"),
         format!("STREAM.INFO.{}", store::STREAM),
         format!("STREAM.MSG.GET.{}", store::STREAM),
         format!("CONSUMER.LIST.{stream}"),
-        format!("CONSUMER.CREATE.{stream}.{service}"),
-    ];
+    ]
+}
+
+/// The name of a project's read-only user. It is also part of a Secret's name.
+pub(super) fn read_only_name(project: &str) -> String {
+    format!("{}-{READ_ONLY}", project.to_lowercase()).trim_start_matches(['-', '_']).to_owned()
+}
+
+/// The user of a team's laptops and CI, for `contracts pull`, `contracts check` and `streams plan`.
+fn read_only_user(project: &Project, declaration: &Declaration) -> User {
+    let mut requests = reads(declaration.stream_name());
+    requests.extend(declaration.side_streams.keys().map(|stream| format!("STREAM.INFO.{stream}")));
+    requests.extend(declaration.buckets.keys().map(|bucket| format!("STREAM.INFO.KV_{bucket}")));
+    let publish = requests.iter().map(|request| format!("$JS.API.{request}")).collect();
+    let name = read_only_name(&project.name);
+    // NATS does not pass a service's heartbeats on to a third account. If the user could subscribe to them, `streams plan` would
+    // take the silence to mean that no old replica runs.
+    permissions::user(&name, publish, vec![format!("{}.>", permissions::inbox_prefix(&name))])
+}
+
+/// The user for `streams apply --for-service`, which may manage only this service's consumer, buckets and declarations.
+fn deploy_user(service: &str, project: &Project, declaration: &Declaration, namespace: &str) -> User {
+    let stream = declaration.stream_name();
+    let mut requests = reads(stream);
+    requests.push(format!("CONSUMER.CREATE.{stream}.{service}"));
     let is_own = |bucket: &&String| permissions::bucket_owner(bucket, project.service_names()) == Some(service);
     for bucket in declaration.buckets.keys().filter(is_own) {
         requests.extend(["INFO", "CREATE", "UPDATE"].map(|operation| format!("STREAM.{operation}.KV_{bucket}")));

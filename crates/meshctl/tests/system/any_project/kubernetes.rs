@@ -2,6 +2,7 @@
 
 mod certificates;
 mod deployments;
+mod read_only;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -309,7 +310,15 @@ async fn a_team_does_not_choose_its_permissions() {
     };
     assert_eq!(
         in_namespace("travel"),
-        ["flights-nats", "hotels-nats", "trips-nats", "flights-deploy-nats", "hotels-deploy-nats", "trips-deploy-nats"]
+        [
+            "flights-nats",
+            "hotels-nats",
+            "trips-nats",
+            "travel-read-only-nats",
+            "flights-deploy-nats",
+            "hotels-deploy-nats",
+            "trips-deploy-nats"
+        ]
     );
     // The names that the values for the official NATS chart refer to.
     assert_eq!(in_namespace("nats"), ["mesh-users", "nats-tls", "nats-routes"]);
