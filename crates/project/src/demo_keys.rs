@@ -1,19 +1,20 @@
 //! Checks that each step of a demo has the keys of a request, or those of another team's event.
 
+use std::ops::Range;
+
 use toml_edit::{ImDocument, Item};
 
 use crate::demo_body::items;
-use crate::file::Located;
 
 const REQUIRED_FOR_A_REQUEST: [&str; 2] = ["service", "path"];
 const ONLY_FOR_A_REQUEST: [&str; 4] = ["service", "path", "method", "headers"];
 
-pub(crate) fn check(text: &str) -> Result<(), Located> {
+pub(crate) fn check(text: &str) -> Result<(), (Range<usize>, String)> {
     let document = ImDocument::parse(text).map_err(|error| (error.span().unwrap_or_default(), error.to_string()))?;
     document.get("demo").and_then(|demo| demo.get("requests")).into_iter().flat_map(items).try_for_each(check_step)
 }
 
-fn check_step(step: &Item) -> Result<(), Located> {
+fn check_step(step: &Item) -> Result<(), (Range<usize>, String)> {
     let has = |key: &&str| step.get(*key).is_some();
     let problem = if has(&"event") {
         ONLY_FOR_A_REQUEST
