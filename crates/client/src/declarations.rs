@@ -61,6 +61,15 @@ pub async fn of_mesh(broker: &Broker, project: Option<&Project>) -> anyhow::Resu
     Ok(declarations)
 }
 
+/// The contracts of the services that are installed or running in a mesh, with their schemas.
+///
+/// # Errors
+/// When the mesh does not answer, or a declaration cannot be read.
+pub async fn contracts_of_mesh(broker: &Broker, project: Option<&Project>) -> anyhow::Result<Vec<ContractFiles>> {
+    let own = project.map(files_of).transpose()?;
+    running(broker, &store::read(broker).await?, own.as_ref()).await
+}
+
 impl Declarations {
     /// The kinds of flows, for deriving timelines.
     pub fn kinds(&self) -> flows::Kinds {

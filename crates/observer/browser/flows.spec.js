@@ -128,12 +128,37 @@ test("filters and pages are in the address, and new flows are offered", { tag: "
   await expect(page.locator("#content")).toContainText("cursor");
 });
 
+test("an event's page has its fields, and says who reads which version", { tag: "@shop" }, async ({ page }) => {
+  for (const address of ["/events", "/graph", "/services"]) {
+    await page.goto(address);
+    await page.getByRole("link", { name: "InventoryFailed" }).first().click();
+    await expect(page).toHaveURL("/events/inventory.inventory_failed");
+  }
+  await expect(page.locator("#publisher dd")).toHaveText(["inventory", "note-order, reserve-stock"]);
+  await expect(page.locator("#subscribe")).toContainText("--service YOUR_SERVICE --on inventory.inventory_failed");
+  await expect(page.locator("#v2 .readers dd")).toHaveText(["payments/refund-failed-order"]);
+  await expect(page.locator("#v1 .readers dd")).toHaveText(["payments/refund-failed-order upcasts it"]);
+  await expect(page.locator("#v2").getByRole("row", { name: "order_id key" }).locator("td")).toHaveText(["UUID", "The order that gets nothing.", "payments"]);
+  await expect(page.locator("#v1")).toContainText("shortages[].available");
+  await expect(page.locator("#v2")).not.toContainText("shortages[].available");
+
+  await page.goto(`/flows/${completed}`);
+  await page.locator("#events summary").first().click();
+  await page.getByRole("link", { name: "The event's contract" }).first().click();
+  await expect(page.getByRole("rowheader", { name: "personal" })).toHaveText(["customer_id personal"]);
+  await page.getByRole("link", { name: "Flows with this event" }).click();
+  await expect(page.locator(`#flow-${completed}`)).toBeVisible();
+  expect((await page.goto("/events/orders.never_declared"))?.status()).toBe(404);
+});
+
 test("every page is accessible in both themes and fits 360 px", { tag: "@shop" }, async ({ page }) => {
   const pages = {
     "/": "Overview",
     "/flows": "Flows",
     [`/flows/${seeded.hostile}`]: seeded.key,
     "/flows/nobody-knows-this": "Flow not found",
+    "/events": "Events",
+    "/events/inventory.inventory_failed.v1": "InventoryFailed",
     "/graph": "Graph",
     "/services": "Services",
     "/nowhere": "Not found",

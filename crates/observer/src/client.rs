@@ -11,10 +11,13 @@ use contracts::flow::Flow;
 use flows::{Evidence, Heartbeat, Silence, Survey, Timeline};
 use serde_json::{Value, json};
 
-use crate::view::Finding;
+use crate::view::{EventSchema, Finding};
 
 /// The stream of events.
 pub(crate) const STREAM: &str = "EVT";
+
+/// Schemas by event, `<domain>.<event>`, and major version.
+pub type Schemas = BTreeMap<(String, u16), EventSchema>;
 
 /// A connection to a mesh. `meshctl` implements it with the code of its own commands.
 #[async_trait]
@@ -31,6 +34,11 @@ pub trait MeshClient: std::fmt::Debug + Send + Sync {
     /// Reads the declarations together with the roles of their events. By default there are no roles.
     async fn declarations_and_roles(&self) -> anyhow::Result<(Declarations, Roles)> {
         Ok((self.declarations().await?, Roles::default()))
+    }
+
+    /// Reads the schemas that are installed in the mesh. By default there are none.
+    async fn schemas(&self) -> anyhow::Result<Schemas> {
+        Ok(Schemas::new())
     }
 
     /// Sends a survey's requests, and adds their outcomes to it. A service that takes longer than `timeout` has not answered.

@@ -71,7 +71,7 @@ mod prefix;
 pub mod view;
 
 pub use access::{Access, Caller, Role};
-pub use client::{ControlError, Declarations, MeshClient};
+pub use client::{ControlError, Declarations, MeshClient, Schemas};
 pub use config::{AccessConfig, Config};
 pub use error::Error;
 pub use prefix::PathPrefix;

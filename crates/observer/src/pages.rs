@@ -32,6 +32,8 @@ pub(crate) fn router(observer: Observer) -> Router {
         .route("/flows", get(flows))
         .route("/flows/{id}", get(flow))
         .route("/search", get(search))
+        .route("/events", get(events))
+        .route("/events/{event}", get(event))
         .route("/graph", get(graph))
         .route("/services", get(services))
         .merge(act::routes())
@@ -122,6 +124,23 @@ async fn search(
 
 fn no_flow(page: &Page, text: &str) -> Response {
     page.render(StatusCode::NOT_FOUND, "no_flow.html", context! { q => text })
+}
+
+async fn events(State(observer): State<Observer>, page: Page) -> Response {
+    page.show("events.html", async {
+        let declared = observer.declared_events().await?;
+        Ok(context! { events => Serde(declared.events) })
+    })
+    .await
+}
+
+async fn event(State(observer): State<Observer>, page: Page, name: Result<Path<String>, PathRejection>) -> Response {
+    page.show("event.html", async {
+        let Path(name) = name?;
+        let declared = observer.declared_event(&name).await?;
+        Ok(context! { event => Serde(declared) })
+    })
+    .await
 }
 
 async fn graph(State(observer): State<Observer>, page: Page) -> Response {

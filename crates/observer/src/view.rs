@@ -4,6 +4,7 @@
 
 mod act;
 mod dead;
+mod events;
 mod flow;
 mod links;
 mod mesh;
@@ -15,6 +16,7 @@ use utoipa::ToSchema;
 
 pub use act::*;
 pub use dead::*;
+pub use events::*;
 pub use flow::*;
 pub use links::*;
 pub use mesh::*;

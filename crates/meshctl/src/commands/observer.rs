@@ -1,5 +1,7 @@
 //! `observer`: runs the observer's web server, reusing the NATS connection and the code of the other commands.
 
+mod schemas;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +20,7 @@ use client::target::Target;
 use contracts::Roles;
 use contracts::catalogue::ServiceEntry;
 use flows::{Evidence, Heartbeat, Survey, Timeline};
-use observer::{Access, Config, ControlError, MeshClient, Server};
+use observer::{Access, Config, ControlError, MeshClient, Schemas, Server};
 use project::Project;
 use project::permissions::OBSERVER;
 use serde_json::Value;
@@ -99,6 +101,10 @@ impl MeshClient for Client {
         let declarations =
             observer::Declarations { services: catalogue.services, flows: catalogue.flows, personal_fields, findings };
         Ok((declarations, roles))
+    }
+
+    async fn schemas(&self) -> anyhow::Result<Schemas> {
+        schemas::describe(&declarations::contracts_of_mesh(&self.broker, self.project.as_ref()).await?)
     }
 
     async fn survey(&self, survey: &mut Survey<'_>, timeout: Duration) {

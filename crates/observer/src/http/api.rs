@@ -20,8 +20,8 @@ use crate::query::{DeadFilter, FlowFilter, Paging, parameter, parse};
 use crate::state::Observer;
 use crate::view::{
     ActChoices, ActConfirmation, ActOperation, ActRequest, Action, ActionRequest, DeadLetterDetail, DeadLetters,
-    FlowList, Graph, Lookup, Operation, Overview, PauseRequest, Preview, PreviewRequest, Problem, Services, Status,
-    SubscriberState, TimelinePage,
+    DeclaredEvent, DeclaredEvents, FlowList, Graph, Lookup, Operation, Overview, PauseRequest, Preview, PreviewRequest,
+    Problem, Services, Status, SubscriberState, TimelinePage,
 };
 
 type Reply<T> = Result<Json<T>, Error>;
@@ -32,7 +32,8 @@ type Who = Extension<Caller>;
     info(title = "Sagamesh observer", description = "The flows, services and dead letters of a mesh. Errors are RFC 9457 problems, and a 400 names its parameter. To get the next page of a list, pass its `next_cursor` as `cursor`."),
     paths(
         status, summary, flows, flow, capture, lookup, graph, services, dead, dead_letter, preview, redrive, discard,
-        operation, subscriber, set_paused, act_choices, preview_acts, act_operation, apply_acts, live::live
+        operation, subscriber, set_paused, act_choices, preview_acts, act_operation, apply_acts, events, event,
+        live::live
     ),
     components(schemas(Problem)),
     security((), ("token" = [])),
@@ -70,6 +71,8 @@ pub(super) fn router() -> Router<Observer> {
         .route("/acts", post(preview_acts))
         .route("/acts/{id}", get(act_operation).post(apply_acts))
         .route("/lookup", get(lookup))
+        .route("/events", get(events))
+        .route("/events/{event}", get(event))
         .route("/graph", get(graph))
         .route("/services", get(services))
         .route("/subscribers/{service}/{name}", get(subscriber).post(set_paused))
@@ -143,6 +146,19 @@ async fn capture(State(observer): State<Observer>, Path(id): Path<String>) -> Re
 async fn lookup(State(observer): State<Observer>, caller: Who, RawQuery(query): RawQuery) -> Reply<Lookup> {
     let text = parameter(&query.unwrap_or_default(), "q")?.unwrap_or_default();
     observer.lookup(&caller, &text).await.map(Json)
+}
+
+/// Lists the event types
+#[utoipa::path(get, path = "/events", responses((status = OK, description = "The events", body = DeclaredEvents)))]
+async fn events(State(observer): State<Observer>) -> Reply<DeclaredEvents> {
+    observer.declared_events().await.map(Json)
+}
+
+/// Returns an event's publisher, and the fields and subscribers of each version
+#[utoipa::path(get, path = "/events/{event}", params(("event" = String, Path, description = "`<domain>.<event>`")),
+    responses((status = OK, description = "The event", body = DeclaredEvent)))]
+async fn event(State(observer): State<Observer>, Path(name): Path<String>) -> Reply<DeclaredEvent> {
+    observer.declared_event(&name).await.map(Json)
 }
 
 /// Returns who publishes and who subscribes, with rates and failures

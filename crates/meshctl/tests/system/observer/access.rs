@@ -88,8 +88,9 @@ async fn other_hosts_and_origins_are_refused(api: &Api) {
 async fn every_documented_route_needs_a_token(api: &Api) {
     let document = api.get("openapi.json").await;
     let paths = document["paths"].as_object().unwrap();
-    assert_eq!(paths.len(), 19);
+    assert_eq!(paths.len(), 21);
     for (path, operations) in paths {
+        let path = path.replace("{event}", "orders.order_created");
         let path = format!("/api/v1{}", path.replace("{id}", "order-1").replace("{service}", "orders"));
         let method = if operations["post"].is_null() { Method::GET } else { Method::POST };
         let anonymous = || api.http.request(method.clone(), format!("{}{path}", api.url));
