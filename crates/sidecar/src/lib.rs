@@ -4,6 +4,7 @@
 //!
 //! This crate is a part of `meshctl`, and has no stable interface of its own.
 
+mod build_name;
 mod declared;
 mod events;
 mod hints;
@@ -54,13 +55,16 @@ pub async fn run_if_asked() -> Option<ExitCode> {
         )))));
     }
     let variable = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
+    let build: &'static str = match build_name::read(variable(build_name::VARIABLE)) {
+        Ok(build) => build.leak(),
+        Err(error) => return Some(exit_code(Err(error))),
+    };
     Some(match settings::read(&name, variable) {
         Ok(settings::Sidecar { subscribers, events, library, tables, offers, personal }) => {
             let complete = Box::new(move |service| {
                 let service = library.into_iter().fold(service, Service::with_library);
                 tables.into_iter().fold(service, Service::capture).with_remote_acts(offers, personal)
             });
-            let build = env!("CARGO_PKG_VERSION");
             Service::completed_sidecar_main(name.leak(), build, arguments.collect(), subscribers, events, complete)
                 .await
         }

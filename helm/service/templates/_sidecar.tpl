@@ -13,6 +13,9 @@ After `helm upgrade --reuse-values` from an older chart there are no values for 
 - name: MESH_SUBSCRIBERS_TOML
   value: {{ .Values.sidecar.subscribers | replace "$" "$$" | toJson }}
 {{- end }}
+- name: SAGAMESH_BUILD
+  {{- /* A tag may end in a digest, which a build's name has no room for. */}}
+  value: {{ .Values.image.digest | default "" | trimPrefix "sha256:" | trunc 12 | default (include "mesh-common.tag" . | splitList "@" | first) | quote }}
 - name: MESH_PROGRAM_URL
   value: {{ printf "http://%s:%d" (ternary "[::1]" "127.0.0.1" (contains ":" .Values.config.address)) (int .Values.sidecar.port) | quote }}
 {{- include "service.webhookSecret" . }}

@@ -37,6 +37,7 @@ fn program_and_sidecar_share_a_pod_and_only_the_sidecar_has_nats_credentials() {
     let text = variable(sidecar, "MESH_SUBSCRIBERS_TOML")["value"].as_str().unwrap();
     assert!(text.starts_with(&format!("{declared}\n[schemas]\n")), "{text}");
     assert_eq!(variable(sidecar, "MESH_PROGRAM_URL")["value"], "http://127.0.0.1:3000");
+    assert_eq!(variable(sidecar, "SAGAMESH_BUILD")["value"], "0.1.0", "the tag of the program's image");
     assert_eq!(variable(program, "MESH_LISTEN")["value"], "127.0.0.1:3000");
     // A probe cannot name the port of another container.
     let of_sidecar = json!({ "path": "/livez?of=program", "port": sidecar["ports"][0]["containerPort"] });
