@@ -1,5 +1,6 @@
 //! Tests services in other languages behind `meshctl relay`: the example, services on a library, and a scripted program.
 
+mod alone;
 mod declared;
 mod edits;
 mod libraries;
@@ -13,6 +14,7 @@ mod rollout;
 mod scripted;
 #[path = "../../commands/any_project/sidecar/suite/mod.rs"]
 mod suite;
+mod teams;
 
 use project::{MESHCTL, PATIENCE, Project, SECRET, execute, until};
 
