@@ -70,7 +70,7 @@ async fn gateway() -> String {
 async fn a_subscription_is_billed_shown_with_masked_state_and_replayed() {
     let home = testkit::scratch::dir("billing").unwrap();
     let dev = Dev { state: home.path().join("state"), gateway: gateway().await };
-    for line in ["sync --check --no-build", "dev --detach --no-build", "contracts check", "graph --check"] {
+    for line in ["sync --check --no-build", "contracts check", "graph --check", "dev --detach --no-build"] {
         dev.meshctl(line).unwrap();
     }
     let reply =
