@@ -63,6 +63,9 @@ async fn restarts_under_load_lose_repeat_and_delay_nothing() {
         );
         let mut runs: Vec<u32> = subscriber.entries().iter().map(|entry| entry.n).collect();
         if shares {
+            // A stall rolls a handler back in its batch, and the next replica may be the one to run it alone.
+            let committed: Vec<i64> = sqlx::query_scalar("select n from effect").fetch_all(world.pool()).await.unwrap();
+            runs.retain(|n| committed.contains(&i64::from(*n)));
             runs.sort_unstable();
             runs.dedup();
         }
