@@ -6,13 +6,14 @@ use serde_json::Value;
 
 /// Rustdoc identifies a foreign item by its defining module. Most are exported from their crate's root, or from a top-level
 /// module in the case of `std`; these are the exceptions.
-const FOREIGN: [(&str, &str); 15] = [
+const FOREIGN: [(&str, &str); 16] = [
     ("async_nats::jetstream", "async_nats::jetstream"),
     ("axum::routing", "axum::routing"),
     ("axum_core::extract", "axum::extract"),
     ("axum_core::response", "axum::response"),
     ("clap_builder::builder", "clap::builder"),
     ("clap_builder", "clap"),
+    ("cli_base::outcome", "meshctl::outcome"),
     ("http::request::Parts", "axum::http::request"),
     ("http::", "axum::http"),
     ("serde_core::de", "serde::de"),
