@@ -12,7 +12,7 @@ const FAULTS: (u64, u64) = (3, 7);
 const ORDERS: (u64, u64) = (60, 120);
 /// A shop on a library gets more orders and clients, so that batches form.
 const LIBRARY_ORDERS: (u64, u64) = (120, 200);
-const LIBRARY_CLIENTS: usize = 48;
+pub(crate) const LIBRARY_CLIENTS: usize = 48;
 /// The points that every service reaches under load, each with the fewest hits that a run produces.
 const POINTS: [(&str, u64); 12] = [
     ("api.before_commit", 4),

@@ -6,12 +6,13 @@ use std::ops::Range;
 use crate::dice::SeededRng;
 use crate::driver::Versions;
 use crate::generate;
-use crate::schedule::{Profile, Schedule};
+use crate::schedule::{Application, Profile, Schedule};
 use crate::sweep::{self, Lists};
 
 mod pairs;
 mod poison;
 mod servers;
+mod sidecars;
 mod stalls;
 
 /// The first seed of the sets, far from hand-picked seeds, and the distance between the seeds of two sets.
@@ -44,6 +45,8 @@ pub(crate) enum Set {
     Poison,
     /// A process pauses or loses its connections at a fail-point
     Stalls,
+    /// The sidecar of a program in TypeScript is killed or paused
+    Sidecars,
     /// Mutation tests: builds that each break one guarantee must be caught; runs only on request
     #[value(alias = "teeth")]
     Mutations,
@@ -51,7 +54,7 @@ pub(crate) enum Set {
 
 impl Set {
     /// The sets that a correct build must pass: all but the mutation tests.
-    pub(crate) const ALL: [Set; 9] = [
+    pub(crate) const ALL: [Set; 10] = [
         Set::Sweep,
         Set::Pairs,
         Set::Losses,
@@ -61,6 +64,7 @@ impl Set {
         Set::Random,
         Set::Poison,
         Set::Stalls,
+        Set::Sidecars,
     ];
 
     /// The set's schedules, in `profile` or in a larger one if they need it. `seeds` selects the schedules of the random set.
@@ -77,6 +81,7 @@ impl Set {
             Set::Disks => servers::disks(),
             Set::Poison => poison::all(),
             Set::Stalls => stalls::all(),
+            Set::Sidecars => sidecars::all(),
         };
         sweep::numbered(SEEDS + self as u64 * SEEDS_OF_ONE, profile, lists)
             .into_iter()
@@ -88,6 +93,12 @@ impl Set {
     fn fitted(self, schedule: Schedule) -> Schedule {
         match self {
             Set::Stalls => Schedule { load: stalls::LOAD, ..schedule },
+            Set::Sidecars => Schedule {
+                application: Application::TypeScript,
+                profile: Profile::Small,
+                load: sidecars::LOAD,
+                ..schedule
+            },
             Set::Clocks => Schedule { machine_clocks: true, ..schedule },
             // A server that acknowledges before it flushes is the kind that loses acknowledged messages.
             Set::Losses if schedule.seed % 2 == 1 => {
@@ -130,7 +141,10 @@ mod tests {
     #[test]
     fn the_sets_have_the_expected_sizes() {
         let size = |set: Set| set.schedules(Profile::Small, 1..301).len() * set.versions().map_or(1, |all| all.len());
-        assert_eq!(Set::ALL[1..].iter().map(|set| size(*set)).collect::<Vec<_>>(), [120, 30, 20, 15, 40, 300, 32, 72]);
+        assert_eq!(
+            Set::ALL[1..].iter().map(|set| size(*set)).collect::<Vec<_>>(),
+            [120, 30, 20, 15, 40, 300, 32, 72, 2]
+        );
     }
 
     #[test]
