@@ -1,7 +1,7 @@
 //! The outages of a database that take no waiting, which every adapter has to pass.
 
 use serde_json::Value;
-use sqlx::PgExecutor;
+use sqlx::{Connection, PgConnection, PgExecutor};
 use testkit::{Direction, wait};
 
 use super::Adapter;
@@ -119,7 +119,9 @@ async fn fail_flush(probe: &Probe, pause: Pause) {
     let ended = sqlx::query("select pg_sleep(120)").execute(&mut witness).await;
     assert!(ended.is_err(), "the server has not panicked");
     let recovered = wait::until("the server's recovery", PATIENCE, || async {
-        let awaits = sqlx::query_scalar("select mesh.awaits_recovery()").fetch_one(&probe.pool).await;
+        // A connection of the pool may still answer, because the server ends its processes one by one.
+        let mut fresh = PgConnection::connect(&probe.database()).await.map_err(|error| error.to_string())?;
+        let awaits = sqlx::query_scalar("select mesh.awaits_recovery()").fetch_one(&mut fresh).await;
         if matches!(awaits, Ok(false)) { Ok(()) } else { Err(format!("{awaits:?}")) }
     });
     recovered.await.unwrap();
