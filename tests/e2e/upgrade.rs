@@ -76,7 +76,7 @@ fn what_a_release_stored_opens_whole_and_its_unfinished_work_is_done_once() -> R
                 .with_context(|| format!("the upgrade from {}", release.display()))
         });
         // Each check runs about ten programs, so all of them at once would starve each other on two cores.
-        stream::iter(checks).buffer_unordered(2).try_collect().await
+        stream::iter(checks).buffer_unordered(2).map_ok(drop).try_collect().await
     })
 }
 
