@@ -1,6 +1,8 @@
 # -- Values shared with a parent chart: `imageRegistry`, `imagePullSecrets`, `nats.url`, `defaultSecrets`, `devStack.enabled`.
 # `defaultSecrets` takes the Secrets that `meshctl secrets` names. `devStack` adds one NATS and one PostgreSQL server for a trial, without
-# authentication or backups. `allowNatsRemoval` lets an upgrade remove NATS servers that this release has installed.
+# authentication or backups. `allowNatsRemoval` lets an upgrade remove NATS servers that this release has installed, or turn a single
+# server into a cluster. Set it for that upgrade only: the volumes stay, but nothing moves their data. The check that it overrides does
+# not protect `helm rollback`, or tools that apply the output of `helm template`, such as Argo CD.
 global: {}
 # -- Name of the chart in labels and object names.
 nameOverride: ""

@@ -91,7 +91,7 @@ provisioning:
   # -- Its `catalogue` entry, `flows`, `roles` and `personal` fields, for the observer and `meshctl`.
   contracts: {}
   # -- Its schemas, samples, needs and waivers, as one text, so that Helm neither merges them nor rounds their numbers. Without it, the
-  # service installs and is listed as unchecked.
+  # service installs and is listed as unchecked. It travels in a ConfigMap, so `meshctl sync` refuses contracts above 900 kB.
   bundle: ""
   # -- The hash that a refusal has printed, to deploy that one declaration anyway. The mesh records it. It covers no later change.
   override: ""
@@ -147,7 +147,8 @@ relay:
       memory: 256Mi
 
 # For a program in another language, which `image` then names. `meshctl relay` runs in its pod, from `provisioning.image`, and posts
-# events to it. `meshctl sync` writes the first four values.
+# events to it. `meshctl sync` writes the first four values. Only the sidecar gets the NATS credentials. A rollout stops at the first
+# unhealthy pod. Kubernetes restarts the program if it hangs, or if its sidecar is down, for about a minute.
 sidecar:
   # -- The service's name in the mesh. If empty, there is no sidecar.
   of: ""
@@ -157,6 +158,7 @@ sidecar:
   # -- The command, in the program's image, that migrates its own tables.
   migrate: []
   # -- The program's variables, by name. They override `extraEnvFrom`; `extraEnv` overrides them, and null removes one.
+  # `meshctl sync` copies them from `env` in mesh.toml, except for `MESH_` names and values with `{data}`.
   env: {}
   # -- The port on which the program listens.
   port: 3000
