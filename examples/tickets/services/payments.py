@@ -3,7 +3,7 @@
 from uuid import UUID
 
 from pydantic import BaseModel
-from sagamesh import Reject, Service
+from sagamesh import Problem, Reject, Service
 from sagamesh.psycopg import Psycopg, Tx
 
 import events as ev
@@ -25,6 +25,8 @@ class Payment(BaseModel):
 def note_payment(tx: Tx[ev.PaymentReceived], payment: Payment) -> None:
     """The provider may send a webhook twice, and only the first finds the checkout open."""
     tx.continue_flow(payment.order_id)
+    if not tx.db.execute("select 1 from checkout where order_id = %s", [payment.order_id]).rowcount:
+        raise Problem.conflict("the checkout is not open yet")  # The provider sends a refused webhook again.
     pay = "update checkout set state = 'paid' where order_id = %s and state = 'open'"
     if tx.db.execute(pay, [payment.order_id]).rowcount:
         tx.publish(ev.PaymentReceived(order_id=payment.order_id))

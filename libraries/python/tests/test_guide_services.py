@@ -6,7 +6,7 @@ from uuid import UUID
 import pytest
 from pydantic import BaseModel, Field
 
-from sagamesh import Call, Effects, Event, Reply, Request, Service
+from sagamesh import Call, Effects, Event, GaveUp, Problem, Reply, Request, Service
 from sagamesh.psycopg import Psycopg, Tx
 from sagamesh.testing import Bed, StartBed
 
@@ -25,6 +25,12 @@ class PaymentRequested(TripEvent, service="shop"):
 
 class CardDeclined(TripEvent, service="shop"):
     """The provider has refused the card."""
+
+
+class ChargeAbandoned(TripEvent, service="shop"):
+    """The provider has not answered, and may have charged the card."""
+
+    charge_key: str = Field(description="The idempotency key of the charge.")
 
 
 class PaymentReceived(TripEvent, service="shop"):
@@ -76,6 +82,8 @@ class Notice(BaseModel):
 @mesh.operation("POST /webhooks/paid")
 def note_payment(tx: Tx[PaymentReceived], notice: Notice) -> None:
     tx.continue_flow(notice.trip_id)
+    if not tx.db.execute("select 1 from payment where trip_id = %s", [notice.trip_id]).rowcount:
+        raise Problem.conflict("no such payment yet")
     pay = "update payment set is_paid = true where trip_id = %s and not is_paid"
     if tx.db.execute(pay, [notice.trip_id]).rowcount:
         tx.publish(PaymentReceived(trip_id=notice.trip_id))
@@ -89,11 +97,26 @@ class Charge(BaseModel):
 class FakeProvider:
     """Stands in for the client of a payment provider."""
 
+    def __init__(self) -> None:
+        self.voided: list[str] = []
+
+    def void(self, idempotency_key: str) -> None:
+        self.voided.append(idempotency_key)
+
     def charge(self, cents: int, idempotency_key: str) -> Charge:
         return Charge(id=idempotency_key, declined=cents > 100_000)
 
 
 provider = FakeProvider()
+
+
+def abandon(tx: Tx[ChargeAbandoned], payment: PaymentRequested, gave_up: GaveUp) -> None:
+    tx.publish(ChargeAbandoned(trip_id=payment.trip_id, charge_key=gave_up.idempotency_key))
+
+
+@mesh.call(attempts=1000)
+def void_charge(call: Call, abandoned: ChargeAbandoned) -> None:
+    provider.void(abandoned.charge_key)
 
 
 def record_charge(tx: Tx[CardDeclined], payment: PaymentRequested, charge: Charge) -> None:
@@ -102,7 +125,7 @@ def record_charge(tx: Tx[CardDeclined], payment: PaymentRequested, charge: Charg
         tx.publish(CardDeclined(trip_id=payment.trip_id))
 
 
-@mesh.call(record=record_charge, attempts=70)
+@mesh.call(record=record_charge, attempts=70, give_up=abandon, give_up_after="10m")
 def charge_card(call: Call, payment: PaymentRequested) -> Charge:
     return provider.charge(payment.cents, call.idempotency_key)
 
@@ -140,7 +163,8 @@ def bed(start_bed: StartBed) -> Bed:
     return bed
 
 
-def test_a_repeated_webhook_counts_once(bed: Bed) -> None:
+def test_an_early_webhook_is_refused_and_a_repeated_one_counts_once(bed: Bed) -> None:
+    assert bed.request("POST /webhooks/paid", {"trip_id": UUID(int=3)}).status == 409
     assert bed.request("POST /webhooks/paid", {"trip_id": TRIP}).published == [PaymentReceived(trip_id=TRIP)]
     assert bed.request("POST /webhooks/paid", {"trip_id": TRIP}).published == []
 
@@ -148,6 +172,14 @@ def test_a_repeated_webhook_counts_once(bed: Bed) -> None:
 def test_an_unpaid_trip_misses_its_deadline(bed: Bed) -> None:
     [(due, _)] = bed.deliver(PaymentRequested(trip_id=TRIP, cents=900)).scheduled
     assert bed.deliver(due).published == [PaymentMissed(trip_id=TRIP)]
+
+
+def test_an_abandoned_charge_is_voided(bed: Bed) -> None:
+    [abandoned] = bed.give_up(PaymentRequested(trip_id=TRIP, cents=900), "down").published_of(ChargeAbandoned)
+    bed.deliver(abandoned)
+    assert provider.voided == [abandoned.charge_key]
+    with pytest.raises(ValueError, match="has no call that gives up"):
+        bed.give_up(abandoned, "down")
 
 
 def test_a_card_over_its_limit_is_declined(bed: Bed) -> None:

@@ -10,7 +10,7 @@ import type { ClientBase } from "pg";
 import { z } from "zod";
 
 import { postgres } from "../src/adapters/pg.ts";
-import { event, Reply, service, type RequestHead } from "../src/index.ts";
+import { event, Problem, Reply, service, type RequestHead } from "../src/index.ts";
 import { TestBed } from "../src/testing/index.ts";
 
 const TABLE = "create table payment (trip_id uuid primary key, tenant text, charge_id text, is_paid boolean default false)";
@@ -18,6 +18,7 @@ const TABLE = "create table payment (trip_id uuid primary key, tenant text, char
 const trip = z.object({ trip_id: z.uuid() });
 const PaymentRequested = event("payment_requested", trip.extend({ cents: z.int() }), { key: "trip_id" });
 const CardDeclined = event("card_declined", trip, { key: "trip_id" });
+const ChargeAbandoned = event("charge_abandoned", trip.extend({ charge_key: z.string() }), { key: "trip_id" });
 const PaymentReceived = event("payment_received", trip, { key: "trip_id" });
 const PaymentDue = event("payment_due", trip, { key: "trip_id" });
 const PaymentMissed = event("payment_missed", trip, { key: "trip_id" });
@@ -44,6 +45,8 @@ const Notice = z.object({ trip_id: z.uuid() });
 
 mesh.operation("POST /webhooks/paid", Notice, { publishes: [PaymentReceived] }, async (tx, { trip_id }) => {
   tx.continueFlow(trip_id);
+  const known = await tx.db.query("select 1 from payment where trip_id = $1", [trip_id]);
+  if (!known.rowCount) throw Problem.conflict("no such payment yet");
   const paid = await tx.db.query("update payment set is_paid = true where trip_id = $1 and not is_paid", [trip_id]);
   if (paid.rowCount) tx.publish(PaymentReceived, { trip_id });
 });
@@ -56,7 +59,13 @@ const provider = {
 mesh.call(
   "charge-card",
   PaymentRequested,
-  { publishes: [CardDeclined], result: z.object({ id: z.string(), declined: z.boolean() }), attempts: 70 },
+  {
+    publishes: [CardDeclined, ChargeAbandoned],
+    result: z.object({ id: z.string(), declined: z.boolean() }),
+    attempts: 70,
+    giveUp: (tx, { trip_id }, gaveUp) => tx.publish(ChargeAbandoned, { trip_id, charge_key: gaveUp.idempotencyKey }),
+    giveUpAfter: "10m",
+  },
   (call, payment) => provider.charge(payment.cents, call.idempotencyKey),
   async (tx, { trip_id }, charge) => {
     await tx.db.query("update payment set charge_id = $1 where trip_id = $2", [charge.id, trip_id]);
@@ -97,7 +106,8 @@ async function openPayment(): Promise<string> {
 await test("the guides' service", async (t) => {
   t.after(() => bed.stop().finally(() => rmSync(project, { recursive: true })));
 
-  await t.test("counts a repeated webhook once", async () => {
+  await t.test("refuses an early webhook, and counts a repeated one once", async () => {
+    assert.equal((await bed.request("POST /webhooks/paid", { trip_id: randomUUID() })).status, 409);
     const trip_id = await openPayment();
     const first = await bed.request("POST /webhooks/paid", { trip_id });
     assert.deepEqual(first.published(PaymentReceived), [{ trip_id }]);
@@ -109,6 +119,13 @@ await test("the guides' service", async (t) => {
     const requested = await bed.deliver(PaymentRequested, { trip_id, cents: 900 });
     assert.deepEqual(requested.scheduled(PaymentDue), [{ trip_id }]);
     assert.deepEqual((await bed.deliver(PaymentDue, { trip_id })).publishedNames, ["payment_missed"]);
+  });
+
+  await t.test("abandons a charge that keeps failing", async () => {
+    const trip_id = await openPayment();
+    const abandoned = await bed.giveUp(PaymentRequested, { trip_id, cents: 900 }, "down");
+    assert.deepEqual(abandoned.publishedNames, ["charge_abandoned"]);
+    await assert.rejects(bed.giveUp(PaymentDue, { trip_id }, "down"), /has no call that gives up/);
   });
 
   await t.test("records that a card over its limit is declined", async () => {

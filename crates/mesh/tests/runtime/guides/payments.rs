@@ -29,6 +29,16 @@ struct CardDeclined {
     trip_id: Uuid,
 }
 
+/// The provider has not answered, and may have charged the card.
+#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+#[event(domain = "cashier", key = trip_id)]
+struct ChargeAbandoned {
+    /// The trip.
+    trip_id: Uuid,
+    /// The idempotency key of the charge.
+    charge_key: Uuid,
+}
+
 /// The money has arrived.
 #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
 #[event(domain = "cashier", key = trip_id)]
@@ -86,6 +96,8 @@ struct Notice {
 #[operation("note-payment", publishes![PaymentReceived])]
 async fn note_payment(tx: &mut Tx, notice: Notice) -> Result<Reply, Problem> {
     tx.continue_flow_of(&notice.trip_id.to_string())?;
+    let known = sqlx::query("select 1 from payment where trip_id = $1").bind(notice.trip_id);
+    known.fetch_optional(&mut **tx).await?.ok_or_else(|| Problem::conflict("no such payment yet"))?;
     let pay = sqlx::query("update payment set is_paid = true where trip_id = $1 and not is_paid");
     if pay.bind(notice.trip_id).execute(&mut **tx).await?.rows_affected() > 0 {
         tx.publish(&PaymentReceived { trip_id: notice.trip_id })?;
@@ -112,9 +124,15 @@ impl Provider {
 
 const PATIENT: Policy = Policy { attempts_max: 70, ..Policy::DEFAULT };
 
-#[call("charge-card", publishes![CardDeclined], record = record_charge, policy = PATIENT)]
+#[call("charge-card", publishes![CardDeclined, ChargeAbandoned], record = record_charge, policy = PATIENT,
+    give_up = abandon, give_up_after = Duration::from_mins(10))]
 async fn charge_card(provider: &Provider, call: Call, payment: &PaymentRequested) -> Result<Charge, Failure> {
     Ok(provider.charge(payment.cents, call.key).await?)
+}
+
+async fn abandon(tx: &mut Tx, payment: PaymentRequested, gave_up: GaveUp) -> Result<Handled, Failure> {
+    tx.publish(&ChargeAbandoned { trip_id: payment.trip_id, charge_key: gave_up.key })?;
+    Ok(Handled::Effect)
 }
 
 async fn record_charge(tx: &mut Tx, payment: PaymentRequested, charge: Charge) -> Result<Handled, Failure> {
@@ -189,6 +207,15 @@ async fn an_unpaid_trip_misses_its_deadline() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+async fn a_charge_that_keeps_failing_is_abandoned() -> anyhow::Result<()> {
+    let (_database, bed) = bed_with_an_open_payment().await?;
+    bed.give_up(&PaymentRequested { trip_id: TRIP, cents: 900 }, "down").await?;
+    assert_eq!(bed.published::<ChargeAbandoned>().await?.len(), 1);
+    assert!(bed.give_up(&PaymentDue { trip_id: TRIP }, "down").await.is_err());
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_card_over_its_limit_is_declined() -> anyhow::Result<()> {
     let (_database, bed) = bed_with_an_open_payment().await?;
     bed.deliver(&PaymentRequested { trip_id: TRIP, cents: 100_001 }).await?;
@@ -206,6 +233,7 @@ async fn a_tenant_waits_for_its_payment_which_ends_the_deadline() -> anyhow::Res
     let post = |path: &str| reqwest::Client::new().post(format!("http://{address}{path}")).json(&body);
     let pay = || post("/payments").header("x-tenant", "acme").header("idempotency-key", "k");
 
+    assert_eq!(post("/webhooks/paid").send().await?.status(), 409);
     assert_eq!(pay().send().await?.json::<String>().await?, "pending");
     assert_eq!(post("/webhooks/paid").send().await?.status(), 204);
     assert_eq!(pay().header("prefer", "wait=60").send().await?.json::<String>().await?, "paid");
