@@ -93,6 +93,8 @@ pub struct DemoRequest {
     /// The HTTP headers that are sent, such as one that names the tenant.
     #[serde(default)]
     pub headers: crate::demo_headers::Headers,
+    /// The scheduled event, as `<domain>.<event>`, that is made due before this step.
+    pub after: Option<String>,
     /// The body that is sent.
     #[serde(skip)]
     pub exact_body: Option<Json>,

@@ -3,6 +3,7 @@
 
 mod events;
 mod requests;
+mod timers;
 
 use std::fmt;
 use std::path::{Path, PathBuf};

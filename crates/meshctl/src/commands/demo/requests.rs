@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use ::flows::RecordedEvent;
+use ::flows::{RecordedEvent, display_name};
 use anyhow::Context;
 use cli_base::clock;
 use cli_base::outcome::Failure;
@@ -21,6 +21,7 @@ use testkit::wait;
 use uuid::Uuid;
 
 use super::events;
+use super::timers::{Timer, Timers};
 use crate::commands::demo_run::{DemoRun, all_handled};
 use crate::commands::dev::mesh::DevMesh;
 use crate::commands::dev::publish::publish;
@@ -34,8 +35,11 @@ const HANDLED_WITHIN: Duration = Duration::from_secs(5);
 /// How long a request, and then its flow, may take on a busy machine.
 const FINISHED_WITHIN: Duration = Duration::from_secs(30);
 
-/// A flow that needs another team has gone as far as it can once no event has come for this long.
+/// A flow that needs another team or a distant timer has gone as far as it can once no event has come for this long.
 const QUIET_FOR: Duration = Duration::from_secs(1);
+
+/// The most scheduled events that are made due for one refused request. A recurring event would never run out.
+const TIMERS_MAX: usize = 5;
 
 /// The flows that the requests started.
 #[derive(Debug, Serialize)]
@@ -69,31 +73,38 @@ pub(super) fn check(project: &Project) -> anyhow::Result<()> {
 }
 
 pub(super) async fn send_all(project: &Project, mesh: &DevMesh) -> anyhow::Result<DemoRun<Report>> {
-    let target = mesh.target();
-    let broker = Broker::connect(&target, OPERATOR).await?;
-    let declarations = declarations::of_mesh(&broker, Some(project)).await?;
-    let teams = Teams::of(project, &project.catalogue()?)?;
+    let broker = Broker::connect(&mesh.target(), OPERATOR).await?;
+    let driver = Driver {
+        target: mesh.target(),
+        declarations: declarations::of_mesh(&broker, Some(project)).await?,
+        teams: Teams::of(project, &project.catalogue()?)?,
+        timers: Timers::of(project, mesh),
+        broker,
+    };
     let mut report = Report { requests: Vec::new(), failures: Vec::new() };
     for request in &project.demo.requests {
         let mut sent = Sent { title: request.title.clone(), timeline: None, rests: false, needs: Names::new() };
         let previous = report.requests.last().and_then(|sent| sent.timeline.as_ref());
+        let continued = report.flow_named_in(request).or(previous);
+        if let Some(event) = &request.after {
+            let passed = driver.pass_named_timer(continued, event).await;
+            passed.with_context(|| format!("{FILE}: the step `{}`", request.title))?;
+        }
         let flow_id = if let Some(event) = events::of_step(project, request, previous)? {
             say(format_args!("publishing an event: {}", request.title));
             let flow = report.flow_with_key(&event.checked_key()?);
             Some(publish(mesh.record(), event, flow).await?.flow_id)
         } else {
             say(format_args!("sending a request: {}", request.title));
-            let mut events = Following::from_now_on(&broker, "evt.>").await?;
-            send(request, &target).await.with_context(|| format!("the request `{}`", request.title))?;
-            tokio::time::timeout(FIRST_EVENT_WITHIN, requested_flow(&mut events)).await.ok().transpose()?
+            driver.request(request, continued).await.with_context(|| format!("the request `{}`", request.title))?
         };
         if let Some(flow_id) = flow_id {
-            match halt(&broker, flow_id, &declarations, &teams).await {
+            match halt(&driver, flow_id).await {
                 Some(Halt::Rests) => sent.rests = true,
                 Some(Halt::Needs(services)) => sent.needs = services,
-                Some(Halt::Ended) | None => {}
+                Some(Halt::Ended | Halt::AwaitsTimer) | None => {}
             }
-            sent.timeline = flows::exact_timeline(&broker, flow_id, &declarations).await?;
+            sent.timeline = flows::exact_timeline(&driver.broker, flow_id, &driver.declarations).await?;
         }
         report.requests.push(sent);
     }
@@ -111,7 +122,65 @@ pub(super) async fn send_all(project: &Project, mesh: &DevMesh) -> anyhow::Resul
     Ok(DemoRun { report, passed, to_replay: flows.last().copied(), flows })
 }
 
-async fn send(request: &DemoRequest, target: &Target) -> anyhow::Result<()> {
+/// Takes the flows of a running demo from one step to the next.
+struct Driver {
+    target: Target,
+    broker: Broker,
+    declarations: Declarations,
+    teams: Teams,
+    timers: Timers,
+}
+
+impl Driver {
+    /// Sends a request, and returns the flow of its event. While it is refused, time passes in the flow that it continues.
+    async fn request(&self, request: &DemoRequest, continued: Option<&ExactTimeline>) -> anyhow::Result<Option<Uuid>> {
+        let mut refusals = Vec::new();
+        loop {
+            let mut events = Following::from_now_on(&self.broker, "evt.>").await?;
+            let response = send(request, &self.target).await?;
+            let status = response.status();
+            if status.is_success() {
+                return tokio::time::timeout(FIRST_EVENT_WITHIN, requested_flow(&mut events)).await.ok().transpose();
+            }
+            refusals.push(format!("{status}: {}", response.text().await.unwrap_or_default()));
+            if let Some(flow) = continued.filter(|_| status.is_client_error() && refusals.len() <= TIMERS_MAX)
+                && let Some(timer) = self.timers.next(flow, None).await?
+            {
+                self.pass(timer, flow.flow_id).await?;
+            } else {
+                refusals.dedup();
+                anyhow::bail!("{}", refusals.join("; after a scheduled event, "));
+            }
+        }
+    }
+
+    /// Passes the timer that a step names in `after`, unless it has fallen due by itself.
+    async fn pass_named_timer(&self, flow: Option<&ExactTimeline>, event: &str) -> anyhow::Result<()> {
+        let unknown =
+            || Failure::usage(format!("`after` names {event:?}, but its flow has scheduled no such DOMAIN.EVENT"));
+        let flow = flow.ok_or_else(unknown)?;
+        if let Some(timer) = self.timers.next(flow, Some(event)).await? {
+            return self.pass(timer, flow.flow_id).await;
+        }
+        halt(self, flow.flow_id).await;
+        let now = flows::exact_timeline(&self.broker, flow.flow_id, &self.declarations).await?;
+        now.filter(|timeline| timeline.has(event)).map(drop).ok_or_else(unknown)
+    }
+
+    /// Makes a scheduled event due, and waits until its flow has come to a halt again.
+    async fn pass(&self, mut timer: Timer, flow_id: Uuid) -> anyhow::Result<()> {
+        let name = display_name(&timer.event);
+        say(format_args!("skipping the time until {name}"));
+        let mut events = Following::from_now_on(&self.broker, &format!("evt.{}.>", timer.event)).await?;
+        timer.make_due().await?;
+        // It may have fallen due by itself a moment ago, so its absence is no error.
+        tokio::time::timeout(FINISHED_WITHIN, events.next()).await.ok().transpose()?;
+        halt(self, flow_id).await;
+        Ok(())
+    }
+}
+
+async fn send(request: &DemoRequest, target: &Target) -> anyhow::Result<reqwest::Response> {
     let method = request.method.as_deref().unwrap_or("POST").to_uppercase().parse().context("no such HTTP method")?;
     let url = format!("{}/{}", target.http_url(request.service())?, request.path.trim_start_matches('/'));
     let client = reqwest::Client::builder().no_proxy().timeout(FINISHED_WITHIN).build()?;
@@ -120,10 +189,7 @@ async fn send(request: &DemoRequest, target: &Target) -> anyhow::Result<()> {
         call = call.json(body);
     }
     // These replace the headers above.
-    let response = call.headers(request.headers.0.clone()).send().await?;
-    let status = response.status();
-    anyhow::ensure!(status.is_success(), "{status}: {}", response.text().await.unwrap_or_default());
-    Ok(())
+    Ok(call.headers(request.headers.0.clone()).send().await?)
 }
 
 /// The flow of the next event that a request has published. Those of subscribers belong to earlier requests.
@@ -141,14 +207,16 @@ async fn requested_flow(events: &mut Following) -> anyhow::Result<Uuid> {
 enum Halt {
     Ended,
     Rests,
+    /// It waits for a scheduled event that is not due soon.
+    AwaitsTimer,
     /// The rest of it is up to these services of other teams.
     Needs(Names),
 }
 
-/// Waits until a flow has ended, rests or needs another team, and all events are handled; `None` if that takes too long.
+/// Waits until a flow has come to a halt and all events are handled; `None` if that takes too long.
 ///
 /// Without declared steps, a flow counts as finished while its subscribers may still add to it.
-async fn halt(broker: &Broker, flow_id: Uuid, declarations: &Declarations, teams: &Teams) -> Option<Halt> {
+async fn halt(Driver { broker, declarations, teams, timers, .. }: &Driver, flow_id: Uuid) -> Option<Halt> {
     let halted = wait::until("the end of the flow", FINISHED_WITHIN, || async {
         // A consumer that no process serves must not hold up the demo.
         let _ = wait::until("all events to be handled", HANDLED_WITHIN, || all_handled(broker)).await;
@@ -166,13 +234,18 @@ async fn halt(broker: &Broker, flow_id: Uuid, declarations: &Declarations, teams
             return Ok(Halt::Rests);
         }
         let needed = if is_foreign { teams.involved(&events) } else { teams.awaited(&events) };
-        if !needed.is_empty() {
+        let awaits_timer = async {
+            let next = timers.next(&timeline, None).await.ok().flatten();
+            next.is_some_and(|timer| !timer.is_due_within(FINISHED_WITHIN))
+                && flows::rests(broker, flow_id, declarations).await.unwrap_or(false)
+        };
+        if !needed.is_empty() || awaits_timer.await {
             // An event of the last handler may still be in its outbox.
             tokio::time::sleep(QUIET_FOR).await;
             all_handled(broker).await?;
             let later = flows::exact_timeline(broker, flow_id, declarations).await.ok().flatten();
             if later.is_some_and(|later| later.facts.len() == timeline.facts.len()) {
-                return Ok(Halt::Needs(needed));
+                return Ok(if needed.is_empty() { Halt::AwaitsTimer } else { Halt::Needs(needed) });
             }
         }
         Err("an open flow".to_owned())
@@ -185,6 +258,14 @@ impl Report {
     fn flow_with_key(&self, key: &str) -> Option<Uuid> {
         let mut timelines = self.requests.iter().filter_map(|sent| sent.timeline.as_ref());
         timelines.rfind(|timeline| timeline.facts.iter().any(|event| event.key == key)).map(|timeline| timeline.flow_id)
+    }
+
+    /// The latest flow whose key is a segment of a request's path, or a text in its body.
+    fn flow_named_in(&self, request: &DemoRequest) -> Option<&ExactTimeline> {
+        let body = request.exact_body.as_ref().map(ToString::to_string).unwrap_or_default();
+        let words = Vec::from_iter(request.path.split(['/', '?']).chain(body.split('"')));
+        let mut timelines = self.requests.iter().filter_map(|sent| sent.timeline.as_ref());
+        timelines.rfind(|timeline| timeline.facts.first().is_some_and(|first| words.contains(&first.key.as_str())))
     }
 
     /// Each flow as its last request has left it, with that request. A later request may continue a flow.

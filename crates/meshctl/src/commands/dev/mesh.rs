@@ -16,7 +16,7 @@ use project::programs::{self, Launch};
 use project::{Project, accounts};
 use sandbox::ports::Port;
 use sandbox::replica::{FOR_EVER, Plan, Replica, probes};
-use sandbox::users::{create_database, nats_users};
+use sandbox::users::{create_database, nats_users, postgres_name};
 use streams::Folders;
 use testkit::{ChildProcess, Nats, Postgres};
 
@@ -164,6 +164,11 @@ impl DevMesh {
     pub(super) async fn prepare_observer(&self) -> anyhow::Result<(String, PathBuf)> {
         self.postgres.create_role_database(OBSERVER, OBSERVER).await?;
         Ok((self.postgres.url_for(OBSERVER, OBSERVER), self.nats.creds_file(OBSERVER)?.to_owned()))
+    }
+
+    /// The superuser's URL of a service's database.
+    pub(crate) fn database_url(&self, service: &str) -> String {
+        self.postgres.url(&postgres_name(service))
     }
 
     /// The contents of `dev.json`.
