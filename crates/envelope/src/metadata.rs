@@ -5,7 +5,7 @@ mod read;
 use uuid::Uuid;
 
 use crate::{
-    EventType, EventTypeError, Timestamp, headers,
+    EventType, EventTypeError, Timestamp, headers, ids,
     limits::{HEADERS_BYTES_MAX, HEADERS_RESERVED_BYTES},
     percent,
 };
@@ -173,6 +173,22 @@ impl Metadata {
     /// The flow from which a handler started this event's flow, if this is the event that it started it with.
     pub fn started_by(&self) -> Option<Uuid> {
         self.extension(headers::CE_STARTEDBY)?.parse().ok()
+    }
+
+    /// Whether it may be a further event of a request that has published under several keys. Its cause is then the
+    /// request's first event, which is in the flow of another key.
+    ///
+    /// A subscriber's events have the same headers. But its first one has the ordinal 0, which no request derives, so
+    /// that event still shows that a flow has lost its beginning.
+    pub fn may_follow_another_key(&self) -> bool {
+        let Some(cause) = self.causation_id else { return false };
+        let id = self.occurrence();
+        let is_derived = id.get_version_num() == 8 && ids::millis(id) == ids::millis(cause);
+        is_derived
+            && self.hops == 1
+            && !self.is_scheduled()
+            && ids::flow(&self.key) == self.correlation_id
+            && id != ids::derive(cause, &self.emitter, 0)
     }
 
     /// Whether the producer is outside the mesh: its source is not `urn:mesh:<service>`.

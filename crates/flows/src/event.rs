@@ -69,11 +69,15 @@ impl RecordedEvent {
         self.metadata.event_type.name == ROUTE_PROBED
     }
 
-    /// Whether its flow may lack its cause. That of a scheduled event may have expired, that of a link is in another
-    /// flow, and the record of an act may reach the stream after the event that the act has published.
+    /// Whether its flow may lack its cause. That of a scheduled event may have expired, and the record of an act
+    /// may reach the stream after the event that the act has published. The cause of a link, or of a request's event
+    /// about a further key, is in another flow.
     pub(crate) fn may_lack_cause(&self) -> bool {
         let metadata = &self.metadata;
-        metadata.is_scheduled() || links::is_caused_elsewhere(metadata) || control::act::is_of_act(metadata)
+        metadata.is_scheduled()
+            || links::is_caused_elsewhere(metadata)
+            || control::act::is_of_act(metadata)
+            || metadata.may_follow_another_key()
     }
 
     /// The name of the event without its version, `<domain>.<event>`.

@@ -32,7 +32,8 @@ pub struct Header {
     pub time: Timestamp,
     /// How its flows were selected, as text.
     pub selection: String,
-    /// The build of each service that reported its deliveries. Those of any other service are not known.
+    /// The build of each service that reported its deliveries. Those of any other service are not known. It also has the
+    /// version of the commands that wrote the file, under names that no service can have.
     pub builds: BTreeMap<String, String>,
     /// The fields that hold pseudonyms.
     pub pseudonyms: Vec<String>,
@@ -146,6 +147,21 @@ impl Ending {
 }
 
 impl Header {
+    /// The entry of [`builds`](Self::builds) that `meshctl capture` writes. Files of release 0.3.0 and before lack it.
+    pub const BY_CAPTURE: &str = "meshctl capture";
+    /// The entry of [`builds`](Self::builds) in a file whose results come from a sandbox.
+    pub const BY_REPLAY: &str = "meshctl replay";
+
+    /// Notes that `command` of this release has written the file.
+    pub fn add_writer(&mut self, command: &str) {
+        self.builds.insert(command.to_owned(), env!("CARGO_PKG_VERSION").to_owned());
+    }
+
+    /// Whether the expected results come from a sandbox. They then follow from the file alone, so nothing is missing.
+    pub fn is_from_replay(&self) -> bool {
+        self.builds.contains_key(Self::BY_REPLAY)
+    }
+
     /// Notes a gap of one flow. Gaps of one cause and service are counted together.
     pub fn add_gap(&mut self, cause: GapCause, service: Option<&str>, flow: Uuid, detail: String) {
         let known = self.gaps.iter_mut().find(|gap| gap.cause == cause && gap.service.as_deref() == service);
@@ -185,12 +201,26 @@ impl Flow {
     /// The events whose cause is neither in the flow nor in the one that started it, as when its beginning has expired.
     pub fn orphans(&self) -> impl Iterator<Item = &StoredEvent> {
         let caused = self.events.iter().filter(|event| event.metadata().causation_id.is_some());
+        // A request may have published its first event under another key. All its further events name that one.
+        let first = self.events.first().map(StoredEvent::metadata);
+        let of_request = first.filter(|first| first.may_follow_another_key()).and_then(|first| first.causation_id);
+        let caused = caused.filter(move |event| event.metadata().causation_id != of_request);
         caused.filter(|event| self.cause_of(event).is_none() && !self.comes_from_another(event))
     }
 
     /// The sections of a service's state.
     pub fn sections(&self, service: &str) -> Sections {
         Sections::of(self.states.get(service).cloned())
+    }
+
+    /// The tables of a service whose captured rows may be newer than those that the flow found.
+    pub fn newer_tables(&self, service: &str) -> Vec<String> {
+        let may_be_newer = |table: &&Value| {
+            let is_recorded = table.get("mesh.steps").is_some() && table["mesh.rows"].get(0).is_none();
+            !is_recorded && table["mesh.unchanged"] != true
+        };
+        let tables = self.sections(service).tables;
+        tables.iter().filter(may_be_newer).filter_map(|table| table["mesh.table"].as_str()).map(str::to_owned).collect()
     }
 
     /// The recorded ending of a delivery.
@@ -223,5 +253,25 @@ impl fmt::Display for Delivery {
             Ending::Discarded => "discarded dead letter",
         })?;
         self.reason.iter().try_for_each(|reason| write!(f, " ({})", crate::escape::plain(reason)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples::{FLOW, event, id, time};
+
+    #[test]
+    fn the_events_of_a_request_under_a_further_key_are_no_orphans_but_reactions_are() {
+        let derived = |ordinal: u32| {
+            let sample = event(2, "shop.placed", "place", Some(1), "{}");
+            let mut metadata = sample.metadata().clone();
+            metadata.id = ids::derive(id(1), &metadata.emitter, ordinal);
+            let mut raw = sample.raw().clone();
+            raw.headers = metadata.to_headers().unwrap();
+            StoredEvent::new(raw, u64::from(ordinal) + 2, time()).unwrap()
+        };
+        assert_eq!(Flow { id: FLOW, events: vec![derived(1), derived(2)], ..Flow::default() }.orphans().count(), 0);
+        assert_eq!(Flow { id: FLOW, events: vec![derived(0), derived(1)], ..Flow::default() }.orphans().count(), 2);
     }
 }
