@@ -12,6 +12,7 @@ values (0, gen_random_uuid(), 'evt.orders.reminded.v1.0', 'orders.reminded.v1', 
 insert into mesh.delivery_attempt (event_id, subscriber, attempts, history) values (gen_random_uuid(), 'a', 1, '["no {value}"]');
 insert into mesh.held_event values (gen_random_uuid(), 'a', gen_random_uuid(), 'orders.reminded.v1', 'k', '\xff20'::bytea || '{value}', 1);
 insert into mesh.call (event_id, subscriber, attempts, result) values (gen_random_uuid(), 'a', 1, upper('"{value}"'));
+insert into mesh.found_rows (event_id, handler, tables) values (gen_random_uuid(), 'a', '{"account": {"found": [{"id": "{value}"}]}}');
 insert into mesh.saga_step (event_id, subscriber, saga, key, state, version, steps) values (gen_random_uuid(), 'a', 'trip', '{value}', '{}', 1, 1);
 insert into mesh.key_version values ('customer-{value}', 3);
 insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body)
@@ -26,5 +27,5 @@ with operation as (
     values (gen_random_uuid(), gen_random_uuid(), 'redrive', 'for {value}', 'kim', 1, 'finished', now())
     returning operation_id
 )
-insert into mesh.operation_item (operation_id, position, member, event_id, outcome, detail)
-select operation_id, 1, 1, gen_random_uuid(), 'failed', 'no {value}' from operation;
+insert into mesh.operation_item (operation_id, position, member, event_id, outcome, detail, error)
+select operation_id, 1, 1, gen_random_uuid(), 'failed', 'no {value}', 'no {value}' from operation;

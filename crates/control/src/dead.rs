@@ -96,7 +96,7 @@ pub struct Details {
     /// The fields that `dead.list` returns too.
     #[serde(flatten)]
     pub summary: Summary,
-    /// Each attempt with its time, error and build.
+    /// Each attempt with its time, error and build. The last one has a `stack` if its program has sent one.
     #[serde(default)]
     pub history: Value,
     /// The subject, as received.
@@ -118,6 +118,14 @@ pub struct Details {
     pub behind: Vec<Uuid>,
     /// False once the delivery has expired from the inbox, since a duplicate could not be recognised then.
     pub can_be_redriven: bool,
+}
+
+impl Details {
+    /// The stack of the last attempt.
+    #[must_use]
+    pub fn stack(&self) -> Option<&str> {
+        self.history.as_array()?.last()?.get("stack")?.as_str()
+    }
 }
 
 /// Asks for a [`Preview`].

@@ -44,6 +44,9 @@ pub struct ExplainReply {
     /// The parked deliveries of the events that wait for an earlier one of their key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub blocked: Vec<Blocked>,
+    /// The latest redrives of the events, oldest first. Only a service with a database reports them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub redrives: Vec<Redrive>,
     /// Events that are scheduled in the keys' flows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scheduled: Vec<ScheduledRow>,
@@ -56,6 +59,27 @@ pub struct ExplainReply {
     /// 0.2.0 searches its outbox only by key.
     #[serde(default)]
     pub is_complete: bool,
+}
+
+/// An operator's redrive of one dead letter.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Redrive {
+    /// The event.
+    pub event_id: Uuid,
+    /// The subscriber.
+    pub subscriber: String,
+    /// The attempts that had failed before. Release 0.3.0 has not recorded them.
+    pub attempts: Option<i32>,
+    /// The error of the last of them.
+    pub error: Option<String>,
+    /// `redriven` or `failed`.
+    pub outcome: String,
+    /// When it ended.
+    pub at: Timestamp,
+    /// The operator.
+    pub who: String,
+    /// The operator's reason.
+    pub because: String,
 }
 
 /// A scheduled event with its key.

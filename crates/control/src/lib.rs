@@ -13,6 +13,7 @@ mod endpoint;
 pub mod explain;
 mod extension;
 pub mod heartbeat;
+pub mod holdup;
 pub mod operation;
 pub mod outbox;
 pub mod rebuild;

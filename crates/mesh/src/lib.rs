@@ -122,7 +122,7 @@ pub use base::{clock, config, telemetry};
 pub use contracts::{Publishes, publishes};
 pub use delivery::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
 pub use envelope::{ContextError, ContextKey, FlowContext};
-pub use handler::call::{Call, CallSubscriber};
+pub use handler::call::{Call, CallSubscriber, GaveUp};
 pub use handler::failure::{Failure, OrReject};
 pub use handler::fairness::Fairness;
 pub use handler::kv::Kv;
@@ -166,6 +166,7 @@ pub mod remote {
     pub use crate::handler::act::offer::{RemoteOffer, SchemaCheck};
     #[cfg(feature = "cron")]
     pub use crate::handler::cron::check_schedule;
+    pub use crate::handler::failure::Thrown;
     pub use crate::handler::remote::health::{Condition, HealthCheck, ProgramHealth};
     #[cfg(feature = "cron")]
     pub use crate::handler::remote::library::RemoteCron;
@@ -195,6 +196,8 @@ pub mod derived {
 /// |---|---|
 /// | `"issue-ticket"`, `publishes![A, B]` | [`CallSubscriber::NAME`] and [`CallSubscriber::PUBLISHES`] |
 /// | `record = note_ticket` | [`CallSubscriber::record`], to a function that takes `&mut Tx`, `E` or `Received<E>`, and the output |
+/// | `give_up = abandon_ticket` | [`CallSubscriber::give_up`], to a function like `record` that takes a [`GaveUp`] for the output; optional |
+/// | `give_up_after = Duration::from_mins(10)` | [`CallSubscriber::give_up_after`]; optional |
 /// | `policy`, `rate_limit`, `fairness` | as for a subscriber; optional |
 /// | `concurrency = 2` | [`CallSubscriber::concurrency`], to a constant; optional |
 ///
@@ -350,7 +353,7 @@ pub mod prelude {
     pub use crate::http::{NoBody, Operation, Problem, Reply, RequestHead};
     pub use crate::{
         Backoff, BatchSubscriber, Call, CallSubscriber, ContextKey, Decision, Due, Effects, Failure, Fairness,
-        FlowContext, Handled, Join, Kv, KvService, OrReject, Policy, Progress, Publishes, Rate, Received, Saga,
+        FlowContext, GaveUp, Handled, Join, Kv, KvService, OrReject, Policy, Progress, Publishes, Rate, Received, Saga,
         Service, Subscriber, Timer, Tx, call, operation, publishes, saga, subscriber,
     };
 }

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use anyhow::anyhow;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use mesh::Failure;
+use mesh::remote::Thrown;
 use reqwest::StatusCode;
 use reqwest::header::{HeaderMap, RETRY_AFTER};
 use time::OffsetDateTime;
@@ -15,6 +17,8 @@ use crate::events::encoding;
 const BUSY_DELAY: Duration = Duration::from_secs(1);
 /// Client errors that a rollout, a changed secret or a race can cause, whatever the event is.
 const TRANSIENT: [u16; 8] = [401, 403, 404, 405, 408, 409, 425, 429];
+/// How much of a stack is kept.
+const STACK_CHARS_MAX: usize = 4_000;
 
 pub(crate) fn verdict(
     status: StatusCode,
@@ -30,7 +34,8 @@ pub(crate) fn verdict(
         |encoding| format!("a body in {encoding:.40}"),
     );
     let detail = if status.is_redirection() { "redirects are not followed" } else { excerpt.trim() };
-    let error = anyhow!("the program answered {status}{}{detail}", if detail.is_empty() { "" } else { ": " });
+    let message = format!("the program answered {status}{}{detail}", if detail.is_empty() { "" } else { ": " });
+    let error = anyhow::Error::msg(Thrown { message, stack: stack(headers) });
     if status.is_client_error() && !TRANSIENT.contains(&status.as_u16()) {
         return Err(Failure::Reject(error));
     }
@@ -40,6 +45,14 @@ pub(crate) fn verdict(
         Some(delay) => Failure::retry_after(delay, error),
         None => Failure::Retry(error),
     })
+}
+
+/// Reads `Mesh-Stack`, which is text in base64. It is no part of the body, which an older sidecar takes for the error.
+fn stack(headers: &HeaderMap) -> Option<String> {
+    let bytes = STANDARD.decode(headers.get("mesh-stack")?).ok()?;
+    let text = String::from_utf8_lossy(&bytes);
+    let printable = text.chars().filter(|letter| *letter == '\n' || !letter.is_control());
+    Some(String::from_iter(printable.take(STACK_CHARS_MAX))).filter(|stack| !stack.is_empty())
 }
 
 /// Reads `Retry-After`, which is a number of seconds or a date.
@@ -55,6 +68,15 @@ mod tests {
 
     fn headers(name: &'static str, value: &str) -> HeaderMap {
         HeaderMap::from_iter([(name.parse().unwrap(), value.parse().unwrap())])
+    }
+
+    #[test]
+    fn a_stack_is_printable_and_bounded_or_else_ignored() {
+        let read = |bytes: &[u8]| stack(&headers("mesh-stack", &STANDARD.encode(bytes)));
+        assert_eq!(read(b"at a\0\r\nat b\xff").as_deref(), Some("at a\nat b\u{fffd}"));
+        assert_eq!(read(&[b'a'; 9_000]).map(|stack| stack.len()), Some(STACK_CHARS_MAX));
+        assert_eq!(read(b""), None);
+        assert_eq!(stack(&headers("mesh-stack", "no base64")), None);
     }
 
     #[test]

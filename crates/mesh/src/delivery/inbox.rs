@@ -17,7 +17,7 @@ use super::verdict::Outage;
 use super::{Attempts, ErasedSubscriber, Incoming, Next, OrderSetting, Outcome, Verdict, Waiting};
 use crate::handler::failure::Failure;
 use crate::handler::rate::Rate;
-use crate::handler::tx::Tx;
+use crate::handler::tx::{FoundRows, Tx};
 
 /// The store of a service's deliveries: claims, attempts and dead letters. Clones share it.
 ///
@@ -58,13 +58,14 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
         subscriber: &'static str,
     ) -> impl Future<Output = Result<Attempts, Outage>> + Send;
 
-    /// Records that `attempt` failed, and why.
+    /// Records that `attempt` failed, and why. Only the last attempt keeps its stack.
     fn record_failure(
         &self,
         event_id: Uuid,
         subscriber: &'static str,
         attempt: u32,
         error: &str,
+        stack: Option<&str>,
     ) -> impl Future<Output = Result<(), Outage>> + Send;
 
     /// Records that `attempt` is the last one, before it begins.
@@ -75,6 +76,16 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
         attempt: u32,
         why: &str,
     ) -> impl Future<Output = Result<(), Outage>> + Send;
+
+    /// Reads the rows that a handler is about to find, if the service records any for this event.
+    fn find_rows(&self, _: &Incoming) -> impl Future<Output = Option<FoundRows>> + Send {
+        std::future::ready(None)
+    }
+
+    /// Records those rows for a delivery whose own transaction has not.
+    fn store_rows(&self, _event_id: Uuid, _subscriber: &'static str, _: FoundRows) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
 
     /// Stores a delivery as a dead letter. Returns false if it is already settled or dead-lettered.
     fn dead_letter(&self, letter: &DeadLetter<'_>) -> impl Future<Output = Result<bool, Outage>> + Send;

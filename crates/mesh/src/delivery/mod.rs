@@ -8,6 +8,7 @@ mod calling;
 pub(crate) mod content;
 pub(crate) mod dead_letter;
 pub(crate) mod execution;
+pub(crate) mod give_up;
 mod held;
 mod inbox;
 mod incoming;
@@ -36,7 +37,7 @@ use tokio_util::sync::CancellationToken;
 use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
 use crate::base::errors::describe;
-use crate::handler::failure::Failure;
+use crate::handler::failure::{Failure, stack_of};
 use dead_letter::DeadLetter;
 use execution::execute;
 use order::KeyOrder;
@@ -254,18 +255,27 @@ impl<I: Inbox> Delivery<I> {
             Ended::Elsewhere => self.running_already(),
             Ended::Outage(why) => self.unavailable(&why),
             Ended::Failed(Failure::Outage(error)) => self.unavailable(&format_args!("{error:#}")),
-            Ended::Failed(Failure::Reject(error)) => {
-                self.dead_letter(name, incoming, attempt, &Outcome::of_rejection(&error)).await
-            }
+            Ended::Failed(Failure::Reject(error)) => self.rejected(name, incoming, attempt, &error).await,
             Ended::Failed(failure) => {
                 let error = failure.to_string();
                 if let Some(delay) = failure.requested_delay() {
                     return self.postpone(&**subscriber, incoming, attempt, &Outcome::Postponed(delay, error)).await;
                 }
                 tracing::warn!(subscriber = name, event = %metadata.id, attempt, %error, "the handler failed");
-                self.failed(subscriber, incoming, attempt, &error).await
+                self.failed(subscriber, incoming, attempt, &error, stack_of(failure.error())).await
             }
         }
+    }
+
+    async fn rejected(&self, name: &'static str, incoming: &Incoming, attempt: u32, error: &anyhow::Error) -> Verdict {
+        // A stack is stored with its attempt, and the dead letter takes the attempts over.
+        if let Some(stack) = stack_of(error) {
+            let detail = format!("{error:#}");
+            if let Err(outage) = self.inbox.record_failure(incoming.id(), name, attempt, &detail, Some(stack)).await {
+                return self.unavailable(&outage);
+            }
+        }
+        self.dead_letter(name, incoming, attempt, &Outcome::of_rejection(error)).await
     }
 
     async fn failed(
@@ -274,9 +284,10 @@ impl<I: Inbox> Delivery<I> {
         incoming: &Incoming,
         attempt: u32,
         error: &str,
+        stack: Option<&str>,
     ) -> Verdict {
         let policy = subscriber.policy();
-        let written = self.inbox.record_failure(incoming.id(), subscriber.name(), attempt, error).await;
+        let written = self.inbox.record_failure(incoming.id(), subscriber.name(), attempt, error, stack).await;
         if let Err(error) = written {
             return self.unavailable(&error);
         }

@@ -47,6 +47,10 @@ impl OrderSetting {
         self.stored.send_replace(order);
     }
 
+    pub(crate) fn enforced(&self) -> KeyOrder {
+        self.stored.borrow().key_order.clone()
+    }
+
     /// Whether the subscriber has opted out, so that not even its retries and its backlog may hold up the others.
     pub(crate) fn excludes(&self, subscriber: &str) -> bool {
         self.stored.borrow().key_order.excludes(subscriber)

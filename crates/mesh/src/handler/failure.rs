@@ -56,6 +56,21 @@ pub(crate) struct Postponed {
     pub(crate) why: String,
 }
 
+/// The message of an error in another language. Its stack stays out of the text, which lists and logs repeat.
+#[derive(Debug)]
+pub struct Thrown {
+    /// The error in one line.
+    pub message: String,
+    /// A line for each frame.
+    pub stack: Option<String>,
+}
+
+impl fmt::Display for Thrown {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
 impl Failure {
     /// Asks for a retry after `delay` that uses no attempt, as a provider's `Retry-After` calls for.
     ///
@@ -108,6 +123,11 @@ impl<E: Into<anyhow::Error>> From<E> for Failure {
             _ => Self::Retry(error),
         }
     }
+}
+
+/// The stack of an error that a program has [thrown](Thrown).
+pub(crate) fn stack_of(error: &anyhow::Error) -> Option<&str> {
+    error.downcast_ref::<Thrown>()?.stack.as_deref()
 }
 
 /// Finds a [`KvError`] in the error's chain of causes.

@@ -8,6 +8,7 @@ use control::explain::{Blocked, Delivered};
 use control::operation::{Action, Overview, Progress, StartRequest};
 use control::rehearsal::Rehearsal;
 use control::subscriber::Pause;
+use nats_rules::KeyOrder;
 use sqlx::PgPool;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -59,6 +60,11 @@ pub(crate) trait DeadLetterStore: Jobs + Retries + Sized {
 
     fn records(&self) -> &Self::Inbox {
         &self.engine().delivery.inbox
+    }
+
+    /// The order across subscribers that the store enforces.
+    fn key_order(&self) -> KeyOrder {
+        self.engine().delivery.order_setting.enforced()
     }
 
     /// Runs the redrive of these dead letters and rolls it back. Must run in a task that nothing cancels.

@@ -96,7 +96,10 @@ impl Act {
         match self {
             Self::Answer => {}
             Self::Nothing => return Ok(Handled::NoEffect("no_need")),
-            Self::Fail(why) => return Err(anyhow::anyhow!(why).into()),
+            Self::Fail(why) => {
+                let chained = why.split_once(": ").map(|(context, cause)| anyhow::anyhow!(cause).context(context));
+                return Err(chained.unwrap_or_else(|| anyhow::anyhow!(why)).into());
+            }
             Self::Reject => return Err(Failure::Reject(anyhow::anyhow!("not now, not ever"))),
             Self::RetryAfter(delay) => return Err(Failure::retry_after(delay, "too many requests")),
             Self::Panic => panic!("as scripted"),

@@ -25,6 +25,7 @@ from ._patience import limit
 from ._registry import Registry
 from ._saga import SagaStep
 from ._signature import refusal
+from ._stack import stack_header
 from ._tracing import log_failure
 
 # A full batch of the largest events fits.
@@ -73,9 +74,11 @@ async def dispatch(service: Registry[Any], kind: str, name: str, body: Any, requ
             work = _answers.call(it, body, request.headers["webhook-id"])
             return await _run_within(it.options.get("timeout", _TIMEOUT), it, work, host)
         case "subscribers", (Subscriber() | SagaStep(has_transaction=True)) as consumer:
-            work = _deliveries.deliver(database, consumer, body if isinstance(body, list) else [body])
+            work = _deliveries.deliver(service, consumer, body if isinstance(body, list) else [body])
         case "results", Subscriber(record=Record() as record) as it:
-            work = _deliveries.record(database, it, record, body)
+            work = _deliveries.record(service, it, record, body)
+        case "giveups", Subscriber(give_up=give_up) as it if give_up:
+            work = _deliveries.give_up(service, it, give_up, body)
         case "redos", _ if redo := _redo_of(service, name, body["type"]):
             work = _deliveries.redo(database, redo, body)
         case "resets", _ if hooks := _reset_hooks(service, name):
@@ -131,6 +134,10 @@ def _failure(name: str, handler: Emitter | None, body: Any, error: Exception) ->
         return Response.json({"handler_ms": []})
     if isinstance(error, RetryAfter):
         return Response.text(429, str(error)).with_header("retry-after", error.seconds)
+    return _failed_attempt(name, handler, body, error).with_header("mesh-stack", stack_header(error))
+
+
+def _failed_attempt(name: str, handler: Emitter | None, body: Any, error: Exception) -> Response:
     if isinstance(error, Reject):
         return Response.text(422, str(error))
     # Another ValidationError, as for the response of another system, may pass at a retry.

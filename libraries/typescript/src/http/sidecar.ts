@@ -12,11 +12,12 @@ import { findRedo, runRedo } from "../redo.ts";
 import type { Cron, Registry } from "../registry.ts";
 import { Problem } from "../reply.ts";
 import { deliverStep, runStep, type Step, type StepRequest } from "../saga.ts";
-import { callOut, deliver, recordResult, reset, type Posted } from "../subscriber.ts";
+import { callOut, deliver, giveUp, recordResult, reset, type Posted } from "../subscriber.ts";
 import { traced } from "../trace.ts";
 import { header, json, parseJson, readBody, type Request, type Response } from "./message.ts";
 import { render, renderFailure } from "./operations.ts";
 import { refusal, secrets } from "./signature.ts";
+import { stackHeader } from "./stack.ts";
 
 /** The sidecar posts the events of a larger batch one by one. */
 const BODY_BYTES_MAX = 4 * 1024 * 1024;
@@ -62,6 +63,9 @@ async function dispatch<Db>(registry: Registry<Db>, kind: string, name: string, 
 
   const caller = kind === "results" && registry.subscribers.get(name);
   if (caller) return json(200, await recordResult(registry.database(), caller, body as never));
+
+  const abandoned = kind === "giveups" && registry.subscribers.get(name);
+  if (abandoned) return json(200, await giveUp(registry.database(), abandoned, body as never));
 
   const redo = kind === "redos" && findRedo(registry.redos, name, (body as Posted).type);
   if (redo) return json(200, await runRedo(registry.database(), redo, body as Posted));
@@ -121,12 +125,12 @@ export async function serveSidecar<Db>(
     const run = () => dispatch(registry, kind, name, body, request);
     return await (isList(body) ? answerList(name, run) : run());
   } catch (error) {
-    if (error instanceof Reject) return text(422, error.message);
+    if (error instanceof Reject) return text(422, error.message, stackHeader(error));
     if (error instanceof Outage) registry.log(`${name} waits:`, error.message);
     if (error instanceof RetryAfter) {
       return text(error instanceof Outage ? 503 : 429, error.message, { "retry-after": String(error.seconds) });
     }
     registry.log(`${name} failed:`, error);
-    return text(500, reasonOf(error));
+    return text(500, reasonOf(error), stackHeader(error));
   }
 }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use control::act::Choices;
 use control::dead::{self, Details, LIMIT_MAX, ListRequest, Page, Preview, PreviewRequest};
 use control::explain::{ASKED_MAX, ExplainReply, ExplainRequest};
+use control::holdup::HoldupsRequest;
 use control::operation::{self, Action, Operations, StopRequest};
 use control::rehearsal::RehearseRequest;
 use control::saga::SagasRequest;
@@ -16,7 +17,7 @@ use serde::Serialize;
 
 use super::acts::Acts;
 use super::request::{Refused, read};
-use super::{blockers, joins, outbox, rebuild, sagas, subscribers};
+use super::{blockers, holdups, joins, outbox, rebuild, sagas, subscribers};
 use crate::admin::rebuild::Rebuilder;
 use crate::admin::replay::Replayer;
 use crate::base::context::ServiceContext;
@@ -25,6 +26,7 @@ use crate::handler::act::ActRules;
 use crate::handler::mesh::Mesh;
 use crate::outbox::{report, schedule};
 use crate::store::DeadLetterStore;
+use crate::store::postgres::explain::redrives;
 
 /// The size of a page of dead letters, unless the request gives one.
 const LIMIT: u16 = 50;
@@ -47,11 +49,12 @@ impl<S: DeadLetterStore> Control<S> {
         let mesh = || self.mesh.as_ref().ok_or_else(|| Refused::NotFound("this service has no outbox".to_owned()));
         match endpoint {
             Endpoint::Status => self.reply(self.status()),
-            Endpoint::Explain => match read(body) {
-                Ok(SagasRequest { sagas_of }) => {
+            Endpoint::Explain => match (read(body), read::<HoldupsRequest>(body)) {
+                (Ok(SagasRequest { sagas_of }), _) => {
                     self.reply(sagas::states(mesh()?.pool(), &self.replayer.state.sagas, sagas_of).await?)
                 }
-                Err(_) => self.reply(self.explain(read(body)?).await?),
+                (_, Ok(request)) => self.reply(holdups::find(&*self.store, request).await?),
+                _ => self.reply(self.explain(read(body)?).await?),
             },
             Endpoint::Outbox => self.reply(report::look(mesh()?.pool()).await?),
             Endpoint::Reconcile => self.reply(outbox::reconcile(mesh()?.pool(), read(body)?).await?),
@@ -153,6 +156,7 @@ impl<S: DeadLetterStore> Control<S> {
             reply.scheduled = scheduled;
             reply.unpublished = unpublished;
             reply.is_complete = has_all_scheduled && has_all_unpublished;
+            reply.redrives = redrives(pool, &events).await?;
             reply.joins = joins::open(pool, &self.replayer.state.sagas, &events, &keys).await?;
         }
         Ok(reply)

@@ -4,6 +4,7 @@
 mod acts;
 mod blockers;
 mod handler;
+mod holdups;
 mod joins;
 mod outbox;
 mod rebuild;

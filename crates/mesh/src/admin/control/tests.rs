@@ -19,8 +19,8 @@ use crate::delivery::{Delivery, Registry};
 use crate::handler::act::ActRules;
 use crate::handler::mesh::Mesh;
 use crate::postgres::schema;
-use crate::store::postgres::SqlInbox;
 use crate::store::postgres::dead_letter::Redriver;
+use crate::store::postgres::{SqlInbox, attempts};
 
 /// The timeout of every wait; only a failing test reaches it.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -291,5 +291,32 @@ async fn explain_names_the_delivery_that_blocks_a_key_now() {
         let (delivery, reason) =
             (&answer["deliveries"][event - 1], if behind.is_some() { "behind" } else { "retrying" });
         assert_eq!((&delivery["reason"], &delivery["behind"]), (&json!(reason), &json!(behind.map(id))), "{event}");
+    }
+}
+
+#[tokio::test]
+async fn a_new_event_waits_behind_a_dead_letter_of_its_subscriber_and_behind_any_retry_of_its_key() {
+    let (database, nats) = shop().await;
+    let client = nats.admin().await.unwrap();
+    let _replica = replica(&client, database.pool()).await;
+    sqlx::raw_sql(PARKED).execute(database.pool()).await.unwrap();
+    let failing = Uuid::from_u128(12);
+    attempts::record_failure(database.pool(), failing, "charge", 1, "the bank is unavailable", None).await.unwrap();
+    let cases = [
+        ("dead", "issue", json!({}), json!([1, "dead"])),
+        ("dead", "void", json!({}), json!([1, "dead"])),
+        ("dead", "audit", json!({}), json!([null, null])),
+        ("other", "issue", json!({}), json!([null, null])),
+        ("other", "issue", json!({ failing.to_string(): "orders.changed.v1" }), json!([null, "retrying"])),
+    ];
+    for (key, subscriber, earlier, expected) in cases {
+        let question = json!({ "next_of_key": key, "subscribers": [subscriber], "earlier": earlier });
+        let answer = wait::until("an answer", PATIENCE, || async {
+            let asked = client.request("mesh.ctl.shop.explain", question.to_string().into()).await;
+            body(&asked.map_err(|error| error.to_string())?)
+        });
+        let answer: Value = answer.await.unwrap();
+        let blocker = &answer["behind"][subscriber];
+        assert_eq!(json!([blocker["id"], blocker["why"]]), expected, "{question}");
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::DIVERGED;
 use super::signature::signature;
 use crate::delivery::{DeadReason, ParkReason};
-use crate::handler::failure::{Failure, is_diverged};
+use crate::handler::failure::{Failure, is_diverged, stack_of};
 use crate::handler::subscriber::Policy;
 
 /// The number of consecutive failures with the same signature after which an operation stops automatically.
@@ -18,6 +18,7 @@ pub(crate) struct Failed {
     pub(crate) state: &'static str,
     pub(crate) reason: &'static str,
     pub(crate) detail: String,
+    pub(crate) stack: Option<String>,
     /// The delay before the automatic retry.
     pub(crate) retry_after: Option<Duration>,
     pub(crate) signature: String,
@@ -49,7 +50,11 @@ impl Refusal {
             },
         };
         let signature = signature(subscriber, &detail);
-        Failed { state, reason, detail, retry_after, signature }
+        let stack = match self {
+            Self::Failed(failure) => stack_of(failure.error()).map(str::to_owned),
+            Self::Parked(..) => None,
+        };
+        Failed { state, reason, detail, stack, retry_after, signature }
     }
 }
 

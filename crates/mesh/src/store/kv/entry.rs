@@ -66,6 +66,8 @@ pub(super) struct FailedAttempt {
     pub(super) attempt: u32,
     pub(super) at: Timestamp,
     pub(super) error: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) stack: Option<String>,
     /// The build that reran a dead letter, and for which operation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) build: Option<String>,
@@ -208,6 +210,9 @@ pub(super) fn noted(found: Option<&Entry>, failure: &FailedAttempt) -> Option<En
 /// Adds a failure to a history that stays small.
 pub(super) fn remember(history: &mut Vec<FailedAttempt>, failure: FailedAttempt) {
     let error = failure.error.chars().take(ERROR_CHARS_MAX).collect();
+    if let Some(previous) = history.last_mut() {
+        previous.stack = None;
+    }
     history.push(FailedAttempt { error, ..failure });
     let surplus = history.len().saturating_sub(HISTORY_MAX);
     history.drain(..surplus);

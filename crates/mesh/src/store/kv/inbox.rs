@@ -167,7 +167,14 @@ impl KvInbox {
     }
 
     fn failure(&self, attempt: u32, error: &str) -> FailedAttempt {
-        FailedAttempt { attempt, at: self.context.clock.now(), error: error.to_owned(), build: None, operation: None }
+        FailedAttempt {
+            attempt,
+            at: self.context.clock.now(),
+            error: error.to_owned(),
+            stack: None,
+            build: None,
+            operation: None,
+        }
     }
 
     fn local(&self) -> std::sync::MutexGuard<'_, LocalState> {
@@ -228,8 +235,10 @@ impl Inbox for KvInbox {
         subscriber: &'static str,
         attempt: u32,
         error: &str,
+        stack: Option<&str>,
     ) -> Result<(), Outage> {
-        let (failure, instance) = (self.failure(attempt, error), self.context.instance);
+        let failure = FailedAttempt { stack: stack.map(str::to_owned), ..self.failure(attempt, error) };
+        let instance = self.context.instance;
         let key = entry_key(event_id, subscriber);
         Ok(self.change(&key, |found| (entry::failed(found, &failure, instance), ())).await?)
     }

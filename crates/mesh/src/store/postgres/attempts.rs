@@ -49,20 +49,23 @@ pub(crate) async fn record_failure(
     subscriber: &str,
     attempt: u32,
     error: &str,
+    stack: Option<&str>,
 ) -> sqlx::Result<()> {
     sqlx::query!(
         r#"
         insert into mesh.delivery_attempt as a (event_id, subscriber, attempts, history)
-        values ($1, $2, $3,
-                jsonb_build_array(jsonb_build_object('attempt', $3::integer, 'at', clock_timestamp(), 'error', $4::text)))
+        values ($1, $2, $3, jsonb_build_array(jsonb_strip_nulls(jsonb_build_object(
+            'attempt', $3::integer, 'at', clock_timestamp(), 'error', $4::text, 'stack', $5::text))))
         on conflict (event_id, subscriber)
-            do update set attempts = greatest(a.attempts, excluded.attempts), history = a.history || excluded.history
+            do update set attempts = greatest(a.attempts, excluded.attempts),
+                          history = (a.history #- '{-1,stack}') || excluded.history
         "#,
         event_id,
         subscriber,
         i32::try_from(attempt).unwrap_or(i32::MAX),
         // PostgreSQL text holds no NUL.
         error.replace('\0', "\u{fffd}"),
+        stack,
     )
     .execute(pool)
     .await?;

@@ -1,8 +1,12 @@
 //! Reads what happened to given events in this service, for `meshctl flows` and captures.
 
-use control::explain::{Blocked, Blocker, Delivered};
+use control::explain::{Blocked, Blocker, Delivered, Redrive};
+use envelope::Timestamp;
 use sqlx::PgPool;
 use uuid::Uuid;
+
+/// The most redrives in one reply.
+const REDRIVES_MAX: i64 = 100;
 
 /// Reads deliveries by primary key. A leftover attempt row of a settled delivery is ignored.
 pub(crate) async fn deliveries(pool: &PgPool, events: &[Uuid]) -> sqlx::Result<Vec<Delivered>> {
@@ -77,4 +81,31 @@ pub(crate) async fn blocked(pool: &PgPool, events: &[Uuid]) -> sqlx::Result<Vec<
         },
     });
     Ok(blocked.collect())
+}
+
+/// Reads the latest redrives of the events, oldest first. A delivery that only followed a dead letter is left out.
+pub(crate) async fn redrives(pool: &PgPool, events: &[Uuid]) -> sqlx::Result<Vec<Redrive>> {
+    let select = sqlx::query!(
+        r#"
+        select item.event_id, item.subscriber as "subscriber!", item.attempts, item.error, item.outcome as "outcome!",
+               item.ended_at as "ended_at!", operation.requested_by, operation.reason
+        from mesh.operation_item item join mesh.operation using (operation_id)
+        where item.event_id = any ($1) and item.outcome in ('redriven', 'failed') and item.attempts is distinct from 0
+        order by item.ended_at desc limit $2
+        "#,
+        events,
+        REDRIVES_MAX,
+    );
+    let rows = select.fetch_all(pool).await?.into_iter().rev();
+    let redrives = rows.map(|row| Redrive {
+        event_id: row.event_id,
+        subscriber: row.subscriber,
+        attempts: row.attempts,
+        error: row.error,
+        outcome: row.outcome,
+        at: Timestamp::from_offset(row.ended_at),
+        who: row.requested_by,
+        because: row.reason,
+    });
+    Ok(redrives.collect())
 }

@@ -14,18 +14,19 @@ use super::batch::{self};
 use super::calls::{self, Called};
 use super::claims::{self, Claim};
 use super::dead_letter::{self, Letter};
-use super::{SqlInbox, explain, held, key_order, pacing};
+use super::{SqlInbox, explain, found_rows, held, key_order, pacing};
 use crate::base::failpoints;
 use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
 use crate::delivery::registry::Prepared;
 use crate::delivery::{
-    Attempts, BatchError, Begun, Ended, Execution, Inbox, Next, OrderSetting, Outage, Outcome, Unit, Verdict, Waiting,
+    Attempts, BatchError, Begun, Ended, Execution, Inbox, Incoming, Next, OrderSetting, Outage, Outcome, Unit, Verdict,
+    Waiting,
 };
 use crate::handler::failure::Failure;
 use crate::handler::rate::Rate;
 use crate::handler::subscriber::Handled;
-use crate::handler::tx::Tx;
+use crate::handler::tx::{FoundRows, Tx};
 use crate::postgres::errors::{database_error, is_outage};
 use crate::store::Records;
 use crate::store::operation::OperationError;
@@ -61,12 +62,13 @@ impl Inbox for SqlInbox {
         subscriber: &'static str,
         attempt: u32,
         error: &str,
+        stack: Option<&str>,
     ) -> Result<(), Outage> {
-        self.ask(super::attempts::record_failure(&self.pool, event_id, subscriber, attempt, error)).await
+        self.ask(super::attempts::record_failure(&self.pool, event_id, subscriber, attempt, error, stack)).await
     }
 
     async fn note_last(&self, event_id: Uuid, subscriber: &'static str, attempt: u32, why: &str) -> Result<(), Outage> {
-        self.record_failure(event_id, subscriber, attempt, why).await
+        self.record_failure(event_id, subscriber, attempt, why, None).await
     }
 
     async fn dead_letter(&self, letter: &DeadLetter<'_>) -> Result<bool, Outage> {
@@ -96,8 +98,19 @@ impl Inbox for SqlInbox {
             },
             None => None,
         };
+        let handler = self.recording(handler, execution.name, &execution.incoming);
         let transaction = execution.transaction(&self, handler).map(Ok);
         self.context.links.bound(transaction).await.unwrap_or_else(from_database)
+    }
+
+    async fn find_rows(&self, incoming: &Incoming) -> Option<FoundRows> {
+        found_rows::read(self, incoming).await
+    }
+
+    async fn store_rows(&self, event_id: Uuid, subscriber: &'static str, found: FoundRows) {
+        if let Err(Outage(error)) = self.ask(found.store(&self.pool, event_id, subscriber, None)).await {
+            tracing::warn!(subscriber, error, "the rows that a delivery has found are not recorded");
+        }
     }
 
     const PARKS_AT_SHUTDOWN: bool = true;
@@ -156,7 +169,8 @@ impl SqlInbox {
     ) -> Result<(), Ended> {
         let Some(call) = handler.outside_call() else { return Ok(()) };
         let Execution { name, incoming, letter, .. } = execution;
-        let delivery = calls::Delivery { subscriber: name, incoming, is_letter: letter.is_some() };
+        let delivery =
+            calls::Delivery { subscriber: name, incoming, attempt: execution.attempt, is_letter: letter.is_some() };
         match self.context.links.bound(calls::make(self, delivery, call)).await {
             Ok(Called::Done) => Ok(()),
             Ok(Called::Overtaken) => Err(Ended::Elsewhere),

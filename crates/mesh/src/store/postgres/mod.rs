@@ -16,6 +16,8 @@ pub(crate) mod claims;
 pub(crate) mod dead_letter;
 pub(crate) mod erasure;
 pub(crate) mod explain;
+mod found_rows;
+pub(crate) mod give_up;
 mod held;
 pub(crate) mod inbox;
 mod key_order;

@@ -70,7 +70,7 @@ pub(crate) trait Reruns: Inbox {
 pub(crate) fn interruption() -> Failed {
     let detail = "the process ended in the middle of it".to_owned();
     let (signature, reason) = (signature("-", &detail), DeadReason::AttemptsExhausted.code());
-    Failed { state: "dead", reason, detail, retry_after: None, signature }
+    Failed { state: "dead", reason, detail, stack: None, retry_after: None, signature }
 }
 
 impl<I: Reruns> Engine<I> {

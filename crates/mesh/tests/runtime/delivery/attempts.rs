@@ -32,7 +32,7 @@ async fn an_event_received_by_several_replicas_at_once_is_handled_once() {
 async fn attempts_count_across_processes_and_end_in_a_complete_dead_letter() {
     let database = database().await;
     let subscriber = AnswerOpened::script(|received| match received.attempt {
-        1 => Act::Fail("first"),
+        1 => Act::Fail("first: its cause"),
         2 => Act::Panic,
         _ => Act::Fail("and so on \0"),
     });
@@ -63,7 +63,8 @@ async fn attempts_count_across_processes_and_end_in_a_complete_dead_letter() {
     .fetch_all(database.pool())
     .await
     .unwrap();
-    let expected = ["1 first", "2 the handler panicked: as scripted", "3 and so on \u{fffd}", "4 and so on \u{fffd}"];
+    let expected =
+        ["1 first: its cause", "2 the handler panicked: as scripted", "3 and so on \u{fffd}", "4 and so on \u{fffd}"];
     assert_eq!(history, expected);
     assert_eq!(count(database.pool(), "select count(*) from mesh.delivery_attempt").await, 0);
     assert_eq!(count(database.pool(), "select count(*) from effect").await, 0);

@@ -69,6 +69,7 @@ fn failure(attempt: u32, error: &str) -> FailedAttempt {
         attempt,
         at: "2026-01-01T00:00:00.000Z".parse().unwrap(),
         error: error.to_owned(),
+        stack: None,
         build: None,
         operation: None,
     }

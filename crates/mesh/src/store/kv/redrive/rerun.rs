@@ -274,6 +274,7 @@ impl Reruns for KvInbox {
             attempt: run.attempt,
             at: self.context().clock.now(),
             error: failed.detail.clone(),
+            stack: failed.stack.clone(),
             build: Some(self.context().build.to_owned()),
             operation: run.job,
         };

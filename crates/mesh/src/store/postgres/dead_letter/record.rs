@@ -155,9 +155,9 @@ impl Letter {
                     retry_at = clock_timestamp() + make_interval(secs => $5), retry_delay = $5,
                     attempts = greatest(d.attempts, $11), is_queued = d.is_queued and coalesce($5 <= $12, false),
                     holds_key = d.holds_key and coalesce($5 <= $12, false),
-                    history = d.history || jsonb_build_array(jsonb_build_object(
+                    history = (d.history #- '{-1,stack}') || jsonb_build_array(jsonb_build_object(
                         'attempt', greatest(d.attempts, $11), 'at', clock_timestamp(), 'error', $4::text, 'build', $6::text,
-                        'operation', $7::uuid))
+                        'operation', $7::uuid, 'stack', $13::text))
                 from locked where d.id = locked.id
                 returning d.id
             ), item as (
@@ -190,6 +190,7 @@ impl Letter {
             FAILURES_IN_ROW_MAX,
             attempt,
             WAIT_MAX.as_secs_f64(),
+            failed.stack.as_deref(),
         )
         .fetch_one(pool)
         .await?;

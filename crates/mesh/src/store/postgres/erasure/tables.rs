@@ -65,10 +65,11 @@ pub(super) const TABLES: &[Table] = &[
     },
     // The dead letter of a held event says whether it is open.
     Table { name: "held_event", texts: "partition_key", bytes: "payload", about: "event_id", ..PLAIN },
-    Table { name: "call", texts: "result, rejection", about: "event_id", is_open: IS_UNSETTLED, ..PLAIN },
+    Table { name: "call", texts: "result, rejection, last_error", about: "event_id", is_open: IS_UNSETTLED, ..PLAIN },
     Table { name: "saga_state", texts: "key, state", about: "key", is_open: "quiet_from is null", ..PLAIN },
     Table { name: "saga_step", texts: "key, state", about: "event_id", ..PLAIN },
-    Table { name: "request", texts: "request", about: "event_id", ..PLAIN },
+    Table { name: "request", texts: "request", about: "coalesce(flow_id, event_id)", ..PLAIN },
+    Table { name: "found_rows", texts: "tables", about: "event_id", ..PLAIN },
     // A request's key stays unless it holds the value. Otherwise a client's retry would do the work again.
     Table { name: "idempotency", texts: "key", ..PLAIN },
     Table {
@@ -90,10 +91,10 @@ pub(super) const TABLES: &[Table] = &[
     },
     Table {
         name: "operation_item",
-        texts: "detail",
+        texts: "detail, error",
         about: "event_id",
-        filter: "detail is not null",
-        blank: Some("detail = null"),
+        filter: "coalesce(detail, error) is not null",
+        blank: Some("detail = null, error = null"),
         ..PLAIN
     },
 ];
