@@ -27,7 +27,7 @@ pub struct BlockedDelivery {
 pub struct Blockers(HashMap<(String, String, Uuid), Blocker>);
 
 /// A blocker and its service, as text.
-struct Named<'a>(&'a str, &'a Blocker);
+pub(crate) struct Named<'a>(pub(crate) &'a str, pub(crate) &'a Blocker);
 
 impl BlockedDelivery {
     /// An entry of a service's reply.

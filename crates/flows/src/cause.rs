@@ -292,6 +292,15 @@ impl Cause {
         matches!(self, Self::DeadLetter { .. } | Self::ParkedBehind { .. } | Self::Retrying { .. })
     }
 
+    /// Whether a delivery or an outbox row has failed for good.
+    pub(crate) fn has_failed(&self) -> bool {
+        match self {
+            Self::DeadLetter { reason, .. } => reason != PAUSED,
+            Self::NotPublished { given_up, .. } => *given_up,
+            _ => false,
+        }
+    }
+
     /// Whether the flow stays blocked until an operator acts.
     pub fn needs_a_person(&self) -> bool {
         matches!(self, Self::DeadLetter { .. } | Self::ParkedBehind { .. } | Self::NotPublished { given_up: true, .. })

@@ -28,8 +28,11 @@ mod course;
 mod dead_letter;
 mod event;
 mod evidence;
-mod graph;
+#[doc(hidden)]
+pub mod graph;
 mod heartbeat;
+#[doc(hidden)]
+pub mod index;
 mod inquiry;
 mod kinds;
 mod lineage;
@@ -37,6 +40,7 @@ pub mod links;
 mod matching;
 mod occurrence;
 mod outline;
+mod outlook;
 mod parts;
 pub mod progress;
 mod questions;
@@ -63,6 +67,7 @@ pub use heartbeat::{Handler, Heartbeat, Retry};
 pub use kinds::Kinds;
 pub use occurrence::NewerVersion;
 pub use outline::Outline;
+pub use outlook::{Outlook, Outlooks};
 pub use parts::{OpenPart, Parts, Tally};
 pub use progress::Expected;
 pub use questions::questions;

@@ -21,7 +21,7 @@ pub enum FlowState {
     Compensating,
     /// A step is overdue
     Late,
-    /// Its deadline has passed, or nothing can move it
+    /// Its deadline has passed, it waits for a dead letter, or nothing can move it
     Stuck,
     /// It ended successfully
     Completed,

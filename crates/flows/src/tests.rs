@@ -2,6 +2,7 @@
 
 mod causes;
 mod desk;
+mod outlook;
 mod rounds;
 mod waits;
 
@@ -318,4 +319,17 @@ still expected:
   bank owes Paid or Cancelled, because of Asked; 4 of 5 answered, open: o:1; due in 23.0 s
 ";
     assert_eq!(wide(5, |part| format!("o:{part}")).timeline(&[PAY], &[]).to_string(), expected);
+}
+
+#[test]
+fn a_further_key_of_a_request_lacks_no_cause_but_a_first_reaction_does() {
+    let first = Uuid::from_u128(99);
+    for (ordinal, anomalies) in [(1, 0), (5_000, 0), (0, 1)] {
+        let mut story = Story::new();
+        let event = story.last();
+        event.id = ids::derive(first, &event.emitter, ordinal);
+        event.causation_id = Some(first);
+        event.hops = 1;
+        assert_eq!(story.timeline(&[], &[]).anomalies.len(), anomalies, "{ordinal}");
+    }
 }

@@ -24,8 +24,8 @@ pub use wait::{Route, Silent, Wait};
 pub struct Waits {
     /// The conclusion.
     pub verdict: Verdict,
-    /// The state of the timeline, corrected by the evidence. A flow that is [stalled](Verdict::Stalled) is stuck before
-    /// any deadline.
+    /// The state of the timeline, corrected by the evidence. A flow that is [stalled](Verdict::Stalled), or waits
+    /// for a dead letter or a failed outbox row, is stuck before any deadline.
     pub state: FlowState,
     /// The waits, the main one first.
     pub waits: Vec<Wait>,

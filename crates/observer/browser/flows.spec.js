@@ -72,6 +72,14 @@ test("a dead letter is redriven through the preview, and its flow goes on", asyn
   await expect(page.locator("#progress")).toContainText("the body is repaired");
   await page.goto(`/flows/${seeded.repaired}`);
   await expect(page.locator("#events")).toContainText(project.answer);
+  await expect(page.locator("#redrives")).toContainText("the body is repaired");
+  const overflow = await page.evaluate(() => {
+    const offset = /** @type {HTMLElement} */ (document.querySelector("#events summary .number"));
+    const height = offset.clientHeight;
+    offset.textContent = "+59 min 59 s";
+    return [offset.clientHeight - height, offset.scrollWidth - offset.clientWidth];
+  });
+  expect(overflow, "a long offset fits its column").toEqual([0, 0]);
 });
 
 test("markup in keys, bodies, errors, searches and reasons is shown as text", { tag: "@shop" }, async ({ page }) => {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use control::dead::Summary;
 use control::heartbeat::{Handler, Outbox, Reach};
 use envelope::Timestamp;
 use flows::Heartbeat;
@@ -11,6 +12,8 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::Instant;
 use uuid::Uuid;
+
+use crate::view::Subscriber;
 
 /// Heartbeats come each second. A process that misses three is no longer listed.
 const GONE_AFTER: Duration = Duration::from_secs(3);
@@ -20,6 +23,9 @@ pub(crate) struct Heartbeats {
     beats: Mutex<BTreeMap<Uuid, Beat>>,
     /// Dead-letter counts by service. A service without a database omits them from its heartbeat, so the observer polls it.
     counted: Mutex<BTreeMap<String, Vec<Handler>>>,
+    /// By service and subscriber, the parked deliveries that need a person. A heartbeat counts them together with
+    /// those that go on by themselves.
+    parked_for_good: Mutex<BTreeMap<String, BTreeMap<String, u64>>>,
     /// The services without a heartbeat that have given no other sign of life either.
     down: Mutex<BTreeSet<String>>,
     listening_since: Instant,
@@ -53,6 +59,7 @@ impl Heartbeats {
         Self {
             beats: Mutex::default(),
             counted: Mutex::default(),
+            parked_for_good: Mutex::default(),
             down: Mutex::default(),
             listening_since: Instant::now(),
         }
@@ -85,6 +92,23 @@ impl Heartbeats {
 
     pub(crate) fn set_counted(&self, counted: BTreeMap<String, Vec<Handler>>) {
         *self.counted.lock().unwrap_or_else(PoisonError::into_inner) = counted;
+    }
+
+    /// Takes in the dead letters that a service has listed.
+    pub(crate) fn set_dead_letters(&self, service: &str, letters: &[Summary]) {
+        let mut counts: BTreeMap<String, u64> = BTreeMap::new();
+        for letter in letters.iter().filter(|letter| letter.state == "parked") {
+            *counts.entry(letter.subscriber.clone()).or_default() += 1;
+        }
+        self.parked_for_good.lock().unwrap_or_else(PoisonError::into_inner).insert(service.to_owned(), counts);
+    }
+
+    /// The number of a subscriber's deliveries that are [dead letters](flows::is_dead_letter).
+    pub(crate) fn dead_letters(&self, service: &str, subscriber: &Subscriber) -> u64 {
+        let listed = self.parked_for_good.lock().unwrap_or_else(PoisonError::into_inner);
+        let parked = listed.get(service).and_then(|counts| counts.get(&subscriber.name)).copied().unwrap_or_default();
+        // A service without parked deliveries is not listed again.
+        subscriber.dead + parked.min(subscriber.parked)
     }
 
     pub(crate) fn by_service(&self) -> BTreeMap<String, Vec<Beat>> {

@@ -2,6 +2,7 @@
 
 mod act;
 mod dead;
+mod deliveries;
 mod events;
 mod filter;
 mod flow;

@@ -54,7 +54,7 @@ impl<'a> Diagnoser<'a> {
                 unpublished.entry(&*row.key).or_default().push(row);
             }
         }
-        Self { services, graph: Graph::new(services), evidence, otherwise, deliveries, unpublished }
+        Self { services, graph: Graph::of_services(services), evidence, otherwise, deliveries, unpublished }
     }
 
     /// The deliveries and outbox rows that an open flow waits for. If there are none and a step is open, it names the
@@ -85,6 +85,27 @@ impl<'a> Diagnoser<'a> {
         }
         self.order(timeline, &mut silent, &needed);
         (pending, silent)
+    }
+
+    /// The settled deliveries of the events that have caused no other, latest first. Where the declarations point to
+    /// no handler, the flow has stopped in one of these.
+    pub(crate) fn at_dead_ends<'t>(&'t self, timeline: &'t Timeline) -> Vec<Examined<'t>> {
+        let causes: BTreeSet<Uuid> = timeline.facts.iter().filter_map(|event| event.caused_by).collect();
+        let mut deliveries = Delivery::without_outcome(timeline, self.services);
+        deliveries.retain(|it| !it.ids().any(|id| causes.contains(&id)));
+        deliveries.retain(|it| !it.reaction.emits.is_empty() || self.has_event_without_publisher(it.service));
+        deliveries.sort_by_key(|it| (Reverse(it.at), it.reaction.emits.is_empty()));
+        deliveries.into_iter().map(|delivery| self.look_up(delivery)).filter(|it| it.is_settled).collect()
+    }
+
+    /// Whether no handler declares one of a service's events, so that a handler which declares none may owe it.
+    fn has_event_without_publisher(&self, service: &str) -> bool {
+        self.services.iter().filter(|entry| entry.service == service).any(|entry| {
+            let of_subscribers = entry.reactions.iter().flat_map(|reaction| &reaction.emits);
+            let of_requests = entry.actions.iter().flat_map(|action| &action.emits);
+            let declared: BTreeSet<&String> = of_subscribers.chain(of_requests).collect();
+            entry.facts.iter().any(|event| !declared.contains(&event.event_type.qualified_name()))
+        })
     }
 
     /// The events that these handlers may publish, for those that can lead to an open step's answer without another

@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use contracts::catalogue::{Reaction, ServiceEntry};
+use contracts::catalogue::ServiceEntry;
 use contracts::flow::Flow;
-use contracts::{OutcomeKind, Roles};
 
 use super::setbacks::events_of;
-use crate::graph::{Graph, marked, undos};
+use crate::graph::Graph;
 
 /// The prospects of all events in one kind of flow. An event that is in no set, such as a comment, changes nothing.
 #[derive(Debug, Clone, Default)]
@@ -27,35 +26,25 @@ pub(crate) struct Prospects {
 }
 
 impl Prospects {
-    pub(super) fn new(
-        flow: &Flow,
-        setbacks: &BTreeSet<String>,
-        services: &[ServiceEntry],
-        roles: &Roles,
-        graph: &Graph,
-    ) -> Self {
-        let undos = undos(services);
-        let failures = marked(services, OutcomeKind::Failure);
-        let reactions = services.iter().flat_map(|entry| &entry.reactions);
-        let renewals = reactions.filter(|it| it.at_most_per_key == Some(Reaction::RECURRING)).map(|it| it.on.clone());
-        let mut goals = &marked(services, OutcomeKind::Effect) | &roles.rests;
-        goals.extend(renewals.chain(flow.terminal.iter().cloned()));
-
+    pub(super) fn new(flow: &Flow, setbacks: &BTreeSet<String>, services: &[ServiceEntry], graph: &Graph) -> Self {
+        let Graph { undos, failures, after_end, .. } = graph;
         let is_end = |event: &str| flow.terminal.iter().any(|end| end == event);
+        let is_goal = |event: &str| graph.is_milestone(event) || graph.renewals.contains(event) || is_end(event);
         // A request may come between a goal and the end, so a flow that is back at one of its first goals can succeed
         // too.
-        let first_way = graph.reach(&flow.entry, |it| setbacks.contains(it) || roles.after_end.contains(it));
-        let is_way_to_success = |event: &str| {
-            (is_end(event) || goals.contains(event) && first_way.contains(event)) && !roles.after_end.contains(event)
-        };
+        let way_from = |first| graph.reach(first, |it| setbacks.contains(it) || after_end.contains(it));
+        let first_way = BTreeSet::from_iter(graph.first_events(&flow.entry).flat_map(way_from));
+        let is_way_to_success =
+            |event: &str| (is_end(event) || is_goal(event) && first_way.contains(event)) && !after_end.contains(event);
         let is_defeat = |event: &str| failures.contains(event) || is_end(event) && setbacks.contains(event);
         let declared = services.iter().flat_map(|entry| &entry.facts).map(|event| event.event_type.qualified_name());
-        let mut prospects = Self { requested: requested(services), ..Self::default() };
+        let requested = &(&graph.requested | &graph.offered) - &graph.entries;
+        let mut prospects = Self { requested, ..Self::default() };
         for event in declared.chain(events_of(flow).cloned()) {
-            let mut forward = graph.reach(&event, |it| setbacks.contains(it));
-            forward.retain(|it| !setbacks.contains(*it));
+            let forward = graph.ahead_of(&event, setbacks);
             let before_undos = graph.reach(&event, |it| undos.contains(it));
-            if forward.iter().any(|it| goals.contains(*it)) {
+            // An entry's way on may be a timer of its request, while its subscribers only set a deadline.
+            if event == flow.entry || forward.iter().any(|it| is_goal(it)) {
                 prospects.advancing.insert(event.clone());
             } else if before_undos.iter().any(|it| is_defeat(it)) {
                 prospects.giving_up.insert(event.clone());
@@ -68,7 +57,7 @@ impl Prospects {
                 prospects.reopening.insert(event.clone());
             }
         }
-        prospects.before_rest = roles.rests.iter().map(|rest| (rest.clone(), prospects.before(rest, graph))).collect();
+        prospects.before_rest = graph.rests.iter().map(|rest| (rest.clone(), prospects.before(rest, graph))).collect();
         prospects
     }
 
@@ -88,10 +77,4 @@ impl Prospects {
             awaitable.cloned().partition(|event| event != rest && graph.leads_to(event, rest));
         if later.is_empty() { BTreeSet::new() } else { earlier }
     }
-}
-
-fn requested(services: &[ServiceEntry]) -> BTreeSet<String> {
-    let entries = marked(services, OutcomeKind::Entry);
-    let published = services.iter().flat_map(|entry| &entry.actions).flat_map(|action| &action.emits);
-    published.filter(|event| !entries.contains(*event)).cloned().collect()
 }

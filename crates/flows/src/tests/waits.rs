@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use contracts::Roles;
 use control::explain::ExplainReply;
 
-use super::desk::{NOW, kinds, order, roles, scheduled, survey};
+use super::desk::{NOW, kinds, order, roles, scheduled, services, survey};
 use super::*;
 use crate::links::Links;
 use crate::{Silence, Survey, Verdict, Wait, Waits};
@@ -106,6 +106,44 @@ fn a_handler_whose_deadline_was_cancelled_is_not_named() {
     }
 }
 
+/// The desk, in which these handlers declare other events.
+fn redeclared(handlers: &[(&str, &[&str])]) -> Kinds {
+    let mut services = services();
+    for entry in &mut services {
+        let requests = entry.actions.iter_mut().map(|it| (&it.name, &mut it.emits));
+        for (name, emits) in requests.chain(entry.reactions.iter_mut().map(|it| (&it.subscriber, &mut it.emits))) {
+            if let Some((_, events)) = handlers.iter().find(|(handler, _)| handler == name) {
+                *emits = events.iter().map(ToString::to_string).collect();
+            }
+        }
+    }
+    Kinds::new(&services, &[], [].into()).with_roles(&roles())
+}
+
+#[test]
+fn a_timer_of_the_first_request_hides_no_stuck_flow() {
+    let kinds = redeclared(&[("place", &["shop.placed", "shop.billed"]), ("hold", &[])]);
+    let mut story = Story::new();
+    story.schedule("shop.billed", "o", PLACED);
+    let waits = survey(story.at(NOW, &kinds), &kinds, &Links::default(), |_, _| Ok(()));
+    assert_eq!(essence(&waits), (Verdict::Stalled, "nothing_emitted", "bank"), "{:#?}", waits.lines());
+}
+
+#[test]
+fn a_silent_handler_is_named_although_it_declares_only_a_failure_or_nothing() {
+    for emits in [&["shop.cancelled"][..], &[]] {
+        let kinds = redeclared(&[("open", emits), ("bill", &[]), ("check", &["shop.review"])]);
+        let waits = handled(&["seats.held", "shop.billed"], &kinds);
+        assert_eq!(essence(&waits), (Verdict::Stalled, "nothing_emitted", "bank"), "{:#?}", waits.lines());
+    }
+}
+
+#[test]
+fn a_silent_handler_whose_events_lead_nowhere_is_not_named_first() {
+    let waits = handled(&[], &redeclared(&[("start", &["shop.commented"])]));
+    assert_eq!(essence(&waits), (Verdict::Stalled, "nothing_emitted", "seats"), "{:#?}", waits.lines());
+}
+
 #[test]
 fn a_step_that_a_request_can_answer_is_a_healthy_wait_without_marks() {
     let with_steps = |steps: &[&str], roles: &Roles| kinds(&[flow(steps)], roles);
@@ -153,6 +191,7 @@ fn a_delivery_is_in_flight_failing_or_parked_without_any_step() {
             Ok(())
         });
         assert_eq!(essence(&waits), (verdict, code, "seats"), "{state:?}");
+        assert_eq!(waits.state == FlowState::Stuck, code == "dead_letter", "{state:?}");
     }
 }
 
@@ -171,6 +210,7 @@ fn an_event_in_an_outbox_is_found_by_its_flow_whatever_its_key() {
             Ok(())
         });
         assert_eq!(essence(&waits), expected);
+        assert_eq!(waits.state == FlowState::Stuck, dead);
     }
 }
 

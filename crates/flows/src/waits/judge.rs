@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use control::explain::{OpenJoin, Scheduled};
+use control::explain::{Blocker, OpenJoin, Scheduled};
 use envelope::Timestamp;
 
 use super::outside::Outside;
@@ -56,7 +56,7 @@ impl Judge<'_> {
         };
         let course = Course::of(kind, timeline.flow_id, &timeline.facts);
         let (pending, silent) = self.diagnoser.examine(timeline);
-        let silent = unexplained(silent, &case, kind);
+        let silent = unexplained(without_outcome(silent, &case), &case, kind);
         let outside = Outside { kinds: self.kinds, kind, timeline, course: &course, silent: &silent };
         let mut obstacles = self.diagnoser.obstacles(timeline, &pending, &case.outbox);
         self.blockers.name(&mut obstacles);
@@ -79,7 +79,8 @@ impl Judge<'_> {
         waits.extend(case.joins.iter().map(|(service, open)| join(service, open)));
         waits.extend(self.undos(&outside));
         waits.extend(deadlines);
-        let state = state_of(verdict, &case, &outside);
+        let is_stuck = verdict == Verdict::Stalled || verdict == Verdict::Blocked && waits.iter().any(needs_repair);
+        let state = if is_stuck { FlowState::Stuck } else { state_by_time(&case, &outside) };
         Waits::new(verdict, state, waits, case)
     }
 
@@ -94,7 +95,11 @@ impl Judge<'_> {
             let verdict = if doubt.why.cause == Cause::SubscriberDown { Verdict::Blocked } else { Verdict::Unknown };
             return (verdict, vec![Wait::Delivery(doubt)]);
         }
-        let diagnosis = self.diagnoser.idle(timeline, outside.silent).into_iter().next().unwrap_or_else(|| {
+        let has_no_lead = outside.silent.is_empty() && timeline.expected.iter().all(|it| it.is_deadline(outside.kind));
+        let at_dead_ends = has_no_lead.then(|| self.diagnoser.at_dead_ends(timeline));
+        let at_dead_ends = at_dead_ends.map(|silent| without_outcome(silent, case));
+        let silent = at_dead_ends.as_deref().unwrap_or(outside.silent);
+        let diagnosis = self.diagnoser.idle(timeline, silent).into_iter().next().unwrap_or_else(|| {
             let last = timeline.facts.iter().rfind(|event| !event.is_act());
             let service = last.map(|event| event.service.as_str()).unwrap_or_default();
             Diagnosis::new(service, Vec::new(), Cause::NoSubscriber { actions: Vec::new() })
@@ -103,7 +108,7 @@ impl Judge<'_> {
             let overdue = timeline.expected.iter().any(is_late).then_some(diagnosis);
             return (Verdict::Unknown, overdue.into_iter().chain([gap.clone()]).map(Wait::Delivery).collect());
         }
-        let silent = outside.silent.iter().map(|it| Silent::of(it, timeline.flow_id)).collect();
+        let silent = silent.iter().map(|it| Silent::of(it, timeline.flow_id)).collect();
         let deadlines = deadlines.iter().filter(|_| timeline.ended_with.is_empty());
         let mut could_move = Vec::from_iter(deadlines.map(|it| format!("its last deadline, {}", any_of(it.expect()))));
         could_move.extend(outside.could_move());
@@ -167,23 +172,32 @@ impl Waits {
     }
 }
 
-/// Removes the handlers that have scheduled an event or started a flow, and those that can only make a sound flow give
-/// up, such as one whose deadline has been cancelled since. Puts last the answers that an open join has counted.
-fn unexplained<'a>(mut silent: Vec<Examined<'a>>, case: &Case<'_>, kind: &Kind) -> Vec<Examined<'a>> {
-    let gives_up = |event: &str| kind.prospects.giving_up.contains(event);
+/// Removes the handlers that have scheduled an event or started a flow.
+fn without_outcome<'a>(mut silent: Vec<Examined<'a>>, case: &Case<'_>) -> Vec<Examined<'a>> {
     let scheduled = case.scheduled.iter().map(|it| (it.caused_by, it.event.as_str()));
     let started = case.started.iter().map(|it| (it.caused_by, it.event.as_str()));
     let outcomes: HashSet<_> = scheduled.chain(started).collect();
     silent.retain(|Examined { delivery, .. }| {
         let has_published = |id| delivery.reaction.emits.iter().any(|it| outcomes.contains(&(Some(id), it.as_str())));
+        !delivery.ids().any(has_published)
+    });
+    silent
+}
+
+/// Removes the handlers that can only make a sound flow give up, such as one whose deadline has been cancelled since.
+/// Puts last the answers that an open join has counted, and the handlers whose events take the flow nowhere.
+fn unexplained<'a>(mut silent: Vec<Examined<'a>>, case: &Case<'_>, kind: &Kind) -> Vec<Examined<'a>> {
+    let gives_up = |event: &str| kind.prospects.giving_up.contains(event);
+    silent.retain(|Examined { delivery, .. }| {
         let name = delivery.event.qualified_name();
-        let is_guard =
-            !gives_up(name) && !kind.setbacks.contains(name) && delivery.reaction.emits.iter().all(|it| gives_up(it));
-        !is_guard && !delivery.ids().any(has_published)
+        gives_up(name) || kind.setbacks.contains(name) || !delivery.reaction.emits.iter().all(|it| gives_up(it))
     });
     let counted: HashSet<_> =
         case.joins.iter().flat_map(|(service, it)| it.events.iter().map(|id| (*service, *id))).collect();
-    silent.sort_by_key(|it| counted.contains(&(it.delivery.service, it.delivery.event.occurrence_id)));
+    silent.sort_by_key(|Examined { delivery, .. }| {
+        let matters = delivery.reaction.emits.iter().any(|it| kind.goes_on_with(it) || kind.has_step_with(it));
+        counted.contains(&(delivery.service, delivery.event.occurrence_id)) || !matters
+    });
     silent
 }
 
@@ -194,9 +208,8 @@ fn verdict_of(obstacles: &[Diagnosis], outside: &Outside<'_>, is_resting: bool) 
             || outside.timeline.expected.iter().any(|step| outside.kinds.graph.connects(expect, &step.expect))
     };
     let blocks = |Diagnosis { why, blocker, .. }: &Diagnosis| {
-        let has_failed = ["dead_letter", "not_published"].contains(&why.cause.code());
         let needs_a_person = why.cause.needs_a_person_behind(blocker.as_ref()) || why.cause == Cause::SubscriberDown;
-        needs_a_person && (has_failed || is_needed(&why.expect))
+        needs_a_person && (why.cause.has_failed() || is_needed(&why.expect))
     };
     let is_known = |it: &Diagnosis| !matches!(it.why.cause, Cause::Unknown { .. } | Cause::SubscriberDown);
     if obstacles.iter().any(blocks) {
@@ -210,18 +223,24 @@ fn verdict_of(obstacles: &[Diagnosis], outside: &Outside<'_>, is_resting: bool) 
     }
 }
 
-fn state_of(verdict: Verdict, case: &Case<'_>, outside: &Outside<'_>) -> FlowState {
+/// Whether a wait ends only with a redrive, a discard or a retry of the outbox. A pause or a restart is routine, so
+/// it makes a flow stuck only when its deadline passes.
+fn needs_repair(wait: &Wait) -> bool {
+    wait.diagnosis().is_some_and(|Diagnosis { why, blocker, .. }| {
+        why.cause.has_failed() || blocker.as_ref().is_some_and(|blocker| blocker.why == Blocker::DEAD)
+    })
+}
+
+fn state_by_time(case: &Case<'_>, outside: &Outside<'_>) -> FlowState {
     // Nobody has declared a time for such an undo, and its own time is known.
     let is_scheduled_undo = |step: &Expected| {
         !step.is_declared(outside.kind) && case.scheduled.iter().any(|it| outside.can_answer(&it.event, step))
     };
     let late = Vec::from_iter(case.timeline.expected.iter().filter(|step| is_late(step)));
-    match case.timeline.state {
-        FlowState::Running | FlowState::Compensating | FlowState::Late if verdict == Verdict::Stalled => {
-            FlowState::Stuck
-        }
-        _ if !late.is_empty() && late.into_iter().all(is_scheduled_undo) => FlowState::Compensating,
-        state => state,
+    if !late.is_empty() && late.into_iter().all(is_scheduled_undo) {
+        FlowState::Compensating
+    } else {
+        case.timeline.state
     }
 }
 

@@ -80,7 +80,7 @@ impl Outside<'_> {
     /// Whether the program marks the rests of this kind of flow, so that a flow which is at none waits for no request.
     fn has_marks(&self) -> bool {
         let is_of_kind =
-            |rest: &String| self.kinds.graph.leads_to(&self.kind.flow.entry, rest) || self.timeline.has(rest);
+            |rest: &String| self.kinds.graph.can_have(&self.kind.flow.entry, rest) || self.timeline.has(rest);
         self.kind.rests.iter().any(is_of_kind)
     }
 

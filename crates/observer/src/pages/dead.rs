@@ -27,7 +27,9 @@ async fn list(State(observer): State<Observer>, page: Page, RawQuery(query): Raw
     let query = query.unwrap_or_default();
     page.show("dead.html", async {
         let dead = observer.dead(&page.caller, &DeadFilter::parse(&query)?).await?;
-        Ok(context! { dead => Serde(dead), query => Serde(parameters(&query)) })
+        let letters = dead.groups.iter().flat_map(|group| &group.letters);
+        let failed = letters.filter(|letter| flows::is_dead_letter(&letter.state, &letter.reason)).count();
+        Ok(context! { dead => Serde(dead), failed => Serde(failed), query => Serde(parameters(&query)) })
     })
     .await
 }
@@ -39,7 +41,8 @@ async fn letter(
 ) -> Response {
     page.show("dead_letter.html", async {
         let Path((service, id)) = path?;
-        Ok(context! { detail => Serde(observer.dead_letter(&page.caller, &service, id).await?) })
+        let (detail, stack) = observer.dead_letter_and_stack(&page.caller, &service, id).await?;
+        Ok(context! { detail => Serde(detail), stack => Serde(stack) })
     })
     .await
 }

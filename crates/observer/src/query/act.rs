@@ -4,10 +4,11 @@ mod choices;
 mod selection;
 mod wish;
 
-use control::Extension;
 use control::act::{APPLIES_AT_ONCE, Act, Action, Applied, Preview, TEXT_CHARS_MAX};
+use control::holdup::{Holdups, HoldupsRequest};
+use control::{Endpoint, Extension};
 use envelope::json::Json;
-use flows::acts;
+use flows::{Outlook, Outlooks, acts};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jsonschema::Validator;
 use serde_json::{Value, json};
@@ -37,7 +38,10 @@ impl Observer {
         wish.check(&targets)?;
         let contract = self.contract(&wish, &targets[0]).await?;
         let id = clock::draw_id();
-        let plans: Vec<_> = targets.iter().map(|target| self.plan(id, &wish, contract.as_ref(), target)).collect();
+        let model = self.model();
+        let outlooks = Outlooks::new(&model.kinds);
+        let plans: Vec<_> =
+            targets.iter().map(|target| self.plan(id, &wish, contract.as_ref(), &outlooks, target)).collect();
         let planned: Vec<Vec<Planned>> = stream::iter(plans).buffered(APPLIES_AT_ONCE).try_collect().await?;
         let (acts, orders): (Vec<_>, Vec<_>) = planned.into_iter().flatten().unzip();
         let state = PREVIEWED.to_owned();
@@ -89,6 +93,7 @@ impl Observer {
         operation_id: Uuid,
         wish: &Wish,
         contract: Option<&Validator>,
+        outlooks: &Outlooks<'_>,
         target: &Target,
     ) -> Result<Vec<Planned>, Error> {
         let timers = if wish.needs_timers() { self.choices_of(&wish.service, target).await?.scheduled } else { vec![] };
@@ -115,9 +120,17 @@ impl Observer {
                 revision.get_or_insert_with(|| state.revision.clone());
             }
             let act_id = acts::id(operation_id, target.flow_id, &wish.purpose, &key);
-            planned.push((accepted(&act, &wish.service, key, &preview), Some((act_id, act))));
+            let ask = |service, request| self.holdups(service, request);
+            let outlook = outlooks.of(&act.action, &preview, target.events_about(&key), ask).await;
+            planned.push((accepted(&act, &wish.service, key, &preview, outlook), Some((act_id, act))));
         }
         Ok(planned)
+    }
+
+    async fn holdups(&self, service: String, request: HoldupsRequest) -> Option<Holdups> {
+        let request = json!(request);
+        let reply = self.ask(&service, Endpoint::Explain.name(), &request);
+        tokio::time::timeout(Outlooks::TIMEOUT, reply).await.ok()?.ok()
     }
 
     async fn apply_all(self, id: Uuid, orders: Vec<Order>) {
@@ -147,7 +160,7 @@ fn violation(contract: &Validator, preview: &Preview) -> Option<String> {
     Some(format!("its contract refuses the body{}: {error}", error.instance_path()))
 }
 
-fn accepted(act: &Act, service: &str, key: String, preview: &Preview) -> FlowAct {
+fn accepted(act: &Act, service: &str, key: String, preview: &Preview, outlook: Outlook) -> FlowAct {
     let state = preview.state.as_ref();
     let after = state.map(|state| &state.after).or(preview.events.last().map(|event| &event.body));
     FlowAct {
@@ -155,7 +168,8 @@ fn accepted(act: &Act, service: &str, key: String, preview: &Preview) -> FlowAct
         key,
         service: service.to_owned(),
         what: Some(acts::wish(&act.action, preview)),
-        remarks: acts::remarks(preview),
+        remarks: [acts::remarks(preview), outlook.remarks].concat(),
+        waits: outlook.waits,
         before: state.map(|state| indented(&state.before)),
         after: after.map(|json| indented(json)),
         outcome: ActOutcome::WouldApply,
@@ -170,6 +184,7 @@ fn refused(target: &Target, service: &str, key: &str, why: String) -> FlowAct {
         service: service.to_owned(),
         what: None,
         remarks: Vec::new(),
+        waits: Vec::new(),
         before: None,
         after: None,
         outcome: ActOutcome::Refused,

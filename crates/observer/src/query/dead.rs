@@ -42,11 +42,18 @@ struct Shown {
     #[serde(flatten)]
     letter: DeadLetter,
     #[serde(default)]
-    history: Vec<Attempt>,
+    history: Vec<StoredAttempt>,
     headers: Vec<(String, String)>,
     payload_base64: String,
     behind_count: u64,
     can_be_redriven: bool,
+}
+
+#[derive(Deserialize)]
+struct StoredAttempt {
+    #[serde(flatten)]
+    attempt: Attempt,
+    stack: Option<String>,
 }
 
 impl Observer {
@@ -110,13 +117,23 @@ impl Observer {
     /// # Errors
     /// When there is none of this number, or its service does not answer.
     pub async fn dead_letter(&self, caller: &Caller, service: &str, id: i64) -> Result<DeadLetterDetail, Error> {
+        Ok(self.dead_letter_and_stack(caller, service, id).await?.0)
+    }
+
+    pub(crate) async fn dead_letter_and_stack(
+        &self,
+        caller: &Caller,
+        service: &str,
+        id: i64,
+    ) -> Result<(DeadLetterDetail, Option<String>), Error> {
         let mut shown: Shown = self.ask(service, "dead.show", &json!({ "id": id })).await?;
         self.place(std::slice::from_mut(&mut shown.letter)).await;
         let body = STANDARD.decode(&shown.payload_base64).unwrap_or_default();
         let mut mask = self.mask_of(caller, shown.letter.flow_id.into_iter().collect()).await?;
         mask.learn(&body);
-        let attempt = |attempt: Attempt| Attempt { error: mask.text(&attempt.error), ..attempt };
-        Ok(DeadLetterDetail {
+        let attempt = |StoredAttempt { attempt, .. }| Attempt { error: mask.text(&attempt.error), ..attempt };
+        let stack = shown.history.last().and_then(|last| last.stack.as_deref()).map(|stack| mask.text(stack));
+        let detail = DeadLetterDetail {
             service: service.to_owned(),
             letter: masked(shown.letter, &mask),
             attempts: shown.history.into_iter().map(attempt).collect(),
@@ -125,7 +142,8 @@ impl Observer {
             behind_count: shown.behind_count,
             can_be_redriven: shown.can_be_redriven,
             masked: mask.is_active(),
-        })
+        };
+        Ok((detail, stack))
     }
 
     /// Asks a service what an action would do.

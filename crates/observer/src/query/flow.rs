@@ -4,15 +4,14 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use control::act::Record;
+use control::explain::Redrive;
 use control::saga::SagaState;
 use envelope::{Timestamp, ids};
 use flows::acts::Recorded;
-use flows::{Blocked, BlockedDelivery, Delivered, Timeline, TimelineEvent, Waits, display_name};
-use futures_util::future::join_all;
-use serde::Deserialize;
-use serde_json::json;
+use flows::{Delivered, Timeline, TimelineEvent, Waits, display_name};
 use uuid::Uuid;
 
+use super::deliveries::{Deliveries, shown_redrives};
 use super::list::{not_found, row};
 use super::mask::{Mask, without_key};
 use super::paging::Paging;
@@ -27,8 +26,6 @@ use crate::view::{self, Delivery, Event, ExpectedStep, FailedDelivery, FlowDetai
 
 /// How long a page waits for a service.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
-/// The events that one request asks a service about.
-const ASKED_MAX: usize = 200;
 /// For people, a flow of up to this many events is one page, so that its like events fold into whole counts.
 const UNPAGED_MAX: u64 = 500;
 /// The messages on a page of a longer one, unless the address has a `limit`.
@@ -53,6 +50,8 @@ struct Reports {
     /// Each with its service.
     deliveries: Vec<(String, Delivered)>,
     blocked: Vec<view::BlockedDelivery>,
+    /// Each with its service.
+    redrives: Vec<(String, Redrive)>,
     /// Each with its service.
     sagas: Vec<(String, SagaState)>,
     failed: Vec<FailedDelivery>,
@@ -102,7 +101,7 @@ impl Observer {
         let mut mask = self.mask_of(caller, relations.flows().into_iter().chain([flow_id]).collect()).await?;
         let related = fold(&mut page, flow_id, &model, now);
         let shown = on_page(&related, &page);
-        let Reports { waits, deliveries, blocked, sagas, failed, uncounted } =
+        let Reports { waits, deliveries, blocked, redrives, sagas, failed, uncounted } =
             self.reports(&flow.timeline, read_to, &related, &shown, &model).await?;
         // An error may quote a personal value of a saga's state.
         sagas.iter().for_each(|(_, saga)| mask.learn(saga.state.as_bytes()));
@@ -113,8 +112,7 @@ impl Observer {
         let parts = timeline.parts().iter().map(|parts| step_parts(parts, &whys, mask)).collect();
         timeline.expect_scheduled(waits.scheduled.clone(), now);
         let context = Context { timeline: &timeline, related: &related, page, model, mask, deliveries, version };
-        let acts = shown.iter().filter_map(|event| context.act(event)).collect();
-        let events: Vec<Event> = shown.into_iter().map(|event| context.event(event)).collect();
+        let events: Vec<Event> = shown.iter().map(|event| context.event(event)).collect();
         let expected: Vec<ExpectedStep> = timeline.expected.iter().map(expected_step).collect();
         let detail = FlowDetail {
             status,
@@ -123,8 +121,8 @@ impl Observer {
             lanes: lanes(&events, &expected),
             events,
             expected,
-            ended_with: timeline.ended_with,
-            anomalies: timeline.anomalies,
+            ended_with: timeline.ended_with.clone(),
+            anomalies: timeline.anomalies.clone(),
             truncated: page.previous.or(page.next).is_some(),
             masked: mask.is_active(),
         };
@@ -133,11 +131,12 @@ impl Observer {
             verdict: waits.verdict.as_str().to_owned(),
             waits: waits::waits(&waits, mask),
             related: relations.shown(mask, model),
-            acts,
+            acts: shown.iter().filter_map(|event| context.act(event)).collect(),
             parts,
             has_unmatched_parts,
             failed: failed.into_iter().map(|failed| masked(failed, mask)).collect(),
             blocked,
+            redrives: shown_redrives(redrives, &related, caller, mask),
             uncounted,
             sagas: sagas.into_iter().map(|(service, state)| sagas::shown(service, state, mask)).collect(),
             previous_cursor: page.previous.map(|at| at.to_string()),
@@ -155,9 +154,9 @@ impl Observer {
         shown: &[&TimelineEvent],
         model: &Model,
     ) -> Result<Reports, Error> {
-        let (waits, (deliveries, blocked), sagas, dead_letters) = tokio::join!(
+        let (waits, Deliveries { states, blocked, redrives }, sagas, dead_letters) = tokio::join!(
             self.waits(std::slice::from_ref(timeline), read_to, model, ASK_TIMEOUT),
-            self.deliveries(shown, model),
+            self.deliveries(shown, model, ASK_TIMEOUT),
             self.saga_states(related, model, ASK_TIMEOUT),
             self.failed(timeline, model, ASK_TIMEOUT)
         );
@@ -165,7 +164,7 @@ impl Observer {
         let (failed, uncounted) = dead_letters?;
         let moved = self.store.moved(&Vec::from_iter(blocked.iter().map(|it| it.blocked.blocker.event_id))).await?;
         let blocked = blocked.into_iter().map(|delivery| blocked_delivery(delivery, &moved)).collect();
-        Ok(Reports { waits, deliveries, blocked, sagas, failed, uncounted })
+        Ok(Reports { waits, deliveries: states, blocked, redrives, sagas, failed, uncounted })
     }
 
     /// The flow's id, and a file for `meshctl replay`. Personal fields hold pseudonyms for every role.
@@ -191,33 +190,6 @@ impl Observer {
             (cursor, _) => cursor.unwrap_or_default(),
         };
         Ok(self.store.messages(flow_id, cursor, limit).await?)
-    }
-
-    /// The delivery states that the running services report for the events that they subscribe to, and those that are blocked.
-    async fn deliveries(
-        &self,
-        shown: &[&TimelineEvent],
-        model: &Model,
-    ) -> (Vec<(String, Delivered)>, Vec<BlockedDelivery>) {
-        let answers = self.answering(model).map(async |entry| {
-            let consumed =
-                |event: &&TimelineEvent| entry.reactions.iter().any(|reaction| reaction.on == event.qualified_name());
-            let events: Vec<Uuid> = shown.iter().copied().filter(consumed).map(|event| event.occurrence_id).collect();
-            let (mut deliveries, mut blocked) = (Vec::new(), Vec::new());
-            for some in events.chunks(ASKED_MAX) {
-                let request = json!({ "events": some });
-                let answer = tokio::time::timeout(ASK_TIMEOUT, self.mesh.control(&entry.service, "explain", &request));
-                let answer = answer.await.ok()?.ok()?;
-                let states = Vec::<Delivered>::deserialize(&answer["deliveries"]).ok()?;
-                deliveries.extend(states.into_iter().map(|delivery| (entry.service.clone(), delivery)));
-                let waiting = Vec::<Blocked>::deserialize(&answer["blocked"]).unwrap_or_default();
-                blocked.extend(waiting.into_iter().map(|it| BlockedDelivery::new(&entry.service, it)));
-            }
-            Some((deliveries, blocked))
-        });
-        let (deliveries, blocked): (Vec<_>, Vec<_>) =
-            join_all(answers.collect::<Vec<_>>()).await.into_iter().flatten().unzip();
-        (deliveries.concat(), blocked.concat())
     }
 }
 

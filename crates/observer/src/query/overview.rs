@@ -82,7 +82,7 @@ impl Observer {
                     emits: reaction.emits.clone(),
                     per_minute: rate(&reaction.on),
                     retrying: failures.map_or(0, |failures| failures.retrying),
-                    dead_letters: failures.map_or(0, |failures| failures.dead + failures.parked),
+                    dead_letters: failures.map_or(0, |it| self.heartbeats.dead_letters(&entry.service, it)),
                 });
             }
         }

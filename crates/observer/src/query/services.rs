@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use contracts::catalogue::ServiceEntry;
 
-use crate::heartbeats::Beat;
+use crate::heartbeats::{Beat, Heartbeats};
 use crate::state::{Model, Observer};
 use crate::view::{Instance, Service, Services, Subscriber, Time};
 
@@ -19,7 +19,7 @@ impl Observer {
         let describe = |(name, beats): (String, Vec<Beat>)| {
             let entry = declared.iter().find(|entry| entry.service == name);
             let is_down = self.is_connected() && self.heartbeats.is_down(&name);
-            service(name, entry, &beats, is_down)
+            service(name, entry, &beats, is_down, &self.heartbeats)
         };
         Services { status: self.status(), services: beats.into_iter().map(describe).collect() }
     }
@@ -31,7 +31,13 @@ impl Observer {
     }
 }
 
-fn service(name: String, entry: Option<&ServiceEntry>, beats: &[Beat], is_down: bool) -> Service {
+fn service(
+    name: String,
+    entry: Option<&ServiceEntry>,
+    beats: &[Beat],
+    is_down: bool,
+    heartbeats: &Heartbeats,
+) -> Service {
     let instances: Vec<Instance> = beats.iter().map(instance).collect();
     let health = match instances.as_slice() {
         [] if is_down => "down",
@@ -43,13 +49,14 @@ fn service(name: String, entry: Option<&ServiceEntry>, beats: &[Beat], is_down: 
     let latest = beats.iter().max_by_key(|beat| beat.received);
     let outbox = latest.and_then(|beat| beat.details.outbox.as_ref());
     let subscribers = subscribers(entry, beats);
+    let dead_letters = subscribers.iter().map(|subscriber| heartbeats.dead_letters(&name, subscriber)).sum();
     Service {
         name,
         health: health.to_owned(),
         lag: latest.and_then(|beat| beat.heartbeat.pending),
         outbox_depth: outbox.map(|outbox| outbox.unsent),
         outbox_oldest_seconds: outbox.map(|outbox| outbox.oldest_seconds),
-        dead_letters: subscribers.iter().map(|subscriber| subscriber.dead + subscriber.parked).sum(),
+        dead_letters,
         instances,
         subscribers,
     }

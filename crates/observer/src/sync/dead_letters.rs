@@ -19,6 +19,10 @@ pub(super) async fn mark_flows(observer: &Observer) -> anyhow::Result<()> {
         let has_some = beats.iter().flat_map(|beat| &beat.details.handlers).any(|it| it.dead + it.parked > 0);
         if has_some || marked.iter().any(|flow| flow.category.service.as_ref() == Some(&service)) {
             let (letters, is_complete) = observer.dead_letters_of(&service, None, LIST_TIMEOUT).await;
+            // A service that has not answered keeps its last count.
+            if is_complete || !letters.is_empty() {
+                observer.heartbeats.set_dead_letters(&service, &letters);
+            }
             let moved = observer.store.moved(&Vec::from_iter(letters.iter().map(|letter| letter.event_id))).await?;
             let flows = letters.iter().filter_map(|letter| moved.flow_of(letter.event_id, letter.flow_id));
             dead.extend(flows.map(|flow_id| (flow_id, service.clone())));

@@ -154,6 +154,8 @@ pub struct FlowAct {
     pub what: Option<String>,
     /// Its further consequences.
     pub remarks: Vec<String>,
+    /// The waits of its event, as the preview has found them. Until they end, an applied act has not taken effect.
+    pub waits: Vec<String>,
     /// The saga's state before a correction, as indented JSON.
     pub before: Option<String>,
     /// The state after it, or the body that is published.

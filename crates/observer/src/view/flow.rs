@@ -241,6 +241,8 @@ pub struct TimelinePage {
     pub failed: Vec<FailedDelivery>,
     /// The deliveries of the page's events that are parked behind an earlier one of their key.
     pub blocked: Vec<BlockedDelivery>,
+    /// The redrives of the page's events, as far as the services remember them.
+    pub redrives: Vec<Redrive>,
     /// The services that consume its events and did not list their dead letters.
     pub uncounted: Vec<String>,
     /// The saga states that the page's events have touched, as the running services report them now.
@@ -251,6 +253,30 @@ pub struct TimelinePage {
     pub next_cursor: Option<String>,
     /// The `cursor` of the page with the latest events, unless that is this one.
     pub last_cursor: Option<String>,
+}
+
+/// An operator's redrive of one dead letter.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct Redrive {
+    /// The service that had the dead letter.
+    pub service: String,
+    /// The subscriber.
+    pub subscriber: String,
+    /// The event, as the timeline names it.
+    pub event_id: Uuid,
+    /// The attempts that had failed before, if they are recorded.
+    pub failed_attempts: Option<u32>,
+    /// The error of the last of them.
+    pub error: Option<String>,
+    /// `redriven` or `failed`.
+    pub outcome: String,
+    /// When it ended.
+    pub at: Time,
+    /// The operator. Like the operation itself, it is shown to operators only.
+    pub who: Option<String>,
+    /// The operator's reason, also for operators only.
+    pub reason: Option<String>,
 }
 
 /// One thing that a flow waits for.

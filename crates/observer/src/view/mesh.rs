@@ -23,7 +23,7 @@ pub struct Summary {
     pub minutes: Vec<Minute>,
     /// The time to the terminal event over those minutes.
     pub latency: Option<Latency>,
-    /// Dead and parked deliveries of the running services.
+    /// The dead letters of the running services.
     pub dead_letters: u64,
     /// The services.
     pub services: Vec<Service>,
@@ -111,7 +111,7 @@ pub struct Service {
     pub outbox_depth: Option<u64>,
     /// The age of the oldest of them.
     pub outbox_oldest_seconds: Option<f64>,
-    /// Its dead and parked deliveries.
+    /// Its dead deliveries, and the parked ones that need a person.
     pub dead_letters: u64,
     /// Its running processes.
     pub instances: Vec<Instance>,
@@ -202,7 +202,7 @@ pub struct GraphEdge {
     pub per_minute: f64,
     /// Deliveries that wait for a retry.
     pub retrying: u64,
-    /// Dead and parked deliveries.
+    /// The subscriber's dead letters.
     pub dead_letters: u64,
 }
 

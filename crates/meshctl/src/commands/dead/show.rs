@@ -90,6 +90,10 @@ impl fmt::Display for Shown {
             let build = attempt["build"].as_str().map(|build| format!(" in {}", Escaped(build))).unwrap_or_default();
             writeln!(f, "  {} at {}{build}: {}", attempt["attempt"], text(&attempt["at"]), text(&attempt["error"]))?;
         }
+        if let Some(stack) = details.stack() {
+            writeln!(f, "\nstack of the last attempt:")?;
+            stack.lines().try_for_each(|line| writeln!(f, "  {}", Escaped(line)))?;
+        }
         writeln!(f, "\n{}", Escaped(&details.subject))?;
         for header in details.headers.as_array().into_iter().flatten() {
             let part = |index: usize| visible(header.get(index).and_then(Value::as_str).unwrap_or_default());

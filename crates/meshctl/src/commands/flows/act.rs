@@ -23,12 +23,12 @@ use control::act::TEXT_CHARS_MAX;
 use project::permissions::OPERATOR;
 
 use batch::Batch;
-pub(super) use possible::possible;
+pub(super) use possible::{possible, redrives};
 use schedule::Change;
 
 /// The exit codes section of each subcommand's `--help`.
 const EXIT_CODES: &str = "Exit codes:
-  0  every act is applied, or would be with --dry-run
+  0  every act is applied, or would be with --dry-run; its event may be queued behind a blocked key
   1  an act was refused, no flow was selected, or the prompt was declined
   2  the command line cannot be used
   3  the service did not answer: repeat the command with the --operation-id that it printed";
@@ -92,7 +92,7 @@ impl Verb {
             Self::Unschedule { act, .. } => act.plan(Change::Unschedule, id, &broker, &declarations).await?,
             Self::Correct { act, .. } => act.plan(id, &broker, &declarations).await?,
         };
-        batch.preview(&broker, &declarations.personal_fields).await?;
+        batch.preview(&broker, &declarations).await?;
         request.carry_out(&broker, batch, format).await
     }
 

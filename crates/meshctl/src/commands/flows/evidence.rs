@@ -18,7 +18,7 @@ use serde::Serialize;
 use serde_json::json;
 use uuid::Uuid;
 
-use super::unhandled::FailedDelivery;
+use super::unhandled::{FailedDelivery, RedrivenDelivery};
 
 /// The maximum number of events in one request. The errors of their deliveries have to fit into one reply.
 const REQUEST_EVENTS_MAX: usize = 200;
@@ -35,6 +35,9 @@ pub(super) struct Deliveries {
     /// Those that are parked behind an earlier one of their key.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) blocked: Vec<BlockedDelivery>,
+    /// Those that an operator has redriven.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) redrives: Vec<RedrivenDelivery>,
     /// Those that count as handled although their program failed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) warnings: Vec<String>,
@@ -72,6 +75,10 @@ pub(super) async fn deliveries<'a>(
 impl Deliveries {
     fn add(&mut self, service: &str, reply: ExplainReply, events: &BTreeMap<Uuid, &TimelineEvent>) {
         self.blocked.extend(reply.blocked.into_iter().map(|blocked| BlockedDelivery::new(service, blocked)));
+        self.redrives.extend(reply.redrives.into_iter().filter_map(|redrive| {
+            let event = events.get(&redrive.event_id)?.qualified_name().to_owned();
+            Some(RedrivenDelivery { service: service.to_owned(), event, redrive })
+        }));
         for Delivered { event_id, subscriber, state, reason, error, .. } in reply.deliveries {
             let Some(event) = events.get(&event_id) else { continue };
             let reason = reason.unwrap_or_default();
@@ -84,6 +91,7 @@ impl Deliveries {
             } else if is_dead_letter(&state, &reason) {
                 self.failed.push(FailedDelivery {
                     service: service.to_owned(),
+                    id: None,
                     subscriber,
                     event: event.qualified_name().to_owned(),
                     event_id,

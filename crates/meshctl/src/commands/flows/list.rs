@@ -1,5 +1,7 @@
 //! `flows list`: recent flows, their states and what they wait for.
 
+mod search;
+
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 
@@ -7,22 +9,28 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 use cli_base::clock;
 use cli_base::outcome::Outcome;
-use cli_base::output::{Format, duration};
+use cli_base::output::{Format, duration, say};
 use client::broker::Broker;
-use client::declarations::{self, Declarations};
+use client::declarations::Declarations;
 use envelope::Timestamp;
+use flows::index::Filter;
 use flows::links::Links;
-use flows::{Expected, FlowState, Parts, Tally, Timeline, Verdict, Wait, Waits, display_name};
-use project::Project;
+use flows::{Expected, FlowState, Parts, Tally, Timeline, Verdict, Wait, Waits, display_name, is_dead_letter};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::scan::{self, Scanned, Since};
+use super::index::Index;
+use super::scan::Since;
 use super::unhandled::{self, Unhandled};
-use super::waiting::Seen;
+use super::waiting::{Liveness, Seen};
+use search::{Bounds, Search, Selection, Starters};
 
 /// The default page size.
 const PAGE: usize = 50;
+
+/// Says why `flows stuck` may report more flows than have that state.
+const BEYOND_STUCK: &str = "`meshctl flows stuck` looks back a day. It also reports flows that are late, wait for a \
+                            paused or stopped subscriber, or have gone on beside a dead letter";
 
 /// The filters that select flows.
 #[derive(Debug, Clone, Args)]
@@ -114,7 +122,7 @@ struct Summary {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     started: Vec<Uuid>,
     anomalies: Vec<String>,
-    /// The number of parked or dead deliveries. `state` does not reflect them.
+    /// The number of its dead letters. Even a flow that has ended can have one.
     dead_letters: usize,
 }
 
@@ -125,37 +133,34 @@ impl List {
         declarations: &Declarations,
         format: Format,
     ) -> anyhow::Result<Outcome> {
+        let mut unhandled = unhandled::of_mesh(broker).await;
         let now = clock::now();
-        let kinds = declarations.kinds();
-        let (scanned, links) = scan::with_links(broker, &kinds, self.selector.since.before(now), now).await?;
-        let Scanned { mut flows, as_of, begun_earlier } = scanned;
-        let seen = Seen::new(&kinds, &declarations.catalogue.services, &links, as_of, &flows);
-        let starters = flows.iter().filter(|flow| !links.started(flow.flow_id).is_empty());
-        let starters: HashMap<Uuid, String> = starters.map(|flow| (flow.flow_id, flow.name())).collect();
-
-        flows.retain(|flow| self.selector.may_want(flow) && self.before.is_none_or(|it| first_sequence(flow) < it));
-        if !self.selector.needs_waits() {
-            // The services are asked about this page only, and one more flow shows that there is a next.
-            flows.sort_by_key(|flow| std::cmp::Reverse(first_sequence(flow)));
-            flows.truncate(self.limit.saturating_add(1));
+        let index = Index::open(broker).await;
+        // One more flow shows that there is a next page.
+        let bounds = Bounds { before: self.before.unwrap_or(u64::MAX), limit: self.limit.saturating_add(1), now };
+        let summarise = |selected: Vec<Selected>, links: &Links, starters: &Starters| {
+            unhandled.assign_to(selected.iter().map(|it| &it.timeline), links);
+            selected.into_iter().map(|it| Summary::new(it, links, starters, now)).collect()
+        };
+        let search = Search { selector: &self.selector, broker, declarations, bounds, asks_services: true };
+        let Selection { flows, as_of, begun_earlier } = search.run(index.as_ref(), summarise).await?;
+        let has_more = flows.len() > self.limit;
+        let flows: Vec<Summary> = flows.into_values().rev().take(self.limit).collect();
+        let next = flows.last().filter(|_| has_more).map(|flow| flow.first_sequence);
+        if flows.is_empty() {
+            unhandled = Unhandled::default();
         }
-        let mut selected = self.selector.by_waits(broker, flows, &seen).await?;
-        selected.sort_by_key(|it| std::cmp::Reverse(first_sequence(&it.timeline)));
-        let has_more = selected.len() > self.limit;
-        selected.truncate(self.limit);
-        let next = selected.last().filter(|_| has_more).map(|it| first_sequence(&it.timeline));
-
-        let mut unhandled = if selected.is_empty() { Unhandled::default() } else { unhandled::of_mesh(broker).await };
-        unhandled.assign_to(selected.iter().map(|it| &it.timeline), &links);
-        let flows = selected.into_iter().map(|it| Summary::new(it, &links, &starters, now)).collect();
         let mut page = Page { as_of, flows, next, begun_earlier, uncounted: BTreeSet::new() };
         page.count_dead_letters(unhandled);
         format.print(&page)?;
+        if format != Format::Json && self.selector.state.contains(&FlowState::Stuck) {
+            say(BEYOND_STUCK);
+        }
         Ok(Outcome::Yes)
     }
 }
 
-fn first_sequence(flow: &Timeline) -> u64 {
+pub(crate) fn first_sequence(flow: &Timeline) -> u64 {
     flow.facts.first().map_or(0, |event| event.stream_sequence)
 }
 
@@ -163,7 +168,8 @@ impl Page {
     fn count_dead_letters(&mut self, unhandled: Unhandled) {
         self.uncounted = unhandled.uncounted;
         let mut counts: HashMap<Uuid, usize> = HashMap::new();
-        for flow_id in unhandled.by_service.values().flatten().filter_map(|letter| letter.flow_id) {
+        let letters = unhandled.by_service.values().flatten().filter(|it| is_dead_letter(&it.state, &it.reason));
+        for flow_id in letters.filter_map(|letter| letter.flow_id) {
             *counts.entry(flow_id).or_default() += 1;
         }
         for flow in &mut self.flows {
@@ -173,23 +179,39 @@ impl Page {
 }
 
 impl Selector {
-    /// The selected flows, without the bodies of their events.
-    pub(crate) async fn flows(&self, broker: &Broker) -> anyhow::Result<Vec<Timeline>> {
-        self.flows_of(broker, &declarations::of_mesh(broker, Project::find(None)?.as_ref()).await?).await
+    /// The selected flows, mapped by `keep`, oldest first. The timelines have no bodies.
+    pub(crate) async fn flows<T>(
+        &self,
+        broker: &Broker,
+        index: Option<&Index<'_>>,
+        declarations: &Declarations,
+        mut keep: impl FnMut(Timeline) -> T,
+    ) -> anyhow::Result<Vec<T>> {
+        let bounds = Bounds { before: u64::MAX, limit: usize::MAX, now: clock::now() };
+        let search = Search { selector: self, broker, declarations, bounds, asks_services: self.needs_waits() };
+        let selection = search.run(index, |selected, _, _| selected.into_iter().map(|it| keep(it.timeline)).collect());
+        Ok(selection.await?.flows.into_values().collect())
     }
 
-    /// Like [`Selector::flows`], with declarations that are already loaded.
-    pub(crate) async fn flows_of(&self, broker: &Broker, declarations: &Declarations) -> anyhow::Result<Vec<Timeline>> {
-        let now = clock::now();
-        let kinds = declarations.kinds();
-        let (Scanned { mut flows, as_of, .. }, links) =
-            scan::with_links(broker, &kinds, self.since.before(now), now).await?;
-        let seen = Seen::new(&kinds, &declarations.catalogue.services, &links, as_of, &flows);
-        flows.retain(|flow| self.may_want(flow));
-        if !self.needs_waits() {
-            return Ok(flows);
+    /// The states that a flow may have before the services are asked.
+    fn states(&self) -> impl Iterator<Item = FlowState> {
+        FlowState::ALL.into_iter().filter(|state| {
+            let may_become = |wanted: &FlowState| wanted == state || wanted.is_open() && state.is_open();
+            (self.state.is_empty() || self.state.iter().any(may_become)) && (self.cause.is_none() || state.is_open())
+        })
+    }
+
+    fn filter(&self, now: Timestamp) -> Filter {
+        let is_overdue = |state: &FlowState| matches!(state, FlowState::Late | FlowState::Stuck);
+        Filter {
+            since: self.since.before(now),
+            includes_earlier: false,
+            states: self.states().map(|state| state.to_string()).collect(),
+            anomalous: self.anomalous,
+            event: self.fact.clone(),
+            may_skip_resting: !self.state.is_empty() && self.state.iter().all(is_overdue),
+            covering_events: BTreeSet::new(),
         }
-        Ok(self.by_waits(broker, flows, &seen).await?.into_iter().map(|it| it.timeline).collect())
     }
 
     /// Whether the selection depends on the services' replies. They can change one open state into another.
@@ -205,16 +227,21 @@ impl Selector {
                 .iter()
                 .any(|event| event.qualified_name() == name || display_name(event.qualified_name()) == *name)
         };
-        let may_be = |state: &FlowState| *state == flow.state || state.is_open() && flow.state.is_open();
-        (self.state.is_empty() || self.state.iter().any(may_be))
+        self.states().any(|state| state == flow.state)
             && (!self.anomalous || !flow.anomalies.is_empty())
             && self.fact.as_ref().is_none_or(has)
     }
 
     /// Asks what the open flows wait for, and applies the filters that depend on it.
-    async fn by_waits(&self, broker: &Broker, flows: Vec<Timeline>, seen: &Seen<'_>) -> anyhow::Result<Vec<Selected>> {
+    async fn by_waits(
+        &self,
+        broker: &Broker,
+        flows: Vec<Timeline>,
+        seen: &Seen<'_>,
+        liveness: &mut Liveness,
+    ) -> anyhow::Result<Vec<Selected>> {
         let (open, closed): (Vec<Timeline>, Vec<Timeline>) = flows.into_iter().partition(|flow| flow.state.is_open());
-        let all_waits = seen.waits(broker, &open).await?;
+        let all_waits = seen.waits_with(broker, &open, liveness).await?;
         let mut selected: Vec<Selected> =
             closed.into_iter().map(|timeline| Selected { timeline, waits: None }).collect();
         for (timeline, waits) in open.into_iter().zip(all_waits) {
@@ -249,8 +276,7 @@ impl fmt::Display for Selector {
 }
 
 impl Summary {
-    /// `starters` has the keys of the flows that have started others.
-    fn new(selected: Selected, links: &Links, starters: &HashMap<Uuid, String>, now: Timestamp) -> Self {
+    fn new(selected: Selected, links: &Links, starters: &Starters, now: Timestamp) -> Self {
         let Selected { timeline: flow, waits } = selected;
         let mut events = flow.facts.iter().filter(|event| !event.is_act());
         let started_by = links.starters(flow.flow_id).last().map(|link| link.started_by);

@@ -18,12 +18,12 @@ use serde::Serialize;
 use super::exact::ExactTimeline;
 use super::linked::{self, Elsewhere, Linked};
 use super::name::FlowName;
-use super::read::{self, OTHER_KEYS_SCAN_MAX, Reading};
+use super::read::{self, OTHER_KEYS_SCAN_MAX};
+use super::reading::Reading;
+use super::scan::Window;
+use super::unhandled::DEAD_LETTERS_SHOWN;
 use super::waiting::Seen;
 use super::{act, evidence, sagas, unhandled};
-
-/// The most dead letters, and the most blocked deliveries, that the text of a flow lists.
-const DEAD_LETTERS_SHOWN: usize = 10;
 
 /// The arguments of `flows show`.
 #[derive(Debug, Clone, Args)]
@@ -98,10 +98,13 @@ impl Show {
         let most = if self.all { u64::MAX } else { OTHER_KEYS_SCAN_MAX };
         // The time is taken first, so that a slow reading makes no step late.
         let now = clock::now();
-        let reading = read::around(broker, &kinds, &self.key, most).await?;
+        let reading = read::anywhere(broker, &kinds, &self.key, most).await?;
         let Some(timeline) = reading.timeline(&kinds, now) else {
             return self.without_a_flow(broker, &reading, (declarations, &kinds), format).await;
         };
+        if timeline.kind.is_none() {
+            say_what_has_expired(broker).await?;
+        }
         let timeline = ExactTimeline::new(timeline, reading.bodies.clone(), &declarations.personal_fields);
         let explained = explain(broker, timeline, &reading, (declarations, &kinds), format).await?;
         format.print(&Explained { is_folded: !self.unfold, ..explained })?;
@@ -118,6 +121,7 @@ impl Show {
     ) -> anyhow::Result<Outcome> {
         let hint = if reading.unread.is_some() { " under its own key; --all looks at the other keys too" } else { "" };
         say(format_args!("there is no event of flow {} in the stream{hint}", self.key));
+        say_what_has_expired(broker).await?;
         let (elsewhere, uncounted) = elsewhere(broker, reading, declarations, kinds).await;
         if elsewhere.events().next().is_some() {
             let personal = personal_values(reading, declarations);
@@ -125,6 +129,16 @@ impl Show {
         }
         Ok(Outcome::No)
     }
+}
+
+/// Explains why a flow, or its beginning, may be missing.
+async fn say_what_has_expired(broker: &Broker) -> anyhow::Result<()> {
+    if let Some(time) = Window::of(broker, clock::now()).await?.expired_before {
+        say(format_args!(
+            "the stream has dropped the events before {time}; only an observer that has read them can judge an older flow"
+        ));
+    }
+    Ok(())
 }
 
 /// The events about a flow's key in other flows, and the services whose dead letters of those are unknown.
@@ -150,7 +164,7 @@ async fn explain(
 ) -> anyhow::Result<Explained> {
     let services = &declarations.catalogue.services;
     let started = linked::started_timelines(reading, kinds, clock::now());
-    let seen = Seen::new(kinds, services, &reading.links, reading.as_of, &started);
+    let seen = Seen::new(kinds, services, &reading.links, reading.as_of, &started).with_finished(&reading.finished);
     let (waits, sagas, mut deliveries, (elsewhere, uncounted)) = tokio::join!(
         seen.waits(broker, std::slice::from_ref(&*timeline)),
         sagas::of(broker, &timeline, declarations),
@@ -162,7 +176,9 @@ async fn explain(
     timeline.state = waits.state;
     timeline.finished &= deliveries.failed.is_empty();
     let parts = timeline.parts();
-    let possible = act::possible(&timeline, declarations, waits.scheduled.iter().map(|it| it.event.as_str()), &sagas);
+    unhandled::find_ids(broker, &mut deliveries.failed).await;
+    let scheduled = waits.scheduled.iter().map(|it| it.event.as_str());
+    let possible = [act::redrives(&deliveries), act::possible(&timeline, declarations, scheduled, &sagas)].concat();
     if format == Format::Json {
         // Programs read scheduled events under `expected`. The text has them among the waits.
         timeline.expect_scheduled(waits.scheduled.clone(), clock::now());
@@ -214,6 +230,7 @@ impl fmt::Display for Explained {
         self.elsewhere.write(f, &self.key, &self.personal)?;
         section(f, "warnings", self.deliveries.warnings.iter().cloned())?;
         section(f, "saga state", self.sagas.iter().map(ToString::to_string))?;
+        section(f, "redrives", self.deliveries.redrives.iter().map(|redrive| mask(&redrive.to_string())))?;
         section(f, "dead letters", some_letters(&self.deliveries.failed, mask))?;
         section(f, "blocked deliveries", some_letters(&self.deliveries.blocked, mask))?;
         section(f, "an operator can", self.possible.iter().cloned())?;

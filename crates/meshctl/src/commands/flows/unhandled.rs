@@ -6,17 +6,23 @@ use std::time::Duration;
 
 use cli_base::output::say;
 use client::broker::Broker;
+use client::control::ask_for;
 use client::{dead_letters, services};
 use control::Endpoint;
-use control::dead::Summary;
+use control::dead::{Page, Summary};
+use control::explain::Redrive;
 use flows::Timeline;
 use flows::links::Links;
 use futures_util::future::join_all;
 use serde::Serialize;
+use serde_json::json;
 use uuid::Uuid;
 
 /// A frozen service must not hold up the report that is about to name it.
 const DISCOVERED_WITHIN: Duration = Duration::from_secs(2);
+
+/// The most dead letters, and the most blocked deliveries, that the text of a flow lists.
+pub(super) const DEAD_LETTERS_SHOWN: usize = 10;
 
 /// The parked and dead deliveries of a whole mesh.
 #[derive(Debug, Default)]
@@ -48,6 +54,9 @@ impl Unhandled {
 #[derive(Debug, Serialize)]
 pub(super) struct FailedDelivery {
     pub(super) service: String,
+    /// Its id in that service, once [`find_ids`] has looked it up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) id: Option<i64>,
     pub(super) subscriber: String,
     /// `<domain>.<event>`.
     pub(super) event: String,
@@ -55,6 +64,27 @@ pub(super) struct FailedDelivery {
     pub(super) key: String,
     pub(super) reason: String,
     pub(super) error: String,
+}
+
+/// A redrive in one flow.
+#[derive(Debug, Serialize)]
+pub(super) struct RedrivenDelivery {
+    pub(super) service: String,
+    /// `<domain>.<event>`.
+    pub(super) event: String,
+    #[serde(flatten)]
+    pub(super) redrive: Redrive,
+}
+
+/// Asks for the ids of the dead letters that are shown, which a service's account of its deliveries does not have.
+pub(super) async fn find_ids(broker: &Broker, failed: &mut [FailedDelivery]) {
+    for letter in failed.iter_mut().take(DEAD_LETTERS_SHOWN) {
+        let request = json!({ "filter": { "event_id": letter.event_id, "subscriber": letter.subscriber } });
+        let Ok(page) = ask_for::<Page>(broker, &letter.service, Endpoint::DeadList.name(), &request).await else {
+            return;
+        };
+        letter.id = page.letters.first().map(|found| found.id);
+    }
 }
 
 /// Best effort: flows are reported even when no service answers.
@@ -92,5 +122,17 @@ impl fmt::Display for FailedDelivery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { service, subscriber, event, key, reason, error, .. } = self;
         write!(f, "{service}/{subscriber} failed on {} of {key} ({reason}): {error}", flows::display_name(event))
+    }
+}
+
+impl fmt::Display for RedrivenDelivery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { service, event, redrive: Redrive { subscriber, attempts, error, outcome, at, who, because, .. } } =
+            self;
+        write!(f, "{service}/{subscriber} on {}, by {who} at {at} ({because}): {outcome}", flows::display_name(event))?;
+        match (attempts, error) {
+            (Some(attempt), Some(error)) => write!(f, "; attempt {attempt} had failed: {error}"),
+            _ => Ok(()),
+        }
     }
 }

@@ -23,6 +23,8 @@ pub(super) struct Target {
     pub(super) key: Option<String>,
     /// The keys of its first events.
     pub(super) keys: BTreeSet<String>,
+    /// By key, the occurrence ids and types of those events.
+    pub(super) events: HashMap<String, Vec<(Uuid, String)>>,
     /// Its first event that has a context.
     pub(super) with_context: Option<Metadata>,
 }
@@ -30,13 +32,22 @@ pub(super) struct Target {
 impl Target {
     fn new(flow_id: Uuid, rows: &[Row]) -> Self {
         let events: Vec<Metadata> = rows.iter().filter_map(Row::metadata).collect();
+        let mut by_key: HashMap<_, Vec<_>> = HashMap::new();
+        for event in &events {
+            by_key.entry(event.key.clone()).or_default().push((event.occurrence(), event.event_type.to_string()));
+        }
         Self {
             flow_id,
+            events: by_key,
             kind: None,
             key: events.iter().map(|event| &event.key).find(|key| ids::flow(key) == flow_id).cloned(),
             keys: events.iter().map(|event| event.key.clone()).collect(),
             with_context: events.into_iter().find(|event| FlowContext::of(event) != FlowContext::new()),
         }
+    }
+
+    pub(super) fn events_about(&self, key: &str) -> &[(Uuid, String)] {
+        self.events.get(key).map_or(&[], Vec::as_slice)
     }
 
     /// Its key, or else its id.

@@ -7,11 +7,14 @@ use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::{Progress, table};
 use client::broker::{Broker, RequestError};
 use client::control::ask_for;
-use control::Extension;
+use client::declarations::Declarations;
 use control::act::{APPLIES_AT_ONCE, Action, Applied, ApplyRequest, Choices, ListRequest, Preview};
-use flows::acts;
+use control::holdup::{Holdups, HoldupsRequest};
+use control::{Endpoint, Extension};
+use flows::{Outlooks, acts};
 use futures_util::future::{join_all, try_join_all};
 use jsonschema::Validator;
+use mesh::patience;
 use replay::personal::Scope;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -61,6 +64,8 @@ impl Batch {
             outcome: Status::WouldApply,
             detail: None,
             remarks,
+            waits: Vec::new(),
+            earlier: flow.events_about(key),
             data: None,
             correction: None,
             act: None,
@@ -79,12 +84,15 @@ impl Batch {
     ///
     /// # Errors
     /// Unreachable when the service does not answer. An act that it refuses is no error.
-    pub(super) async fn preview(&mut self, broker: &Broker, personal_fields: &BTreeSet<String>) -> anyhow::Result<()> {
+    pub(super) async fn preview(&mut self, broker: &Broker, declarations: &Declarations) -> anyhow::Result<()> {
+        let personal_fields = &declarations.personal_fields;
+        let kinds = declarations.kinds();
+        let outlooks = Outlooks::new(&kinds);
         let contract = self.contract.as_ref();
         let mut progress = Progress::new("previewing", self.acts.len() as u64);
         for (entries, done) in self.acts.chunks_mut(APPLIES_AT_ONCE).zip((0..).step_by(APPLIES_AT_ONCE)) {
             progress.at(done);
-            let previews = entries.iter_mut().map(|entry| preview(broker, entry, contract, personal_fields));
+            let previews = entries.iter_mut().map(|entry| preview(broker, entry, contract, &outlooks, personal_fields));
             try_join_all(previews).await?;
         }
         self.acts.sort_by_key(|entry| entry.outcome);
@@ -140,12 +148,15 @@ async fn preview(
     broker: &Broker,
     entry: &mut Entry,
     contract: Option<&Validator>,
+    outlooks: &Outlooks<'_>,
     personal_fields: &BTreeSet<String>,
 ) -> anyhow::Result<()> {
     let Some(act) = &entry.act else { return Ok(()) };
     let refusal = match ask_for::<Preview>(broker, &entry.service, Extension::ActPreview.name(), &json!(act)).await {
         Ok(preview) => {
-            entry.previewed(&preview, personal_fields);
+            let ask = |service, request| holdups(broker, service, request);
+            let outlook = outlooks.of(&act.action, &preview, &entry.earlier, ask).await;
+            entry.previewed(&preview, outlook, personal_fields);
             contract.and_then(|contract| violation(contract, &preview))
         }
         Err(RequestError::Api { code: 400..500, description }) => Some(description),
@@ -155,6 +166,12 @@ async fn preview(
         entry.settle(Status::Refused, Some(&why));
     }
     Ok(())
+}
+
+async fn holdups(broker: &Broker, service: String, request: HoldupsRequest) -> Option<Holdups> {
+    let request = json!(request);
+    let reply = ask_for(broker, &service, Endpoint::Explain.name(), &request);
+    tokio::time::timeout(patience::limit(Outlooks::TIMEOUT), reply).await.ok()?.ok()
 }
 
 fn violation(contract: &Validator, preview: &Preview) -> Option<String> {
@@ -200,9 +217,9 @@ impl fmt::Display for Batch {
         }
         f.write_str(&table("", self.acts.iter().flat_map(Entry::rows)))?;
         if self.acts.len() > 1 {
-            let mut counts: BTreeMap<Status, usize> = BTreeMap::new();
-            self.acts.iter().for_each(|entry| *counts.entry(entry.outcome).or_default() += 1);
-            let counts = Vec::from_iter(counts.into_iter().map(|(status, count)| format!("{count} {status}")));
+            let mut counts: BTreeMap<(Status, &str), usize> = BTreeMap::new();
+            self.acts.iter().for_each(|entry| *counts.entry((entry.outcome, entry.label())).or_default() += 1);
+            let counts = Vec::from_iter(counts.into_iter().map(|((_, label), count)| format!("{count} {label}")));
             writeln!(f, "\n{}", counts.join(", "))?;
         }
         Ok(())

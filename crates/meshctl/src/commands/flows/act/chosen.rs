@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use cli_base::clock;
 use cli_base::outcome::Failure;
 use cli_base::output::say;
 use client::broker::Broker;
@@ -15,6 +16,7 @@ use replay::StoredEvent;
 use replay::personal::PersonalValues;
 use uuid::Uuid;
 
+use crate::commands::flows::index::Index;
 use crate::commands::flows::list::Selector;
 use crate::commands::flows::name::FlowName;
 use crate::commands::flows::read;
@@ -61,7 +63,8 @@ impl Which {
             return Err(Failure::usage("--key takes one flow"));
         }
         if self.is_by_filter() {
-            let mut timelines = self.selector.flows_of(broker, declarations).await?;
+            let index = Index::open(broker).await;
+            let mut timelines = self.selector.flows(broker, index.as_ref(), declarations, |flow| flow).await?;
             timelines.sort_by_key(|timeline| timeline.started_at);
             say(format_args!("flows selected by {}: {}", self.selector, timelines.len()));
             let chosen = stream::iter(timelines).map(|timeline| Chosen::of(broker, timeline, declarations));
@@ -78,8 +81,9 @@ impl Which {
 
 impl Chosen {
     pub(super) async fn named(broker: &Broker, name: &FlowName, declarations: &Declarations) -> anyhow::Result<Self> {
-        match read::find(broker, name, declarations).await? {
-            Some(found) => Self::of(broker, found.timeline, declarations).await,
+        let kinds = declarations.kinds();
+        match read::anywhere(broker, &kinds, name, read::OTHER_KEYS_SCAN_MAX).await?.timeline(&kinds, clock::now()) {
+            Some(timeline) => Self::of(broker, timeline, declarations).await,
             None => Ok(Self {
                 flow_id: name.id(),
                 name: name.to_string(),
@@ -119,6 +123,12 @@ impl Chosen {
     /// Whether one of its events is about this key.
     pub(super) fn has_event_about(&self, key: &str) -> bool {
         self.timeline.iter().flat_map(|timeline| &timeline.facts).any(|event| event.key == key)
+    }
+
+    /// The occurrence ids and types of its events about this key.
+    pub(super) fn events_about(&self, key: &str) -> Vec<(Uuid, String)> {
+        let events = self.timeline.iter().flat_map(|timeline| &timeline.facts).filter(|event| event.key == key);
+        events.map(|event| (event.occurrence_id, event.event_type.clone())).collect()
     }
 
     /// Whether the stream has the record of this act.

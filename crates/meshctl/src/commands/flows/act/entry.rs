@@ -1,11 +1,10 @@
 //! One act in a preview or a report, with its personal values masked.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use control::act::{Act, Action, Applied, Preview};
 use envelope::json::Json;
-use flows::acts;
+use flows::{Outlook, acts};
 use replay::personal::{PersonalValues, Scope};
 use serde::Serialize;
 use uuid::Uuid;
@@ -45,6 +44,12 @@ pub(super) struct Entry {
     /// The consequences that the preview has shown.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) remarks: Vec<String>,
+    /// The waits of its event, as the preview has found them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) waits: Vec<String>,
+    /// The occurrence ids and types of the flow's events about its key.
+    #[serde(skip)]
+    pub(super) earlier: Vec<(Uuid, String)>,
     /// The body of the event to publish.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) data: Option<Json>,
@@ -67,13 +72,15 @@ pub(super) struct Correction {
 
 impl Entry {
     /// Takes in the service's preview. A correction is bound to the state that the preview has.
-    pub(super) fn previewed(&mut self, preview: &Preview, personal_fields: &BTreeSet<String>) {
+    pub(super) fn previewed(&mut self, preview: &Preview, outlook: Outlook, personal_fields: &BTreeSet<String>) {
         let Some(act) = &mut self.act else { return };
         if let (Action::Correct { revision, .. }, Some(state)) = (&mut act.action, &preview.state) {
             revision.get_or_insert_with(|| state.revision.clone());
         }
         self.what = acts::wish(&act.action, preview);
         self.remarks.extend(acts::remarks(preview));
+        self.remarks.extend(outlook.remarks);
+        self.waits = outlook.waits;
 
         let body = preview.events.last().map(|event| &event.body);
         let states = preview.state.iter().flat_map(|state| [&state.before, &state.after]);
@@ -114,6 +121,9 @@ impl Entry {
         }
         let mut flow = self.flow.clone();
         let mut below = Vec::from_iter(self.detail.clone());
+        if matches!(self.outcome, Status::WouldApply | Status::Applied) {
+            below.extend(self.waits.iter().cloned());
+        }
         if self.outcome == Status::WouldApply {
             flow.extend(self.finished.then_some(" (finished)"));
             what.extend(self.data.as_ref().map(|data| format!(" {data}")));
@@ -124,19 +134,20 @@ impl Entry {
             below.extend(self.remarks.iter().cloned());
         }
         let below = below.into_iter().map(|line| [String::new(), String::new(), format!("  {line}")]);
-        std::iter::once([flow, self.outcome.to_string(), what]).chain(below).collect()
+        std::iter::once([flow, self.label().to_owned(), what]).chain(below).collect()
     }
-}
 
-impl fmt::Display for Status {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::WouldApply => "to apply",
-            Self::Applied => "applied",
-            Self::AlreadyApplied => "already applied",
-            Self::Refused => "refused",
-            Self::NotSent => "not sent",
-            Self::Unknown => "unknown",
-        })
+    /// Its outcome in words. An act whose event waits is committed, but has not taken effect.
+    pub(super) fn label(&self) -> &'static str {
+        match self.outcome {
+            Status::WouldApply if !self.waits.is_empty() => "to queue",
+            Status::WouldApply => "to apply",
+            Status::Applied if !self.waits.is_empty() => "queued",
+            Status::Applied => "applied",
+            Status::AlreadyApplied => "already applied",
+            Status::Refused => "refused",
+            Status::NotSent => "not sent",
+            Status::Unknown => "unknown",
+        }
     }
 }

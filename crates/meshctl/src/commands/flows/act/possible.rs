@@ -4,9 +4,21 @@ use std::collections::BTreeSet;
 
 use client::declarations::Declarations;
 use contracts::Roles;
-use flows::Timeline;
+use flows::{Blocker, Timeline};
 
+use crate::commands::flows::evidence::Deliveries;
 use crate::commands::flows::sagas::ShownSaga;
+use crate::commands::flows::unhandled::DEAD_LETTERS_SHOWN;
+
+/// One command line for each of a flow's first dead letters, and for those of other flows that block its keys.
+pub(in crate::commands::flows) fn redrives(deliveries: &Deliveries) -> Vec<String> {
+    let own = deliveries.failed.iter().filter_map(|failed| Some((&failed.service, failed.id?)));
+    let blocked = deliveries.blocked.iter().filter(|it| it.blocked.blocker.why == Blocker::DEAD);
+    let blocking = blocked.filter_map(|it| Some((&it.service, it.blocked.blocker.id?)));
+    let letters = BTreeSet::from_iter(own.chain(blocking).filter(|(service, _)| is_plain(service)));
+    let command = |(service, id)| format!("meshctl dead redrive {service}/{id} --because TEXT");
+    letters.into_iter().take(DEAD_LETTERS_SHOWN).map(command).collect()
+}
 
 /// One command line for each act that fits the flow. `scheduled` has its scheduled events, as `<domain>.<event>`.
 pub(in crate::commands::flows) fn possible<'a>(

@@ -85,6 +85,16 @@ pub(crate) async fn a_failure_after_a_write_leaves_nothing(probe: &Probe, replic
     }
 }
 
+/// Continues with the dead letters of those failures.
+pub(crate) async fn a_dead_letter_shows_the_stack_of_its_handler(probe: &Probe) {
+    for key in ["throw", "reject"] {
+        let id = probe.value(&format!("select id from mesh.dead_letter where partition_key = '{key}'")).await;
+        let shown = probe.project.expect(0, &format!("dead show probe/{id}")).await.out;
+        let mut stack = shown.lines().skip_while(|line| *line != "stack of the last attempt:");
+        assert!(stack.any(|frame| frame.contains("main.py:") || frame.contains("at doWork")), "{shown}");
+    }
+}
+
 /// Publishes twelve events in one commit, of which the sixth is handled as `how` says. Returns the prefix of their keys, once the sixth
 /// has come in a list and, if it is sound, a batch has committed. Timing decides what the sidecar puts together, and a stall ends
 /// a batch, so that may take several rounds.

@@ -35,6 +35,7 @@ pub(crate) async fn keeps_every_guarantee(probe: &Probe, replica: &mut Replica) 
     requests::a_wait_that_runs_out_gets_the_usual_reply(probe, replica).await;
     deliveries::a_duplicate_has_no_effect(probe, replica).await;
     deliveries::a_failure_after_a_write_leaves_nothing(probe, replica).await;
+    deliveries::a_dead_letter_shows_the_stack_of_its_handler(probe).await;
     handlers::a_branch_cannot_write_after_its_handler(probe, replica).await;
     handlers::a_wrong_query_becomes_a_dead_letter(probe, replica).await;
     handlers::a_saga_is_read_in_the_transaction(probe, replica).await;
@@ -43,6 +44,7 @@ pub(crate) async fn keeps_every_guarantee(probe: &Probe, replica: &mut Replica) 
     orders::a_join_completes(probe, replica).await;
     loans::a_webhook_continues_the_flow_and_finds_its_saga(probe, replica).await;
     loans::a_result_or_a_step_commits_with_its_rows_or_not_at_all(probe, replica).await;
+    loans::a_call_that_gave_up_is_not_made_by_a_redrive(probe, replica).await;
     deliveries::only_signed_requests_are_served(replica).await;
     repairs::a_rehearsal_commits_nothing_and_a_redrive_once(probe).await;
     repairs::both_versions_are_read_and_rebuilt(probe, replica).await;

@@ -7,7 +7,7 @@ use super::{PG, PSYCOPG};
 use crate::any_project::sidecar::suite::bursts::Burst;
 use crate::any_project::sidecar::suite::orders::{CANCELLED, COMPLETED, begin, expire, finish, phone};
 use crate::any_project::sidecar::suite::probe::{Probe, Replica};
-use crate::any_project::sidecar::{PATIENCE, until_printed};
+use crate::any_project::sidecar::{PATIENCE, execute, until_printed};
 use crate::observer::rig;
 use crate::printed::json_in;
 
@@ -34,6 +34,37 @@ async fn the_tools_name_the_delivery_that_blocks_a_key(probe: &Probe, replica: &
     let flow = envelope::ids::flow("held");
     api.until(&format!("flows/{flow}"), |flow| flow["blocked"][0]["blocker"]["event_id"] == event).await;
     api.until_text(&format!("/flows/{flow}"), &[&format!("do-work (probe/{id})</a>"), "which is dead"]).await;
+
+    assert!(text.contains(&format!("an operator can:\n  meshctl dead redrive probe/{id} --because")), "{text}");
+    api.until_text(&format!("/dead/probe/{id}"), &["Stack of the last attempt", "at doWork"]).await;
+    let summary = api.until("summary", |summary| summary["services"].to_string().contains(r#""parked":1"#)).await;
+    assert_eq!(summary["dead_letters"], 1, "the parked delivery is none");
+    assert!(!api.text("/").await.contains("Nothing is overdue"));
+    until_printed(&probe.project, "flows list", ", 1 dead letter").await;
+}
+
+/// Continues with the blocked key `held`.
+async fn an_act_is_queued_behind_the_dead_letter_until_its_redrive(probe: &Probe, api: &rig::Api) {
+    const WAITS: &str = "its effect in probe will wait behind do-work";
+    let publish = r#"flows publish ParcelWeighed held --data {"grams":2000} --because INC-1 --yes"#;
+    let printed = probe.project.expect(0, publish).await;
+    assert!(printed.err.contains(WAITS) && printed.out.contains(WAITS), "{printed:?}");
+    assert!(printed.out.contains("queued") && !printed.out.contains("applied"), "{printed:?}");
+
+    let act =
+        json!({ "flow": "held", "action": "publish", "event": "probe.parcel_weighed", "body": r#"{"grams":3000}"# });
+    let path = format!("acts/{}", api.post("acts", &act).await.1["id"].as_str().unwrap());
+    api.until_text(&format!("/{path}"), &["Preview", WAITS]).await;
+    api.post(&path, &json!({ "reason": "INC-1" })).await;
+    api.until_text(&format!("/{path}"), &["Queued", WAITS]).await;
+
+    execute(&probe.pool, "insert into probe_row (kind, key, note) values ('fixed', 'held', 'yes')").await;
+    probe.project.expect(0, "dead redrive --service probe --key held --who ann --because INC-2 --yes").await;
+    until_printed(&probe.project, "flows show held", "(INC-2): redriven; attempt 1 had failed").await;
+    api.until_text("/flows/held", &["by ann, because: INC-2", "after 1 failed attempt", "the probe refuses"]).await;
+    let flow = api.viewer().until("flows/held", |flow| flow["redrives"][0]["subscriber"] == "do-work").await;
+    assert!(flow["redrives"][0]["who"].is_null(), "{flow}");
+    assert!(flow["redrives"][1].is_null(), "the deliveries behind it had not failed: {flow}");
 }
 
 #[tokio::test]
@@ -73,6 +104,7 @@ async fn a_saga_shows_in_the_tools_meets_its_deadline_and_is_erased() {
     assert_eq!([copies("late").await, copies("other").await], ["(f,f,f)", "(t,t,t)"]);
     probe.project.expect(1, "flows show late").await;
     the_tools_name_the_delivery_that_blocks_a_key(&probe, &replica, &api).await;
+    an_act_is_queued_behind_the_dead_letter_until_its_redrive(&probe, &api).await;
     each_cron_run_is_published_once(&probe).await;
 }
 
