@@ -10,12 +10,15 @@ use crate::function::{Arguments, Function, Usage, future, inside, locals, shared
 pub(crate) const USAGE: Usage = Usage {
     kind: "an outside call",
     example: r#"#[call("charge-card", publishes![CardCharged], record = note_charge)]"#,
-    options: &["record", "policy", "concurrency", "rate_limit", "fairness"],
+    options: &["record", "give_up", "give_up_after", "policy", "concurrency", "rate_limit", "fairness"],
     signature: "async fn charge_card(call: Call, event: &TripRequested) -> Result<Charge, Failure>",
 };
 
 const NO_RECORD: &str = "an outside call has to record its result: add `record = FUNCTION`, with \
                          `async fn note_charge(tx: &mut Tx, event: TripRequested, charge: Charge) -> Result<Handled, Failure>`";
+
+const NO_GIVE_UP: &str = "`give_up_after` needs a function to run: add `give_up = FUNCTION`, with \
+                          `async fn abandon(tx: &mut Tx, event: TripRequested, gave_up: GaveUp) -> Result<Handled, Failure>`";
 
 pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<TokenStream> {
     let (arguments, function) = (Arguments::parse(arguments, &USAGE)?, Function::parse(function, &USAGE)?);
@@ -41,12 +44,14 @@ pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<To
     });
     let failure = quote!(::mesh::Failure);
     let (called, handled) = (future(output_type, &failure), future(quote!(::mesh::Handled), &failure));
+    let give_up = give_up(&arguments, &handled)?;
     let items = quote! {
         type Event = #event_type;
         type Output = #output_type;
         #declaration
         #pacing
         #concurrency
+        #give_up
 
         fn call(&self, #attempt: ::mesh::Call, #received: &::mesh::Received<#event_type>) -> #called {
             #call
@@ -57,4 +62,31 @@ pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<To
         }
     };
     Ok(function.implement(&quote!(::mesh::CallSubscriber), &items))
+}
+
+/// The trait items of a call that can give up. `handled` is the return type of its function.
+fn give_up(arguments: &Arguments, handled: &TokenStream) -> Result<TokenStream> {
+    let [tx, received, gave_up] = locals(["tx", "received", "gave_up"]);
+    let input = quote!(::mesh::derived::FromReceived::from_received(#received));
+    let function = arguments.item("give_up", |function| {
+        let call = quote_spanned!(function.span()=> #function(#tx, #input, #gave_up));
+        quote! {
+            const GIVES_UP: bool = true;
+
+            fn give_up(&self, #tx: &mut ::mesh::Tx, #received: ::mesh::Received<Self::Event>, #gave_up: ::mesh::GaveUp) -> #handled {
+                #call
+            }
+        }
+    });
+    let limit = arguments.item("give_up_after", |limit| {
+        quote! {
+            fn give_up_after(&self) -> ::core::option::Option<::core::time::Duration> {
+                (#limit).into()
+            }
+        }
+    });
+    if function.is_none() && limit.is_some() {
+        return Err(Error::new(Span::call_site(), NO_GIVE_UP));
+    }
+    Ok(quote!(#function #limit))
 }

@@ -1,12 +1,12 @@
 //! The results that the outside calls of subscribers can get: those in the captures, and those in `explore.json`. No I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cli_base::outcome::Failure;
 use contracts::Roles;
 use envelope::json::Json;
 use project::Project;
-use replay::{Flow, Services, StoredEvent, state};
+use replay::{Flow, Services, StoredEvent, give_up, state};
 use sandbox::rows::leaves;
 use serde_json::{Value, json};
 
@@ -15,10 +15,12 @@ use crate::settings::FILE;
 
 /// How the error of a delivery begins whose result does not fit its subscriber's type.
 const UNREADABLE: &str = "the stored result of the call cannot be read";
-/// The endings of the names of fields whose numbers only tell one call from another.
-const NUMBERED: [&str; 4] = ["id", "ref", "reference", "number"];
-/// The endings of the names of fields whose texts mean something, even if they have digits.
-const CODED: [&str; 4] = ["code", "status", "reason", "type"];
+/// The last error of a call that gives up, unless a capture has one.
+const OUTAGE: &str = "the other system does not answer";
+/// A text of up to this length, such as `E51`, is a code and no id.
+const CODE_CHARS_MAX: usize = 3;
+/// A field with more different numbers than this may hold ids. With fewer, trying them all costs little.
+const NUMBERS_MAX: usize = 8;
 
 /// Results by `<service>/<subscriber>`.
 #[derive(Default)]
@@ -26,6 +28,8 @@ pub(crate) struct Calls {
     /// Each with the event for which it was got.
     captured: BTreeMap<String, Vec<(StoredEvent, Json)>>,
     listed: BTreeMap<String, Vec<Json>>,
+    /// The keys of the captured flows.
+    flow_keys: BTreeSet<String>,
 }
 
 impl Calls {
@@ -35,6 +39,7 @@ impl Calls {
 
     /// Adds the results of a captured flow. A call that was rejected has none: it is one that keeps failing.
     pub(crate) fn add(&mut self, flow: &Flow) {
+        self.flow_keys.extend(flow.events.first().map(|event| event.metadata().key.clone()));
         for service in flow.states.keys() {
             for call in flow.sections(service).calls {
                 let event = flow.events.iter().find(|event| call["mesh.event"] == json!(event.occurrence()));
@@ -42,14 +47,18 @@ impl Calls {
                     (event, call["mesh.subscriber"].as_str(), call.get("mesh.result"))
                 {
                     let results = self.captured.entry(format!("{service}/{name}")).or_default();
-                    results.push((event.clone(), state::to_json(result)));
+                    let result = state::to_json(result);
+                    // Several files may have the same call, whose id would then seem to repeat.
+                    if !results.iter().any(|(other, known)| other.id() == event.id() && *known == result) {
+                        results.push((event.clone(), result));
+                    }
                 }
             }
         }
     }
 
     /// The results for a delivery in `flow`, its own captured one first. Of those that differ only in ids, one stands for all.
-    pub(crate) fn results(&self, flow: &Flow, task: &Task) -> Vec<Value> {
+    pub(crate) fn results(&self, flow: &Flow, task: &Task, can_give_up: bool) -> Vec<Value> {
         let (name, event) = (format!("{}/{}", task.service, task.name), &task.events[0]);
         let mut captured = Vec::from_iter(self.captured.get(&name).into_iter().flatten());
         captured.sort_by_key(|(other, _)| {
@@ -63,18 +72,44 @@ impl Calls {
             )
         });
         let (mut results, mut shapes) = (Vec::new(), Vec::new());
-        for result in captured.into_iter().map(|(other, result)| translated(result, other, event)) {
-            if !shapes.contains(&shape(&result)) {
-                shapes.push(shape(&result));
-                results.push(state::from_json(&result));
+        let captured = Vec::from_iter(captured.into_iter().map(|(other, result)| translated(result, other, event)));
+        for (result, shape) in captured.iter().zip(without_ids(&captured)) {
+            if !shapes.contains(&shape) {
+                shapes.push(shape);
+                results.push(state::from_json(result));
             }
         }
-        for result in self.listed.get(&name).into_iter().flatten().map(state::from_json) {
+        for result in self.listed.get(&name).into_iter().flatten().map(|listed| self.fitted(listed, event)) {
             if !results.contains(&result) {
                 results.push(result);
             }
         }
+        if !can_give_up {
+            results.retain(|result| !is_give_up(result));
+        } else if !results.iter().any(is_give_up) {
+            results.push(give_up::result(OUTAGE));
+        }
         results
+    }
+
+    /// A listed result, which was written for one flow, with the keys of the flow of `event`.
+    fn fitted(&self, listed: &Json, event: &StoredEvent) -> Value {
+        let key = &event.metadata().key;
+        let mut result = listed.clone();
+        let changes = key_changes(listed, event);
+        rewrite(&mut result, "", &mut |field, value| {
+            let is_key = |KeyChange { field: name, old, .. }: &&KeyChange| {
+                key_text(value) == *old && (value.as_str().is_some() || field == name)
+            };
+            let is_flow_key = |text: &str| self.flow_keys.contains(text);
+            match (changes.iter().find(is_key), value.as_str()) {
+                (Some(change), Some(_)) => *value = Json::String(key_text(&change.new)),
+                (Some(change), None) => *value = change.new.clone(),
+                (None, Some(text)) if is_flow_key(text) && is_flow_key(key) => *value = Json::String(key.clone()),
+                (None, _) => {}
+            }
+        });
+        state::from_json(&result)
     }
 
     pub(crate) fn refuse_unknown(&self, services: &Services) -> anyhow::Result<()> {
@@ -102,7 +137,8 @@ impl Calls {
     /// Refuses a listed result that is not of its subscriber's type.
     pub(crate) fn refuse_unreadable(&self, task: &Task, ran: &Ran) -> anyhow::Result<()> {
         let name = format!("{}/{}", task.service, task.name);
-        let listed = self.listed.get(&name).into_iter().flatten().find(|it| Some(state::from_json(it)) == task.call);
+        let listed =
+            self.listed.get(&name).into_iter().flatten().find(|it| Some(self.fitted(it, &task.events[0])) == task.call);
         match listed.zip(ran.error.as_ref().and_then(|error| error.split_once(UNREADABLE))) {
             Some((result, (_, why))) => {
                 Err(Failure::usage(format!("{FILE}: {name} cannot read the result {result}{why}")))
@@ -110,6 +146,40 @@ impl Calls {
             None => Ok(()),
         }
     }
+}
+
+/// Whether a result stands for a call that gives up.
+pub(crate) fn is_give_up(result: &Value) -> bool {
+    give_up::error_in(&result.to_string()).is_some()
+}
+
+/// The key of an event in a listed answer, and the value that replaces it.
+struct KeyChange {
+    /// The field of the body that holds it.
+    field: String,
+    old: String,
+    new: Json,
+}
+
+/// Each event of a listed answer takes its key from the same field of `cause`. Without such a field, the first event takes the key
+/// of `cause`, unless it starts a flow.
+fn key_changes(answer: &Json, cause: &StoredEvent) -> Vec<KeyChange> {
+    let Some(Json::Array(effects)) = answer.get("effects") else { return Vec::new() };
+    let body = Json::parse(&cause.raw().body).unwrap_or_default();
+    let own_key = body.fields().iter().map(|(_, value)| value).find(|value| key_text(value) == cause.metadata().key);
+    let change = |(index, effect): (usize, &Json)| {
+        let old = effect.get("key")?.as_str()?;
+        let (field, _) = effect.get("data")?.fields().iter().find(|(_, value)| key_text(value) == old)?;
+        let follows_cause = index == 0 && effect.get("starts_flow") != Some(&Json::Bool(true));
+        let new = body.get(field).or(own_key.filter(|_| follows_cause))?;
+        Some(KeyChange { field: field.clone(), old: old.to_owned(), new: new.clone() })
+    };
+    effects.iter().enumerate().filter_map(change).collect()
+}
+
+/// A string or a number as a key spells it.
+fn key_text(value: &Json) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 /// A library stores the result of a call as `{"result": VALUE}`, or as `{"effects": […]}` if the call publishes. Its project may list
@@ -162,20 +232,29 @@ fn translated(result: &Json, from: &StoredEvent, to: &StoredEvent) -> Json {
     result
 }
 
-/// A result without its ids and times.
-fn shape(result: &Json) -> Json {
-    let mut shape = result.clone();
-    rewrite(&mut shape, "", &mut |field, value| {
-        let is_one_of = |endings: &[&str]| endings.iter().any(|ending| field.to_lowercase().ends_with(ending));
-        let is_id = match value.as_str() {
-            Some(text) => text.contains(|it: char| it.is_ascii_digit()) && !is_one_of(&CODED),
-            None => is_one_of(&NUMBERED),
-        };
-        if is_id {
-            *value = Json::String("0".to_owned());
-        }
-    });
-    shape
+/// The results of one subscriber's calls, without their ids and times. A value that two calls have returned is neither.
+fn without_ids(results: &[Json]) -> Vec<Json> {
+    let mut shapes = results.to_vec();
+    // For each field and each of its values, the results that have it.
+    let mut seen: BTreeMap<String, BTreeMap<String, BTreeSet<usize>>> = BTreeMap::new();
+    for (index, shape) in shapes.iter_mut().enumerate() {
+        rewrite(shape, "", &mut |field, value| {
+            seen.entry(field.to_owned()).or_default().entry(value.to_string()).or_default().insert(index);
+        });
+    }
+    for shape in &mut shapes {
+        rewrite(shape, "", &mut |field, value| {
+            let values = &seen[field];
+            let may_be_id = match value.as_str() {
+                Some(text) => text.chars().count() > CODE_CHARS_MAX && text.contains(|it: char| it.is_ascii_digit()),
+                None => values.len() > NUMBERS_MAX,
+            };
+            if may_be_id && values[&value.to_string()].len() == 1 {
+                *value = Json::String("0".to_owned());
+            }
+        });
+    }
+    shapes
 }
 
 #[cfg(test)]
@@ -204,6 +283,20 @@ mod tests {
         let task = Task { service, name, is_delivery: true, events, call: None, record: None };
         let declined = |code: &str| json!({ "declined": { "order": "b", "cents": 7, "code": code } });
         let expected = [json!({ "paid": "ch_2" }), declined("E51"), declined("E05"), Value::Null];
-        assert_eq!(calls.results(&Flow::default(), &task), expected);
+        assert_eq!(calls.results(&Flow::default(), &task, false), expected);
+        assert_eq!(calls.results(&Flow::default(), &task, true)[4..], [give_up::result(OUTAGE)]);
+    }
+
+    #[test]
+    fn a_listed_answer_takes_the_keys_of_its_event() {
+        let cause = sample(1, "shop.cancelled", "b", r#"{"order":"b","payment":7}"#);
+        let answer = |order: &str, payment: u32| {
+            json!({ "effects": [
+                { "key": order, "data": { "of": order } },
+                { "key": payment.to_string(), "revision": 1, "data": { "payment": payment } },
+                { "key": "ledger", "data": { "book": "ledger" } },
+            ] })
+        };
+        assert_eq!(Calls::default().fitted(&state::to_json(&answer("a", 1)), &cause), answer("b", 7));
     }
 }

@@ -48,6 +48,8 @@ pub(crate) struct Outcomes {
     pub(crate) all: Vec<Rc<Outcome>>,
     pub(crate) calls_outside: bool,
     pub(crate) declined: Option<String>,
+    /// Its outcome, if it counts as declined only because it published nothing.
+    pub(crate) silent: Option<Rc<Outcome>>,
 }
 
 pub(crate) struct Executor<'a> {
@@ -58,8 +60,8 @@ pub(crate) struct Executor<'a> {
     captured: &'a Flow,
     known: HashMap<(usize, String, Vec<usize>), usize>,
     outcomes: HashMap<(usize, Action), Rc<Outcomes>>,
-    /// The subscribers that call outside, by service and name.
-    callers: HashSet<(String, String)>,
+    /// The subscribers that call outside, by service and name, each with whether it can give up.
+    callers: HashMap<(String, String), bool>,
     /// The subscribers that have had a duplicate.
     duplicated: HashSet<usize>,
 }
@@ -86,19 +88,25 @@ impl<'a> Executor<'a> {
         let (task, mut outcomes) = (self.task(step), Outcomes::default());
         let (from, earlier) = self.before(content, step).await?;
         let caller = (task.service.clone(), task.name.clone());
-        if !self.callers.contains(&caller) {
+        if !self.callers.contains_key(&caller) {
             match self.runner.run(&from, &task).await? {
                 Ok(ran) => {
                     self.calls.refuse_unused(&task, &ran)?;
                     outcomes.all.push(self.outcome((&from, &earlier), step, task.clone(), ran).await?);
                 }
                 Err(Refusal::Declined(why)) => outcomes.declined = Some(why),
-                Err(Refusal::NoCallResult) => drop(self.callers.insert(caller.clone())),
+                Err(Refusal::Silent(ran)) => {
+                    outcomes.declined = Some("it published nothing".to_owned());
+                    outcomes.silent = Some(self.outcome((&from, &earlier), step, task.clone(), *ran).await?);
+                }
+                Err(Refusal::NoCallResult { can_give_up }) => drop(self.callers.insert(caller.clone(), can_give_up)),
             }
         }
-        outcomes.calls_outside = self.callers.contains(&caller);
-        let results: Vec<Value> =
-            if outcomes.calls_outside { self.calls.results(self.captured, &task) } else { Vec::new() };
+        outcomes.calls_outside = self.callers.contains_key(&caller);
+        let results: Vec<Value> = match self.callers.get(&caller) {
+            Some(can_give_up) => self.calls.results(self.captured, &task, *can_give_up),
+            None => Vec::new(),
+        };
         for result in results {
             let task = Task { call: Some(result), ..task.clone() };
             if let Ok(ran) = self.runner.run(&from, &task).await? {

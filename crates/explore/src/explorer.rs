@@ -1,8 +1,13 @@
 //! One flow as a [`System`] for the search. Its state is one state of each service, and the deliveries that are not made yet.
 
+mod columns;
+mod deadlines;
+mod early;
 mod ends;
 mod outcomes;
 mod plans;
+mod rerun;
+mod probes;
 mod standstills;
 mod waits;
 
@@ -11,20 +16,22 @@ use std::rc::Rc;
 
 use replay::Flow;
 
+use crate::calls::is_give_up;
 use crate::checks::Checks;
 use crate::database::Snapshot;
 use crate::events::Ids;
 use crate::executor::{Executor, Outcome};
 use crate::interleaving::{Interleaving, Trace};
 use crate::precedence::StreamOrder;
-use crate::rows::Values;
+use crate::rows::{Tables, Values};
 use crate::runner::{Runner, Snapshots};
 use crate::search::{Choice, Kind, System, Taken, Verdict};
 use crate::sequence::Dependencies;
 use crate::steps::{Action, History, Step, Steps};
+use columns::Columns;
 pub(crate) use ends::{End, Reached};
-use outcomes::Tables;
 pub(crate) use plans::{Plan, Planned, Plans};
+pub(crate) use rerun::run_as_planned;
 pub(crate) use standstills::Standstills;
 
 /// The bounds of a search.
@@ -88,12 +95,15 @@ pub(crate) struct Explorer<'a> {
     states: Vec<ServiceState>,
     numbers: HashMap<ServiceState, usize>,
     transitions: BTreeMap<(usize, Step), Vec<Transition>>,
+    /// The requests that were accepted and published nothing. The search tries them again later, and [`early`] follows them.
+    silent: BTreeMap<(usize, Step), Transition>,
     mode: Mode,
     verdicts: HashMap<State, Verdict>,
     /// The ends of the orders that have passed the checks, for the comparison of their rows.
     ends: Vec<End>,
     values: Values,
     tables: Tables,
+    columns: Columns,
     pub(crate) reached: Reached,
 }
 
@@ -108,6 +118,7 @@ impl<'a> Explorer<'a> {
     ) -> Self {
         let mut steps = Steps::new(captured, &runner.services, &checks.judge.catalogue.actions(), rounds, ids);
         steps.keep_key_orders(&runner.key_orders);
+        steps.await_questions(captured, &checks.answers);
         let start = Vec::from_iter(steps.services.iter().map(|it| start.get(it).cloned().unwrap_or_default()));
         let states = (0..start.len()).map(|content| ServiceState { content, ..ServiceState::default() }).collect();
         let mut values = Values::default();
@@ -124,11 +135,13 @@ impl<'a> Explorer<'a> {
             states,
             numbers: HashMap::new(),
             transitions: BTreeMap::new(),
+            silent: BTreeMap::new(),
             mode: Mode::All,
             verdicts: HashMap::new(),
             ends: Vec::new(),
             values,
             tables: Tables::default(),
+            columns: Columns::default(),
             reached: Reached::default(),
         }
     }
@@ -171,7 +184,7 @@ impl<'a> Explorer<'a> {
             if !self.steps(&state).contains(&step) || matches!(self.take(&state, step).await?, Taken::Stopped(_)) {
                 return Ok(None);
             }
-            let Some(transition) = self.transitions[&(state.services[step.service], step)].get(*number) else {
+            let Some(transition) = self.outcomes_of(state.services[step.service], step).get(*number) else {
                 return Ok(None);
             };
             let left = self.events_left(transition);
@@ -213,10 +226,18 @@ impl<'a> Explorer<'a> {
         }
     }
 
+    /// The transitions of a step that was taken from this state of its service.
+    fn outcomes_of(&self, from: usize, step: Step) -> &[Transition] {
+        match self.silent.get(&(from, step)) {
+            Some(silent) => std::slice::from_ref(silent),
+            None => &self.transitions[&(from, step)],
+        }
+    }
+
     fn along(&self, path: &[Choice<Step>]) -> Vec<&Transition> {
         let mut states = self.start().services;
         let transition = |&(step, number): &Choice<Step>| {
-            let transition = &self.transitions[&(states[step.service], step)][number];
+            let transition = &self.outcomes_of(states[step.service], step)[number];
             states[step.service] = transition.to;
             transition
         };
@@ -266,14 +287,21 @@ impl<'a> Explorer<'a> {
             None if self.executor.runner.steps_run >= self.budget => return Ok(None),
             None => self.executor.run(state.content, step).await?,
         };
+        if let Some(outcome) = &outcomes.silent {
+            let transition = self.transition(from, step, outcome)?;
+            self.silent.insert((from, step), transition);
+        }
         let transitions = outcomes.all.iter().map(|outcome| self.transition(from, step, outcome));
         let mut transitions = transitions.collect::<anyhow::Result<Vec<_>>>()?;
+        let gives_up = |outcome: &Rc<Outcome>| outcome.task.call.as_ref().is_some_and(is_give_up);
+        let lacks_result = outcomes.all.iter().all(gives_up);
         // Two failing calls leave open what each of them does.
-        if outcomes.calls_outside && (state.history.failing.is_empty() || transitions.is_empty()) {
+        let may_keep_failing = state.history.failing.is_empty() && !outcomes.all.iter().any(gives_up);
+        if outcomes.calls_outside && (may_keep_failing || lacks_result) {
             let mut state = state;
             state.history.failing.push(step);
             state.history.failing.sort_unstable();
-            self.reached.lacks_result.extend(transitions.is_empty().then(|| self.taker(step)));
+            self.reached.lacks_result.extend(lacks_result.then(|| self.taker(step)));
             transitions.push(Transition {
                 to: self.number_of(state),
                 published: vec![],

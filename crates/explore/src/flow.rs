@@ -119,7 +119,7 @@ impl Exploration<'_> {
             }
         }
         for finding in &mut found.findings {
-            finding.fails = self.checks.fails_on(finding.check);
+            finding.fails = finding.is_certain && self.checks.fails_on(finding.check);
             found.coverage.found(finding.check, finding.fails);
         }
         let failure = match (&found.failure, found.findings.iter().find(|finding| finding.fails)) {
@@ -142,7 +142,7 @@ impl Exploration<'_> {
         // The standstills come first: they take few steps, so a budget that ends the full search seldom costs their checks.
         status.set(format_args!("exploring {}: looking for stalls", self.label));
         let standstills = explorer.standstills().await?;
-        let stalls = explorer.find_stalls(&standstills, &mut coverage);
+        let mut stalls = explorer.find_stalls(&standstills, &mut coverage);
 
         let mut percent = None;
         let mut show_progress = |done: f64| {
@@ -158,9 +158,13 @@ impl Exploration<'_> {
         let ends = explorer.take_ends();
         let mut findings = explorer.compare_ends(&ends).await?;
         findings.extend(explorer.compare_with_start(&ends).await?);
+        explorer.lift_budget();
         findings.extend(explorer.find_late_deadlines(&standstills, &stalls, &mut coverage).await?);
         findings.extend(explorer.find_endless_renewals(&standstills, &ends, &mut coverage).await?);
+        findings.extend(explorer.find_lost_requests(&standstills, &mut stalls, &mut coverage).await?);
+        findings.extend(explorer.find_unpaired_undos());
         findings.extend(stalls.suspicion);
+        findings.extend(explorer.take_undecided_columns());
         coverage::of_standstills(&standstills, &explorer.reached, &self.checks.roles, &mut coverage);
         coverage::of_ends(&ends, searched.interleavings.all(), &explorer.reached, &mut coverage);
 
@@ -178,7 +182,7 @@ impl Exploration<'_> {
             }),
             findings,
             coverage,
-            plans: explorer.plans(),
+            plans: explorer.plans(&standstills, &ends),
             narrowed: explorer.narrowed(),
             ignored_columns: explorer.ignored_columns(),
             reached: explorer.reached,
@@ -251,6 +255,7 @@ impl Exploration<'_> {
             failed_orders: found.interleavings.failed.max(u64::from(has_failed)),
             endings,
             narrowed_by_key_order: found.narrowed.clone(),
+            blocked_deadlines: found.reached.blocked_deadlines.clone(),
             left_open: found.reached.left_open.clone(),
             ended_by: found.ended_by.clone(),
             cut_short: found.reached.cut_short(),

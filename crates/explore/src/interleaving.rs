@@ -7,8 +7,9 @@ use serde_json::Value;
 
 use crate::events::{first_versions, name_of};
 use crate::executor::Outcome;
+use crate::runner::Task;
 use crate::search::Choice;
-use crate::steps::{Action, Step, Steps};
+use crate::steps::{Step, Steps};
 
 /// A path in terms that another explorer of the flow can follow: each step with the events that it left.
 pub(crate) type Trace = Vec<(Choice<Step>, Vec<usize>)>;
@@ -21,7 +22,7 @@ pub(crate) struct Interleaving {
 }
 
 /// One step of a timeline.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub(crate) struct Line {
     pub(crate) service: String,
     /// The subscriber, operation or timer. For a scheduled event, the one that scheduled it.
@@ -35,7 +36,7 @@ pub(crate) struct Line {
     call: Option<String>,
     published: Vec<String>,
     published_keys: Vec<String>,
-    /// How a delivery ended, unless in plain success.
+    /// How it ended, unless in plain success.
     ending: Option<String>,
 }
 
@@ -47,42 +48,56 @@ impl Interleaving {
 
     /// Adds a step. One without an outcome is a delivery whose call keeps failing.
     pub(crate) fn add(&mut self, steps: &Steps, step: Step, published: &[usize], outcome: Option<&Outcome>) {
-        let ((service, name), event) = (steps.taker(step), &steps.events_of(step)[0]);
-        let (is_delivery, known) = (matches!(step.action, Action::Deliver { .. }), self.flow.events.len());
-        // A replay runs a request only for an event, so one that failed keeps its captured event.
-        let of_failed_request = (!is_delivery && published.is_empty()).then_some(event);
-        for event in published.iter().map(|event| &steps.events[*event]).chain(of_failed_request) {
-            self.flow.events.push(event.clone());
+        if let Some(outcome) = outcome {
+            let published = Vec::from_iter(published.iter().map(|event| steps.events[*event].clone()));
+            return self.add_taken(&outcome.task, &published, outcome.delivery.as_ref(), outcome.problem.is_some());
         }
-        let published = || first_versions(&self.flow.events[known..known + published.len()]);
-        let unusual = outcome.and_then(|it| it.delivery.as_ref()).filter(|it| it.ending != Ending::Handled);
+        let (service, name) = steps.taker(step);
+        let line = Line::new(service, name, steps.events_of(step).first());
+        self.timeline.push(Line { ending: Some("its call keeps failing".to_owned()), ..line });
+    }
+
+    /// Adds a step that has run.
+    pub(crate) fn add_taken(
+        &mut self,
+        task: &Task,
+        published: &[StoredEvent],
+        delivery: Option<&Delivery>,
+        has_failed: bool,
+    ) {
+        let event = &task.events[0];
+        // A replay runs a request only for an event, so one that published none keeps its captured event.
+        let of_silent_request = (!task.is_delivery && published.is_empty()).then_some(event);
+        self.flow.events.extend(published.iter().chain(of_silent_request).cloned());
+        let unusual = delivery.filter(|delivery| delivery.ending != Ending::Handled);
+        let accepted =
+            (of_silent_request.is_some() && !has_failed).then(|| "is accepted, and publishes nothing".to_owned());
         self.timeline.push(Line {
-            service: service.to_owned(),
-            name: name.to_owned(),
-            consumed: is_delivery.then(|| name_of(event)),
-            consumed_key: is_delivery.then(|| event.metadata().key.clone()),
-            scheduled: matches!(step.action, Action::Fire { .. }),
-            call: outcome.and_then(|it| it.task.call.as_ref()).map(|it| replay::state::to_json(it).to_string()),
-            published: published().map(name_of).collect(),
-            published_keys: published().map(|event| event.metadata().key.clone()).collect(),
-            ending: outcome.map_or(Some("its call keeps failing".to_owned()), |_| unusual.map(ToString::to_string)),
+            scheduled: !task.is_delivery && event.is_scheduled(),
+            call: task.call.as_ref().map(|result| replay::state::to_json(result).to_string()),
+            published: first_versions(published).map(name_of).collect(),
+            published_keys: first_versions(published).map(|event| event.metadata().key.clone()).collect(),
+            ending: unusual.map(ToString::to_string).or(accepted),
+            ..Line::new(&task.service, &task.name, task.is_delivery.then_some(event))
         });
-        let Some(outcome) = outcome else { return };
         self.flow.deliveries.extend(unusual.cloned());
-        self.calls.extend(outcome.task.captured_call().map(|call| (service.to_owned(), call)));
-        let name = if is_delivery { name.to_owned() } else { replay::publishing_turn(event) };
-        let (event, position) = (event.occurrence(), self.timeline.len());
-        self.flow.turns.push(Turn { event, service: service.to_owned(), name, position });
+        self.calls.extend(task.captured_call().map(|call| (task.service.clone(), call)));
+        let name = if task.is_delivery { task.name.clone() } else { replay::publishing_turn(event) };
+        let position = self.timeline.len();
+        self.flow.turns.push(Turn { event: event.occurrence(), service: task.service.clone(), name, position });
     }
 
     /// Notes a delivery that the interleaving did not get to, so that a replay does not make it either.
     pub(crate) fn add_pending(&mut self, steps: &Steps, step: Step) {
-        let ((service, subscriber), event) = (steps.taker(step), steps.events_of(step)[0].occurrence());
-        let (service, subscriber) = (service.to_owned(), subscriber.to_owned());
+        let (service, subscriber) = steps.taker(step);
+        self.withhold(service, subscriber, &steps.events_of(step)[0]);
+    }
+
+    pub(crate) fn withhold(&mut self, service: &str, subscriber: &str, event: &StoredEvent) {
         self.flow.deliveries.push(Delivery {
-            service,
-            subscriber,
-            event,
+            service: service.to_owned(),
+            subscriber: subscriber.to_owned(),
+            event: event.occurrence(),
             ending: Ending::Pending,
             reason: None,
             error: None,
@@ -113,6 +128,16 @@ fn plain_result(stored: &str) -> String {
 }
 
 impl Line {
+    fn new(service: &str, name: &str, consumed: Option<&StoredEvent>) -> Self {
+        Self {
+            service: service.to_owned(),
+            name: name.to_owned(),
+            consumed: consumed.map(name_of),
+            consumed_key: consumed.map(|event| event.metadata().key.clone()),
+            ..Self::default()
+        }
+    }
+
     /// `own_key` is the key of the flow, which goes without saying.
     pub(crate) fn cells(&self, own_key: &str) -> [String; 4] {
         let keyed = |(event, key): (&String, &String)| match key.strip_prefix(own_key) {
@@ -127,7 +152,10 @@ impl Line {
         };
         let published = Vec::from_iter(self.published.iter().zip(&self.published_keys).map(keyed)).join(", ");
         let result = (!published.is_empty()).then(|| format!("publishes {published}")).or_else(|| self.ending.clone());
-        let call = self.call.as_ref().map(|result| format!("its call returns {:.60}", plain_result(result)));
+        let call = self.call.as_ref().map(|result| match replay::give_up::error_in(result) {
+            Some(_) => "its call gives up".to_owned(),
+            None => format!("its call returns {:.60}", plain_result(result)),
+        });
         [self.service.clone(), self.name.clone(), cause, Vec::from_iter(call.into_iter().chain(result)).join("; ")]
     }
 }

@@ -1,5 +1,6 @@
 //! The report that `explore` prints.
 
+pub(crate) mod contest;
 pub(crate) mod races;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,6 +66,8 @@ pub(crate) struct FlowReport {
     pub(crate) narrowed_by_key_order: BTreeSet<String>,
     /// For each subscriber with an outside call, what stays open in some order while that keeps failing.
     pub(crate) left_open: BTreeMap<String, BTreeSet<String>>,
+    /// For each such subscriber, the scheduled events that then wait behind it, in a flow that has not ended.
+    pub(crate) blocked_deadlines: BTreeMap<String, BTreeSet<String>>,
     /// The steps that ran on the services. Interleavings share those that start from the same rows.
     pub(crate) steps_run: u64,
     /// The limit that ended the search.
@@ -116,6 +119,18 @@ impl fmt::Display for Report {
         }
         self.flows.iter().try_for_each(|flow| writeln!(f, "{flow}"))?;
         self.races.iter().try_for_each(|races| writeln!(f, "{races}"))?;
+        for (caller, deadlines) in self.blocked_deadlines() {
+            let deadlines = joined(deadlines, ", ");
+            writeln!(
+                f,
+                "warning: while the call of {} keeps failing, it blocks the deadline {deadlines}",
+                Escaped(caller)
+            )?;
+            writeln!(
+                f,
+                "  let the call give up before that, with its options `give_up` and `give_up_after` (`giveUp` and `giveUpAfter`)\n"
+            )?;
+        }
         self.write_checklist(f)?;
         let ignored = BTreeSet::from_iter(self.flows.iter().flat_map(|flow| &flow.ignored_columns));
         let lists = [
@@ -218,6 +233,15 @@ impl FlowReport {
 }
 
 impl Report {
+    /// Those of all flows. They never fail a run, because waiting for an operator may be intended.
+    fn blocked_deadlines(&self) -> BTreeMap<&String, BTreeSet<&String>> {
+        let mut all: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for (caller, deadlines) in self.flows.iter().flat_map(|flow| &flow.blocked_deadlines) {
+            all.entry(caller).or_default().extend(deadlines);
+        }
+        all
+    }
+
     fn write_checklist(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut rows = Vec::new();
         for Entry { check, state, reasons, waiver } in &self.checklist {
@@ -235,7 +259,9 @@ impl Report {
     fn write_verdict(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let skipped = self.checklist.iter().filter(|entry| entry.state == State::Skipped);
         let skipped = Vec::from_iter(skipped.map(|entry| entry.check.to_string())).join(", ");
-        let warnings = self.flows.iter().flat_map(|flow| &flow.findings).filter(|finding| !finding.fails).count();
+        let findings = || self.flows.iter().flat_map(|flow| &flow.findings);
+        let warnings = findings().filter(|finding| !finding.fails).count();
+        let warnings = warnings + self.blocked_deadlines().len();
         write!(f, "{}", if self.passed { "passed" } else { "NOT PASSED" })?;
         if !self.cut_short.is_empty() {
             write!(f, "; the search was cut short")?;
@@ -250,7 +276,7 @@ impl Report {
             (true, false) if self.cut_short.is_empty() && !self.flows.iter().any(FlowReport::has_failed) => {
                 writeln!(f, "\nto accept that a check is skipped, list it under `waive.checks` in {FILE}")
             }
-            (false, _) if warnings > 0 || !skipped.is_empty() => {
+            (false, _) if findings().any(|finding| finding.is_certain) || !skipped.is_empty() => {
                 writeln!(f, "\nwith \"thorough\": true in {FILE}, a skipped check or a warning fails the run")
             }
             _ => writeln!(f),

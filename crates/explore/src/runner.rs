@@ -64,12 +64,13 @@ pub(crate) struct Ran {
 }
 
 /// Why a step does not happen in some state.
-#[derive(Debug, Clone)]
 pub(crate) enum Refusal {
-    /// A request was turned down, or a request or a timer published nothing.
+    /// A request was turned down.
     Declined(String),
+    /// A request or a timer succeeded, and published nothing.
+    Silent(Box<Ran>),
     /// The subscriber calls another system, and was given no result.
-    NoCallResult,
+    NoCallResult { can_give_up: bool },
 }
 
 impl Task {
@@ -127,7 +128,13 @@ impl Runner {
                 None => database.reset().await?,
             }
         }
-        replay::import(&mut self.mesh, flow).await?;
+        let undisturbed = |service: &String| {
+            let mut sections = flow.sections(service);
+            sections.leave_undisturbed();
+            Some((service.clone(), sections.into_state()?))
+        };
+        let states = flow.states.keys().filter_map(undisturbed).collect();
+        replay::import(&mut self.mesh, &Flow { states, ..flow.clone() }).await?;
         let mut snapshots = Snapshots::new();
         for (name, database) in &mut self.databases {
             snapshots.insert(name.clone(), database.save_start().await?);
@@ -142,8 +149,8 @@ impl Runner {
         }
         let (reply, ran) = self.send(from, task, false).await?;
         let Reply::Delivered(delivery) = reply else { anyhow::bail!("{} cannot be stepped: {reply:?}", task.service) };
-        if delivery.error.as_ref().is_some_and(|error| error.contains(NO_CALL_RESULT)) {
-            return Ok(Err(Refusal::NoCallResult));
+        if let Some(error) = delivery.error.as_ref().filter(|error| error.contains(NO_CALL_RESULT)) {
+            return Ok(Err(Refusal::NoCallResult { can_give_up: error.contains(replay::give_up::POSSIBLE) }));
         }
         let error =
             delivery.ending.is_failure().then(|| delivery.error.clone().unwrap_or_else(|| delivery.to_string()));
@@ -168,7 +175,7 @@ impl Runner {
                 ran.events.published.clone_from(&task.events);
             }
             _ if ran.events.published.is_empty() => {
-                return Ok(Err(Refusal::Declined("it published nothing".to_owned())));
+                return Ok(Err(Refusal::Silent(Box::new(ran))));
             }
             _ => {}
         }

@@ -88,6 +88,10 @@ pub struct Subscriber {
     pub mode: Mode,
     /// Its attempts, backoff and timeout.
     pub policy: Policy,
+    /// Whether its call has a function for giving up.
+    pub gives_up: bool,
+    /// The time from the call's first attempt after which it gives up.
+    pub give_up_after: Option<Duration>,
     /// The most requests in flight per replica, each for a different key.
     pub concurrency: NonZeroU16,
     /// The context value among whose values its deliveries are shared fairly.
@@ -118,6 +122,9 @@ pub struct CapturedTable {
     /// The columns that get pseudonyms in a capture.
     #[serde(default)]
     pub personal: Vec<String>,
+    /// Whether its rows are recorded as each handler finds them.
+    #[serde(default)]
+    pub as_found: bool,
 }
 
 /// Where a subscriber's events are posted.
@@ -180,6 +187,10 @@ struct Table {
     backoff_max: Option<Spanned<String>>,
     /// The time for one request, including the reply's body; 30 seconds by default.
     timeout: Option<Spanned<String>>,
+    /// Whether a library's call has a function for giving up.
+    give_up: Option<Spanned<bool>>,
+    /// The time from the first attempt after which that function runs.
+    give_up_after: Option<Spanned<String>>,
     /// The requests in flight per replica, each for a different key; 16 by default.
     concurrency: Option<NonZeroU16>,
     /// The most deliveries of all replicas together, such as `50/s`.
@@ -305,6 +316,7 @@ fn subscribers(file: &File, service: &str) -> Result<Vec<Subscriber>, Located> {
             Some(saga) => library::step(saga.get_ref(), key, table, service)?,
             None => plain_subscriber(key, table, service)?,
         };
+        library::check_give_up(file, table, &new)?;
         if subscribers.iter().any(|old| old.name == new.name) {
             return Err((key.span(), "a subscriber or another step has this name too: rename one".to_owned()));
         }
@@ -348,6 +360,8 @@ fn subscriber(name: String, address: Address, table: &Table, service: &str) -> R
             backoff: Backoff { first, longest },
             timeout: duration(table.timeout.as_ref(), default.timeout)?,
         },
+        gives_up: table.give_up.as_ref().is_some_and(|give_up| *give_up.get_ref()),
+        give_up_after: table.give_up_after.as_ref().map(parse_duration).transpose()?,
         concurrency: table.concurrency.unwrap_or(NonZeroU16::MIN.saturating_add(15)),
         fairness: fairness(table)?,
         rate_limit: table.rate_limit.as_ref().map(rate).transpose()?,
@@ -420,7 +434,10 @@ fn own_event(name: &Spanned<String>, service: &str) -> Result<EventType, Located
 }
 
 fn duration(text: Option<&Spanned<String>>, default: Duration) -> Result<Duration, Located> {
-    let Some(text) = text else { return Ok(default) };
+    text.map_or(Ok(default), parse_duration)
+}
+
+fn parse_duration(text: &Spanned<String>) -> Result<Duration, Located> {
     let parsed = humantime::parse_duration(text.get_ref()).ok();
     let problem = || (text.span(), format!("{:?} is no duration from 1ms to 24h, such as \"30s\"", text.get_ref()));
     parsed.filter(|duration| (Duration::from_millis(1)..=DURATION_MAX).contains(duration)).ok_or_else(problem)

@@ -76,7 +76,7 @@ pub(crate) fn role(declared: &Subscribers, subscriber: &Subscriber) -> Role {
             has_transaction: *has_transaction,
             batch: subscriber.batch.into(),
         },
-        (None, Mode::Reply) => Role::Call,
+        (None, Mode::Reply) => Role::Call { gives_up: subscriber.gives_up, give_up_after: subscriber.give_up_after },
         (None, Mode::Claim) => Role::Claim {
             batch: subscriber.batch.into(),
             read_model: subscriber.read_model.as_deref().map(leak),

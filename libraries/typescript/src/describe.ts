@@ -52,6 +52,8 @@ function describeSubscriber<Db>(subscriber: Subscriber<Db>) {
     backoff_max,
     timeout,
     concurrency,
+    give_up: options.giveUp && true,
+    give_up_after: options.giveUpAfter === undefined ? undefined : spell(options.giveUpAfter),
     rate_limit: options.rateLimit,
     fair_among: options.fairAmong,
     rate_for_each: options.rateForEach,

@@ -27,4 +27,4 @@ export { Problem, Reply } from "./reply.ts";
 export type { Saga, SagaOptions, StepEffects, StepOptions } from "./saga.ts";
 export { personal } from "./schema.ts";
 export { service, type CronOptions, type Service } from "./service.ts";
-export type { Call, CallOptions, Delivery, SubscriberOptions } from "./subscriber.ts";
+export type { Call, CallOptions, Delivery, GaveUp, GiveUpOptions, SubscriberOptions } from "./subscriber.ts";

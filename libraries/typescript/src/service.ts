@@ -14,7 +14,7 @@ import { redoable, type Redoable } from "./redo.ts";
 import { Registry, type ServiceOptions, type TableOptions } from "./registry.ts";
 import { parseRoute, pathOf, type PathOf, type Route } from "./route.ts";
 import { Saga, type SagaOptions } from "./saga.ts";
-import type { Call, CallOptions, Delivery, PublishOptions, SubscriberOptions } from "./subscriber.ts";
+import type { Call, CallOptions, Delivery, GiveUpOptions, PublishOptions, SubscriberOptions } from "./subscriber.ts";
 
 export interface CronOptions<Declared extends AnyEvent> extends PublishOptions<Declared> {
   /** The IANA time zone of the schedule. The default is UTC. */
@@ -69,7 +69,8 @@ export class Service<Db> {
   call<Consumed extends AnyEvent, Declared extends AnyEvent = never, Result extends z.ZodType = z.ZodUnknown>(
     name: string,
     event: Consumed,
-    options: CallOptions<Declared> & { result?: Result },
+    options: CallOptions<Declared> &
+      GiveUpOptions<Delivery<Db, NoInfer<Declared>>, Data<NoInfer<Consumed>>> & { result?: Result },
     handle: (
       call: Call<NoInfer<Declared>>,
       event: Data<Consumed>,
@@ -82,7 +83,10 @@ export class Service<Db> {
     if (!recorded && (record || options.result)) {
       throw new TypeError(`the call ${name} needs both the option \`result\` and a function that records it`);
     }
-    if (recorded) registry.checkDatabase(`the call ${name}`);
+    if ((options.giveUp ?? options.giveUpAfter) !== undefined && typeof options.giveUp !== "function") {
+      throw new TypeError(`the call ${name} needs a function as its option \`giveUp\``);
+    }
+    if (recorded || options.giveUp) registry.checkDatabase(`the call ${name}`);
     registry.subscribers.set(name, { ...emitter, event, mode: "reply", options, handle, recorded });
   }
 
@@ -178,7 +182,8 @@ export class Service<Db> {
 
   /** Adds rows of a table to the captures of flows, for handlers that read rows which the flow did not create. */
   capture(table: string, options: TableOptions = {}): void {
-    this.registry.tables.push({ ...options, name: table });
+    const { asFound, ...selection } = options;
+    this.registry.tables.push({ ...selection, name: table, ...(asFound && { as_found: true }) });
   }
 
   /** Declares an event of this service that nothing publishes yet, or that only operators publish. */

@@ -9,6 +9,7 @@ import { milliseconds, type Duration } from "./duration.ts";
 import { contextOf, recorder, type Effect, type Effects, type Emitter, type Envelope, type Tx } from "./effects.ts";
 import { Reject } from "./errors.ts";
 import { decode, type AnyEvent } from "./event.ts";
+import { recordingRows } from "./found-rows.ts";
 import { fromResult, toResult } from "./stored.ts";
 import { traced } from "./trace.ts";
 import { runHandler, runHook, type Claim } from "./tx.ts";
@@ -58,6 +59,27 @@ export interface CallOptions<Declared extends AnyEvent = never> extends PublishO
   rateForEach?: `${number}/${string}`;
 }
 
+/** A call that gave up. Any of its attempts may have taken effect in the other system. */
+export interface GaveUp {
+  /** The key that every attempt has sent. Use it to void or look up the call. */
+  readonly idempotencyKey: string;
+  /** The last error, as one line of at most 200 bytes. */
+  readonly error: string;
+}
+
+export interface GiveUpOptions<Transaction, Body> {
+  /**
+   * Runs in a transaction, once, when the last attempt has failed or the call has thrown `Reject`. The event then
+   * becomes no dead letter, and the call is never made again. If this function fails, it gets at least ten more attempts.
+   */
+  giveUp?: (tx: Transaction, event: Body, gaveUp: GaveUp) => unknown;
+  /**
+   * Gives up this long after the first attempt, even if attempts are left. It is at most a day. An attempt that is
+   * running then may finish.
+   */
+  giveUpAfter?: Duration;
+}
+
 export interface SubscriberOptions<Db, Declared extends AnyEvent = never> extends CallOptions<Declared> {
   /**
    * Lets up to this many deliveries of different keys share a transaction, which is faster under load. The default is
@@ -92,7 +114,7 @@ export interface SubscriberOptions<Db, Declared extends AnyEvent = never> extend
 export interface Subscriber<Db> extends Emitter {
   readonly event: AnyEvent;
   readonly mode: "claim" | "reply";
-  readonly options: SubscriberOptions<Db, AnyEvent>;
+  readonly options: SubscriberOptions<Db, AnyEvent> & GiveUpOptions<never, never>;
   readonly handle: (tx: never, data: never) => unknown;
   /** Present if it is a call that records its result. */
   readonly recorded?: { result: z.ZodType; record: (tx: never, data: never, result: never) => unknown };
@@ -178,9 +200,11 @@ export async function consume<Db>(
   const { data, delivery: _, ...envelope } = posted;
   const body = decode(consumer.event, envelope.type, data, consumer.service);
   const kind = claim.isShared ? "listed" : "delivery";
-  const { effects } = await runHandler({ ...claim, causeKey: envelope.subject }, consumer, contextOf(envelope), (tx) =>
-    traced(kind, consumer.name, envelope, () => handle(Object.assign(tx, { envelope }) as never, body as never)),
-  );
+  const run = () =>
+    runHandler({ ...claim, causeKey: envelope.subject }, consumer, contextOf(envelope), (tx) =>
+      traced(kind, consumer.name, envelope, () => handle(Object.assign(tx, { envelope }) as never, body as never)),
+    );
+  const { effects } = await recordingRows(claim, consumer, () => JSON.stringify(data), run);
   return effects;
 }
 
@@ -237,4 +261,16 @@ export function recordResult<Db>(
       recorded.record(tx, body, fromResult(recorded.result, result, `the stored result of ${name}`) as never),
     ),
   );
+}
+
+/** Runs the function of a call that gave up. */
+export function giveUp<Db>(
+  database: Database<Db>,
+  subscriber: Subscriber<Db>,
+  { event, idempotency_key: idempotencyKey, error }: { event: Posted; idempotency_key: string; error: string },
+): Promise<unknown> {
+  const run = subscriber.options.giveUp;
+  if (!run) throw new Error(`the call ${subscriber.name} gave up, and this build has no \`giveUp\` for it`);
+  const handle = (tx: never, body: never) => run(tx, body, { idempotencyKey, error });
+  return deliver(database, { ...subscriber, handle }, [event]);
 }

@@ -25,6 +25,7 @@ fn a_mistake_in_the_arguments_shows_their_form() {
     }
     let (expand, _, _, signature) = ATTRIBUTES[1];
     assert!(refusal(expand, r#""a""#, signature).contains("add `record = FUNCTION`"));
+    assert!(refusal(expand, r#""a", record = g, give_up_after = T"#, signature).contains("add `give_up = FUNCTION`"));
     assert!(refusal(expand, r#""a", record = g, polcy = P"#, signature).contains("did you mean `policy`?"));
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use flows::graph::Reactions;
 use replay::Flow;
 use sandbox::judge::{Judged, Trial, names};
 
@@ -10,10 +11,11 @@ use crate::checklist::Check;
 use crate::checks::{Problem, Undone, problems_of};
 use crate::events::{first_versions, name_of};
 use crate::executor::Outcome;
-use crate::roles::Reactions;
+use crate::finding::Finding;
 use crate::run::Named;
 use crate::runner::DUPLICATE;
 use crate::search::{Choice, System, Verdict};
+use crate::settings::{FILE, declaration};
 use crate::steps::Step;
 
 const LACKS_ROWS: &str = "if that request needs rows from a route that is not recorded, such as an upload, give them with --load SERVICE=FILE.sql";
@@ -31,6 +33,8 @@ pub(crate) struct Reached {
     pub(crate) subscribers: BTreeSet<String>,
     /// For each subscriber with an outside call, what stays open while that keeps failing.
     pub(crate) left_open: BTreeMap<String, BTreeSet<String>>,
+    /// For each such subscriber, the scheduled events that then wait behind it, in a flow that has not ended.
+    pub(crate) blocked_deadlines: BTreeMap<String, BTreeSet<String>>,
     /// The subscribers with an outside call of which no result is known.
     pub(crate) lacks_result: BTreeSet<String>,
     /// The scheduled events that would have fired again, by their names for people.
@@ -45,6 +49,8 @@ pub(crate) struct Reached {
     pub(crate) has_whole_order: bool,
     /// The checks that some order has failed.
     pub(crate) failed_checks: BTreeSet<Check>,
+    /// The undos that had the key of none of their effects, each with the first such order.
+    unpaired_undos: BTreeMap<String, Halt>,
     /// Whether some order had more than one flow.
     pub(crate) has_several_flows: bool,
     /// In how many ways the orders differ in their requests, call results and events.
@@ -125,6 +131,9 @@ impl Explorer<'_> {
             ending += ", while a call keeps failing";
         }
         if let [caller] = &failing[..] {
+            if ends.is_empty() {
+                self.note_blocked_deadlines(state, caller);
+            }
             let open = self.reached.left_open.entry(caller.clone()).or_default();
             open.extend(ends.is_empty().then(|| "it has no terminal event".to_owned()));
             open.extend(checks.declared(&flow, &trial).into_iter().map(|problem| problem.text));
@@ -136,10 +145,42 @@ impl Explorer<'_> {
                 flow_keys: checks.flow_keys(&flow),
             });
         }
+        for undo in checks.effects.unpaired(self.captured, &flow) {
+            self.reached
+                .unpaired_undos
+                .entry(undo)
+                .or_insert_with(|| Halt { state: state.clone(), path: path.to_vec() });
+        }
         self.reached.has_several_flows |= trial.flows.len() > 1;
         self.reached.recurring.extend(waiting);
         self.reached.ends.extend(ends);
         Ok(self.reached.verdict(ending, problems))
+    }
+
+    /// Notes the scheduled events that have fired and are not delivered, in a last state in which only the call of `caller` fails.
+    fn note_blocked_deadlines(&mut self, state: &State, caller: &str) {
+        // Such a call stays open for lack of a result, even if it can give up.
+        if self.reached.lacks_result.contains(caller) {
+            return;
+        }
+        for step in &state.pending {
+            let event = &self.executor.steps.events_of(*step)[0];
+            if event.is_scheduled() && self.taker(*step) != caller {
+                self.reached.blocked_deadlines.entry(caller.to_owned()).or_default().insert(name_of(event));
+            }
+        }
+    }
+
+    /// Asks of each undo that had the key of none of its effects whether that is a fault.
+    pub(crate) fn find_unpaired_undos(&self) -> Vec<Finding> {
+        let finding = |(undo, halt): (&String, &Halt)| {
+            let problem =
+                format!("cannot tell whether {} should have the key of its effect", flows::display_name(undo));
+            let line = declaration("same_key", undo, true);
+            let remedy = format!("if it should, add {line} to {FILE}, and otherwise the same with false");
+            Finding { is_certain: false, ..self.finding_at(Check::Undos, problem, remedy, halt) }
+        };
+        self.reached.unpaired_undos.iter().map(finding).collect()
     }
 
     /// The ends of the orders that have passed the checks, the shortest first.

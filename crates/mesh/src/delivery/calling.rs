@@ -1,18 +1,22 @@
 //! A [`CallSubscriber`] with its types erased. Its result passes through JSON, in production as in a replay.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
 use envelope::DecodeError;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
+use super::execution::panic_error;
+use super::give_up::Limits;
 use super::registry::{Declaration, ErasedSubscriber, Prepared, PreparedCall, Registry, received};
 use super::{Incoming, Outage};
 use crate::base::patience::HandlerTimeout;
-use crate::handler::call::{Call, CallSubscriber};
+use crate::handler::call::{Call, CallSubscriber, GaveUp};
 use crate::handler::failure::{Failure, OrReject};
 use crate::handler::fairness::Fairness;
 use crate::handler::rate::Rate;
@@ -31,12 +35,19 @@ struct PendingCall<S: CallSubscriber> {
     calling: Arc<Calling<S>>,
     received: Received<S::Event>,
     result: Option<String>,
+    gave_up: Option<GaveUp>,
 }
 
 impl Registry {
     pub(crate) fn add_call(&mut self, subscriber: impl CallSubscriber) {
         let permits = Semaphore::new(subscriber.concurrency().get().min(Semaphore::MAX_PERMITS));
         self.push(Arc::new(Calling { subscriber, permits }));
+    }
+}
+
+impl<S: CallSubscriber> Calling<S> {
+    fn limits(&self) -> Option<Limits> {
+        S::GIVES_UP.then(|| Limits { policy: self.subscriber.policy(), time: self.subscriber.give_up_after() })
     }
 }
 
@@ -47,11 +58,12 @@ impl<S: CallSubscriber> ErasedSubscriber for Calling<S> {
 
     fn policy(&self) -> Policy {
         let policy = self.subscriber.policy();
-        Policy { timeout: policy.timeout.saturating_add(RECORD_WITHIN), ..policy }
+        let attempts_max = self.limits().map_or(policy.attempts_max, Limits::delivery_attempts);
+        Policy { attempts_max, timeout: policy.timeout.saturating_add(RECORD_WITHIN), ..policy }
     }
 
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared>, DecodeError> {
-        Ok(Box::new(PendingCall { calling: self, received: received(incoming, attempt)?, result: None }))
+        Ok(Box::new(PendingCall { calling: self, received: received(incoming, attempt)?, result: None, gave_up: None }))
     }
 
     fn rate_limit(&self) -> Option<Rate> {
@@ -81,8 +93,11 @@ impl<S: CallSubscriber> PreparedCall for PendingCall<S> {
             let subscriber = &self.calling.subscriber;
             let timeout = subscriber.policy().timeout;
             let limit = HandlerTimeout::new(timeout);
-            let output = limit.wait_for(limit.attach(subscriber.call(call, &self.received))).await;
-            let output = output.ok_or_else(|| anyhow!("the call took longer than {timeout:?}"))??;
+            // A panic is a failed attempt like any other: its message is stored, and it may make the call give up.
+            let calling = AssertUnwindSafe(subscriber.call(call, &self.received)).catch_unwind();
+            let output = limit.wait_for(limit.attach(calling)).await;
+            let output = output.ok_or_else(|| anyhow!("the call took longer than {timeout:?}"))?;
+            let output = output.map_err(|panic| panic_error(&*panic))??;
             let json = serde_json::to_string(&output);
             json.map_err(|error| anyhow!("the result of the call cannot be written as JSON: {error}")).or_reject()
         })
@@ -91,11 +106,23 @@ impl<S: CallSubscriber> PreparedCall for PendingCall<S> {
     fn answer(&mut self, result: String) {
         self.result = Some(result);
     }
+
+    fn limits(&self) -> Option<Limits> {
+        self.calling.limits()
+    }
+
+    fn give_up(&mut self, gave_up: GaveUp) {
+        self.gave_up = Some(gave_up);
+    }
 }
 
 impl<S: CallSubscriber> Prepared for PendingCall<S> {
     fn run<'a>(self: Box<Self>, tx: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {
         Box::pin(async move {
+            if let Some(gave_up) = self.gave_up {
+                tx.repeat.gave_up = Some(gave_up.error.clone());
+                return self.calling.subscriber.give_up(tx, self.received, gave_up).await;
+            }
             let output = stored_result(self.result)?;
             self.calling.subscriber.record(tx, self.received, output).await
         })

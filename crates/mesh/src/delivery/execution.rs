@@ -1,11 +1,12 @@
 //! Runs one execution of a handler, in a task that nothing cancels.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::{JoinError, JoinHandle};
 
-use super::{Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming};
+use super::{Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming, Verdict};
 use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::base::patience::HandlerTimeout;
@@ -28,7 +29,17 @@ pub(super) async fn execute<I: Inbox>(
 ) -> Ended {
     let mut tries = 0;
     loop {
+        let found = delivery.inbox.find_rows(incoming).await;
         let ended = guarded(delivery, subscriber, incoming, attempt, letter).await;
+        // A failure rolls the handler's own record of its rows back, and a program without a library makes none.
+        let is_unrecorded = match ended {
+            Ended::Failed(_) => true,
+            Ended::Settled(Verdict::Handled) => subscriber.claims_remotely(),
+            _ => false,
+        };
+        if let Some(found) = found.filter(|_| is_unrecorded) {
+            delivery.inbox.store_rows(incoming.id(), subscriber.name(), found).await;
+        }
         tries += 1;
         match ended {
             Ended::Failed(Failure::Conflict(error)) if tries < CONFLICT_TRIES || error.is::<StateChanged>() => {
@@ -96,6 +107,10 @@ pub(crate) fn abort_late<T: Send + 'static>(task: JoinHandle<T>) {
 
 fn panicked(error: JoinError) -> anyhow::Error {
     let Ok(panic) = error.try_into_panic() else { return anyhow::anyhow!("the handler's task was cancelled") };
+    panic_error(&*panic)
+}
+
+pub(super) fn panic_error(panic: &(dyn Any + Send)) -> anyhow::Error {
     let text = panic.downcast_ref::<&str>().copied().map(str::to_owned);
     let text = text.or_else(|| panic.downcast_ref::<String>().cloned());
     anyhow::anyhow!("the handler panicked: {}", text.as_deref().unwrap_or("no message"))

@@ -11,10 +11,10 @@ use tokio::sync::{Semaphore, oneshot};
 use tracing::Span;
 use uuid::Uuid;
 
-use super::{Incoming, Outage, Verdict};
+use super::{Incoming, Outage, Verdict, give_up};
 use crate::base::gathering::Gathering;
 use crate::base::metrics;
-use crate::handler::call::Call;
+use crate::handler::call::{Call, GaveUp};
 use crate::handler::failure::Failure;
 use crate::handler::fairness::Fairness;
 use crate::handler::rate::Rate;
@@ -278,6 +278,11 @@ pub(crate) trait RemoteClaim: Send + Sync {
         Ok(None)
     }
 
+    /// The last error, if the transaction is that of a call that gave up.
+    fn gave_up(&self) -> Option<&str> {
+        None
+    }
+
     /// Whether a library owns the transaction, so that the claim cannot commit without the work.
     fn is_of_library(&self) -> bool {
         false
@@ -301,6 +306,14 @@ pub(crate) trait PreparedCall: Send {
 
     /// Sets the result that the handler records.
     fn answer(&mut self, result: String);
+
+    /// Present if the call has a function for giving up.
+    fn limits(&self) -> Option<give_up::Limits> {
+        None
+    }
+
+    /// Has that function run in place of the one that records a result.
+    fn give_up(&mut self, _: GaveUp) {}
 
     /// Whether the callee is part of a replay's sandbox, so that the replay calls it instead of using the captured result.
     fn is_sandboxed(&self) -> bool {

@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::num::NonZeroUsize;
+use std::time::Duration;
 
 use contracts::Publishes;
 use envelope::Event;
@@ -70,8 +71,12 @@ pub trait CallSubscriber: Send + Sync + 'static {
     /// The subscriber's persistent name; see [`Subscriber::NAME`](crate::Subscriber::NAME). [`Call::key`] derives from it.
     const NAME: &'static str;
 
-    /// The events that [`record`](Self::record) may publish.
+    /// The events that [`record`](Self::record) and [`give_up`](Self::give_up) may publish.
     const PUBLISHES: Publishes = Publishes::UNSTATED;
+
+    /// Whether a call that fails for good ends in [`give_up`](Self::give_up). Otherwise it becomes a dead letter, which holds back
+    /// the later events of its key.
+    const GIVES_UP: bool = false;
 
     /// The retry policy. Its `timeout` applies to one call, which is dropped then, and may be longer than a transaction's.
     fn policy(&self) -> Policy {
@@ -110,6 +115,30 @@ pub trait CallSubscriber: Send + Sync + 'static {
         output: Self::Output,
     ) -> impl Future<Output = Result<Handled, Failure>> + Send;
 
+    /// The time from the first attempt after which the call gives up, even if attempts are left; none by default. It needs
+    /// [`GIVES_UP`](Self::GIVES_UP).
+    ///
+    /// The limit survives restarts, and cuts short a back-off or a [`Failure::retry_after`]. An attempt that is running may finish.
+    /// Nothing gives up while deliveries are paused, whether by an operator or by a [`Failure::Outage`].
+    fn give_up_after(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Runs in place of [`record`](Self::record) after the last attempt, a [`Failure::Reject`] or the
+    /// [time limit](Self::give_up_after). It needs [`GIVES_UP`](Self::GIVES_UP).
+    ///
+    /// The call is never made again. If this function fails, it gets at least ten more attempts. Publish an event here: it gets the
+    /// last error as its header `ce-gaveup`, which is all that tells of the decision if the database loses it in a failover.
+    fn give_up(
+        &self,
+        _tx: &mut Tx,
+        _received: Received<Self::Event>,
+        _gave_up: GaveUp,
+    ) -> impl Future<Output = Result<Handled, Failure>> + Send {
+        let error = anyhow::anyhow!("the call gave up, and this build has no `give_up` for it");
+        std::future::ready(Err(Failure::Reject(error)))
+    }
+
     /// See [`Subscriber::probe`](crate::Subscriber::probe).
     ///
     /// # Errors
@@ -131,4 +160,14 @@ pub struct Call {
     pub attempt: u32,
     /// The service's database, for reads. Writes through this pool are not part of the subscriber's commit.
     pub pool: PgPool,
+}
+
+/// A call that gave up. Any of its attempts may have taken effect in the other system.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct GaveUp {
+    /// The [idempotency key](Call::key) that every attempt has sent. Use it to void or look up the call.
+    pub key: Uuid,
+    /// The last error, as one line of at most 200 bytes.
+    pub error: String,
 }

@@ -27,13 +27,13 @@ use crate::handler::replayable::{ErasedReplay, Redo};
 use crate::handler::saga::remote::Turn;
 use crate::handler::saga::table::{self, Row};
 use crate::handler::subscriber::Handled;
-use crate::handler::tx::{Database, ROUTE_PROBED, Tx};
+use crate::handler::tx::{Database, GAVE_UP_HEADER, ROUTE_PROBED, Tx};
 use crate::nats::stream::{Stream, StreamError};
 use crate::outbox::held::Diverged;
 use crate::outbox::schedule;
 use crate::postgres::errors::{database_error, is_outage};
-use crate::store::postgres::SqlInbox;
 use crate::store::postgres::dead_letter::Letter;
+use crate::store::postgres::{SqlInbox, give_up};
 
 /// How long a request or a timer tick may take.
 const REDO_WITHIN: Duration = Duration::from_secs(30);
@@ -61,7 +61,7 @@ impl Work for Redoer<'_> {
             return Ok(Err("follows a correction of its saga's state that is not redone".to_owned()));
         }
         let events = self.events(&step.sequences).await?;
-        let ended = match self.cause(step, &events).await? {
+        let ended = match self.restored_cause(step, &events).await? {
             Some(cause) if cause.subscriber.is_absent() => {
                 Ended::Failed(Failure::Reject(Unrepeatable("this build does not have its subscriber").into()))
             }
@@ -114,7 +114,7 @@ impl Work for Redoer<'_> {
 
     async fn hold(&self, step: &Step, now: &str) -> Result<(), RecoveryError> {
         let events = self.events(&step.sequences).await?;
-        let cause = self.cause(step, &events).await?;
+        let cause = self.restored_cause(step, &events).await?;
         let (database, context, fence) = (self.database.clone(), Arc::clone(self.context()), Arc::clone(&self.fence));
         let holding = hold::hold(database, context, fence, events, cause, now.to_owned());
         let held = tokio::spawn(self.context().links.bound(holding)).await;
@@ -172,6 +172,17 @@ impl Redoer<'_> {
         };
         let found = self.subscriber(missed.subscriber).zip(incoming);
         Ok(found.map(|(subscriber, incoming)| Cause { subscriber, incoming: Arc::new(incoming), letter }))
+    }
+
+    /// The delivery that published `events`. If they show that its call gave up, that is stored again, so that neither the redo
+    /// nor a later redrive calls.
+    async fn restored_cause(&self, step: &Step, events: &[StoredEvent]) -> Result<Option<Cause>, RecoveryError> {
+        let cause = self.cause(step, events).await?;
+        let last_error = events.first().and_then(|event| event.metadata().extension(GAVE_UP_HEADER));
+        if let Some((cause, error)) = cause.as_ref().zip(last_error) {
+            give_up::store(self.database.pool(), cause.incoming.id(), cause.subscriber.name(), error).await?;
+        }
+        Ok(cause)
     }
 
     async fn cause(&self, step: &Step, events: &[StoredEvent]) -> Result<Option<Cause>, RecoveryError> {

@@ -5,6 +5,7 @@ mod advance;
 mod batch;
 mod conformance;
 mod exploring;
+mod give_up;
 #[cfg(feature = "testing")]
 pub(crate) mod kv;
 mod replaying;

@@ -135,6 +135,21 @@ pub(super) fn check(file: &File) -> Result<bool, Located> {
     Ok(true)
 }
 
+/// Refuses settings for giving up that would have no effect.
+pub(super) fn check_give_up(file: &File, table: &Table, subscriber: &Subscriber) -> Result<(), Located> {
+    let is_of_library =
+        file.protocol.is_some() && subscriber.address == Address::Path(subscriber_path(&subscriber.name));
+    match (&table.give_up, &table.give_up_after) {
+        (Some(give_up), _) if !is_of_library || subscriber.mode != Mode::Reply => {
+            Err((give_up.span(), "only an outside call of a library can give up: remove this".to_owned()))
+        }
+        (_, Some(limit)) if !subscriber.gives_up => {
+            Err((limit.span(), "`give_up_after` needs a call that has `give_up`".to_owned()))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// The path at which a library serves a subscriber.
 pub(super) fn subscriber_path(name: &str) -> String {
     format!("/mesh/subscribers/{name}")

@@ -26,6 +26,8 @@ fn a_mistake_is_named_with_its_line() {
         ("publishes = [\"credits.granted\"]", "4: \"credits.granted\" is not of the form"),
         ("timeout = \"0s\"", "4: \"0s\" is no duration"),
         ("backoff = \"25h\"", "4: \"25h\" is no duration"),
+        ("mode = \"reply\"\ngive_up = true", "5: only an outside call of a library can give up"),
+        ("give_up_after = \"1h\"", "4: `give_up_after` needs a call that has `give_up`"),
         ("attempts = 0", "4: invalid value"),
         ("mode = \"push\"", "4: unknown variant `push`, expected `claim` or `reply`"),
         ("fair_among = \"Tenant\"", "4: \"Tenant\" cannot name a context value"),

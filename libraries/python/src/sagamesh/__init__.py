@@ -6,7 +6,7 @@ The adapters are in `sagamesh.psycopg`, `sagamesh.sqlalchemy` and `sagamesh.djan
 
 from ._address import database_url
 from ._database import Database
-from ._effects import Call, Effects, Envelope, Tx
+from ._effects import Call, Effects, Envelope, GaveUp, Tx
 from ._errors import DeclarationError, Reject, RetryAfter
 from ._events import Event, Model, downcast, upcast
 from ._flows import Step
@@ -28,6 +28,7 @@ __all__ = [
     "Effects",
     "Envelope",
     "Event",
+    "GaveUp",
     "Join",
     "Model",
     "Options",

@@ -14,18 +14,21 @@ from pydantic import ValidationError
 from ._answers import entered, event_of, left
 from ._batch import Batch, Member, Work
 from ._database import Database, Rollback, call, invoke
-from ._effects import Envelope
+from ._effects import Envelope, GaveUp
 from ._errors import Reject, summary
+from ._found_rows import find_rows, record_rows
 from ._handlers import Consumer, Handler, Record, Redo, Subscriber
 from ._http import Response, encode_reply
+from ._registry import Registry
 from ._saga import SagaStep
 from ._tracing import continued
 from ._tx import handling, transaction
 
 
-async def deliver(database: Database[Any], consumer: Consumer, events: Sequence[dict[str, Any]]) -> Response:
+async def deliver(service: Registry[Any], consumer: Consumer, events: Sequence[dict[str, Any]]) -> Response:
     """Runs a subscriber or a step, for one event or for a batch."""
-    works = [partial(_handle, database, consumer, one) for one in events]
+    database = service.database
+    works = [partial(_handle, service, consumer, one) for one in events]
     tickets = [one["delivery"] for one in events]
     if len(events) == 1:
         return await _transact(database, tickets[0], works[0], is_step=isinstance(consumer, SagaStep))
@@ -34,7 +37,7 @@ async def deliver(database: Database[Any], consumer: Consumer, events: Sequence[
     return _timed([it.seconds if it else 0 for it in batch.handled])
 
 
-async def record(database: Database[Any], subscriber: Subscriber, recorded: Record, body: dict[str, Any]) -> Response:
+async def record(service: Registry[Any], subscriber: Subscriber, recorded: Record, body: dict[str, Any]) -> Response:
     def function(tx: Any, event: Any) -> Any:
         try:
             result = recorded.result.adapter.validate_json(json.dumps(body["result"]))
@@ -42,7 +45,15 @@ async def record(database: Database[Any], subscriber: Subscriber, recorded: Reco
             raise Reject(f"the result of {subscriber.name} does not fit its type: {summary(error)}") from None
         return recorded.function(tx, event, result)
 
-    return await deliver(database, replace(subscriber, function=function), [body["event"]])
+    return await deliver(service, replace(subscriber, function=function), [body["event"]])
+
+
+async def give_up(
+    service: Registry[Any], subscriber: Subscriber, function: Callable[..., Any], body: dict[str, Any]
+) -> Response:
+    gave_up = GaveUp(body["idempotency_key"], body["error"])
+    consumer = replace(subscriber, function=lambda tx, event: function(tx, event, gave_up))
+    return await deliver(service, consumer, [body["event"]])
 
 
 async def reset(database: Database[Any], hooks: Sequence[Handler], ticket: str) -> Response:
@@ -104,12 +115,15 @@ def _seconds(tickets: list[str]) -> float | None:
 
 
 async def _handle(
-    database: Database[Any], consumer: Consumer, cloud_event: dict[str, Any], db: Any, seed: UUID, locked: Any
+    service: Registry[Any], consumer: Consumer, cloud_event: dict[str, Any], db: Any, seed: UUID, locked: Any
 ) -> dict[str, Any]:
     async def effects_of(function: Callable[..., Any]) -> list[dict[str, Any]]:
-        async with handling(database, db, consumer, seed, Envelope(cloud_event)) as tx:
+        found = await find_rows(service, db, lambda: json.dumps(cloud_event.get("data")))
+        async with handling(service.database, db, consumer, seed, Envelope(cloud_event)) as tx:
             with continued(cloud_event):
                 await invoke(function, tx, event_of(consumer, cloud_event))
+        if found:
+            await record_rows(service, db, seed, found, tx._end())
         return tx._end()
 
     if not isinstance(consumer, SagaStep):

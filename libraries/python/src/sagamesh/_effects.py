@@ -221,6 +221,16 @@ class Call(Effects[Publishes]):
         return str(self._seed)
 
 
+@dataclass(frozen=True)
+class GaveUp:
+    """A call that gave up. Any of its attempts may have taken effect in the other system."""
+
+    idempotency_key: str
+    """The key that every attempt has sent. Use it to void or look up the call."""
+    error: str
+    """The last error, as one line of at most 200 bytes."""
+
+
 def _version(event: Event) -> dict[str, Any]:
     declared = info(type(event))
     return {"type": declared.type, "revision": declared.revision, "data": encode(event)}

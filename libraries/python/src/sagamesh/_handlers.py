@@ -12,7 +12,7 @@ from typing import Any, TypedDict, get_args, get_origin
 from pydantic import TypeAdapter
 
 from ._annotations import members, parameters
-from ._effects import Effects, Emitter, Tx
+from ._effects import Effects, Emitter, GaveUp, Tx
 from ._errors import DeclarationError
 from ._events import Event, info
 from ._http import Request
@@ -120,6 +120,8 @@ class Subscriber(Consumer):
     read_model: str | None = None
     reset: Callable[..., Any] | None = None
     record: Record | None = None
+    give_up: Callable[..., Any] | None = None
+    give_up_after: timedelta | str | None = None
 
 
 @dataclass(frozen=True)
@@ -203,6 +205,17 @@ def record_of(function: Callable[..., Any], event: type[Event]) -> tuple[tuple[t
         f"{function.__qualname__}: after `tx`, give it one parameter annotated with {event.__name__}, and one with the "
         "type that the call returns"
     )
+
+
+def events_of_give_up(function: Callable[..., Any], event: type[Event]) -> tuple[type[Event], ...]:
+    """The events that the function `(tx, event, gave_up)` declares."""
+    publishes, others = signature(function, Tx)
+    if list(others.values()) != [event, GaveUp]:
+        raise DeclarationError(
+            f"{function.__qualname__}: after `tx`, give it one parameter annotated with {event.__name__}, and one with "
+            "GaveUp"
+        )
+    return publishes
 
 
 def events_in(function: Callable[..., Any], annotation: Any) -> tuple[type[Event], ...]:

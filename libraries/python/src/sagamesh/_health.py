@@ -45,6 +45,6 @@ async def stay_silent(service: Registry[Any]) -> Response:
 
 def _has_transaction(emitter: Emitter) -> bool:
     match emitter:
-        case Cron() | SagaStep(has_transaction=False) | Subscriber(is_call=True, record=None):
+        case Cron() | SagaStep(has_transaction=False) | Subscriber(is_call=True, record=None, give_up=None):
             return False
     return True

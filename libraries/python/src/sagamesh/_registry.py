@@ -147,7 +147,7 @@ def _emitter(emitter: Emitter, **fields: Any) -> dict[str, Any]:
 
 
 def _consumer(consumer: Consumer, **fields: Any) -> dict[str, Any]:
-    for name, value in consumer.options.items():
+    for name, value in {**fields, **consumer.options}.items():
         fields[name] = f"{value // timedelta(milliseconds=1)}ms" if isinstance(value, timedelta) else value
     event = info(consumer.event)
     older = sorted({info(version).major for version in consumed_versions(consumer.event)} - {event.major})
@@ -157,7 +157,16 @@ def _consumer(consumer: Consumer, **fields: Any) -> dict[str, Any]:
 def _subscriber(it: Subscriber) -> dict[str, Any]:
     mode = "reply" if it.is_call else "claim"
     reset, personal = True if it.reset else None, personal_fields(it.record.result.annotation) if it.record else []
-    return _consumer(it, mode=mode, batch=it.batch, read_model=it.read_model, reset=reset, personal=personal)
+    return _consumer(
+        it,
+        mode=mode,
+        batch=it.batch,
+        read_model=it.read_model,
+        reset=reset,
+        personal=personal,
+        give_up=True if it.give_up else None,
+        give_up_after=it.give_up_after,
+    )
 
 
 def _saga(saga: type[Saga], steps: list[SagaStep]) -> dict[str, Any]:

@@ -11,11 +11,23 @@ from uuid import UUID
 from . import _command, _main_module
 from ._annotations import dashed
 from ._database import Database, Db, call, drive, run
-from ._effects import Call, Effects, Emitter, Tx
+from ._effects import Call, Effects, Emitter, GaveUp, Tx
 from ._errors import DeclarationError
 from ._events import Event
 from ._flows import Step, describe_flow
-from ._handlers import Cron, Operation, Options, Redo, Subscriber, consumed, events_in, record_of, route_of, signature
+from ._handlers import (
+    Cron,
+    Operation,
+    Options,
+    Redo,
+    Subscriber,
+    consumed,
+    events_in,
+    events_of_give_up,
+    record_of,
+    route_of,
+    signature,
+)
 from ._http import Request
 from ._publisher import Publisher
 from ._record import Recording
@@ -123,6 +135,8 @@ class Service(Registry[Db]):
         name: str | None = None,
         *,
         record: Callable[[Any, Any, Any], Awaitable[None] | None] | None = None,
+        give_up: Callable[[Any, Any, GaveUp], Awaitable[None] | None] | None = None,
+        give_up_after: timedelta | str | None = None,
         **options: Unpack[Options],
     ) -> Callable[[Callable[[Call[P], E], Result]], Callable[[Call[P], E], Result]]:
         """Declares an outside call `(call: Call[...], event: SomeEvent)`. It may repeat; its events commit once.
@@ -134,20 +148,32 @@ class Service(Registry[Db]):
             record: A function `(tx: Tx[...], event: SomeEvent, result: SomeType)`. The call then returns its result
                 and publishes nothing, and this function writes and publishes in a transaction, once. The sidecar
                 keeps the result, so a retry of this function does not repeat the call.
+            give_up: A function `(tx: Tx[...], event: SomeEvent, gave_up: GaveUp)`. It runs in a transaction, once, when
+                the last attempt has failed or the call has raised `Reject`. The event then becomes no dead letter, and
+                the call is never made again. If this function fails, it gets at least ten more attempts.
+            give_up_after: Gives up this long after the first attempt, even if attempts are left. It is at most a day.
+                An attempt that is running then may finish.
             options: The settings in `Options`, such as `attempts=70` or `rate_limit="50/s"`.
         """
         _check_parentheses(name, "call")
 
         def declare(function: Callable[[Call[P], E], Result]) -> Callable[[Call[P], E], Result]:
             self._check_style(record)
+            self._check_style(give_up)
             publishes, others = signature(function, Call)
             event, recorded = _one_event(function, others), None
             if record and publishes:
                 raise DeclarationError(f"{function.__qualname__}: write a bare `Call`, and publish in its `record`")
             if record:
                 publishes, recorded = record_of(record, event)
+            if give_up:
+                publishes += events_of_give_up(give_up, event)
+            elif give_up_after is not None:
+                raise DeclarationError(f"{function.__qualname__}: `give_up_after` needs a function `give_up`")
             common = (name or dashed(function.__name__), publishes, function, event, options)
-            self._register(Subscriber(*common, is_call=True, record=recorded))
+            self._register(
+                Subscriber(*common, is_call=True, record=recorded, give_up=give_up, give_up_after=give_up_after)
+            )
             return function
 
         return declare
@@ -295,14 +321,20 @@ class Service(Registry[Db]):
             self._recordings[name] = Recording(personal, secret)
         return Publisher(self, emitter, self._recordings.get(name))
 
-    def capture(self, table: str, *, keys: Mapping[str, str] | None = None, personal: Sequence[str] = ()) -> None:
+    def capture(
+        self, table: str, *, keys: Mapping[str, str] | None = None, personal: Sequence[str] = (), as_found: bool = False
+    ) -> None:
         """Adds rows of `table` to the captures of flows, for handlers that read rows which the flow did not create.
 
         Args:
             keys: Each column with the field of the flow's events or requests that selects by it. Without one, all rows.
             personal: The columns that get pseudonyms, besides those that are named like a personal field of an event.
+            as_found: Records the rows as each delivery and each recorded request finds them, which costs each handler
+                two more statements. The fields of `keys` have to be in the handler's own event or request, or in the
+                rows of an earlier table with `as_found`. Other rows are those of the time of the capture.
         """
-        self._tables.append({"name": table, "keys": dict(keys or {}), "personal": personal})
+        described = {"name": table, "keys": dict(keys or {}), "personal": personal}
+        self._tables.append({**described, "as_found": True} if as_found else described)
 
     def flow(
         self,

@@ -6,7 +6,7 @@ from typing import Any
 from pydantic import BaseModel
 
 from probe_events import Keyed
-from sagamesh import Call, Reject, Reply, Saga, Service, Tx, step
+from sagamesh import Call, GaveUp, Reject, Reply, Saga, Service, Tx, step
 
 
 class LoanAsked(Keyed, service="probe", entry=True):
@@ -59,8 +59,15 @@ def declare(mesh: Service[Any], rows: Any) -> None:
             tx.start_flow(LoanInsured(id=f"policy-{asked.id}"))
         refuse_until_fixed(tx.db, asked, "record")
 
-    @mesh.call(record=record_score, rate_limit="100/s")
+    def skip_score(tx: Tx[Any, LoanScored], asked: LoanAsked, gave_up: GaveUp) -> None:
+        rows.add(tx.db, "unscored", asked.id, gave_up.idempotency_key)
+        tx.publish(LoanScored(id=asked.id, how=gave_up.error))
+        refuse_until_fixed(tx.db, asked, "outage-and-bug")
+
+    @mesh.call(record=record_score, give_up=skip_score, rate_limit="100/s")
     def score_loan(call: Call, asked: LoanAsked) -> Score:
+        if asked.how.startswith("outage"):
+            raise Reject(f'"100%" down for {call.idempotency_key}')
         return Score(score=7)
 
     @mesh.operation("POST /signatures", only_publishes=True, batch=64)

@@ -10,7 +10,7 @@ import { runCron } from "../http/sidecar.ts";
 import type { Registry } from "../registry.ts";
 import { deliverStep, type Saga, type Step } from "../saga.ts";
 import type { Service } from "../service.ts";
-import { callOut, deliver, recordResult, type Posted, type Subscriber } from "../subscriber.ts";
+import { callOut, deliver, giveUp, recordResult, type Posted, type Subscriber } from "../subscriber.ts";
 import { runHook } from "../tx.ts";
 import { startDatabase } from "./meshctl.ts";
 import { occurrenceOf, post, Published, readable } from "./published.ts";
@@ -46,6 +46,18 @@ function inTransaction(step: Step): Step {
   const run: Step["run"] = (state, tx: object, data) =>
     checkSynchronous(step.run(state, { ...tx, compensates: () => undefined } as never, data), `the step ${step.name}`);
   return { ...step, run };
+}
+
+/** The consumers that read an occurrence, each with the version that it gets. */
+function deliveriesOf<Consumer extends { event: AnyEvent; service: string }>(
+  occurrence: ReturnType<typeof occurrenceOf>,
+  consumers: Consumer[],
+): { consumer: Consumer; posted: Posted }[] {
+  const id = randomUUID();
+  return consumers.flatMap((consumer) => {
+    const version = readable(occurrence, consumer.event, consumer.service);
+    return version ? [{ consumer, posted: post(occurrence, version, id, new Date()) }] : [];
+  });
 }
 
 /** A service on a PostgreSQL of its own. Each call commits, and returns the effects, which are not delivered any further. */
@@ -88,16 +100,28 @@ export class TestBed<Db> {
    */
   async deliver<E extends AnyEvent>(event: E, data: Input<E>, context?: Context): Promise<Published> {
     const { service, subscribers, steps } = this.#registry;
-    const [occurrence, id] = [occurrenceOf({ event, data }, service, context), randomUUID()];
+    const occurrence = occurrenceOf({ event, data }, service, context);
     const stored = [...steps.values()].filter(({ saga }) => saga.steps.some((step) => step.hasTransaction));
-    const deliveries = [...subscribers.values(), ...stored].flatMap((consumer) => {
-      const version = readable(occurrence, consumer.event, service);
-      return version ? [{ consumer, posted: post(occurrence, version, id, new Date()) }] : [];
-    });
+    const deliveries = deliveriesOf(occurrence, [...subscribers.values(), ...stored]);
     if (deliveries.length === 0)
       throw new Error(`${service} has no subscriber of ${occurrence.type}; test a saga without SQL with SagaTest`);
     const committed: Committed = { effects: [] };
     for (const { consumer, posted } of deliveries) await this.#handle(consumer, posted, committed);
+    return new Published(service, committed.effects);
+  }
+
+  /** Runs the function `giveUp` of each call of the event, as if its last attempt had failed with `error`. */
+  async giveUp<E extends AnyEvent>(event: E, data: Input<E>, error: string, context?: Context): Promise<Published> {
+    const { service, subscribers } = this.#registry;
+    const occurrence = occurrenceOf({ event, data }, service, context);
+    const calls = [...subscribers.values()].filter(({ options }) => options.giveUp);
+    const deliveries = deliveriesOf(occurrence, calls);
+    if (deliveries.length === 0) throw new Error(`${service} has no call that gives up for ${occurrence.type}`);
+    const committed: Committed = { effects: [] };
+    for (const { consumer, posted } of deliveries) {
+      const request = { event: withTicket(consumer, posted), idempotency_key: posted.id, error };
+      await giveUp(this.#observed(committed), consumer, request);
+    }
     return new Published(service, committed.effects);
   }
 

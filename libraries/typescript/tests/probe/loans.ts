@@ -29,8 +29,20 @@ export function loans<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): void {
   mesh.call(
     "score-loan",
     LoanAsked,
-    { publishes: [LoanScored, LoanInsured], result: z.object({ score: z.int() }), rateLimit: "100/s" },
-    async () => ({ score: 7 }),
+    {
+      publishes: [LoanScored, LoanInsured],
+      result: z.object({ score: z.int() }),
+      rateLimit: "100/s",
+      async giveUp(tx, asked, { idempotencyKey, error }) {
+        await add(tx.db, "unscored", asked.id, idempotencyKey);
+        tx.publish(LoanScored, { id: asked.id, how: error });
+        await refuseUntilFixed(tx.db, asked, "outage-and-bug");
+      },
+    },
+    async (call, { how }) => {
+      if (how.startsWith("outage")) throw new Reject(`"100%" down for ${call.idempotencyKey}`);
+      return { score: 7 };
+    },
     async (tx, asked, { score }) => {
       await add(tx.db, "score", asked.id, String(score));
       tx.publish(LoanScored, asked);

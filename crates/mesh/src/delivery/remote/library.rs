@@ -6,6 +6,7 @@ use std::time::Duration;
 use envelope::DecodeError;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use serde_json::value::RawValue;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
@@ -14,12 +15,13 @@ use super::event::{Claiming, ProgramCommits, RemoteEvent};
 use super::steps::{Stepping, Steps};
 use crate::base::gathering::Gathering;
 use crate::delivery::calling::{RECORD_WITHIN, stored_result};
+use crate::delivery::give_up::Limits;
 use crate::delivery::registry::{
     Declaration, ErasedSubscriber, LibraryClaims, LibrarySteps, Listed, Prepared, PreparedCall, Registry, RemoteClaim,
     Sending,
 };
 use crate::delivery::{Incoming, Outage};
-use crate::handler::call::Call;
+use crate::handler::call::{Call, GaveUp};
 use crate::handler::failure::Failure;
 use crate::handler::fairness::Fairness;
 use crate::handler::rate::Rate;
@@ -56,6 +58,7 @@ struct Calling {
     request: Arc<Request>,
     /// The program's stored answer.
     result: Option<String>,
+    gave_up: Option<GaveUp>,
 }
 
 /// The answer of a call whose result the program records in its own transaction.
@@ -64,10 +67,15 @@ struct Returned {
     result: Box<RawValue>,
 }
 
-/// The request for that transaction.
+/// The request for the transaction in which the program records how its call has ended.
 struct Recording {
     request: Arc<Request>,
-    result: Box<RawValue>,
+    ending: Ending,
+}
+
+enum Ending {
+    Returned(Box<RawValue>),
+    GaveUp(GaveUp),
 }
 
 impl Registry {
@@ -81,7 +89,7 @@ impl Registry {
         for (subscriber, role) in subscribers {
             let (kind, batch, saga) = match role {
                 Role::Claim { batch, .. } => ("subscribers", batch.get(), None),
-                Role::Call => ("subscribers", 1, None),
+                Role::Call { .. } => ("subscribers", 1, None),
                 Role::Step { saga, has_transaction, batch, .. } => {
                     let saga = sagas.iter().find(|it| it.outline.name == saga).cloned();
                     (if has_transaction { "subscribers" } else { "steps" }, batch.get(), saga)
@@ -132,14 +140,21 @@ impl ErasedSubscriber for OfLibrary {
     fn policy(&self) -> Policy {
         // A call's result may be posted after the call.
         let (policy, requests) = (self.subscriber.policy, if self.calls_outside() { 2 } else { 1 });
-        Policy { timeout: policy.timeout.saturating_mul(requests).saturating_add(RECORD_WITHIN), ..policy }
+        let attempts_max = self.limits().map_or(policy.attempts_max, Limits::delivery_attempts);
+        Policy {
+            attempts_max,
+            timeout: policy.timeout.saturating_mul(requests).saturating_add(RECORD_WITHIN),
+            ..policy
+        }
     }
 
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared>, DecodeError> {
         let event = RemoteEvent::read(&self.subscriber, incoming, attempt)?;
         Ok(match (self.steps.clone(), self.role) {
             (Some(steps), _) => Box::new(Stepping::new(steps, event)),
-            (None, Role::Call) => Box::new(Calling { request: Arc::new(Request { of: self, event }), result: None }),
+            (None, Role::Call { .. }) => {
+                Box::new(Calling { request: Arc::new(Request { of: self, event }), result: None, gave_up: None })
+            }
             (None, _) => Box::new(Claiming(Arc::new(Request { of: self, event }))),
         })
     }
@@ -161,7 +176,7 @@ impl ErasedSubscriber for OfLibrary {
     }
 
     fn calls_outside(&self) -> bool {
-        matches!(self.role, Role::Call)
+        matches!(self.role, Role::Call { .. })
     }
 
     fn published_names(&self) -> Option<Vec<String>> {
@@ -181,7 +196,7 @@ impl ErasedSubscriber for OfLibrary {
         let batch = match self.role {
             Role::Claim { batch, .. } => batch.get(),
             Role::Step { has_transaction: true, batch, .. } => batch.get(),
-            Role::Step { .. } | Role::Call => return None,
+            Role::Step { .. } | Role::Call { .. } => return None,
         };
         Some(LibraryClaims { endpoint: &self.endpoint, batch })
     }
@@ -205,6 +220,11 @@ impl ErasedSubscriber for OfLibrary {
 }
 
 impl OfLibrary {
+    fn limits(&self) -> Option<Limits> {
+        let Role::Call { gives_up: true, give_up_after } = self.role else { return None };
+        Some(Limits { policy: self.subscriber.policy, time: give_up_after })
+    }
+
     fn allowed(&self) -> Allowed<'_> {
         Allowed { publishes: &self.subscriber.publishes, program: &*self.endpoint.program }
     }
@@ -252,6 +272,11 @@ impl RemoteClaim for Recording {
         self.request.cloud_event(ticket)
     }
 
+    fn gave_up(&self) -> Option<&str> {
+        let Ending::GaveUp(gave_up) = &self.ending else { return None };
+        Some(&gave_up.error)
+    }
+
     fn is_of_library(&self) -> bool {
         true
     }
@@ -259,8 +284,14 @@ impl RemoteClaim for Recording {
     fn post<'a>(&'a self, key: Uuid, ticket: &'a str, sending: Sending) -> BoxFuture<'a, Result<Duration, Failure>> {
         Box::pin(async move {
             let Request { of, event } = &*self.request;
-            let endpoint = Endpoint::new(&of.endpoint.program, "results", of.subscriber.name, of.endpoint.timeout);
-            let body = format!(r#"{{"event":{},"result":{}}}"#, self.cloud_event(ticket)?, self.result);
+            let (kind, fields) = match &self.ending {
+                Ending::Returned(result) => ("results", format!(r#""result":{result}"#)),
+                Ending::GaveUp(GaveUp { key, error }) => {
+                    ("giveups", format!(r#""idempotency_key":"{key}","error":{}"#, json!(error)))
+                }
+            };
+            let endpoint = Endpoint::new(&of.endpoint.program, kind, of.subscriber.name, of.endpoint.timeout);
+            let body = format!(r#"{{"event":{},{fields}}}"#, self.cloud_event(ticket)?);
             committed(endpoint.post(JSON, key, body, event.trace()).await?, sending)
         })
     }
@@ -268,8 +299,12 @@ impl RemoteClaim for Recording {
 
 impl Calling {
     /// The stored answer decides, so that a call which an earlier build has made ends as that build began it.
-    fn returned(&self) -> Option<Returned> {
-        serde_json::from_str(self.result.as_ref()?).ok()
+    fn ending_to_record(&self) -> Option<Ending> {
+        if let Some(gave_up) = &self.gave_up {
+            return Some(Ending::GaveUp(gave_up.clone()));
+        }
+        let Returned { result } = serde_json::from_str(self.result.as_ref()?).ok()?;
+        Some(Ending::Returned(result))
     }
 }
 
@@ -292,12 +327,20 @@ impl PreparedCall for Calling {
     fn answer(&mut self, result: String) {
         self.result = Some(result);
     }
+
+    fn limits(&self) -> Option<Limits> {
+        self.request.of.limits()
+    }
+
+    fn give_up(&mut self, gave_up: GaveUp) {
+        self.gave_up = Some(gave_up);
+    }
 }
 
 impl Prepared for Calling {
     fn run<'a>(self: Box<Self>, tx: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {
         Box::pin(async move {
-            if self.returned().is_some() {
+            if self.ending_to_record().is_some() {
                 return Err(Failure::Reject(ProgramCommits.into()));
             }
             let answered: Answered = stored_result(self.result)?;
@@ -311,6 +354,6 @@ impl Prepared for Calling {
     }
 
     fn remote_claim(&self) -> Option<Arc<dyn RemoteClaim>> {
-        Some(Arc::new(Recording { request: Arc::clone(&self.request), result: self.returned()?.result }))
+        Some(Arc::new(Recording { request: Arc::clone(&self.request), ending: self.ending_to_record()? }))
     }
 }

@@ -62,7 +62,12 @@ pub enum Role {
         resets: bool,
     },
     /// It calls another system, and answers with effects, or with a result that it then records in its own transaction.
-    Call,
+    Call {
+        /// See [`CallSubscriber::GIVES_UP`](crate::CallSubscriber::GIVES_UP).
+        gives_up: bool,
+        /// See [`CallSubscriber::give_up_after`](crate::CallSubscriber::give_up_after).
+        give_up_after: Option<Duration>,
+    },
     /// It is a step of a saga.
     Step {
         /// The saga's name.

@@ -15,6 +15,9 @@ use crate::outbox::{PublishError, StagedEvent};
 /// The header of a request's first event from which its `Idempotency-Key` can be restored.
 pub(crate) const REQUEST_DIGEST: &str = "ce-requestdigest";
 
+/// The header with the last error, on the events that a call publishes when it gives up. It is not inherited.
+pub(crate) const GAVE_UP_HEADER: &str = "ce-gaveup";
+
 /// A reply as it is stored with an idempotency key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StoredReply {
@@ -28,6 +31,8 @@ pub(crate) struct StoredReply {
 pub(crate) struct Repeat {
     /// The value of [`REQUEST_DIGEST`] for the current request.
     pub(crate) request_digest: Option<String>,
+    /// The value of [`GAVE_UP_HEADER`], if the handler is that of a call that gave up.
+    pub(crate) gave_up: Option<String>,
     /// The records of requests that are not stored yet, each with its first event.
     pub(crate) records: Vec<(Uuid, String)>,
     /// The reply of a request that was redone.
@@ -82,6 +87,16 @@ impl Tx {
         self.repeat
             .records
             .extend(self.staged.get(self.staged_before).map(|first| (first.event_id, record.to_owned())));
+    }
+
+    /// Records a request that has published nothing under the flow that it continues, if it has named one.
+    pub(crate) async fn record_silent_request(&mut self, id: Uuid, operation: &str, record: &str) -> sqlx::Result<()> {
+        let Some(flow) = self.origin.flow() else { return Ok(()) };
+        let context = serde_json::Value::from_iter(self.origin.context().headers());
+        let ticket = serde_json::json!({ "root": id, "subscriber": operation, "inherited": context }).to_string();
+        let insert =
+            sqlx::query!("select from mesh.record_silent_request($1::text::jsonb, $2, $3)", ticket, flow, record);
+        insert.execute(&mut *self.inner).await.map(drop)
     }
 
     pub(crate) fn staged_keys(&self) -> Vec<String> {

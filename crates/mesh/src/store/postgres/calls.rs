@@ -5,10 +5,11 @@ use envelope::ids;
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use super::SqlInbox;
+use super::{SqlInbox, give_up};
 use crate::delivery::Incoming;
+use crate::delivery::give_up::Limits;
 use crate::delivery::registry::PreparedCall;
-use crate::handler::call::Call;
+use crate::handler::call::{Call, GaveUp};
 use crate::handler::failure::Failure;
 use crate::handler::tx::Worker;
 
@@ -19,6 +20,8 @@ const KEY_LABEL: &str = "mesh.call";
 pub(super) struct Delivery<'a> {
     pub(super) subscriber: &'static str,
     pub(super) incoming: &'a Incoming,
+    /// The number of the delivery's attempt. Unlike that of the call, it leaves out the calls that asked for a delay.
+    pub(super) attempt: u32,
     /// It is a dead letter that runs again, and so already has a row in the inbox.
     pub(super) is_letter: bool,
 }
@@ -48,26 +51,56 @@ pub(super) async fn make(
     let is_recovery = inbox.database.worker == Worker::Recovery;
     let first = if is_recovery { 2 } else { 1 };
     let Some(Counted { attempts, result }) = count(pool, &delivery, first).await? else { return Ok(Called::Done) };
-    let attempt = Call { key: key(inbox, event_id, subscriber), attempt: attempts.unsigned_abs(), pool: pool.clone() };
+    let key = key(inbox, event_id, subscriber);
+    let attempt = Call { key, attempt: attempts.unsigned_abs(), pool: pool.clone() };
     let result =
         if inbox.is_replaying && call.is_sandboxed() { Some(call.call(attempt.clone()).await?) } else { result };
     if let Some(result) = result {
-        call.answer(result);
+        conclude(call, key, result);
         return Ok(Called::Done);
     }
-    if inbox.is_replaying {
-        return Err(captured_failure(pool, event_id, subscriber).await?);
-    }
-    if !is_recovery && !inbox.context.history.is_verified() {
+    let limited =
+        give_up::Attempt { pool, event_id, subscriber, number: delivery.attempt, limits: limits(inbox, call) };
+    let made = if inbox.is_replaying {
+        let hint = if limited.limits.is_some() { replay::give_up::POSSIBLE } else { "" };
+        let captured = captured(pool, &delivery).await?;
+        captured.ok_or_else(|| anyhow!("{}{hint}", replay::protocol::NO_CALL_RESULT))?
+    } else if !is_recovery && !inbox.context.history.is_verified() {
         return Err(inbox.context.history.standing().refusal().into());
-    }
-    let made = call.call(attempt).await;
-    if let Err(rejection @ Failure::Reject(_)) = &made {
-        store_rejection(pool, event_id, subscriber, &rejection.to_string()).await?;
-    }
-    let Some(stored) = store(pool, event_id, subscriber, attempts, &made?).await? else { return Ok(Called::Overtaken) };
-    call.answer(stored);
+    } else if attempts > 1
+        && let Some(result) = limited.overdue_result().await?
+    {
+        Ok(result)
+    } else {
+        let made = call.call(attempt).await;
+        if let Err(failure @ (Failure::Retry(_) | Failure::Reject(_))) = &made {
+            store_failure(pool, &delivery, failure).await?;
+        }
+        made
+    };
+    let result = match made {
+        Ok(result) => result,
+        Err(failure) => limited.failed(failure).await?,
+    };
+    let Some(stored) = store(pool, event_id, subscriber, attempts, &result).await? else {
+        return Ok(Called::Overtaken);
+    };
+    conclude(call, key, stored);
     Ok(Called::Done)
+}
+
+/// The limits at which the call gives up. A recovery repeats decisions and makes none, and in a replay no time passes.
+fn limits(inbox: &SqlInbox, call: &dyn PreparedCall) -> Option<Limits> {
+    let limits = call.limits().filter(|_| inbox.database.worker != Worker::Recovery)?;
+    Some(if inbox.is_replaying { Limits { time: None, ..limits } } else { limits })
+}
+
+/// Tells the handler how its call has ended.
+fn conclude(call: &mut dyn PreparedCall, key: Uuid, stored: String) {
+    match replay::give_up::error_in(&stored) {
+        Some(error) => call.give_up(GaveUp { key, error }),
+        None => call.answer(stored),
+    }
 }
 
 /// The idempotency key of a delivery.
@@ -110,7 +143,9 @@ async fn store(
 ) -> sqlx::Result<Option<String>> {
     sqlx::query_scalar!(
         r#"
-        update mesh.call set result = coalesce(result, $4), rejection = null
+        update mesh.call set result = coalesce(result, $4),
+            is_redriven = failed_attempts > 0
+                and exists (select from mesh.dead_letter where event_id = $1 and subscriber = $2 and state <> 'parked')
         where event_id = $1 and subscriber = $2 and ($3 > 1 or attempts = 1 or result is not null)
         returning result as "result!"
         "#,
@@ -123,29 +158,43 @@ async fn store(
     .await
 }
 
-async fn store_rejection(pool: &PgPool, event_id: Uuid, subscriber: &str, error: &str) -> sqlx::Result<()> {
+async fn store_failure(pool: &PgPool, delivery: &Delivery<'_>, failure: &Failure) -> sqlx::Result<()> {
     // PostgreSQL text holds no NUL.
-    let error = error.replace('\0', "\u{fffd}");
-    sqlx::query!(
-        "update mesh.call set rejection = $3 where event_id = $1 and subscriber = $2",
-        event_id,
-        subscriber,
-        error
-    )
-    .execute(pool)
-    .await?;
-    Ok(())
+    let error = failure.to_string().replace('\0', "\u{fffd}");
+    let is_rejection = matches!(failure, Failure::Reject(_));
+    let used_attempt = failure.requested_delay().is_none().then(|| delivery.attempt.cast_signed());
+    let update = sqlx::query!(
+        r#"
+        update mesh.call
+        set last_error = $3, rejection = case when $4 then $3 end, failed_attempts = greatest(failed_attempts, $5)
+        where event_id = $1 and subscriber = $2 and result is null
+        "#,
+        delivery.incoming.id(),
+        delivery.subscriber,
+        error,
+        is_rejection,
+        used_attempt,
+    );
+    update.execute(pool).await.map(drop)
 }
 
-/// How a call without a captured result ends in a replay: as it did in production.
-async fn captured_failure(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sqlx::Result<Failure> {
-    let rejection = sqlx::query_scalar!(
-        "select rejection from mesh.call where event_id = $1 and subscriber = $2",
-        event_id,
-        subscriber
+/// How this attempt ends in a replay: as it did in production. None if the capture does not say.
+///
+/// An outage that ended in a dead letter lasts until the redrive, however many attempts the replayed code makes.
+async fn captured(pool: &PgPool, delivery: &Delivery<'_>) -> sqlx::Result<Option<Result<String, Failure>>> {
+    let select = sqlx::query!(
+        r#"
+        select case when failed_attempts < $3 and not is_redriven then later_result end as result, rejection, last_error
+        from mesh.call where event_id = $1 and subscriber = $2
+        "#,
+        delivery.incoming.id(),
+        delivery.subscriber,
+        delivery.attempt.cast_signed(),
     );
-    Ok(match rejection.fetch_one(pool).await? {
-        Some(error) => Failure::Reject(anyhow!(error)),
-        None => Failure::Retry(anyhow!(replay::protocol::NO_CALL_RESULT)),
+    let row = select.fetch_one(pool).await?;
+    Ok(match (row.result, row.rejection, row.last_error) {
+        (Some(result), ..) => Some(Ok(result)),
+        (None, Some(error), _) => Some(Err(Failure::Reject(anyhow!(error)))),
+        (None, None, error) => error.map(|error| Err(Failure::Retry(anyhow!(error)))),
     })
 }

@@ -25,6 +25,7 @@ use super::wallet::{BALANCE, bill, deposit, open, start, start_with, wallet};
 use crate::fixtures::ask::Ask;
 use crate::fixtures::foreign::from_source;
 use crate::fixtures::links::{STARTED, StartAnother};
+use crate::fixtures::outage::Charge;
 use crate::fixtures::schedules::AnswerLater;
 use crate::probe::{AnswerOpened, Opened, SERVICE, service};
 use crate::world::{PATIENCE, World, config, execute};
@@ -57,6 +58,16 @@ impl Bed {
         let replica = self.postgres.replica().await.unwrap();
         self.postgres.leave_behind(&replica).await.unwrap();
         replica
+    }
+
+    /// The same, once this event is published and not yet handled.
+    async fn lagging_after(&self, event: Opened) -> PostgresReplica {
+        let writer = self.world.run(service()).await;
+        self.world.until_count("select count(checkpoint) from mesh.history", 1).await;
+        writer.publish(&[event]).await.unwrap();
+        self.world.until_published().await;
+        writer.stop().await.unwrap();
+        self.lagging().await
     }
 
     /// Waits until the stream has this many messages, and all are handled.
@@ -97,12 +108,7 @@ fn paid(version: u64) -> (String, u64) {
 async fn a_lost_call_reuses_its_key_and_a_scheduled_event_is_not_republished() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
     let (bed, ask) = (Bed { world: World::on(&postgres).await, postgres }, Ask::new());
-    let writer = bed.world.run(service()).await;
-    bed.world.until_count("select count(checkpoint) from mesh.history", 1).await;
-    writer.publish(&[Opened { id: Uuid::from_u128(1), n: 3_600_000 }]).await.unwrap();
-    bed.world.until_published().await;
-    writer.stop().await.unwrap();
-    let replica = bed.lagging().await;
+    let replica = bed.lagging_after(Opened { id: Uuid::from_u128(1), n: 3_600_000 }).await;
     let running =
         bed.world.run(service().subscribe(AnswerLater).subscribe(StartAnother).subscribe_call(ask.clone())).await;
     bed.until_settled(3).await;
@@ -117,6 +123,23 @@ async fn a_lost_call_reuses_its_key_and_a_scheduled_event_is_not_republished() {
     assert_eq!(bed.world.count("select count(*) from mesh.inbox where subscriber = 'played'").await, 1);
     let key = ask.calls()[0].0;
     assert_eq!(ask.calls(), [(key, 1), (key, 2)], "the repeated call is not numbered as a first attempt");
+    running.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_lost_decision_to_give_up_is_repeated_without_a_call() {
+    let charge = Charge::default();
+    let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
+    let bed = Bed { world: World::on(&postgres).await, postgres };
+    let replica = bed.lagging_after(Opened { id: Uuid::from_u128(1), n: 0 }).await;
+    let running = bed.world.run(service().subscribe_call(charge.clone())).await;
+    bed.until_settled(2).await;
+    charge.assert_ran(2, 1);
+
+    bed.fail_over(replica).await;
+    assert_eq!((bed.world.count(NOTICED).await, bed.world.count(LETTERS).await), (1, 0));
+    assert_eq!(bed.published_versions(1).await[1..], [paid(2)]);
+    charge.assert_ran(2, 2);
     running.stop().await.unwrap();
 }
 

@@ -76,14 +76,12 @@ class Bed:
         with_sql = {it.saga for it in handlers if isinstance(it, SagaStep) and it.has_transaction}
         usual = [it for it in handlers if not isinstance(it, SagaStep) or it.saga in with_sql]
         consumers = [it for it in handlers if it.name == to] if to else usual
-        found = deliveries(consumers, event, uuid4(), datetime.now(UTC), context or {})
-        if not found:
-            named = f" named {to}" if to else ""
-            raise ValueError(f"{self._service.name} has no subscriber{named} for {info(type(event)).type}")
-        result = Result()
-        for consumer, _, envelope in found:
-            result._note(self._handle(consumer, envelope))
-        return result
+        return self._deliver(consumers, event, context, f"subscriber named {to}" if to else "subscriber")
+
+    def give_up(self, event: Event, error: str, *, context: Mapping[str, str] | None = None) -> Result:
+        """Runs the function `give_up` of each call of `event`, as if its last attempt had failed with `error`."""
+        calls = [it for it in self._service._emitters.values() if isinstance(it, Subscriber) and it.give_up]
+        return self._deliver(calls, event, context, "call that gives up", error)
 
     def request(
         self,
@@ -139,7 +137,23 @@ class Bed:
     def _wait(self, work: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()
 
-    def _handle(self, consumer: Consumer, envelope: Envelope) -> list[Effect]:
+    def _deliver(
+        self,
+        consumers: Sequence[Consumer],
+        event: Event,
+        context: Mapping[str, str] | None,
+        wanted: str,
+        last_error: str | None = None,
+    ) -> Result:
+        found = deliveries(consumers, event, uuid4(), datetime.now(UTC), context or {})
+        if not found:
+            raise ValueError(f"{self._service.name} has no {wanted} for {info(type(event)).type}")
+        result = Result()
+        for consumer, _, envelope in found:
+            result._note(self._handle(consumer, envelope, last_error))
+        return result
+
+    def _handle(self, consumer: Consumer, envelope: Envelope, last_error: str | None) -> list[Effect]:
         """Makes the sidecar's requests for one delivery, and returns its effects once they are committed."""
         given: list[Effects[Any]] = []
         service = copy(self._service)
@@ -150,7 +164,9 @@ class Bed:
             return self._wait(_sidecar.dispatch(service, kind, consumer.name, body, request, Host()))
 
         claimable = with_ticket(self._service, consumer, envelope)
-        if isinstance(consumer, Subscriber) and consumer.is_call:
+        if last_error is not None:
+            post("giveups", {"event": claimable, "idempotency_key": str(envelope.id), "error": last_error})
+        elif isinstance(consumer, Subscriber) and consumer.is_call:
             answer = json.loads(post("subscribers", envelope.attributes).body)
             if consumer.record:
                 post("results", {"event": claimable, **answer})
@@ -177,6 +193,8 @@ def _watched(consumer: Consumer, given: list[Effects[Any]]) -> Consumer:
     if isinstance(consumer, SagaStep):
         # A pure step runs as one with SQL does, so that both find the state in the database.
         return replace(consumer, function=watch(consumer.function), has_transaction=True)
+    if isinstance(consumer, Subscriber) and consumer.give_up:
+        consumer = replace(consumer, give_up=watch(consumer.give_up))
     if isinstance(consumer, Subscriber) and consumer.record:
         return replace(consumer, record=replace(consumer.record, function=watch(consumer.record.function)))
     return replace(consumer, function=watch(consumer.function))

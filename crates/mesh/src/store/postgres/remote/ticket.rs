@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use envelope::{Metadata, Timestamp, headers};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use replay::StoredEvent;
 use serde::Serialize;
 use uuid::Uuid;
@@ -16,6 +17,9 @@ use crate::handler::saga::remote::ClaimedStep;
 use crate::handler::tx::REQUEST_DIGEST;
 use crate::store::postgres::SqlInbox;
 use crate::store::postgres::dead_letter::Letter;
+
+/// The ASCII characters that a header's value has percent-encoded.
+const ENCODED_IN_HEADERS: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'%');
 
 /// It also holds what `mesh.publish` needs of the cause, so that SQL need not decode the event.
 #[derive(Serialize)]
@@ -41,6 +45,9 @@ struct Ticket<'a> {
     inherited: BTreeMap<&'a str, &'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     step: Option<ClaimedStep>,
+    /// The header `ce-gaveup` of its events, percent-encoded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    gave_up: Option<String>,
     #[serde(flatten)]
     purpose: Option<&'a Purpose>,
 }
@@ -126,6 +133,7 @@ pub(in crate::store::postgres) fn encode(
         traceparent: trace::current_context().or_else(|| metadata.trace.clone()).map(|trace| trace.traceparent),
         inherited: inherited(metadata),
         step: remote.step()?,
+        gave_up: remote.gave_up().map(|error| utf8_percent_encode(error, ENCODED_IN_HEADERS).to_string()),
         purpose,
     })?)
 }

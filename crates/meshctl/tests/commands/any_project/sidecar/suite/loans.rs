@@ -54,6 +54,25 @@ pub(super) async fn a_webhook_continues_the_flow_and_finds_its_saga(probe: &Prob
     );
 }
 
+/// How often the loan's call was made.
+pub(crate) fn calls(replica: &Replica, id: &str) -> usize {
+    replica.tap.answered("/mesh/subscribers/score-loan", &format!(r#""subject":"{id}""#)).len()
+}
+
+/// The function for giving up fails until it is fixed. It stores the key that it gets, which the call has put into its error.
+pub(super) async fn a_call_that_gave_up_is_not_made_by_a_redrive(probe: &Probe, replica: &Replica) {
+    ask(replica, "down", "outage-and-bug").await;
+    probe.until("select count(*) from mesh.dead_letter where partition_key = 'down' and state = 'dead'", 1).await;
+    probe.assert_stored("down", "loan | loan_asked").await;
+    execute(&probe.pool, "insert into probe_row (kind, key, note) values ('fixed', 'down', 'yes')").await;
+    probe.project.expect(0, "dead redrive --service probe --key down --yes").await;
+    probe.until_stored("down", "fixed loan offer unscored | loan_asked loan_scored").await;
+    let with_key_and_error = "select count(*) from probe_row, mesh.outbox_sent
+                              where kind = 'unscored' and strpos(convert_from(payload, 'UTF8'), 'down for ' || note) > 0";
+    probe.until(with_key_and_error, 1).await;
+    assert_eq!(calls(replica, "down"), 1);
+}
+
 /// Each handler has written a row and published or scheduled an event before it fails.
 pub(super) async fn a_result_or_a_step_commits_with_its_rows_or_not_at_all(probe: &Probe, replica: &Replica) {
     for (id, left) in [("record", "loan | loan_asked"), ("step", "loan score | loan_asked loan_scored")] {
@@ -71,11 +90,7 @@ pub(super) async fn a_result_or_a_step_commits_with_its_rows_or_not_at_all(probe
         probe.until_stored(id, &format!("fixed {OFFERED}")).await;
     }
     let subject = r#""subject":"record""#;
-    assert_eq!(
-        replica.tap.answered("/mesh/subscribers/score-loan", subject).len(),
-        1,
-        "the redrive has used the stored result"
-    );
+    assert_eq!(calls(replica, "record"), 1, "the redrive has used the stored result");
     for path in ["/mesh/results/score-loan", "/mesh/subscribers/loan-on-loan-scored"] {
         let (repeated, _) = replica.tap.answered(path, subject).pop().unwrap();
         assert!(replica.tap.send(repeated).await.unwrap().status().is_success(), "{path}");

@@ -34,6 +34,8 @@ async fn lost_work_is_redone_and_goes_on(adapter: Adapter) {
     replica.expect(202, "/parcels/parcel/weight", &[], json!({ "grams": 1_000 })).await;
     probe.until_stored("parcel", "weight | parcel_weighed parcel_weighed").await;
     let reply = loans::ask(&replica, "loan", "insured").await;
+    loans::ask(&replica, "down", "outage").await;
+    probe.until_stored("down", "loan offer unscored | loan_asked loan_scored").await;
     loans::ask(&replica, "drift", "drift").await;
     for id in ["loan", "drift"] {
         loans::until_offered(&probe, id).await;
@@ -45,6 +47,7 @@ async fn lost_work_is_redone_and_goes_on(adapter: Adapter) {
     probe.until("select count(recovered_at) from mesh.history", 1).await;
     probe.until(STORED, before).await;
     probe.assert_stored("policy-loan", "| loan_insured").await;
+    assert_eq!(loans::calls(&replica, "down"), 1, "a call that gave up is not made again");
     // The offer has published nothing, so it has no original time.
     let dated =
         format!("select string_agg(kind, ' ' order by kind) from probe_row where key = 'loan' and at < '{lost_at}'");

@@ -1,0 +1,84 @@
+//! Incidents that are caused on a running mesh and captured after further traffic. Each replays as the same on the unchanged
+//! program, and differs with its fix.
+
+mod giving_up;
+mod providers;
+mod rows;
+
+use serde_json::Value;
+
+use crate::any_project::sidecar::execute;
+use crate::any_project::sidecar::suite::language::Language;
+use crate::any_project::sidecar::suite::probe::{Probe, Replica};
+use crate::any_project::sidecar::suite::{PG, PSYCOPG};
+
+/// A running service `probe`, whose program is one file in a library's `tests/probe`.
+struct Incident {
+    replica: Replica,
+    probe: Probe,
+    /// The program's path in the project.
+    source: String,
+}
+
+impl Incident {
+    /// Starts the program `file`, which finds `schema` in `tests/probe/incidents.sql`.
+    async fn start(language: Language, file: &str, schema: &str) -> Self {
+        let file = format!("tests/probe/{file}");
+        let (adapter, runner) = match language {
+            Language::Python => (PSYCOPG, "python3"),
+            Language::TypeScript => (PG, "node"),
+        };
+        let (project, folder) = language.library().await;
+        project.write("library/tests/probe/incidents.sql", schema);
+        let probe = Probe::prepare((project, folder), adapter, &[runner, &file], &[]).await;
+        Self { replica: probe.start().await, probe, source: format!("library/{file}") }
+    }
+
+    async fn post(&self, path: &str, body: Value) {
+        let answer = self.replica.try_post(path, &[], body).await.unwrap();
+        assert!(answer.status < 300, "{path}: {answer:?}");
+    }
+
+    async fn execute(&self, sql: &str) {
+        execute(&self.probe.pool, sql).await;
+    }
+
+    /// Waits until the stream has exactly these events about a key.
+    async fn until_published(&self, key: &str, names: &str) {
+        let published = format!(
+            "select string_agg(split_part(event_type, '.', 2), ' ' order by key_version)
+             from mesh.outbox_sent where partition_key = '{key}'"
+        );
+        self.probe.until(&published, names).await;
+    }
+
+    async fn capture(&self, keys: &str) {
+        self.probe.until("select count(*) from mesh.outbox", 0).await;
+        self.probe.project.expect(0, &format!("capture {keys} --output flow.jsonl")).await;
+    }
+
+    /// Replays the capture, which has to end with `code`. Returns the report.
+    async fn replay(&self, code: i32) -> String {
+        self.probe.project.expect(code, "replay flow.jsonl").await.out
+    }
+
+    /// Edits the program. Returns the report of the replay, in which every flow has to differ.
+    async fn replay_with(&self, edits: &[(&str, &str)]) -> String {
+        for (from, to) in edits {
+            self.probe.project.replace(&self.source, from, to);
+        }
+        self.probe.project.expect(0, "sync").await;
+        let report = self.replay(1).await;
+        assert!(!report.contains(": the same\n") && !report.contains("cannot tell"), "{report}");
+        report
+    }
+}
+
+/// Checks that the part of a report about the flow of `key` has each of `texts`.
+fn assert_reports(report: &str, key: &str, texts: &[&str]) {
+    let (_, from) = report.split_once(&format!("flow {}", envelope::ids::flow(key))).unwrap();
+    let part = from.split("\nflow").next().unwrap();
+    for text in texts {
+        assert!(part.contains(text), "{key} lacks {text:?}:\n{report}");
+    }
+}
