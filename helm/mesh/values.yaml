@@ -57,7 +57,8 @@ server:
   # -- Nodes that the servers need. While fewer are available, as during a drain, a server waits and does not share a node, whose loss
   # would take the majority. Set it to `replicas` if the cluster has that many nodes.
   minNodes: 1
-  # -- Size of each server's volume, 1Gi or more. It cannot be changed later. `provisioning.maxBytes` defaults to four fifths of it.
+  # -- Size of each server's volume, 1Gi or more. `provisioning.maxBytes` defaults to four fifths of it. To enlarge it later, follow
+  # docs/runbooks/MeshStreamFilling.md.
   storage: 20Gi
   # -- Storage class of the volumes. Defaults to the cluster's.
   storageClass: ""

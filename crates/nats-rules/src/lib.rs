@@ -7,6 +7,7 @@ mod api;
 mod bucket;
 mod consumer;
 mod credentials;
+mod space;
 mod subscribers;
 
 use std::fmt;
@@ -18,6 +19,7 @@ pub use api::Api;
 pub use bucket::{bucket, forgets_at_restart};
 pub use consumer::{ACROSS_REPLICAS, ORDER, consumer, covers, is_ordered_across_replicas};
 pub use credentials::jwt_and_seed;
+pub use space::{Forecast, Usage};
 pub use subscribers::{
     ACROSS_SUBSCRIBERS, AWAITED_PREFIX, DECLARATIONS_AGE_MAX, DeclaredSubscriber, KEY_ORDER, KEY_ORDER_EXCEPT,
     KeyOrder, REPLACED, SUBSCRIBER_PREFIX, replaced,

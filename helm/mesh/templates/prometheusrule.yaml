@@ -3,6 +3,7 @@
 {{- /* Another mesh of the cluster has the same metrics, and one that is well would hide the trouble of this one. */}}
 {{- $select := printf "namespace=~%q" ($rule.servicesIn | default (list .Release.Namespace) | join "|") }}
 {{- $context := dict "Values" .Values "select" $select "Template" .Template }}
+{{- $warnings := list "MeshCertificateExpiring" "MeshStreamFilling" "MeshStreamReplicaBehind" }}
 {{- $alerts := .Files.Glob "files/alerts/*.yaml" }}
 {{- if include "mesh.hasObserver" . }}
 {{- $alerts = .Files.Glob "files/alerts/**.yaml" }}
@@ -30,7 +31,7 @@ spec:
         {{- if not (has $alert $rule.excludeRules) }}
         - {{ tpl ($.Files.Get $path) (merge (dict "alert" $alert) $context) | trim | nindent 10 | trim }}
           labels:
-            {{- $severity := ternary "warning" "critical" (or (contains "/observer/" $path) (eq $alert "MeshCertificateExpiring")) }}
+            {{- $severity := ternary "warning" "critical" (or (contains "/observer/" $path) (has $alert $warnings)) }}
             {{- $ours := dict "severity" $severity "namespace" $.Release.Namespace }}
             {{- toYaml (merge dict ($rule.additionalLabels | default dict) $ours) | nindent 12 }}
         {{- end }}

@@ -2,5 +2,6 @@
 
 pub(crate) mod janitor;
 pub(crate) mod kv_upkeep;
+pub(crate) mod stream_health;
 pub(crate) mod upkeep;
 pub(crate) mod vacuum;

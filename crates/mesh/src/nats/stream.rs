@@ -233,7 +233,17 @@ impl Stream {
         Ok(low)
     }
 
-    async fn info(&self, request: Value) -> Result<StreamInfo, StreamError> {
+    /// The server's whole reply to `STREAM.INFO`.
+    pub(crate) async fn report(&self) -> Result<Value, StreamError> {
+        self.info(json!({})).await
+    }
+
+    /// The sequence of the message that a request to `STREAM.MSG.GET` finds.
+    pub(crate) async fn sequence_of(&self, request: Value) -> Result<Option<u64>, StreamError> {
+        Ok(self.stored(request).await?.map(|message| message.seq))
+    }
+
+    async fn info<T: DeserializeOwned>(&self, request: Value) -> Result<T, StreamError> {
         let info = self.ask(format!("STREAM.INFO.{STREAM}"), request).await?;
         info.ok_or_else(|| StreamError::Away("it does not exist".to_owned()))
     }

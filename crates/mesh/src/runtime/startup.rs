@@ -29,6 +29,8 @@ use crate::handler::act::ActRules;
 use crate::handler::mesh::Mesh;
 use crate::handler::rate::Rate;
 use crate::http;
+use crate::maintenance::stream_health;
+use crate::nats::stream::{Consumption, Stream};
 use crate::nats::{Broker, BrokerOptions};
 use crate::store::DeadLetterStore;
 
@@ -270,6 +272,10 @@ pub(super) fn spawn<S: DeadLetterStore>(
     }
     if *role == Role::Relay {
         return;
+    }
+    if *role != Role::Sandbox {
+        let stream = Stream::new(Arc::clone(broker), context.name, Consumption::Nobody);
+        lifecycle.spawn_essential("stream", stream_health::watch(stream, soft.clone()));
     }
     let delivery =
         Delivery::new(inbox, Arc::clone(context), config.newer_version_wait).until(soft).paced(*role == Role::Serve);

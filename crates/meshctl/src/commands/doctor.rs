@@ -12,6 +12,7 @@ mod order;
 mod replies;
 mod route;
 mod skipped;
+mod space;
 mod subscribers;
 
 use std::fmt;

@@ -56,6 +56,7 @@ async fn doctor_distinguishes_missing_assets_from_missing_services() {
     assert_eq!((code, &no_services["healthy"]), (1, &json!(false)));
     for (check, expected) in [
         ("disk sync", "ok"),
+        ("space of EVT", "ok"),
         ("stream EVT", "ok"),
         ("consumer payments", "ok"),
         ("delivery to payments", "failed"),
@@ -90,6 +91,30 @@ async fn doctor_detects_a_server_without_permissions() {
     // The probe itself left nothing behind.
     let mut stream = jetstream::new(nats.admin().await.unwrap()).get_stream("EVT").await.unwrap();
     assert_eq!(stream.info().await.unwrap().state.messages, 0);
+}
+
+#[tokio::test]
+async fn doctor_forecasts_when_the_stream_is_full() {
+    let nats = Nats::start(NatsOptions::new().default_sync()).await.unwrap();
+    let caller = Caller { url: nats.url(), creds: None };
+    assert_eq!(caller.code(&["streams", "apply"]).await, 0);
+    let jetstream = jetstream::new(nats.admin().await.unwrap());
+    for _ in 0..10 {
+        jetstream.publish("evt.a.b.v1.0", vec![0; 1_000].into()).await.unwrap().await.unwrap();
+    }
+    let info = jetstream.get_stream("EVT").await.unwrap().cached_info().clone();
+    // A new stream's contents count as those of one hour.
+    let hour = i64::try_from(info.state.bytes).unwrap();
+    for (max_bytes, expected, detail) in [
+        (100 * hour, "ok", "too new for a forecast"),
+        (25 * hour / 2, "warning", "it is full in 11 hours"),
+        (hour + 500, "failed", "it is full, so"),
+    ] {
+        jetstream.update_stream(jetstream::stream::Config { max_bytes, ..info.config.clone() }).await.unwrap();
+        let (_, findings) = caller.run(&["doctor"]).await;
+        assert_eq!(state(&findings, "space of EVT"), expected, "{findings:#}");
+        assert!(findings.to_string().contains(detail), "{findings:#}");
+    }
 }
 
 #[tokio::test]

@@ -69,6 +69,64 @@ tests:
             exp_annotations:
               summary: "Events wait in outboxes and no relay is publishing."
               runbook_url: docs/runbooks/MeshPublishesNothing.md
+  # MeshStreamFilling. The forecast falls below a week in minute 10.
+  - interval: 1m
+    input_series:
+      - series: 'stream_full_in_seconds{namespace="default",job="orders"}'
+        values: '700000x9 600000x20'
+      - series: 'stream_used_ratio{namespace="default",job="orders"}'
+        values: '0.5x30'
+    alert_rule_test:
+      - eval_time: 24m
+        alertname: MeshStreamFilling
+        exp_alerts: []
+      - eval_time: 25m
+        alertname: MeshStreamFilling
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              namespace: default
+            exp_annotations:
+              summary: "The stream is over 90 % full, or will be full within a week, and every flow then stops."
+              runbook_url: docs/runbooks/MeshStreamFilling.md
+  # MeshStreamFilling. The stream hardly grows, and is nearly full.
+  - interval: 1m
+    input_series:
+      - series: 'stream_full_in_seconds{namespace="default",job="orders"}'
+        values: '9000000x30'
+      - series: 'stream_used_ratio{namespace="default",job="orders"}'
+        values: '0.97x30'
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: MeshStreamFilling
+        exp_alerts: []
+      - eval_time: 15m
+        alertname: MeshStreamFilling
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              namespace: default
+            exp_annotations:
+              summary: "The stream is over 90 % full, or will be full within a week, and every flow then stops."
+              runbook_url: docs/runbooks/MeshStreamFilling.md
+  # MeshStreamReplicaBehind. A restart of five minutes does not count, and the outage begins in minute 10.
+  - interval: 1m
+    input_series:
+      - series: 'stream_replicas_behind{namespace="default",job="orders"}'
+        values: '1x4 0x4 1x20'
+    alert_rule_test:
+      - eval_time: 19m
+        alertname: MeshStreamReplicaBehind
+        exp_alerts: []
+      - eval_time: 20m
+        alertname: MeshStreamReplicaBehind
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              namespace: default
+            exp_annotations:
+              summary: "A replica of the stream is offline or behind."
+              runbook_url: docs/runbooks/MeshStreamReplicaBehind.md
   # MeshCertificateExpiring. Time begins at 0, and the server's certificate expires after 30 days and 10 minutes.
   - interval: 1m
     input_series:

@@ -261,6 +261,21 @@ pub(crate) fn certificate_expiry(certificate: &'static str, at: time::OffsetDate
     gauge!(name::CERTIFICATE_EXPIRY.name, "certificate" => certificate).set(seconds);
 }
 
+/// Sets the share of the stream's limit that is used.
+pub(crate) fn stream_used(ratio: f64) {
+    gauge!(name::STREAM_USED.name).set(ratio);
+}
+
+/// Sets the forecast time until the stream is full.
+pub(crate) fn stream_full_in(seconds: f64) {
+    gauge!(name::STREAM_FULL_IN.name).set(seconds);
+}
+
+/// Sets how many of the stream's replicas are offline or behind.
+pub(crate) fn stream_replicas_behind(count: u64) {
+    gauge!(name::STREAM_REPLICAS_BEHIND.name).set(count as f64);
+}
+
 /// Counts a reconnection to the broker.
 pub(crate) fn broker_reconnected() {
     add(Metric::BrokerReconnects, 1);

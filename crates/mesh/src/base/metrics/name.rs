@@ -190,6 +190,27 @@ pub(super) const FAILED_AFTER_CLAIM: Definition = Definition {
     help: "Deliveries whose program failed although its claim was committed. They are not retried, so their work may be incomplete",
 };
 
+pub(super) const STREAM_USED: Definition = Definition {
+    name: "stream_used_ratio",
+    kind: Kind::Gauge,
+    labels: &[],
+    help: "The stream's size as a share of its limit. Absent without a limit",
+};
+
+pub(super) const STREAM_FULL_IN: Definition = Definition {
+    name: "stream_full_in_seconds",
+    kind: Kind::Gauge,
+    labels: &[],
+    help: "Time until the stream is full at the present rate, allowing for what expires; infinite if it never is. Absent without a limit",
+};
+
+pub(super) const STREAM_REPLICAS_BEHIND: Definition = Definition {
+    name: "stream_replicas_behind",
+    kind: Kind::Gauge,
+    labels: &[],
+    help: "Replicas of the stream that are offline, silent for ten seconds or over 1,000 operations behind",
+};
+
 /// Every metric of the mesh.
 pub fn definitions() -> impl Iterator<Item = Definition> {
     Metric::ALL.iter().map(|metric| metric.definition()).chain([
@@ -200,5 +221,8 @@ pub fn definitions() -> impl Iterator<Item = Definition> {
         ROLLBACK_HELD,
         CERTIFICATE_EXPIRY,
         CONSUMER_BUCKETS,
+        STREAM_USED,
+        STREAM_FULL_IN,
+        STREAM_REPLICAS_BEHIND,
     ])
 }

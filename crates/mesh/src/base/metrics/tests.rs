@@ -82,6 +82,9 @@ fn every_metric_is_measured_with_its_labels() {
         janitor_failed("held");
         broker_connected(true);
         broker_reconnected();
+        stream_used(0.5);
+        stream_full_in(3_600.0);
+        stream_replicas_behind(1);
         certificate_expiry("server", time::OffsetDateTime::UNIX_EPOCH);
         http_request("POST /orders", 201, Duration::from_millis(3));
         idempotent_request("place-order", "fresh");

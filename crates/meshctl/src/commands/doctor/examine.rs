@@ -19,7 +19,7 @@ use serde_json::Value;
 use super::checks::{self, Status};
 use super::expected::{Expected, Local};
 use super::{
-    Check, Finding, State, accounts, certificates, contracts, dead_letters, order, replies, route, subscribers,
+    Check, Finding, State, accounts, certificates, contracts, dead_letters, order, replies, route, space, subscribers,
 };
 use crate::commands::outbox;
 
@@ -72,6 +72,9 @@ pub(super) async fn all(
     if is_there {
         found.extend(assets(&broker, &expected).await);
         found.extend(contracts::check(&broker, &expected.installed).await);
+    }
+    if info.is_ok() {
+        found.push(space::check(&broker, stream, async { varz(monitor_url?).await.ok() }).await);
     }
     let consumers = declaration.consumers.iter().filter(|_| is_there);
     let deliveries = join_all(consumers.map(|(service, config)| pulling(&broker, stream, service, config)));

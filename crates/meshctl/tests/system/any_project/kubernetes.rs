@@ -83,6 +83,7 @@ impl Platform {
         let mut checks: Vec<Value> = serde_json::from_value(found["checks"].take()).unwrap();
         let expected = ["service_silent", "nobody_pulls", "sync_unknown"];
         checks.retain(|check| check["state"] != "ok" && !expected.iter().any(|finding| check["finding"] == *finding));
+        checks.retain(|check| check["name"] != "space of EVT" || check["state"] != "skipped");
         checks
     }
 }
