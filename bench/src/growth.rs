@@ -135,9 +135,6 @@ const DAYS: i32 = 28;
 
 /// Fills the inbox with deliveries of earlier days. Like real derived ids, the ids begin with the time of their flow.
 async fn fill_inbox(rig: &Rig, rows: usize) -> anyhow::Result<()> {
-    for day in 0..=DAYS {
-        sqlx::query("select mesh.ensure_partitions($1)").bind(-day).execute(&rig.pool).await?;
-    }
     sqlx::query(
         "insert into mesh.inbox (event_id, subscriber)
          select (lpad(to_hex(began), 12, '0') || substr(md5(n::text), 1, 20))::uuid, 'note-many'

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use crate::fixtures::rows::sent;
 use crate::probe::{AnswerOpened, Opened, service};
-use crate::world::{PATIENCE, World, durable, execute, metrics, stream};
+use crate::world::{PATIENCE, World, count, database, durable, execute, metrics, stream, until_open};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -33,9 +33,11 @@ fn config(world: &World) -> Config {
     config
 }
 
-/// Creates the partitions of a past day, as they would have been created on that day.
+/// Creates the partitions of a past day, as 0.3.0 created them on that day.
 async fn partitions_of(pool: &PgPool, days_ago: i32) {
-    sqlx::query("select mesh.ensure_partitions($1)").bind(-days_ago).execute(pool).await.unwrap();
+    let both = "select mesh.ensure_partition(kept, (now() at time zone 'UTC')::date - $1)
+                from unnest(array['outbox_sent', 'inbox']) kept";
+    sqlx::query(both).bind(days_ago).execute(pool).await.unwrap();
 }
 
 /// A UUIDv7 of a flow that began `days_ago` days ago, with `low` in its low bits.
@@ -102,11 +104,10 @@ async fn expired_rows_are_removed_and_waiting_dead_letters_stay() {
     let old_partitions = "select count(*) from pg_inherits i join pg_class c on c.oid = i.inhrelid
                           where i.inhparent in ('mesh.outbox_sent'::regclass, 'mesh.inbox'::regclass)
                             and c.relname ~ '_[0-9]{8}$' and right(c.relname, 8) < to_char(now(), 'YYYYMMDD')";
-    // Remaining partitions: day 10 of the published events; the inbox's 28 retained days; and its day 50, which holds
-    // yesterday's delivery.
-    world.until_count(old_partitions, 1 + 28 + 1).await;
+    // Remaining partitions: day 10 of the published events; days 10, 20 and 21 of the inbox.
+    world.until_count(old_partitions, 1 + 3).await;
     world.until_count("select count(*) from mesh.outbox_sent", 2).await;
-    world.until_count("select count(*) from mesh.inbox", 3).await;
+    world.until_count("select count(*) from mesh.inbox", 2).await;
     world.until_count("select count(*) from mesh.idempotency", 1).await;
     world.until_count("select count(*) from mesh.request", 1).await;
     world.until_count("select count(*) from mesh.delivery_attempt", 1).await;
@@ -150,6 +151,119 @@ async fn a_late_duplicate_inside_the_horizon_is_still_a_duplicate() {
     running.stop().await.unwrap();
 }
 
+/// Fills the inbox's partition of a past day with deliveries that were settled `settled_ago` days ago.
+fn settled_in_bulk(days_ago: u64, settled_ago: u32, rows: u32) -> String {
+    format!(
+        "insert into mesh.inbox (event_id, subscriber, settled_at)
+         select '{}', 'of-{settled_ago}-' || n, now() - interval '{settled_ago} days' from generate_series(1, {rows}) n;",
+        id_of(days_ago, 0)
+    )
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn partitions_that_old_flows_have_pinned_go_under_traffic_and_no_delivery_repeats() {
+    const DAYS: [u16; 3] = [50, 200, 400];
+    let world = world().await;
+    let mut handled = Vec::new();
+    for days_ago in DAYS {
+        partitions_of(world.pool(), days_ago.into()).await;
+        let last_week = id_of(days_ago.into(), 1);
+        execute(world.pool(), settled_in_bulk(days_ago.into(), 50, 100) + &settled(last_week, 7)).await;
+        handled.push(last_week);
+    }
+    let running = Running::start(service().subscribe(AnswerOpened::always()), config(&world)).await.unwrap();
+    let mut published = 0;
+    let mut deliver = async |ids: &[Uuid]| {
+        for &id in ids {
+            published += 1;
+            world.publish(&message(&Opened { id, n: 1 }, id).unwrap(), &published.to_string()).await;
+        }
+        until_open(&world.jetstream().await, 0).await;
+    };
+
+    let partitions = "select count(*) from pg_inherits where inhparent = 'mesh.inbox'::regclass";
+    let renew = async {
+        while world.count(partitions).await > 1 {
+            let renewals = DAYS.map(|days_ago| id_of(days_ago.into(), handled.len() as u128));
+            deliver(&renewals).await;
+            handled.extend(renewals);
+        }
+    };
+    tokio::time::timeout(PATIENCE, renew).await.expect("the partitions stay");
+    deliver(&handled).await;
+
+    let handled = i64::try_from(handled.len()).unwrap();
+    assert_eq!(world.count("select count(*) from mesh.inbox").await, handled);
+    assert_eq!(world.count("select count(*) from effect").await, handled - 3, "last week's had no effect today");
+    running.stop().await.unwrap();
+}
+
+const MERGE: &str = "select count(mesh.drop_partition('inbox', now() - interval '28 days'))";
+
+#[tokio::test]
+async fn a_look_up_that_waits_for_a_merge_sees_the_rows_that_moved() {
+    let database = database().await;
+    let pool = database.pool();
+    let id = id_of(50, 1);
+    partitions_of(pool, 50).await;
+    execute(pool, settled(id, 1)).await;
+    let mut janitor = pool.begin().await.unwrap();
+    sqlx::query(MERGE).execute(&mut *janitor).await.unwrap();
+    let look_up = "select is_settled from mesh.look_up(array[$1::uuid], '{answer-opened}', '{key}')";
+    let commit = async {
+        let waiting =
+            "select count(*) from pg_stat_activity where wait_event_type = 'Lock' and datname = current_database()";
+        let waits = || async { if count(pool, waiting).await > 0 { Ok(()) } else { Err("it does not") } };
+        wait::until("the look-up to wait", PATIENCE, waits).await.unwrap();
+        janitor.commit().await.unwrap();
+    };
+    let (is_settled, ()) =
+        tokio::join!(sqlx::query_scalar::<_, Option<bool>>(look_up).bind(id).fetch_one(pool), commit);
+    assert_eq!(is_settled.unwrap(), Some(true));
+}
+
+#[tokio::test]
+async fn a_partition_with_too_many_rows_to_move_loses_only_its_expired_ones() {
+    let database = database().await;
+    partitions_of(database.pool(), 50).await;
+    execute(database.pool(), settled_in_bulk(50, 50, 10) + &settled_in_bulk(50, 1, 50_001)).await;
+    assert_eq!(count(database.pool(), MERGE).await, 0);
+    assert_eq!(count(database.pool(), "select count(*) from mesh.inbox").await, 50_001);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_round_reads_no_rows_that_are_still_needed() {
+    let world = world().await;
+    // Each table has 3,000 rows, of which the first has expired.
+    let rows = "
+        create temporary table aged as
+        select n, gen_random_uuid() as id, now() - (n = 1)::int * interval '30 days' as at from generate_series(1, 3000) n;
+        insert into mesh.inbox (event_id, subscriber, settled_at) select id, 's', at from aged;
+        insert into mesh.request (event_id, request, recorded_at) select id, '', at from aged;
+        insert into mesh.found_rows (event_id, handler, tables, recorded_at) select id, 's', '', at from aged;
+        insert into mesh.call (event_id, subscriber, attempts, called_at) select id, 's', 1, at from aged;
+        insert into mesh.saga_state (saga, key, quiet_from) select 's', n, at from aged;
+        insert into mesh.saga_step (event_id, subscriber, saga, key, version, steps, handled_at)
+        select id, 's', 's', n, 1, 1, at from aged;
+        insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body, created_at)
+        select 'o', n, '', id, 201, '[]', '', at from aged;
+        analyze mesh.inbox, mesh.request, mesh.found_rows, mesh.call, mesh.saga_state, mesh.saga_step, mesh.idempotency";
+    execute(world.pool(), rows).await;
+    let running = Running::start(service(), config(&world)).await.unwrap();
+    world.until_count("select count(*) from mesh.saga_state where saga = 's' and key = '1'", 0).await;
+    // A session reports its statistics when it ends.
+    running.stop().await.unwrap();
+    world
+        .until_count(
+            "select count(*) from pg_stat_user_tables where schemaname = 'mesh' and n_tup_ins = 3000 and n_tup_del = 1",
+            7,
+        )
+        .await;
+    let scanned = "select relname::text from pg_stat_user_tables
+                   where schemaname = 'mesh' and n_tup_ins = 3000 and seq_tup_read + idx_tup_fetch >= 2999";
+    assert_eq!(sqlx::query_scalar::<_, String>(scanned).fetch_all(world.pool()).await.unwrap(), [""; 0]);
+}
+
 /// Fails with all metrics unless this series is among them.
 async fn is_counted(running: &Running, series: &str) -> Result<(), String> {
     let text = metrics(running).await;
@@ -179,6 +293,19 @@ async fn dropping_a_busy_partition_is_retried_and_blocks_no_writer() {
     // The janitor counts a drop only after its commit.
     let removed = "janitor_partitions_removed_total{table=\"outbox_sent\"}";
     wait::until(removed, PATIENCE, || is_counted(&running, removed)).await.unwrap();
+    running.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_stream_with_a_limit_has_a_forecast_among_the_metrics() {
+    let mut limited = stream();
+    limited["max_bytes"] = json!(1_000_000);
+    let world = World::declared(&limited, &durable()).await;
+    let running = world.run(service()).await;
+    // Tests share one recorder, so the values are tested through `doctor`.
+    for series in ["stream_full_in_seconds ", "stream_used_ratio ", "stream_replicas_behind "] {
+        wait::until(series, PATIENCE, || is_counted(&running, series)).await.unwrap();
+    }
     running.stop().await.unwrap();
 }
 

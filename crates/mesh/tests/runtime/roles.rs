@@ -47,7 +47,8 @@ async fn a_service_does_its_work_under_a_role_that_owns_nothing() {
     running.publish(&[Opened { id: Uuid::from_u128(1), n: 1 }]).await.unwrap();
     world.until_count("select count(*) from mesh.outbox_sent", 2).await;
     world.until_count("select count(*) from effect", 1).await;
-    let partitioned = "select (count(*) > 1)::int::bigint from pg_inherits where inhparent = 'mesh.inbox'::regclass";
+    let partitioned =
+        "select (count(*) > 1)::int::bigint from pg_inherits where inhparent = 'mesh.outbox_sent'::regclass";
     world.until_count(partitioned, 1).await;
     running.stop().await.unwrap();
 

@@ -1,7 +1,9 @@
 //! Removes expired data: published events, settled deliveries, requests and their replies, attempts and ended sagas.
 //!
 //! The janitor drops whole partitions where it can, and otherwise deletes rows in bounded batches. It never removes anything
-//! that waits for an operator. It blocks others for at most its short lock timeout, and leaves locked data for the next round.
+//! that waits for an operator. It waits for a lock only briefly, and leaves locked data for the next round.
+//!
+//! The inbox has daily partitions only in a database that is older than migration 0038, which explains why they are merged.
 
 mod horizon;
 mod removal;
@@ -119,6 +121,7 @@ impl Janitor {
             (RecordKind::OutboxSent, Some(outbox_sent)),
             (RecordKind::Idempotency, Some(idempotency)),
             (RecordKind::Requests, Some(outbox_sent)),
+            (RecordKind::FoundRows, Some(outbox_sent)),
             (RecordKind::Discarded, Some(discarded)),
             (RecordKind::Operations, Some(discarded)),
             (RecordKind::TenantRates, Some(TENANT_RATES_KEPT_FOR)),
@@ -152,7 +155,7 @@ impl Janitor {
         Ok(removed)
     }
 
-    /// Drops the oldest expired partition, one per round, unless it is in use.
+    /// Drops one expired partition per round, unless it is in use.
     async fn partitions(&self, kind: RecordKind, retention: Duration) -> Result<Removed, RoundError> {
         match removal::drop_partition(&self.pool, kind, retention).await {
             Ok(Some(name)) => {

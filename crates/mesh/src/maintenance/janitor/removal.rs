@@ -1,4 +1,8 @@
 //! The janitor's delete statements. Ages use the database's clock.
+//!
+//! A statement on a large table must read only the rows that have expired. So it compares with `now()`, because the volatile
+//! `clock_timestamp()` cannot bound an index scan. It also sorts by the indexed column, because the planner would otherwise scan
+//! the table while its statistics still count the rows that were just deleted.
 
 use std::ops::BitAndAssign;
 use std::time::Duration;
@@ -16,6 +20,7 @@ pub(super) enum RecordKind {
     Inbox,
     Idempotency,
     Requests,
+    FoundRows,
     Attempts,
     Calls,
     SagaSteps,
@@ -33,6 +38,7 @@ impl RecordKind {
             Self::Inbox => "inbox",
             Self::Idempotency => "idempotency",
             Self::Requests => "request",
+            Self::FoundRows => "found_rows",
             Self::Attempts => "delivery_attempt",
             Self::Calls => "call",
             Self::SagaSteps => "saga_step",
@@ -59,7 +65,7 @@ impl BitAndAssign for Removed {
     }
 }
 
-/// Drops the oldest partition in which everything is older than `retention`; returns its name if there is one.
+/// Drops one partition of a day that is older than `retention`, and returns its name. Its unexpired rows are kept.
 pub(super) async fn drop_partition(
     pool: &PgPool,
     kind: RecordKind,
@@ -81,6 +87,7 @@ pub(super) async fn delete(pool: &PgPool, kind: RecordKind, retention: Duration,
         RecordKind::OutboxSent | RecordKind::Inbox => return from_default(pool, kind, seconds, most).await,
         RecordKind::Idempotency => idempotency(seconds, most),
         RecordKind::Requests => requests(seconds, most),
+        RecordKind::FoundRows => found_rows(seconds, most),
         RecordKind::Attempts => attempts(seconds, most),
         RecordKind::Calls => calls(seconds, most),
         RecordKind::SagaSteps => saga_steps(seconds, most),
@@ -125,7 +132,7 @@ fn calls(seconds: f64, most: i64) -> Delete {
             select ctid from mesh.call c
             where called_at < now() - make_interval(secs => $1)
               and not exists (select from mesh.dead_letter d where d.event_id = c.event_id and d.subscriber = c.subscriber)
-            limit $2
+            order by called_at limit $2
             for update skip locked
         ))
         "#,
@@ -138,7 +145,22 @@ fn requests(seconds: f64, most: i64) -> Delete {
     sqlx::query!(
         r#"
         delete from mesh.request where ctid = any (array(
-            select ctid from mesh.request where recorded_at < now() - make_interval(secs => $1) limit $2 for update skip locked
+            select ctid from mesh.request where recorded_at < now() - make_interval(secs => $1)
+            order by recorded_at limit $2
+            for update skip locked
+        ))
+        "#,
+        seconds,
+        most
+    )
+}
+
+fn found_rows(seconds: f64, most: i64) -> Delete {
+    sqlx::query!(
+        r#"
+        delete from mesh.found_rows where ctid = any (array(
+            select ctid from mesh.found_rows where recorded_at < now() - make_interval(secs => $1)
+            order by recorded_at limit $2 for update skip locked
         ))
         "#,
         seconds,
@@ -150,7 +172,9 @@ fn saga_steps(seconds: f64, most: i64) -> Delete {
     sqlx::query!(
         r#"
         delete from mesh.saga_step where ctid = any (array(
-            select ctid from mesh.saga_step where handled_at < now() - make_interval(secs => $1) limit $2 for update skip locked
+            select ctid from mesh.saga_step where handled_at < now() - make_interval(secs => $1)
+            order by handled_at limit $2
+            for update skip locked
         ))
         "#,
         seconds,
@@ -159,6 +183,7 @@ fn saga_steps(seconds: f64, most: i64) -> Delete {
 }
 
 /// Deletes the states of ended sagas, except those that a dead letter or an unpublished event may still lead to.
+/// `offset 0` makes the planner look up each key, and not read the scheduled events of all resting flows.
 fn ended_sagas(seconds: f64, most: i64) -> Delete {
     sqlx::query!(
         r#"
@@ -168,8 +193,8 @@ fn ended_sagas(seconds: f64, most: i64) -> Delete {
               and not exists (select from mesh.dead_letter d where d.partition_key = s.key and d.state <> 'discarded')
               and not exists (select from mesh.dead_letter d where d.subscriber = any (s.keyed_by_field) and d.state <> 'discarded')
               and not exists (select from mesh.outbox_dead where partition_key = s.key)
-              and not exists (select from mesh.scheduled where partition_key = s.key)
-            limit $2
+              and not exists (select from mesh.scheduled where partition_key = s.key offset 0)
+            order by quiet_from limit $2
             for update skip locked
         ))
         "#,
@@ -181,13 +206,11 @@ fn ended_sagas(seconds: f64, most: i64) -> Delete {
 fn idempotency(seconds: f64, most: i64) -> Delete {
     sqlx::query!(
         r#"
-        delete from mesh.idempotency
-        where (operation, key) in (
-            select operation, key from mesh.idempotency
-            where created_at < clock_timestamp() - make_interval(secs => $1)
+        delete from mesh.idempotency where ctid = any (array(
+            select ctid from mesh.idempotency where created_at < now() - make_interval(secs => $1)
             order by created_at limit $2
             for update skip locked
-        )
+        ))
         "#,
         seconds,
         most,
@@ -204,7 +227,7 @@ fn attempts(seconds: f64, most: i64) -> Delete {
         where (event_id, subscriber) in (
             select event_id, subscriber from mesh.delivery_attempt a
             where first_at < clock_timestamp() - make_interval(secs => $1)
-               or (exists (select from mesh.inbox i where i.event_id = a.event_id and i.subscriber = a.subscriber)
+               or (exists (select from mesh.inbox i where i.event_id = a.event_id and i.subscriber = a.subscriber offset 0)
                    and not exists (select from mesh.dead_letter d where d.event_id = a.event_id and d.subscriber = a.subscriber))
             limit $2
             for update skip locked

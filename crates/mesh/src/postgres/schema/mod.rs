@@ -103,6 +103,7 @@ pub(crate) async fn migrate(options: &PgConnectOptions, service: &Migrator) -> R
     while !try_lock(&mut holder).await? {
         tokio::time::sleep(AGAIN).await;
     }
+    drop_unfinished_indexes(&mut connection).await?;
     // Backslashes in the runtime's migrations are literal. The service's own are written for the database's setting.
     let strings = ["set standard_conforming_strings = on", "reset standard_conforming_strings"];
     for (migrator, strings) in [&*MESH, service].into_iter().zip(strings) {
@@ -118,6 +119,21 @@ pub(crate) async fn migrate(options: &PgConnectOptions, service: &Migrator) -> R
     connection.close().await?;
     sqlx::raw_sql("commit").execute(&mut holder).await?;
     holder.close().await?;
+    Ok(())
+}
+
+/// Drops the invalid index that an interrupted `create index concurrently` of the runtime leaves, so that it is built again.
+async fn drop_unfinished_indexes(connection: &mut PgConnection) -> sqlx::Result<()> {
+    let select = sqlx::query_scalar!(
+        r#"
+        select format('drop index concurrently %s', indexrelid::regclass) as "statement!"
+        from pg_index join pg_class c on c.oid = indexrelid
+        where not indisvalid and c.relkind = 'i' and c.relnamespace = to_regnamespace('mesh')
+        "#
+    );
+    for statement in select.fetch_all(&mut *connection).await? {
+        sqlx::raw_sql(sqlx::AssertSqlSafe(statement)).execute(&mut *connection).await?;
+    }
     Ok(())
 }
 

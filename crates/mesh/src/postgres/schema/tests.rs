@@ -67,20 +67,26 @@ async fn any_number_of_processes_may_migrate_at_once() {
 }
 
 #[tokio::test]
-async fn a_new_database_has_inbox_partitions_for_past_days() {
+async fn the_inbox_gets_no_daily_partitions() {
     let database = migrated().await;
-    let partitions: Vec<String> = sqlx::query_scalar(
-        "insert into mesh.inbox (event_id, subscriber)
-         select rpad(lpad(to_hex((extract(epoch from now() - make_interval(days => ago)) * 1000)::bigint), 12, '0'), 32, '0')::uuid,
-                'new'
-         from generate_series(1, 28) ago
-         returning tableoid::regclass::text",
-    )
-    .fetch_all(database.pool())
-    .await
-    .unwrap();
-    assert_eq!(partitions.len(), 28);
-    assert!(!partitions.iter().any(|partition| partition.ends_with("default")), "{partitions:?}");
+    sqlx::raw_sql("select mesh.ensure_partitions(1)").execute(database.pool()).await.unwrap();
+    let partitions = "select inhrelid::regclass::text from pg_inherits where inhparent = 'mesh.inbox'::regclass";
+    let partitions: Vec<String> = sqlx::query_scalar(partitions).fetch_all(database.pool()).await.unwrap();
+    assert_eq!(partitions, ["mesh.inbox_default"]);
+}
+
+#[tokio::test]
+async fn an_index_whose_build_failed_is_built_again() {
+    let (database, options) = without_service().await;
+    let before = "drop index mesh.inbox_default_by_time;
+                  delete from mesh._sqlx_migrations where description = 'inbox expiry index';
+                  insert into mesh.inbox (event_id, subscriber) values (gen_random_uuid(), 'a'), (gen_random_uuid(), 'a')";
+    sqlx::raw_sql(before).execute(database.pool()).await.unwrap();
+    let failing = "create unique index concurrently inbox_default_by_time on mesh.inbox_default (subscriber)";
+    sqlx::raw_sql(failing).execute(database.pool()).await.unwrap_err();
+    migrate(&options, &Migrator::DEFAULT).await.unwrap();
+    let valid = "select indisvalid from pg_index where indexrelid = 'mesh.inbox_default_by_time'::regclass";
+    assert!(sqlx::query_scalar::<_, bool>(valid).fetch_one(database.pool()).await.unwrap());
 }
 
 #[tokio::test]

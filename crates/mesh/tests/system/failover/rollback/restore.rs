@@ -34,9 +34,10 @@ async fn until_reported(world: &World, text: &str, is_reported: bool) {
     .unwrap();
 }
 
-/// Waits until the service has created its partitions, and returns the name of the inbox's last one.
+/// Waits until the service has created its partitions, and returns the name of the last one.
 async fn last_partition(world: &World) -> String {
-    let name = "select to_regclass('mesh.inbox_' || to_char((now() at time zone 'UTC')::date + 7, 'YYYYMMDD'))::text";
+    let name =
+        "select to_regclass('mesh.outbox_sent_' || to_char((now() at time zone 'UTC')::date + 7, 'YYYYMMDD'))::text";
     wait::until("the partitions", PATIENCE, || async {
         sqlx::query_scalar::<_, Option<String>>(name).fetch_one(world.pool()).await.unwrap().ok_or("none")
     })
