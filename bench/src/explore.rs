@@ -21,7 +21,7 @@ pub(crate) fn templates(report: &mut Report, runs: usize) -> anyhow::Result<()> 
         for _ in 0..runs {
             seconds.push(meshctl(&["explore", "--races", "--strict", "--no-build", "--project", &project])?);
         }
-        report.value(&seconds, Goal::Under(30.0));
+        report.value(&seconds, Goal::Under(45.0));
     }
     Ok(())
 }

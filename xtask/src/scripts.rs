@@ -28,6 +28,7 @@ const TYPESCRIPT_LIBRARY: &str = "libraries/typescript";
 const PYTHON_LIBRARY: &str = "libraries/python";
 const TICKETS: &str = "examples/tickets";
 const PLANTED_BUGS: &str = "tests/planted";
+const CONTESTED_ROWS: &str = "tests/contested";
 const CHAOS_SHOPS: &str = "tests/chaos/libraries";
 const BENCH_ON_LIBRARY: &str = "bench/sidecar/library.ts";
 const BENCH_IN_TYPESCRIPT: &str = "bench/libraries/typescript";
@@ -77,6 +78,7 @@ fn python(runtime: &Runtime, copies: &Path) -> anyhow::Result<()> {
         (app, of_app),
         (tree::root().join(TICKETS), of_library.clone()),
         (tree::root().join(PLANTED_BUGS), of_library.clone()),
+        (tree::root().join(CONTESTED_ROWS), of_library.clone()),
         (tree::root().join(CHAOS_SHOPS), of_library.clone()),
         (tree::root().join(BENCH_ON_DBOS), install(&read(&format!("{BENCH_ON_DBOS}/requirements.txt"))?)?),
         (tree::root().join(BENCH_IN_PYTHON), of_library.clone()),

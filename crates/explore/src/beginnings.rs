@@ -49,6 +49,15 @@ pub(crate) fn alternatives(file: &[Flow], number: usize) -> Vec<Beginning> {
     beginnings
 }
 
+/// Leaves out the events that had left the stream, if a service's captured state already reflects them.
+pub(crate) fn drop_past(flow: &mut Flow) {
+    let past = flow.states.keys().flat_map(|service| flow.sections(service).past);
+    let past: Vec<Uuid> = past.filter_map(|id| id.as_str()?.parse().ok()).collect();
+    flow.events.retain(|event| !past.contains(&event.occurrence()));
+    flow.deliveries.retain(|delivery| !past.contains(&delivery.event));
+    flow.turns.retain(|turn| !past.contains(&turn.event));
+}
+
 /// Whether each of two flows began before the last event of the other.
 fn overlap(one: &Flow, other: &Flow) -> bool {
     let begins_before_end = |one: &Flow, other: &Flow| {

@@ -99,7 +99,7 @@ impl Check {
             Self::Renewals => "a renewal does not go on after its stop",
             Self::Before => "events come in the sequence that `before` states",
             Self::Sql => "the queries in checks/ return no row",
-            Self::Races => "two overlapping transactions give a serial result",
+            Self::Races => "two overlapping transactions give a serial result, and two flows share rows safely",
         }
     }
 

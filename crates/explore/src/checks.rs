@@ -7,9 +7,10 @@ use cli_base::json::entries;
 use cli_base::outcome::Failure;
 use cli_base::text;
 use flows::TimelineEvent;
+use flows::graph::{Graph, Reactions};
 use project::Project;
 use replay::{Flow, StoredEvent};
-use sandbox::judge::{self, Judge, Judged, Trial, is_setback};
+use sandbox::judge::{self, Judge, Judged, Trial};
 use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, Column, Connection, PgConnection, Row};
 
@@ -17,7 +18,6 @@ use crate::calls::{self, Calls};
 use crate::checklist::Check;
 use crate::database::{Database, Snapshot};
 use crate::effects::{self, Effects, Passes};
-use crate::roles::{EventRoles, Reactions};
 use crate::rows;
 use crate::run::Named;
 use crate::runner::Runner;
@@ -32,14 +32,20 @@ const INSERT_EVENTS: &str = "insert into flow_event select * from unnest($1, $2,
 pub(crate) struct Checks {
     pub(crate) judge: Judge,
     pub(crate) calls: Calls,
-    pub(crate) roles: EventRoles,
+    pub(crate) roles: Graph,
     /// The names of the project's services.
     pub(crate) services: Vec<String>,
     /// For an event, those that it must come before.
     pub(crate) before: Reactions,
+    /// For a deadline, the events that end its wait.
+    pub(crate) deadlines: Reactions,
+    /// For the event of a request, the events that it answers.
+    pub(crate) answers: Reactions,
     pub(crate) is_thorough: bool,
+    /// The columns that the project has declared to count.
+    pub(crate) compared: BTreeSet<String>,
     pub(crate) waivers: Waivers,
-    effects: Effects,
+    pub(crate) effects: Effects,
     queries: Vec<Query>,
     /// The files in the folder that do not end in `.sql`.
     pub(crate) not_run: Vec<String>,
@@ -90,12 +96,20 @@ impl Checks {
     fn new(judge: Judge, settings: Settings, key_fields: BTreeMap<String, String>) -> Self {
         Self {
             calls: Calls::new(settings.calls),
-            roles: EventRoles::new(&judge.catalogue, &judge.roles),
+            roles: judge.kinds.graph().clone(),
             services: Vec::new(),
             before: settings.before,
+            deadlines: settings.deadlines,
+            answers: settings.answers,
             is_thorough: settings.thorough,
+            compared: settings.compare,
             waivers: settings.waive,
-            effects: Effects::new(&judge.catalogue, key_fields, settings.repeatable),
+            effects: Effects {
+                roles: judge.kinds.graph().clone(),
+                key_fields,
+                same_key: settings.same_key,
+                repeatable: settings.repeatable,
+            },
             queries: Vec::new(),
             not_run: Vec::new(),
             judge,
@@ -112,6 +126,11 @@ impl Checks {
         self.judge.teams.is_led_by_others(flow) && self.judge.flows(flow).is_empty()
     }
 
+    /// The fields that are the key of some event.
+    pub(crate) fn key_fields(&self) -> BTreeSet<String> {
+        self.effects.key_fields.values().cloned().collect()
+    }
+
     pub(crate) fn has_queries(&self) -> bool {
         !self.queries.is_empty()
     }
@@ -124,7 +143,9 @@ impl Checks {
     /// Prepares the databases, and runs each query once, so that a mistake in it shows before the search.
     pub(crate) async fn prepare(&self, runner: &mut Runner) -> anyhow::Result<()> {
         self.calls.refuse_unknown(&runner.services)?;
-        rows::refuse_unknown(&self.waivers.rows, runner.databases.iter().map(|(service, it)| (service, &it.layouts)))?;
+        let layouts = || runner.databases.iter().map(|(service, database)| (service, &database.layouts));
+        rows::refuse_unknown("waive.rows", self.waivers.rows.keys(), layouts())?;
+        rows::refuse_unknown("compare", self.compared.iter(), layouts())?;
         for database in runner.databases.values_mut() {
             sqlx::raw_sql(CREATE_EVENTS).execute(&mut database.connection).await?;
         }
@@ -152,7 +173,7 @@ impl Checks {
             number += 1;
             for event in &flow.timeline.facts {
                 let name = event.qualified_name();
-                number += usize::from(self.judge.kinds.is_after_end(name) && !self.effects.is_effect(name));
+                number += usize::from(self.judge.kinds.is_after_end(name) && !self.roles.effects.contains_key(name));
                 passes.insert(event.occurrence_id, number);
             }
         }
@@ -176,7 +197,7 @@ impl Checks {
 
     fn not_undone(&self, flow: &Flow, judged: &Judged<'_>, trial: &Trial<'_>) -> Vec<String> {
         let timeline = &judged.timeline;
-        if !timeline.ended_with.iter().any(|end| is_setback(end, &self.judge.catalogue)) {
+        if !timeline.ended_with.iter().any(|end| self.roles.setbacks.contains(end)) {
             return Vec::new();
         }
         let names = BTreeSet::from_iter(timeline.facts.iter().map(TimelineEvent::qualified_name));
@@ -191,7 +212,7 @@ impl Checks {
         let is_own = |event: &&StoredEvent| timeline.facts.iter().any(|own| own.occurrence_id == event.occurrence());
         let own = Flow { events: flow.events.iter().filter(is_own).cloned().collect(), ..Flow::default() };
         let problem = |effect: &str| {
-            let undo = self.judge.catalogue.event(effect)?.undone_by.as_ref()?;
+            let undo = self.roles.effects.get(effect)?.as_ref()?;
             let mut keys = self.effects.keys_not_undone(&own, effect, undo);
             let is_undone = keys.is_empty() && timeline.is_undone(effect, undo);
             keys.retain(|key| *key != timeline.facts[0].key);

@@ -50,7 +50,8 @@ impl<'a> Command<'a> {
 
     pub(crate) async fn run(&mut self, demo: impl Demo) -> anyhow::Result<()> {
         let Explore { files, load, no_build, budget, .. } = self.arguments;
-        let captures = self.captures(demo).await?;
+        let mut captures = self.captures(demo).await?;
+        captures.iter_mut().flat_map(|(_, capture)| &mut capture.flows).for_each(crate::beginnings::drop_past);
         captures.iter().flat_map(|(_, capture)| &capture.flows).for_each(|flow| self.checks.calls.add(flow));
         self.status.set("starting the sandbox");
         let must_build = !no_build && !files.is_empty();
@@ -66,9 +67,24 @@ impl<'a> Command<'a> {
             self.explore(&mut runner, capture, total).await.map_err(|error| broke_down(file, error))?;
         }
         if self.arguments.races && !self.status.is_interrupted() {
-            let raced =
-                races::race(&mut runner, &self.flows, *budget, &self.status, self.races.insert(Races::default()));
+            let raced = races::race(
+                &mut runner,
+                &self.checks,
+                &self.flows,
+                *budget,
+                &self.status,
+                self.races.insert(Races::default()),
+            );
             raced.await.map_err(|error| broke_down("--races".as_ref(), error))?;
+        }
+        if let Some(anomaly) = self.races.iter().find_map(|races| races.flows.failed.first())
+            && self.saved.is_none()
+        {
+            let is_competitor = |flow: &Flow| anomaly.flows.iter().any(|competitor| competitor.flow_id == flow.id);
+            let sources = captures.iter().map(|(_, capture)| capture).filter(|it| it.flows.iter().any(is_competitor));
+            // The file is private if either of its sources has no pseudonyms.
+            let source = sources.min_by_key(|it| it.header.as_ref().map(|header| header.pseudonyms.len()));
+            self.saved = source.map(|source| self.save(&anomaly.capture, source)).transpose()?;
         }
         Ok(())
     }
@@ -113,13 +129,14 @@ impl<'a> Command<'a> {
 
     fn save(&self, failure: &Flow, source: &Capture) -> anyhow::Result<PathBuf> {
         let builds = self.services.iter().filter_map(|(name, it)| Some((name.clone(), it.as_ref()?.build.clone())));
-        let header = Header {
+        let mut header = Header {
             time: clock::now(),
             selection: "an order that fails".to_owned(),
             builds: builds.collect(),
             pseudonyms: source.header.iter().flat_map(|header| header.pseudonyms.clone()).collect(),
             gaps: Vec::new(),
         };
+        header.add_writer(Header::BY_REPLAY);
         let mut output = Output::new(&self.arguments.output, header.pseudonyms.is_empty())?;
         output.add(failure)?;
         output.finish(&header).map(|_| self.arguments.output.clone())
@@ -153,8 +170,7 @@ impl<'a> Command<'a> {
         let is_incomplete = is_interrupted
             || self.arguments.strict && !report.cut_short.is_empty()
             || self.checks.is_thorough && has_skipped;
-        let has_failed =
-            report.flows.iter().any(FlowReport::has_failed) || self.races.iter().any(|races| !races.failed.is_empty());
+        let has_failed = report.flows.iter().any(FlowReport::has_failed) || self.races.iter().any(Races::has_failed);
         Report {
             passed: !has_failed && !is_incomplete,
             races: self.races,
@@ -171,7 +187,10 @@ impl<'a> Command<'a> {
         let events = Vec::from_iter(self.flows.iter().map(|flow| &flow.reached.events));
         coverage::of_rules(&self.checks.before, &events, &mut all);
         all.made_if(Check::Races, self.races.is_some());
-        if self.races.iter().any(|races| !races.failed.is_empty()) {
+        for what in self.races.iter().flat_map(|races| &races.flows.not_followed) {
+            all.note(Check::Races, format!("not judged: {what}"));
+        }
+        if self.races.iter().any(Races::has_failed) {
             all.found(Check::Races, true);
         }
         if self.status.is_interrupted() {

@@ -4,28 +4,27 @@ use std::collections::BTreeSet;
 
 use contracts::Roles;
 use flows::display_name;
+use flows::graph::{Graph, Reactions};
 use replay::{Flow, StoredEvent};
 use sandbox::teams::{self, Names};
 
 use crate::checklist::{Check, Coverage};
 use crate::checks::{Checks, Undone};
 use crate::explorer::{End, Reached, Standstills};
-use crate::roles::{EventRoles, Reactions};
 use crate::runner::Runner;
+use crate::settings::FILE;
 
 const NO_WHOLE_ORDER: &str = "no order ran to its end";
 const NO_KIND: &str = "a flow has no event that is marked `entry`, or none that is marked `end`";
 
 /// The checks that look at standstills.
-pub(crate) fn of_standstills(
-    standstills: &Standstills,
-    reached: &Reached,
-    roles: &EventRoles,
-    coverage: &mut Coverage,
-) {
+pub(crate) fn of_standstills(standstills: &Standstills, reached: &Reached, roles: &Graph, coverage: &mut Coverage) {
     let reason = match &standstills.ended_by {
-        Some(limit) => format!("{limit} ended the search for standstills"),
-        None if standstills.nodes.is_empty() => "no order got to a point at which every event is handled".to_owned(),
+        Some(limit) => format!("{limit} ended the search for standstills; raise --budget, or explore a smaller flow"),
+        None if standstills.nodes.is_empty() => format!(
+            "no order got to a point at which every event is handled; fix the step that fails, or list the missing result \
+             under `calls` in {FILE}"
+        ),
         None => return,
     };
     coverage.skipped(Check::Stalls, &reason);
@@ -128,7 +127,7 @@ fn of_absent_teams(flow: &Flow, checks: &Checks, reached: &Reached, coverage: &m
 }
 
 /// A search that a limit has ended cannot tell whether the checks that it has not made were needed.
-pub(crate) fn of_early_end(limit: &str, roles: &EventRoles, coverage: &mut Coverage) {
+pub(crate) fn of_early_end(limit: &str, roles: &Graph, coverage: &mut Coverage) {
     let of_effects = [Check::Undos, Check::RestoredRows].into_iter().filter(|_| !roles.effects.is_empty());
     for check in [Check::Ends, Check::SameRows].into_iter().chain(of_effects) {
         if !coverage.is_made(check) {

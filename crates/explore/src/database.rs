@@ -1,5 +1,7 @@
 //! Saves and restores the database of a service in the sandbox, and takes the events that the service commits.
 
+mod layout;
+
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -7,11 +9,13 @@ use anyhow::Context;
 use envelope::json::Json;
 use envelope::{RawMessage, Timestamp, headers};
 use replay::StoredEvent;
+use sandbox::start;
+use serde_json::Value;
 use sqlx::{AssertSqlSafe, Connection, PgConnection, SqlSafeStr, SqlStr};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use crate::rows::Layout;
+pub(crate) use layout::Layout;
 
 /// Diverts committed events from the outbox: the stream cannot be rewound, and would take the events of a second interleaving for
 /// duplicates. This connection bypasses triggers and foreign keys, so that it can put any rows back.
@@ -238,6 +242,19 @@ impl Database {
         let rows: Vec<String> =
             sqlx::query_scalar(AssertSqlSafe(select)).bind(text).fetch_all(&mut self.connection).await?;
         rows.iter().map(|row| Ok(Json::parse(row.as_bytes())?)).collect()
+    }
+
+    /// The entries of a capture that take the service's own tables from their first content to that of a snapshot.
+    pub(crate) async fn export(&mut self, snapshot: &Snapshot) -> anyhow::Result<Vec<Value>> {
+        self.restore(snapshot).await?;
+        let mut entries = start::sequences(&mut self.connection).await?;
+        for Layout { name, columns, .. } in self.layouts.clone() {
+            let text = self.text_of(snapshot, &name)?;
+            if text != self.text_of(&self.initial, &name)? {
+                entries.push(start::table(&name, &columns, &self.parse(&name, &text).await?)?);
+            }
+        }
+        Ok(entries)
     }
 
     pub(crate) async fn take_events(&mut self) -> anyhow::Result<Outbox> {

@@ -12,6 +12,8 @@ pub(crate) struct Finding {
     pub(crate) problem: String,
     /// The advice on how to fix it, or to accept it.
     pub(crate) remedy: String,
+    /// False if neither the runs nor a declaration tell whether it is wrong. It then never fails the run.
+    pub(crate) is_certain: bool,
     /// Whether it fails the run.
     pub(crate) fails: bool,
     #[serde(flatten)]

@@ -18,7 +18,6 @@ mod precedence;
 mod progress;
 mod races;
 mod report;
-mod roles;
 mod rows;
 mod run;
 mod runner;

@@ -1,11 +1,14 @@
-//! `--races`: overlaps the transactions of two steps of one service, and compares the result with those of running them in turn.
+//! `--races`: lets whole flows compete in a [`contest`]. Then overlaps the transactions of two steps of one service, and compares
+//! the result with those of running them in turn.
 //!
 //! [`pairs`] chooses the steps, from two flows or from a flow and its [`copy`], and [`setup`] takes the database to the state before
 //! them. A [`trial`] overlaps them at each point that can matter, while the [`gate`] holds the first transaction. If the result is
 //! that of neither serial order, [`results`] names the fault for the report. A step also meets its copy where little is left of
 //! what they both use up; see [`scarcity`].
 
+mod contest;
 mod copy;
+mod counters;
 mod gate;
 mod pairs;
 mod results;
@@ -18,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Context;
 use sandbox::rows::{Reader, Unstable};
 
+use crate::checks::Checks;
 use crate::explorer::Plan;
 use crate::flow::Explored;
 use crate::progress::Status;
@@ -45,11 +49,12 @@ struct Racer<'a> {
     settled_handlers: BTreeSet<String>,
 }
 
-/// Races the steps of explored flows, running up to `budget` steps for each flow.
+/// Races explored flows and then their steps. Each of the two parts runs up to `budget` steps for each flow.
 ///
 /// `report` is current after each pair, so that it survives an interrupt, which drops this future.
 pub(crate) async fn race(
     runner: &mut Runner,
+    checks: &Checks,
     flows: &[Explored],
     budget: u64,
     status: &Status,
@@ -60,6 +65,8 @@ pub(crate) async fn race(
     }
     let pairs = pairs::choose(flows, &runner.services);
     let steps_max = budget.saturating_mul(flows.len() as u64);
+    // The contest comes before the gate is installed, which slows every step.
+    contest::compete(runner, checks, flows, steps_max, report).await?;
     let mut racer = Racer::new(runner, report).await?;
     for (index, pair) in pairs.iter().enumerate() {
         if racer.runner.steps_run >= steps_max {
@@ -126,9 +133,10 @@ impl<'a> Racer<'a> {
 
     fn record(&mut self, pair: &Pair<'_>, setup: &Setup, finding: Finding) {
         let handlers = pair.handlers();
+        let is_reported = self.report.flows.failed.iter().any(|anomaly| anomaly.found.subject == handlers);
         match finding {
             // A copy keeps the values that may be shared, and a column may have to be unique in one of them.
-            Finding::FailsInTurn(error) if pair.rival == Rival::Copy && setup.further_copies == 0 => {
+            Finding::FailsInTurn(error) if pair.rival == Rival::Copy && setup.further_copies == 0 && !is_reported => {
                 let note =
                     format!("a copy fails in {handlers} even without an overlap, so only a second flow can race there");
                 if !self.report.cut_short.iter().any(|known| known.starts_with(&note)) {

@@ -1,34 +1,47 @@
 //! Compares the rows that different orders leave, with no SQL from the user.
 //!
-//! [`values`] removes what differs between any two runs, [`layout`] knows each table's keys, and [`compare`] finds the differences.
+//! [`tables`] reads them, [`values`] and [`times`] remove what differs between any two runs, and [`rising`] finds the numbers that
+//! only count. The sandbox's comparer says which rows are unequal, and [`compare`] pairs those by the keys in their [`Layout`].
 
 mod compare;
-mod layout;
+mod rising;
+mod tables;
+mod times;
 mod values;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use cli_base::outcome::Failure;
+use sandbox::rows::is_within;
 
+use crate::database::Layout;
 use crate::settings::FILE;
-pub(crate) use compare::{Comparison, Difference};
-pub(crate) use layout::Layout;
-pub(crate) use values::{Row, Values};
+pub(crate) use compare::{Cells, Comparison, Difference, Place};
+pub(crate) use rising::{Rising, classify};
+pub(crate) use tables::{Table, Tables};
+pub(crate) use times::date_of;
+pub(crate) use values::Values;
 
-/// The columns of a table that the project has waived.
-pub(crate) fn waived_columns(waivers: &BTreeMap<String, String>, service: &str, layout: &Layout) -> BTreeSet<String> {
-    let prefix = format!("{}.", table_name(service, layout));
-    waivers.keys().filter_map(|name| name.strip_prefix(&prefix)).map(str::to_owned).collect()
+/// The columns of one table, among names of the form `<service>/<table>.<column>`.
+fn columns_of<'a>(table: &str, names: impl Iterator<Item = &'a String>) -> BTreeSet<String> {
+    let prefix = format!("{table}.");
+    names.filter_map(|name| name.strip_prefix(&prefix)).map(str::to_owned).collect()
+}
+
+/// A column's name as SQL writes it.
+pub(crate) fn quoted(column: &str) -> String {
+    format!("\"{}\"", column.replace('"', "\"\""))
 }
 
 /// A table as a waiver names it.
-pub(crate) fn table_name(service: &str, layout: &Layout) -> String {
+fn table_name(service: &str, layout: &Layout) -> String {
     format!("{service}/{}", layout.plain_name())
 }
 
-/// Refuses a waiver that names nothing, such as one that a renamed column has left behind.
+/// Refuses an entry of a setting that names nothing, such as one that a renamed column has left behind.
 pub(crate) fn refuse_unknown<'a>(
-    waivers: &BTreeMap<String, String>,
+    setting: &str,
+    mut names: impl Iterator<Item = &'a String>,
     layouts_by_service: impl Iterator<Item = (&'a String, &'a Vec<Layout>)>,
 ) -> anyhow::Result<()> {
     let mut known = Vec::new();
@@ -40,10 +53,10 @@ pub(crate) fn refuse_unknown<'a>(
             tables.push(table);
         }
     }
-    let is_known = |name: &&String| tables.contains(name) || known.iter().any(|column| layout::is_within(name, column));
-    match waivers.keys().find(|name| !is_known(name)) {
+    let is_known = |name: &&String| tables.contains(name) || known.iter().any(|column| is_within(name, column));
+    match names.find(|name| !is_known(name)) {
         Some(name) => Err(Failure::usage(format!(
-            "{FILE}: `waive.rows` names {name:?}, which is no SERVICE/TABLE or SERVICE/TABLE.COLUMN; the tables are {}",
+            "{FILE}: `{setting}` names {name:?}, which is no SERVICE/TABLE or SERVICE/TABLE.COLUMN; the tables are {}",
             tables.join(", ")
         ))),
         None => Ok(()),

@@ -54,6 +54,11 @@ impl Named {
         Self { name: event.metadata().event_type.qualified_name(), key: event.metadata().key.clone() }
     }
 
+    /// Whether it has the key of another event, or that of the whole to which that key belongs.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        other.key.strip_prefix(&self.key).is_some_and(|rest| !rest.starts_with(char::is_alphanumeric))
+    }
+
     /// Its name for people, such as `OrderCreated`.
     pub(crate) fn shown(&self) -> String {
         flows::display_name(&self.name)

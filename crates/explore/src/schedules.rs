@@ -1,11 +1,12 @@
 //! Decides whether a scheduled event should still have an effect: a deadline after its wait, or a renewal after its stop. No I/O.
 //!
-//! Nothing declares what a deadline waits for. So each rule here needs plain evidence, and a doubtful case is not reported.
+//! Few projects declare what a deadline waits for. So each rule here needs plain evidence, and a doubtful case is only a warning.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::roles::EventRoles;
+use flows::graph::{Graph, Names};
+
 use crate::run::{Move, Named, Run, Trigger, Waiting};
 
 /// An event that is scheduled this far ahead may limit the life of something that runs, and not a wait.
@@ -13,7 +14,7 @@ const LIFETIME_MIN: Duration = Duration::from_hours(24);
 
 /// A scheduled event at a standstill.
 pub(crate) struct Pending<'a> {
-    pub(crate) roles: &'a EventRoles,
+    pub(crate) roles: &'a Graph,
     pub(crate) run: &'a Run,
     pub(crate) waiting: &'a Waiting,
 }
@@ -21,16 +22,53 @@ pub(crate) struct Pending<'a> {
 impl<'a> Pending<'a> {
     /// The event that has ended the wait which this scheduled event limits.
     ///
-    /// `gives_up` says whether it leads to a setback in some order, and `is_healthy` whether the flow may stand still here.
-    pub(crate) fn end_of_wait(&self, gives_up: bool, is_healthy: bool) -> Option<&'a Named> {
-        let scheduled_at = self.run.moves.iter().rposition(|step| step.scheduled.contains(&self.waiting.event))?;
-        let since = Vec::from_iter(self.events_since_cause(scheduled_at));
-        if since.iter().any(|event| self.roles.setbacks.contains(&event.name)) {
-            return None;
+    /// `declared` are the events that `explore.json` lists for it. `gives_up` says whether it leads to a setback in some order, and
+    /// `is_healthy` whether the flow may stand still here.
+    pub(crate) fn end_of_wait(&self, declared: Option<&Names>, gives_up: bool, is_healthy: bool) -> Option<&'a Named> {
+        if let Some(end) = declared.and_then(|events| self.declared_end(events)) {
+            return Some(end);
         }
+        let (scheduled_at, since) = self.progress()?;
         let success = since.iter().copied().find(|event| self.roles.is_success(&event.name));
-        let last_goal = || self.last_goal(scheduled_at, &since).filter(|_| is_healthy);
-        success.or_else(last_goal).filter(|_| gives_up).or_else(|| self.answer_by_name(scheduled_at))
+        let last_goal = || self.last_goal(scheduled_at, &since).filter(|_| is_healthy && declared.is_none());
+        success.or_else(last_goal).filter(|_| gives_up)
+    }
+
+    /// A listed event about its key. One with an unrelated key, such as a payment's id, counts if the flow has only this one such wait.
+    fn declared_end(&self, declared: &Names) -> Option<&'a Named> {
+        let scheduled_at = self.scheduled_at()?;
+        let deadline = &self.waiting.event;
+        let is_listed = |event: &&Named| declared.contains(&event.name);
+        let mut scheduled = self.run.moves.iter().flat_map(|step| &step.scheduled);
+        let is_only_wait = scheduled.all(|other| other.name != deadline.name || other == deadline);
+        let later = self.run.moves[scheduled_at + 1..].iter().flat_map(|step| &step.published);
+        let unrelated = later.filter(|event| is_only_wait && !deadline.covers(event));
+        // After a setback the deadline may still have to undo a step, unless the setback itself is listed.
+        let counts = |event: &&Named| self.progress().is_some() || self.roles.setbacks.contains(&event.name);
+        self.events_since_cause(scheduled_at).chain(unrelated).filter(counts).find(is_listed)
+    }
+
+    /// The last event that may have ended its wait, where nothing shows whether it has.
+    ///
+    /// `cancelled_by` are the events with which its service cancels it in other orders. Unless it `may_be_deadline` or a request has
+    /// come since, it is a timer that the flow waits for.
+    pub(crate) fn possible_end(&self, cancelled_by: Option<&Names>, may_be_deadline: bool) -> Option<&'a Named> {
+        let (scheduled_at, since) = self.progress()?;
+        let has_request = self.run.moves[scheduled_at + 1..].iter().any(|it| matches!(it.trigger, Trigger::Input(_)));
+        let last = since.into_iter().rfind(|event| cancelled_by.is_none_or(|events| events.contains(&event.name)));
+        last.filter(|_| may_be_deadline || has_request)
+    }
+
+    fn scheduled_at(&self) -> Option<usize> {
+        self.run.moves.iter().rposition(|step| step.scheduled.contains(&self.waiting.event))
+    }
+
+    /// The step that scheduled it, and the events since. None after a setback, when the deadline may be what undoes a step.
+    fn progress(&self) -> Option<(usize, Vec<&'a Named>)> {
+        let scheduled_at = self.scheduled_at()?;
+        let since = Vec::from_iter(self.events_since_cause(scheduled_at));
+        let is_set_back = since.iter().any(|event| self.roles.setbacks.contains(&event.name));
+        (!is_set_back).then_some((scheduled_at, since))
     }
 
     /// The events about its key since the event that it was scheduled for, without those of the step that scheduled it.
@@ -52,27 +90,6 @@ impl<'a> Pending<'a> {
         let mut own = self.later_steps_of_service(scheduled_at).flat_map(|step| &step.published);
         let last = own.rfind(|event| self.is_about_key(event));
         last.filter(|_| is_limit_of_wait && !self.roles.has_way_ahead(&reached))
-    }
-
-    /// The answer to a question that has the deadline's name, as `ApprovalRequested` has that of `ApprovalExpired`, once the service
-    /// has gone on to something else.
-    fn answer_by_name(&self, scheduled_at: usize) -> Option<&'a Named> {
-        let topic = words(&self.waiting.event.name).next()?;
-        let is_on_topic = |event: &Named| words(&event.name).any(|word| word == topic);
-        let is_of_whole_flow = self.roles.entries.iter().any(|entry| words(entry).any(|word| word == topic));
-        let question = self.run.moves[scheduled_at].published.iter().find(|event| is_on_topic(event))?;
-        let is_requested = |event: &Named| {
-            let mut requests = self.run.moves.iter().filter(|step| matches!(step.trigger, Trigger::Input(_)));
-            requests.any(|step| step.published.contains(event))
-        };
-        let is_answer = |event: &Named| {
-            let fits = is_on_topic(event) || self.roles.rests.contains(&question.name) && is_requested(event);
-            fits && event.key == question.key && event != question && !self.roles.rests.contains(&event.name)
-        };
-        let mut later = self.later_steps_of_service(scheduled_at).filter(|step| !step.published.is_empty());
-        let answering = later.find(|step| step.consumed().is_some_and(is_answer))?;
-        let asks_again = answering.published.iter().chain(later.flat_map(|step| &step.published)).any(is_on_topic);
-        answering.consumed().filter(|_| !is_of_whole_flow && !asks_again)
     }
 
     /// The event that should have stopped this recurring event. `stopping_inputs` are the requests that stop it in some order.
@@ -110,16 +127,9 @@ impl<'a> Pending<'a> {
         self.run.moves[scheduled_at + 1..].iter().filter(move |step| step.service == service)
     }
 
-    /// Whether an event has the key of the scheduled one, or that of the whole to which its key belongs.
     fn is_about_key(&self, event: &Named) -> bool {
-        let rest = self.waiting.event.key.strip_prefix(&event.key);
-        rest.is_some_and(|rest| !rest.starts_with(char::is_alphanumeric))
+        event.covers(&self.waiting.event)
     }
-}
-
-/// The words of an event's name, without its domain.
-fn words(name: &str) -> impl Iterator<Item = &str> {
-    name.split_once('.').map_or(name, |(_, event)| event).split('_')
 }
 
 #[cfg(test)]

@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use flows::graph::Reactions;
 use replay::StoredEvent;
 use uuid::Uuid;
 
-use crate::roles::Reactions;
 use crate::run::Named;
 
 /// The occurrences that have certainly been published, of the events that some rule puts first.

@@ -26,6 +26,14 @@ pub(crate) struct Settings {
     pub(crate) repeatable: BTreeSet<String>,
     /// For an event, those that it must come before.
     pub(crate) before: BTreeMap<String, BTreeSet<String>>,
+    /// For a deadline, the events that end its wait.
+    pub(crate) deadlines: BTreeMap<String, BTreeSet<String>>,
+    /// For the event of a request, the events that it answers. Nobody sends it earlier.
+    pub(crate) answers: BTreeMap<String, BTreeSet<String>>,
+    /// For an undo, whether it has the key of the effect that it undoes.
+    pub(crate) same_key: BTreeMap<String, bool>,
+    /// The columns that count although they only rise or may follow the clock, as `<service>/<table>.<column>`.
+    pub(crate) compare: BTreeSet<String>,
     pub(crate) waive: Waivers,
 }
 
@@ -53,7 +61,11 @@ impl Settings {
             for (first, later) in theirs.before {
                 all.before.entry(first).or_default().extend(later);
             }
+            all.deadlines.extend(theirs.deadlines);
+            all.answers.extend(theirs.answers);
+            all.same_key.extend(theirs.same_key);
             all.repeatable.extend(theirs.repeatable);
+            all.compare.extend(theirs.compare);
             all.waive.rows.extend(theirs.waive.rows);
             all.waive.scheduled.extend(theirs.waive.scheduled);
         }
@@ -73,7 +85,10 @@ impl Settings {
     fn refuse_unknown_events(&self, judge: &Judge) -> anyhow::Result<()> {
         let lists = [
             ("repeatable", Vec::from_iter(&self.repeatable)),
-            ("before", Vec::from_iter(self.before.keys().chain(self.before.values().flatten()))),
+            ("before", events_in(&self.before)),
+            ("deadlines", events_in(&self.deadlines)),
+            ("answers", events_in(&self.answers)),
+            ("same_key", Vec::from_iter(self.same_key.keys())),
             ("waive.scheduled", Vec::from_iter(self.waive.scheduled.keys())),
         ];
         for (setting, names) in lists {
@@ -87,4 +102,13 @@ impl Settings {
         }
         Ok(())
     }
+}
+
+fn events_in(setting: &BTreeMap<String, BTreeSet<String>>) -> Vec<&String> {
+    setting.keys().chain(setting.values().flatten()).collect()
+}
+
+/// The line of the file that gives a setting this value for one event.
+pub(crate) fn declaration(setting: &str, event: &str, value: impl serde::Serialize) -> String {
+    format!("{setting:?}: {{ {event:?}: {} }}", serde_json::json!(value))
 }

@@ -10,11 +10,11 @@ use contracts::Roles;
 use contracts::catalogue::Reaction;
 use contracts::flow::Step;
 use flows::TimelineEvent;
+use flows::graph::Graph;
 use project::catalogue::Catalogue;
 use replay::Services;
 use sandbox::judge::{self, Judged, Trial};
 
-use crate::roles::EventRoles;
 use crate::run::{Named, Run, Trigger, includes};
 
 pub(crate) const STALLS: &str =
@@ -43,7 +43,7 @@ pub(crate) enum Reading {
 
 pub(crate) struct Standstill<'a> {
     pub(crate) catalogue: &'a Catalogue,
-    pub(crate) roles: &'a EventRoles,
+    pub(crate) roles: &'a Graph,
     pub(crate) running: &'a Services,
     pub(crate) trial: Trial<'a>,
     pub(crate) run: &'a Run,
@@ -69,7 +69,8 @@ impl Standstill<'_> {
         if self.trial.awaits_team {
             return Reading::Unknown;
         }
-        let is_unaided = |flow: &&Judged<'_>| flow.kind.runs_unaided(self.catalogue, self.running);
+        let scheduled = Vec::from_iter(self.run.moves.iter().flat_map(|it| &it.scheduled).map(|it| it.name.as_str()));
+        let is_unaided = |flow: &&Judged<'_>| flow.kind.runs_unaided(self.catalogue, self.running, &scheduled);
         let stalled = Vec::from_iter(open.iter().copied().filter(is_unaided).filter(|flow| self.has_stalled(flow)));
         if !stalled.is_empty() {
             return stall_of(&stalled);
@@ -182,7 +183,7 @@ pub(crate) struct Overtaken {
 /// Compares a standstill with one of another order. If that had the same requests and call results, has all the events of this one,
 /// and has more, this one has probably missed something.
 pub(crate) fn overtaken(
-    roles: &EventRoles,
+    roles: &Graph,
     (run, reading): (&Run, &Reading),
     (other, its_reading): (&Run, &Reading),
 ) -> Option<Overtaken> {

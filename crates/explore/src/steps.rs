@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use envelope::{Metadata, ids};
+use flows::graph::Reactions;
 use nats_rules::KeyOrder;
 use replay::{Flow, Services, StoredEvent};
 use uuid::Uuid;
@@ -62,7 +63,7 @@ struct Subscriber {
 struct Input {
     step: Step,
     events: Vec<StoredEvent>,
-    /// The occurrence that has to be published first: its cause, or the start of the linked flow that it is about.
+    /// The occurrence that has to be published first: its cause, the event that it answers, or the start of the linked flow that it is about.
     cause: Option<Uuid>,
     /// The previous request. Requests keep their captured order, because a client may have waited for each reply.
     after: Option<Step>,
@@ -119,6 +120,18 @@ impl Steps {
         for subscriber in &mut self.subscribers {
             let order = orders.get(&self.services[subscriber.service]);
             subscriber.keeps_key_order = order.is_some_and(|order| order.includes(&subscriber.name));
+        }
+    }
+
+    /// Holds each request back until the event that it `answers` is published: the last such event before it in the capture.
+    pub(crate) fn await_questions(&mut self, flow: &Flow, answers: &Reactions) {
+        for input in self.inputs.iter_mut().filter(|input| input.consumes.is_none() && !input.is_certain) {
+            let answer = &input.events[0];
+            let Some(questions) = answers.get(&answer.metadata().event_type.qualified_name()) else { continue };
+            let earlier = flow.events.iter().filter(|event| event.sequence() < answer.sequence());
+            let asked = earlier.filter(|event| questions.contains(&event.metadata().event_type.qualified_name()));
+            let question = asked.max_by_key(|event| (event.metadata().key == answer.metadata().key, event.sequence()));
+            input.cause = question.map(StoredEvent::occurrence).or(input.cause);
         }
     }
 

@@ -15,6 +15,7 @@ pub mod replica;
 pub mod rows;
 pub mod servers;
 pub mod source;
+pub mod start;
 pub mod stepped;
 #[cfg(feature = "testing")]
 pub mod story;

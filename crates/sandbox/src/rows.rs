@@ -1,9 +1,16 @@
 //! The rows of a service's tables as JSON, and their comparison without the values that differ in every run.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+mod comparer;
+
+use std::collections::BTreeMap;
 
 use envelope::json::Json;
 use sqlx::{AssertSqlSafe, PgConnection, SqlSafeStr, SqlStr};
+
+pub use comparer::{Comparer, Row, is_within, plain_number};
+
+/// Follows the path of a null. Of an unstable value it thus still counts whether it is null.
+const IS_NULL: &str = " is null";
 
 /// The query that reads the service's own tables and its sagas. Generated columns follow from the others.
 const SELECT_ALL: &str = r"
@@ -27,7 +34,7 @@ pub struct Rows(BTreeMap<String, Vec<Json>>);
 
 /// The values that two runs of the same code do not agree on, such as times and random ids, by table and path.
 #[derive(Debug, Default)]
-pub struct Unstable(BTreeMap<String, BTreeSet<String>>);
+pub struct Unstable(BTreeMap<String, Comparer>);
 
 impl Reader {
     /// Builds the query for the tables that the database has now.
@@ -71,56 +78,45 @@ impl Rows {
 
     /// The rows that `other` lacks. Equal rows count one by one.
     pub fn without(&self, other: &Self, unstable: &Unstable) -> Self {
-        let (mut counts, mut rest) = (HashMap::<_, usize>::new(), Self::default());
-        other.iter().for_each(|(table, row)| *counts.entry((table, unstable.stable(table, row))).or_default() += 1);
-        for (table, row) in self.iter() {
-            match counts.get_mut(&(table, unstable.stable(table, row))) {
-                Some(count @ 1..) => *count -= 1,
-                _ => rest.add(table, row.clone()),
+        let mut rest = Self::default();
+        for (table, rows) in &self.0 {
+            let comparer = unstable.0.get(table).cloned().unwrap_or_default();
+            for position in comparer.lacking(&self.flattened(table), &other.flattened(table)) {
+                rest.add(table, rows[position].clone());
             }
         }
         rest
+    }
+
+    fn flattened(&self, table: &str) -> Vec<Row> {
+        let cell = |(path, value): (String, Json)| {
+            let path = path.trim_start_matches('/').replace('/', ".");
+            match value {
+                Json::Null => (path + IS_NULL, String::new()),
+                Json::Number(literal) => (path, plain_number(&literal).to_owned()),
+                other => (path, other.to_string()),
+            }
+        };
+        self.0.get(table).into_iter().flatten().map(|row| leaves(row).into_iter().map(cell).collect()).collect()
     }
 }
 
 impl Unstable {
     /// Notes where the results of two runs of the same code differ.
     pub fn learn(&mut self, one: &Rows, other: &Rows) {
-        let [one, other] = [one, other].map(|rows| {
-            let mut values = BTreeMap::<(&str, String), Vec<String>>::new();
-            for (table, row) in rows.iter() {
-                leaves(row).into_iter().for_each(|(path, it)| values.entry((table, path)).or_default().push(text(&it)));
-            }
-            values.values_mut().for_each(|values| values.sort());
-            values
-        });
-        for place @ (table, path) in one.keys().chain(other.keys()) {
-            let path = match (one.get(place), other.get(place)) {
-                (Some(one), Some(other)) if one == other => continue,
-                (Some(_), Some(_)) => path.as_str(),
-                // The name of a field differs, as in a map by id.
-                _ => path.rsplit_once('/').map(|(above, _)| above).filter(|it| !it.is_empty()).unwrap_or(path),
-            };
-            self.0.entry((*table).to_owned()).or_default().insert(path.to_owned());
+        for table in one.0.keys().chain(other.0.keys().filter(|table| !one.0.contains_key(*table))) {
+            let comparer = self.0.entry(table.clone()).or_default();
+            let paths = comparer.unstable(&one.flattened(table), &other.flattened(table));
+            comparer.ignored.extend(paths);
         }
     }
 
     /// The places, as `<table>/<column>`.
     pub fn names(&self) -> impl Iterator<Item = String> {
-        self.0.iter().flat_map(|(table, paths)| paths.iter().map(move |path| format!("{table}{path}")))
-    }
-
-    /// The values of a row that count. Of an unstable one it still counts whether it is null.
-    fn stable(&self, table: &str, row: &Json) -> BTreeSet<(String, String)> {
-        let value = |(path, value): (String, Json)| {
-            let covers =
-                |it: &&String| path.strip_prefix(*it).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-            match self.0.get(table).into_iter().flatten().find(covers) {
-                Some(unstable) if value != Json::Null => (unstable.clone(), String::new()),
-                _ => (path, text(&value)),
-            }
-        };
-        leaves(row).into_iter().map(value).collect()
+        self.0.iter().flat_map(|(table, comparer)| {
+            let paths = comparer.ignored.iter().filter(|path| !path.ends_with(IS_NULL));
+            paths.map(move |path| format!("{table}/{}", path.replace('.', "/")))
+        })
     }
 }
 
@@ -137,16 +133,6 @@ pub fn leaves(json: &Json) -> BTreeMap<String, Json> {
         leaves(child).into_iter().map(move |(path, it)| (format!("/{name}{path}"), it))
     };
     children.into_iter().flat_map(below).collect()
-}
-
-/// A value as text, in which `1.50` equals `1.5`.
-fn text(value: &Json) -> String {
-    match value {
-        Json::Number(it) if it.contains('.') && !it.contains(['e', 'E']) => {
-            it.trim_end_matches('0').trim_end_matches('.').to_owned()
-        }
-        other => other.to_string(),
-    }
 }
 
 #[cfg(test)]

@@ -136,6 +136,8 @@ impl Servers {
         let injector = async_nats::jetstream::new(nats.connect(INJECTOR).await?);
         let mut mesh = SteppedMesh::new(replicas, operator, injector, nats).await?;
         mesh.companions = companions;
+        let names = self.launches.iter().map(|launch| &launch.service.name);
+        mesh.databases = names.filter_map(|name| Some((name.clone(), self.superuser_url(name)?))).collect();
         if let Some(postgres) = &self.postgres {
             for load in &self.loads {
                 load.run(
@@ -151,6 +153,12 @@ impl Servers {
     /// The streams and consumers that each mesh gets.
     pub fn declaration(&self) -> &Declaration {
         &self.declaration
+    }
+
+    /// The services whose tables no `--load` fills.
+    pub fn services_without_load(&self) -> Vec<project::Service> {
+        let services = self.launches.iter().map(|launch| launch.service.clone());
+        services.filter(|service| self.loads.iter().all(|load| load.service != service.name)).collect()
     }
 
     /// The superuser's address of a service's database in the current mesh.

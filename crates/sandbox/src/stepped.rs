@@ -3,6 +3,7 @@
 //! A service built on the runtime receives each step over NATS, and its relay publishes as in production. Any other program
 //! consumes from the stream, and each step waits until that program has acknowledged everything.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -14,11 +15,13 @@ use client::message::event_at;
 use control::Endpoint;
 use futures_util::future::try_join_all;
 use replay::protocol::{Description, Reply, Request};
+use replay::state::Sections;
 use replay::{Sandbox, Services, StoredEvent};
 use testkit::{Nats, wait};
 use tokio::time::Instant;
 
 use crate::replica::Replica;
+use crate::start;
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
 /// Long enough for all attempts of a handler that times out.
@@ -34,6 +37,8 @@ pub struct SteppedMesh {
     pub(crate) replicas: Vec<Replica>,
     /// The processes that take no steps: the relay of a program that consumes for itself, or the program behind a sidecar.
     pub(crate) companions: Vec<Replica>,
+    /// The superuser's address of each service's database.
+    pub(crate) databases: BTreeMap<String, String>,
     services: Services,
     operator: Broker,
     injector: jetstream::Context,
@@ -53,6 +58,7 @@ impl SteppedMesh {
         let mut mesh = Self {
             replicas,
             companions: Vec::new(),
+            databases: BTreeMap::new(),
             services: Services::new(),
             operator,
             injector,
@@ -143,7 +149,18 @@ impl Sandbox for SteppedMesh {
     }
 
     async fn ask(&mut self, service: &str, request: Request) -> anyhow::Result<Reply> {
-        self.send(service, request).await
+        let Request::Import(state) = request else { return self.send(service, request).await };
+        let mut sections = Sections::of(Some(state));
+        let entries = std::mem::take(&mut sections.start);
+        if let Some(url) = self.databases.get(service).filter(|_| !entries.is_empty())
+            && let Err(error) = start::load(url, entries).await
+        {
+            return Ok(Reply::Failed(format!("mesh.start: {error:#}")));
+        }
+        match sections.into_state() {
+            Some(state) => self.send(service, Request::Import(state)).await,
+            None => Ok(Reply::Done),
+        }
     }
 
     async fn ask_and_kill(&mut self, service: &str, request: Request, after: Duration) -> anyhow::Result<()> {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 
 use envelope::json::Json;
+use sandbox::rows::Row;
 
 use super::{End, Explorer, Halt};
 use crate::calls::rewrite;
@@ -12,30 +13,10 @@ use crate::checks::Undone;
 use crate::database::Snapshot;
 use crate::executor::Outcome;
 use crate::finding::{Finding, TableDifferences, Timeline};
-use crate::rows::{self, Comparison, Difference, Layout, Row};
+use crate::rows::{self, Comparison, Difference, Table};
 use crate::run::Named;
 use crate::settings::FILE;
 use crate::steps::{Action, Step};
-
-/// The knowledge about the tables of all services that one search has gathered.
-#[derive(Default)]
-pub(super) struct Tables {
-    /// The rows of each content of a table, by the table and the text of that content.
-    rows: HashMap<(String, Rc<str>), Rc<[Row]>>,
-    /// For each table, the columns that have turned out to be counters or random.
-    pub(super) ignored: BTreeMap<String, BTreeSet<String>>,
-    with_known_counters: HashSet<String>,
-    /// The steps that have run a second time, each by its table and the contents before and after it.
-    repeated: HashSet<(String, usize, usize)>,
-}
-
-/// One of the own tables of a service.
-struct Table {
-    service: usize,
-    layout: Layout,
-    /// `<service>/<table>`.
-    name: String,
-}
 
 /// A step of one service, with the content that it ran on.
 type Taken = (usize, Step, Rc<Outcome>);
@@ -61,13 +42,12 @@ impl Explorer<'_> {
                     continue;
                 }
                 let between = |table: &Comparison<'_>, rows: &[&[Row]]| table.between(rows[0], rows[1], rows[2]);
-                let differences = self.differences(&table, &[table.service, one, other], pair, between).await?;
+                let differences =
+                    self.differences(Check::SameRows, &table, &[table.service, one, other], pair, between).await?;
                 if !differences.is_empty() {
                     let problem =
                         format!("two orders publish the same events, and leave different rows in {}", table.name);
-                    let sides = ["one order", "the other"];
-                    let found = TableDifferences { table: table.name.clone(), sides, differences };
-                    findings.push(self.finding(Check::SameRows, problem, found, table.service, pair));
+                    findings.push(self.finding(Check::SameRows, problem, &table, differences, pair));
                     break;
                 }
             }
@@ -99,11 +79,10 @@ impl Explorer<'_> {
                     differences.extend(table.of_inserted_rows(history, &keys));
                     differences
                 };
-                let differences = self.differences(&table, &history, &[halt], changed).await?;
+                let differences = self.differences(Check::RestoredRows, &table, &history, &[halt], changed).await?;
                 if !differences.is_empty() {
                     let problem = format!("the flow is wholly undone, and {} is not as it was", table.name);
-                    let found = TableDifferences { table: table.name.clone(), sides: ["before", "after"], differences };
-                    findings.push(self.finding(Check::RestoredRows, problem, found, table.service, &[halt]));
+                    findings.push(self.finding(Check::RestoredRows, problem, &table, differences, &[halt]));
                     break;
                 }
             }
@@ -116,7 +95,7 @@ impl Explorer<'_> {
         for table in self.compared_tables() {
             let contents = [halt, later].map(|halt| self.content_at(halt, table.service));
             let between = |table: &Comparison<'_>, rows: &[&[Row]]| table.between(rows[0], rows[0], rows[1]);
-            if !self.differences(&table, &contents, &[], between).await?.is_empty() {
+            if !self.differences(Check::Deadlines, &table, &contents, &[later], between).await?.is_empty() {
                 return Ok(Some(table.name));
             }
         }
@@ -129,8 +108,8 @@ impl Explorer<'_> {
         tables.flat_map(|(table, columns)| columns.iter().map(move |column| format!("{table}.{column}"))).collect()
     }
 
-    /// Equal for orders that had the same requests and call results, and have published and scheduled the same events. The numbers in
-    /// events do not count, because a wrong amount is often in an event as well as in a row.
+    /// Equal for orders that had the same requests and call results, and have published and scheduled the same events. The numbers and
+    /// dates in events do not count, because a wrong amount is often in an event as well as in a row.
     fn signature(&self, halt: &Halt, texts: &mut HashMap<usize, String>) -> Vec<String> {
         let mut events = Vec::from_iter(self.scheduled(&halt.state).map(|(_, event)| event));
         let mut signature = Vec::new();
@@ -147,7 +126,7 @@ impl Explorer<'_> {
                 let key = self.values.without_ids(&event.metadata().key);
                 let mut body = Json::parse(&event.raw().body).unwrap_or_default();
                 rewrite(&mut body, "", &mut |_, value| {
-                    if value.as_str().is_none_or(|text| text.parse::<f64>().is_ok()) {
+                    if value.as_str().is_none_or(|text| text.parse::<f64>().is_ok() || rows::date_of(text).is_some()) {
                         *value = Json::Number("0".to_owned());
                     }
                 });
@@ -160,9 +139,10 @@ impl Explorer<'_> {
     }
 
     /// Applies `compare` to some contents of a table. Finding the columns that do not count takes further queries and steps, so
-    /// that is done only while a difference remains.
+    /// that is done only while a difference remains. One that may be harmless becomes a warning of `check`.
     async fn differences(
         &mut self,
+        check: Check,
         table: &Table,
         contents: &[usize],
         halts: &[&Halt],
@@ -173,84 +153,49 @@ impl Explorer<'_> {
             all.push(self.rows_of(table, &self.executor.contents[*content].snapshot.clone()).await?);
         }
         let rows = Vec::from_iter(all.iter().map(|rows| &rows[..]));
-        let remaining =
-            |this: &Self| compare(&Comparison { layout: &table.layout, ignored: &this.ignored_in(table) }, &rows);
+        let remaining = |this: &Self| compare(&this.tables.comparison(table), &rows);
         if remaining(self).is_empty() {
             return Ok(Vec::new());
         }
-        self.find_counters(table).await?;
+        self.find_versions(table).await?;
         if remaining(self).is_empty() {
             return Ok(Vec::new());
         }
         for halt in halts {
             self.find_random_columns(table, halt).await?;
         }
-        Ok(remaining(self))
-    }
-
-    /// Looks at every change that any step of the search has made to the table.
-    async fn find_counters(&mut self, table: &Table) -> anyhow::Result<()> {
-        if !self.tables.with_known_counters.insert(table.name.clone()) {
-            return Ok(());
-        }
-        let mut changes = Vec::new();
-        for (before, after) in self.executor.changes(&self.executor.steps.services[table.service], &table.layout.name) {
-            changes.push((self.rows_of(table, &before).await?, self.rows_of(table, &after).await?));
-        }
-        let changes = Vec::from_iter(changes.iter().map(|(before, after)| (&before[..], &after[..])));
-        let counters = Comparison { layout: &table.layout, ignored: &self.ignored_in(table) }.counters(&changes);
-        self.tables.ignored.entry(table.name.clone()).or_default().extend(counters);
-        Ok(())
-    }
-
-    /// Runs each step of an order that writes the table a second time, on the same rows. What then differs is random.
-    async fn find_random_columns(&mut self, table: &Table, halt: &Halt) -> anyhow::Result<()> {
-        // Without the key, rows are paired by likeness, which also works if the key is the random column.
-        let layout = Layout { key: Vec::new(), ..table.layout.clone() };
-        for (from, step, outcome) in self.writes(halt, table) {
-            if !self.tables.repeated.insert((table.name.clone(), from, outcome.to)) {
-                continue;
+        let mut certain = Vec::new();
+        for difference in remaining(self) {
+            match self.why_harmless(table, &difference, halts).await? {
+                Some(doubt) => self.warn(check, doubt, table, difference, halts),
+                None => certain.push(difference),
             }
-            let Some(again) = self.executor.repeat(from, step, &outcome.task).await? else { continue };
-            let first = self.rows_of(table, &self.executor.contents[outcome.to].snapshot.clone()).await?;
-            let second = self.rows_of(table, &again).await?;
-            let differences =
-                Comparison { layout: &layout, ignored: &self.ignored_in(table) }.between(&[], &first, &second);
-            let columns = differences.into_iter().filter_map(|difference| difference.column);
-            self.tables.ignored.entry(table.name.clone()).or_default().extend(columns);
         }
-        Ok(())
+        Ok(certain)
     }
 
-    async fn rows_of(&mut self, table: &Table, snapshot: &Snapshot) -> anyhow::Result<Rc<[Row]>> {
-        let database = self.executor.runner.database(&self.executor.steps.services[table.service])?;
-        let key = (table.name.clone(), database.text_of(snapshot, &table.layout.name)?);
-        if let Some(rows) = self.tables.rows.get(&key) {
-            return Ok(Rc::clone(rows));
+    fn warn(&mut self, check: Check, doubt: &str, table: &Table, difference: Difference, halts: &[&Halt]) {
+        let place = place_of(table, &difference);
+        if self.columns.undecided.contains_key(&place) {
+            return;
         }
-        let rows = database.parse(&table.layout.name, &key.1).await?;
-        let rows: Rc<[Row]> = rows.iter().map(|row| self.values.row(row)).collect();
-        self.tables.rows.insert(key, Rc::clone(&rows));
-        Ok(rows)
+        let problem = format!("cannot tell whether {place} may differ: {doubt}");
+        let remedy = format!(
+            r#"if it must not, add "compare": [{place:?}] to {FILE}, and otherwise "waive": {{"rows": {{{place:?}: "REASON"}}}}"#
+        );
+        let finding =
+            Finding { remedy, is_certain: false, ..self.finding(check, problem, table, vec![difference], halts) };
+        self.columns.undecided.insert(place, finding);
     }
 
-    fn ignored_in(&self, table: &Table) -> BTreeSet<String> {
-        let service = &self.executor.steps.services[table.service];
-        let mut ignored = rows::waived_columns(&self.checks.waivers.rows, service, &table.layout);
-        ignored.extend(self.tables.ignored.get(&table.name).into_iter().flatten().cloned());
-        ignored
+    pub(super) async fn rows_of(&mut self, table: &Table, snapshot: &Snapshot) -> anyhow::Result<Rc<[Row]>> {
+        self.tables.rows(self.executor.runner, &self.values, table, snapshot).await
     }
 
     /// The tables that some step has changed, and that the project has not waived.
     fn compared_tables(&self) -> Vec<Table> {
-        let mut tables = Vec::new();
-        for (service, (name, database)) in self.executor.runner.databases.iter().enumerate() {
-            let is_written = |layout: &&Layout| self.reached.tables.contains(&(name.clone(), layout.name.clone()));
-            let table =
-                |layout: &Layout| Table { service, layout: layout.clone(), name: rows::table_name(name, layout) };
-            tables.extend(database.layouts.iter().filter(is_written).map(table));
-        }
-        tables.retain(|table| !self.checks.waivers.rows.contains_key(&table.name));
+        let mut tables = Table::all(self.executor.runner, &self.checks.waivers.rows);
+        tables.retain(|table| self.reached.tables.contains(&(table.service_name.clone(), table.layout.name.clone())));
         tables
     }
 
@@ -259,7 +204,7 @@ impl Explorer<'_> {
     }
 
     /// The steps of an order that write a table.
-    fn writes(&self, halt: &Halt, table: &Table) -> Vec<Taken> {
+    pub(super) fn writes(&self, halt: &Halt, table: &Table) -> Vec<Taken> {
         // The first content of a service has the service's number.
         let mut content = table.service;
         let mut writes = Vec::new();
@@ -276,27 +221,37 @@ impl Explorer<'_> {
         &self,
         check: Check,
         problem: String,
-        rows: TableDifferences,
-        service: usize,
+        table: &Table,
+        differences: Vec<Difference>,
         halts: &[&Halt],
     ) -> Finding {
-        let name = &self.executor.steps.services[service];
+        let name = &table.service_name;
+        let sides = if halts.len() == 1 { ["before", "after"] } else { ["one order", "the other"] };
+        let rows = TableDifferences { table: table.name.clone(), sides, differences };
         let titles = if halts.len() == 1 { &["the order"][..] } else { &rows.sides };
         let timeline = |(halt, title): (&&Halt, &&str)| {
             let mut steps = self.interleaving(&halt.path).timeline;
             steps.retain(|line| line.service == *name);
             Timeline { title: format!("{title}, with the steps of {name}"), steps }
         };
-        let column = rows.differences[0].column.iter().map(|column| format!(".{column}"));
-        let place = format!("{}{}", rows.table, String::from_iter(column));
+        let place = place_of(table, &rows.differences[0]);
         Finding {
             check,
             problem,
             remedy: format!("if that is meant, list {place:?} under `waive.rows` in {FILE}"),
+            is_certain: true,
             fails: false,
             timelines: halts.iter().zip(titles).map(timeline).collect(),
             trace: self.trace(&halts[halts.len() - 1].path),
             rows: Some(rows),
         }
+    }
+}
+
+/// The table or the column, as the settings name it.
+fn place_of(table: &Table, difference: &Difference) -> String {
+    match &difference.column {
+        Some(column) => format!("{}.{column}", table.name),
+        None => table.name.clone(),
     }
 }

@@ -1,9 +1,9 @@
-//! Picks the steps of an explored flow that are worth racing, each with a way to get to it. No I/O.
+//! Picks the steps and the whole orders of an explored flow that are worth racing. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
-use super::Explorer;
+use super::{End, Explorer, Halt, Standstills};
 use crate::executor::Outcome;
 use crate::steps::Step;
 
@@ -31,6 +31,10 @@ pub(crate) struct Plans {
     /// One for each key and [behaviour](Plan::behaviour).
     pub(crate) steps: Vec<Plan>,
     pub(crate) concurrent: Vec<Concurrent>,
+    /// Orders that end where every event is handled. Together they have each behaviour that writes.
+    pub(crate) courses: Vec<Vec<Planned>>,
+    /// The fields that the contracts declare as keys.
+    pub(crate) key_fields: BTreeSet<String>,
 }
 
 /// Equal for steps of which only one needs a plan.
@@ -85,7 +89,7 @@ impl<'a> Graph<'a> {
 
 impl Explorer<'_> {
     /// Walks each service's states breadth first, so that every plan is the shortest.
-    pub(crate) fn plans(&self) -> Plans {
+    pub(crate) fn plans(&self, standstills: &Standstills, ends: &[End]) -> Plans {
         let graph = self.successful_steps();
         let mut steps = BTreeMap::new();
         let mut concurrent = BTreeMap::new();
@@ -115,7 +119,39 @@ impl Explorer<'_> {
                 }
             }
         }
-        Plans { steps: steps.into_values().collect(), concurrent: concurrent.into_values().collect() }
+        Plans {
+            steps: steps.into_values().collect(),
+            concurrent: concurrent.into_values().collect(),
+            courses: self.courses(standstills, ends),
+            key_fields: self.checks.key_fields(),
+        }
+    }
+
+    /// The standstills come first, because they are the usual orders, and have not yet given back what they hold.
+    fn courses(&self, standstills: &Standstills, ends: &[End]) -> Vec<Vec<Planned>> {
+        let halts = standstills.nodes.iter().map(|node| &node.point.halt).chain(ends.iter().map(|end| &end.halt));
+        let mut seen_steps = BTreeSet::new();
+        let mut behaviours = BTreeSet::new();
+        let mut courses = Vec::new();
+        for course in halts.map(|halt| self.course(halt)) {
+            let has_lost_request = course.iter().any(|step| !step.task.is_delivery && step.published.is_empty());
+            if has_lost_request {
+                continue;
+            }
+            let known = behaviours.len();
+            let writers = course.iter().filter(|step| Plan::writes_own_tables(&step.changed));
+            behaviours
+                .extend(writers.filter(|step| seen_steps.insert(Rc::as_ptr(step))).map(|step| Plan::behaviour(step)));
+            if behaviours.len() > known {
+                courses.push(course);
+            }
+        }
+        courses
+    }
+
+    /// The steps that lead to a halt.
+    pub(super) fn course(&self, halt: &Halt) -> Vec<Planned> {
+        self.along(&halt.path).into_iter().filter_map(|transition| transition.outcome.clone()).collect()
     }
 
     fn successful_steps(&self) -> Graph<'_> {

@@ -11,8 +11,6 @@ use crate::search::{System, Taken, search};
 use crate::steps::{Action, Step};
 
 const STANDSTILLS_MAX: usize = 2_000;
-/// The most deliveries that are followed after one scheduled event. Only a loop has more.
-const PROBE_STEPS_MAX: usize = 200;
 
 /// A point at which every event is handled.
 pub(crate) struct Point {
@@ -97,18 +95,17 @@ impl Explorer<'_> {
 
     /// Lets a scheduled event fall due, even beyond `--rounds`, and makes its deliveries in the usual order.
     pub(crate) async fn fire_once_more(&mut self, from: &Halt, event: &Named) -> anyhow::Result<Option<Point>> {
-        let mut next = self.scheduled(&from.state).find_map(|(service, number)| {
+        let fire = self.scheduled(&from.state).find_map(|(service, number)| {
             let step = Step { action: Action::Fire { event: number }, service };
             (Named::of(&self.executor.steps.events[number]) == *event).then_some(step)
         });
+        let Some(fire) = fire else { return Ok(None) };
         let mut halt = from.clone();
-        while let Some(step) = next.filter(|_| halt.path.len() < from.path.len() + PROBE_STEPS_MAX) {
-            let Taken::To(outcomes) = self.take(&halt.state, step).await? else { return Ok(None) };
-            let Some((state, None)) = outcomes.into_iter().next() else { return Ok(None) };
-            next = self.steps(&state).into_iter().find(|step| matches!(step.action, Action::Deliver { .. }));
-            halt.state = state;
-            halt.path.push((step, 0));
+        if !self.advance(&mut halt, (fire, 0)).await? {
+            return Ok(None);
         }
+        // The events so far also count if a later delivery fails, or lacks the result of a call.
+        self.deliver_all(&mut halt).await?;
         Ok(Some(self.point(halt)))
     }
 

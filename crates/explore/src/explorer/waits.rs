@@ -1,16 +1,17 @@
-//! Applies the checks of [`stalls`] and of [`schedules`](crate::schedules) to the standstills of a flow.
+//! Applies the checks of [`stalls`] and of [renewals](crate::schedules) to the standstills of a flow.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::standstills::{Node, Point, Standstills};
 use super::{End, Explorer, Halt};
 use crate::checklist::{Check, Coverage};
 use crate::finding::{Finding, Timeline};
-use crate::roles::reachable;
 use crate::run::{Named, Trigger, Waiting};
 use crate::schedules::Pending;
 use crate::settings::FILE;
 use crate::stalls::{self, Overtaken, Reading, STALLS, Standstill};
+
+const MARK_REST: &str = "if it waits there for someone outside, mark the event that it waits at as `rests`";
 
 /// The stalls that the standstills of a flow show.
 #[derive(Default)]
@@ -20,7 +21,7 @@ pub(crate) struct Stalls {
     /// The shortest order that probably does.
     pub(crate) suspicion: Option<Finding>,
     /// For each standstill, whether the flow may stand still there, as far as is known.
-    is_healthy: Vec<bool>,
+    pub(super) is_healthy: Vec<bool>,
 }
 
 impl Explorer<'_> {
@@ -49,8 +50,11 @@ impl Explorer<'_> {
                     continue;
                 }
                 (Reading::Unknown, None) if !is_led_by_others => {
-                    coverage
-                        .skipped(Check::Stalls, format!("nothing says whether a flow may stand still after {last}"));
+                    let reason = format!(
+                        "nothing says whether a flow may stand still after {last}; {MARK_REST}, and if it is over, \
+                         mark its first event as `entry` and its last as `end`"
+                    );
+                    coverage.skipped(Check::Stalls, reason);
                     continue;
                 }
                 _ => continue,
@@ -65,9 +69,9 @@ impl Explorer<'_> {
         coverage.made_if(Check::Stalls, !read.is_empty());
         let shortest = suspicions.into_iter().min_by_key(|(point, _)| point.halt.path.len());
         stalls.suspicion = shortest.filter(|_| stalls.failure.is_none()).map(|(point, problem)| {
-            coverage.skipped(Check::Stalls, "the roles of the events do not settle whether one order has stalled");
-            let remedy = "if it waits there for someone outside, mark the event that it waits at as `rests`".to_owned();
-            self.finding_at(Check::Stalls, problem, remedy, &point.halt)
+            let reason = format!("the roles of the events do not settle whether one order has stalled; {MARK_REST}");
+            coverage.skipped(Check::Stalls, reason);
+            self.finding_at(Check::Stalls, problem, MARK_REST.to_owned(), &point.halt)
         });
         stalls
     }
@@ -85,54 +89,6 @@ impl Explorer<'_> {
             has_unknown_sequel: node.has_unknown_sequel,
         }
         .read()
-    }
-
-    /// Finds the deadlines that still have an effect after their wait has ended. One finding for each type of event.
-    pub(crate) async fn find_late_deadlines(
-        &mut self,
-        standstills: &Standstills,
-        stalls: &Stalls,
-        coverage: &mut Coverage,
-    ) -> anyhow::Result<Vec<Finding>> {
-        let roles = &self.checks.roles;
-        let mut findings = BTreeMap::new();
-        for (node, is_healthy) in standstills.nodes.iter().zip(&stalls.is_healthy) {
-            let run = &node.point.run;
-            let is_healthy = *is_healthy
-                && !stalls::depends_on_absent_service(
-                    &self.checks.judge.catalogue,
-                    &self.executor.runner.services,
-                    run,
-                );
-            for waiting in run.waiting.iter().filter(|waiting| !roles.recurring.contains(&waiting.event.name)) {
-                let name = &waiting.event.name;
-                let consequences = reachable(&self.reached.reactions, [name.as_str()], |_| true);
-                let gives_up = consequences.iter().any(|event| roles.setbacks.contains(*event));
-                let Some(end) = Pending { roles, run, waiting }.end_of_wait(gives_up, is_healthy) else { continue };
-                for sequel in node.sequels.iter().filter(|sequel| fires(sequel, &node.point, &waiting.event)) {
-                    if findings.contains_key(name) || self.may_come_late(name) {
-                        break;
-                    }
-                    let Some(effect) = self.effect_of(&node.point, sequel).await? else { continue };
-                    let (deadline, end) = (waiting.event.shown(), end.shown());
-                    let problem = format!("{deadline} fires after {end} has ended its wait, and still {effect}");
-                    findings.insert(name, self.finding_at(Check::Deadlines, problem, remedy(name), &sequel.halt));
-                }
-            }
-        }
-        let has_deadline = self.reached.scheduled.iter().any(|name| !roles.recurring.contains(name));
-        coverage.made_if(Check::Deadlines, has_deadline);
-        Ok(findings.into_values().collect())
-    }
-
-    /// The effect of the steps from a standstill to its sequel, unless they have none or it is expected after an end.
-    async fn effect_of(&mut self, point: &Point, sequel: &Point) -> anyhow::Result<Option<String>> {
-        let published = Vec::from_iter(sequel.run.since(&point.run)[1..].iter().flat_map(|step| &step.published));
-        Ok(match published.first() {
-            Some(event) if self.checks.roles.after_end.contains(&event.name) => None,
-            Some(event) => Some(format!("leads to {}", event.shown())),
-            None => self.changed_table(&point.halt, &sequel.halt).await?.map(|table| format!("changes {table}")),
-        })
     }
 
     /// Finds the recurring events that go on after their stop. One finding for each type of event.
@@ -168,14 +124,14 @@ impl Explorer<'_> {
         Ok(findings)
     }
 
-    fn may_come_late(&self, name: &str) -> bool {
+    pub(super) fn may_come_late(&self, name: &str) -> bool {
         self.checks.waivers.scheduled.contains_key(name) || self.checks.roles.after_end.contains(name)
     }
 
-    fn finding_at(&self, check: Check, problem: String, remedy: String, halt: &Halt) -> Finding {
+    pub(super) fn finding_at(&self, check: Check, problem: String, remedy: String, halt: &Halt) -> Finding {
         let timeline = Timeline { title: "the order".to_owned(), steps: self.interleaving(&halt.path).timeline };
         let trace = self.trace(&halt.path);
-        Finding { check, problem, remedy, fails: false, rows: None, timelines: vec![timeline], trace }
+        Finding { check, problem, remedy, is_certain: true, fails: false, rows: None, timelines: vec![timeline], trace }
     }
 }
 
@@ -217,14 +173,9 @@ impl Cycle {
     }
 }
 
-/// Whether a sequel of a standstill begins with this scheduled event.
-fn fires(sequel: &Point, point: &Point, event: &Named) -> bool {
-    let first = sequel.run.since(&point.run).first();
-    first.is_some_and(|step| matches!(step.trigger, Trigger::Due(_)) && step.published.contains(event))
-}
-
-fn remedy(event: &str) -> String {
+pub(super) fn remedy(event: &str) -> String {
     format!(
-        "cancel it, or let its handler ignore it; if that is meant, list {event:?} under `waive.scheduled` in {FILE}"
+        "let its handler check that it still applies, since a cancellation can come too late; \
+         if that is meant, list {event:?} under `waive.scheduled` in {FILE}"
     )
 }

@@ -28,6 +28,7 @@ const RENAMED_HEADERS: [&str; 7] = [
 const ID_BYTES_MIN: usize = 8;
 
 /// Replaces the key and the ids of a flow wherever they stand.
+#[derive(Clone)]
 pub(super) struct Renaming<'a> {
     flow: &'a Flow,
     /// The number of the copy, from 1.
@@ -36,6 +37,8 @@ pub(super) struct Renaming<'a> {
     id_timestamps: BTreeSet<u64>,
     /// The new form of each key and id that is known by name.
     words: BTreeMap<String, String>,
+    /// The fields in which a short number is a key. Elsewhere it may be an amount that equals the key.
+    key_fields: BTreeSet<String>,
 }
 
 /// A word at the start of a text, and what takes its place.
@@ -47,13 +50,13 @@ struct Replacement {
 impl<'a> Renaming<'a> {
     /// For the flow as it is.
     pub(super) fn none(flow: &'a Flow) -> Self {
-        Self { flow, number: 0, id_timestamps: BTreeSet::new(), words: BTreeMap::new() }
+        Self { flow, number: 0, id_timestamps: BTreeSet::new(), words: BTreeMap::new(), key_fields: BTreeSet::new() }
     }
 
     /// For the copy of this number, from 1.
-    pub(super) fn of_flow(flow: &'a Flow, number: u32) -> Self {
+    pub(super) fn of_flow(flow: &'a Flow, key_fields: &BTreeSet<String>, number: u32) -> Self {
         let id_timestamps = flow.events.iter().map(|event| ids::millis(event.occurrence())).collect();
-        let mut renaming = Self { number, id_timestamps, ..Self::none(flow) };
+        let mut renaming = Self { number, id_timestamps, key_fields: key_fields.clone(), ..Self::none(flow) };
         if let Some(first) = flow.events.first() {
             let key = &first.metadata().key;
             let new = match key.parse::<Uuid>() {
@@ -62,6 +65,7 @@ impl<'a> Renaming<'a> {
             };
             renaming.words.insert(ids::flow(key).to_string(), ids::flow(&new).to_string());
             renaming.words.insert(key.clone(), new);
+            renaming.key_fields.extend(key_field_of_request(flow, first));
         }
         renaming
     }
@@ -82,6 +86,19 @@ impl<'a> Renaming<'a> {
                 }
             }
             self.learn_word(&old.metadata().key, &new.metadata().key);
+        }
+    }
+
+    /// As [`Self::learn`], for a step that may have gone another way. This also notes the events' own ids, and keys of any length.
+    pub(super) fn follow(&mut self, planned: &[StoredEvent], published: &[StoredEvent]) {
+        let event_type = |event: &StoredEvent| event.metadata().event_type.to_string();
+        if !planned.iter().map(event_type).eq(published.iter().map(event_type)) {
+            return;
+        }
+        self.learn(planned, published);
+        for (old, new) in planned.iter().zip(published) {
+            self.words.insert(old.id().to_string(), new.id().to_string());
+            self.words.insert(old.metadata().key.clone(), new.metadata().key.clone());
         }
     }
 
@@ -118,6 +135,8 @@ impl<'a> Renaming<'a> {
         let mut sections = self.flow.sections(service);
         sections.requests.clear();
         sections.calls.clear();
+        sections.start.clear();
+        sections.leave_undisturbed();
         sections.into_state().map(|state| self.value(&state))
     }
 
@@ -147,8 +166,7 @@ impl<'a> Renaming<'a> {
     fn json(&self, mut json: Json) -> Json {
         rewrite(&mut json, "", &mut |field, value| match value {
             Json::String(text) => *text = self.text(text),
-            // Only an id can be the key, although an amount may equal it.
-            Json::Number(literal) if field.to_lowercase().ends_with("id") => {
+            Json::Number(literal) if literal.len() >= ID_BYTES_MIN || self.key_fields.contains(field) => {
                 *literal = self.words.get(literal).unwrap_or(literal).clone();
             }
             _ => {}
@@ -157,7 +175,7 @@ impl<'a> Renaming<'a> {
     }
 
     /// Replaces whole words, also inside a text such as `ORDER/SELLER`.
-    fn text(&self, text: &str) -> String {
+    pub(super) fn text(&self, text: &str) -> String {
         let mut renamed = String::new();
         let mut rest = text;
         while let Some(first) = rest.chars().next() {
@@ -197,6 +215,25 @@ impl<'a> Renaming<'a> {
         }
         Some(Replacement { old_length: Hyphenated::LENGTH, new: new_id(id, "copy", self.number).to_string() })
     }
+}
+
+/// The field in which the client has sent the key, if no other part of the flow's first request has that value.
+fn key_field_of_request(flow: &Flow, first: &StoredEvent) -> Option<String> {
+    let key = &first.metadata().key;
+    let fields_with_key = |mut json: Json| {
+        let mut fields = Vec::new();
+        rewrite(&mut json, "", &mut |field, value| {
+            if matches!(value, Json::String(text) | Json::Number(text) if text == key) {
+                fields.push(field.to_owned());
+            }
+        });
+        fields
+    };
+    let requests = flow.sections(first.service()).requests;
+    let record = requests.iter().find(|record| record["mesh.event"] == json!(first.id()))?;
+    let [field] = <[String; 1]>::try_from(fields_with_key(state::to_json(record))).ok()?;
+    // If the event has the value twice, the service has drawn the key, and the client has sent an amount that equals it.
+    (fields_with_key(Json::parse(&first.raw().body).ok()?).len() == 1).then_some(field)
 }
 
 /// The key that the copy's request derives, if the label is named after the key's field, as `order` is after `order_id`. A service's
@@ -246,7 +283,7 @@ mod tests {
 
     fn copied(key: &str, body: &Value) -> (String, Value) {
         let flow = Flow { events: vec![sample(7, "shop.ordered", key, &body.to_string())], ..Flow::default() };
-        let copy = Renaming::of_flow(&flow, 12).event(&flow.events[0]).unwrap();
+        let copy = Renaming::of_flow(&flow, &["order_id".to_owned()].into(), 12).event(&flow.events[0]).unwrap();
         assert_ne!(copy.occurrence(), flow.events[0].occurrence());
         assert_eq!(copy.metadata().correlation_id, ids::flow(&copy.metadata().key));
         (copy.metadata().key.clone(), serde_json::from_slice(&copy.raw().body).unwrap())

@@ -93,7 +93,7 @@ impl<'a> Pair<'a> {
         match self.rival {
             Rival::Own | Rival::Other => Renaming::none(&flow.flow),
             Rival::Twin => Renaming::of_request(&flow.flow, &step.task, number),
-            Rival::Copy => Renaming::of_flow(&flow.flow, number),
+            Rival::Copy => Renaming::of_flow(&flow.flow, &flow.plans.key_fields, number),
         }
     }
 

@@ -9,9 +9,8 @@ use replay::protocol::Request;
 use super::copy::Renaming;
 use super::pairs::{Pair, Rival};
 use crate::database::Snapshot;
-use crate::executor::Outcome;
-use crate::explorer::Plan;
-use crate::runner::{Ran, Runner, Task};
+use crate::explorer::run_as_planned;
+use crate::runner::{Runner, Task};
 
 /// All that a race starts from.
 pub(super) struct Setup {
@@ -87,29 +86,23 @@ impl SetupCache {
 async fn import_both_flows(runner: &mut Runner, pair: &Pair<'_>, second: &Renaming<'_>) -> anyhow::Result<Snapshot> {
     let service = pair.service();
     let start = &pair.sides[0].flow.start[service];
-    let has_second_flow = matches!(pair.rival, Rival::Copy | Rival::Other);
-    let Some(state) = second.state(service).filter(|_| has_second_flow) else { return Ok(start.clone()) };
+    match pair.rival {
+        Rival::Copy | Rival::Other => import_beside(runner, service, start, second).await,
+        Rival::Own | Rival::Twin => Ok(start.clone()),
+    }
+}
+
+/// A snapshot of a service, with the captured state of a further flow added.
+pub(super) async fn import_beside(
+    runner: &mut Runner,
+    service: &str,
+    start: &Snapshot,
+    flow: &Renaming<'_>,
+) -> anyhow::Result<Snapshot> {
+    let Some(state) = flow.state(service) else { return Ok(start.clone()) };
     runner.database(service)?.restore(start).await?;
     // A service may refuse rows that it has already, and the step then finds those.
     runner.mesh.send(service, Request::Import(state)).await?;
     let snapshot = runner.database(service)?.save_start().await?;
     Ok(snapshot)
-}
-
-/// Runs a step. Returns None unless it does what it did in its flow alone.
-pub(super) async fn run_as_planned(
-    runner: &mut Runner,
-    from: &Snapshot,
-    task: &Task,
-    planned: &Outcome,
-) -> anyhow::Result<Option<Ran>> {
-    let Ok(ran) = runner.run(from, task).await? else { return Ok(None) };
-    let planned_types = planned.published.iter().map(|event| &event.metadata().event_type);
-    let published_types = ran.events.published.iter().map(|event| &event.metadata().event_type);
-    // A step without events shows only by its writes that it has acted.
-    let skipped_its_writes = planned.published.is_empty()
-        && Plan::writes_own_tables(&planned.changed)
-        && !Plan::writes_own_tables(&ran.changed);
-    let is_as_planned = ran.error.is_none() && planned_types.eq(published_types) && !skipped_its_writes;
-    Ok(is_as_planned.then_some(ran))
 }

@@ -7,6 +7,8 @@ use cli_base::output::{Escaped, table};
 use indicatif::HumanCount;
 use serde::Serialize;
 
+use super::contest::WholeFlows;
+
 /// The most rows of one result that the text shows.
 const ROWS_MAX: usize = 12;
 
@@ -22,6 +24,13 @@ pub(crate) struct Races {
     pub(crate) cut_short: BTreeSet<String>,
     /// At most one for each two handlers.
     pub(crate) failed: Vec<Race>,
+    pub(crate) flows: WholeFlows,
+}
+
+impl Races {
+    pub(crate) fn has_failed(&self) -> bool {
+        !self.failed.is_empty() || !self.flows.failed.is_empty()
+    }
 }
 
 /// Two steps whose overlap goes wrong.
@@ -89,6 +98,7 @@ impl fmt::Display for Races {
         for why in &self.cut_short {
             writeln!(f, "  cut short: {}", Escaped(why))?;
         }
+        write!(f, "{}", self.flows)?;
         for race in &self.failed {
             write!(f, "\n{race}")?;
         }

@@ -1,17 +1,24 @@
-//! Compares two contents of one table. No I/O.
+//! Says in which rows and columns two contents of one table differ. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use sandbox::rows::{Comparer, Row};
 use serde::Serialize;
 
-use super::layout::{Layout, is_within};
-use super::values::{Row, has_generated_id};
+use super::values::has_generated_id;
+use crate::database::Layout;
 
 const NO_ROW: &str = "no such row";
-/// A column with one of these words in its name says how much is held, so it should fall again even if it only ever rose by one.
-const HOLDINGS: [&str; 8] = ["active", "allocated", "held", "occupied", "reserved", "taken", "use", "used"];
-/// A column with one of these words in its name counts changes, even if one step adds several.
-const VERSIONS: [&str; 4] = ["revision", "seq", "sequence", "version"];
+
+/// A column of one row, or of all rows that no key tells apart.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Place {
+    pub(crate) row: Option<String>,
+    pub(crate) column: String,
+}
+
+/// The values of a table that count.
+pub(crate) type Cells = BTreeMap<Place, String>;
 
 /// One place in which two contents of a table differ.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -26,7 +33,7 @@ pub(crate) struct Difference {
 /// A table, with the columns that do not count.
 pub(crate) struct Comparison<'a> {
     pub(crate) layout: &'a Layout,
-    pub(crate) ignored: &'a BTreeSet<String>,
+    pub(crate) comparer: Comparer,
 }
 
 /// The rows of two contents that have no equal in the other.
@@ -71,7 +78,7 @@ impl Comparison<'_> {
         let mut differences = Vec::new();
         for row in end.iter().filter(|row| !is_own(row)) {
             let Some(key) = self.layout.key_of(row).filter(|key| self.find(start, key).is_none()) else { continue };
-            for (column, value) in self.counted(row) {
+            for (column, value) in self.comparer.counted(row) {
                 let amounts = history.iter().filter_map(|rows| self.find(rows, &key)?.get(column)?.parse::<f64>().ok());
                 let mut amounts = Vec::from_iter(amounts);
                 amounts.dedup();
@@ -84,20 +91,29 @@ impl Comparison<'_> {
         differences
     }
 
-    /// The columns that only count, by all `changes` that steps have made to the table.
-    pub(crate) fn counters(&self, changes: &[(&[Row], &[Row])]) -> BTreeSet<String> {
-        let mut is_counter = BTreeMap::<String, bool>::new();
-        let pairs = changes.iter().flat_map(|(before, after)| self.unequal(before, after).pairs);
-        for Difference { column, values, .. } in pairs.flat_map(|(before, after)| self.of_rows(before, after)) {
-            let column = column.unwrap_or_default();
-            let counts = match values.map(|value| value.parse::<i64>()) {
-                [Ok(before), Ok(after)] if has_word(&column, &VERSIONS) => after > before,
-                [Ok(before), Ok(after)] => before.checked_add(1) == Some(after) && !has_word(&column, &HOLDINGS),
-                _ => false,
-            };
-            *is_counter.entry(column).or_insert(true) &= counts;
+    /// For each row that a step has updated, the columns that it has changed.
+    pub(crate) fn updates(&self, before: &[Row], after: &[Row]) -> Vec<Vec<Difference>> {
+        self.unequal(before, after).pairs.into_iter().map(|(before, after)| self.of_rows(before, after)).collect()
+    }
+
+    /// The columns in which two runs of the same steps differ.
+    pub(crate) fn unstable(&self, one: &[Row], other: &[Row]) -> BTreeSet<String> {
+        self.comparer.unstable(&self.without_new_numbers(&[], one), &self.without_new_numbers(&[], other))
+    }
+
+    /// Lets a value be followed through many contents, which all began with the rows of `start`.
+    pub(crate) fn cells(&self, start: &[Row], rows: &[Row]) -> Cells {
+        let mut by_key = BTreeMap::<_, Vec<Row>>::new();
+        for row in self.without_new_numbers(start, rows) {
+            by_key.entry(self.layout.key_of(&row)).or_default().push(row);
         }
-        is_counter.into_iter().filter(|(_, is_counter)| *is_counter).map(|(column, _)| column).collect()
+        let mut cells = Cells::new();
+        for (key, rows) in by_key {
+            for (column, values) in self.comparer.values_by_path(&rows) {
+                cells.insert(Place { row: key.clone(), column: column.to_owned() }, values.join(", "));
+            }
+        }
+        cells
     }
 
     fn unequal<'r>(&self, first: &'r [Row], second: &'r [Row]) -> Unequal<'r> {
@@ -114,22 +130,12 @@ impl Comparison<'_> {
         Unequal { pairs, only_first, only_second }
     }
 
-    /// The rows that `others` lacks. Equal rows count one by one.
     fn lacking<'r>(&self, rows: &'r [Row], others: &[Row]) -> Vec<&'r Row> {
-        let mut available = BTreeMap::<_, usize>::new();
-        others.iter().for_each(|row| *available.entry(self.counted(row)).or_default() += 1);
-        let mut lacking = Vec::new();
-        for row in rows {
-            match available.get_mut(&self.counted(row)) {
-                Some(count @ 1..) => *count -= 1,
-                _ => lacking.push(row),
-            }
-        }
-        lacking
+        self.comparer.lacking(rows, others).into_iter().map(|position| &rows[position]).collect()
     }
 
     fn of_rows(&self, one: &Row, other: &Row) -> Vec<Difference> {
-        let (first, second) = (self.counted(one), self.counted(other));
+        let (first, second) = (self.comparer.counted(one), self.comparer.counted(other));
         let columns = BTreeSet::from_iter(first.keys().chain(second.keys()).copied());
         let difference = |column: &str| Difference {
             column: Some(column.to_owned()),
@@ -137,12 +143,6 @@ impl Comparison<'_> {
             values: [&first, &second].map(|row| row.get(column).copied().unwrap_or("null").to_owned()),
         };
         columns.into_iter().filter(|column| first.get(column) != second.get(column)).map(difference).collect()
-    }
-
-    /// The values of a row that count.
-    fn counted<'r>(&self, row: &'r Row) -> BTreeMap<&'r str, &'r str> {
-        let counts = |path: &str| !self.ignored.iter().chain(&self.layout.times).any(|column| is_within(path, column));
-        row.iter().filter(|(path, _)| counts(path)).map(|(path, value)| (path.as_str(), value.as_str())).collect()
     }
 
     /// Hides the numbers of the rows that an order has inserted, which only tell in which sequence it did so.
@@ -163,7 +163,7 @@ impl Comparison<'_> {
     }
 
     fn describe(&self, row: &Row) -> String {
-        let values = self.counted(row).into_iter().map(|(column, value)| format!("{column} = {value}"));
+        let values = self.comparer.counted(row).into_iter().map(|(column, value)| format!("{column} = {value}"));
         format!("({})", Vec::from_iter(values).join(", "))
     }
 
@@ -180,11 +180,6 @@ fn mentions(text: &str, keys: &[&str]) -> bool {
     keys.iter().any(|key| text.match_indices(key).any(stands_alone))
 }
 
-/// Whether a name in snake case or in camel case has one of these words.
-fn has_word(name: &str, words: &[&str]) -> bool {
-    heck::ToSnakeCase::to_snake_case(name).split('_').any(|word| words.contains(&word))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -198,7 +193,8 @@ mod tests {
     /// Describes what `compare` finds in a table whose key is `id`, which is numbered, and whose column `note` is waived.
     fn found(compare: impl Fn(&Comparison<'_>) -> Vec<Difference>) -> String {
         let layout = Layout { key: vec!["id".into()], numbered: vec!["id".into()], ..Layout::default() };
-        let differences = compare(&Comparison { layout: &layout, ignored: &["note".to_owned()].into() });
+        let differences =
+            compare(&Comparison { layout: &layout, comparer: Comparer { ignored: ["note".to_owned()].into() } });
         let describe =
             |it: &Difference| format!("{}: {}", it.column.as_deref().unwrap_or("row"), it.values.join(" / "));
         Vec::from_iter(differences.iter().map(describe)).join("; ")
@@ -239,19 +235,5 @@ mod tests {
             let history = history.map(rows);
             assert_eq!(found(|it| it.of_inserted_rows(&history.each_ref().map(Vec::as_slice), &["order-7"])), expected);
         }
-    }
-
-    #[test]
-    fn a_counter_only_rises_and_by_one_unless_it_is_a_version() {
-        let history = [
-            "id=a tries=0 rowVersion=1 cents=0 seats_used=0 open=0",
-            "id=a tries=1 rowVersion=3 cents=5 seats_used=1 open=1",
-            "id=a tries=2 rowVersion=4 cents=5 seats_used=1 open=0",
-        ]
-        .map(rows);
-        let layout = Layout { key: vec!["id".into()], ..Layout::default() };
-        let changes = Vec::from_iter(history.windows(2).map(|pair| (&pair[0][..], &pair[1][..])));
-        let counters = Comparison { layout: &layout, ignored: &BTreeSet::new() }.counters(&changes);
-        assert_eq!(Vec::from_iter(counters), ["rowVersion", "tries"]);
     }
 }

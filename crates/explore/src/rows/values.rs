@@ -1,30 +1,39 @@
 //! Turns JSON into texts that are equal for two orders unless they differ in substance. No I/O.
 //!
-//! Times, generated ids and the order of an array's items differ between two sound orders, so they are left out.
+//! Times from the clock, generated ids and the order of an array's items differ between two sound orders, so they are left out.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
 use cli_base::clock;
 use envelope::json::Json;
+use sandbox::rows::{Row, plain_number};
+use time::Date;
 
-const TIME: &str = "<time>";
+use super::times::{self, AHEAD, FROM_CLOCK, date_of};
+
 const ID: &str = "<id>";
 /// The length of the shortest word that counts as a generated id. UUIDs, ULIDs, CUIDs and the ids of most providers are longer.
 const ID_LENGTH_MIN: usize = 16;
-const SECONDS_OF_A_DAY: i64 = 86_400;
 
-/// The values of a row by column. Those within a JSON object have a path, such as `data.amount.cents`.
-pub(crate) type Row = BTreeMap<String, String>;
-
-/// Knows the ids that a flow was given, by its requests or by the rows at its start. All others are generated.
+/// Knows the ids and dates that a flow was given, by its requests or by the rows at its start. All others are generated.
 #[derive(Debug, Default)]
 pub(crate) struct Values {
     given: HashSet<String>,
+    dates: HashSet<Date>,
 }
 
 impl Values {
     pub(crate) fn add_given(&mut self, text: &str) {
         self.given.extend(text.split(is_separator).filter(|word| looks_like_id(word)).map(str::to_owned));
+        self.dates.extend(text.split(is_separator).filter_map(date_of));
+    }
+
+    /// Whether two values may differ only because a handler has counted some days from the clock.
+    pub(crate) fn may_follow_clock(&self, values: &[String; 2]) -> bool {
+        let is_computed =
+            |value: &String| date_of(value.trim_matches('"')).is_some_and(|date| !self.dates.contains(&date));
+        values.iter().any(|value| value.starts_with(AHEAD))
+            || values.iter().any(is_computed) && values.iter().any(|value| value == "null")
     }
 
     pub(crate) fn row(&self, json: &Json) -> Row {
@@ -33,30 +42,30 @@ impl Values {
         row
     }
 
-    /// Leaves out nulls and times, since one order may set a time that another leaves null.
+    /// Leaves out nulls, so that a null equals a field that is absent.
     fn flatten(&self, path: String, json: &Json, row: &mut Row) {
         for (name, value) in json.fields() {
             self.flatten(format!("{path}.{}", self.without_ids(name)), value, row);
         }
         if !matches!(json, Json::Object(_) | Json::Null) {
-            row.extend(Some(self.text(json)).filter(|text| text != TIME).map(|text| (path, text)));
+            row.insert(path, self.text(json));
         }
     }
 
     pub(crate) fn text(&self, json: &Json) -> String {
+        let now = clock::now().as_offset();
         match json {
-            Json::String(text) if looks_like_date(text) => TIME.to_owned(),
-            Json::String(text) => Json::String(self.without_ids(text)).to_string(),
-            Json::Number(number) if is_epoch_time(number) => TIME.to_owned(),
-            Json::Number(number) if number.contains('.') && !number.contains(['e', 'E']) => {
-                number.trim_end_matches('0').trim_end_matches('.').to_owned()
+            Json::String(text) => {
+                times::mask(text, now).unwrap_or_else(|| Json::String(self.without_ids(text)).to_string())
             }
+            Json::Number(number) if times::is_epoch_time(number, now) => FROM_CLOCK.to_owned(),
+            Json::Number(number) => plain_number(number).to_owned(),
             Json::Array(items) => format!("[{}]", sorted(items.iter().map(|item| self.text(item)))),
             Json::Object(fields) => {
                 let field = |(name, value): &(String, Json)| format!("{}:{}", self.without_ids(name), self.text(value));
                 format!("{{{}}}", sorted(fields.iter().map(field)))
             }
-            Json::Null | Json::Bool(_) | Json::Number(_) => json.to_string(),
+            Json::Null | Json::Bool(_) => json.to_string(),
         }
     }
 
@@ -92,19 +101,6 @@ fn looks_like_id(word: &str) -> bool {
     word.len() >= ID_LENGTH_MIN && word.split(['-', '_']).any(has_long_code)
 }
 
-fn looks_like_date(text: &str) -> bool {
-    let fits = |(byte, pattern): (u8, u8)| if pattern == b'0' { byte.is_ascii_digit() } else { byte == pattern };
-    text.len() >= 10 && text.bytes().zip(*b"0000-00-00").all(fits)
-}
-
-/// Whether a number is a time between yesterday and next year, in seconds, milliseconds, microseconds or nanoseconds since 1970.
-fn is_epoch_time(number: &str) -> bool {
-    let Some(Ok(whole)) = number.split('.').next().map(str::parse::<i64>) else { return false };
-    let now = clock::now().unix_millis() / 1_000;
-    let near = now - SECONDS_OF_A_DAY..now + 400 * SECONDS_OF_A_DAY;
-    [1, 1_000, 1_000_000, 1_000_000_000].iter().any(|per_second| near.contains(&(whole / per_second)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -121,7 +117,7 @@ mod tests {
     fn times_generated_ids_and_the_order_of_items_make_no_difference() {
         let now = clock::now().unix_millis();
         for (one, other) in [
-            (r#""2026-01-02T03:04:05Z""#.to_owned(), "null".to_owned()),
+            (r#""2026-01-02T03:04:05Z""#.to_owned(), r#""2026-01-03T03:04:06Z""#.to_owned()),
             (now.to_string(), (now + 7).to_string()),
             (r#""ch_3NkX9d2eZvKYlo2C/ada""#.to_owned(), r#""0197b7a0-0000-7000-8000-000000000002/ada""#.to_owned()),
             (r#"[{"n": 1}, {"n": 2}]"#.to_owned(), r#"[{"n": 2}, {"n": 1}]"#.to_owned()),
@@ -132,9 +128,10 @@ mod tests {
     }
 
     #[test]
-    fn amounts_names_and_given_ids_do() {
+    fn amounts_dates_names_and_given_ids_do() {
         for (one, other) in [
             ("1999".to_owned(), "1899".to_owned()),
+            (r#""2001-02-03""#.to_owned(), r#""2001-02-04""#.to_owned()),
             ("10".to_owned(), "1".to_owned()),
             ("0".to_owned(), "null".to_owned()),
             (r#""waiting_for_step_1""#.to_owned(), r#""waiting_for_step_2""#.to_owned()),

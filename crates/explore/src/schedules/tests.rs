@@ -6,7 +6,7 @@ use super::*;
 use crate::run::sample;
 
 /// An environment is provisioned and runs until it is deleted. If `has_approval`, a person has to agree before it is built.
-fn roles(has_approval: bool) -> EventRoles {
+fn roles(has_approval: bool) -> Graph {
     let events: [(&str, &[&str]); 6] = [
         ("env_requested", &["entry"]),
         ("vm_booked", &["effect"]),
@@ -23,7 +23,7 @@ fn roles(has_approval: bool) -> EventRoles {
     ];
     let requested = ["env_requested", "deletion_requested", "approved"];
     let catalogue = story::catalogue(&events, &reactions, &requested[..2 + usize::from(has_approval)]).unwrap();
-    EventRoles::new(&catalogue, &story::roles(&["approval_requested", "env_ready"], &[]))
+    Graph::new(&catalogue.services, &[], &story::roles(&["approval_requested", "env_ready"], &[]))
 }
 
 fn short(event: Option<&Named>) -> &str {
@@ -31,7 +31,7 @@ fn short(event: Option<&Named>) -> &str {
 }
 
 #[test]
-fn a_wait_is_over_after_a_success_at_the_last_goal_or_after_the_answer_of_its_name() {
+fn a_wait_is_over_after_a_success_or_at_the_last_goal() {
     let built = "vm_requested > vm_booked, vm_booked > env_ready";
     for (has_approval, story, expected) in [
         (false, format!("env_requested > vm_requested +env_expired, {built}"), "env_ready"),
@@ -42,19 +42,30 @@ fn a_wait_is_over_after_a_success_at_the_last_goal_or_after_the_answer_of_its_na
         // The deadline of the whole flow still waits for the approval.
         (true, "env_requested > +env_expired, x > approval_requested".to_owned(), ""),
         (true, "env_requested > approval_requested +approval_expired".to_owned(), ""),
-        (
-            true,
-            "env_requested > approval_requested +approval_expired, request > approved, approved > x".to_owned(),
-            "approved",
-        ),
-        (true, "env_requested > approval_requested +hold_expired, request > approved, approved > x".to_owned(), ""),
         // After a failure, the deadline may be what undoes a step.
         (false, "env_requested > +env_expired, x > env_failed".to_owned(), ""),
         (false, "env_requested > +env_expired, x@b > env_handed_over@b".to_owned(), ""),
     ] {
         let run = sample(&format!("request > env_requested, {story}"));
         let pending = Pending { roles: &roles(has_approval), run: &run, waiting: &run.waiting[0] };
-        assert_eq!(short(pending.end_of_wait(true, true)), expected, "{story}");
+        assert_eq!(short(pending.end_of_wait(None, true, true)), expected, "{story}");
+    }
+}
+
+#[test]
+fn an_answer_ends_a_wait_if_that_is_declared_and_is_otherwise_in_doubt_whatever_its_name() {
+    let roles = roles(true);
+    let approved = Names::from(["shop.approved".to_owned()]);
+    let ready = Names::from(["shop.env_ready".to_owned()]);
+    for name in ["approval_expired", "hold_expired"] {
+        let run =
+            sample(&format!("request > env_requested, env_requested > approval_requested +{name}, request > approved"));
+        let pending = Pending { roles: &roles, run: &run, waiting: &run.waiting[0] };
+        assert_eq!(short(pending.end_of_wait(None, true, true)), "");
+        assert_eq!(short(pending.end_of_wait(Some(&approved), true, true)), "approved");
+        assert_eq!(short(pending.end_of_wait(Some(&ready), true, true)), "");
+        assert_eq!(short(pending.possible_end(None, true)), "approved");
+        assert_eq!(short(pending.possible_end(Some(&ready), true)), "");
     }
 }
 

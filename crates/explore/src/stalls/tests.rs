@@ -65,7 +65,7 @@ fn read(then: Then, story: &str, sequel: &str) -> Reading {
     let running = [("shop".to_owned(), None)].into();
     Standstill {
         catalogue: &judge.catalogue,
-        roles: &EventRoles::new(&judge.catalogue, &judge.roles),
+        roles: judge.kinds.graph(),
         running: &running,
         trial: judge.trial(&flow(&sample(&format!("{BOOKED}, booked > done"))), &flow(&run), &running),
         run: &run,
@@ -97,7 +97,7 @@ fn a_standstill_is_a_stall_only_if_the_roles_show_it_and_is_never_passed_in_sile
 
 #[test]
 fn an_order_has_stalled_if_another_with_the_same_requests_gets_further() {
-    let mut roles = EventRoles::default();
+    let mut roles = Graph::default();
     roles.recurring.insert("shop.renewal".to_owned());
     for (other, its_reading, is_certain) in [
         ("booked > ready", Reading::Rests, Some(true)),

@@ -1,5 +1,6 @@
 //! Tests services in other languages: their descriptions, their generated projects, and one adapter of each library.
 
+mod contested;
 mod described;
 mod explore;
 mod joins;

@@ -11,7 +11,7 @@ use crate::any_project::travel::checkout;
 const SHORT: &str = "explore flow.jsonl --budget 150";
 
 /// A copy of a project in Python, on the library's own dependencies.
-async fn copy_of(folder: &str) -> Project {
+pub(super) async fn copy_of(folder: &str) -> Project {
     let mut project = empty_project().await;
     let home = project.home.path().to_owned();
     succeeds(&project, &home, &format!("cp -r '{}' library", checkout("libraries/python/src").display())).await;
@@ -34,13 +34,71 @@ async fn planted_without(bugs: &str, roles: &[&str]) -> Project {
     project
 }
 
-fn set(project: &Project, setting: &str, value: Value) {
+/// Turns a name into nonsense, and back.
+fn rot13(name: &str) -> String {
+    let turn = |letter: u8| match letter.to_ascii_lowercase() {
+        b'a'..=b'm' => letter + 13,
+        b'n'..=b'z' => letter - 13,
+        _ => letter,
+    };
+    name.bytes().map(turn).map(char::from).collect()
+}
+
+/// Applies [`rot13`] to those words of a text that are among `names`.
+fn rename(text: &str, names: &[String]) -> String {
+    let ends_word = |letter: char| !letter.is_alphanumeric() && letter != '_';
+    let is_name = |piece: &str| names.iter().any(|name| name == piece.trim_end_matches(ends_word));
+    text.split_inclusive(ends_word).map(|piece| if is_name(piece) { rot13(piece) } else { piece.to_owned() }).collect()
+}
+
+/// The planted project with nonsense for the name of every event and column, and those new names.
+async fn planted_in_nonsense(bugs: &str) -> (Project, Vec<String>) {
+    let project = copy_of("tests/planted").await;
+    let mut events = Vec::new();
+    for class in project.read("events.py").lines().filter_map(|line| line.strip_prefix("class ")?.split('(').next()) {
+        let snake_case =
+            class.chars().flat_map(|it| it.is_uppercase().then_some('_').into_iter().chain(it.to_lowercase()));
+        events.extend([class.to_owned(), snake_case.skip(1).collect()]);
+    }
+    for file in ["events.py", "envs.py", "cloud.py", "explore.json", "flow.jsonl"] {
+        project.write(file, &rename(&project.read(file), &events));
+    }
+    // The subscribers of a saga are named after their events.
+    for name in events.iter().map(|event| event.replace('_', "-")) {
+        project.write("flow.jsonl", &project.read("flow.jsonl").replace(&name, &rot13(&name)));
+    }
+
+    let schema = project.read("cloud.sql");
+    let words = Vec::from_iter(schema.split([' ', '\n', '(', ',']).filter(|word| !word.is_empty()));
+    let is_type = |word: &str| ["text", "integer", "timestamptz", "uuid", "double", "serial"].contains(&word);
+    let columns = Vec::from_iter(words.windows(2).filter(|pair| is_type(pair[1])).map(|pair| pair[0].to_owned()));
+    project.write("cloud.sql", &rename(&schema, &columns));
+    // The statements are the texts between quotes.
+    let mut pieces = Vec::from_iter(project.read("cloud.py").split('"').map(str::to_owned));
+    pieces.iter_mut().skip(1).step_by(2).for_each(|statement| *statement = rename(statement, &columns));
+    project.write("cloud.py", &pieces.join("\""));
+
+    project.replace("mesh.toml", "\"none\"", &format!("{bugs:?}"));
+    project.expect(0, "sync").await;
+    (project, events.iter().chain(&columns).map(|name| rot13(name)).collect())
+}
+
+/// The state of each check and the findings, with the names in `nonsense` turned back.
+fn verdicts(report: &Value, nonsense: &[String]) -> Vec<String> {
+    let flow = &report["flows"][0];
+    let states = report["checklist"].as_array().unwrap().iter().map(|it| json!([it["check"], it["state"]]));
+    let findings = flow["findings"].as_array().unwrap().iter().map(|it| json!([it["problem"], it["remedy"]]));
+    let all = states.chain(findings).chain([flow["orders"].clone(), flow["ignored_columns"].clone()]);
+    all.map(|verdict| rename(&verdict.to_string(), nonsense)).collect()
+}
+
+pub(super) fn set(project: &Project, setting: &str, value: Value) {
     let mut settings: Value = project.read("explore.json").parse().unwrap();
     settings[setting] = value;
     project.write("explore.json", &settings.to_string());
 }
 
-async fn report(project: &Project, code: i32, line: &str) -> Value {
+pub(super) async fn report(project: &Project, code: i32, line: &str) -> Value {
     project.expect(code, &format!("{line} --json")).await.out.parse().unwrap()
 }
 
@@ -62,10 +120,16 @@ async fn a_sound_project_passes_every_check_without_a_waiver() {
 }
 
 #[tokio::test]
-async fn wrong_amounts_a_late_deadline_and_an_endless_renewal_are_warnings_and_fail_a_thorough_project() {
-    let project = planted("invoice,amount,deadline,renewal").await;
+async fn wrong_amounts_a_late_deadline_and_an_endless_renewal_are_found_under_any_names_and_fail_a_thorough_project() {
+    let bugs = "invoice,amount,deadline,renewal";
+    let (renamed, nonsense) = planted_in_nonsense(bugs).await;
+    set(&renamed, "thorough", json!(false));
+    let of_renamed = report(&renamed, 0, "explore flow.jsonl").await;
+    let project = planted(bugs).await;
     set(&project, "thorough", json!(false));
     let report = report(&project, 0, "explore flow.jsonl").await;
+    assert_ne!(verdicts(&of_renamed, &[]), verdicts(&report, &[]));
+    assert_eq!(verdicts(&of_renamed, &nonsense), verdicts(&report, &[]));
     let [invoice, amount, deadline, renewal] = &report["flows"][0]["findings"].as_array().unwrap()[..] else {
         panic!("{report:#}")
     };
@@ -124,6 +188,8 @@ async fn a_skipped_check_is_listed_with_its_reason_and_fails_unless_it_is_waived
     let line = printed.lines().find(|line| line.starts_with("  ends ")).unwrap();
     assert!(line.contains("SKIPPED") && line.contains("no event that is marked `entry`"), "{printed}");
     assert!(printed.contains("checks skipped: ends, undos, stalls\n"), "{printed}");
+    let line = printed.lines().find(|line| line.starts_with("  stalls ")).unwrap();
+    assert!(line.contains("mark the event that it waits at as `rests`"), "{printed}");
 
     set(&project, "waive", json!({ "checks": { "ends": "a", "undos": "b", "stalls": "c" } }));
     assert_eq!(checks(&report(&project, 0, SHORT).await, "waived"), ["ends", "undos", "stalls"]);

@@ -1,8 +1,7 @@
 //! Reads which columns of a service's own tables identify a row, and which hold nothing that orders must agree on.
 
+use sandbox::rows::Row;
 use sqlx::PgConnection;
-
-use super::values::Row;
 
 /// A column is numbered if a sequence fills it, or if it refers to such a column. Its values follow from the order of the inserts.
 const LAYOUTS: &str = r"
@@ -26,8 +25,7 @@ const LAYOUTS: &str = r"
     select oid::regclass::text as name,
            array_agg(attname) as columns,
            coalesce(array_agg(attname) filter (where is_key), '{}') as key,
-           coalesce(array_agg(attname) filter (where typcategory in ('D', 'T')
-                                                  or atttypid in ('tstzrange'::regtype, 'tsrange'::regtype)), '{}') as times,
+           coalesce(array_agg(attname) filter (where atttypid = any ('{time, timetz, interval, tsrange, tstzrange}'::regtype[])), '{}') as times,
            coalesce(array_agg(attname) filter (where is_numbered or is_key and typcategory = 'N'), '{}') as numbered
     from columns group by oid order by name";
 
@@ -38,6 +36,7 @@ pub(crate) struct Layout {
     pub(crate) columns: Vec<String>,
     /// The columns of the primary key.
     pub(crate) key: Vec<String>,
+    /// The times of day, durations and ranges, whose text does not show whether they come from the clock.
     pub(crate) times: Vec<String>,
     /// Ids from a sequence, and numbers in the primary key, such as the position in a ledger.
     pub(crate) numbered: Vec<String>,
@@ -56,12 +55,7 @@ impl Layout {
     /// The primary key of a row, as `sku = "mug"`. None if the table has no primary key.
     pub(crate) fn key_of(&self, row: &Row) -> Option<String> {
         let parts =
-            self.key.iter().map(|column| format!("{column} = {}", row.get(column).map_or("<time>", String::as_str)));
+            self.key.iter().map(|column| format!("{column} = {}", row.get(column).map_or("null", String::as_str)));
         (!self.key.is_empty()).then(|| Vec::from_iter(parts).join(", "))
     }
-}
-
-/// Whether `path` is this column, or lies within its JSON.
-pub(crate) fn is_within(path: &str, column: &str) -> bool {
-    path.strip_prefix(column).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
