@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::STREAM;
 use crate::broker::{Broker, RequestError};
+use crate::jetstream::StreamState;
 
 /// After this long without a message, the consumer is asked whether it still exists and has none to deliver.
 const CHECK_AFTER: Duration = Duration::from_secs(3);
@@ -271,14 +272,22 @@ impl StreamPosition {
 /// # Errors
 /// When there is no stream or it cannot be read.
 pub async fn holds_older(broker: &Broker, time: Timestamp) -> anyhow::Result<bool> {
+    let state = stream_state(broker).await?;
+    Ok(state.messages != 0 && state.first_ts.is_some_and(|first| first < time))
+}
+
+/// Reads the stream's state. It waits for NATS as a scan does.
+///
+/// # Errors
+/// When there is no stream or it cannot be read.
+pub async fn stream_state(broker: &Broker) -> anyhow::Result<StreamState> {
     let began = Instant::now();
-    let state = loop {
+    loop {
         match broker.stream_info(STREAM).await {
-            Ok(info) => break info.state,
+            Ok(info) => return Ok(info.state),
             Err(error) => wait_if_transient(error, began).await?,
         }
-    };
-    Ok(state.messages != 0 && state.first_ts.is_some_and(|first| first < time))
+    }
 }
 
 async fn wait_if_transient(error: RequestError, began: Instant) -> anyhow::Result<()> {

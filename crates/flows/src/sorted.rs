@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use envelope::ids;
 use uuid::Uuid;
 
-use crate::links::Links;
+use crate::links::{Links, Placement};
 use crate::{Kinds, RecordedEvent};
 
 /// Events, sorted into their flows.
@@ -22,6 +22,11 @@ impl Sorted {
     /// Takes the next event of the stream.
     pub fn add(&mut self, kinds: &Kinds, mut event: RecordedEvent) {
         let placement = self.links.relabel(kinds, &mut event.metadata);
+        self.add_placed(event, placement);
+    }
+
+    /// Like [`Sorted::add`], for an event to which its placement has been applied.
+    pub fn add_placed(&mut self, event: RecordedEvent, placement: Placement) {
         let mut others = BTreeSet::from([ids::flow(&event.metadata.key)]);
         others.extend(placement.link.map(|link| link.started_by).or(placement.cause_flow));
         others.remove(&placement.flow_id);

@@ -2,7 +2,8 @@
 //!
 //! It knows a mesh by the declarations installed there. It reads the stream into a PostgreSQL database of its own, listens
 //! to heartbeats, and asks the services' control endpoints. States and causes come from the crate [`flows`], as those of
-//! `meshctl flows` do.
+//! `meshctl flows` do. It also serves its flows and their events to `meshctl` over NATS, unmasked, because only the operator's
+//! and its own user may ask, and both can read the stream.
 //!
 //! `meshctl observer` runs it: it implements [`MeshClient`] and starts a [`Server`].
 //!

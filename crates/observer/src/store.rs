@@ -12,6 +12,7 @@ mod derive;
 mod erasure;
 mod events;
 mod flow;
+mod index;
 mod links;
 mod neighbours;
 mod page;

@@ -2,6 +2,7 @@
 
 mod dead_letters;
 mod erasure;
+mod index;
 mod ingest;
 mod reader;
 
@@ -11,6 +12,7 @@ use std::time::Duration;
 use control::Endpoint;
 use control::dead::LIMIT_MAX;
 use control::heartbeat::Handler;
+use envelope::Timestamp;
 use flows::Timeline;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
@@ -54,6 +56,9 @@ pub(crate) fn spawn(observer: &Observer, retention: Duration) -> JoinSet<()> {
     tasks.spawn(repeat(observer.clone(), "expire flows", every(5_000), move |observer| expire(observer, retention)));
     tasks.spawn(repeat(observer.clone(), "answer erasures", every(1_000), |observer| async move {
         erasure::serve(&observer).await.map(|()| false)
+    }));
+    tasks.spawn(repeat(observer.clone(), "serve the index", every(1_000), move |observer| async move {
+        index::serve(&observer, retention).await.map(|()| false)
     }));
     tasks
 }
@@ -177,9 +182,14 @@ async fn rederive(observer: Observer) -> More {
 
 async fn expire(observer: Observer, retention: Duration) -> More {
     observer.metrics.upkeep();
-    let retention = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
     let mut writer = observer.store.write().await?;
-    let has_more = writer.expire(clock::at(clock::now().unix_millis() - retention)).await?;
+    let has_more = writer.expire(cutoff(retention)).await?;
     observer.announce(writer.commit().await?);
     Ok(has_more)
+}
+
+/// The time before which a flow must have ended to expire.
+fn cutoff(retention: Duration) -> Timestamp {
+    let retention = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
+    clock::at(clock::now().unix_millis() - retention)
 }

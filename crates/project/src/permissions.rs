@@ -103,10 +103,11 @@ pub fn observer(stream: &str) -> User {
     let mut publish: Vec<String> = reads.chain(consumers).map(|request| format!("$JS.API.{request}")).collect();
     publish.extend(endpoints.map(|endpoint| format!("mesh.ctl.*.{endpoint}")));
     publish.extend(["$SRV.INFO", "$SRV.INFO.*"].map(str::to_owned));
-    // It answers `meshctl erase`.
-    publish.push(format!("{}.>", inbox_prefix(OPERATOR)));
+    // It answers `meshctl erase`, and reads its index for the operator and for its own captures. No other inbox gets a reply.
     let inbox = format!("{}.>", inbox_prefix(OBSERVER));
-    user(OBSERVER, publish, vec![inbox, "mesh.ops.*".to_owned(), replay::erasure::subject(OBSERVER)])
+    let index = format!("mesh.ctl.{OBSERVER}.index");
+    publish.extend([format!("{}.>", inbox_prefix(OPERATOR)), inbox.clone(), index.clone()]);
+    user(OBSERVER, publish, vec![inbox, "mesh.ops.*".to_owned(), replay::erasure::subject(OBSERVER), index])
 }
 
 /// A service's uses of events, from which its permissions follow.

@@ -1,18 +1,23 @@
-//! `flows`: builds flow timelines from the stream, and asks the services what the open ones wait for.
+//! `flows`: builds flow timelines from the observer's index or the stream, and asks the services what the open ones wait for.
 
 pub(crate) mod act;
+mod batch;
 pub mod evidence;
 pub(crate) mod exact;
 mod groups;
+pub(crate) mod index;
 mod linked;
 pub(crate) mod list;
 mod moved;
 pub mod name;
+mod oldest;
 pub(crate) mod presence;
 pub mod read;
+mod reading;
 mod sagas;
 pub mod scan;
 mod show;
+mod source;
 mod stopped;
 mod stuck;
 mod tail;
@@ -41,10 +46,10 @@ pub use show::Show;
 #[derive(Debug, Clone, Subcommand)]
 pub enum Verb {
     /// List recent flows, their states and what they wait for, newest first
-    #[command(after_help = include_str!("flows/help/list.txt"))]
+    #[command(after_help = concat!(include_str!("flows/help/list.txt"), "\n", include_str!("flows/help/sources.txt")))]
     List(list::List),
     /// Group stuck flows by cause; exits 1 if a flow is stuck or undeclared, or a service is stopped
-    #[command(after_help = include_str!("flows/help/stuck.txt"))]
+    #[command(after_help = concat!(include_str!("flows/help/stuck.txt"), "\n", include_str!("flows/help/sources.txt")))]
     Stuck(stuck::Stuck),
     /// Show a flow's timeline, its links and what it waits for; exits 1 if there is no such flow
     #[command(after_help = include_str!("flows/help/show.txt"))]

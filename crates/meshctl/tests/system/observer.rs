@@ -3,6 +3,7 @@
 mod access;
 mod desk;
 mod erasure;
+mod index;
 mod long_flows;
 mod outages;
 mod parts;

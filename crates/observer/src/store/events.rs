@@ -32,8 +32,8 @@ pub(crate) struct Row {
     pub(crate) flow_id: Uuid,
     #[sqlx(try_from = "i64")]
     pub(crate) stream_sequence: u64,
-    stored_at: OffsetDateTime,
-    cause_flow: Option<Uuid>,
+    pub(super) stored_at: OffsetDateTime,
+    pub(super) cause_flow: Option<Uuid>,
     headers: Vec<u8>,
     pub(crate) body: Vec<u8>,
 }

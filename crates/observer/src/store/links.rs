@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use envelope::{Metadata, Timestamp, ids};
 use flows::Kinds;
+use flows::index::Relations;
 use flows::links::{Link, Links, Placement};
 use sqlx::types::Json;
 use sqlx::{PgConnection, PgExecutor};
@@ -128,6 +129,13 @@ impl Store {
 
     /// All that is needed to place the services' reports about these flows, and the linked flows that are not open.
     pub(crate) async fn links_for_survey(&self, flows: &[Uuid]) -> sqlx::Result<(Links, Vec<Uuid>)> {
+        let relations = self.relations(flows).await?;
+        let mut links = Links::default();
+        relations.restore(&mut links);
+        Ok((links, relations.finished))
+    }
+
+    pub(crate) async fn relations(&self, flows: &[Uuid]) -> sqlx::Result<Relations> {
         let query = sqlx::query_as::<_, (Json<Link>, Option<String>, Option<bool>)>(
             "select l.content, f.key, c.is_open from (
                  select * from observer.link where flow_id = any ($1)
@@ -137,25 +145,22 @@ impl Store {
              left join observer.flow f using (flow_id) left join observer.category c on c.id = f.category
              order by l.stream_sequence",
         );
-        let mut links = Links::default();
-        let mut finished = Vec::new();
+        let mut relations = Relations::default();
         let rows = query.bind(flows).fetch_all(&self.pool).await?;
         if rows.is_empty() {
-            return Ok((links, finished));
+            return Ok(relations);
         }
         for (Json(mut link), key, is_open) in rows {
             link.key = key.unwrap_or_else(|| link.flow_id.to_string());
-            links.add(&link);
-            finished.extend((is_open != Some(true)).then_some(link.flow_id));
+            relations.finished.extend((is_open != Some(true)).then_some(link.flow_id));
+            relations.links.push(link);
         }
         let query = sqlx::query_as::<_, (Uuid, Uuid)>(
             "select event_id, flow_id from observer.moved_event where flow_id = any ($1)
              union all select event_id, flow_id from observer.moved_event where header_flow = any ($1)",
         );
-        for (event_id, flow_id) in query.bind(flows).fetch_all(&self.pool).await? {
-            links.restore(event_id, flow_id);
-        }
-        Ok((links, finished))
+        relations.moved = query.bind(flows).fetch_all(&self.pool).await?;
+        Ok(relations)
     }
 
     /// The flows that the headers of this flow's events name, and the flow itself.

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use envelope::{Metadata, Timestamp, headers};
+use envelope::Timestamp;
 use flows::RecordedEvent;
 use flows::links::Link;
 use sqlx::types::Json;
@@ -27,29 +27,9 @@ pub(super) async fn starts(
     );
     let mut starts: HashMap<Uuid, Vec<RecordedEvent>> = HashMap::new();
     for Json(link) in query.bind(flows).fetch_all(connection).await? {
-        starts.entry(link.started_by).or_default().extend(start(&link, now));
+        starts.entry(link.started_by).or_default().extend(link.stand_in(now));
     }
     Ok(starts)
-}
-
-fn start(link: &Link, now: Timestamp) -> Option<RecordedEvent> {
-    let metadata = Metadata {
-        id: link.event_id,
-        source: String::new(),
-        event_type: format!("{}.v1", link.event).parse().ok()?,
-        time: now,
-        key: link.flow_id.to_string(),
-        revision: 1,
-        correlation_id: link.flow_id,
-        causation_id: link.caused_by,
-        sequence: 0,
-        emitter: String::new(),
-        hops: 0,
-        trace: None,
-        occurrence_id: None,
-        extensions: vec![(headers::CE_STARTEDBY.to_owned(), link.started_by.to_string())],
-    };
-    Some(RecordedEvent::from_parts(0, now, metadata, b""))
 }
 
 /// The latest messages about a flow's key that are in other flows.

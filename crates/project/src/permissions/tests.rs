@@ -57,6 +57,7 @@ fn only_the_operator_and_the_observer_may_ask_for_an_act_and_neither_may_publish
     for endpoint in [Extension::ActList, Extension::ActPreview, Extension::ActApply] {
         assert_eq!(allowed(&format!("mesh.ctl.orders.{}", endpoint.name())), [OPERATOR, OBSERVER], "{endpoint:?}");
     }
+    assert_eq!(allowed("mesh.ctl.mesh-observer.index"), [OPERATOR, OBSERVER], "the index has every event");
     for event in [control::act::EVENT, "order_cancelled"] {
         assert_eq!(allowed(&format!("evt.orders.{event}.v1.7")), ["orders"], "{event}");
     }

@@ -1,4 +1,4 @@
-//! Resolves the flows to capture, and finds their events in the stream.
+//! Resolves the flows to capture, and finds their events in the observer's index or the stream.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
@@ -12,15 +12,17 @@ use cli_base::outcome::Failure;
 use cli_base::output::say;
 use client::broker::{Broker, RequestError};
 use client::control;
-use client::declarations::{Declarations, store};
+use client::declarations::{self, Declarations, store};
 use envelope::{RawMessage, Timestamp, ids};
 use flows::{Kinds, Timeline};
+use project::Project;
 use replay::StoredEvent;
 use serde_json::json;
 use uuid::Uuid;
 
 use super::spool::{Searched, Spool, own_subjects};
-use crate::commands::flows::list::Selector;
+use crate::commands::flows::index::{self, Index};
+use crate::commands::flows::list::{Selector, first_sequence};
 use crate::commands::flows::read;
 use crate::commands::received::Received;
 
@@ -50,17 +52,7 @@ impl Wanted {
         let kinds = installed_kinds(broker).await.unwrap_or_default();
         let mut spool = match self {
             Self::Named { flows, dead, all } => named(broker, kinds, flows, dead, *all).await?,
-            Self::Selected { selector, sample } => {
-                let mut flows = selector.flows(broker).await?;
-                if let Some(size) = sample {
-                    keep_sample(&mut flows, size.get());
-                }
-                let none = || Failure::usage("no flow is selected; `meshctl flows list` takes the same flags");
-                let start_sequence = flows.iter().filter_map(first_sequence).min().ok_or_else(none)?;
-                let mut spool = Spool::new(flows.into_iter().map(|flow| flow.flow_id), kinds)?;
-                spool.read(broker, EVERYTHING, DeliverPolicy::ByStartSequence { start_sequence }, u64::MAX).await?;
-                spool
-            }
+            Self::Selected { selector, sample } => selected(broker, kinds, selector, *sample).await?,
         };
         spool.close()?;
         Ok(spool)
@@ -72,22 +64,74 @@ async fn installed_kinds(broker: &Broker) -> anyhow::Result<Kinds> {
     Ok(Declarations::of(&contracts)?.kinds())
 }
 
-fn first_sequence(flow: &Timeline) -> Option<u64> {
-    flow.facts.first().map(|event| event.stream_sequence)
+/// A selected flow.
+struct Candidate {
+    flow_id: Uuid,
+    first_sequence: u64,
+    /// Equal for flows with the same state and the same events from the same subscribers. The order and the number of events do
+    /// not count, or every race and every further renewal would make a shape of its own.
+    shape: usize,
 }
 
-/// Keeps the newest flows of each shape. The order and the number of events do not count, or every race and every further renewal
-/// would make a shape of its own.
-fn keep_sample(flows: &mut Vec<Timeline>, size: usize) {
-    let (selected, mut counts) = (flows.len(), HashMap::new());
-    flows.sort_by_key(|flow| std::cmp::Reverse(first_sequence(flow)));
-    flows.retain(|flow| {
+async fn selected(
+    broker: &Broker,
+    kinds: Kinds,
+    selector: &Selector,
+    sample: Option<NonZeroUsize>,
+) -> anyhow::Result<Spool> {
+    let declarations = declarations::of_mesh(broker, Project::find(None)?.as_ref()).await?;
+    let index = Index::open(broker).await;
+    let mut shapes = HashMap::new();
+    let candidate = |flow: Timeline| {
         let events: BTreeSet<_> = flow.facts.iter().map(|it| (it.event_type.clone(), it.speaker.clone())).collect();
-        let count = counts.entry((flow.state.to_string(), events)).or_insert(0);
+        let unused = shapes.len();
+        let shape = *shapes.entry((flow.state, events)).or_insert(unused);
+        Candidate { flow_id: flow.flow_id, first_sequence: first_sequence(&flow), shape }
+    };
+    let mut flows = selector.flows(broker, index.as_ref(), &declarations, candidate).await?;
+    if let Some(size) = sample {
+        keep_sample(&mut flows, size.get());
+    }
+    let none = || Failure::usage("no flow is selected; `meshctl flows list` takes the same flags");
+    let start_sequence = flows.iter().map(|flow| flow.first_sequence).min().ok_or_else(none)?;
+    let flows = Vec::from_iter(flows.into_iter().map(|flow| flow.flow_id));
+    let mut spool = Spool::new(flows.iter().copied(), kinds)?;
+    if !read_index(index, &mut spool, &flows).await {
+        spool.read(broker, EVERYTHING, DeliverPolicy::ByStartSequence { start_sequence }, u64::MAX).await?;
+    }
+    Ok(spool)
+}
+
+/// Keeps the newest flows of each shape.
+fn keep_sample(flows: &mut Vec<Candidate>, size: usize) {
+    let (selected, mut counts) = (flows.len(), HashMap::new());
+    flows.sort_by_key(|flow| std::cmp::Reverse(flow.first_sequence));
+    flows.retain(|flow| {
+        let count = counts.entry(flow.shape).or_insert(0);
         *count += 1;
         *count <= size
     });
     say(format_args!("selected flows: {selected}, shapes: {}", counts.len()));
+}
+
+/// Adds what the observer has of these flows, and returns whether it has all of them.
+async fn read_index(index: Option<Index<'_>>, spool: &mut Spool, flows: &[Uuid]) -> bool {
+    let Some(index) = index else { return false };
+    index::or_stream(read_with_linked(&index, spool, flows).await).is_some()
+        && flows.iter().all(|flow| spool.first(*flow).is_some())
+}
+
+async fn read_with_linked(index: &Index<'_>, spool: &mut Spool, flows: &[Uuid]) -> anyhow::Result<()> {
+    let mut all = BTreeSet::from_iter(flows.iter().copied());
+    let mut new = flows.to_vec();
+    while !new.is_empty() {
+        let links = index.relations(&new).await?.links;
+        new = links.iter().flat_map(|link| [link.flow_id, link.started_by, link.header_flow]).collect();
+        new.retain(|flow| all.insert(*flow));
+        new.iter().for_each(|flow| spool.link(*flow));
+    }
+    index.events(&Vec::from_iter(all), |event, _| spool.add(event)).await?;
+    index.tail.iter().try_for_each(|event| spool.add(event))
 }
 
 async fn named(broker: &Broker, kinds: Kinds, flows: &[String], dead: &[String], all: bool) -> anyhow::Result<Spool> {
@@ -101,27 +145,37 @@ async fn named(broker: &Broker, kinds: Kinds, flows: &[String], dead: &[String],
         wanted.push((flow, if is_own_key { letter.summary.key.clone() } else { flow.to_string() }));
         letters.push(letter);
     }
-    let mut spool = Spool::new(wanted.iter().map(|(flow, _)| *flow), kinds)?;
-    if all || wanted.len() > BUCKET_PASSES_MAX {
-        spool.read(broker, EVERYTHING, DeliverPolicy::All, u64::MAX).await?;
-    } else {
-        let mut others = Vec::new();
-        for (flow, key) in &wanted {
-            if !read_beginning(broker, &mut spool, *flow).await? || spool.has_links() {
-                spool.read(broker, &own_subjects(key), read::since(*flow), u64::MAX).await?;
-                others.push(*flow);
-            }
-        }
-        read_other_keys(broker, &mut spool, &others).await?;
+    let flows = Vec::from_iter(wanted.iter().map(|(flow, _)| *flow));
+    let mut spool = Spool::new(flows.iter().copied(), kinds)?;
+    let is_indexed = read_index(Index::open(broker).await, &mut spool, &flows).await;
+    if !is_indexed {
+        search_stream(broker, &mut spool, &wanted, all).await?;
     }
     // A dead letter can outlive its event in the stream, so add the event from the dead letter.
     letters.into_iter().filter_map(into_event).try_for_each(|event| spool.add(&event))?;
     if let Some((_, key)) = wanted.iter().find(|(flow, _)| spool.first(*flow).is_none()) {
         return Err(Failure::usage(format!("the stream has no event of flow {key:?}: it is unknown, or has expired")));
     }
-    // An act's record has a key of its own, and an id that leads no outbox to it.
-    spool.read(broker, ::flows::acts::RECORDS, DeliverPolicy::All, u64::MAX).await?;
+    if !is_indexed {
+        // An act's record has a key of its own, and an id that leads no outbox to it.
+        spool.read(broker, ::flows::acts::RECORDS, DeliverPolicy::All, u64::MAX).await?;
+    }
     Ok(spool)
+}
+
+/// Searches the stream for these flows, each with its key.
+async fn search_stream(broker: &Broker, spool: &mut Spool, wanted: &[(Uuid, String)], all: bool) -> anyhow::Result<()> {
+    if all || wanted.len() > BUCKET_PASSES_MAX {
+        return spool.read(broker, EVERYTHING, DeliverPolicy::All, u64::MAX).await.map(drop);
+    }
+    let mut others = Vec::new();
+    for (flow, key) in wanted {
+        if !read_beginning(broker, spool, *flow).await? || spool.has_links() {
+            spool.read(broker, &own_subjects(key), read::since(*flow), u64::MAX).await?;
+            others.push(*flow);
+        }
+    }
+    read_other_keys(broker, spool, &others).await
 }
 
 /// Searches for a flow's first event from the timestamp in its id. Uses no subject filter, for which the server would load the

@@ -103,6 +103,12 @@ impl Spool {
         Ok(Self { file, end: 0, kinds, selected, entries, has_links: false, order: VecDeque::new() })
     }
 
+    /// Adds a flow that is linked with a selected one, so that its events can come in any order.
+    pub(super) fn link(&mut self, flow: Uuid) {
+        self.has_links = true;
+        self.entries.entry(flow).or_default();
+    }
+
     /// Whether a selected flow was seen to start another, or to be started by one.
     pub(super) fn has_links(&self) -> bool {
         self.has_links

@@ -5,11 +5,12 @@ use std::fmt;
 
 use cli_base::output::{Escaped, duration};
 use envelope::Timestamp;
-use flows::{Blocker, Cause, OpenPart, Tally, Timeline, Wait, Waits, Why, display_name};
-use serde::Serialize;
+use flows::{Blocker, Cause, OpenPart, Tally, Wait, Waits, Why, display_name};
+use serde::{Serialize, Serializer};
 use uuid::Uuid;
 
-use super::uncovered::{NAMED, some_of};
+use super::oldest::{Member, Oldest};
+use super::uncovered::some_of;
 
 /// One cause of one flow.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -101,13 +102,10 @@ pub(super) struct Group {
     /// reason.
     #[serde(flatten)]
     finding: Finding,
-    count: usize,
     oldest: Timestamp,
     newest: Timestamp,
-    /// The ids of the oldest hundred flows.
-    flow_ids: Vec<Uuid>,
-    /// The keys that started those flows.
-    keys: Vec<String>,
+    #[serde(flatten)]
+    flows: Oldest,
     /// The parts that have this cause, for those of the flows that have parts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     parts: Vec<FlowParts>,
@@ -124,39 +122,61 @@ struct FlowParts {
     open: Vec<OpenPart>,
 }
 
-/// Groups the flows by cause, largest group first.
-pub(super) fn by_cause(mut flows: Vec<(&Timeline, Vec<Finding>)>, now: Timestamp) -> Vec<Group> {
-    flows.sort_by_key(|(flow, _)| flow.started_at);
-    let mut groups: BTreeMap<_, Group> = BTreeMap::new();
-    for (flow, findings) in flows {
+/// The key of a group: the service, the cause, the expected events and the blocker.
+type Signature = (String, String, Vec<String>, Option<(String, String)>);
+
+/// Flows, grouped by cause.
+#[derive(Debug, Default)]
+pub(super) struct Groups(BTreeMap<Signature, Group>);
+
+impl Groups {
+    pub(super) fn add(&mut self, flow: &Member, findings: Vec<Finding>, now: Timestamp) {
+        let age_ms = now.unix_millis() - flow.started_at.unix_millis();
         let mut counted = BTreeSet::new();
         for mut finding in findings {
             let blocked_by = finding.blocker.as_ref().map(|blocker| (blocker.subscriber.clone(), blocker.why.clone()));
             let signature = (finding.service.clone(), finding.signature.clone(), finding.expect.clone(), blocked_by);
-            let is_new = counted.insert(signature.clone());
             let parts = finding.parts.take().map(|(tally, open)| FlowParts { flow_id: flow.flow_id, tally, open });
-            let group = groups.entry(signature).or_insert_with(|| Group {
-                finding,
-                count: 0,
+            let group = self.0.entry(signature.clone()).or_insert_with(|| Group {
+                finding: finding.clone(),
                 oldest: flow.started_at,
                 newest: flow.started_at,
-                flow_ids: Vec::new(),
-                keys: Vec::new(),
+                flows: Oldest::default(),
                 parts: Vec::new(),
-                age_ms: now.unix_millis() - flow.started_at.unix_millis(),
+                age_ms,
             });
-            group.count += usize::from(is_new);
-            group.newest = flow.started_at;
-            if is_new && group.count <= NAMED {
-                group.flow_ids.push(flow.flow_id);
-                group.keys.push(flow.name());
+            if flow.started_at < group.oldest {
+                group.finding = finding;
+                group.oldest = flow.started_at;
+                group.age_ms = age_ms;
             }
-            group.parts.extend(parts.filter(|_| group.count <= NAMED));
+            group.newest = group.newest.max(flow.started_at);
+            if counted.insert(signature) {
+                group.flows.add(flow);
+            }
+            let rank = |parts: &FlowParts| group.flows.flow_ids.iter().position(|id| *id == parts.flow_id);
+            group.parts.extend(parts);
+            group.parts.retain(|parts| rank(parts).is_some());
+            group.parts.sort_by_cached_key(rank);
         }
     }
-    let mut groups: Vec<Group> = groups.into_values().collect();
-    groups.sort_by_key(|group| std::cmp::Reverse(group.count));
-    groups
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The groups, the largest first.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Group> {
+        let mut groups = Vec::from_iter(self.0.values());
+        groups.sort_by_key(|group| std::cmp::Reverse(group.flows.count));
+        groups.into_iter()
+    }
+}
+
+impl Serialize for Groups {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.iter())
+    }
 }
 
 impl fmt::Display for Group {
@@ -168,7 +188,7 @@ impl fmt::Display for Group {
             Tagged::Delivery(cause) if cause.code() == "dead_letter" => "a dead letter of".to_owned(),
             _ => "waiting in".to_owned(),
         };
-        writeln!(f, "{} x {owed} {service}, the oldest since {}", self.count, duration(self.age_ms))?;
+        writeln!(f, "{} x {owed} {service}, the oldest since {}", self.flows.count, duration(self.age_ms))?;
         for (number, line) in lines.iter().enumerate() {
             writeln!(f, "{}{line}", if number == 0 { "  " } else { "    " })?;
         }
@@ -179,6 +199,6 @@ impl fmt::Display for Group {
             let parts = parts.map(|it| format!(": {}, open: {}", it.tally, Escaped(OpenPart::names(&it.open))));
             format!("{key}{}", parts.collect::<String>())
         };
-        some_of(f, &Vec::from_iter(self.flow_ids.iter().zip(&self.keys).map(line)), self.count)
+        some_of(f, &Vec::from_iter(self.flows.flow_ids.iter().zip(&self.flows.keys).map(line)), self.flows.count)
     }
 }

@@ -13,7 +13,7 @@ use serde::Serialize;
 use terminal::{Escaped, table};
 use uuid::Uuid;
 
-use super::read::Reading;
+use super::reading::Reading;
 use super::unhandled::FailedDelivery;
 
 /// The most started flows that a folded text lists.

@@ -27,10 +27,14 @@ impl FlowName {
         Uuid::try_parse(&self.0).is_ok_and(|id| id.get_version() == Some(uuid::Version::Sha1))
     }
 
-    /// The subject filter for events with this name as their key. A UUID is normalised to the form that services write.
+    /// The name as a key. A UUID is normalised to the form that services write.
+    pub(super) fn key(&self) -> String {
+        if self.is_key() { self.0.clone() } else { self.id().to_string() }
+    }
+
+    /// The subject filter for events with this name as their key.
     pub(super) fn subjects(&self) -> String {
-        let key = if self.is_key() { self.0.clone() } else { self.id().to_string() };
-        format!("evt.*.*.*.{}", bucket(&key))
+        format!("evt.*.*.*.{}", bucket(&self.key()))
     }
 }
 

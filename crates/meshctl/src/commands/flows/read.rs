@@ -1,6 +1,5 @@
-//! Finds the events of one flow in the stream, with those about its key in other flows.
+//! Finds the events of one flow in the observer's index or the stream, with those about its key in other flows.
 
-use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use async_nats::jetstream::consumer::DeliverPolicy;
@@ -12,13 +11,15 @@ use client::reader::Scan;
 use envelope::json::Json;
 use envelope::{Timestamp, ids};
 use flows::links::Links;
-use flows::{Kinds, RecordedEvent, Timeline};
+use flows::{Kinds, RecordedEvent};
 use project::Project;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::exact::{self, Bodies, ExactTimeline};
+use super::exact::{self, ExactTimeline};
+use super::index::{self, Index};
 use super::name::FlowName;
+use super::reading::Reading;
 
 /// The single stream that carries all events.
 pub const STREAM: &str = client::STREAM;
@@ -43,65 +44,6 @@ pub struct FlowEvents {
 
 #[doc(hidden)]
 pub use FlowEvents as Found;
-
-/// One flow and its surroundings, as far as the stream was read. Each event names the flow that [`Links`] has placed it
-/// in.
-#[derive(Debug, Default)]
-pub(super) struct Reading {
-    pub(super) flow_id: Uuid,
-    /// Its events, those about its key in other flows, and those that it has caused in other flows.
-    pub(super) events: Vec<RecordedEvent>,
-    pub(super) bodies: Bodies,
-    pub(super) links: Links,
-    /// The events of each flow that it has started, without their bodies.
-    pub(super) started: BTreeMap<Uuid, Vec<RecordedEvent>>,
-    /// The keys from which the ids of other flows are derived.
-    keys: HashMap<Uuid, String>,
-    /// The last stream sequence that was read.
-    pub(super) as_of: u64,
-    /// See [`FlowEvents::unread`].
-    pub(super) unread: Option<u64>,
-    /// Whether the events that led to its start were read. Only they show which flow of a chain has started it.
-    pub(super) has_causes: bool,
-}
-
-impl Reading {
-    pub(super) fn new(flow_id: Uuid) -> Self {
-        Self { flow_id, ..Self::default() }
-    }
-
-    /// Takes the next event of the stream, and keeps it if it concerns the flow.
-    pub(super) fn add(&mut self, kinds: &Kinds, mut event: RecordedEvent, body: impl FnOnce() -> Json) {
-        let placement = self.links.relabel(kinds, &mut event.metadata);
-        let flow_of_key = ids::flow(&event.metadata.key);
-        let begins = placement.link.is_some() || event.metadata.causation_id.is_none();
-        if begins && flow_of_key == placement.flow_id && Uuid::try_parse(&event.metadata.key).is_err() {
-            self.keys.insert(flow_of_key, event.metadata.key.clone());
-        }
-        if self.links.starters(placement.flow_id).iter().any(|link| link.started_by == self.flow_id) {
-            self.started.entry(placement.flow_id).or_default().push(event.clone().without_body());
-        }
-        let came_from = placement.link.map(|link| link.started_by).or(placement.cause_flow);
-        if placement.flow_id == self.flow_id || flow_of_key == self.flow_id || came_from == Some(self.flow_id) {
-            self.bodies.insert(event.stream_sequence, body());
-            self.events.push(event);
-        }
-    }
-
-    /// The flow's timeline; `None` if no event belongs to it.
-    pub(super) fn timeline(&self, kinds: &Kinds, now: Timestamp) -> Option<Timeline> {
-        let timeline = Timeline::of(self.flow_id, self.events.clone(), kinds, now)?;
-        Some(match self.unread {
-            Some(unread) => timeline.without_other_keys(unread),
-            None => timeline,
-        })
-    }
-
-    /// The key of another flow, or its id if its beginning was not read.
-    pub(super) fn name_of(&self, flow_id: Uuid) -> String {
-        self.keys.get(&flow_id).cloned().unwrap_or_else(|| flow_id.to_string())
-    }
-}
 
 /// Finds a flow's stored events, searching at most `most` events of other flows.
 ///
@@ -136,6 +78,17 @@ pub(super) async fn find(
     let reading = around(broker, &kinds, name, OTHER_KEYS_SCAN_MAX).await?;
     let timeline = reading.timeline(&kinds, clock::now());
     Ok(timeline.map(|timeline| ExactTimeline::new(timeline, reading.bodies, &declarations.personal_fields)))
+}
+
+/// Like [`around`], from the observer's index if that knows the key. It may have dropped a flow that the stream still has.
+pub(super) async fn anywhere(broker: &Broker, kinds: &Kinds, name: &FlowName, most: u64) -> anyhow::Result<Reading> {
+    if let Some(index) = Index::open(broker).await
+        && let Some(reading) = index::or_stream(index.reading(kinds, name).await)
+        && !reading.bodies.is_empty()
+    {
+        return Ok(reading);
+    }
+    around(broker, kinds, name, most).await
 }
 
 /// Like [`named`], with the flow's surroundings.

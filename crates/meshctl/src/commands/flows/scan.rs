@@ -1,23 +1,30 @@
 //! Reads all flows in a time window from the stream.
 
-use std::collections::HashMap;
+mod passes;
 
 use async_nats::jetstream::consumer::DeliverPolicy;
-use cli_base::outcome::Failure;
-use cli_base::output::Progress;
+use cli_base::clock;
+use cli_base::output::{Progress, say};
 use client::broker::Broker;
 use client::declarations;
 use client::reader::{self, Scan};
 use envelope::{Timestamp, ids};
 pub use flows::Since;
-use flows::links::Links;
 use flows::sorted::Sorted;
 use flows::{Kinds, RecordedEvent, Timeline, TimelineEvent};
 use project::Project;
 use uuid::Uuid;
 
-/// The maximum number of events in one scan. All stay in memory until their timelines are built: about half a gigabyte.
-const EVENTS_MAX: u64 = 1_000_000;
+use super::batch::Batch;
+use passes::Passes;
+
+/// A window with at most this many events is read once, as one batch. An event and its timeline take 1.2 KB.
+const ONE_PASS_MAX: u64 = 50_000;
+/// The most events that are held while their flows are incomplete, at about 0.6 KB each.
+const HELD_MAX: usize = 200_000;
+const BATCH_EVENTS: usize = 10_000;
+/// The most flows in a window. Their table then takes 100 MiB.
+const FLOWS_MAX: usize = 3_500_000;
 
 /// The result of a scan.
 #[derive(Debug, Clone, PartialEq)]
@@ -33,7 +40,7 @@ pub struct Scanned {
 /// Reads everything stored since `start`, and builds the timelines, as of `now`, of the flows that began since then.
 ///
 /// # Errors
-/// When the stream cannot be read; a usage error when the window holds too many events.
+/// When the stream cannot be read.
 pub async fn since(broker: &Broker, start: Timestamp, now: Timestamp) -> anyhow::Result<Scanned> {
     let declarations = declarations::of_mesh(broker, Project::find(None)?.as_ref()).await?;
     of_kinds(broker, &declarations.kinds(), start, now).await
@@ -44,39 +51,116 @@ pub async fn since(broker: &Broker, start: Timestamp, now: Timestamp) -> anyhow:
 /// # Errors
 /// As [`since`].
 pub async fn of_kinds(broker: &Broker, kinds: &Kinds, start: Timestamp, now: Timestamp) -> anyhow::Result<Scanned> {
-    Ok(with_links(broker, kinds, start, now).await?.0)
+    let mut scanner = Scanner::open(broker, kinds, start).await?;
+    let mut flows = Vec::new();
+    while let Some(batch) = scanner.next(now).await? {
+        flows.extend(batch.flows);
+    }
+    let window = Window::of(broker, scanner.since).await?;
+    let begun_earlier = flows.extract_if(.., |flow| window.begins_after(flow, kinds)).count();
+    Ok(Scanned { flows, as_of: scanner.as_of, begun_earlier })
 }
 
-/// Like [`of_kinds`], with the links among the flows.
-pub(super) async fn with_links(
-    broker: &Broker,
-    kinds: &Kinds,
-    start: Timestamp,
-    now: Timestamp,
-) -> anyhow::Result<(Scanned, Links)> {
-    let mut scan = Scan::open(broker, "evt.>", DeliverPolicy::ByStartTime { start_time: start.as_offset() }).await?;
-    let total = scan.total();
-    if total > EVENTS_MAX {
-        return Err(Failure::usage(format!(
-            "{total} events were stored since then, and at most {EVENTS_MAX} can be scanned: use a later --since"
-        )));
-    }
-    let mut sorted = Sorted::default();
-    let (mut as_of, mut read) = (0, 0);
-    let mut progress = Progress::new("reading the stream", total);
-    while let Some(message) = scan.next().await? {
-        as_of = message.info().map_or(as_of, |info| info.stream_sequence);
-        // A message without an envelope belongs to no flow.
-        if let Ok(event) = RecordedEvent::read(&message)
-            && !event.is_probe()
-        {
-            sorted.add(kinds, event.without_body());
+/// Reads the flows that have an event in a window, in batches.
+pub(super) struct Scanner<'a> {
+    broker: &'a Broker,
+    kinds: &'a Kinds,
+    pub(super) since: Timestamp,
+    /// The last stream sequence that is read.
+    pub(super) as_of: u64,
+    /// All events of a small window.
+    whole: Sorted,
+    passes: Passes,
+    pass: Option<Pass>,
+}
+
+impl<'a> Scanner<'a> {
+    /// Makes the first pass.
+    pub(super) async fn open(broker: &'a Broker, kinds: &'a Kinds, mut since: Timestamp) -> anyhow::Result<Self> {
+        'window: loop {
+            let mut pass = Pass::open(broker, DeliverPolicy::ByStartTime { start_time: since.as_offset() }).await?;
+            let mut whole = Sorted::default();
+            let mut passes = Passes::new(HELD_MAX);
+            while let Some(event) = pass.next().await? {
+                if pass.scan.total() <= ONE_PASS_MAX {
+                    whole.add(kinds, event);
+                } else if passes.flows() < FLOWS_MAX {
+                    passes.count(kinds, &event);
+                } else {
+                    since = pass.later_start(event.stored_at);
+                    say(format_args!("without an observer, {FLOWS_MAX} flows can be read: starting at {since}"));
+                    continue 'window;
+                }
+            }
+            return Ok(Self { broker, kinds, since, as_of: pass.sequence, whole, passes, pass: None });
         }
-        read += 1;
-        progress.at(read);
     }
-    let window = Window { start, is_whole_stream: !reader::holds_older(broker, start).await?, as_of };
-    Ok((timelines_in_window(sorted.flows, kinds, window, now), sorted.links))
+
+    /// The next flows, as of `now`.
+    pub(super) async fn next(&mut self, now: Timestamp) -> anyhow::Result<Option<Batch>> {
+        if !self.whole.flows.is_empty() {
+            return Ok(Some(Batch::new(std::mem::take(&mut self.whole), self.kinds, now)));
+        }
+        while self.passes.ready() < BATCH_EVENTS {
+            let Some(pass) = &mut self.pass else {
+                let Some(start_sequence) = self.passes.next_pass() else { break };
+                self.pass = Some(Pass::open(self.broker, DeliverPolicy::ByStartSequence { start_sequence }).await?);
+                continue;
+            };
+            match pass.next().await? {
+                Some(event) if event.stream_sequence <= self.as_of => self.passes.add(event),
+                _ => self.pass = None,
+            }
+        }
+        Ok((self.passes.ready() > 0).then(|| Batch::new(self.passes.take(self.kinds), self.kinds, now)))
+    }
+}
+
+/// One reading of the stream.
+struct Pass {
+    scan: Scan,
+    progress: Progress,
+    read: u64,
+    /// The stream sequence of the last message that was read.
+    sequence: u64,
+    /// When the first event was stored.
+    first_at: Option<Timestamp>,
+}
+
+impl Pass {
+    async fn open(broker: &Broker, start: DeliverPolicy) -> anyhow::Result<Self> {
+        let scan = Scan::open(broker, "evt.>", start).await?;
+        Ok(Self {
+            progress: Progress::new("reading the stream", scan.total()),
+            scan,
+            read: 0,
+            sequence: 0,
+            first_at: None,
+        })
+    }
+
+    /// The next event of any flow, without its body.
+    async fn next(&mut self) -> anyhow::Result<Option<RecordedEvent>> {
+        while let Some(message) = self.scan.next().await? {
+            self.sequence = message.info().map_or(self.sequence, |info| info.stream_sequence);
+            self.read += 1;
+            self.progress.at(self.read);
+            // A message without an envelope belongs to no flow.
+            if let Ok(event) = RecordedEvent::read(&message)
+                && !event.is_probe()
+            {
+                self.first_at.get_or_insert(event.stored_at);
+                return Ok(Some(event.without_body()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The start of a window that ends now, and is a quarter shorter than the time that was read until `reached`.
+    fn later_start(&self, reached: Timestamp) -> Timestamp {
+        let covered = reached.as_offset() - self.first_at.unwrap_or(reached).as_offset();
+        Timestamp::from_offset(clock::now().as_offset() - covered * 0.75_f64)
+    }
 }
 
 /// The part of the stream that was read.
@@ -84,34 +168,40 @@ pub(super) async fn with_links(
 pub(super) struct Window {
     pub(super) start: Timestamp,
     pub(super) is_whole_stream: bool,
-    pub(super) as_of: u64,
+    /// The time before which the stream has dropped its events, if it has dropped any.
+    pub(super) expired_before: Option<Timestamp>,
 }
 
-pub(super) fn timelines_in_window(
-    flows: HashMap<Uuid, Vec<RecordedEvent>>,
-    kinds: &Kinds,
-    window: Window,
-    now: Timestamp,
-) -> Scanned {
-    let timeline_of = |(flow_id, events): (Uuid, Vec<RecordedEvent>)| Timeline::of(flow_id, events, kinds, now);
-    let (earlier, flows): (Vec<Timeline>, Vec<Timeline>) = flows
-        .into_iter()
-        .filter_map(timeline_of)
-        .partition(|flow| flow.kind.is_none() && began_before(flow, kinds, window));
-    Scanned { flows, as_of: window.as_of, begun_earlier: earlier.len() }
+impl Window {
+    pub(super) async fn of(broker: &Broker, start: Timestamp) -> anyhow::Result<Self> {
+        let state = reader::stream_state(broker).await?;
+        let oldest = state.first_ts.filter(|_| state.messages > 0).unwrap_or_else(clock::now);
+        Ok(Self { start, is_whole_stream: oldest >= start, expired_before: (state.first_seq > 1).then_some(oldest) })
+    }
+
+    /// Whether the flow lacks its entry event because it began before the window.
+    pub(super) fn begins_after(&self, flow: &Timeline, kinds: &Kinds) -> bool {
+        began_before(flow, kinds, self.start, !self.is_whole_stream)
+    }
+
+    /// Whether the flow lacks its entry event because that has expired, so that no wider window would have it.
+    pub(super) fn has_lost_beginning_of(&self, flow: &Timeline, kinds: &Kinds) -> bool {
+        self.is_whole_stream && self.expired_before.is_some_and(|time| began_before(flow, kinds, time, true))
+    }
 }
 
-/// Whether a flow whose entry event was not read began before the window.
-fn began_before(flow: &Timeline, kinds: &Kinds, window: Window) -> bool {
+/// Whether a flow has no entry event, and began before `time`. `had_events` says whether any were stored by then.
+fn began_before(flow: &Timeline, kinds: &Kinds, time: Timestamp, had_events: bool) -> bool {
     let is_earlier = |id: Uuid| {
         let made = i64::try_from(ids::millis(id)).unwrap_or(i64::MAX);
-        matches!(id.get_version_num(), 7 | 8).then_some(made < window.start.unix_millis())
+        matches!(id.get_version_num(), 7 | 8).then_some(made < time.unix_millis())
     };
     // A time-ordered flow id decides. Otherwise, a reaction's id has the time of the request that caused it, and a
     // later request, such as a webhook or an operator's act, is recognised by being part of a declared flow.
     let is_sequel = |first: &TimelineEvent| match first.caused_by {
-        Some(_) => is_earlier(first.occurrence_id).unwrap_or(true),
+        Some(cause) => is_earlier(first.occurrence_id).unwrap_or(true) || is_earlier(cause).unwrap_or(false),
         None => first.is_act() || kinds.mentions(first.qualified_name()),
     };
-    is_earlier(flow.flow_id).unwrap_or_else(|| !window.is_whole_stream && flow.facts.first().is_some_and(is_sequel))
+    flow.kind.is_none()
+        && is_earlier(flow.flow_id).unwrap_or_else(|| had_events && flow.facts.first().is_some_and(is_sequel))
 }

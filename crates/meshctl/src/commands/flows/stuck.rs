@@ -1,6 +1,6 @@
 //! `flows stuck`: reports the flows that will not go on without help, or are overdue.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt;
 
 use clap::Args;
@@ -9,23 +9,29 @@ use cli_base::outcome::Outcome;
 use cli_base::output::Format;
 use client::broker::Broker;
 use client::declarations::Declarations;
+use client::reader;
 use contracts::catalogue::ServiceEntry;
-use envelope::Timestamp;
-use flows::{Cause, Timeline, Verdict, Waits, Why, is_dead_letter};
+use envelope::{Timestamp, ids};
+use flows::index::Filter;
+use flows::{Cause, FlowState, Kinds, Timeline, Verdict, Waits, Why, is_dead_letter};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::groups::{self, Finding, Group};
-use super::scan::{self, Scanned, Since};
+use super::batch::Batch;
+use super::groups::{Finding, Groups};
+use super::index::{self, Index};
+use super::oldest::Member;
+use super::scan::Since;
+use super::source::Batches;
 use super::stopped::{self, Stopped};
 use super::uncovered::{self, Uncovered, is_uncovered};
 use super::unhandled::{self, Unhandled};
-use super::waiting::Seen;
+use super::waiting::{Liveness, Seen};
 
 /// The arguments of `flows stuck`.
 #[derive(Debug, Clone, Args)]
 pub struct Stuck {
-    /// Only flows that started since then: 15m, 2h, 7d, or an instant like 2026-01-31T09:30:00Z
+    /// Only flows with an event or a dead letter since then: 15m, 2h, 7d, or an instant like 2026-01-31T09:30:00Z
     #[arg(long, value_name = "TIME", default_value = "24h")]
     pub(super) since: Since,
     /// Only what flows wait for in this service
@@ -39,16 +45,22 @@ pub struct Stuck {
 /// The output of `flows stuck`.
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
-    /// The start of the time window. Flows that began earlier were not checked.
+    /// The start of the time window.
     since: Timestamp,
-    /// The number of earlier flows that have an event in the window.
+    /// The number of earlier flows that only a wider window would check.
     pub(super) begun_earlier: usize,
+    /// The number of flows whose first events are gone, and of which only the dead letters were checked.
+    beginning_expired: usize,
+    /// The number of flows that were not checked again, because the observer has found them resting.
+    resting: u64,
+    /// Whether flows that are older than the stream may be missing, because no observer was read.
+    may_miss_old_flows: bool,
     as_of: u64,
     /// The number of flows in `groups`.
     flows: usize,
-    groups: Vec<Group>,
+    groups: Groups,
     /// Flows that are on time, and of which too little is known to say whether they can still move.
-    unchecked: Vec<Group>,
+    unchecked: Groups,
     /// Flows of no known kind, grouped by their first event.
     uncovered: Vec<Uncovered>,
     stopped: Vec<Stopped>,
@@ -60,6 +72,12 @@ pub(super) struct Report {
     /// The number of flows in `unchecked`.
     #[serde(skip)]
     unchecked_flows: usize,
+    /// Whether a flow in the groups began before `since`, or may have.
+    #[serde(skip)]
+    has_earlier: bool,
+    /// The time at which the flows are judged.
+    #[serde(skip)]
+    now: Timestamp,
 }
 
 impl Stuck {
@@ -69,28 +87,101 @@ impl Stuck {
         declarations: &Declarations,
         format: Format,
     ) -> anyhow::Result<Outcome> {
-        // The time is taken first, so that a slow reading makes no step late.
-        let now = clock::now();
-        let kinds = declarations.kinds();
-        let services = &declarations.catalogue.services;
-        let (scanned, links) = scan::with_links(broker, &kinds, self.since.before(now), now).await?;
-        let Scanned { mut flows, as_of, begun_earlier } = scanned;
-        flows.sort_by_key(|flow| flow.started_at);
-        let seen = Seen::new(&kinds, services, &links, as_of, &flows);
-        let (open, closed): (Vec<Timeline>, Vec<Timeline>) = flows.into_iter().partition(|flow| flow.state.is_open());
-        let (waits, stopped, mut unhandled) =
-            tokio::join!(seen.waits(broker, &open), stopped::find(broker), unhandled::of_mesh(broker));
-        unhandled.assign_to(open.iter().chain(&closed), &links);
-
-        let mut report = self.report(&open, &waits?, &closed, dead_letters(&unhandled), now);
-        let uncovered = closed.iter().filter(|flow| is_uncovered(flow, &kinds, services));
-        report.uncovered = uncovered::groups(uncovered.filter(|flow| self.concerns(flow, services)));
+        let (report, stopped) = tokio::join!(self.check(broker, declarations), stopped::find(broker));
+        let mut report = report?;
         report.stopped = stopped?.into_iter().filter(|stopped| self.wants(&stopped.service)).collect();
-        report.uncounted = unhandled.uncounted.into_iter().filter(|service| self.wants(service)).collect();
-        report.begun_earlier = begun_earlier;
-        report.as_of = as_of;
         format.print(&report)?;
         Ok(Outcome::from_answer(report.is_fine()))
+    }
+
+    async fn check(&self, broker: &Broker, declarations: &Declarations) -> anyhow::Result<Report> {
+        let mut unhandled = unhandled::of_mesh(broker).await;
+        // The time is taken first, so that a slow reading makes no step late.
+        let now = clock::now();
+        if let Some(index) = Index::open(broker).await
+            && let Some(report) =
+                index::or_stream(self.check_in(broker, Some(&index), declarations, &mut unhandled, now).await)
+        {
+            return Ok(report);
+        }
+        let mut report = self.check_in(broker, None, declarations, &mut unhandled, now).await?;
+        report.may_miss_old_flows = reader::stream_state(broker).await?.first_seq > 1;
+        Ok(report)
+    }
+
+    /// Checks the flows of the index, or else those of the stream.
+    async fn check_in(
+        &self,
+        broker: &Broker,
+        index: Option<&Index<'_>>,
+        declarations: &Declarations,
+        unhandled: &mut Unhandled,
+        now: Timestamp,
+    ) -> anyhow::Result<Report> {
+        let kinds = declarations.kinds();
+        let services = &declarations.catalogue.services;
+        let filter = self.filter(&kinds, services, now);
+        let mut batches = Batches::open(broker, index, &kinds, &filter, now).await?;
+        // A linked flow's events may name its starter, so the flow of the key is read too.
+        let failed = flows_with_letters(unhandled, filter.since);
+        batches.include(failed.iter().flat_map(|flow| [flow.flow_id, ids::flow(&flow.key)]));
+        let Batches { since, as_of, earlier, resting, .. } = batches;
+        let mut report = Report { as_of, begun_earlier: earlier, resting, ..Report::new(since, now) };
+        let mut liveness = Liveness::default();
+        let mut reported = HashSet::new();
+        while let Some((Batch { flows, linked, finished, links }, window)) = batches.next().await? {
+            let seen = Seen::new(&kinds, services, &links, as_of, flows.iter().chain(&linked)).with_finished(&finished);
+            unhandled.assign_to(flows.iter().chain(&linked), &links);
+            let dead = dead_letters(unhandled);
+            reported.extend(flows.iter().map(|flow| flow.flow_id).filter(|flow_id| dead.contains_key(flow_id)));
+            let (open, closed): (Vec<_>, Vec<_>) = flows.into_iter().partition(|flow| flow.state.is_open());
+            let waits = seen.waits_with(broker, &open, &mut liveness).await?;
+            self.add(&mut report, &open, &waits, &closed, dead);
+            for flow in &closed {
+                if window.has_lost_beginning_of(flow, &kinds) {
+                    report.beginning_expired += 1;
+                } else if window.begins_after(flow, &kinds) {
+                    report.begun_earlier += 1;
+                } else if is_uncovered(flow, &kinds, services) && self.concerns(flow, services) {
+                    uncovered::add(&mut report.uncovered, flow);
+                }
+            }
+        }
+        self.add_without_events(&mut report, unhandled, &reported);
+        report.uncounted = unhandled.uncounted.iter().filter(|service| self.wants(service)).cloned().collect();
+        Ok(report)
+    }
+
+    /// Selects the flows that may need help even if they have no dead letter.
+    fn filter(&self, kinds: &Kinds, services: &[ServiceEntry], now: Timestamp) -> Filter {
+        let states = FlowState::ALL.into_iter().filter(|state| state.is_open() || *state == FlowState::Undeclared);
+        Filter {
+            since: self.since.before(now),
+            includes_earlier: true,
+            states: states.map(|state| state.to_string()).collect(),
+            anomalous: false,
+            event: None,
+            may_skip_resting: !self.open,
+            covering_events: uncovered::covering_events(kinds, services),
+        }
+    }
+
+    /// Adds the flows that have a dead letter in the window and no event, as when the last retry failed days later.
+    fn add_without_events(&self, report: &mut Report, unhandled: &Unhandled, reported: &HashSet<Uuid>) {
+        let mut dead = dead_letters(unhandled);
+        for mut flow in flows_with_letters(unhandled, report.since) {
+            let mut letters = dead.remove(&flow.flow_id).unwrap_or_default();
+            letters.retain(|why| self.wants(&why.service));
+            if letters.is_empty() || reported.contains(&flow.flow_id) {
+                continue;
+            }
+            if ids::flow(&flow.key) != flow.flow_id {
+                flow.key = flow.flow_id.to_string();
+            }
+            report.flows += 1;
+            report.has_earlier = true;
+            report.groups.add(&flow, self.findings(None, letters), report.now);
+        }
     }
 
     fn wants(&self, service: &str) -> bool {
@@ -106,19 +197,15 @@ impl Stuck {
         flow.facts.iter().any(|event| event.service == *service) || reactions.any(|reaction| flow.has(&reaction.on))
     }
 
-    /// Builds the report of what holds up the `open` flows, which have these `waits`, and of all flows with `dead`
-    /// letters.
-    pub(super) fn report(
+    /// Adds what holds up the `open` flows, which have these `waits`, and all flows with `dead` letters.
+    pub(super) fn add(
         &self,
+        report: &mut Report,
         open: &[Timeline],
         waits: &[Waits],
         closed: &[Timeline],
         mut dead: HashMap<Uuid, Vec<Why>>,
-        now: Timestamp,
-    ) -> Report {
-        let mut reported = Vec::new();
-        let mut unchecked = Vec::new();
-        let mut on_time = 0;
+    ) {
         let open = open.iter().zip(waits.iter().map(Some));
         for (flow, waits) in open.chain(closed.iter().map(|flow| (flow, None))) {
             let mut letters = dead.remove(&flow.flow_id).unwrap_or_default();
@@ -132,25 +219,15 @@ impl Stuck {
             if findings.is_empty() {
                 continue;
             }
+            report.has_earlier |= flow.started_at < report.since || flow.kind.is_none();
             if is_held_up || self.open {
-                on_time += usize::from(!is_held_up);
-                reported.push((flow, findings));
+                report.flows += 1;
+                report.on_time += usize::from(!is_held_up);
+                report.groups.add(&flow.into(), findings, report.now);
             } else {
-                unchecked.push((flow, findings));
+                report.unchecked_flows += 1;
+                report.unchecked.add(&flow.into(), findings, report.now);
             }
-        }
-        Report {
-            since: self.since.before(now),
-            begun_earlier: 0,
-            as_of: 0,
-            flows: reported.len(),
-            groups: groups::by_cause(reported, now),
-            unchecked_flows: unchecked.len(),
-            unchecked: groups::by_cause(unchecked, now),
-            uncovered: Vec::new(),
-            stopped: Vec::new(),
-            uncounted: BTreeSet::new(),
-            on_time,
         }
     }
 
@@ -184,7 +261,57 @@ fn dead_letters(unhandled: &Unhandled) -> HashMap<Uuid, Vec<Why>> {
     by_flow
 }
 
+/// The flow of each delivery that was parked or dead-lettered since then, with that delivery's key and time.
+fn flows_with_letters(unhandled: &Unhandled, since: Timestamp) -> Vec<Member> {
+    let recent = unhandled.by_service.values().flatten().filter(|letter| letter.kept_at >= since.as_offset());
+    let flows = recent.filter_map(|letter| {
+        Some(Member { flow_id: letter.flow_id?, key: letter.key.clone(), started_at: letter.kept_at.into() })
+    });
+    flows.collect()
+}
+
 impl Report {
+    pub(super) fn new(since: Timestamp, now: Timestamp) -> Self {
+        Self {
+            since,
+            begun_earlier: 0,
+            beginning_expired: 0,
+            resting: 0,
+            may_miss_old_flows: false,
+            as_of: 0,
+            flows: 0,
+            groups: Groups::default(),
+            unchecked: Groups::default(),
+            uncovered: Vec::new(),
+            stopped: Vec::new(),
+            uncounted: BTreeSet::new(),
+            on_time: 0,
+            unchecked_flows: 0,
+            has_earlier: false,
+            now,
+        }
+    }
+
+    /// Writes what was not checked.
+    fn write_limits(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (count, limit) in [
+            (self.begun_earlier as u64, "that began earlier were not checked: use an earlier --since"),
+            (
+                self.beginning_expired as u64,
+                "were checked for dead letters only, because their first events have expired",
+            ),
+            (self.resting, "were resting when the observer last checked them"),
+        ] {
+            if count > 0 {
+                writeln!(f, "{count} flows {limit}")?;
+            }
+        }
+        if self.may_miss_old_flows {
+            writeln!(f, "flows that are older than the stream cannot be judged without an observer")?;
+        }
+        unhandled::uncounted(f, &self.uncounted)
+    }
+
     pub(super) fn is_fine(&self) -> bool {
         self.groups.is_empty() && self.uncovered.is_empty() && self.stopped.is_empty()
     }
@@ -193,10 +320,12 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let since = self.since;
+        let began = if self.has_earlier { "began or went on" } else { "began" };
         let held_up = self.flows - self.on_time;
-        let uncovered: usize = self.uncovered.iter().map(|group| group.count).sum();
+        let uncovered: usize = self.uncovered.iter().map(|group| group.flows.count).sum();
         if self.is_fine() && self.unchecked.is_empty() {
-            writeln!(f, "every flow that began since {since} is on time")?;
+            let checked = if self.beginning_expired > 0 { " and could be checked" } else { "" };
+            writeln!(f, "every flow that began since {since}{checked} is on time")?;
         }
         for (count, finding) in [
             (held_up, "held up"),
@@ -206,16 +335,13 @@ impl fmt::Display for Report {
         ] {
             match count {
                 0 => {}
-                1 => writeln!(f, "1 flow that began since {since} is {finding}")?,
-                _ => writeln!(f, "{count} flows that began since {since} are {finding}")?,
+                1 => writeln!(f, "1 flow that {began} since {since} is {finding}")?,
+                _ => writeln!(f, "{count} flows that {began} since {since} are {finding}")?,
             }
         }
         self.stopped.iter().try_for_each(|stopped| writeln!(f, "{stopped}"))?;
-        if self.begun_earlier > 0 {
-            writeln!(f, "{} flows that began earlier were not checked: use an earlier --since", self.begun_earlier)?;
-        }
-        unhandled::uncounted(f, &self.uncounted)?;
-        self.groups.iter().chain(&self.unchecked).try_for_each(|group| write!(f, "\n{group}"))?;
+        self.write_limits(f)?;
+        self.groups.iter().chain(self.unchecked.iter()).try_for_each(|group| write!(f, "\n{group}"))?;
         self.uncovered.iter().try_for_each(|group| write!(f, "\n{group}"))?;
         if held_up > 0 {
             writeln!(f, "\n`meshctl flows show KEY` has a flow's events, and what an operator can do")?;

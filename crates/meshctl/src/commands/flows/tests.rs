@@ -1,6 +1,6 @@
 //! Tests the timelines of `meshctl flows`.
 
-mod desk;
+pub(super) mod desk;
 mod states;
 mod twins;
 mod why;

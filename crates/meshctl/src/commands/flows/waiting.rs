@@ -31,26 +31,43 @@ pub(super) struct Seen<'a> {
     /// The linked flows that have finished, each with the deliveries from which an answer to its starter could still
     /// come.
     finished: Vec<(Uuid, LastDeliveries<'a>)>,
+    /// The linked flows that finished so long ago that their events are gone.
+    long_finished: Vec<Uuid>,
+}
+
+/// Which services run. Finding that out takes seconds, so a command does it once for all its batches.
+#[derive(Debug, Default)]
+pub(super) struct Liveness {
+    heartbeats: Option<Heartbeats>,
+    /// The services without heartbeats that have been checked.
+    checked: BTreeSet<String>,
+    frozen: BTreeSet<String>,
 }
 
 impl<'a> Seen<'a> {
     /// `flows` must include those that the flows in question have started.
-    pub(super) fn new(
+    pub(super) fn new<'f>(
         kinds: &'a Kinds,
         services: &'a [ServiceEntry],
         links: &'a Links,
         as_of: u64,
-        flows: &[Timeline],
+        flows: impl IntoIterator<Item = &'f Timeline>,
     ) -> Self {
-        let linked = flows.iter().filter(|flow| flow.finished && !links.starters(flow.flow_id).is_empty());
+        let linked = flows.into_iter().filter(|flow| flow.finished && !links.starters(flow.flow_id).is_empty());
         let finished = linked.map(|flow| (flow.flow_id, LastDeliveries::of(flow, services))).collect();
-        Self { kinds, links, as_of, finished }
+        Self { kinds, links, as_of, finished, long_finished: Vec::new() }
+    }
+
+    /// Adds linked flows that have finished, and whose events were not read.
+    pub(super) fn with_finished(mut self, flows: &BTreeSet<Uuid>) -> Self {
+        self.long_finished.extend(flows);
+        self
     }
 
     /// The linked flows from which nothing more can come, except through an outbox.
     pub(super) fn settled(&self, heartbeats: &Heartbeats) -> Vec<Uuid> {
         let settled = self.finished.iter().filter(|(_, deliveries)| deliveries.are_settled(heartbeats));
-        settled.map(|(flow_id, _)| *flow_id).collect()
+        settled.map(|(flow_id, _)| *flow_id).chain(self.long_finished.iter().copied()).collect()
     }
 
     /// The waits of each flow, in their order.
@@ -58,14 +75,28 @@ impl<'a> Seen<'a> {
     /// # Errors
     /// When the heartbeats or the stream cannot be read. A service that does not answer shows in the waits instead.
     pub(super) async fn waits(&self, broker: &Broker, flows: &[Timeline]) -> anyhow::Result<Vec<Waits>> {
+        self.waits_with(broker, flows, &mut Liveness::default()).await
+    }
+
+    /// Like [`Seen::waits`], for one of several batches.
+    pub(super) async fn waits_with(
+        &self,
+        broker: &Broker,
+        flows: &[Timeline],
+        liveness: &mut Liveness,
+    ) -> anyhow::Result<Vec<Waits>> {
         let any_is_open = flows.iter().any(|flow| flow.state.is_open());
-        let heartbeats = if any_is_open { heartbeat::heartbeats(broker).await? } else { Heartbeats::new() };
+        if any_is_open && liveness.heartbeats.is_none() {
+            liveness.heartbeats = Some(heartbeat::heartbeats(broker).await?);
+        }
+        let heartbeats = liveness.heartbeats.clone().unwrap_or_default();
         let mut survey = Survey::new(self.kinds, self.links, flows, &heartbeats);
         survey.finished(self.settled(&heartbeats));
-        let silent = survey.requests().into_keys().filter(|service| any_is_open && !heartbeats.contains_key(service));
-        let frozen = frozen_among(broker, silent).await;
+        let mut silent = Vec::from_iter(survey.requests().into_keys());
+        silent.retain(|it| any_is_open && !heartbeats.contains_key(it) && liveness.checked.insert(it.clone()));
+        liveness.frozen.extend(frozen_among(broker, silent.into_iter()).await);
         let now = clock::now();
-        evidence::ask_all_but(broker, &mut survey, patience::limit(ANSWER_WITHIN), &frozen).await;
+        evidence::ask_all_but(broker, &mut survey, patience::limit(ANSWER_WITHIN), &liveness.frozen).await;
         let mut all = survey.waits(now);
         if all.iter().any(|waits| waits.verdict == Verdict::Stalled) {
             let moved = self.moved_since(broker).await?;

@@ -68,6 +68,7 @@ async fn the_observer_forgets_erased_flows_and_keeps_the_others() {
         let count = sqlx::query_scalar::<_, i64>(AssertSqlSafe(format!("select {rows}")));
         assert_eq!(count.fetch_one(&mut database).await.unwrap(), expected, "{rows}");
     }
+    meshctl(&mut mesh.command(&mesh.nats.url(), &["flows", "show", "ann-old"]), &[1]).await;
     // The message at its checkpoint is gone, which must not look like a restored stream.
     process.kill9().await;
     let (process, api) = mesh.observe(&[]).await;

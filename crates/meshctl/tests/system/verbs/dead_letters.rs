@@ -1,4 +1,4 @@
-//! Tests `doctor` and `flows list` against a running service that has dead letters.
+//! Tests `doctor`, `flows list` and `flows stuck` against a running service that has dead letters.
 
 use events::PaymentDeclined;
 use mesh::clock::{Clock, System};
@@ -90,5 +90,17 @@ async fn doctor_and_flows_list_show_dead_letters_and_diverged_ones_fail_doctor()
     decline(&nats, healthy, None).await;
     let (state, remedy) = until_reported(&caller, "1 diverged").await;
     assert!(state == "failed" && remedy.contains("--service orders --reason diverged"), "{state}: {remedy}");
+
+    // The stream drops all events of one flow, and the beginning of the other.
+    let stream = jetstream::new(nats.admin().await.unwrap()).get_stream("EVT").await.unwrap();
+    let subject = format!("evt.payments.payment_declined.v1.{}", envelope::bucket(&healthy.to_string()));
+    for sequence in 1..stream.get_last_raw_message_by_subject(&subject).await.unwrap().sequence {
+        stream.delete_message(sequence).await.unwrap();
+    }
+    let reported = wait::until("the dead letters of both flows", PATIENCE, || async {
+        let (_, stuck) = caller.run(&["flows", "stuck"]).await;
+        if stuck["flows"] == 2 && stuck["uncovered"] == json!([]) { Ok(()) } else { Err(stuck) }
+    });
+    reported.await.unwrap();
     running.stop().await.unwrap();
 }

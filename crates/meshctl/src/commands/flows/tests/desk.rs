@@ -10,9 +10,9 @@ use flows::sorted::Sorted;
 use flows::{FlowState, Heartbeat, Kinds, Silence, Survey};
 
 use super::*;
+use crate::commands::flows::batch::Batch;
 use crate::commands::flows::linked::{self, Elsewhere, Linked};
-use crate::commands::flows::read::Reading;
-use crate::commands::flows::scan::{self, Window};
+use crate::commands::flows::reading::Reading;
 use crate::commands::flows::stuck::{Report, Stuck};
 use crate::commands::flows::uncovered::is_uncovered;
 use crate::commands::flows::waiting::Seen;
@@ -45,7 +45,7 @@ fn services() -> Vec<ServiceEntry> {
     vec![serde_json::from_value(desk).unwrap()]
 }
 
-fn kinds() -> Kinds {
+pub(crate) fn kinds() -> Kinds {
     let roles = json!({ "rests": ["desk.held"], "routes": { "desk/pay": "POST /pay" } });
     Kinds::new(&services(), &[], [].into()).with_roles(&serde_json::from_value::<Roles>(roles).unwrap())
 }
@@ -78,15 +78,34 @@ fn stream(rows: &[Row]) -> Vec<StoredFact> {
     (1..).zip(rows).map(stored).collect()
 }
 
+/// Interleaved flows, some of which start others or publish events about their keys.
+pub(crate) fn random_stream(random: &mut fastrand::Rng) -> Vec<StoredFact> {
+    let samples = stream(&WAITING_LIST);
+    let mut events: Vec<StoredFact> = Vec::new();
+    for sequence in 1..=80 {
+        let mut event = samples[random.usize(..samples.len())].clone();
+        let cause = events.get(random.usize(..=events.len() * 2)).map(|cause| &cause.metadata);
+        let same_key = cause.filter(|_| random.u8(..4) > 0).map(|cause| cause.key.clone());
+        let key = same_key.unwrap_or_else(|| format!("K-{}", random.u8(..25)));
+        event.stream_sequence = sequence;
+        event.metadata.id = uuid::Uuid::from_u128(sequence.into());
+        event.metadata.causation_id = cause.map(|cause| cause.id);
+        event.metadata.correlation_id = cause.map_or(ids::flow(&key), |cause| cause.correlation_id);
+        event.metadata.sequence = events.iter().filter(|it| it.metadata.key == key).count() as u64 + 1;
+        event.metadata.key = key;
+        events.push(event);
+    }
+    events
+}
+
 /// The flows, ordered by key, and their links.
 fn scanned(rows: &[Row]) -> (Vec<Timeline>, flows::links::Links) {
     let kinds = kinds();
     let mut sorted = Sorted::default();
     stream(rows).into_iter().for_each(|event| sorted.add(&kinds, event));
-    let window = Window { start: at(0), is_whole_stream: true, as_of: 0 };
-    let mut flows = scan::timelines_in_window(sorted.flows, &kinds, window, at(1_000)).flows;
+    let Batch { mut flows, links, .. } = Batch::new(sorted, &kinds, at(1_000));
     flows.sort_by_key(Timeline::name);
-    (flows, sorted.links)
+    (flows, links)
 }
 
 fn reading(key: &str, rows: &[Row]) -> Reading {
@@ -107,7 +126,9 @@ fn report(rows: &[Row], reply: &Result<Value, Silence>, open: bool) -> Report {
         survey.add("desk", &request, reply.clone().map(|reply| serde_json::from_value(reply).unwrap()));
     }
     let command = Stuck { since: "1h".parse().unwrap(), service: None, open };
-    command.report(&open_flows, &survey.waits(at(1_000)), &closed, HashMap::new(), at(1_000))
+    let mut report = Report::new(command.since.before(at(1_000)), at(1_000));
+    command.add(&mut report, &open_flows, &survey.waits(at(1_000)), &closed, HashMap::new());
+    report
 }
 
 /// A reply in which these subscribers have handled the events at these stream sequences.

@@ -1,12 +1,10 @@
 //! Tests of flow states, and of scanning a time window of the stream.
 
-use std::collections::HashMap;
-
 use flows::Kinds;
 use project::catalogue::Catalogue;
 
 use super::*;
-use crate::commands::flows::scan::{self, Since};
+use crate::commands::flows::scan::{Since, Window};
 use crate::commands::flows::state::FlowState;
 
 fn shop() -> Kinds {
@@ -77,23 +75,18 @@ fn a_flow_without_its_entry_event_is_undeclared() {
 #[test]
 fn a_scan_lists_flows_that_began_in_the_window_and_counts_others() {
     // The flow's id contains its start time.
-    let began = at(0);
-    let events = |events: Vec<SampleEvent>| {
-        let stored = (1..).zip(events).map(|(sequence, event)| event.stored(sequence, event.at_ms)).collect();
-        HashMap::from([(ORDER, stored)])
-    };
     let id_ms = i64::try_from(envelope::ids::millis(ORDER)).unwrap();
     let (before, after) = (at(id_ms - START_MS - 1), at(id_ms - START_MS + 1));
-    let scan = |events, start| {
-        scan::timelines_in_window(events, &shop(), scan::Window { start, is_whole_stream: false, as_of: 2 }, began)
-    };
-    let whole = scan(events(vec![created(), processed()]), before);
-    assert_eq!((whole.flows.len(), whole.begun_earlier), (1, 0));
-    let part = scan(events(vec![processed()]), after);
-    assert_eq!((part.flows.len(), part.begun_earlier), (0, 1));
+    let flow = |event: SampleEvent| flows::Timeline::of(ORDER, vec![event.stored(1, 0)], &shop(), at(0)).unwrap();
+    let window = |start| Window { start, is_whole_stream: false, expired_before: None };
+    assert!(!window(after).begins_after(&flow(created()), &shop()));
+    assert!(window(after).begins_after(&flow(processed()), &shop()));
     // The flow began in the window but its first event is missing: it is listed, not counted as earlier.
-    let lost = scan(events(vec![processed()]), before);
-    assert_eq!((lost.flows.len(), lost.begun_earlier), (1, 0));
+    assert!(!window(before).begins_after(&flow(processed()), &shop()));
+    for (expired_before, is_lost) in [(None, false), (Some(before), false), (Some(after), true)] {
+        let window = Window { start: before, is_whole_stream: true, expired_before };
+        assert_eq!(window.has_lost_beginning_of(&flow(processed()), &shop()), is_lost);
+    }
 }
 
 #[test]
@@ -114,8 +107,9 @@ fn without_a_time_in_the_id_the_first_event_decides_if_a_flow_is_older() {
     let begun_earlier = |event: SampleEvent, is_whole_stream| {
         let mut event = event.stored(1, 0);
         event.metadata.correlation_id = flow_id;
-        let window = scan::Window { start: at(0), is_whole_stream, as_of: 1 };
-        scan::timelines_in_window(HashMap::from([(flow_id, vec![event])]), &shop(), window, at(0)).begun_earlier
+        let window = Window { start: at(0), is_whole_stream, expired_before: None };
+        let flow = flows::Timeline::of(flow_id, vec![event], &shop(), at(0)).unwrap();
+        usize::from(window.begins_after(&flow, &shop()))
     };
     let later_request = || SampleEvent { cause: None, ..cancelled() };
     assert_eq!((begun_earlier(processed(), false), begun_earlier(later_request(), false)), (1, 1));

@@ -92,7 +92,9 @@ fn report(command: &Stuck, flows: &[Timeline], inventory: &Sight, blocked: &[Blo
         }
         requests.iter().for_each(|request| survey.add(&service, request, Ok(reply.clone())));
     }
-    command.report(flows, &survey.waits(at(40_000)), &[], [].into(), at(40_000))
+    let mut report = Report::new(command.since.before(at(40_000)), at(40_000));
+    command.add(&mut report, flows, &survey.waits(at(40_000)), &[], [].into());
+    report
 }
 
 /// The single cause found for the paid order.
@@ -371,7 +373,7 @@ fn a_flow_on_time_is_stuck_only_when_it_needs_an_operator() {
 #[test]
 fn flows_before_the_window_are_not_reported_as_on_time() {
     let render = |begun_earlier| {
-        let mut report = command(false).report(&[], &[], &[], [].into(), at(0));
+        let mut report = Report::new(at(-3_600_000), at(0));
         report.begun_earlier = begun_earlier;
         report.to_string()
     };
