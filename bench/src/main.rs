@@ -3,6 +3,7 @@
 //!
 //! The published figures use `--rows 50000` for `relay`, and `--rows 30000` for `consumer` and `stream`.
 
+mod aged_flows;
 mod bare;
 mod broker;
 mod cargo;
@@ -43,6 +44,7 @@ use crate::broker::Copies;
 use crate::report::Report;
 use crate::rig::Sync;
 use crate::sagas::Sagas;
+use crate::sagas::aged::Aged;
 use crate::sagas::overload::Overload;
 
 /// The number of measured runs, unless a benchmark has its own default.
@@ -122,6 +124,10 @@ enum Benchmark {
     ExploreTemplates,
     /// A saga's step against a subscriber with one statement, also with a million states
     SagaState(saga_state::Size),
+    /// Sagas and upkeep after 400 days, against a fresh mesh
+    Aged(Aged),
+    /// `flows stuck` and `flows show` after 400 days, against a tenth of that history
+    AgedFlows(aged_flows::Size),
     /// One event behind 10,000 of another key or tenant
     Isolation,
     /// A TypeScript subscriber behind the sidecar against one in Rust
@@ -193,6 +199,8 @@ impl Benchmark {
             Self::Stream => ceiling::of_one_stream(report, runs, rows).await,
             Self::ExploreTemplates => explore::templates(report, runs),
             Self::SagaState(size) => saga_state::measure(report, runs, size).await,
+            Self::Aged(aged) => aged.measure(report, runs).await,
+            Self::AgedFlows(size) => aged_flows::measure(report, runs, size).await,
             Self::Isolation => isolation::measure(report, runs).await,
             Self::Sidecar(size) => sidecar::measure(report, runs, size).await,
             // These are not benchmarks themselves.

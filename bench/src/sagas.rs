@@ -19,6 +19,7 @@
 //! perf script --no-inline | inferno-collapse-perf | inferno-flamegraph > flame.svg
 //! ```
 
+pub(crate) mod aged;
 mod books;
 mod brokers;
 mod choreography;
@@ -141,6 +142,7 @@ impl Sagas {
         let is_default = |kind: &Kind| {
             self.systems.is_empty()
                 && kind.variant_of().is_none()
+                && *kind != Kind::MeshRowsAsFound
                 && (self.setup.replicas == 1 || kind.is_choreography())
         };
         Kind::value_variants().iter().copied().filter(|kind| self.systems.contains(kind) || is_default(kind)).collect()
@@ -162,7 +164,7 @@ impl Setup {
         let warm_up = Step { pace: Pace::InFlight(WARM_UP_IN_FLIGHT), seconds: self.warm_up.into() };
         let statements = self.statements && system.is_choreography();
         let Self { replicas, busy_loops, .. } = self;
-        Trial { system, replicas, busy_loops, workload, warm_up, steps, statements, packages: None }
+        Trial { system, replicas, busy_loops, workload, warm_up, steps, statements, packages: None, age: None }
     }
 
     /// Results with replicas or busy loops have their own name, so that they do not replace the others in the file of results.

@@ -4,21 +4,26 @@ use std::collections::{HashMap, HashSet};
 
 use anyhow::{Context, ensure};
 use async_nats::jetstream;
-use async_nats::jetstream::consumer::pull;
+use async_nats::jetstream::consumer::{DeliverPolicy, pull};
 use futures_util::StreamExt;
 
 use crate::rig::Rig;
 
 /// Reads the whole stream and checks it against the number of committed events.
 pub(crate) async fn nothing_lost_or_reordered(rig: &Rig, committed: usize) -> anyhow::Result<()> {
-    stream_holds(&jetstream::new(rig.nats.admin().await?), committed).await
+    stream_holds(&jetstream::new(rig.nats.admin().await?), 0, committed).await
 }
 
-/// Like [`nothing_lost_or_reordered`], for any JetStream context.
-pub(crate) async fn stream_holds(jetstream: &jetstream::Context, committed: usize) -> anyhow::Result<()> {
+/// Like [`nothing_lost_or_reordered`], for any JetStream context. The first `skipped` messages do not count.
+pub(crate) async fn stream_holds(
+    jetstream: &jetstream::Context,
+    skipped: usize,
+    committed: usize,
+) -> anyhow::Result<()> {
     let stream = jetstream.get_stream(mesh::STREAM).await?;
-    let stored = usize::try_from(stream.cached_info().state.messages)?;
-    let config = pull::OrderedConfig { headers_only: true, ..pull::OrderedConfig::default() };
+    let stored = usize::try_from(stream.cached_info().state.messages)? - skipped;
+    let deliver_policy = DeliverPolicy::ByStartSequence { start_sequence: skipped as u64 + 1 };
+    let config = pull::OrderedConfig { headers_only: true, deliver_policy, ..pull::OrderedConfig::default() };
     let mut messages = stream.create_consumer(config).await?.messages().await?.take(stored);
     let mut ids = HashSet::new();
     // Each publishing service numbers a key's events separately.

@@ -22,8 +22,10 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[tokio::main]
 async fn main() -> std::process::ExitCode {
+    let stock = mesh::Table::new("stock").key("sku", "sku");
     Service::new("inventory", env!("CARGO_PKG_VERSION"), sqlx::migrate!("migrations/inventory"))
         .subscribe(Reserve)
+        .capture(if std::env::var_os("LEAN_AS_FOUND").is_some() { stock.as_found() } else { stock })
         .main()
         .await
 }

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use testkit::{ChildProcess, NatsOptions, Program};
 
+use super::aged::{self, Age};
 use super::brokers::Brokers;
 use super::cpu::Part;
 use super::databases::{BUSINESS, Databases};
@@ -53,6 +54,8 @@ pub(super) struct Choreography {
     databases: Databases,
     client: Client,
     files: TempDir,
+    /// The messages that were in the stream before the first saga.
+    history: usize,
 }
 
 struct Process {
@@ -105,6 +108,7 @@ impl Choreography {
         replicas: u16,
         workload: &Workload,
         statements: bool,
+        age: Option<Age>,
     ) -> anyhow::Result<Self> {
         let is_observed = matches!(system, Kind::ShopFull | Kind::MeshObserved);
         let files = testkit::scratch::dir("mesh")?;
@@ -124,8 +128,16 @@ impl Choreography {
         let (nats, databases) =
             tokio::try_join!(Brokers::start(system, options), Databases::start(names, replicas > 1, statements))?;
         let jetstream = jetstream::new(nats.first().admin().await?);
-        let mut started =
-            Self { system, processes: Vec::new(), jetstream, nats, databases, client: Client::new()?, files };
+        let mut started = Self {
+            system,
+            processes: Vec::new(),
+            jetstream,
+            nats,
+            databases,
+            client: Client::new()?,
+            files,
+            history: 0,
+        };
         finish(started.connected(meshctl(&project.root)?, OPERATOR)?.args(["streams", "apply"])).await?;
         started.nats.replicate(&started.jetstream).await?;
         if system == Kind::ShopUnordered {
@@ -134,6 +146,9 @@ impl Choreography {
         let mut launches = programs::find(&project).await?;
         launches.retain(|launch| system == Kind::ShopFull || BUSINESS.contains(&launch.service.name.as_str()));
         started.migrate(&launches).await?;
+        if let Some(age) = age {
+            started.history = aged::fill(age, &started.jetstream, &started.databases).await?;
+        }
         for _ in 0..replicas {
             started.start_replicas(&launches).await?;
         }
@@ -286,7 +301,7 @@ impl Choreography {
 
     /// Checks that the stream holds each event once, in order per key.
     pub(super) async fn verify(&self, sagas: usize) -> anyhow::Result<()> {
-        crate::verify::stream_holds(&self.jetstream, self.events(sagas)).await
+        crate::verify::stream_holds(&self.jetstream, self.history, self.events(sagas)).await
     }
 }
 
@@ -313,7 +328,7 @@ impl System for Choreography {
     async fn is_busy(&self, sagas: usize) -> anyhow::Result<bool> {
         let stream = self.jetstream.get_stream(mesh::STREAM).await?;
         let last = stream.cached_info().state.last_sequence;
-        if usize::try_from(last)? < self.events(sagas) {
+        if usize::try_from(last)? < self.history + self.events(sagas) {
             return Ok(true);
         }
         for service in self.services() {

@@ -27,6 +27,7 @@ const THROUGHPUT: &[Pair] = &[
     (Kind::PythonSteps, Kind::DbosPython, &[]),
     (Kind::Mesh, Kind::Restate, &[AtLeast(2.0), AtLeast(3.0)]),
     (Kind::Mesh, Kind::Bare, &[]),
+    (Kind::MeshRowsAsFound, Kind::Mesh, &[]),
     (Kind::MeshObserved, Kind::Mesh, &[AtLeast(0.85), AtLeast(0.95)]),
     (Kind::Shop, Kind::Restate, &[AtLeast(1.0), AtLeast(1.3)]),
     (Kind::ShopFull, Kind::Shop, &[]),

@@ -11,6 +11,8 @@ pub(super) enum Kind {
     MeshObserved,
     /// The mesh without recording requests for replay; runs only when it is named
     MeshUnrecorded,
+    /// The mesh with the row of stock recorded as each reservation finds it; runs only when it is named
+    MeshRowsAsFound,
     /// Three services in Rust with the tables and statements of the orchestrators
     Mesh,
     /// The mesh with handlers that defer their statements
@@ -73,6 +75,7 @@ impl Kind {
             Self::MeshOneAccount => "mesh in one account",
             Self::MeshObserved => "mesh with observer",
             Self::MeshUnrecorded => "mesh without recorded requests",
+            Self::MeshRowsAsFound => "mesh with rows as found",
             Self::Mesh => "mesh",
             Self::MeshDeferred => "mesh with deferred writes",
             Self::RestateRust => "Restate with Rust",
@@ -96,7 +99,7 @@ impl Kind {
     pub(super) fn family(self) -> Family {
         match self {
             Self::Mesh | Self::MeshOneAccount | Self::MeshObserved | Self::MeshUnrecorded => Family::Lean,
-            Self::MeshDeferred | Self::MeshCluster => Family::Lean,
+            Self::MeshDeferred | Self::MeshCluster | Self::MeshRowsAsFound => Family::Lean,
             Self::Shop | Self::ShopOneAccount | Self::ShopUnordered | Self::ShopFull => Family::Shop,
             Self::Typescript | Self::TypescriptSteps => Family::Library(Language::TypeScript),
             Self::Python | Self::PythonSteps => Family::Library(Language::Python),
@@ -114,6 +117,7 @@ impl Kind {
     pub(super) fn switch(self) -> Option<&'static str> {
         match self {
             Self::MeshUnrecorded => Some("LEAN_UNRECORDED"),
+            Self::MeshRowsAsFound => Some("LEAN_AS_FOUND"),
             Self::MeshDeferred | Self::MeshCluster => Some("LEAN_DEFERRED"),
             Self::TypescriptSteps | Self::PythonSteps => Some("LEAN_STEPS"),
             _ => None,

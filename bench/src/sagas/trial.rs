@@ -7,6 +7,7 @@ use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 use testkit::{ChildProcess, Program};
 
+use super::aged::{Age, Upkeep};
 use super::books::Books;
 use super::choreography::{Choreography, Health};
 use super::cpu::{BUSY_LOOPS, Part};
@@ -33,6 +34,8 @@ pub(super) struct Trial {
     pub(super) statements: bool,
     /// Set only for an orchestrator.
     pub(super) packages: Option<Packages>,
+    /// Set for a mesh that starts with a history.
+    pub(super) age: Option<Age>,
 }
 
 /// The figures of a trial whose balances and stock were verified.
@@ -42,6 +45,8 @@ pub(super) struct Outcome {
     pub(super) phases: Vec<Phase>,
     /// Empty for an orchestrator.
     pub(super) health: Health,
+    /// Empty for a mesh without a history.
+    pub(super) upkeep: Upkeep,
 }
 
 /// The arguments of the child process.
@@ -85,11 +90,12 @@ impl Trial {
             let orchestrator = Orchestrator::start(self.system, packages, self.workload).await?;
             return Ok(Outcome { phases: self.measure(&orchestrator).await?.0, ..Outcome::default() });
         }
-        let mesh = Choreography::start(self.system, self.replicas, &self.workload, self.statements).await?;
+        let mesh = Choreography::start(self.system, self.replicas, &self.workload, self.statements, self.age).await?;
+        let upkeep = if self.age.is_some() { Upkeep::measure(mesh.databases()).await? } else { Upkeep::default() };
         let (measured, health) = (self.measure(&mesh).await, mesh.health().await);
         let (phases, sagas) = measured.with_context(|| format!("{health:?}{}", mesh.logs()))?;
         mesh.verify(sagas).await?;
-        Ok(Outcome { phases, health: health? })
+        Ok(Outcome { phases, health: health?, upkeep })
     }
 
     /// Returns the phases, and the number of sagas including the warm-up.
