@@ -122,7 +122,7 @@ fn an_erased_value_is_in_no_store_and_nothing_brings_it_back() -> Result<()> {
         let rows = include_str!("erasure.sql").replace("{value}", &ann.to_string());
         shop.servers().execute(Service::Orders, rows).await?;
         let stores =
-            "EVT KV_dead_notifications KV_recipients_notifications OPS call dead_letter delivery_attempt held_event
+            "EVT KV_dead_notifications KV_recipients_notifications OPS call dead_letter delivery_attempt found_rows held_event
             idempotency key_version operation operation_item outbox_dead outbox_sent request saga_state saga_step scheduled";
         let everywhere = || async {
             let found = holders(&shop, ann).await.map_err(|error| format!("{error:#}"))?;

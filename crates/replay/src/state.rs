@@ -6,12 +6,15 @@
 use envelope::json::Json;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Number, Value, json};
+use uuid::Uuid;
 
 /// The one field of a wrapped number. It holds the literal as a string.
 const WRAPPED: &str = "mesh.number";
 
 /// The field beside a section's list that holds the further sections.
 const REST: &str = "mesh.state";
+
+const PAST: &str = "mesh.past";
 
 /// The sections of a state. In JSON, each list that is not empty wraps the sections after it, as in
 /// `{"mesh.calls": [...], "mesh.state": ...}`.
@@ -26,6 +29,10 @@ pub struct Sections {
     pub calls: Vec<Value>,
     /// The saga states that the flow's steps found.
     pub sagas: Vec<Value>,
+    /// The occurrences that had left the stream. The other sections have the state after them, so the service does not get them.
+    pub past: Vec<Value>,
+    /// Whole tables and sequences, which `explore` saves with a failure. A sandbox loads them, and a service ignores them.
+    pub start: Vec<Value>,
     /// The state that the service's own code exported.
     pub own: Option<Value>,
 }
@@ -52,10 +59,31 @@ impl Sections {
         })
     }
 
-    fn lists(&mut self) -> [(&'static str, &mut Vec<Value>); 4] {
-        let Self { requests, tables, calls, sagas, .. } = self;
-        [("mesh.requests", requests), ("mesh.tables", tables), ("mesh.calls", calls), ("mesh.sagas", sagas)]
+    /// Makes an import load only the rows that the flow first found. Its steps then run without what others wrote meanwhile,
+    /// which belongs to the captured order alone.
+    pub fn leave_undisturbed(&mut self) {
+        for table in self.tables.iter_mut().filter_map(Value::as_object_mut) {
+            table.insert("mesh.undisturbed".to_owned(), Value::Bool(true));
+        }
     }
+
+    fn lists(&mut self) -> [(&'static str, &mut Vec<Value>); 6] {
+        let Self { requests, tables, calls, sagas, past, start, .. } = self;
+        [
+            ("mesh.requests", requests),
+            ("mesh.tables", tables),
+            ("mesh.calls", calls),
+            ("mesh.sagas", sagas),
+            (PAST, past),
+            ("mesh.start", start),
+        ]
+    }
+}
+
+/// Whether this occurrence is in the [past](Sections::past) of a state.
+pub(crate) fn is_past(state: Option<&Value>, occurrence: Uuid) -> bool {
+    let past = std::iter::successors(state, |state| state.get(REST)).find_map(|state| state.get(PAST)?.as_array());
+    past.is_some_and(|past| past.contains(&json!(occurrence)))
 }
 
 /// The value that holds this state.

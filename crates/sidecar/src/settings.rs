@@ -85,9 +85,10 @@ pub(crate) fn read(service: &str, variable: impl Fn(&str) -> Option<String>) -> 
 }
 
 /// The runtime's names live as long as the process.
-fn table(CapturedTable { name, keys, personal }: CapturedTable) -> Table {
+fn table(CapturedTable { name, keys, personal, as_found }: CapturedTable) -> Table {
     let personal = Vec::from_iter(personal.into_iter().map(|column| &*column.leak()));
     let table = Table::new(name.leak()).personal(personal.leak());
+    let table = if as_found { table.as_found() } else { table };
     keys.into_iter().fold(table, |table, (column, field)| table.key(column.leak(), field.leak()))
 }
 

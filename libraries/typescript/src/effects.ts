@@ -95,6 +95,16 @@ export interface Emitter {
   readonly service: string;
   readonly name: string;
   readonly publishes: readonly AnyEvent[];
+  /** The tables that its service captures. */
+  readonly tables?: readonly CapturedTable[];
+}
+
+/** A table as the sidecar and `mesh.find_rows` take it. */
+export interface CapturedTable {
+  readonly name: string;
+  readonly keys?: Readonly<Record<string, string>>;
+  readonly personal?: readonly string[];
+  readonly as_found?: boolean;
 }
 
 export function contextOf(envelope: Envelope): Context {

@@ -11,6 +11,7 @@ import { call, Rollback, TIMEOUT_MS, transact, transactInTime, type Database } f
 import type { Context, Effect, Emitter } from "./effects.ts";
 import type { AnyEvent } from "./event.ts";
 import { LostCommit, serverError } from "./failure.ts";
+import { recordingRows } from "./found-rows.ts";
 import type { Hint } from "./hint.ts";
 import { explain, fieldErrors } from "./json.ts";
 import type { Registry } from "./registry.ts";
@@ -149,13 +150,21 @@ export function accept<Db>(registry: Registry<Db>, operation: Operation<Db>, sub
 /** Runs the handler of a claimed request. */
 export async function handleRequest<Db>(
   claim: Claim<Db>,
-  { operation, context, input }: Accepted<Db>,
+  { operation, context, input, claim: submitted }: Accepted<Db>,
 ): Promise<{ effects: Effect[]; reply: ReplyData; flow: string | undefined }> {
   const [{ handle }, { body, path }] = [operation, input()];
-  const { result, effects, flow } = await runHandler(claim, operation, context, (tx) =>
-    handle(tx as never, body as never, path as never),
-  );
+  const run = () =>
+    runHandler(claim, operation, context, (tx) =>
+      handle(tx as never, body as never, path as never),
+    );
+  const { result, effects, flow } = await recordingRows(claim, operation, () => recordedInput(submitted), run);
   return { effects, reply: toReply(result), flow };
+}
+
+/** The path and the body in the argument of `mesh.claim_request`, unless the request is not recorded. */
+function recordedInput(submitted: string): string | undefined {
+  const { recorded, path, body } = JSON.parse(submitted) as Submission & { recorded: boolean };
+  return recorded ? JSON.stringify([path, body]) : undefined;
 }
 
 /** Runs a request in a transaction of its own. */

@@ -3,6 +3,7 @@
 import { call } from "./database.ts";
 import type { Context, Effect, RequestTx } from "./effects.ts";
 import type { AnyEvent } from "./event.ts";
+import { recordingRows } from "./found-rows.ts";
 import { Incoming } from "./http/incoming.ts";
 import type { PublisherOptions } from "./http/record.ts";
 import { redoable, type Redoable } from "./redo.ts";
@@ -35,7 +36,9 @@ export function declarePublisher<Db, Declared extends AnyEvent>(
       try {
         const request = JSON.stringify({ operation: name, recorded: false, context, traceparent, rerun });
         const { seed } = await call<Db, { seed: string }>(database, db, "claim_request", request);
-        const { result, effects } = await runPublisher({ database, db, seed }, emitter, context, work);
+        const claim = { database, db, seed };
+        const run = () => runPublisher(claim, emitter, context, work);
+        const { result, effects } = await recordingRows(claim, emitter, () => own?.record(options), run);
         const first = firstType(effects);
         const record = first && (await own?.record(options));
         if (first && record) await call(database, db, "record_request", record, first);

@@ -1,7 +1,7 @@
 // Holds the parts of a service, and checks each as it is declared.
 
 import type { Database } from "./database.ts";
-import type { Emitter } from "./effects.ts";
+import type { CapturedTable, Emitter } from "./effects.ts";
 import { checkEvents, qualifiedName, type AnyEvent } from "./event.ts";
 import type { Flow } from "./flow.ts";
 import { Hint } from "./hint.ts";
@@ -59,6 +59,12 @@ export interface TableOptions {
   keys?: Readonly<Record<string, string>>;
   /** The columns that get pseudonyms, besides those that are named like a personal field of an event. */
   personal?: readonly string[];
+  /**
+   * Records the rows as each delivery and each recorded request finds them, which costs each handler two more
+   * statements. The fields of `keys` have to be in the handler's own event or request, or in the rows of an earlier
+   * table with `asFound`. Other rows are those of the time of the capture.
+   */
+  asFound?: boolean;
 }
 
 export interface Cron extends Emitter {
@@ -76,7 +82,7 @@ export class Registry<Db> {
   readonly operations = new Map<string, Operation<Db>>();
   readonly crons = new Map<string, Cron>();
   readonly publishers: (Emitter & { readonly options: PublisherOptions })[] = [];
-  readonly tables: (TableOptions & { readonly name: string })[] = [];
+  readonly tables: CapturedTable[] = [];
   readonly redos: Redo[] = [];
   readonly drafts: AnyEvent[] = [];
   readonly flows: Flow[] = [];
@@ -163,6 +169,6 @@ export class Registry<Db> {
     if (taken)
       throw new TypeError(`${what} has the name of another ${taken} of ${this.service}: give it its own \`name\``);
     this.#kinds.set(name, kind);
-    return { service: this.service, name, publishes };
+    return { service: this.service, name, publishes, tables: this.tables };
   }
 }

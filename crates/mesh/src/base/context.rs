@@ -1,7 +1,7 @@
 //! The state that all parts of a service process share.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -12,6 +12,7 @@ use super::clock::{SharedClock, SimulatedTime};
 use super::history::History;
 use super::links::Links;
 use super::ops::Ops;
+use super::recorded_tables::RecordedTables;
 
 /// The grace period for operations on connections to a server that is gone or was replaced.
 pub(crate) const GRACE: Duration = Duration::from_secs(10);
@@ -40,6 +41,8 @@ pub struct ServiceContext {
     /// Which background tasks are failing.
     pub(crate) background: Background,
     pub(crate) simulated_time: SimulatedTime,
+    /// Set at the start, unless the service records no rows or runs in a sandbox.
+    pub(crate) recorded_tables: OnceLock<RecordedTables>,
 }
 
 impl ServiceContext {
@@ -59,6 +62,7 @@ impl ServiceContext {
             history: History::default(),
             background: Background::default(),
             simulated_time: SimulatedTime::default(),
+            recorded_tables: OnceLock::new(),
         })
     }
 

@@ -15,6 +15,7 @@ pub(crate) mod links;
 pub mod metrics;
 pub(crate) mod ops;
 pub(crate) mod patience;
+pub(crate) mod recorded_tables;
 pub(crate) mod sharing;
 pub mod telemetry;
 pub(crate) mod text_file;

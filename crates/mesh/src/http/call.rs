@@ -34,12 +34,20 @@ impl<O: Operation> Call<O> {
     pub(super) async fn execute(&self, operation: &O, tx: &mut Tx) -> Result<Rendered, Problem> {
         tx.repeat.request_digest = self.claim.as_ref().map(Claim::digest);
         tx.replace_context(self.context.clone());
+        let found = match &self.record {
+            Some(record) => tx.find_rows(record).await?,
+            None => None,
+        };
         let begun = Instant::now();
         let execution = AssertUnwindSafe(operation.execute(tx, self.path.clone(), self.body.clone()));
         let reply = execution.catch_unwind().await.unwrap_or_else(|panic| Err(Problem::panicked(panic)))?;
         self.handler_time.add(begun.elapsed());
         if let Some(record) = &self.record {
             tx.record_request(record);
+            tx.record_rows(self.root_id, O::NAME, found).await?;
+            if tx.staged_count() == 0 {
+                tx.record_silent_request(self.root_id, O::NAME, record).await?;
+            }
         }
         reply.render()
     }

@@ -8,7 +8,7 @@ use super::service::Service;
 use super::startup::{Backend, DefinitionError, Parts, Process, Role};
 use crate::admin::erasure::Erasures;
 use crate::admin::rebuild::Rebuilder;
-use crate::admin::replay::sandbox;
+use crate::admin::replay::{sandbox, tables};
 use crate::base::config::{Config, DatabaseUrl, IDLE_IN_TRANSACTION, ProcessConfig, RelayMode};
 use crate::base::context::ServiceContext;
 use crate::base::errors::Refused;
@@ -97,6 +97,8 @@ impl Backend for Service {
         }
         if *role == Role::Sandbox {
             sandbox::free_leases(&pools.work).await?;
+        } else if let Some(recorded) = tables::to_record(&self.tables) {
+            context.recorded_tables.get_or_init(|| recorded);
         }
         Ok(pools)
     }

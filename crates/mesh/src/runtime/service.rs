@@ -14,7 +14,7 @@ use super::kv_service::KvService;
 use super::{fields, startup};
 use crate::admin::replay::Replayer;
 use crate::admin::replay::state::State;
-use crate::admin::replay::tables::Table;
+use crate::admin::replay::tables::{Restorer, Table};
 use crate::base::clock::{SharedClock, System};
 use crate::delivery::Registry;
 use crate::handler::act::offer::RemoteOffer;
@@ -69,7 +69,7 @@ pub struct Service {
     pub(super) declared: Declarations,
     pub(super) replay: Option<Arc<dyn ErasedReplay>>,
     pub(super) sagas: Vec<SagaOutline>,
-    tables: Vec<Table>,
+    pub(super) tables: Vec<Table>,
     pub(crate) records_requests: bool,
     /// The personal fields of requests and captured tables.
     pub(super) personal: Vec<&'static str>,
@@ -312,6 +312,7 @@ impl Service {
         replayer.state = State {
             own: self.replay.clone(),
             tables: self.tables.clone(),
+            restorer: Restorer::default(),
             sagas: self.sagas.clone(),
             makes_calls: self.registry.makes_calls(),
         };

@@ -1,5 +1,7 @@
 //! A flow is replayed from its recorded requests and its captured tables.
 
+mod as_found;
+
 use envelope::RawMessage;
 use mesh::clock::{Clock, System};
 use mesh::prelude::*;
@@ -34,14 +36,10 @@ pub(crate) async fn capture(world: &World, id: Uuid, expired: usize) -> Flow {
     let (part, flow) = (flows.remove(0), Flow { id, events, ..Flow::default() });
     assert_eq!(part.state_error, None);
     let turns = replay::turns(&flow, SERVICE, &subscribers, &part);
+    let state = replay::silent::placed_state(&flow, SERVICE, &subscribers, &part);
     let deliveries =
         part.deliveries.into_iter().map(|(it, _)| it).filter(|it| it.ending != replay::Ending::Handled).collect();
-    Flow {
-        states: part.state.map(|state| (SERVICE.to_owned(), state)).into_iter().collect(),
-        deliveries,
-        turns,
-        ..flow
-    }
+    Flow { states: state.map(|state| (SERVICE.to_owned(), state)).into_iter().collect(), deliveries, turns, ..flow }
 }
 
 pub(crate) async fn replay_on(bed: &TestBed, flow: &Flow) -> anyhow::Result<()> {

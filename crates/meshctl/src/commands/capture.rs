@@ -2,6 +2,7 @@
 
 mod families;
 mod parts;
+mod past;
 mod segments;
 mod select;
 mod spool;
@@ -121,6 +122,7 @@ pub(crate) async fn capture(
     let pseudonyms = Pseudonyms::new(secret()?, fields.clone());
     let (builds, gaps) = Default::default();
     let mut header = Header { time: clock::now(), selection: wanted.to_string(), builds, pseudonyms: fields, gaps };
+    header.add_writer(Header::BY_CAPTURE);
     let (mut progress, mut done) = (Progress::new("capturing flows", spool.len() as u64), 0);
     while let Some(mut batch) = spool.next_batch()? {
         services.complete(broker, &mut batch, &mut header.builds).await?;

@@ -7,6 +7,7 @@ use uuid::Uuid;
 use super::Services;
 use crate::order::publishing_turn;
 use crate::protocol::Description;
+use crate::state::is_past;
 use crate::{Flow, StoredEvent};
 
 /// One transaction of one service.
@@ -48,11 +49,14 @@ impl Step {
     }
 }
 
-/// A step for each subscriber in the sandbox that reads this event.
-pub(super) fn deliveries(event: &StoredEvent, services: &Services) -> Vec<Step> {
+/// A step for each subscriber in the sandbox that reads this event, unless its service begins with a later state.
+pub(super) fn deliveries(flow: &Flow, event: &StoredEvent, services: &Services) -> Vec<Step> {
     let event_type = event.metadata().event_type.to_string();
     let mut steps = Vec::new();
     for (service, description) in services {
+        if is_past(flow.states.get(service), event.occurrence()) {
+            continue;
+        }
         let subscribers = description.iter().flat_map(|description| &description.subscribers);
         for (name, reads) in subscribers.filter(|(_, reads)| reads.contains(&event_type)) {
             let (service, name, reads) = (service.clone(), name.clone(), reads.clone());
@@ -71,7 +75,7 @@ pub(super) fn queues(flow: &Flow, services: &Services, actions: &BTreeSet<String
             let (service, name) = (event.service().to_owned(), event.emitter().to_owned());
             Step { action, service, name, event: event.occurrence(), reads: Vec::new() }
         });
-        for step in own.into_iter().chain(deliveries(event, services)) {
+        for step in own.into_iter().chain(deliveries(flow, event, services)) {
             let queue = queues.entry(step.service.clone()).or_default();
             // Dual-published versions are one delivery.
             if !queue.contains(&step) {
@@ -96,6 +100,11 @@ pub fn inputs(flow: &Flow, services: &Services, actions: &BTreeSet<String>) -> V
 /// The action that produces an event in a replay; none for one that a subscriber in the sandbox has to publish.
 fn publisher(flow: &Flow, event: &StoredEvent, services: &Services, actions: &BTreeSet<String>) -> Option<Action> {
     let Some(description) = services.get(event.service()) else { return Some(Action::Inject) };
+    // The service does not repeat its past, and so not what that has caused or scheduled.
+    let state = flow.states.get(event.service());
+    if [Some(event), flow.cause_of(event)].into_iter().flatten().any(|it| is_past(state, it.occurrence())) {
+        return Some(Action::Inject);
+    }
     if event.is_act_record() && description.is_some() {
         // An act changes what the runtime stores, so it needs no state of the service's own.
         return Some(Action::Redo);

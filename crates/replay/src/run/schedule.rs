@@ -62,7 +62,7 @@ impl<'a> Schedule<'a> {
 
     /// Takes note of an event that was just published.
     pub(super) fn offer(&mut self, event: &StoredEvent) {
-        for step in plan::deliveries(event, self.services) {
+        for step in plan::deliveries(self.captured, event, self.services) {
             if !self.known.contains(&step) {
                 self.known.push(step.clone());
                 self.open.push(step);

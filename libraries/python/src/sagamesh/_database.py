@@ -94,7 +94,8 @@ async def call(database: Database[Db], db: Db, function: str, *arguments: str) -
         if watch := current_watch.get():
             watch.saw(error)
         # `mesh.apply` finds no claim in a later transaction.
-        if function == "apply" and (sqlstate(error) == "25P02" or "mesh.apply: call it once" in str(error)):
+        follows_handler = function in ("apply", "record_rows")
+        if follows_handler and (sqlstate(error) == "25P02" or "mesh.apply: call it once" in str(error)):
             raise transaction_ended() from None
         raise
 

@@ -23,6 +23,7 @@ from ._effects import Tx
 from ._errors import Reject, RetryAfter, faults, summary
 from ._events import BadKey
 from ._failures import Fault, fault_of, reason, sqlstate
+from ._found_rows import find_rows, record_rows
 from ._gathering import Gathering
 from ._handlers import Handler, Operation
 from ._http import BODY_BYTES_MAX, Problem, Request, Response, encode_reply
@@ -124,7 +125,7 @@ class Invocation:
         """Settles the request in a batch if others wait too, and otherwise alone."""
         arguments, body = self._arguments()
         variables = await self._run(self._take_context()) if self.operation.context else copy_context()
-        joined = Joined(variables.run(self._claim, body), Member(partial(self._work, arguments), variables))
+        joined = Joined(variables.run(self._claim, body), Member(partial(self._work, arguments, body), variables))
         with _gathering(self.service, self.operation).joined(joined) as place:
             await place.called
             if joined.reply is not None:
@@ -199,7 +200,7 @@ class Invocation:
                 if "reply" in claim:
                     raise Rollback(claim)
                 began = time.perf_counter()
-                tx, reply = await self._handle(arguments, db, UUID(claim["seed"]), is_alone=True)
+                tx, reply = await self._handle(arguments, body, db, UUID(claim["seed"]), is_alone=True)
                 self._handler_seconds = time.perf_counter() - began
                 await call(database, db, "apply", json.dumps({"effects": [tx._end()], "reply": reply}))
                 self._is_committing = True
@@ -210,16 +211,21 @@ class Invocation:
             self.service._hint.send()
         return {"reply": reply}
 
-    async def _work(self, arguments: dict[str, Any], db: Any, seed: UUID, _: None) -> dict[str, Any]:
-        tx, reply = await self._handle(arguments, db, seed, is_alone=False)
+    async def _work(self, arguments: dict[str, Any], body: str, db: Any, seed: UUID, _: None) -> dict[str, Any]:
+        tx, reply = await self._handle(arguments, body, db, seed, is_alone=False)
         return {"effects": tx._end(), "reply": reply} | ({} if tx._flow is None else {"flow": tx._flow})
 
     async def _handle(
-        self, arguments: dict[str, Any], db: Any, seed: UUID, *, is_alone: bool
+        self, arguments: dict[str, Any], body: str, db: Any, seed: UUID, *, is_alone: bool
     ) -> tuple[Tx[Any, Any], dict[str, Any]]:
         database, operation = self.service.database, self.operation
+        found = None
+        if operation.recorded:
+            found = await find_rows(self.service, db, lambda: f"[{json.dumps(dict(self.path))},{body}]")
         async with handling(database, db, operation, seed, context=self.context, continues_flow=is_alone) as tx:
             reply = encode_reply(await invoke(operation.function, tx, **arguments))
+        if found:
+            await record_rows(self.service, db, seed, found, tx._end())
         return tx, reply
 
     async def _wait(self, key: str, seconds: int) -> Any:

@@ -8,6 +8,7 @@ from uuid import UUID
 
 from ._database import call, drive
 from ._effects import Db, Emitter, Publishes, Tx
+from ._found_rows import find_rows, record_rows
 from ._incoming import current
 from ._record import Recording
 from ._registry import Registry
@@ -76,12 +77,16 @@ async def publishing(
     has_published = False
     try:
         claim = await call(database, db, "claim_request", json.dumps(request))
-        async with handling(database, db, emitter, UUID(claim["seed"]), context=context) as tx:
+        seed = UUID(claim["seed"])
+        found = await find_rows(service, db, lambda: own.record(recording) if own and recording else None)
+        async with handling(database, db, emitter, seed, context=context) as tx:
             yield tx
         effects = tx._end()
         first = _first_type(effects)
         if own and recording and first and (record := own.record(recording)):
             await call(database, db, "record_request", record, first)
+            if found:
+                await record_rows(service, db, seed, found, effects)
         if incoming and incoming.rerun and not own:
             # A replay takes the events of the request's other blocks from its capture.
             effects = [it for it in effects if it["do"] == "cancel"]

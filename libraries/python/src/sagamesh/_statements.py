@@ -12,7 +12,9 @@ _PLAIN_START = re.compile(
     re.ASCII | re.DOTALL | re.VERBOSE,
 )
 _SUSPECT = re.compile(
-    r"\b(?:set_config|pg_settings|temp|temporary|pg_temp\w*|mesh(?!\.read_saga\b))\b|u&|_to_xml|;(?!\s*\Z)", re.ASCII
+    r"\b(?:set_config|pg_settings|temp|temporary|pg_temp\w*|mesh(?!\.(?:read_saga|find_rows|record_rows)\b))\b"
+    r"|u&|_to_xml|;(?!\s*\Z)",
+    re.ASCII,
 )
 # A longer text usually holds its values, and does not come again.
 _CACHED_LENGTH_MAX = 4096

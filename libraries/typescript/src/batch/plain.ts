@@ -6,7 +6,8 @@ const COMMAND = String.raw`select|insert|update|delete|merge|with|values|table|s
 const BEGINNING = new RegExp(String.raw`^${LEADING}(?:${COMMAND})\b`, "i");
 
 /** A second statement, or a way in which a query can reach the settings or a temporary table. */
-const SUSPECT = /;(?!\s*$)|\b(?:set_config|pg_settings|temp|temporary|pg_temp\w*|mesh(?!\.read_saga\b))\b|u&|_to_xml/i;
+const SUSPECT =
+  /;(?!\s*$)|\b(?:set_config|pg_settings|temp|temporary|pg_temp\w*|mesh(?!\.(?:read_saga|find_rows|record_rows)\b))\b|u&|_to_xml/i;
 
 /**
  * Whether a statement only reads and writes rows, provided that the schema has no function of the application's. The

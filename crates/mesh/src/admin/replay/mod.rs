@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use axum::Router;
+use futures_util::future::{BoxFuture, FutureExt};
 use replay::protocol::{CaptureReply, CaptureRequest, Description, Part, Published, REFUSED, Reply, Request};
 use replay::{Ending, StoredEvent};
 use serde_json::Value;
@@ -161,10 +162,28 @@ impl<I: Records> Replayer<I> {
         let reply = match request {
             Request::Describe => Ok(Reply::Described(self.description())),
             Request::Import(state) => self.import(state).await,
-            Request::Redo(event) => self.redo(&event).await,
-            Request::Deliver { event, subscriber, again, once } => self.deliver(&event, &subscriber, again, once).await,
+            Request::Redo(event) => {
+                self.with_rows(&event, &replay::publishing_turn(&event), self.redo(&event).boxed()).await
+            }
+            Request::Deliver { event, subscriber, again, once } => {
+                self.with_rows(&event, &subscriber, self.deliver(&event, &subscriber, again, once).boxed()).await
+            }
         };
         reply.unwrap_or_else(|error| Reply::Failed(records::shortened(&format!("{error:#}"))))
+    }
+
+    /// Runs the step of `handler` on the rows that it found in production.
+    async fn with_rows(
+        &self,
+        event: &StoredEvent,
+        handler: &str,
+        step: BoxFuture<'_, anyhow::Result<Reply>>,
+    ) -> anyhow::Result<Reply> {
+        let State { tables, restorer, .. } = &self.state;
+        match self.delivery.inbox.pool().filter(|_| !tables.is_empty()) {
+            Some(pool) => restorer.around(pool, tables, (event.occurrence(), handler), step).await,
+            None => step.await,
+        }
     }
 
     /// Takes one step, then waits until the relay has published the events that it committed.
@@ -211,7 +230,7 @@ impl<I: Records> Replayer<I> {
 
     /// Repeats the request or timer tick that published `event`: by the service's own `Replay`, or else from the request's record.
     async fn run_again(&self, pool: &PgPool, event: &StoredEvent) -> anyhow::Result<Redo> {
-        if let Some(own) = &self.state.own {
+        if let Some(own) = self.state.own.as_ref().filter(|_| !replay::silent::is_stand_in(event)) {
             let mut tx = Tx::begin_redo(&pool.clone().into(), &self.delivery.context, event).await?;
             let redone = own.redo(&mut tx, event).await;
             if matches!(redone, Ok(Redo::Done)) {
@@ -251,8 +270,28 @@ impl<I: Records> Replayer<I> {
             sagas::restore(pool, event.occurrence(), name).await?;
         }
         let incoming = Arc::new(Incoming::new(event.raw().clone(), event.sequence(), event.stored_at(), again));
-        let (mut next, mut since) = (Next::on_arrival(&incoming), Instant::now());
-        while let Verdict::Retry(retry) = self.delivery.deliver(subscriber, &incoming, &mut next).await.verdict {
+        self.make_attempts(subscriber, &incoming, once).await;
+        if let Some(pool) = self.delivery.inbox.pool().filter(|_| self.state.makes_calls && !once)
+            && calls::redrive(pool, event.occurrence(), name).await?
+        {
+            self.make_attempts(subscriber, &incoming, once).await;
+        }
+        let (mut delivery, _) = self.recorded(vec![(event.occurrence(), subscriber.name())]).await?.remove(0);
+        if delivery.ending == Ending::Pending {
+            (delivery.ending, delivery.reason) = (Ending::Retrying, Some(RetryCause::Outage.code().to_owned()));
+        }
+        Ok(Reply::Delivered(delivery))
+    }
+
+    /// Delivers an event until it is settled, or with `once`, until its first failure.
+    async fn make_attempts(
+        &self,
+        subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
+        incoming: &Arc<Incoming>,
+        once: bool,
+    ) {
+        let (mut next, mut since) = (Next::on_arrival(incoming), Instant::now());
+        while let Verdict::Retry(retry) = self.delivery.deliver(subscriber, incoming, &mut next).await.verdict {
             match retry.cause {
                 RetryCause::Failure if once => break,
                 RetryCause::Failure => since = Instant::now(),
@@ -261,10 +300,5 @@ impl<I: Records> Replayer<I> {
                 _ => break,
             }
         }
-        let (mut delivery, _) = self.recorded(vec![(event.occurrence(), subscriber.name())]).await?.remove(0);
-        if delivery.ending == Ending::Pending {
-            (delivery.ending, delivery.reason) = (Ending::Retrying, Some(RetryCause::Outage.code().to_owned()));
-        }
-        Ok(Reply::Delivered(delivery))
     }
 }

@@ -9,31 +9,41 @@ use uuid::Uuid;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct CapturedRequest {
-    /// The first event that it published.
+    /// The first event that it published, or would have.
     #[serde(rename = "mesh.event")]
-    event_id: Uuid,
+    pub(super) event_id: Uuid,
+    /// If it published nothing, its time in microseconds.
+    #[serde(rename = "mesh.at", skip_serializing_if = "Option::is_none")]
+    at: Option<i64>,
     /// The fields of its record.
     #[serde(flatten)]
     record: Value,
 }
 
 /// Lists the requests that started or joined a flow.
-pub(super) async fn export(pool: &PgPool, events: &[Uuid]) -> anyhow::Result<Vec<CapturedRequest>> {
+pub(super) async fn export(pool: &PgPool, service: &str, flow: &[StoredEvent]) -> anyhow::Result<Vec<CapturedRequest>> {
+    let published: Vec<Uuid> = flow.iter().filter(|event| event.service() == service).map(StoredEvent::id).collect();
+    let flow_ids: Vec<Uuid> = flow.iter().map(|event| event.metadata().correlation_id).collect();
     let select = sqlx::query!(
-        "select event_id, request from mesh.request where event_id = any ($1) order by recorded_at",
-        events
+        r#"
+        select event_id as "event_id!", request as "request!",
+               case when flow_id is not null then (extract(epoch from recorded_at) * 1e6)::bigint end as at
+        from mesh.request where event_id = any ($1) or flow_id = any ($2) order by recorded_at
+        "#,
+        &published,
+        &flow_ids,
     );
     let mut captured = Vec::new();
     for row in select.fetch_all(pool).await? {
         let record = state::from_json(&Json::parse(row.request.as_bytes())?);
-        captured.push(CapturedRequest { event_id: row.event_id, record });
+        captured.push(CapturedRequest { event_id: row.event_id, at: row.at, record });
     }
     Ok(captured)
 }
 
 /// Stores the requests in the database, where they outlast the kill of a mutated replay.
 pub(super) async fn import(pool: &PgPool, requests: Vec<CapturedRequest>) -> sqlx::Result<()> {
-    for CapturedRequest { event_id, record } in requests {
+    for CapturedRequest { event_id, record, .. } in requests {
         let insert = sqlx::query!(
             "insert into mesh.request (event_id, request) values ($1, $2) on conflict do nothing",
             event_id,

@@ -12,7 +12,7 @@ use serde_json::Value;
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use super::tables::{self, Table};
+use super::tables::{self, Restorer, Table};
 use super::{calls, requests, sagas};
 use crate::base::context::ServiceContext;
 use crate::handler::replayable::ErasedReplay;
@@ -23,6 +23,7 @@ use crate::handler::saga::outline::SagaOutline;
 pub(crate) struct State {
     pub(crate) own: Option<Arc<dyn ErasedReplay>>,
     pub(crate) tables: Vec<Table>,
+    pub(crate) restorer: Restorer,
     pub(crate) sagas: Vec<SagaOutline>,
     pub(crate) makes_calls: bool,
 }
@@ -39,14 +40,16 @@ impl State {
         flow: &[StoredEvent],
     ) -> anyhow::Result<Option<Value>> {
         let mut sections = Sections::default();
-        let published: Vec<Uuid> = flow.iter().filter(|it| it.service() == context.name).map(StoredEvent::id).collect();
-        if !published.is_empty() {
-            sections.requests = encode(&requests::export(pool, &published).await?)?;
-        }
+        let requests = requests::export(pool, context.name, flow).await?;
+        sections.requests = encode(&requests)?;
         if !self.tables.is_empty() {
             let bodies = flow.iter().filter_map(|event| Json::parse(&event.raw().body).ok());
-            let documents = bodies.chain(sections.requests.iter().map(replay::state::to_json)).collect();
-            sections.tables = encode(&tables::export(pool, &self.tables, documents, context.clock.now()).await?)?;
+            let documents = bodies.chain(sections.requests.iter().map(replay::state::to_json));
+            let documents = documents.map(|json| json.to_string()).collect();
+            let of_requests = requests.iter().map(|request| request.event_id);
+            let events: Vec<Uuid> = flow.iter().map(StoredEvent::occurrence).chain(of_requests).collect();
+            sections.tables =
+                encode(&tables::export(pool, &self.tables, &events, documents, context.clock.now()).await?)?;
         }
         if self.makes_calls {
             sections.calls = encode(&calls::export(pool, flow).await?)?;
@@ -66,7 +69,8 @@ impl State {
     pub(super) async fn import(&self, pool: &PgPool, exported: Value) -> anyhow::Result<()> {
         let sections = Sections::of(Some(exported));
         requests::import(pool, decode(sections.requests, "requests")?).await?;
-        tables::import(pool, &self.tables, decode(sections.tables, "rows")?).await?;
+        let past: Vec<Uuid> = decode(sections.past, "past events")?;
+        self.restorer.import(pool, &self.tables, decode(sections.tables, "rows")?, &past).await?;
         calls::import(pool, decode(sections.calls, "calls")?).await?;
         sagas::import(pool, &self.sagas, decode(sections.sagas, "saga states")?).await?;
         if let Some(exported) = sections.own {

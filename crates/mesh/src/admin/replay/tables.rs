@@ -1,22 +1,29 @@
 //! Rows from outside a flow in a capture, such as prices or a balance.
 
-use std::collections::BTreeSet;
+mod layout;
+mod plan;
+mod recorded;
+mod restore;
+mod step;
+
+use std::collections::{BTreeMap, HashSet};
 
 use anyhow::{Context, ensure};
 use envelope::Timestamp;
-use envelope::json::Json;
-use replay::state;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use sqlx::{AssertSqlSafe, PgPool};
+use serde_json::json;
+use sqlx::{PgConnection, PgPool};
+use uuid::Uuid;
 
-/// The most rows of one table in one flow.
-const ROWS_MAX: usize = 1_000;
+use crate::base::recorded_tables::RecordedTables;
+use layout::{Layout, Row};
+pub(crate) use restore::Restorer;
+use step::Step;
 
 /// A table with rows that a flow reads and does not create. Register it with [`Service::capture`](crate::Service::capture).
 ///
 /// A capture holds up to 1,000 of its rows for each flow, as they are at the time of the capture. A replay upserts them by the
-/// table's primary key. To capture them as the handler saw them, implement [`Replay`](crate::Replay) instead.
+/// table's primary key. For rows that change, add [`Table::as_found`].
 ///
 /// ```
 /// use mesh::{Service, Table};
@@ -31,8 +38,9 @@ const ROWS_MAX: usize = 1_000;
 pub struct Table {
     name: &'static str,
     /// Each column with the field that selects by it.
-    keys: Vec<(&'static str, &'static str)>,
+    keys: BTreeMap<&'static str, &'static str>,
     pub(crate) personal: &'static [&'static str],
+    is_recorded: bool,
 }
 
 /// The rows of one table. Field names are prefixed, so that none is mistaken for a personal field.
@@ -42,31 +50,32 @@ pub(super) struct CapturedRows {
     table: String,
     #[serde(rename = "mesh.as_of")]
     as_of: Timestamp,
+    /// The rows at that time, except those that a step has recorded.
     #[serde(rename = "mesh.rows")]
-    rows: Vec<Value>,
-}
-
-struct Column {
-    name: String,
-    quoted: String,
-    type_name: String,
-    is_generated: bool,
-    is_identity: bool,
-    is_primary_key: bool,
+    rows: Vec<Row>,
+    /// Whether `rows` are known to be older than the flow.
+    #[serde(rename = "mesh.unchanged", default, skip_serializing_if = "std::ops::Not::not")]
+    is_unchanged: bool,
+    /// Present if the table is captured as found.
+    #[serde(rename = "mesh.steps", default, skip_serializing_if = "Option::is_none")]
+    steps: Option<Vec<Step>>,
+    /// See [`replay::state::Sections::leave_undisturbed`].
+    #[serde(rename = "mesh.undisturbed", default, skip_serializing)]
+    is_undisturbed: bool,
 }
 
 impl Table {
     /// All rows of the table `name`, which is written as in SQL.
     #[must_use]
     pub fn new(name: &'static str) -> Self {
-        Self { name, keys: Vec::new(), personal: &[] }
+        Self { name, keys: BTreeMap::new(), personal: &[], is_recorded: false }
     }
 
     /// Only the rows whose `column` equals a `field`, at any depth, of the flow's events, of its requests to this service, or of
     /// the rows of a table that was registered earlier. With several keys, a row has to match all.
     #[must_use]
     pub fn key(mut self, column: &'static str, field: &'static str) -> Self {
-        self.keys.push((column, field));
+        self.keys.insert(column, field);
         self
     }
 
@@ -76,114 +85,104 @@ impl Table {
         Self { personal: columns, ..self }
     }
 
-    async fn columns(&self, pool: &PgPool) -> sqlx::Result<Vec<Column>> {
-        let select = sqlx::query_as!(
-            Column,
+    /// Records the rows as each delivery and each recorded request finds and leaves them, so that a capture has those instead.
+    ///
+    /// The key fields have to be in the handler's own event or request, or in the rows of an earlier table that is also captured
+    /// as found. Other rows are still those of the time of the capture. The records expire and are erased like recorded requests.
+    ///
+    /// A handler whose input has those fields costs two more statements, and its [deferred](crate::Tx::defer) writes are sent at
+    /// its end. A [`BatchSubscriber`](crate::BatchSubscriber) gets such events one at a time.
+    #[must_use]
+    pub fn as_found(self) -> Self {
+        Self { is_recorded: true, ..self }
+    }
+
+    /// The values of each key column in the JSON `documents`. None if a key has no value.
+    async fn key_values(
+        &self,
+        db: &mut PgConnection,
+        layout: &Layout,
+        documents: &[String],
+    ) -> anyhow::Result<Option<String>> {
+        for name in self.personal {
+            ensure!(layout.may_hold(name), "it has no column {name}: correct its `personal`");
+        }
+        for name in self.keys.keys() {
+            ensure!(layout.may_hold(name), "it has no column {name}");
+        }
+        let keys = sqlx::query_scalar!(
             r#"
-            select attname::text as "name!", quote_ident(attname) as "quoted!", format_type(atttypid, -1) as "type_name!",
-                   attgenerated <> '' as "is_generated!", attidentity <> '' as "is_identity!",
-                   exists (select from pg_constraint where conrelid = attrelid and contype = 'p' and attnum = any (conkey))
-                       as "is_primary_key!"
-            from pg_attribute where attrelid = $1::text::regclass and attnum > 0 and not attisdropped
+            select mesh.key_values($1::text::jsonb, jsonb_agg(document::jsonb))::text as keys
+            from unnest($2::text[]) as document where not mesh.has_bad_escape(document)
             "#,
-            self.name
+            json!(self.keys).to_string(),
+            documents
         );
-        select.fetch_all(pool).await
+        Ok(keys.fetch_one(db).await?)
     }
 
-    /// Reads the rows that the fields of `documents` select.
-    async fn select(&self, pool: &PgPool, documents: &[Json]) -> anyhow::Result<Vec<Json>> {
-        let columns = self.columns(pool).await?;
-        ensure!(columns.iter().any(|column| column.is_primary_key), "it has no primary key");
-        // A name may also be that of a field inside a JSON column.
-        if !columns.iter().any(|column| column.type_name.starts_with("json")) {
-            for name in self.personal {
-                ensure!(columns.iter().any(|it| it.name == *name), "it has no column {name}: correct its `personal`");
-            }
-        }
-        let mut sql = format!("select to_json(t.*)::text from {} t where true", self.name);
-        for ((name, _), number) in self.keys.iter().zip(1..) {
-            let column =
-                columns.iter().find(|it| it.name == *name).with_context(|| format!("it has no column {name}"))?;
-            sql += &format!(" and {} = any (${number}::text[]::{}[])", column.quoted, column.type_name);
-        }
-        let mut select = sqlx::query_scalar(AssertSqlSafe(format!("{sql} limit {}", ROWS_MAX + 1)));
-        for (_, field) in &self.keys {
-            let values: BTreeSet<&str> = documents.iter().flat_map(|json| values_of(field, json, false)).collect();
-            select = select.bind(Vec::from_iter(values));
-        }
-        let mut rows: Vec<String> = select.fetch_all(pool).await?;
-        ensure!(rows.len() <= ROWS_MAX, "the flow has more than {ROWS_MAX} of its rows: select them with a key");
-        rows.sort_unstable();
-        rows.iter().map(|row| Ok(Json::parse(row.as_bytes())?)).collect()
-    }
-
-    /// The statement that upserts rows like `sample` from the JSON array in parameter `number`. A column that was added since the
-    /// capture gets its default.
-    async fn upsert(&self, pool: &PgPool, sample: &Value, number: usize) -> sqlx::Result<String> {
-        let (name, columns) = (self.name, self.columns(pool).await?);
-        let list = |wanted: &dyn Fn(&Column) -> bool, written: fn(&str) -> String| {
-            columns.iter().filter(|it| wanted(it)).map(|it| written(&it.quoted)).collect::<Vec<_>>().join(", ")
-        };
-        let is_given = |column: &Column| !column.is_generated && sample.get(&column.name).is_some();
-        let (given, key) = (list(&is_given, str::to_owned), list(&|it| it.is_primary_key, str::to_owned));
-        let changes = list(&|it| is_given(it) && !it.is_identity, |column| format!("{column} = excluded.{column}"));
-        let action = if changes.is_empty() { "nothing".to_owned() } else { format!("update set {changes}") };
-        Ok(format!(
-            "insert into {name} ({given}) overriding system value
-             select {given} from json_populate_recordset(null::{name}, ${number}::json) on conflict ({key}) do {action}"
-        ))
+    /// Whether `keys` select rows, and all were written before the service's first transaction for these occurrences.
+    async fn is_older_than(&self, db: &mut PgConnection, keys: &str, events: &[Uuid]) -> sqlx::Result<bool> {
+        let select = sqlx::query_scalar!(
+            r#"
+            select bool_and(age(writer) > (
+                select max(age(writer)) from (select xmin from mesh.inbox where event_id = any ($3)
+                                              union all select xmin from mesh.request where event_id = any ($3)) as flow (writer)
+            )) is true as "is_older!"
+            from mesh.select_rows($1::text::regclass, $2::text::jsonb)
+            "#,
+            self.name,
+            keys,
+            events
+        );
+        select.fetch_one(db).await
     }
 }
 
-/// The strings and numbers in the fields of this name.
-fn values_of<'a>(field: &str, json: &'a Json, is_inside: bool) -> Vec<&'a str> {
-    match json {
-        Json::String(text) | Json::Number(text) if is_inside => vec![text],
-        Json::Array(items) => items.iter().flat_map(|item| values_of(field, item, is_inside)).collect(),
-        Json::Object(fields) => {
-            fields.iter().flat_map(|(name, value)| values_of(field, value, name == field)).collect()
-        }
-        _ => Vec::new(),
+impl CapturedRows {
+    /// Drops the rows of the capture's time that a step has seen, or has looked for before they existed.
+    fn drop_recorded_rows(&mut self, layout: &Layout) {
+        let steps = self.steps.as_deref().unwrap_or_default();
+        let seen: HashSet<String> = steps.iter().flat_map(Step::rows).map(|row| layout.id(row)).collect();
+        self.rows.retain(|row| !seen.contains(&layout.id(row)) && !steps.iter().any(|step| step.selects(row)));
     }
 }
 
-/// Reads the rows that a flow refers to in `documents`.
+/// The tables that are captured as found, if there are any.
+pub(crate) fn to_record(tables: &[Table]) -> Option<RecordedTables> {
+    let recorded: Vec<_> = tables.iter().filter(|it| it.is_recorded).map(|it| (it.name, it.keys.clone())).collect();
+    (!recorded.is_empty()).then(|| RecordedTables::new(&recorded))
+}
+
+/// Reads the rows that the handlers of these occurrences found, and those that their flow refers to in the JSON `documents`.
 pub(super) async fn export(
     pool: &PgPool,
     tables: &[Table],
-    mut documents: Vec<Json>,
+    events: &[Uuid],
+    mut documents: Vec<String>,
     as_of: Timestamp,
 ) -> anyhow::Result<Vec<CapturedRows>> {
-    let mut captured = Vec::new();
+    let db = &mut *pool.acquire().await?;
+    let mut records = recorded::read(db, events).await?;
+    let mut exported = Vec::new();
     for table in tables {
-        let rows = table.select(pool, &documents).await.with_context(|| format!("table {}", table.name))?;
-        captured.push(CapturedRows {
-            table: table.name.to_owned(),
-            as_of,
-            rows: rows.iter().map(state::from_json).collect(),
-        });
-        documents.extend(rows);
+        let place = || format!("table {}", table.name);
+        let layout = Layout::read(db, table.name).await.with_context(place)?;
+        let (rows, is_unchanged) = match table.key_values(db, &layout, &documents).await.with_context(place)? {
+            Some(keys) => {
+                let rows = layout.select(db, &keys).await.with_context(place)?;
+                (rows, table.is_older_than(db, &keys, events).await?)
+            }
+            None => (Vec::new(), false),
+        };
+        let steps = table.is_recorded.then(|| records.iter_mut().filter_map(|it| it.take_step(&layout)).collect());
+        let mut captured =
+            CapturedRows { table: table.name.to_owned(), as_of, rows, is_unchanged, steps, is_undisturbed: false };
+        captured.drop_recorded_rows(&layout);
+        let rows: Vec<Row> =
+            captured.steps.iter().flatten().flat_map(Step::rows).chain(&captured.rows).cloned().collect();
+        documents.push(layout::to_list(&rows));
+        exported.push(captured);
     }
-    Ok(captured)
-}
-
-/// Upserts the rows of all tables in one statement, so that foreign keys between them are checked only at its end.
-pub(super) async fn import(pool: &PgPool, tables: &[Table], captured: Vec<CapturedRows>) -> anyhow::Result<()> {
-    let (mut upserts, mut arrays) = (Vec::new(), Vec::new());
-    for CapturedRows { table: name, rows, .. } in captured {
-        // Only a name from the service's code gets into the statement.
-        let table = tables.iter().find(|table| table.name == name);
-        let table = table.with_context(|| format!("it does not register the table {name:?} with `capture`"))?;
-        if let Some(sample) = rows.first() {
-            let number = upserts.len() + 1;
-            upserts.push(format!("upsert_{number} as ({})", table.upsert(pool, sample, number).await?));
-            arrays.push(state::to_json(&rows.into()).to_string());
-        }
-    }
-    if !upserts.is_empty() {
-        let statement = sqlx::query(AssertSqlSafe(format!("with {} select", upserts.join(", "))));
-        arrays.into_iter().fold(statement, sqlx::query::Query::bind).execute(pool).await?;
-    }
-    Ok(())
+    Ok(exported)
 }

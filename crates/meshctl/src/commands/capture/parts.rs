@@ -10,8 +10,8 @@ use futures_util::future::join_all;
 use replay::protocol::{CAPTURE, CaptureReply, CaptureRequest, Part};
 use replay::{Ending, Flow, GapCause, StoredEvent};
 
-use super::segments;
 use super::spool::{Searched, SpooledFlow};
+use super::{past, segments};
 
 /// Marks a request that was not sent, because the server would refuse its size.
 const TOO_LARGE: u64 = 413;
@@ -59,6 +59,7 @@ impl Services {
         if has_searched {
             answers = self.ask_until_complete(broker, batch).await?;
         }
+        self.set_past_apart(broker, batch, &mut answers).await?;
         for (index, found) in batch.iter_mut().enumerate() {
             let answers: Vec<(&String, &Answer)> =
                 self.answering.iter().zip(answers.iter().map(|it| &it[index])).collect();
@@ -90,6 +91,31 @@ impl Services {
             answers = self.ask_all(broker, batch).await;
         }
         Ok(answers)
+    }
+
+    /// Asks again about each flow that began before the stream's first event, for the state after its [past].
+    async fn set_past_apart(
+        &self,
+        broker: &Broker,
+        batch: &[SpooledFlow],
+        answers: &mut [Vec<Answer>],
+    ) -> anyhow::Result<()> {
+        let first_in_stream = broker.stream_info(client::STREAM).await?.state.first_seq;
+        for (index, SpooledFlow { flow, .. }) in batch.iter().enumerate() {
+            let length = past::length(&flow.events, first_in_stream, parts(answers.iter().map(|each| &each[index])));
+            let (old, recent) = flow.events.split_at(length);
+            if old.is_empty() {
+                continue;
+            }
+            for (service, each) in self.answering.iter().zip(&mut *answers) {
+                let Ok(whole) = &mut each[index] else { continue };
+                match ask_each(broker, service, &[recent.to_vec()]).await.remove(0) {
+                    Ok(mut reply) => past::set_apart(&mut whole.flows[0], old, reply.flows.remove(0)),
+                    Err(why) => each[index] = Err(why),
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns one answer per flow for each service.
@@ -174,7 +200,8 @@ async fn fetch_published(broker: &Broker, batch: &mut [SpooledFlow], answers: &[
 fn merge_part(found: &mut SpooledFlow, service: &str, subscribers: &[String], part: &Part) {
     let flow = &mut found.flow;
     flow.turns.extend(replay::turns(flow, service, subscribers, part));
-    flow.states.extend(part.state.clone().map(|state| (service.to_owned(), state)));
+    let state = replay::silent::placed_state(flow, service, subscribers, part);
+    flow.states.extend(state.map(|state| (service.to_owned(), state)));
     let deliveries = part.deliveries.iter().map(|(delivery, _)| delivery);
     flow.deliveries.extend(deliveries.filter(|delivery| delivery.ending != Ending::Handled).cloned());
     if let Some(error) = &part.state_error {

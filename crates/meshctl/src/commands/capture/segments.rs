@@ -6,8 +6,8 @@ use replay::protocol::{CaptureReply, Part};
 use replay::state::Sections;
 use serde_json::Value;
 
-/// The field of a captured table that holds its rows.
-const ROWS: &str = "mesh.rows";
+/// The lists of a captured table.
+const LISTS: [&str; 2] = ["mesh.rows", "mesh.steps"];
 
 /// Joins the answers for two consecutive segments of one flow.
 pub(super) fn join(mut first: CaptureReply, second: CaptureReply) -> CaptureReply {
@@ -33,9 +33,11 @@ fn join_states(states: [Option<Value>; 2]) -> (Option<Value>, bool) {
     first.sagas.extend(second.sagas);
     // Both segments list the same tables, and may have selected the same rows.
     for (table, more) in first.tables.iter_mut().zip(&second.tables) {
-        if let (Some(Value::Array(rows)), Value::Array(more)) = (table.get_mut(ROWS), &more[ROWS]) {
-            rows.retain(|row| !more.contains(row));
-            rows.extend_from_slice(more);
+        for list in LISTS {
+            if let (Some(Value::Array(items)), Value::Array(more)) = (table.get_mut(list), &more[list]) {
+                items.retain(|item| !more.contains(item));
+                items.extend_from_slice(more);
+            }
         }
     }
     (first.into_state(), is_whole)

@@ -69,7 +69,7 @@ pub(crate) enum Undo {
 
 pub(crate) async fn transaction(inbox: &SqlInbox, units: &[Unit]) -> Result<Vec<Option<Verdict>>, Broken> {
     if !inbox.savepoints.is_due() {
-        match attempt(inbox, units, Undo::All, |claimed| parts(units, claimed)).await {
+        match attempt(inbox, units, Undo::All, |claimed| parts(units, claimed, Some(inbox))).await {
             Err(broken) if broken.needs_savepoints() => {
                 tracing::debug!(error = %broken, "a shared transaction is rolled back and rerun with savepoints");
                 inbox.savepoints.failed();
@@ -79,7 +79,7 @@ pub(crate) async fn transaction(inbox: &SqlInbox, units: &[Unit]) -> Result<Vec<
     }
     let mut verdicts = Vec::with_capacity(units.len());
     for units in units.chunks(savepoints::PARTS_MAX) {
-        match attempt(inbox, units, Undo::Part, |claimed| parts(units, claimed)).await {
+        match attempt(inbox, units, Undo::Part, |claimed| parts(units, claimed, Some(inbox))).await {
             Ok(committed) => verdicts.extend(committed),
             Err(broken) if verdicts.is_empty() => return Err(broken),
             // The earlier commits stand, and the remaining deliveries run alone.

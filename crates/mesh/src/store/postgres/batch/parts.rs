@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::delivery::Incoming;
 use crate::delivery::Unit;
 use crate::delivery::registry::{Prepared, PreparedBatch};
+use crate::store::postgres::SqlInbox;
 
 /// One call of a handler.
 pub(crate) struct Part {
@@ -20,13 +21,19 @@ pub(crate) enum Handler {
 }
 
 /// Returns the calls for the claimed units. Undecodable units are left out, and so are delivered alone.
-pub(crate) fn parts(units: &[Unit], claimed: &[bool]) -> Vec<Part> {
+///
+/// With a `recorder`, the handlers record the rows that they find. Each event that selects some then needs a call of its own.
+pub(crate) fn parts(units: &[Unit], claimed: &[bool], recorder: Option<&SqlInbox>) -> Vec<Part> {
     let mut parts = Vec::new();
     let mut batches: HashMap<&'static str, Vec<usize>> = HashMap::new();
     for (index, unit) in units.iter().enumerate().filter(|&(index, _)| claimed[index]) {
-        if unit.subscriber.takes_batches() {
+        if unit.subscriber.takes_batches() && !recorder.is_some_and(|it| it.selects_recorded_rows(&unit.incoming)) {
             batches.entry(unit.subscriber.name()).or_default().push(index);
         } else if let Ok(prepared) = Arc::clone(&unit.subscriber).prepare(&unit.incoming, 1) {
+            let prepared = match recorder {
+                Some(inbox) => inbox.recording(prepared, unit.subscriber.name(), &unit.incoming),
+                None => prepared,
+            };
             parts.push(Part { units: vec![index], handler: Handler::One(prepared) });
         }
     }

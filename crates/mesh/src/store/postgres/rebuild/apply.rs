@@ -282,7 +282,7 @@ fn rounds(events: &[Feed]) -> Vec<Vec<Unit>> {
 }
 
 async fn run_handlers(tx: &mut Tx, units: &[Unit]) -> Result<(), Failure> {
-    let parts = parts(units, &vec![true; units.len()]);
+    let parts = parts(units, &vec![true; units.len()], None);
     if parts.iter().map(|part| part.units.len()).sum::<usize>() < units.len() {
         // An event that cannot be decoded was left out. Decode again for the error.
         for unit in units {
