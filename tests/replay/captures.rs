@@ -102,10 +102,7 @@ fn a_plain_log_reports_missing_state_and_passes_with_load() {
     let (project, events) = (Project::shop(), cloud_events(&flow("out_of_stock")));
     let log = project.write("log.json", &format!("\u{feff}{events:#}").replace('\n', "\r\n"));
     let printed = project.expect(1, &["replay", &log]);
-    assert!(
-        printed.contains("likely cause: payments ran without its state, as a plain event log holds none"),
-        "{printed}"
-    );
+    assert!(printed.contains("cannot tell") && printed.contains("the table event_store, which payments"), "{printed}");
 
     let money = |minor| json!({ "minor": minor, "currency": "EUR", "scale": 2 });
     let stream = format!("account-{}", events[0]["data"]["customer_id"].as_str().unwrap());

@@ -244,7 +244,7 @@ async fn flows_captured_after_state_changes_replay_identically_offline() {
     }
     let project = &mesh.project;
     all_replay_with_their_ids(project, &flows, &files);
-    assert!(project.expect(1, &["replay", "expired.jsonl"]).contains("likely cause: the file lacks earlier events"));
+    assert!(project.expect(4, &["replay", "expired.jsonl"]).contains("the capture lacks earlier events"));
     differences_are_summed_up_by_kind(&project.path("all.jsonl"));
     a_fix_finishes_the_flow_and_updates_the_capture(&files[6]);
     let loyalty = Project::loyalty();

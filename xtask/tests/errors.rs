@@ -62,6 +62,7 @@ const ELSEWHERE: [(&str, &str, &str); 33] = [
     ("crates/mesh/src/testing/conformance/mod.rs", "Rule", "of tests"),
     ("crates/mesh/src/testing/conformance/mod.rs", "ConformanceError", "of tests"),
     ("crates/client/src/broker.rs", "RequestError", "a cause, with the responder's own message"),
+    ("crates/cli-base/src/outcome.rs", "CannotTell", "follows a report that names the remedy"),
     ("crates/cli-base/src/outcome.rs", "Failure", "carries the texts of `meshctl`"),
 ];
 

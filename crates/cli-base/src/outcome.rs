@@ -50,6 +50,11 @@ impl Failure {
     }
 }
 
+/// Exit code 4: the command ran to its end, but its input supports neither answer.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot tell {0}")]
+pub struct CannotTell(pub String);
+
 /// Returns the first of several failures, and prints the others on standard error.
 ///
 /// # Errors
@@ -64,6 +69,10 @@ pub fn exit_code(result: anyhow::Result<Outcome>) -> ExitCode {
     match result {
         Ok(Outcome::Yes) => ExitCode::SUCCESS,
         Ok(Outcome::No) => ExitCode::from(1),
+        Err(error) if error.is::<CannotTell>() => {
+            say(format_args!("{error}"));
+            ExitCode::from(4)
+        }
         Err(error) => {
             say(format_args!("error: {error:#}"));
             match error.chain().find_map(|cause| cause.downcast_ref()) {

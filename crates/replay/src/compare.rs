@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 use uuid::Uuid;
 
+use crate::silent::SilentRequest;
 use crate::{Delivery, Ending, Flow, Header, Replayed, Services, StoredEvent};
 
 /// One difference between a capture and its replay.
@@ -17,11 +18,11 @@ pub struct Difference {
     pub service: String,
     /// Its subscriber, operation or timer.
     pub subscriber: String,
-    /// The type of the event that it published, or of the one that it got when `field` is `delivery`.
+    /// The type of the event that it published, or of the one that it got when `field` is `delivery`. For `request`, the route.
     pub event: String,
     /// The id of that event.
     pub event_id: Uuid,
-    /// `type`, `key`, `cause`, `data` or a path below it, or `delivery`.
+    /// `type`, `key`, `cause`, `data` or a path below it, `delivery`, or `request` for one that had published nothing.
     pub field: String,
     /// The captured value; null for none. A long number is rounded here, and exact in the text and the JSON of a report.
     #[serde(skip)]
@@ -47,6 +48,7 @@ type Change = (String, Json, Json);
 pub fn compare(captured: &Flow, header: Option<&Header>, replayed: &Replayed, services: &Services) -> Vec<Difference> {
     let mut found = events(captured, replayed);
     found.extend(deliveries(captured, header, replayed, services));
+    found.extend(replayed.refused.iter().map(|(request, why)| refusal(replayed, request, why)));
     found.sort_by_key(|(rank, _)| *rank);
     found.into_iter().map(|(_, difference)| difference).collect()
 }
@@ -87,6 +89,23 @@ fn events(captured: &Flow, replayed: &Replayed) -> Vec<(Rank, Difference)> {
         found.push(((step, 1), of(old, ("type".to_owned(), type_of(old), Json::Null))));
     }
     found
+}
+
+fn refusal(replayed: &Replayed, request: &SilentRequest, why: &str) -> (Rank, Difference) {
+    let step = step_of(replayed, &request.service, &request.operation, request.id).unwrap_or(usize::MAX);
+    let difference = Difference {
+        service: request.service.clone(),
+        subscriber: request.operation.clone(),
+        event: request.route.clone(),
+        event_id: request.id,
+        field: "request".to_owned(),
+        captured: "accepted".into(),
+        replayed: why.into(),
+        exact_captured: Json::String("accepted".to_owned()),
+        exact_replayed: Json::String(why.to_owned()),
+        error: None,
+    };
+    ((step, 0), difference)
 }
 
 fn step_of(replayed: &Replayed, service: &str, name: &str, event: Uuid) -> Option<usize> {

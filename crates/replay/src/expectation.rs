@@ -21,9 +21,12 @@ impl Replayed {
         deliveries.extend(captured.deliveries.iter().filter(is_there).filter(untouched).cloned());
         let place = |turn: &Turn| events.iter().position(|event| event.occurrence() == turn.event);
         let in_stream_order =
-            |service: &String| turns.iter().filter(|it| it.service == *service).map(place).is_sorted();
+            |service: &String| turns.iter().filter(|it| it.service == *service).filter_map(place).is_sorted();
         let plain: BTreeSet<String> = turns.iter().map(|turn| turn.service.clone()).filter(in_stream_order).collect();
         turns.retain(|turn| !plain.contains(&turn.service));
-        Flow { id: captured.id, states: captured.states.clone(), events, deliveries, turns }
+        // A request that is refused leaves no record.
+        let mut states = captured.states.clone();
+        self.refused.iter().for_each(|(request, _)| request.remove_from(&mut states));
+        Flow { id: captured.id, states, events, deliveries, turns }
     }
 }

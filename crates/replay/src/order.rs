@@ -8,6 +8,16 @@ use crate::{Flow, StoredEvent, Turn};
 /// A transaction that published is placed by its outbox row, which was written under its locks. So of two that raced for
 /// a row, the one that won comes first even if it began later.
 pub fn turns(flow: &Flow, service: &str, subscribers: &[String], part: &Part) -> Vec<Turn> {
+    let mut timed = timed(flow, service, subscribers, part);
+    if timed.is_sorted_by_key(|(at, _)| *at) {
+        return Vec::new();
+    }
+    timed.sort_by_key(|(at, _)| *at);
+    timed.into_iter().zip(1..).map(|((_, turn), position)| Turn { position, ..turn }).collect()
+}
+
+/// The transactions of one service in stream order, each with its time in microseconds.
+pub(crate) fn timed(flow: &Flow, service: &str, subscribers: &[String], part: &Part) -> Vec<(i64, Turn)> {
     let published_at = |event: &StoredEvent| part.published.iter().find(|row| row.id == event.id()).map(|row| row.at);
     let mut timed: Vec<(i64, Turn)> = Vec::new();
     let mut add = |at: i64, event: &StoredEvent, name: &str| {
@@ -33,11 +43,7 @@ pub fn turns(flow: &Flow, service: &str, subscribers: &[String], part: &Part) ->
             }
         }
     }
-    if timed.is_sorted_by_key(|(at, _)| *at) {
-        return Vec::new();
-    }
-    timed.sort_by_key(|(at, _)| *at);
-    timed.into_iter().zip(1..).map(|((_, turn), position)| Turn { position, ..turn }).collect()
+    timed
 }
 
 /// The name of the turn in which a request, a timer or the scheduler published an event. The scheduler's is set apart, because the

@@ -7,7 +7,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use crate::escape::plain;
-use crate::{Delivery, Difference, Ending, Flow, GapCause, Header, Replayed, Services, StoredEvent, compare};
+use crate::{Delivery, Difference, Ending, Flow, GapCause, Header, Missing, Replayed, Services, StoredEvent, compare};
 
 /// Further differences that the text lists after the first.
 const LISTED_MAX: usize = 8;
@@ -24,6 +24,8 @@ pub struct FlowReport {
     pub differences: Vec<Difference>,
     /// Data that the file lacks and that may explain the first difference.
     pub likely_cause: Option<String>,
+    /// The inputs of the first difference that the file lacks. If there are any, the replay cannot tell whether the code differs.
+    pub missing: Vec<Missing>,
     /// The captured timeline.
     pub captured: Vec<Row>,
     /// The replayed timeline.
@@ -53,10 +55,12 @@ impl FlowReport {
     /// Compares a replay with its capture.
     pub fn new(captured: &Flow, header: Option<&Header>, replayed: &Replayed, services: &Services) -> Self {
         let differences = compare(captured, header, replayed, services);
+        let missing = differences.first().and_then(|first| Missing::in_file(first, captured, header, services));
         Self {
             flow_id: captured.id,
             same: differences.is_empty(),
             likely_cause: differences.first().and_then(|first| likely_cause(first, captured, header, services)),
+            missing: Vec::from_iter(missing),
             differences,
             captured: rows(captured),
             replayed: rows(&replayed.flow),
@@ -116,7 +120,7 @@ fn likely_cause(first: &Difference, captured: &Flow, header: Option<&Header>, se
     let has_state = services.get(service)?.as_ref().is_some_and(|description| description.has_state);
     let mut gaps = header.iter().flat_map(|header| &header.gaps);
     let why = match header {
-        _ if !captured.sections(service).tables.is_empty() => {
+        _ if !captured.newer_tables(service).is_empty() => {
             return Some(format!(
                 "if {service} has not changed: its rows are as of the capture, not as the flow found them"
             ));
@@ -161,10 +165,16 @@ impl fmt::Display for FlowReport {
             None => writeln!(f, "flow {}: the same", self.flow_id)?,
             Some(first) => {
                 let [captured, replayed] = first.values();
-                writeln!(f, "flow {} differs in {first}", self.flow_id)?;
+                let verdict = if self.missing.is_empty() { " differs in" } else { ": cannot tell, from" };
+                writeln!(f, "flow {}{verdict} {first}", self.flow_id)?;
                 writeln!(f, "  captured: {captured}\n  replayed: {replayed}")?;
                 first.error.iter().try_for_each(|error| writeln!(f, "  it could not be redone: {}", plain(error)))?;
-                self.likely_cause.iter().try_for_each(|cause| writeln!(f, "  likely cause: {}", plain(cause)))?;
+                for Missing { what, remedy } in &self.missing {
+                    writeln!(f, "  the capture lacks {}\n    to record it, {}", plain(what), plain(remedy))?;
+                }
+                if let Some(cause) = self.likely_cause.as_ref().filter(|_| self.missing.is_empty()) {
+                    writeln!(f, "  likely cause: {}", plain(cause))?;
+                }
             }
         }
         let lines = self.side_by_side();

@@ -10,6 +10,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use crate::protocol::{Description, Reply, Request};
+use crate::silent::SilentRequest;
 use crate::{Delivery, Ending, Flow, StoredEvent, Turn};
 pub use plan::inputs;
 use plan::{Action, Step};
@@ -100,6 +101,8 @@ pub struct Replayed {
     pub(crate) published_in: HashMap<Uuid, usize>,
     /// Why a service could not redo an event, by its id.
     pub(crate) not_redone: HashMap<Uuid, String>,
+    /// The silent requests that have failed, each with its error.
+    pub(crate) refused: Vec<(SilentRequest, String)>,
 }
 
 /// Replays one flow.
@@ -116,14 +119,23 @@ pub async fn run<S: Sandbox>(
     let schedule = Schedule::new(captured, &services, options);
     let replayed = Replayed { flow: Flow { id: captured.id, ..Flow::default() }, ..Replayed::default() };
     let mut run = Run { sandbox, captured, schedule, replayed, follows_capture: options.mutations.is_none() };
+    let mut silent = SilentRequest::all(captured, &services);
     while run.replayed.steps.len() < STEPS_MAX {
+        if let Some(due) = silent.iter().position(|request| request.is_due(&run.replayed.flow)) {
+            run.send(silent.remove(due)).await?;
+            continue;
+        }
         if let Some(step) = run.schedule.next(&run.replayed.flow) {
             run.take(step).await?;
             continue;
         }
         let has_news = run.awaits_free_service(&services) && run.collect(true).await?;
         if !has_news && !run.schedule.give_up_one() {
-            return Ok(run.replayed);
+            if silent.is_empty() {
+                return Ok(run.replayed);
+            }
+            // The request comes from outside, also when the step that it followed does not happen.
+            run.send(silent.remove(0)).await?;
         }
     }
     Err(RunError::Restless)
@@ -135,7 +147,8 @@ pub async fn run<S: Sandbox>(
 /// When the sandbox fails, or a service refuses its state.
 pub async fn import<S: Sandbox>(sandbox: &mut S, captured: &Flow) -> Result<(), RunError<S::Error>> {
     for (service, state) in &captured.states {
-        if matches!(sandbox.services().get(service), Some(Some(it)) if plan::has_state(captured, service, it))
+        let has_start = !captured.sections(service).start.is_empty();
+        if matches!(sandbox.services().get(service), Some(Some(it)) if has_start || plan::has_state(captured, service, it))
             && let Reply::Failed(why) =
                 sandbox.ask(service, Request::Import(state.clone())).await.map_err(RunError::Sandbox)?
         {
@@ -156,6 +169,10 @@ struct Run<'a, S> {
 impl<S: Sandbox> Run<'_, S> {
     async fn take(&mut self, step: Step) -> Result<(), RunError<S::Error>> {
         let Some(event) = step.event_in(self.captured, &self.replayed.flow).cloned() else { return Ok(()) };
+        if let Some(parked) = self.still_parked(&step, &event) {
+            self.replayed.flow.deliveries.push(parked);
+            return Ok(());
+        }
         let (who, what) = (format!("{}/{}", step.service, step.name), event.metadata().event_type.to_string());
         let mut again = step.action == Action::Repeat;
         if step.action != Action::Inject
@@ -183,6 +200,42 @@ impl<S: Sandbox> Run<'_, S> {
             self.replayed.flow.turns.push(Turn { event, service, name, position: self.replayed.steps.len() });
         }
         self.collect(false).await.map(drop)
+    }
+
+    /// Sends a request again that published nothing.
+    async fn send(&mut self, request: SilentRequest) -> Result<(), RunError<S::Error>> {
+        let SilentRequest { service, id: event, operation: name, route, .. } = request.clone();
+        let Some(stand_in) = request.stand_in(self.captured) else {
+            return Err(RunError::State(
+                service,
+                format!("the operation or the context of request {event} is invalid"),
+            ));
+        };
+        self.replayed.steps.push(format!("{service}/{name} gets {route}"));
+        let reply = self.sandbox.ask(&service, Request::Redo(Box::new(stand_in))).await.map_err(RunError::Sandbox)?;
+        if let Reply::Failed(why) = reply {
+            self.replayed.refused.push((request, why));
+        }
+        self.replayed.flow.turns.push(Turn { event, service, name, position: self.replayed.steps.len() });
+        self.collect(false).await.map(drop)
+    }
+
+    /// The captured delivery, if it was parked behind a failure of its key that this replay has not removed. A sandbox would
+    /// run it, because it parks no retry and keeps no order between subscribers.
+    fn still_parked(&self, step: &Step, event: &StoredEvent) -> Option<Delivery> {
+        let is_behind = |it: &Delivery| it.ending == Ending::Parked && it.reason.as_deref() == Some("behind");
+        let captured = self.captured.delivery(&step.service, &step.name, step.event)?;
+        if !self.follows_capture || step.action != Action::Deliver || !is_behind(captured) {
+            return None;
+        }
+        let has_blocker = |flow: &Flow| {
+            let of_key = flow.events.iter().filter(|other| other.metadata().key == event.metadata().key);
+            let earlier: Vec<Uuid> = of_key.map(StoredEvent::occurrence).take_while(|id| *id != step.event).collect();
+            let mut failures = flow.deliveries.iter().filter(|it| it.ending.is_failure() && !is_behind(it));
+            failures.any(|failure| failure.service == step.service && earlier.contains(&failure.event))
+        };
+        // A blocker that the capture does not have belongs to another flow.
+        (has_blocker(&self.replayed.flow) || !has_blocker(self.captured)).then(|| captured.clone())
     }
 
     fn request(&self, step: &Step, event: &StoredEvent, again: bool) -> Request {

@@ -78,8 +78,8 @@ pub trait Operation: Send + Sync + 'static {
     /// recovery needs no [`Replay::redo`](crate::Replay::redo).
     const ONLY_PUBLISHES: bool = false;
 
-    /// Whether the path and the body of a request that publishes an event are stored, for as long as that event, so that a replay
-    /// can run it again. Turn it off when they hold a secret, such as a password or a card number.
+    /// Whether the path and the body of a request that publishes an event or continues a flow are stored, for as long as events,
+    /// so that a replay can run it again. Turn it off when they hold a secret, such as a password or a card number.
     const RECORDED: bool = true;
 
     /// The body's fields and the path's parameters that get pseudonyms in a capture, besides the personal fields of events.

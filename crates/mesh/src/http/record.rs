@@ -1,4 +1,4 @@
-//! The record of a request that published an event, from which a replay runs it again.
+//! The record of a request that published an event or continued a flow, from which a replay runs it again.
 
 use std::collections::BTreeMap;
 

@@ -1,22 +1,25 @@
 //! `replay`: runs captured flows again in a private sandbox, against the code in the working tree.
 
 mod against;
+mod reads;
 mod report;
 mod summary;
+mod usage;
+mod watched;
 mod written;
 
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use cli_base::clock;
-use cli_base::outcome::{Failure, Outcome};
+use cli_base::outcome::{CannotTell, Failure, Outcome};
 use cli_base::output::{Format, Progress};
 use cli_base::signals::Signals;
 use client::selection::Selection;
 use client::with::With;
 use project::catalogue::Catalogue;
 use project::{Program, Project, programs};
-use replay::{Flow, FlowReport, Header, Mutations, Options, Replayed, Sandbox};
+use replay::{Flow, FlowReport, Header, Mutations, Options, Replayed, Sandbox, Services};
 use sandbox::contracts::{Contracts, Findings};
 use sandbox::errors::{did_not_start, failed};
 use sandbox::judge::Judge;
@@ -29,6 +32,7 @@ use against::Comparison;
 pub(crate) use report::Report;
 use report::{FailedRun, FileReport, Run};
 use summary::Markdown;
+use watched::Watched;
 use written::written;
 
 /// The end of `replay --help`: its notes, and the exit codes.
@@ -39,7 +43,9 @@ Exit codes:
   0  the same
   1  it differs
   2  the file or the command line cannot be used
-  3  the sandbox did not start, or did not become idle"
+  3  the sandbox did not start, or did not become idle
+  4  it cannot tell: each flow that differs lacks something in the capture. A plain event log, and
+     a capture of release 0.3.0 or before, end with 1 then"
 );
 
 /// The arguments of `replay`.
@@ -99,7 +105,8 @@ impl Replay {
     /// Replays the files and prints the report.
     ///
     /// # Errors
-    /// A usage error for an invalid file; unreachable for a sandbox that does not start or become idle.
+    /// A usage error for an invalid file; unreachable for a sandbox that does not start or become idle; [`CannotTell`] if only
+    /// flows with an incomplete capture differ.
     pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         if self.markdown && format == Format::Json {
             return Err(Failure::usage("give either --markdown or --json"));
@@ -125,6 +132,9 @@ impl Replay {
         if self.markdown { format.print(&Markdown(&report.summary)) } else { format.print(&report) }?;
         if state.is_some() {
             signals.end().await;
+        }
+        if report.cannot_tell() {
+            return Err(CannotTell("whether the code behaves differently".to_owned()).into());
         }
         Ok(Outcome::from_answer(report.passed))
     }
@@ -245,14 +255,18 @@ impl Replay {
             drop(last.take());
             let mesh = last.insert(servers.open().await.map_err(did_not_start)?);
             let options = self.options(&judge.catalogue, first_seed.wrapping_add(number));
+            let may_lack_rows = self.mutate.is_empty() && !source.header.as_ref().is_some_and(Header::is_from_replay);
+            let services = if may_lack_rows { servers.services_without_load() } else { Vec::new() };
+            let mut mesh = Watched::new(mesh, servers, services).await.map_err(|error| did_not_start(error.into()))?;
             let mut run = report.begin_run(options.mutations.map(|mutations| mutations.seed));
             let mut update =
                 source.header.clone().filter(|_| self.update).map(|it| Update::new(source, it)).transpose()?;
             for part in source.parts()? {
                 for flow in &part?.flows {
+                    mesh.begin_flow();
                     let replayed =
-                        replay::run(mesh, flow, &options).await.map_err(|error| failed(&source.path, error))?;
-                    assess(&mut run, source, (flow, &replayed), judge, mesh);
+                        replay::run(&mut mesh, flow, &options).await.map_err(|error| failed(&source.path, error))?;
+                    assess(&mut run, source, (flow, &replayed), judge, &mut mesh).await?;
                     if let Some(update) = &mut update {
                         update.add(&replayed.into_expectation(flow, mesh.services()))?;
                     }
@@ -262,7 +276,7 @@ impl Replay {
             }
             report.add_run(run);
             if let Some(update) = update.filter(|_| !report.passed) {
-                update.finish(mesh)?;
+                update.finish(mesh.services())?;
                 (report.updated, report.passed) = (true, true);
             }
         }
@@ -285,7 +299,13 @@ async fn share_binaries(one: &Project, other: &Project) -> anyhow::Result<bool> 
 }
 
 /// Adds a flow to its run. A mutated run is judged by the flow's declaration, and any other by its capture.
-fn assess(run: &mut Run, source: &Source, (captured, replayed): (&Flow, &Replayed), judge: &Judge, mesh: &SteppedMesh) {
+async fn assess(
+    run: &mut Run,
+    source: &Source,
+    (captured, replayed): (&Flow, &Replayed),
+    judge: &Judge,
+    mesh: &mut Watched<'_>,
+) -> sqlx::Result<()> {
     if let Some(seed) = run.seed {
         let problems = judge.problems(captured, &replayed.flow, mesh.services());
         if !problems.is_empty() {
@@ -295,8 +315,12 @@ fn assess(run: &mut Run, source: &Source, (captured, replayed): (&Flow, &Replaye
         let mut report = FlowReport::new(captured, source.header.as_ref(), replayed, mesh.services());
         report.captured_state = judge.state(captured);
         report.replayed_state = judge.state(&replayed.flow);
+        if let Some(first) = report.differences.first().filter(|_| report.missing.is_empty()) {
+            report.missing = mesh.missing_rows(captured, first).await?;
+        }
         run.add(&source.path, report);
     }
+    Ok(())
 }
 
 /// The new content of a file, for `--update`. It replaces the file only when it is finished.
@@ -320,9 +344,10 @@ impl<'a> Update<'a> {
         self.output.add(expected)
     }
 
-    fn finish(mut self, mesh: &SteppedMesh) -> anyhow::Result<()> {
-        let stepped = mesh.services().iter().filter_map(|(name, it)| Some((name.clone(), it.as_ref()?.build.clone())));
+    fn finish(mut self, services: &Services) -> anyhow::Result<()> {
+        let stepped = services.iter().filter_map(|(name, it)| Some((name.clone(), it.as_ref()?.build.clone())));
         self.header.builds.extend(stepped);
+        self.header.add_writer(Header::BY_REPLAY);
         self.output.finish(&self.header).map(drop)
     }
 }

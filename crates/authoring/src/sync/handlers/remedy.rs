@@ -1,7 +1,5 @@
 //! Explains an unsafe edit of a handler, with the remedy in the service's language.
 
-use std::path::Path;
-
 use project::language::Language;
 use project::{Program, Service};
 
@@ -83,7 +81,7 @@ fn naming(service: &Service, role: Role, name: &str) -> String {
             Role::Operation => format!("`#[operation({name:?})]` or `NAME = {name:?}`"),
         };
     }
-    match (language(service), role) {
+    match (Language::of_service(service), role) {
         (Some(Language::Python), Role::Subscriber) => format!("`@mesh.subscriber({name:?})` or `@mesh.call({name:?})`"),
         (Some(Language::Python), Role::Step) => format!("`@step({name:?})`"),
         (Some(Language::Python), Role::Saga) => format!("`class ...(Saga, name={name:?})`"),
@@ -97,16 +95,6 @@ fn naming(service: &Service, role: Role, name: &str) -> String {
         (None, Role::Subscriber) if service.describe.is_none() => format!("`[subscribers.{name}]`"),
         (None, _) => format!("declare it as `{name}`"),
     }
-}
-
-/// `mesh.toml` names no language, so the files and the command of a service on a library have to show it.
-fn language(service: &Service) -> Option<Language> {
-    let words = service.describe.as_ref()?.iter().map(Path::new);
-    service.types.as_deref().into_iter().chain(words).find_map(|path| match path.file_stem()?.to_str()? {
-        "python" | "python3" | "uv" | "poetry" => Some(Language::Python),
-        "node" | "npm" | "npx" | "pnpm" | "yarn" => Some(Language::TypeScript),
-        _ => Language::of_file(path),
-    })
 }
 
 /// The note on a new subscriber of an event that an old one consumes too.

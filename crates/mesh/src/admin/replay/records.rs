@@ -8,6 +8,7 @@ use replay::{Delivery, Ending, StoredEvent};
 use sqlx::PgPool;
 use uuid::Uuid;
 
+use crate::delivery::QUEUED;
 use crate::store::Records;
 
 /// Errors are truncated to this length, because one reply holds the errors of many flows.
@@ -33,7 +34,8 @@ pub(super) async fn deliveries(
         None => HashMap::new(),
     };
     let delivery = |(event, subscriber): (Uuid, &str)| {
-        let known = known.get(&(event, subscriber));
+        // Whether a backlog waits in the stream or is parked depends on the load, so both count as pending.
+        let known = known.get(&(event, subscriber)).filter(|known| known.error.as_deref() != Some(QUEUED));
         let ending = known.map_or(Ending::Pending, |known| ending(known));
         let reason = known.and_then(|known| known.reason.clone()).filter(|_| ending != Ending::Retrying);
         let error = known.and_then(|known| known.error.as_deref()).map(shortened);

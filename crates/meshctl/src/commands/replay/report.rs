@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use cli_base::output::{Escaped, Format};
-use replay::{Capture, FlowReport};
+use replay::{Capture, FlowReport, Header};
 use sandbox::contracts::Findings;
 use sandbox::servers::RunningSandbox;
 use sandbox::source::Source;
@@ -57,6 +57,9 @@ pub(super) struct FileReport {
     /// Whether `flows` has all, or only those that the text can show.
     #[serde(skip)]
     keeps_all: bool,
+    /// Whether it is a log, or from a release whose scripts know only the exit codes 0 and 1 for a finished replay.
+    #[serde(skip)]
+    is_older: bool,
 }
 
 /// One run of a file.
@@ -73,10 +76,15 @@ pub(super) struct Run {
 impl Run {
     pub(super) fn add(&mut self, file: &Path, flow: FlowReport) {
         self.summary.add(file, &flow);
-        if self.keeps_all || self.flows.iter().filter(|kept| kept.same == flow.same).count() < SHOWN_MAX {
+        if self.keeps_all || self.flows.iter().filter(|kept| rank(kept) == rank(&flow)).count() < SHOWN_MAX {
             self.flows.push(flow);
         }
     }
+}
+
+/// Sorts the flows that differ first, then those that are undecided, then those that are the same.
+fn rank(flow: &FlowReport) -> (bool, bool) {
+    (flow.same, !flow.missing.is_empty())
 }
 
 /// A flow that failed in a mutated run.
@@ -98,6 +106,12 @@ impl Report {
         Self { passed: self.passed && rows.iter().all(|it| it.differences.is_empty()), rows, ..self }
     }
 
+    /// Whether the replay has failed only because of what its captures lack.
+    pub(super) fn cannot_tell(&self) -> bool {
+        let is_excused = |file: &FileReport| file.passed || (file.summary.is_undecided() && !file.is_older);
+        !self.passed && self.files.iter().all(is_excused) && self.rows.iter().all(|rows| rows.differences.is_empty())
+    }
+
     /// Replaces the file's name in the report, for a file whose real path is useless to the reader.
     pub(crate) fn with_display_name(mut self, name: &str) -> Self {
         self.files.iter_mut().for_each(|file| file.file = name.into());
@@ -113,7 +127,15 @@ impl Report {
 impl FileReport {
     pub(super) fn new(source: &Source, format: Format) -> Self {
         let gaps = source.header.iter().flat_map(|header| &header.gaps).map(ToString::to_string).collect();
-        Self { file: source.path.clone(), passed: true, gaps, keeps_all: format == Format::Json, ..Self::default() }
+        let is_older = source.header.as_ref().is_none_or(|header| !header.builds.contains_key(Header::BY_CAPTURE));
+        Self {
+            file: source.path.clone(),
+            passed: true,
+            gaps,
+            is_older,
+            keeps_all: format == Format::Json,
+            ..Self::default()
+        }
     }
 
     pub(super) fn add_part(&mut self, part: &Capture) {
@@ -132,7 +154,7 @@ impl FileReport {
 
     pub(super) fn add_run(&mut self, run: Run) {
         let passed = run.summary.differing == 0 && run.failed.is_empty();
-        if self.runs == 0 || (self.passed && !passed) {
+        if self.runs == 0 || (!passed && (self.passed || self.summary.is_undecided())) {
             (self.flows, self.summary) = (run.flows, run.summary);
         }
         self.seeds.extend(run.seed);
@@ -144,13 +166,17 @@ impl FileReport {
 
     fn verdict(&self) -> String {
         let Self { flow_count: flows, event_count: events, runs, runs_passed, .. } = self;
-        let differing = self.summary.differing;
+        let Summary { differing, undecided, .. } = self.summary;
         match (self.seeds.first(), runs) {
             (_, 0) if self.passed => format!("whole, and the contracts read it; flows: {flows}, events: {events}"),
             (_, 0) => format!("whole, and the contracts refuse {} of {events} events", self.unreadable.len()),
             (Some(seed), _) => format!("{runs_passed} of {runs} mutated runs ended well, from seed {seed} on"),
             (None, 1) if self.updated => format!("updated; flows that changed: {differing} of {flows}"),
             (None, 1) if self.passed => format!("the same; flows: {flows}, events: {events}"),
+            (None, 1) if self.summary.is_undecided() => format!("cannot tell for {undecided} of {flows} flows"),
+            (None, 1) if undecided > 0 => {
+                format!("flows that differ: {} of {flows}; cannot tell for {undecided}", differing - undecided)
+            }
             (None, 1) => format!("flows that differ: {differing} of {flows}"),
             (None, _) => format!("the same in {runs_passed} of {runs} runs"),
         }
@@ -181,8 +207,9 @@ impl fmt::Display for Report {
 impl FileReport {
     fn details(&self, f: &mut fmt::Formatter<'_>, is_alone: bool) -> fmt::Result {
         let shows_same = is_alone && self.flow_count <= SHOWN_MAX;
-        let (same, differing): (Vec<_>, Vec<_>) = self.flows.iter().partition(|flow| flow.same);
-        for flow in differing.into_iter().chain(same.into_iter().filter(|_| shows_same)).take(SHOWN_MAX) {
+        let mut shown = Vec::from_iter(self.flows.iter().filter(|flow| shows_same || !flow.same));
+        shown.sort_by_key(|flow| rank(flow));
+        for flow in shown.into_iter().take(SHOWN_MAX) {
             writeln!(f, "{flow}")?;
         }
         for (index, FailedRun { seed, flow_id, problems, steps }) in self.failed_runs.iter().take(SHOWN_MAX).enumerate()

@@ -20,6 +20,8 @@ const VALUE_CHARS_MAX: usize = 200;
 pub(super) struct Summary {
     pub(super) flows: u64,
     pub(super) differing: u64,
+    /// Those of `differing` whose capture lacks something that may be the cause.
+    pub(super) undecided: u64,
     /// The most frequent first.
     kinds: Vec<Kind>,
 }
@@ -50,6 +52,7 @@ impl Summary {
         self.flows += 1;
         if let Some(first) = flow.differences.first() {
             self.differing += 1;
+            self.undecided += u64::from(!flow.missing.is_empty());
             let example = Example { file: file.to_owned(), flow_id: flow.flow_id, difference: first.clone() };
             let first_in = format!("{}/{}", first.service, first.subscriber);
             self.add_kind(Kind { count: 1, change: change(flow, first), first_in, example });
@@ -59,8 +62,14 @@ impl Summary {
     pub(super) fn merge(mut self, other: &Self) -> Self {
         self.flows += other.flows;
         self.differing += other.differing;
+        self.undecided += other.undecided;
         other.kinds.iter().for_each(|kind| self.add_kind(kind.clone()));
         self
+    }
+
+    /// Whether some flows differ, and none of them for certain.
+    pub(super) fn is_undecided(&self) -> bool {
+        self.undecided > 0 && self.undecided == self.differing
     }
 
     fn add_kind(&mut self, kind: Kind) {
@@ -79,12 +88,23 @@ impl Summary {
         } else {
             format!(", {} of them in ways not listed", HumanCount(unlisted))
         };
-        format!("{} of {} flows differ{note}", HumanCount(self.differing), HumanCount(self.flows))
+        let undecided = match self.undecided {
+            0 => String::new(),
+            count => format!("; cannot tell for {}", HumanCount(count)),
+        };
+        format!(
+            "{} of {} flows differ{undecided}{note}",
+            HumanCount(self.differing - self.undecided),
+            HumanCount(self.flows)
+        )
     }
 }
 
-/// Names another end if there is one, and otherwise the first difference.
+/// Names what the capture lacks, or else another end, or else the first difference.
 fn change(flow: &FlowReport, first: &Difference) -> String {
+    if let Some(missing) = flow.missing.first() {
+        return format!("cannot be judged without {}", missing.what);
+    }
     let event = versioned(&first.event);
     if let Some(state) = flow.replayed_state.as_ref().filter(|_| flow.replayed_state != flow.captured_state) {
         return state
@@ -95,6 +115,7 @@ fn change(flow: &FlowReport, first: &Difference) -> String {
         ("type", None, _) => format!("now also publish {event}"),
         ("type", _, None) => format!("no longer publish {event}"),
         ("type", _, Some(other)) => format!("now publish {} in place of {event}", versioned(other)),
+        ("request", ..) => format!("now fail at {}", first.event),
         // The error after the colon quotes values of its own flow.
         ("delivery", _, ending) => {
             format!("now have {event} as {}", ending.and_then(|it| it.split(':').next()).unwrap_or("not delivered"))

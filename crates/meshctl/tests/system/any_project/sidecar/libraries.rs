@@ -6,6 +6,7 @@
 mod acts;
 mod failovers;
 mod generated;
+mod incidents;
 mod languages;
 mod outages;
 mod packages;

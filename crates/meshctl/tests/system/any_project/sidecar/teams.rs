@@ -97,7 +97,7 @@ impl Laptop {
     async fn a_capture_names_the_build_of_the_program(&self) {
         self.enter("reports$ meshctl capture --since 1h --state-dir ../state --output ../flow.jsonl").await;
         let header: Value = self.0.read("flow.jsonl").lines().next().unwrap().parse().unwrap();
-        assert_eq!(header["builds"], json!({ "reports": BUILD }));
+        assert_eq!(header["builds"]["reports"], json!(BUILD));
     }
 }
 

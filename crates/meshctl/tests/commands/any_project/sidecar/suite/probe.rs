@@ -62,7 +62,7 @@ impl Probe {
     }
 
     /// Writes the project from the probe's own description, and migrates its database.
-    async fn prepare(
+    pub(crate) async fn prepare(
         (mut project, folder): (Project, PathBuf),
         Adapter(language, adapter): Adapter,
         command: &[&str],

@@ -1,0 +1,62 @@
+//! Finds the missing inputs that may have caused a difference. The replay then cannot tell whether the code has changed.
+
+use serde::Serialize;
+
+use crate::protocol::NO_CALL_RESULT;
+use crate::{Difference, Flow, GapCause, Header, Services};
+
+/// An input of the first step that differs, which the capture does not have.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Missing {
+    /// The input.
+    pub what: String,
+    /// How to have it in the next capture.
+    pub remedy: String,
+}
+
+impl Missing {
+    /// Both texts are phrases that follow a label in the report.
+    pub fn new(what: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { what: what.into(), remedy: remedy.into() }
+    }
+
+    /// Finds what the file itself shows to be missing. Only a sandbox can see which tables a step has read.
+    pub(crate) fn in_file(
+        first: &Difference,
+        captured: &Flow,
+        header: Option<&Header>,
+        services: &Services,
+    ) -> Option<Self> {
+        let Difference { service, subscriber, event, .. } = first;
+        if header.is_some_and(Header::is_from_replay) {
+            return None;
+        }
+        let has_gap = |cause: GapCause| {
+            let gaps = header.iter().flat_map(|header| &header.gaps).filter(|gap| gap.cause == cause);
+            let mut of_service = gaps.filter(|gap| gap.service.as_ref().is_none_or(|it| it == service));
+            // A gap lists only its first flows.
+            of_service.any(|gap| gap.flows.contains(&captured.id) || gap.count > gap.flows.len())
+        };
+        let again = format!("`meshctl capture {}`", captured.id);
+        if has_gap(GapCause::NoAnswer) {
+            let what = format!("the state and the deliveries of {service}, which did not answer");
+            return Some(Self::new(what, format!("run {again} while {service} is up")));
+        }
+        if has_gap(GapCause::NoState) {
+            let what = format!("the state of {service}, whose export failed");
+            return Some(Self::new(what, format!("run {again}, and correct the error that it prints")));
+        }
+        if first.field == "delivery" && first.replayed.as_str().is_some_and(|ending| ending.contains(NO_CALL_RESULT)) {
+            let what = format!("how the call of {service}/{subscriber} ended for {event}");
+            return Some(Self::new(what, format!("run {again} once {service} has made that call")));
+        }
+        let sections = captured.sections(service);
+        let has_state = services.get(service)?.as_ref().is_none_or(|description| description.has_state);
+        let begins_late = has_gap(GapCause::Expired) || captured.orphans().next().is_some();
+        (begins_late && has_state && sections.sagas.is_empty() && sections.tables.is_empty()).then(|| {
+            let what = format!("earlier events of this flow, and the state in which they left {service}");
+            Self::new(what, "capture sooner, or raise `max_age` of the stream")
+        })
+    }
+}
