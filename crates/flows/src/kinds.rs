@@ -5,11 +5,11 @@ mod setbacks;
 
 use std::collections::BTreeSet;
 
+use contracts::Roles;
 use contracts::catalogue::ServiceEntry;
 use contracts::flow::{Flow, Step};
-use contracts::{OutcomeKind, Roles};
 
-use crate::graph::{Graph, marked, undos};
+use crate::graph::Graph;
 use prospects::Prospects;
 pub(crate) use setbacks::openers;
 use setbacks::{compensations, events_of, setbacks};
@@ -48,9 +48,7 @@ impl Kinds {
     /// The kinds of a mesh with this catalogue. An entry event that begins none of `flows` gets a kind without steps,
     /// which any `end` of the catalogue ends.
     pub fn new(services: &[ServiceEntry], flows: &[Flow], personal_fields: BTreeSet<String>) -> Self {
-        let graph = Graph::new(services);
-        let kinds =
-            Self { declared: flows.to_vec(), services: services.to_vec(), graph, personal_fields, ..Self::default() };
+        let kinds = Self { declared: flows.to_vec(), services: services.to_vec(), personal_fields, ..Self::default() };
         kinds.with_roles(&Roles::default())
     }
 
@@ -58,9 +56,16 @@ impl Kinds {
     #[must_use]
     pub fn with_roles(mut self, roles: &Roles) -> Self {
         self.roles = roles.clone();
+        self.graph = Graph::new(&self.services, &self.declared, roles);
         let flows = self.declared.iter().cloned().chain(self.undeclared());
         self.kinds = flows.map(|flow| self.kind_of(flow)).collect();
         self
+    }
+
+    /// The account of the events from which the kinds are derived.
+    #[doc(hidden)]
+    pub fn graph(&self) -> &Graph {
+        &self.graph
     }
 
     /// The flow of each kind, the declared ones first.
@@ -90,7 +95,7 @@ impl Kinds {
 
     /// A flow for each entry event that has none. `trips.trip_requested` begins a `trip`, if that name is free.
     fn undeclared(&self) -> Vec<Flow> {
-        let mut entries = marked(&self.services, OutcomeKind::Entry);
+        let mut entries = self.graph.entries.clone();
         entries.retain(|entry| self.declared.iter().all(|flow| flow.entry != *entry));
         let flow = |entry: &String| {
             let short = subject_of(entry);
@@ -106,18 +111,18 @@ impl Kinds {
         let services = &self.services;
         let mut shared_ends = BTreeSet::new();
         if flow.terminal.is_empty() {
-            flow.terminal.extend(marked(services, OutcomeKind::End));
-            let mut others = marked(services, OutcomeKind::Entry);
+            flow.terminal.extend(self.graph.marked_ends.iter().cloned());
+            let mut others = self.graph.entries.clone();
             others.remove(&flow.entry);
             let is_shared = |end: &&String| others.iter().any(|entry| self.graph.leads_to(entry, end));
             shared_ends.extend(flow.terminal.iter().filter(is_shared).cloned());
         }
-        let setbacks = setbacks(&flow, services);
+        let setbacks = setbacks(&flow, services, &self.graph);
         Kind {
-            compensations: compensations(&flow, services, &setbacks),
-            prospects: Prospects::new(&flow, &setbacks, services, &self.roles, &self.graph),
-            failures: marked(services, OutcomeKind::Failure),
-            undos: undos(services),
+            compensations: compensations(&flow, &self.graph, &setbacks),
+            prospects: Prospects::new(&flow, &setbacks, services, &self.graph),
+            failures: self.graph.failures.clone(),
+            undos: self.graph.undos.clone(),
             rests: self.roles.rests.clone(),
             after_end: self.roles.after_end.clone(),
             shared_ends,
@@ -145,7 +150,7 @@ impl Kind {
     }
 }
 
-/// The name of an event without its domain and its last word.
+/// The name of an event without its domain and its last word. It only labels a kind, and decides nothing.
 fn subject_of(event: &str) -> &str {
     let name = event.split_once('.').map_or(event, |(_domain, name)| name);
     name.rsplit_once('_').map_or(name, |(subject, _verb)| subject)

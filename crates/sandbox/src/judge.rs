@@ -15,7 +15,7 @@ use replay::{Flow, Services};
 use uuid::Uuid;
 
 use crate::teams::{Teams, events_of};
-pub use needs::{Kind, is_setback};
+pub use needs::Kind;
 
 /// How the [`state`](Judge::state) of a finished flow begins.
 pub const FINISHED_WITH: &str = "finished with ";
@@ -27,8 +27,6 @@ pub struct Judge {
     pub catalogue: Catalogue,
     /// The kinds of flows.
     pub kinds: Kinds,
-    /// The marks that the catalogue has no place for.
-    pub roles: Roles,
     /// The other teams' services that the run lacks.
     pub teams: Teams,
     /// The kinds that have an end.
@@ -81,8 +79,8 @@ impl Judge {
         let can_be_judged =
             |flow: &&Declaration| !flow.terminal.is_empty() || !flow.steps.is_empty() || !roles.rests.is_empty();
         let with_ends = kinds.flows().filter(can_be_judged);
-        let ending_kinds = with_ends.map(|flow| Kind::new(flow, &catalogue, roles)).collect();
-        Self { catalogue, kinds, roles: roles.clone(), teams: Teams::default(), ending_kinds }
+        let ending_kinds = with_ends.map(|flow| Kind::new(flow, &catalogue, kinds.graph())).collect();
+        Self { catalogue, kinds, teams: Teams::default(), ending_kinds }
     }
 
     /// The flows that have a kind with an end, in the order in which they begin.
@@ -199,7 +197,7 @@ impl<'a> Trial<'a> {
     fn must_end(&self, flow: &Judged<'_>) -> bool {
         flow.is_main && flow.kind.is_declared
             || self.as_captured(flow).is_some_and(|captured| !captured.timeline.ended_with.is_empty())
-            || flow.kind.runs_unaided(self.catalogue, self.running)
+            || flow.kind.runs_unaided(self.catalogue, self.running, &[])
     }
 
     /// Whether a flow has no end, neither among its own events nor among those that its declaration expects of others.

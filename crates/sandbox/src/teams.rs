@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use contracts::Roles;
 use contracts::catalogue::{Reaction, ServiceEntry};
-use contracts::{OutcomeKind, Roles};
 use envelope::Metadata;
+use flows::graph::Graph;
 use project::Project;
 use project::catalogue::Catalogue;
 use project::contracts::files::ContractFiles;
@@ -24,8 +25,8 @@ pub struct Teams {
     absent: Vec<ServiceEntry>,
     /// The absent services' events that are marked as effects.
     effects: Names,
-    /// The events that are marked as ends, in any service.
-    ends: Names,
+    /// The events of all services.
+    graph: Graph,
 }
 
 impl Teams {
@@ -50,9 +51,9 @@ impl Teams {
                 }
             }
         }
-        effects.extend(marked(&absent, OutcomeKind::Effect));
-        let ends = &marked(&absent, OutcomeKind::End) | &marked(&teams.present, OutcomeKind::End);
-        Ok(Self { absent, effects, ends, ..teams })
+        let graph = Graph::of_services(&[&teams.present[..], &absent[..]].concat());
+        effects.extend(graph.effects.keys().filter(|effect| teams.is_absent(effect)).cloned());
+        Ok(Self { absent, effects, graph, ..teams })
     }
 
     /// Whether this service, or the publisher of this event, belongs to no project of the run.
@@ -78,7 +79,7 @@ impl Teams {
         let answers = self.answers(events);
         let has_own_end = events.union(&answers).any(|event| self.is_own_end(event));
         self.absent_publishers(
-            answers.iter().filter(|it| self.is_consumed(it) || !has_own_end && self.ends.contains(*it)),
+            answers.iter().filter(|it| self.is_consumed(it) || !has_own_end && self.graph.ends.contains(*it)),
         )
     }
 
@@ -109,7 +110,7 @@ impl Teams {
     }
 
     fn is_own_end(&self, event: &str) -> bool {
-        self.ends.contains(event) && !self.is_absent(event)
+        self.graph.ends.contains(event) && !self.is_absent(event)
     }
 
     fn is_consumed(&self, event: &str) -> bool {
@@ -127,14 +128,8 @@ impl Teams {
 
     /// All that the subscribers of any team may publish because of these events.
     fn consequences(&self, events: &Names) -> Names {
-        let mut found = Names::new();
-        let mut causes = Vec::from_iter(events);
-        while let Some(cause) = causes.pop() {
-            for reaction in reactions(&self.present).chain(reactions(&self.absent)).filter(|it| it.on == *cause) {
-                causes.extend(reaction.emits.iter().filter(|event| found.insert((*event).clone())));
-            }
-        }
-        found
+        let answers = events.iter().flat_map(|event| self.graph.answers(event));
+        self.graph.following(answers).into_iter().map(str::to_owned).collect()
     }
 }
 
@@ -157,9 +152,4 @@ pub fn needs(services: &Names) -> String {
 
 fn reactions(services: &[ServiceEntry]) -> impl Iterator<Item = &Reaction> {
     services.iter().flat_map(|entry| &entry.reactions)
-}
-
-fn marked(services: &[ServiceEntry], role: OutcomeKind) -> Names {
-    let events = services.iter().flat_map(|entry| &entry.facts);
-    events.filter(|event| event.outcome.contains(&role)).map(|event| event.event_type.qualified_name()).collect()
 }

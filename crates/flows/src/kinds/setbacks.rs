@@ -3,21 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use contracts::Roles;
 use contracts::catalogue::ServiceEntry;
 use contracts::flow::{Flow, Step};
-use contracts::{OutcomeKind, Roles};
 
-use crate::graph::{marked, undos};
+use crate::graph::Graph;
 
 /// How long an undo may take that no step declares. It is the default of a step.
 const UNDO_WITHIN: Duration = Duration::from_secs(30);
 
 /// For each effect, the steps that its `undone_by` implies: one for each setback that may call for the undo, ends
 /// first.
-pub(super) fn compensations(flow: &Flow, services: &[ServiceEntry], setbacks: &BTreeSet<String>) -> Vec<Vec<Step>> {
-    let declared = services.iter().flat_map(|entry| &entry.facts);
+pub(super) fn compensations(flow: &Flow, graph: &Graph, setbacks: &BTreeSet<String>) -> Vec<Vec<Step>> {
     let undos: BTreeMap<String, &String> =
-        declared.filter_map(|it| Some((it.event_type.qualified_name(), it.undone_by.as_ref()?))).collect();
+        graph.effects.iter().filter_map(|(effect, undo)| Some((effect.clone(), undo.as_ref()?))).collect();
     let is_cause = |event: &&String| flow.terminal.contains(event) || undos.values().all(|undo| undo != event);
     let mut causes: Vec<&String> = setbacks.iter().filter(is_cause).collect();
     causes.sort_by_key(|event| !flow.terminal.contains(event));
@@ -50,17 +49,16 @@ pub(crate) fn openers(step: &Step) -> impl Iterator<Item = &String> {
 
 /// The events that mean that a flow will not succeed: the catalogue's failures and compensations, and those that the
 /// steps imply.
-pub(super) fn setbacks(flow: &Flow, services: &[ServiceEntry]) -> BTreeSet<String> {
+pub(super) fn setbacks(flow: &Flow, services: &[ServiceEntry], graph: &Graph) -> BTreeSet<String> {
     let declared = || services.iter().flat_map(|entry| &entry.facts);
-    let undos = undos(services);
-    let effects = marked(services, OutcomeKind::Effect);
-    let mut setbacks = &marked(services, OutcomeKind::Failure) | &undos;
+    let Graph { undos, effects, .. } = graph;
+    let mut setbacks = graph.setbacks.clone();
     let is_undeclared = |name: &str| declared().all(|event| event.event_type.qualified_name() != name);
     setbacks.extend(events_of(flow).filter(|event| is_undeclared(event) && looks_like_setback(flow, event)).cloned());
     // Add the events that trigger a compensation, other than the effect that is compensated.
     let compensations = flow.steps.iter().filter(|step| step.expect.iter().all(|event| undos.contains(event)));
     let unexplained = compensations.filter(|step| !openers(step).any(|event| setbacks.contains(event)));
-    let trigger = |step| openers(step).filter(|event| !effects.contains(*event) && **event != flow.entry).last();
+    let trigger = |step| openers(step).filter(|event| !effects.contains_key(*event) && **event != flow.entry).last();
     let triggers: Vec<String> = unexplained.filter_map(trigger).cloned().collect();
     setbacks.extend(triggers);
     // If a flow has only one terminal event, that event also marks success.
