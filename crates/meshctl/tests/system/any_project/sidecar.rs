@@ -15,6 +15,7 @@ mod scripted;
 #[path = "../../commands/any_project/sidecar/suite/mod.rs"]
 mod suite;
 mod teams;
+mod timing;
 
 use project::{MESHCTL, PATIENCE, Project, SECRET, execute, until};
 
