@@ -49,8 +49,9 @@ impl Drop for Mesh {
 impl Mesh {
     async fn start() -> Self {
         let project = Project::with_bug("superstitious");
-        let record: DevRecord =
-            serde_json::from_value(project.json(0, &["dev", "--detach", "--state-dir", "state"])).unwrap();
+        // Without the observer, a capture has to search the stream, and cannot fill its gaps.
+        let dev = ["dev", "--detach", "--without", "observer", "--state-dir", "state"];
+        let record: DevRecord = serde_json::from_value(project.json(0, &dev)).unwrap();
         let shop = Shop::of(Target::of_run(record.clone(), "the test")).unwrap();
         let mut databases = BTreeMap::new();
         for (service, replicas) in &record.services {
