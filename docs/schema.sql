@@ -17,6 +17,15 @@ create table mesh.call (
     -- The error with which the last call dead-lettered its event, for replays
     rejection text,
     called_at timestamp with time zone not null default now(),
+    -- The error of the last call that failed. It stays when a later one succeeds
+    last_error text,
+    -- The number of the last attempt of the delivery in which the call failed
+    failed_attempts integer not null default 0,
+    first_called_at timestamp with time zone not null default now(),
+    -- The delivery had become a dead letter before the call got its result
+    is_redriven boolean not null default false,
+    -- Only in a replay: the captured result, which follows the captured failures
+    later_result text,
     constraint call_pkey PRIMARY KEY (event_id, subscriber)
 );
 CREATE INDEX call_called_at ON mesh.call USING btree (called_at);
@@ -148,6 +157,23 @@ create table mesh.erasure (
     constraint erasure_pkey PRIMARY KEY (erasure_id)
 );
 
+-- Rows as a delivery or a request found and left them, kept as long as the published events
+create table mesh.found_rows (
+    -- The occurrence that was delivered, or that of the first event of the request
+    event_id uuid not null,
+    handler text not null,
+    -- JSON with the `keys` and the rows `found`, `written` and `deleted`, by table
+    tables text not null,
+    transaction_id xid8 not null default pg_current_xact_id(),
+    snapshot_start pg_snapshot,
+    -- Null if the record was not made in the transaction of the handler
+    snapshot_end pg_snapshot,
+    started_at timestamp with time zone,
+    recorded_at timestamp with time zone not null default clock_timestamp(),
+    constraint found_rows_pkey PRIMARY KEY (event_id, handler)
+);
+CREATE INDEX found_rows_recorded_at ON mesh.found_rows USING btree (recorded_at);
+
 -- Events that are in the stream while their effects are not in this database
 create table mesh.held_event (
     letter_event_id uuid not null,
@@ -259,10 +285,15 @@ create table mesh.operation_item (
     outcome text,
     detail text,
     ended_at timestamp with time zone,
+    -- The failed attempts before the operation; 0 if it only waited behind another
+    attempts integer,
+    -- The last error before the operation
+    error text,
     constraint operation_item_operation_fkey FOREIGN KEY (operation_id) REFERENCES mesh.operation(operation_id) ON DELETE CASCADE,
     constraint operation_item_outcome_check CHECK ((outcome = ANY (ARRAY['redriven'::text, 'failed'::text, 'settled'::text, 'waits'::text, 'refused'::text, 'discarded'::text, 'returned'::text]))),
     constraint operation_item_pkey PRIMARY KEY (operation_id, "position")
 );
+CREATE INDEX operation_item_event ON mesh.operation_item USING btree (event_id);
 CREATE INDEX operation_item_open ON mesh.operation_item USING btree (member) WHERE (outcome IS NULL);
 
 -- Sets that were shown and not yet acted upon, valid for minutes
@@ -410,8 +441,11 @@ create table mesh.request (
     -- JSON with the route, the path parameters and the body; never a header
     request text not null,
     recorded_at timestamp with time zone not null default now(),
+    -- The flow of a request that published nothing. Its event_id is the id that its first event would have had
+    flow_id uuid,
     constraint request_pkey PRIMARY KEY (event_id)
 );
+CREATE INDEX request_flow ON mesh.request USING btree (flow_id) WHERE (flow_id IS NOT NULL);
 CREATE INDEX request_recorded_at ON mesh.request USING btree (recorded_at);
 
 -- The state of each saga, by key
@@ -518,6 +552,51 @@ create view mesh.outbox_events as
     select event_id, split_part(event_type, '.', 1), partition_key, event_type, payload, created_at, null, attempts,
            'FAILED'
     from mesh.outbox_dead;
+
+CREATE OR REPLACE FUNCTION mesh.add_writes(finding jsonb, published text)
+ RETURNS jsonb
+ LANGUAGE plpgsql
+ STABLE
+ SET jit TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
+AS $function$
+declare
+    by_table  jsonb := finding -> 'by_table';
+    documents jsonb;
+    wanted    record;
+    entry     jsonb;
+    keys      jsonb;
+    rows      jsonb;
+    written   jsonb;
+    deleted   jsonb;
+begin
+    documents := (finding -> 'input') || published::jsonb || jsonb_path_query_array(by_table, '$.*.found');
+    for wanted in select *, name::regclass as relation from jsonb_to_recordset(finding -> 'tables') as _ (name text, keys jsonb) loop
+        entry := coalesce(by_table -> wanted.name, '{}');
+        -- The key of a new row may only be in the handler's events. A replay must know that row, so as not to load it beforehand.
+        keys := case when mesh.may_have_inserted(wanted.relation) then mesh.key_values(wanted.keys, documents) else entry -> 'keys' end;
+        continue when keys is null;
+        select coalesce(jsonb_agg(content), '[]'),
+               jsonb_agg(content) filter (where content::jsonb not in (select jsonb_array_elements(entry -> 'found'))
+                                            and mesh.is_own_write(writer))
+        into rows, written from mesh.select_rows(wanted.relation, keys);
+        deleted := mesh.missing_rows(wanted.relation, nullif(entry -> 'found', rows), rows);
+        if written is not null then
+            entry := entry || jsonb_build_object('written', written);
+            documents := documents || written;
+        end if;
+        if deleted is not null then
+            entry := entry || jsonb_build_object('deleted', deleted);
+        end if;
+        if entry <> '{}' then
+            by_table := by_table || jsonb_build_object(wanted.name, entry);
+        end if;
+    end loop;
+    return by_table;
+exception when others then
+    return null;
+end
+$function$;
 
 -- Publishes, schedules and cancels for the claimed deliveries or request, and stores the reply
 CREATE OR REPLACE FUNCTION mesh.apply(work text)
@@ -1596,13 +1675,16 @@ AS $function$
 declare
     deleted integer;
 begin
+    -- The order makes the planner use the index, also while its statistics still count the rows that were just deleted.
     case kept
         when 'outbox_sent' then
             delete from only mesh.outbox_sent_default where ctid = any (array(
-                select ctid from only mesh.outbox_sent_default where sent_at < cutoff limit most for update skip locked));
+                select ctid from only mesh.outbox_sent_default where sent_at < cutoff
+                order by sent_at limit most for update skip locked));
         when 'inbox' then
             delete from only mesh.inbox_default where ctid = any (array(
-                select ctid from only mesh.inbox_default where settled_at < cutoff limit most for update skip locked));
+                select ctid from only mesh.inbox_default where settled_at < cutoff
+                order by settled_at limit most for update skip locked));
         else raise exception 'there is no default partition of %', kept;
     end case;
     get diagnostics deleted = row_count;
@@ -1629,34 +1711,30 @@ CREATE OR REPLACE FUNCTION mesh.drop_partition(kept text, cutoff timestamp with 
  SET lock_timeout TO '50ms'
 AS $function$
 declare
-    parent  regclass;
-    settled text;
-    old     record;
-    young   boolean;
+    expired text[];
+    chosen  text;
 begin
-    case kept
-        when 'outbox_sent' then parent := 'mesh.outbox_sent'; settled := 'sent_at';
-        when 'inbox' then parent := 'mesh.inbox'; settled := 'settled_at';
-        else raise exception 'there are no partitions of %', kept;
-    end case;
-    for old in
-        select c.oid::regclass as name
+    if kept not in ('outbox_sent', 'inbox') then
+        raise exception 'there are no partitions of %', kept;
+    end if;
+    expired := array(
+        select c.oid::regclass::text
         from pg_inherits i join pg_class c on c.oid = i.inhrelid
-        where i.inhparent = parent and c.relname ~ ('^' || kept || '_[0-9]{8}$')
-          and to_date(right(c.relname, 8), 'YYYYMMDD') + 1 <= cutoff::date
-        order by c.relname
-    loop
-        -- A partition of the inbox is one of ids: a flow that lived long settles facts in a partition of its first day.
-        execute format('select exists (select from only %s where %I >= $1)', old.name, settled) into young using cutoff;
-        continue when young;
-        execute format('lock table only %s in access exclusive mode', old.name);
-        execute format('select exists (select from only %s where %I >= $1)', old.name, settled) into young using cutoff;
-        continue when young;
-        execute format('lock table only %s in access exclusive mode', parent);
-        execute format('drop table %s', old.name);
-        return old.name::text;
-    end loop;
-    return null;
+        where i.inhparent = ('mesh.' || kept)::regclass and c.relname ~ ('^' || kept || '_[0-9]{8}$')
+          and right(c.relname, 8) < to_char(cutoff, 'YYYYMMDD')
+        order by c.relname);
+    if cardinality(expired) = 0 then
+        return null;
+    end if;
+    if kept = 'inbox' then
+        -- The choice is random, so that a partition that has to stay does not hold up the others.
+        chosen := expired[1 + floor(random() * cardinality(expired))];
+        return case when mesh.merge_inbox_partition(chosen::regclass, cutoff) then chosen end;
+    end if;
+    chosen := expired[1];
+    execute format('lock table only %s, only mesh.outbox_sent in access exclusive mode', chosen);
+    execute format('drop table %s', chosen);
+    return chosen;
 end
 $function$;
 
@@ -1748,17 +1826,51 @@ CREATE OR REPLACE FUNCTION mesh.ensure_partitions(days_ahead integer)
  SET "TimeZone" TO 'UTC'
  SET lock_timeout TO '100ms'
 AS $function$
-declare
-    day date := current_date + days_ahead;
 begin
     if to_regclass('mesh.inbox_pkey') is null then
         raise exception 'mesh.inbox has no primary key; partitions are created when the restore has finished';
     end if;
-    return mesh.ensure_partition('outbox_sent', day) + mesh.ensure_partition('inbox', day);
+    return mesh.ensure_partition('outbox_sent', current_date + days_ahead);
 exception
     -- Rows of that day sit in the default partition already, a reader holds the parent, or another replica was faster: the
     -- default partition keeps serving, and the next call tries again.
     when lock_not_available or check_violation or duplicate_table or invalid_object_definition then return 0;
+end
+$function$;
+
+-- Reads the rows that an event or a request selects, for mesh.record_rows; null if it cannot
+CREATE OR REPLACE FUNCTION mesh.find_rows(tables text, input text)
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE
+ SET jit TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
+AS $function$
+declare
+    -- The application may have created the flow's rows before it opened the block of a publisher.
+    is_publisher constant boolean := strpos(current_setting('mesh.delivery', true), '"outer":') > 0;
+    given        jsonb;
+    documents    jsonb;
+    wanted       record;
+    keys         jsonb;
+    rows         jsonb;
+    by_table     jsonb := '{}';
+begin
+    given := jsonb_build_array(input::jsonb);
+    documents := given;
+    for wanted in select * from json_to_recordset(tables::json) as _ (name text, keys jsonb) loop
+        keys := mesh.key_values(wanted.keys, documents);
+        continue when keys is null;
+        select coalesce(jsonb_agg(content), '[]') into rows from mesh.select_rows(wanted.name::regclass, keys)
+        where case when is_publisher then not (mesh.is_own_write(writer) and mesh.may_have_inserted(wanted.name::regclass)) else true end;
+        by_table := by_table || jsonb_build_object(wanted.name, jsonb_build_object('keys', keys, 'found', rows));
+        documents := documents || rows;
+    end loop;
+    return to_json(json_build_object('tables', tables::json, 'input', given, 'by_table', by_table,
+                                     'snapshot', pg_current_snapshot(), 'at', statement_timestamp())::text);
+exception when others then
+    -- Recording never fails a handler. A capture selects the same rows, and reports what is wrong.
+    return 'null';
 end
 $function$;
 
@@ -1835,6 +1947,8 @@ begin
     end if;
     if request ->> 'record' is not null and first_event is not null then
         insert into mesh.request (event_id, request) values (first_event, request ->> 'record') on conflict do nothing;
+    elsif request ->> 'record' is not null and ticket ? 'flow' then
+        perform mesh.record_silent_request(ticket, (ticket ->> 'flow')::uuid, request ->> 'record');
     end if;
     if request ->> 'key' is not null then
         insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body)
@@ -1857,6 +1971,11 @@ begin
     from unnest(effects) with ordinality e where e.action = 'publish' and tickets[e.place] ? 'record'
     order by e.place, e.ordinality
     on conflict do nothing;
+
+    perform mesh.record_silent_request(ticket, mesh.flow_id(member ->> 'flow'), ticket ->> 'record')
+    from unnest(tickets, members) with ordinality as m (ticket, member, place)
+    where ticket ? 'record' and member ->> 'flow' is not null
+      and m.place not in (select e.place from unnest(effects) e where e.action = 'publish');
 
     insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body)
     select ticket ->> 'subscriber', ticket ->> 'key', decode(ticket ->> 'fingerprint', 'hex'), (ticket ->> 'root')::uuid,
@@ -2018,6 +2137,18 @@ begin
 end
 $function$;
 
+CREATE OR REPLACE FUNCTION mesh.is_own_write(writer xid)
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+declare
+    own      constant xid8 := pg_current_xact_id_if_assigned();
+    later_by constant bigint := age(own::xid)::bigint - age(writer);
+begin
+    return case when later_by >= 0 then pg_xact_status((own::text::bigint + later_by)::text::xid8) = 'in progress' else false end;
+end
+$function$;
+
 CREATE OR REPLACE FUNCTION mesh.is_plain_body(body json)
  RETURNS boolean
  LANGUAGE plpgsql
@@ -2038,6 +2169,22 @@ begin
     end if;
     -- `jsonb` drops a repeated field, and with it some quotes.
     return cardinality(string_to_array(spelled, '"')) = cardinality(string_to_array(body::jsonb::text, '"'));
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION mesh.key_values(fields jsonb, documents jsonb)
+ RETURNS jsonb
+ LANGUAGE plpgsql
+ IMMUTABLE
+AS $function$
+begin
+    return (
+        select case when count(*) = count(found.list) then coalesce(jsonb_object_agg(field.key, found.list), '{}') end
+        from jsonb_each(fields) as field,
+             lateral (select jsonb_agg(distinct item)
+                      from jsonb_path_query(documents, format('lax $.**.%s[*][*]', field.value)::jsonpath) as item
+                      where jsonb_typeof(item) in ('string', 'number')) as found (list)
+    );
 end
 $function$;
 
@@ -2115,7 +2262,6 @@ $function$;
 CREATE OR REPLACE FUNCTION mesh.look_up(event_ids uuid[], subscribers text[], keys text[])
  RETURNS TABLE(is_settled boolean, has_dead_letter boolean, is_rebuilding boolean, server text)
  LANGUAGE plpgsql
- STABLE
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET jit TO 'off'
  SET plan_cache_mode TO 'force_generic_plan'
@@ -2130,6 +2276,65 @@ begin
            (select extract(epoch from pg_postmaster_start_time())::text)
     from unnest(event_ids, subscribers, keys) with ordinality as d (event_id, subscriber, key, position)
     order by d.position;
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION mesh.may_have_inserted(relation regclass)
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+begin
+    return pg_stat_get_xact_tuples_inserted(relation) > 0
+           or exists (select from pg_partition_tree(relation) where pg_stat_get_xact_tuples_inserted(relid) > 0);
+end
+$function$;
+
+-- Drops a daily partition of the inbox, and keeps its unexpired rows. If they are too many, deletes expired rows and returns false
+CREATE OR REPLACE FUNCTION mesh.merge_inbox_partition(daily regclass, cutoff timestamp with time zone)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+declare
+    -- Deliveries wait while the rows move, so their number is limited.
+    most  constant integer := 50000;
+    young integer;
+begin
+    if current_setting('transaction_isolation') <> 'read committed' then
+        raise exception 'inbox rows move only in a read committed transaction, because an older snapshot would miss claims';
+    end if;
+    execute format('select count(*) from (select from %s where settled_at >= $1 limit $2) young', daily)
+        into young using cutoff, most + 1;
+    if young > most then
+        execute format('delete from %1$s where ctid = any (array(
+                            select ctid from %1$s where settled_at < $1 limit $2 for update skip locked))', daily)
+            using cutoff, most;
+        return false;
+    end if;
+    -- This lock blocks no delivery. Taking it first means that a running vacuum ends the attempt before any delivery waits.
+    execute format('lock table mesh.inbox_default, %s in share update exclusive mode', daily);
+    execute format('alter table mesh.inbox detach partition %s', daily);
+    execute format('insert into mesh.inbox select * from %s where settled_at >= $1', daily) using cutoff;
+    execute format('drop table %s', daily);
+    return true;
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION mesh.missing_rows(relation regclass, earlier jsonb, later jsonb)
+ RETURNS jsonb
+ LANGUAGE plpgsql
+ STABLE STRICT
+AS $function$
+declare
+    key_columns constant text[] := array(
+        select attname from pg_index join pg_attribute on attrelid = indrelid and attnum = any (indkey)
+        where indrelid = relation and indisprimary);
+begin
+    return (
+        select jsonb_agg(content) from jsonb_array_elements(earlier) as content
+        where array(select content ->> name from unnest(key_columns) as name) not in (
+            select array(select kept ->> name from unnest(key_columns) as name) from jsonb_array_elements(later) as kept)
+    );
 end
 $function$;
 
@@ -2423,6 +2628,45 @@ begin
         on conflict do nothing;
     end if;
     return 'null';
+end
+$function$;
+
+-- Stores the rows that the claimed delivery or request with this seed has found and left
+CREATE OR REPLACE FUNCTION mesh.record_rows(seed text, finding text, published text)
+ RETURNS text
+ LANGUAGE plpgsql
+AS $function$
+declare
+    tickets constant text := coalesce(nullif(current_setting('mesh.delivery', true), '"batch"'), current_setting('mesh.deliveries', true));
+    ticket  jsonb;
+    id      uuid;
+begin
+    -- A seed begins with the time in the id that it is derived from, so most tickets of a batch need no parsing.
+    for ticket in select line::jsonb from string_to_table(tickets, chr(10)) as line where strpos(line, left(seed, 13)) > 0 loop
+        id := coalesce(ticket ->> 'root', ticket ->> 'occurrence');
+        if mesh.derive_id(id, 'mesh.named.1', concat(ticket ->> 'service', '/', ticket ->> 'subscriber'), 'seed') = seed::uuid then
+            if not ticket ? 'rebuild' then
+                perform mesh.store_rows(id, ticket ->> 'subscriber', finding::jsonb, published);
+            end if;
+            exit;
+        end if;
+    end loop;
+    return 'null';
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION mesh.record_silent_request(ticket jsonb, flow uuid, record text)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+declare
+    added constant text := jsonb_build_object(
+        'mesh.operation', ticket -> 'subscriber', 'mesh.context', coalesce(ticket -> 'inherited', '{}'));
+begin
+    insert into mesh.request (event_id, flow_id, request, recorded_at)
+    values ((ticket ->> 'root')::uuid, flow, left(record, -1) || ',' || substr(added, 2), clock_timestamp())
+    on conflict do nothing;
 end
 $function$;
 
@@ -2759,6 +3003,35 @@ begin
 end
 $function$;
 
+CREATE OR REPLACE FUNCTION mesh.select_rows(relation regclass, keys jsonb)
+ RETURNS TABLE(content json, writer xid)
+ LANGUAGE plpgsql
+ STABLE STRICT
+ SET "TimeZone" TO 'UTC'
+AS $function$
+declare
+    most       constant integer := 1000;
+    conditions text;
+    missing    text;
+    selected   integer;
+begin
+    select string_agg(format('%I = any (array(select jsonb_array_elements_text($1 -> %L))::%s[])', name, name, format_type(atttypid, -1)),
+                      ' and '),
+           min(name) filter (where atttypid is null)
+    into conditions, missing
+    from jsonb_object_keys(keys) as name left join pg_attribute on attrelid = relation and attname = name::name;
+    if missing is not null then
+        raise 'it has no column %', missing;
+    end if;
+    return query execute format('select to_json(t.*), t.xmin from %s t where %s limit %s', relation, coalesce(conditions, 'true'), most + 1)
+        using keys;
+    get diagnostics selected = row_count;
+    if selected > most then
+        raise 'the flow has more than % of its rows: select them with a key', most;
+    end if;
+end
+$function$;
+
 CREATE OR REPLACE FUNCTION mesh.set_context(name text, value anynonarray)
  RETURNS void
  LANGUAGE sql
@@ -3071,6 +3344,7 @@ begin
              || case when caused_by is not null then array[['ce-causationid', caused_by::text]] end
              || case when major > 1 then array[['ce-occurrenceid', occurrence::text]] end
              || case when traceparent is not null then array[['ce-traceparent', traceparent]] end
+             || case when ticket ? 'gave_up' then array[['ce-gaveup', ticket ->> 'gave_up']] end
              || inherited;
     if due_at is not null then
         lines := lines || array[['ce-duetime', to_char(due_at at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"')]];
@@ -3084,6 +3358,26 @@ begin
     end if;
     -- Spelled as the runtime does, without spaces: a capture searches this text.
     headers := array_to_json(lines);
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION mesh.store_rows(event_id uuid, handler text, finding jsonb, published text)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+declare
+    by_table constant jsonb := case when published is null then finding -> 'by_table' else mesh.add_writes(finding, published) end;
+begin
+    -- The handler may have switched to a role of its own.
+    if by_table <> '{}' and has_table_privilege('mesh.found_rows', 'update') then
+        insert into mesh.found_rows as stored (event_id, handler, tables, snapshot_start, snapshot_end, started_at)
+        values (event_id, handler, by_table, (finding ->> 'snapshot')::pg_snapshot,
+                case when published is not null then pg_current_snapshot() end, (finding ->> 'at')::timestamptz)
+        on conflict on constraint found_rows_pkey do update
+        set tables = excluded.tables, transaction_id = excluded.transaction_id, snapshot_start = excluded.snapshot_start,
+            snapshot_end = excluded.snapshot_end, started_at = excluded.started_at, recorded_at = excluded.recorded_at
+        where stored.snapshot_end is null;
+    end if;
 end
 $function$;
 
