@@ -19,6 +19,7 @@
 //! perf script --no-inline | inferno-collapse-perf | inferno-flamegraph > flame.svg
 //! ```
 
+mod age;
 pub(crate) mod aged;
 mod books;
 mod brokers;

@@ -3,13 +3,10 @@
 //! An aged mesh has the history of `aged-flows` in its stream and databases before its services start. That takes minutes, so
 //! the runs are consecutive phases on one mesh, and the fresh mesh runs half of its phases before them and half after.
 
-mod fill;
-mod upkeep;
-
 use clap::Parser;
-use serde::{Deserialize, Serialize};
 
 use super::Setup;
+use super::age::{Age, Upkeep};
 use super::kind::Kind;
 use super::load::{Pace, Step};
 use super::trial::Trial;
@@ -17,8 +14,6 @@ use crate::aged_flows::Size;
 use crate::aged_flows::history::DAYS;
 use crate::orders::Workload;
 use crate::report::{Goal, Report, Series};
-pub(super) use fill::fill;
-pub(super) use upkeep::Upkeep;
 
 const SYSTEMS: [Kind; 2] = [Kind::Mesh, Kind::TypescriptSteps];
 const IN_FLIGHT: usize = 256;
@@ -30,12 +25,6 @@ pub(crate) struct Aged {
     size: Size,
     #[command(flatten)]
     setup: Setup,
-}
-
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(super) struct Age {
-    days: u32,
-    events_in_stream: u32,
 }
 
 impl Aged {

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use testkit::{ChildProcess, NatsOptions, Program};
 
-use super::aged::{self, Age};
+use super::age::{self, Age};
 use super::brokers::Brokers;
 use super::cpu::Part;
 use super::databases::{BUSINESS, Databases};
@@ -147,7 +147,7 @@ impl Choreography {
         launches.retain(|launch| system == Kind::ShopFull || BUSINESS.contains(&launch.service.name.as_str()));
         started.migrate(&launches).await?;
         if let Some(age) = age {
-            started.history = aged::fill(age, &started.jetstream, &started.databases).await?;
+            started.history = age::fill(age, &started.jetstream, &started.databases).await?;
         }
         for _ in 0..replicas {
             started.start_replicas(&launches).await?;

@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 use testkit::{ChildProcess, Program};
 
-use super::aged::{Age, Upkeep};
+use super::age::{Age, Upkeep};
 use super::books::Books;
 use super::choreography::{Choreography, Health};
 use super::cpu::{BUSY_LOOPS, Part};

@@ -6,8 +6,8 @@ mod early;
 mod ends;
 mod outcomes;
 mod plans;
-mod rerun;
 mod probes;
+mod rerun;
 mod standstills;
 mod waits;
 

@@ -32,7 +32,7 @@ pub struct Usage {
     now: OffsetDateTime,
 }
 
-/// What becomes of a stream if messages keep arriving at the present rate.
+/// The future of a stream if messages keep arriving at the present rate.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Forecast {
     /// The rate of the last day.

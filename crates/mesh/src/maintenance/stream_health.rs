@@ -65,7 +65,7 @@ async fn measure(stream: &Stream, last: &mut Option<LastForecast>) -> Result<(),
 /// Counts the declared replicas that are missing, offline or behind, in the leader's reply to `STREAM.INFO`.
 fn replicas_behind(info: &Value) -> u64 {
     let keeps_up = |replica: &&Value| {
-        // The server reports no silence for a replica that it has never heard from.
+        // The server reports no silence for a replica that has never answered.
         let silence = replica["active"].as_u64().filter(|nanos| *nanos > 0).map_or(Duration::MAX, Duration::from_nanos);
         let is_close = replica["lag"].as_u64().unwrap_or(0) <= LAG_MAX && silence <= SILENCE_MAX;
         replica["offline"] != true && (replica["current"] == true || is_close)

@@ -25,9 +25,9 @@ const COUNTS: &str = "
 
 #[derive(Debug, Default, Clone, Copy, Serialize, Deserialize)]
 pub(in crate::sagas) struct Upkeep {
-    pub(super) partitions: i64,
+    pub(in crate::sagas) partitions: i64,
     /// Beyond those that were removed.
-    pub(super) rows_read: i64,
+    pub(in crate::sagas) rows_read: i64,
 }
 
 impl Upkeep {
