@@ -128,6 +128,7 @@ mod tests {
             service: "trips".to_owned(),
             what: None,
             remarks: Vec::new(),
+            waits: Vec::new(),
             before: None,
             after: None,
             outcome: ActOutcome::WouldApply,
