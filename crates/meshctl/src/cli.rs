@@ -148,52 +148,57 @@ impl Cli {
         self.boxed().await
     }
 
-    /// An `async fn` is compiled again in every crate that awaits it. Behind this box the commands are compiled once.
+    /// An `async fn` is compiled again in every crate that awaits it. Behind this box the commands are compiled once. Each has
+    /// a box of its own, because a debug build would otherwise keep the futures of all commands on the stack while one runs.
     #[inline(never)]
     fn boxed(self) -> LocalBoxFuture<'static, anyhow::Result<Outcome>> {
-        Box::pin(self.dispatch())
-    }
-
-    async fn dispatch(self) -> anyhow::Result<Outcome> {
         let format = if self.json { Format::Json } else { Format::Text };
         let selection = self.selection;
         match self.verb {
-            Verb::Init(init) => init.run(format),
-            Verb::New(new) => new.run(&selection, format).await,
-            Verb::Sync(sync) => sync.run(&selection, format).await,
-            Verb::Dev(dev) => {
+            Verb::Init(init) => Box::pin(async move { init.run(format) }),
+            Verb::New(new) => Box::pin(async move { new.run(&selection, format).await }),
+            Verb::Sync(sync) => Box::pin(async move { sync.run(&selection, format).await }),
+            Verb::Dev(dev) => Box::pin(async move {
                 dev.refuse_address(&selection)?;
                 dev.of_project(selection.project_dir()).run(selection.into_state_dir(), format).await
-            }
-            Verb::Demo(demo) => demo.of_project(selection.project_dir()).run(format).await,
-            Verb::Shop(command) => command.run(&selection, format).await,
-            Verb::Relay(relay) => relay.run(),
-            Verb::Outbox(command) => outbox::run(command, &selection.resolve()?, format).await,
-            Verb::Dead(command) => dead::run(command, &selection.resolve()?, format).await,
-            Verb::Erase(erase) => erase.run(&selection, format).await,
-            Verb::Subscribers(command) => command.run(&selection.resolve()?, format).await,
-            Verb::Reconcile(reconcile) => reconcile.run(&selection.resolve()?, format).await,
+            }),
+            Verb::Demo(demo) => Box::pin(async move { demo.of_project(selection.project_dir()).run(format).await }),
+            Verb::Shop(command) => Box::pin(async move { command.run(&selection, format).await }),
+            Verb::Relay(relay) => Box::pin(async move { relay.run() }),
+            Verb::Outbox(command) => Box::pin(async move { outbox::run(command, &selection.resolve()?, format).await }),
+            Verb::Dead(command) => Box::pin(async move { dead::run(command, &selection.resolve()?, format).await }),
+            Verb::Erase(erase) => Box::pin(async move { erase.run(&selection, format).await }),
+            Verb::Subscribers(command) => Box::pin(async move { command.run(&selection.resolve()?, format).await }),
+            Verb::Reconcile(reconcile) => Box::pin(async move { reconcile.run(&selection.resolve()?, format).await }),
             Verb::Flows(FlowsVerb::Read(command)) => {
-                command.run_in(&selection.resolve()?, selection.project()?.as_ref(), format).await
+                Box::pin(
+                    async move { command.run_in(&selection.resolve()?, selection.project()?.as_ref(), format).await },
+                )
             }
-            Verb::Flows(FlowsVerb::Act(command)) => command.run(&selection, format).await,
-            Verb::Observer(config) => crate::commands::observer::run(&config, &selection, format).await,
-            Verb::Capture(capture) => capture.run(&selection, format).await,
-            Verb::Replay(replay) => replay.run(&selection, format).await,
-            Verb::Explore(explore) => explore.run(&selection, format, demo::capture_all).await,
-            Verb::Graph(draw) => draw.run_for(&selection, format).await,
-            Verb::Contracts(Contracts::Pull(command)) => command.run(&selection, format).await,
-            Verb::Contracts(Contracts::Read(command)) => command.run_for(&selection, format).await,
-            Verb::Streams(streams) => streams.run(&selection.resolve()?, selection.project()?.as_ref(), format).await,
-            Verb::Retire(retire) => retire.run(&selection, format).await,
-            Verb::Nats(command) => command.run_for(&selection, format).await,
-            Verb::Secrets(command) => command.run(&selection),
-            Verb::Pod(command) => command.run(&selection).await,
-            Verb::Doctor(doctor) => doctor.run(&selection, format).await,
-            Verb::Completions { shell } => {
+            Verb::Flows(FlowsVerb::Act(command)) => Box::pin(async move { command.run(&selection, format).await }),
+            Verb::Observer(config) => {
+                Box::pin(async move { crate::commands::observer::run(&config, &selection, format).await })
+            }
+            Verb::Capture(capture) => Box::pin(async move { capture.run(&selection, format).await }),
+            Verb::Replay(replay) => Box::pin(async move { replay.run(&selection, format).await }),
+            Verb::Explore(explore) => Box::pin(async move { explore.run(&selection, format, demo::capture_all).await }),
+            Verb::Graph(draw) => Box::pin(async move { draw.run_for(&selection, format).await }),
+            Verb::Contracts(Contracts::Pull(command)) => Box::pin(async move { command.run(&selection, format).await }),
+            Verb::Contracts(Contracts::Read(command)) => {
+                Box::pin(async move { command.run_for(&selection, format).await })
+            }
+            Verb::Streams(streams) => {
+                Box::pin(async move { streams.run(&selection.resolve()?, selection.project()?.as_ref(), format).await })
+            }
+            Verb::Retire(retire) => Box::pin(async move { retire.run(&selection, format).await }),
+            Verb::Nats(command) => Box::pin(async move { command.run_for(&selection, format).await }),
+            Verb::Secrets(command) => Box::pin(async move { command.run(&selection) }),
+            Verb::Pod(command) => Box::pin(async move { command.run(&selection).await }),
+            Verb::Doctor(doctor) => Box::pin(async move { doctor.run(&selection, format).await }),
+            Verb::Completions { shell } => Box::pin(async move {
                 clap_complete::generate(shell, &mut Self::command(), "meshctl", &mut std::io::stdout());
                 Ok(Outcome::Yes)
-            }
+            }),
         }
     }
 }
