@@ -1,5 +1,7 @@
 //! Writes a history into the stream and the three databases. Each service has a third of its events, and all of its flows.
 
+use std::sync::Arc;
+
 use anyhow::ensure;
 use async_nats::{HeaderMap, jetstream};
 use futures_util::future::try_join_all;
@@ -18,16 +20,18 @@ pub(in crate::sagas) async fn fill(
     stream: &jetstream::Context,
     databases: &Databases,
 ) -> anyhow::Result<usize> {
-    let history = History::new(age.events_in_stream, age.days);
+    let history = Arc::new(History::new(age.events_in_stream, age.days));
+    // The server drops a batch that pauses, so the messages must not share a task with the rows.
+    let published = tokio::spawn(messages(Arc::clone(&history), stream.client()));
     let rows = (0..BUSINESS.len()).map(|service| rows(&history, service, stream, databases));
-    tokio::try_join!(messages(&history, stream), try_join_all(rows))?;
+    try_join_all(rows).await?;
+    published.await??;
     // The fill's writes must not count against the measurement.
     try_join_all(databases.servers.iter().map(|server| server.execute("checkpoint"))).await?;
     Ok(history.events.len() - history.expired)
 }
 
-async fn messages(history: &History, stream: &jetstream::Context) -> anyhow::Result<()> {
-    let client = stream.client();
+async fn messages(history: Arc<History>, client: async_nats::Client) -> anyhow::Result<()> {
     for (batch, events) in history.events[history.expired..].chunks(BATCH).enumerate() {
         for (position, (_, flow, number)) in (1..).zip(events) {
             let message = history.flows[*flow].message(*number)?;
