@@ -41,4 +41,9 @@ do $$ begin
 end $$;
 
 vacuum (analyze) mesh.key_version, mesh.saga_state, mesh.scheduled, mesh.outbox_sent, mesh.inbox, mesh.saga_step, mesh.request,
-                 mesh.idempotency
+                 mesh.idempotency;
+
+-- The vacuum has read the whole inbox for its block range index, which must not count against the janitor.
+select pg_stat_force_next_flush();
+
+select pg_stat_reset()
