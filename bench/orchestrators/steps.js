@@ -1,4 +1,4 @@
-// The four steps of the order saga, shared by both orchestrators. Each is a single prepared statement, so it costs one round
+// The four steps of the order saga. Each is a single prepared statement, so it costs one round
 // trip and one commit, and each is idempotent, because an orchestrator repeats a step whose result it has not recorded.
 import { readFileSync } from "node:fs";
 import pg from "pg";
@@ -25,11 +25,11 @@ export function setting(name) {
  * @param {number} max
  * @returns {pg.Pool}
  */
-export function pool(connectionString, max) {
+function pool(connectionString, max) {
   return new pg.Pool({ connectionString, max, idleTimeoutMillis: 0 });
 }
 
-/** As many as a service of the shop has. */
+/** As many as a service of the mesh has. */
 const CONNECTIONS = 16;
 const orders = pool(setting("DATABASE_ORDERS"), CONNECTIONS);
 const payments = pool(setting("DATABASE_PAYMENTS"), CONNECTIONS);

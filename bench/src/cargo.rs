@@ -25,12 +25,9 @@ pub(crate) async fn build(workspace: &Path, arguments: &[&str]) -> anyhow::Resul
     Ok(())
 }
 
-/// Builds the services of the shop and of the lean saga.
+/// Builds the services of the lean saga.
 pub(crate) async fn build_services() -> anyhow::Result<()> {
     // With the benchmark's own package and features, the libraries that were compiled for it are used again.
-    let packages =
-        ["bench", "lean", "orders", "payments", "inventory", "notifications"].map(|name| ["--package", name]);
-    let programs = ["lean-*", "orders", "payments", "inventory", "notifications"].map(|name| ["--bin", name]);
-    let arguments = [packages.as_flattened(), programs.as_flattened(), &["--features", "mesh/shared-features"]];
-    build(Path::new(env!("CARGO_MANIFEST_DIR")), &arguments.concat()).await
+    let arguments = ["--package=bench", "--package=lean", "--bin=lean", "--features=mesh/shared-features"];
+    build(Path::new(env!("CARGO_MANIFEST_DIR")), &arguments).await
 }

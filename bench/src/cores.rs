@@ -1,4 +1,4 @@
-//! Measures CPU time, in total and by program. It bounds the rate that fully busy cores can reach.
+//! Reads the CPU time of the machine and of its processes from `/proc`.
 
 use std::str::SplitWhitespace;
 use std::time::Duration;
@@ -51,35 +51,6 @@ fn machine_ticks() -> anyhow::Result<[u64; 8]> {
     let stat = std::fs::read_to_string("/proc/stat").context("read /proc/stat")?;
     let fields: Vec<u64> = stat.split_whitespace().skip(1).take(8).map_while(|field| field.parse().ok()).collect();
     <[u64; 8]>::try_from(fields).ok().with_context(|| format!("/proc/stat begins with {:?}", stat.lines().next()))
-}
-
-/// The CPU time of this process, of PostgreSQL and of nats-server, in ticks.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Shares([u64; 3]);
-
-impl Shares {
-    /// The labels of the three shares while a relay runs in this process.
-    pub(crate) const NAMES: [&str; 3] = ["the relay", "PostgreSQL", "nats-server"];
-
-    /// Reads `/proc/PID/stat`. Servers are identified by process name, since nothing else may run during a benchmark anyway.
-    pub(crate) fn now() -> anyhow::Result<Self> {
-        let (mut shares, own) = (Self::default(), std::process::id());
-        for (pid, stat) in processes()? {
-            match name_and_ticks(&stat) {
-                Some((_, ticks)) if pid == own => shares.0[0] += ticks,
-                Some(("postgres", ticks)) => shares.0[1] += ticks,
-                Some(("nats-server", ticks)) => shares.0[2] += ticks,
-                _ => {}
-            }
-        }
-        Ok(shares)
-    }
-
-    /// The CPU time that each has used since this reading.
-    pub(crate) fn elapsed(self) -> anyhow::Result<[Duration; 3]> {
-        let now = Self::now()?;
-        Ok(std::array::from_fn(|whose| duration(now.0[whose].saturating_sub(self.0[whose]))))
-    }
 }
 
 /// Every process, with its line of `proc_pid_stat(5)`.

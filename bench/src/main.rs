@@ -1,35 +1,18 @@
-//! The benchmarks. Each prints ratios measured within one run on one machine, with their spread, and checks that no event was
-//! lost or reordered.
+//! The benchmarks. Each prints its medians with their ranges, and whether they meet their goals.
 //!
-//! The published figures use `--rows 50000` for `relay`, and `--rows 30000` for `consumer` and `stream`.
+//! The published figures are those of `sagas` and `idle` with their defaults.
 
 mod aged_flows;
-mod bare;
-mod broker;
 mod cargo;
-mod ceiling;
-mod consume;
 mod cores;
-mod drain;
-mod event;
 mod explore;
-mod growth;
-mod isolation;
-mod latency;
-mod limit;
 mod machine;
 mod memory;
-mod occupancy;
 mod orders;
 mod page;
-mod plot;
-mod raw;
-mod replicas;
 mod report;
-mod rig;
-mod saga_state;
 mod sagas;
-mod sidecar;
+mod stream;
 mod verify;
 
 use std::num::NonZeroUsize;
@@ -38,14 +21,12 @@ use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
 use anyhow::Context;
-use clap::{Args, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 
-use crate::broker::Copies;
 use crate::report::Report;
-use crate::rig::Sync;
 use crate::sagas::Sagas;
 use crate::sagas::aged::Aged;
-use crate::sagas::overload::Overload;
+use crate::sagas::idle::{self, Idle};
 
 /// The number of measured runs, unless a benchmark has its own default.
 const RUNS: usize = 5;
@@ -56,83 +37,41 @@ const SERVERS: &str = "TESTKIT_SERVERS";
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Measures the mesh against hardware limits, textbook implementations and other projects.
+/// Measures the mesh, and compares it with other projects.
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask bench", bin_name = "cargo xtask bench")]
 struct Arguments {
     #[command(subcommand)]
     what: Benchmark,
-    #[command(flatten)]
-    size: Size,
+    /// Measured runs [default: 5; 3 for idle]
+    #[arg(long, global = true)]
+    runs: Option<NonZeroUsize>,
     /// Also write the results to this JSON file, replacing earlier results of the same benchmarks
     #[arg(long, global = true)]
     json: Option<PathBuf>,
 }
 
-/// The size of the measurement.
-#[derive(Debug, Clone, Copy, Args)]
-struct Size {
-    /// Measured runs of each benchmark, after a warm-up [default: 5; 3 for sagas, saga-state and overload]
-    #[arg(long, global = true)]
-    runs: Option<NonZeroUsize>,
-    /// Events in the backlog that is drained or consumed
-    #[arg(long, global = true, default_value_t = 200_000)]
-    rows: usize,
-}
-
 #[derive(Debug, Clone, PartialEq, Subcommand)]
 enum Benchmark {
-    /// Whole sagas on the mesh in each language, on Restate and on DBOS, and the memory of the services
-    #[command(aliases = ["p6", "p10"])]
+    /// Whole sagas on the mesh in each language, on Restate and on DBOS
     Sagas(Sagas),
-    /// The shop at three times its capacity
-    Overload(Overload),
-    /// One system of `sagas` or `overload`, inside its network namespace
+    /// The first saga after an idle minute against the usual latency, in each language
+    Idle(Idle),
+    /// One system of `sagas` or `aged`, inside its network namespace
     #[command(hide = true)]
-    Trial(sagas::trial::Child),
-    /// Relay against bare publishing
-    #[command(alias = "p1")]
-    Relay,
-    /// `relay` with three servers and a replicated stream
-    #[command(alias = "p1-r3")]
-    RelayReplicated,
-    /// `relay` with the default sync of nats-server
-    #[command(alias = "p2")]
-    RelayDefaultSync,
-    /// Latency from commit to stored in the stream, at 200 events per second
-    #[command(alias = "p4")]
-    Latency,
-    /// Consumer against the textbook consumer
-    #[command(alias = "p5")]
-    Consumer,
-    /// Relay over backlogs and consumer over inboxes of growing size
-    #[command(alias = "p8")]
-    Growth,
-    /// One of the sizes of `growth`
+    Trial(sagas::job::Child),
+    /// The systems of `idle`, inside their network namespace
     #[command(hide = true)]
-    Filled(growth::Filled),
-    /// Four replicas against one, and the time of a takeover after SIGTERM and SIGKILL
-    Replicas,
-    /// One process of `replicas`
-    #[command(hide = true)]
-    Replica(replicas::Replica),
+    Pauses(sagas::job::Child),
     /// The most that one stream stores and delivers, on one server and on three
-    Stream,
-    /// Everything from `sagas` to `growth`
-    All,
+    Stream(stream::Size),
     /// `explore --races` in a new project of each language, after its build
     ExploreTemplates,
-    /// A saga's step against a subscriber with one statement, also with a million states
-    SagaState(saga_state::Size),
     /// Sagas and upkeep after 400 days, against a fresh mesh
     Aged(Aged),
     /// `flows stuck` and `flows show` after 400 days, against a tenth of that history
     AgedFlows(aged_flows::Size),
-    /// One event behind 10,000 of another key or tenant
-    Isolation,
-    /// A TypeScript subscriber behind the sidecar against one in Rust
-    Sidecar(sidecar::Size),
-    /// Write the tables of docs/performance.md, and docs/performance/details.md with its plots, from docs/performance/results.json
+    /// Write the tables of README.md and docs/performance.md from docs/performance/results.json
     Page,
 }
 
@@ -155,56 +94,20 @@ async fn main() -> anyhow::Result<ExitCode> {
 }
 
 async fn run() -> anyhow::Result<()> {
-    let Arguments { what, size, json } = Arguments::parse();
-    let mut report = Report::default();
+    let Arguments { what, runs, json } = Arguments::parse();
+    let default = if matches!(what, Benchmark::Idle(_)) { idle::RUNS } else { RUNS };
+    let runs = runs.map_or(default, NonZeroUsize::get);
+    let mut report = Report::new(json);
     match what {
         Benchmark::Page => return page::write(),
-        Benchmark::Filled(filled) => return filled.measure().await,
-        Benchmark::Trial(child) => return child.run().await,
-        Benchmark::Replica(replica) => return replica.run().await,
-        Benchmark::All => {
-            for one in [
-                Benchmark::Relay,
-                Benchmark::RelayReplicated,
-                Benchmark::RelayDefaultSync,
-                Benchmark::Latency,
-                Benchmark::Consumer,
-                Benchmark::Growth,
-                Benchmark::Sagas(Sagas::default()),
-                Benchmark::Overload(Overload::default()),
-            ] {
-                one.measure(&mut report, size).await?;
-            }
-        }
-        one => one.measure(&mut report, size).await?,
+        Benchmark::Trial(child) => return sagas::trial::run_child(&child).await,
+        Benchmark::Pauses(child) => return idle::run_child(&child).await,
+        Benchmark::Sagas(sagas) => sagas.measure(&mut report, runs).await?,
+        Benchmark::Idle(idle) => idle.measure(&mut report, runs).await?,
+        Benchmark::Stream(size) => stream::measure(&mut report, runs, size).await?,
+        Benchmark::ExploreTemplates => explore::templates(&mut report, runs)?,
+        Benchmark::Aged(aged) => aged.measure(&mut report, runs).await?,
+        Benchmark::AgedFlows(size) => aged_flows::measure(&mut report, runs, size).await?,
     }
-    report.finish(json.as_deref()).await
-}
-
-impl Benchmark {
-    async fn measure(self, report: &mut Report, Size { runs, rows }: Size) -> anyhow::Result<()> {
-        let default =
-            if matches!(self, Self::Sagas(_) | Self::Overload(_) | Self::SagaState(_)) { sagas::RUNS } else { RUNS };
-        let runs = runs.map_or(default, NonZeroUsize::get);
-        match self {
-            Self::Sagas(sagas) => sagas.measure(report, runs).await,
-            Self::Overload(overload) => overload.measure(report, runs).await,
-            Self::Relay => limit::against_bare(report, runs, rows, Copies::One, Sync::Always).await,
-            Self::RelayReplicated => limit::against_bare(report, runs, rows, Copies::Three, Sync::Always).await,
-            Self::RelayDefaultSync => limit::against_bare(report, runs, rows, Copies::One, Sync::Default).await,
-            Self::Latency => latency::commit_to_stored(report, runs).await,
-            Self::Consumer => consume::against_textbook(report, runs, rows).await,
-            Self::Growth => growth::against_size(report, runs).await,
-            Self::Replicas => replicas::measure(report, runs).await,
-            Self::Stream => ceiling::of_one_stream(report, runs, rows).await,
-            Self::ExploreTemplates => explore::templates(report, runs),
-            Self::SagaState(size) => saga_state::measure(report, runs, size).await,
-            Self::Aged(aged) => aged.measure(report, runs).await,
-            Self::AgedFlows(size) => aged_flows::measure(report, runs, size).await,
-            Self::Isolation => isolation::measure(report, runs).await,
-            Self::Sidecar(size) => sidecar::measure(report, runs, size).await,
-            // These are not benchmarks themselves.
-            Self::All | Self::Filled(_) | Self::Trial(_) | Self::Replica(_) | Self::Page => Ok(()),
-        }
-    }
+    report.finish().await
 }

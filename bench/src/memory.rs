@@ -2,11 +2,6 @@
 
 use anyhow::Context;
 
-/// The peak resident memory of this process, in MiB.
-pub(crate) fn peak() -> anyhow::Result<f64> {
-    peak_of(std::process::id())
-}
-
 /// The peak resident memory of a process, in MiB.
 pub(crate) fn peak_of(pid: u32) -> anyhow::Result<f64> {
     let path = format!("/proc/{pid}/status");

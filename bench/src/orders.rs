@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use reqwest::StatusCode;
 use reqwest::header::RETRY_AFTER;
-use reqwest::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -45,26 +44,9 @@ impl Workload {
         let line = json!({ "sku": self.sku(number), "quantity": 1, "unit_price": PRICE });
         json!({ "customer_id": self.customer(number), "currency": CURRENCY, "lines": [line] })
     }
-
-    /// Opens the accounts and fills the stock, through the shop's services at these URLs.
-    pub(crate) async fn seed(self, client: &Client, payments: &str, inventory: &str) -> anyhow::Result<()> {
-        let account = |number| async move {
-            let (customer, accounts) = (self.customer(number), format!("{payments}/accounts"));
-            let opening = json!({ "customer_id": customer, "currency": CURRENCY });
-            client.send_until_accepted(Method::POST, &accounts, &format!("open-{number}"), &opening).await?;
-            let (deposits, deposit) = (format!("{accounts}/{customer}/deposits"), json!({ "amount": PLENTY }));
-            client.send_until_accepted(Method::POST, &deposits, &format!("deposit-{number}"), &deposit).await.map(drop)
-        };
-        let product = |number| async move {
-            let (url, stock) = (format!("{inventory}/stock/{}", self.sku(number)), json!({ "on_hand": PLENTY }));
-            client.send_until_accepted(Method::PUT, &url, &format!("stock-{number}"), &stock).await.map(drop)
-        };
-        stream::iter(0..self.customers).map(account).buffer_unordered(16).try_collect::<()>().await?;
-        stream::iter(0..self.goods).map(product).buffer_unordered(16).try_collect().await
-    }
 }
 
-/// The id in the shop's answer to an order.
+/// The id in the mesh's answer to an order.
 pub(crate) fn order_id(answer: &[u8]) -> anyhow::Result<Uuid> {
     #[derive(Deserialize)]
     struct Placed {
@@ -73,26 +55,20 @@ pub(crate) fn order_id(answer: &[u8]) -> anyhow::Result<Uuid> {
     Ok(serde_json::from_slice::<Placed>(answer).context("the answer has no order_id")?.order_id)
 }
 
-/// A 503 response.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Refusal {
-    pub(crate) took: Duration,
-    pub(crate) has_retry_after: bool,
-}
-
 /// The outcome of a request and its retries.
 #[derive(Debug, Default)]
 pub(crate) struct Exchange {
     /// The body of the successful answer; none when the request was dropped after a refusal.
     pub(crate) accepted: Option<Vec<u8>>,
-    pub(crate) refusals: Vec<Refusal>,
+    /// Answers with 503.
+    pub(crate) refusals: usize,
     /// Tries that may or may not have had an effect: no answer, another server error, or the key was still in flight.
     pub(crate) failures: usize,
 }
 
 enum Answer {
     Accepted(Vec<u8>),
-    Refused(Refusal),
+    Refused,
     Failed(String),
 }
 
@@ -106,21 +82,9 @@ impl Client {
         Ok(Self { http: reqwest::Client::builder().no_proxy().timeout(RETRY_TIMEOUT / 4).build()? })
     }
 
-    /// Retries a request until it is accepted, and returns the response body.
-    pub(crate) async fn send_until_accepted(
-        &self,
-        method: Method,
-        url: &str,
-        key: &str,
-        body: &Value,
-    ) -> anyhow::Result<Vec<u8>> {
-        self.send(method, url, key, body, None).await?.accepted.context("the request was dropped")
-    }
-
     /// Retries a request until it is accepted, or is refused too late for a retry before `drop_at`.
     pub(crate) async fn send(
         &self,
-        method: Method,
         url: &str,
         key: &str,
         body: &Value,
@@ -128,10 +92,10 @@ impl Client {
     ) -> anyhow::Result<Exchange> {
         let (begun, mut pause, mut exchange) = (Instant::now(), PAUSE_MIN, Exchange::default());
         loop {
-            let problem = match self.once(method.clone(), url, key, body).await? {
+            let problem = match self.once(url, key, body).await? {
                 Answer::Accepted(body) => return Ok(Exchange { accepted: Some(body), ..exchange }),
-                Answer::Refused(refusal) => {
-                    exchange.refusals.push(refusal);
+                Answer::Refused => {
+                    exchange.refusals += 1;
                     // After a failure the order may exist, and only a successful retry returns its id.
                     if exchange.failures == 0 && drop_at.is_some_and(|at| Instant::now() + pause > at) {
                         return Ok(exchange);
@@ -150,10 +114,9 @@ impl Client {
         }
     }
 
-    async fn once(&self, method: Method, url: &str, key: &str, body: &Value) -> anyhow::Result<Answer> {
-        let begun = Instant::now();
+    async fn once(&self, url: &str, key: &str, body: &Value) -> anyhow::Result<Answer> {
         let answered = async {
-            let response = self.http.request(method, url).header("Idempotency-Key", key).json(body).send().await?;
+            let response = self.http.post(url).header("Idempotency-Key", key).json(body).send().await?;
             let (status, has_retry_after) = (response.status(), response.headers().contains_key(RETRY_AFTER));
             reqwest::Result::Ok((status, has_retry_after, response.bytes().await?))
         };
@@ -163,7 +126,7 @@ impl Client {
         };
         let text = || format!("{status} {}", String::from_utf8_lossy(&body));
         Ok(match status {
-            StatusCode::SERVICE_UNAVAILABLE => Answer::Refused(Refusal { took: begun.elapsed(), has_retry_after }),
+            StatusCode::SERVICE_UNAVAILABLE => Answer::Refused,
             _ if status.is_success() => Answer::Accepted(body.to_vec()),
             _ if status.is_server_error() || has_retry_after => Answer::Failed(text()),
             _ => bail!("{url} rejected a request: {}", text()),

@@ -1,18 +1,18 @@
 //! Collects and prints results: medians with their spread, ratios within a run, and whether each goal is met.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
 use crate::machine::Machine;
 
-/// The values of one measurement, one per run.
+/// The values of one measurement, one per run. A run that failed or left it out has none.
 #[derive(Debug, Clone)]
 pub(crate) struct Series {
     name: String,
-    values: Vec<f64>,
+    values: Vec<Option<f64>>,
 }
 
 /// A bound that a figure must meet.
@@ -37,7 +37,7 @@ pub(crate) struct Figure {
     pub(crate) median: f64,
     pub(crate) min: f64,
     pub(crate) max: f64,
-    /// One for each run, in their order.
+    /// One for each run that measured it, in their order.
     pub(crate) runs: Vec<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) goal: Option<String>,
@@ -60,7 +60,7 @@ pub(crate) struct Section {
 /// The results file: the latest results of each benchmark.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Results {
-    /// By the benchmark's name: `Relay`, `Sagas`.
+    /// By the benchmark's name: `Sagas`, `Idle`.
     pub(crate) benchmarks: BTreeMap<String, Section>,
 }
 
@@ -68,7 +68,10 @@ pub(crate) struct Results {
 #[derive(Default)]
 pub(crate) struct Report {
     sections: Vec<(String, Section)>,
-    missed: usize,
+    /// The results file, if one was asked for.
+    file: Option<PathBuf>,
+    /// The commit that was checked out at the start.
+    build: String,
 }
 
 impl Series {
@@ -76,37 +79,32 @@ impl Series {
         Self { name: name.into(), values: Vec::new() }
     }
 
-    pub(crate) fn of(name: impl Into<String>, values: impl IntoIterator<Item = f64>) -> Self {
-        Self { name: name.into(), values: values.into_iter().collect() }
+    pub(crate) fn of(name: impl Into<String>, values: impl IntoIterator<Item = impl Into<Option<f64>>>) -> Self {
+        Self { name: name.into(), values: values.into_iter().map(Into::into).collect() }
     }
 
     pub(crate) fn push(&mut self, value: f64) {
-        self.values.push(value);
-    }
-
-    /// The maximum of two series in each run.
-    pub(crate) fn best(name: impl Into<String>, one: &Self, other: &Self) -> Self {
-        let values = one.values.iter().zip(&other.values).map(|(one, other)| one.max(*other)).collect();
-        Self { name: name.into(), values }
+        self.values.push(Some(value));
     }
 
     /// The ratio of two series, run by run, since only figures of the same run are comparable.
     fn ratio(name: &str, over: &Self, under: &Self) -> Self {
-        let values = over.values.iter().zip(&under.values).map(|(over, under)| over / under).collect();
+        let values = over.values.iter().zip(&under.values).map(|(&over, &under)| Some(over? / under?)).collect();
         Self { name: name.to_owned(), values }
     }
 
     fn figure(&self, goal: Option<Goal>) -> Figure {
-        let mut sorted = self.values.clone();
+        let runs: Vec<f64> = self.values.iter().flatten().copied().collect();
+        let mut sorted = runs.clone();
         sorted.sort_by(f64::total_cmp);
         let at = |index: usize| sorted.get(index).copied().unwrap_or(f64::NAN);
-        let median = at(sorted.len() / 2);
+        let median = f64::midpoint(at(sorted.len().saturating_sub(1) / 2), at(sorted.len() / 2));
         Figure {
             name: self.name.clone(),
             median,
             min: at(0),
             max: at(sorted.len().saturating_sub(1)),
-            runs: self.values.clone(),
+            runs,
             goal: goal.map(Goal::text),
             holds: goal.map(|goal| goal.holds(median)),
             aim: None,
@@ -133,10 +131,15 @@ impl Goal {
 }
 
 impl Report {
-    /// Begins the results of a benchmark; the title begins with its name and a colon.
+    pub(crate) fn new(file: Option<PathBuf>) -> Self {
+        Self { sections: Vec::new(), file, build: commit().unwrap_or_else(|| "unknown".to_owned()) }
+    }
+
+    /// Begins the results of a benchmark, in place of any that it has so far. The title begins with its name and a colon.
     pub(crate) fn section(&mut self, title: &str) {
         println!("\n{title}");
         let (name, title) = title.split_once(": ").unwrap_or((title, title));
+        self.sections.retain(|(earlier, _)| earlier != name);
         self.sections.push((name.to_owned(), Section { title: title.to_owned(), ..Section::default() }));
     }
 
@@ -151,8 +154,8 @@ impl Report {
         self.add(Figure { aim: Some(Aim { goal: aim.text(), holds: aim.holds(figure.median) }), ..figure });
     }
 
-    /// A ratio without a goal that shows the machine's limit, to distinguish a missed goal from an unreachable one.
-    pub(crate) fn limit(&mut self, name: &str, over: &Series, under: &Series) {
+    /// The ratio of each run, without a goal.
+    pub(crate) fn plain_ratio(&mut self, name: &str, over: &Series, under: &Series) {
         self.add(Series::ratio(name, over, under).figure(None));
     }
 
@@ -166,6 +169,9 @@ impl Report {
     }
 
     fn add(&mut self, figure: Figure) {
+        if figure.runs.is_empty() {
+            return;
+        }
         let Figure { name, median, min, max, goal, holds, aim, .. } = &figure;
         let verdict = match (goal, holds) {
             (Some(goal), Some(true)) => format!("  goal {goal}: holds"),
@@ -176,28 +182,33 @@ impl Report {
             Some(Aim { goal, holds }) => format!("; aim {goal}: {}", if *holds { "reached" } else { "not reached" }),
             None => String::new(),
         };
-        println!("  {name:<66} {median:>10.2}  ({min:.2} - {max:.2}){verdict}{aim}");
-        self.missed += usize::from(*holds == Some(false));
+        println!("  {name:<72} {median:>10.2}  ({min:.2} - {max:.2}){verdict}{aim}");
         if let Some((_, section)) = self.sections.last_mut() {
             section.figures.push(figure);
         }
     }
 
-    #[cfg(test)]
     pub(crate) fn figures(&self) -> impl Iterator<Item = &Figure> {
         self.sections.iter().flat_map(|(_, section)| &section.figures)
     }
 
-    /// Writes the results to the file, replacing earlier results of the same benchmarks.
-    pub(crate) async fn finish(self, json: Option<&Path>) -> anyhow::Result<()> {
-        if self.missed > 0 {
-            println!("\n{} goals were missed in this run", self.missed);
+    pub(crate) async fn finish(self) -> anyhow::Result<()> {
+        let missed = self.figures().filter(|figure| figure.holds == Some(false)).count();
+        if missed > 0 {
+            println!("\nGoals missed: {missed}");
         }
-        let Some(path) = json else { return Ok(()) };
-        let (machine, build) = (Machine::this().await?, commit().unwrap_or_else(|| "unknown".to_owned()));
+        self.save().await
+    }
+
+    /// Writes the results to the file, replacing earlier results of the same benchmarks.
+    pub(crate) async fn save(&self) -> anyhow::Result<()> {
+        let Some(path) = &self.file else { return Ok(()) };
+        let machine = Machine::this().await?;
         let mut results = if path.exists() { Results::read(path)? } else { Results::default() };
-        for (name, section) in self.sections {
-            results.benchmarks.insert(name, Section { build: build.clone(), machine: machine.to_string(), ..section });
+        for (name, section) in self.sections.iter().cloned() {
+            results
+                .benchmarks
+                .insert(name, Section { build: self.build.clone(), machine: machine.to_string(), ..section });
         }
         std::fs::write(path, serde_json::to_string_pretty(&results)? + "\n")
             .with_context(|| format!("cannot write {}", path.display()))
@@ -208,7 +219,7 @@ impl Section {
     /// Says what was measured, how often, and on which build and machine.
     pub(crate) fn caption(&self) -> String {
         let Self { title, build, machine, figures, .. } = self;
-        let runs = figures.first().map_or(0, |figure| figure.runs.len());
+        let runs = figures.iter().map(|figure| figure.runs.len()).max().unwrap_or_default();
         format!("{runs} {}: {title}.\nCommit {build} on {machine}.", if runs == 1 { "run" } else { "runs" })
     }
 }

@@ -3,16 +3,15 @@
 //! Each measurement is a [`Trial`]: one system on fresh servers, in a process and a network namespace of its own.
 //!
 //! The namespace needs `unshare` and `ip`. After a warm-up, a steady phase measures latency, at a rate that should leave half of the
-//! CPU idle, and a saturated phase measures throughput. That counts the time until the system has no work left, mails and observer
-//! included. `--rate 0` leaves the steady phase out.
+//! CPU idle, and a saturated phase measures throughput. That counts the time until the system has no work left.
 //!
-//! The services on the libraries have a new project's defaults, and this program as their sidecar. With saga state, each of the three
-//! reactions is a step with a transaction, and `orders` also notes the payment in a pure step, which is a fourth delivery.
+//! The services on the libraries have this program as their sidecar, and those in Rust are the program `lean` beside it. To compare
+//! two builds, put each into its own folder of the target directory, and run them in turn with `--no-build`.
 //!
 //! Restate has four partitions and keeps no finished journal, and its Rust application is built with thin LTO. DBOS starts workflows
-//! without a queue. The published comparison is `sagas --runs 5 --warm-up 4 --seconds 5`, with its rows in `--systems`.
+//! without a queue.
 //!
-//! For a flame graph of the whole machine, run this beside `bench sagas` or `bench filled outbox 300000`:
+//! For a flame graph of the whole machine, run this beside `bench sagas`:
 //!
 //! ```sh
 //! perf record -a -e cpu-clock -F 299 --call-graph dwarf,32768 -- sleep 6
@@ -22,17 +21,17 @@
 mod age;
 pub(crate) mod aged;
 mod books;
-mod brokers;
 mod choreography;
 mod cpu;
 mod databases;
 mod figures;
-mod kind;
+pub(crate) mod idle;
+pub(crate) mod job;
+pub(crate) mod kind;
 mod libraries;
 mod load;
 mod namespace;
 mod orchestrator;
-pub(crate) mod overload;
 mod packages;
 mod phase;
 mod statements;
@@ -40,32 +39,33 @@ mod system;
 mod tables;
 pub(crate) mod trial;
 
+use anyhow::ensure;
 use clap::{Args, Parser, ValueEnum, value_parser};
 
 use crate::orders::Workload;
 use crate::report::Report;
-use figures::Runs;
+use figures::{Run, Runs};
 use kind::{Family, Kind};
 use load::{Pace, Step};
 use packages::Packages;
 use trial::Trial;
 
-/// Fewer than for the other benchmarks, because a run of all systems takes minutes.
-pub(crate) const RUNS: usize = 3;
-/// Sagas in flight during the warm-up: enough to open every connection and to have V8 compile the code on Node.js.
-const WARM_UP_IN_FLIGHT: usize = 32;
+/// Unless they are named, these systems have no saturated phase: a library's throughput is published with saga state.
+const LATENCY_ONLY: [Kind; 2] = [Kind::Typescript, Kind::Python];
+/// Sagas a second at which latency is published.
+const STEADY_RATE: u32 = 10;
 
 /// The flags of `sagas`.
 #[derive(Debug, Clone, PartialEq, Parser)]
 pub(crate) struct Sagas {
-    /// The systems to run, separated by commas [default: all; with several replicas, those on the mesh]
+    /// The systems to run, separated by commas [default: the published ones]
     #[arg(long, value_delimiter = ',')]
     systems: Vec<Kind>,
     /// Sagas a second in the steady phase; 0 leaves that phase out
-    #[arg(long, default_value_t = 10)]
+    #[arg(long, default_value_t = STEADY_RATE)]
     rate: u32,
-    /// Sagas between request and confirmation in the saturated phase
-    #[arg(long, default_value_t = 256, value_parser = value_parser!(u16).range(1..))]
+    /// Sagas between request and confirmation in the saturated phase; 0 leaves that phase out
+    #[arg(long, default_value_t = 256)]
     in_flight: u16,
     /// Products that are ordered; with few of them, orders wait for the same rows of stock
     #[arg(long, default_value_t = Workload::SPREAD.goods, value_parser = value_parser!(u64).range(1..))]
@@ -74,21 +74,15 @@ pub(crate) struct Sagas {
     setup: Setup,
 }
 
-/// The flags that `sagas` and `overload` share.
+/// The flags that `sagas` and `aged` share.
 #[derive(Debug, Clone, Copy, PartialEq, Args)]
 struct Setup {
-    /// Seconds of load before anything is measured
-    #[arg(long, default_value_t = 10, value_parser = value_parser!(u32).range(1..))]
-    warm_up: u32,
+    /// Seconds of load before anything is measured [default: 8 on Node.js, 2 elsewhere]
+    #[arg(long, value_parser = value_parser!(u32).range(1..))]
+    warm_up: Option<u32>,
     /// Seconds of each measured phase
-    #[arg(long, default_value_t = 12, value_parser = value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 20, value_parser = value_parser!(u32).range(1..))]
     seconds: u32,
-    /// Processes of each of the shop's services; with more than one, each service also gets its own PostgreSQL server
-    #[arg(long, default_value_t = 1, value_parser = value_parser!(u16).range(1..=16))]
-    replicas: u16,
-    /// Processes that spin beside the system, to compete with it for the CPU
-    #[arg(long, default_value_t = 0)]
-    busy_loops: u16,
     /// Print the pg_stat_statements of a system on the mesh after each measured phase; collecting them slows it down
     #[arg(long)]
     statements: bool,
@@ -97,87 +91,82 @@ struct Setup {
     no_build: bool,
 }
 
-impl Default for Sagas {
-    fn default() -> Self {
-        Self::parse_from(["sagas"])
-    }
-}
-
 impl Sagas {
+    /// Reports and saves the figures so far after each run. A failed trial is left out of them, and fails the command at its end.
     pub(crate) async fn measure(&self, report: &mut Report, runs: usize) -> anyhow::Result<()> {
-        let (setup, systems) = (self.setup, self.systems());
-        setup.prepare(&systems).await?;
+        ensure!(self.rate > 0 || self.in_flight > 0, "--rate 0 and --in-flight 0 leave nothing to measure");
+        let systems = self.systems();
+        prepare(&systems, !self.setup.no_build).await?;
         let packages = if systems.iter().all(|kind| kind.is_choreography()) {
             None
         } else {
-            Some(Packages::install(&systems, !setup.no_build).await?)
+            Some(Packages::install(&systems, !self.setup.no_build).await?)
         };
-        let workload = Workload { goods: self.goods, ..Workload::SPREAD };
-        let steady = (self.rate > 0).then_some(Pace::PerSecond(self.rate.into()));
-        let paces = steady.into_iter().chain([Pace::InFlight(self.in_flight.into())]);
-        let steps: Vec<Step> = paces.map(|pace| Step { pace, seconds: setup.seconds.into() }).collect();
-        let mut measured: Vec<Runs> = systems.into_iter().map(|kind| Runs { kind, outcomes: Vec::new() }).collect();
+        let mut measured: Vec<Runs> = systems.into_iter().map(|kind| Runs { kind, runs: Vec::new() }).collect();
+        let mut failed = Vec::new();
         // Alternate the systems, so that drift in the machine's speed affects all of them.
-        for run in 1..=runs {
-            for Runs { kind, outcomes } in &mut measured {
-                eprintln!("sagas run {run} of {runs}: {}", kind.name());
-                let trial = Trial { packages: packages.clone(), ..setup.trial(*kind, workload, steps.clone()) };
-                outcomes.push(trial.run_isolated().await?);
+        for number in 1..=runs {
+            for system in &mut measured {
+                let name = system.kind.name();
+                eprintln!("sagas run {number} of {runs}: {name}");
+                let run = self.run(system.kind, packages.clone()).await;
+                if let Err(error) = &run {
+                    eprintln!("  FAILED: {error:#}");
+                    failed.push(format!("{name} failed in run {number}"));
+                }
+                system.runs.push(run.unwrap_or_default());
             }
+            report.section(&self.title(&failed));
+            figures::comparison(report, &measured, self.rate);
+            report.save().await?;
         }
-        let Self { rate, in_flight, goods, .. } = self;
-        let before = if steady.is_some() { format!("at {rate}/s, then as long ") } else { String::new() };
-        let load = format!("{} s {before}with {in_flight} in flight; {goods} products", setup.seconds);
-        report.section(&setup.title("Sagas", &load));
-        figures::comparison(report, &measured, *rate, setup.busy_loops == 0);
-        if let Some(shop) =
-            measured.iter().find(|runs| runs.kind == Kind::ShopFull && setup.replicas == 1 && setup.busy_loops == 0)
-        {
-            report.section("Memory: peak memory of each service of the saturated shop");
-            figures::memory(report, "", &shop.outcomes);
-        }
+        ensure!(failed.is_empty(), "{}", failed.join("; "));
         Ok(())
     }
 
     fn systems(&self) -> Vec<Kind> {
-        let is_default = |kind: &Kind| {
-            self.systems.is_empty()
-                && kind.variant_of().is_none()
-                && *kind != Kind::MeshRowsAsFound
-                && (self.setup.replicas == 1 || kind.is_choreography())
-        };
+        let is_default = |kind: &Kind| self.systems.is_empty() && *kind != Kind::MeshRowsAsFound;
         Kind::value_variants().iter().copied().filter(|kind| self.systems.contains(kind) || is_default(kind)).collect()
+    }
+
+    async fn run(&self, system: Kind, packages: Option<Packages>) -> anyhow::Result<Run> {
+        let is_latency_only = self.systems.is_empty() && LATENCY_ONLY.contains(&system);
+        let steady = (self.rate > 0).then_some(Pace::PerSecond(self.rate.into()));
+        let saturated = (self.in_flight > 0 && !is_latency_only).then_some(Pace::InFlight(self.in_flight.into()));
+        let steps = steady.into_iter().chain(saturated).map(|pace| Step { pace, seconds: self.setup.seconds.into() });
+        let workload = Workload { goods: self.goods, ..Workload::SPREAD };
+        let trial = Trial { packages, ..self.setup.trial(system, workload, steps.collect()) };
+        let mut phases = trial.run_isolated().await?.phases.into_iter();
+        Ok(Run { steady: steady.and_then(|_| phases.next()), saturated: phases.next() })
+    }
+
+    fn title(&self, failed: &[String]) -> String {
+        let Self { rate, in_flight, goods, setup: Setup { seconds, .. }, .. } = self;
+        let load = match (rate, in_flight) {
+            (0, _) => format!("with {in_flight} in flight"),
+            (_, 0) => format!("at {rate}/s"),
+            _ => format!("at {rate}/s, then as long with {in_flight} in flight"),
+        };
+        let mut title = format!("Sagas: {seconds} s {load}; {goods} products");
+        title.extend(failed.iter().map(|failure| format!("; {failure}")));
+        title
     }
 }
 
 impl Setup {
-    /// Does the steps that need network access, which a trial does not have.
-    async fn prepare(self, systems: &[Kind]) -> anyhow::Result<()> {
-        namespace::check().await?;
-        eprintln!("{}", crate::machine::Machine::this().await?);
-        if !self.no_build && systems.iter().any(|kind| matches!(kind.family(), Family::Lean | Family::Shop)) {
-            crate::cargo::build_services().await?;
-        }
-        libraries::install(systems).await
-    }
-
     fn trial(self, system: Kind, workload: Workload, steps: Vec<Step>) -> Trial {
-        let warm_up = Step { pace: Pace::InFlight(WARM_UP_IN_FLIGHT), seconds: self.warm_up.into() };
+        let warm_up = Step::warm_up(self.warm_up.unwrap_or(system.warm_up_seconds()));
         let statements = self.statements && system.is_choreography();
-        let Self { replicas, busy_loops, .. } = self;
-        Trial { system, replicas, busy_loops, workload, warm_up, steps, statements, packages: None, age: None }
+        Trial { system, workload, warm_up, steps, statements, packages: None, age: None }
     }
+}
 
-    /// Results with replicas or busy loops have their own name, so that they do not replace the others in the file of results.
-    fn title(self, name: &str, load: &str) -> String {
-        let name = match self.busy_loops {
-            0 => name.to_owned(),
-            1 => format!("{name} beside a busy loop"),
-            loops => format!("{name} beside {loops} busy loops"),
-        };
-        match self.replicas {
-            1 => format!("{name}: {load}"),
-            replicas => format!("{name} with {replicas} replicas: a PostgreSQL server for each service; {load}"),
-        }
+/// Does the steps that need network access, which a trial does not have.
+async fn prepare(systems: &[Kind], builds: bool) -> anyhow::Result<()> {
+    namespace::check().await?;
+    eprintln!("{}", crate::machine::Machine::this().await?);
+    if builds && systems.iter().any(|kind| kind.family() == Family::Lean) {
+        crate::cargo::build_services().await?;
     }
+    libraries::install(systems).await
 }

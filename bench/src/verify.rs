@@ -7,14 +7,7 @@ use async_nats::jetstream;
 use async_nats::jetstream::consumer::{DeliverPolicy, pull};
 use futures_util::StreamExt;
 
-use crate::rig::Rig;
-
-/// Reads the whole stream and checks it against the number of committed events.
-pub(crate) async fn nothing_lost_or_reordered(rig: &Rig, committed: usize) -> anyhow::Result<()> {
-    stream_holds(&jetstream::new(rig.nats.admin().await?), 0, committed).await
-}
-
-/// Like [`nothing_lost_or_reordered`], for any JetStream context. The first `skipped` messages do not count.
+/// Reads the whole stream and checks it against the number of committed events. The first `skipped` messages do not count.
 pub(crate) async fn stream_holds(
     jetstream: &jetstream::Context,
     skipped: usize,

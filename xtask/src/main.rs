@@ -52,7 +52,7 @@ enum Task {
     Chaos(chaos::Chaos),
     /// Run the ordering of replicas and the recovery of a database against models, with seeded faults
     Simulate(simulate::Simulate),
-    /// Benchmark the mesh against hardware limits, textbook implementations and other projects
+    /// Measure the mesh, and compare it with other projects
     Bench(bench::Bench),
     /// Build the images of the services and of `meshctl`, as the charts expect them
     Image(image::Image),

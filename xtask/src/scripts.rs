@@ -30,18 +30,16 @@ const TICKETS: &str = "examples/tickets";
 const PLANTED_BUGS: &str = "tests/planted";
 const CONTESTED_ROWS: &str = "tests/contested";
 const CHAOS_SHOPS: &str = "tests/chaos/libraries";
-const BENCH_ON_LIBRARY: &str = "bench/sidecar/library.ts";
 const BENCH_IN_TYPESCRIPT: &str = "bench/libraries/typescript";
 const BENCH_IN_PYTHON: &str = "bench/libraries/python";
 const BENCH_ON_DBOS: &str = "bench/orchestrators/python";
 
-/// The programs behind a sidecar, whose types are generated first. The benchmark's subscriber runs on the first one's server.
+/// The programs behind a sidecar, whose types are generated first.
 const TYPESCRIPT_APP: &str = "examples/polyglot/apps/members";
 const PYTHON_APP: &str = "examples/polyglot/apps/credits";
-const BENCH_SUBSCRIBER: &str = "bench/sidecar/note.ts";
 const APP_CHECKS: [(&str, &[&str]); 3] = [
     (".bin/json2ts", &["--input", "event-schemas", "--output", "events", "--no-additionalProperties"]),
-    (".bin/oxlint", &["--deny-warnings", "app.ts", "main.ts", "migrate.ts", "note.ts"]),
+    (".bin/oxlint", &["--deny-warnings", "app.ts", "main.ts", "migrate.ts"]),
     (".bin/tsc", &[]),
 ];
 
@@ -56,7 +54,6 @@ pub(crate) fn check() -> anyhow::Result<()> {
     for package in PACKAGES.into_iter().chain([TYPESCRIPT_APP, PYTHON_APP, LINT, TYPESCRIPT_LIBRARY]) {
         copy(&tree, package, &copies)?;
     }
-    fs::copy(tree::root().join(BENCH_SUBSCRIBER), copies.join(TYPESCRIPT_APP).join("note.ts"))?;
     python(&runtime, &copies)?;
     javascript(&runtime, &tree, &copies)?;
     typescript_library(&runtime, &tree, &copies)
@@ -112,8 +109,6 @@ fn javascript(runtime: &Runtime, tree: &Tree, copies: &Path) -> anyhow::Result<(
 /// Checks the library with its tests, and the programs of the benchmarks and of the chaos suite as some of those.
 fn typescript_library(runtime: &Runtime, tree: &Tree, copies: &Path) -> anyhow::Result<()> {
     let (node, folder, lint) = (runtime.block_on(install::node())?, copies.join(TYPESCRIPT_LIBRARY), copies.join(LINT));
-    let subscriber = fs::read_to_string(tree::root().join(BENCH_ON_LIBRARY))?;
-    fs::write(folder.join("tests/bench.ts"), subscriber.replace(&format!("../../{TYPESCRIPT_LIBRARY}"), ".."))?;
     copy(tree, BENCH_IN_TYPESCRIPT, &folder.join("tests/sagas"))?;
     copy(tree, CHAOS_SHOPS, &folder)?;
     link_dependencies(runtime, tree, TYPESCRIPT_LIBRARY, &folder)?;

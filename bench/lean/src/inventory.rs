@@ -1,7 +1,9 @@
 //! Reserves the product.
 
-use lean::{DEFERS, OrderPaid, StockReserved};
 use mesh::prelude::*;
+
+use crate::DEFERS;
+use crate::events::{OrderPaid, StockReserved};
 
 const RESERVE: &str = include_str!("../../orchestrators/statements/reserve.sql");
 
@@ -17,15 +19,9 @@ async fn reserve(tx: &mut Tx, event: OrderPaid) -> Result<Handled, Failure> {
     Ok(Handled::Effect)
 }
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-#[tokio::main]
-async fn main() -> std::process::ExitCode {
+pub(crate) fn service() -> Service {
     let stock = mesh::Table::new("stock").key("sku", "sku");
     Service::new("inventory", env!("CARGO_PKG_VERSION"), sqlx::migrate!("migrations/inventory"))
         .subscribe(Reserve)
         .capture(if std::env::var_os("LEAN_AS_FOUND").is_some() { stock.as_found() } else { stock })
-        .main()
-        .await
 }

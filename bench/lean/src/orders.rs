@@ -1,10 +1,12 @@
 //! Places and confirms orders.
 
-use lean::{DEFERS, OrderPlaced, StockReserved};
 use mesh::prelude::*;
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use uuid::Uuid;
+
+use crate::DEFERS;
+use crate::events::{OrderPlaced, StockReserved};
 
 const PLACE: &str = include_str!("../../orchestrators/statements/place.sql");
 const CONFIRM: &str = include_str!("../../orchestrators/statements/confirm.sql");
@@ -58,15 +60,8 @@ async fn confirm(tx: &mut Tx, event: StockReserved) -> Result<Handled, Failure> 
     Ok(Handled::Effect)
 }
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-#[tokio::main]
-async fn main() -> std::process::ExitCode {
+pub(crate) fn service() -> Service {
     Service::new("orders", env!("CARGO_PKG_VERSION"), sqlx::migrate!("migrations/orders"))
-        .record_requests(std::env::var_os("LEAN_UNRECORDED").is_none())
         .post("/orders", Place)
         .subscribe(Confirm)
-        .main()
-        .await
 }

@@ -1,7 +1,9 @@
 //! Charges the customer.
 
-use lean::{DEFERS, OrderPaid, OrderPlaced};
 use mesh::prelude::*;
+
+use crate::DEFERS;
+use crate::events::{OrderPaid, OrderPlaced};
 
 const CHARGE: &str = include_str!("../../orchestrators/statements/charge.sql");
 
@@ -17,13 +19,6 @@ async fn charge(tx: &mut Tx, event: OrderPlaced) -> Result<Handled, Failure> {
     Ok(Handled::Effect)
 }
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-#[tokio::main]
-async fn main() -> std::process::ExitCode {
-    Service::new("payments", env!("CARGO_PKG_VERSION"), sqlx::migrate!("migrations/payments"))
-        .subscribe(Charge)
-        .main()
-        .await
+pub(crate) fn service() -> Service {
+    Service::new("payments", env!("CARGO_PKG_VERSION"), sqlx::migrate!("migrations/payments")).subscribe(Charge)
 }

@@ -27,7 +27,8 @@ class NewOrder(BaseModel):
     lines: tuple[Line]
 
 
-@mesh.operation("POST /orders", batch=128)
+# The variant with saga state measures a new project's defaults, under which requests share no transaction.
+@mesh.operation("POST /orders", batch=None if HAS_STEPS else 128)
 def place(tx: Tx[ev.OrderPlaced], order: NewOrder) -> Reply:
     (line,) = order.lines
     order_id, total = tx.derive_id("order"), line.quantity * line.unit_price

@@ -3,13 +3,14 @@
 mod fill;
 
 use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use async_nats::jetstream;
 use mesh::clock::{Clock, System};
-use mesh::config::RelayMode;
+use mesh::config::{Config, RelayMode};
 use mesh::testing::{self, Running};
 use serde_json::Value;
 use sqlx::PgPool;
@@ -69,7 +70,9 @@ impl AgedMesh {
 
         // The consumer starts after the history.
         meshctl(&nats, &["streams", "apply"]).await?;
-        let config = crate::rig::config(&service_url, nats.url(), RelayMode::Inside)?;
+        let mut config = Config::new(service_url.parse().map_err(anyhow::Error::msg)?, nats.url());
+        config.process.listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        config.relay = RelayMode::Inside;
         let service = Running::start(service(), config).await?;
         let observer = Program::new("observer", std::env::current_exe()?)
             .args(["meshctl", "observer", "--listen", "127.0.0.1:0"])

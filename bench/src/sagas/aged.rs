@@ -30,7 +30,7 @@ pub(crate) struct Aged {
 impl Aged {
     pub(crate) async fn measure(&self, report: &mut Report, runs: usize) -> anyhow::Result<()> {
         let Self { size: Size { events }, setup } = *self;
-        setup.prepare(&SYSTEMS).await?;
+        super::prepare(&SYSTEMS, !setup.no_build).await?;
         let step = Step { pace: Pace::InFlight(IN_FLIGHT), seconds: setup.seconds.into() };
         let run = async |system: Kind, days: Option<u32>, phases: usize| {
             eprintln!("{} on day {}", system.name(), days.unwrap_or(1));
@@ -42,7 +42,7 @@ impl Aged {
             setup.seconds,
             events / 10
         );
-        report.section(&setup.title("Aged sagas", &load));
+        report.section(&format!("Aged sagas: {load}"));
         let mut on_last_day = Upkeep::default();
         for system in SYSTEMS {
             let mut fresh = run(system, None, runs.div_ceil(2)).await?.phases;

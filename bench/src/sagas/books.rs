@@ -21,15 +21,15 @@ pub(super) struct Books {
 }
 
 impl Books {
-    /// `balances` is the system's query for each customer's id and balance; the other tables have the same names everywhere.
-    pub(super) async fn read(databases: &Databases, balances: &'static str) -> anyhow::Result<Self> {
+    pub(super) async fn read(databases: &Databases) -> anyhow::Result<Self> {
         let (orders, confirmed) =
             sqlx::query_as("select count(*), count(*) filter (where status = 'confirmed') from orders")
                 .fetch_one(&mut databases.connect("orders").await?)
                 .await?;
         let (mut payments, mut inventory) =
             (databases.connect("payments").await?, databases.connect("inventory").await?);
-        let balances: Vec<(String, i64)> = sqlx::query_as(balances).fetch_all(&mut payments).await?;
+        let balances: Vec<(String, i64)> =
+            sqlx::query_as("select customer_id::text, balance from account").fetch_all(&mut payments).await?;
         let reserved: Vec<(String, i64)> =
             sqlx::query_as("select sku, reserved from stock").fetch_all(&mut inventory).await?;
         Ok(Self {

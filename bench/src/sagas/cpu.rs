@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::cores::{self, Busy};
 
-/// Replicas are several parts with one name.
+/// Parts with the same name are counted together.
 #[derive(Debug, Clone)]
 pub(super) struct Part {
     pub(super) name: String,
@@ -20,8 +20,8 @@ impl Part {
 
 /// The name of the part that is this process and its connection to PostgreSQL. It is not counted as the system's.
 pub(super) const GENERATOR: &str = "load generator";
-/// The processes that compete with the system for the CPU, if any were asked for.
-pub(super) const BUSY_LOOPS: &str = "busy loops";
+/// The name of the part that is the database server.
+pub(super) const POSTGRES: &str = "PostgreSQL";
 /// Kernel threads and unrelated programs. A large figure means that the machine was not quiet.
 pub(super) const ELSEWHERE: &str = "rest of the machine";
 

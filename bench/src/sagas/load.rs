@@ -10,7 +10,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, ensure};
 use mesh::clock::Clock;
-use reqwest::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use sqlx::PgConnection;
@@ -19,7 +18,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use uuid::Uuid;
 
-use super::cpu::{GENERATOR, Part, Usage};
+use super::books::Books;
+use super::cpu::{GENERATOR, POSTGRES, Part, Usage};
 use super::phase::{Phase, Tally};
 use super::system::{Ingress, System};
 use crate::cores::Idle;
@@ -44,8 +44,6 @@ pub(super) enum Pace {
     InFlight(usize),
     /// Open loop: this many sagas per second, regardless of earlier ones. A refused request is retried.
     PerSecond(f64),
-    /// Open loop at this multiple of the best throughput of the earlier steps. A refused request is dropped.
-    TimesBest(f64),
 }
 
 impl fmt::Display for Pace {
@@ -53,7 +51,6 @@ impl fmt::Display for Pace {
         match self {
             Self::InFlight(count) => write!(out, "{count} in flight"),
             Self::PerSecond(rate) => write!(out, "{rate}/s"),
-            Self::TimesBest(factor) => write!(out, "{factor} times the best"),
         }
     }
 }
@@ -62,6 +59,13 @@ impl fmt::Display for Pace {
 pub(super) struct Step {
     pub(super) pace: Pace,
     pub(super) seconds: f64,
+}
+
+impl Step {
+    /// Enough sagas are in flight to open every connection and to run the code of batches.
+    pub(super) fn warm_up(seconds: u32) -> Self {
+        Self { pace: Pace::InFlight(32), seconds: seconds.into() }
+    }
 }
 
 /// A request that has received its final response.
@@ -84,7 +88,7 @@ pub(super) struct Generator<'a, S> {
     orders: PgConnection,
     parts: Vec<Part>,
     /// The numbers of all orders that were accepted and confirmed so far.
-    pub(super) confirmed: Vec<u64>,
+    confirmed: Vec<u64>,
 }
 
 struct Sender {
@@ -95,26 +99,26 @@ struct Sender {
 }
 
 impl<'a, S: System> Generator<'a, S> {
-    /// `others` are further processes whose CPU time is measured.
-    pub(super) async fn new(system: &'a S, workload: Workload, others: Vec<Part>) -> anyhow::Result<Self> {
+    pub(super) async fn new(system: &'a S, workload: Workload) -> anyhow::Result<Self> {
         let mut orders = system.databases().connect("orders").await?;
         // The look-up is planned while the table is empty, and has to stay cheap when it is not.
         sqlx::raw_sql("set enable_seqscan = off").execute(&mut orders).await?;
         let backend: i32 = sqlx::query_scalar("select pg_backend_pid()").fetch_one(&mut orders).await?;
         let own = [std::process::id(), u32::try_from(backend)?].map(|pid| Part::new(GENERATOR, pid));
-        let parts = system.databases().parts().into_iter().chain(system.parts()).chain(own).chain(others).collect();
+        let postgres = Part::new(POSTGRES, system.databases().server.pid());
+        let parts = system.parts().into_iter().chain(own).chain([postgres]).collect();
         let sender = Sender { client: Client::new()?, ingress: system.ingress(), workload, sent: 0 };
         Ok(Self { system, sender, orders, parts, confirmed: Vec::new() })
     }
 
-    /// Offers the load, and waits until the system has finished everything that it accepted. `best` is in sagas a second.
-    pub(super) async fn run(&mut self, step: Step, best: f64) -> anyhow::Result<Phase> {
+    /// Offers the load, and waits until the system has finished everything that it accepted.
+    pub(super) async fn run(&mut self, step: Step) -> anyhow::Result<Phase> {
         let (usage, begun) = (Usage::now(&self.parts)?, wall_clock());
         let (answers, answered) = mpsc::unbounded_channel();
         let sender = &mut self.sender;
         let offered = async move {
             let idle = Idle::now()?;
-            sender.offer(step, best, answers).await?;
+            sender.offer(step, answers).await?;
             idle.percent()
         };
         let (idle, mut tally) =
@@ -132,14 +136,19 @@ impl<'a, S: System> Generator<'a, S> {
         sleep(AFTERMATH).await;
         Ok(Phase { idle, ..tally.phase(begun, step.seconds, usage.elapsed(&self.parts)?)? })
     }
+
+    /// Checks the balances and the stock against all orders so far, and returns the number of those.
+    pub(super) async fn check_books(&self) -> anyhow::Result<usize> {
+        Books::read(self.system.databases()).await?.check(self.sender.workload, &self.confirmed)?;
+        Ok(self.confirmed.len())
+    }
 }
 
 impl Sender {
-    async fn offer(&mut self, Step { pace, seconds }: Step, best: f64, answers: Answers) -> anyhow::Result<()> {
+    async fn offer(&mut self, Step { pace, seconds }: Step, answers: Answers) -> anyhow::Result<()> {
         let begun = Instant::now();
-        let (rate, drop_at) = match pace {
-            Pace::PerSecond(rate) => (rate, None),
-            Pace::TimesBest(factor) => (best * factor, Some(begun)),
+        let rate = match pace {
+            Pace::PerSecond(rate) => rate,
             Pace::InFlight(count) => {
                 let (slots, end) = (Arc::new(Semaphore::new(count)), begun + Duration::from_secs_f64(seconds));
                 while Instant::now() < end
@@ -152,25 +161,24 @@ impl Sender {
         };
         for turn in 0..(rate * seconds).ceil() as u64 {
             sleep_until(begun + Duration::from_secs_f64(turn as f64 / rate)).await;
-            self.send(drop_at, None, answers.clone());
+            self.send(None, None, answers.clone());
         }
         Ok(())
     }
 
     fn send(&mut self, drop_at: Option<Instant>, slot: Option<OwnedSemaphorePermit>, answers: Answers) {
-        // Time-ordered like the shop's own ids, which is the best case for the orchestrators' indexes.
+        // Time-ordered like the mesh's own ids, which is the best case for the orchestrators' indexes.
         let (number, key) = (self.sent, mesh::clock::System.draw_id());
         self.sent += 1;
-        let Ingress { urls, assigns_ids } = &self.ingress;
-        let (client, url, assigns_ids) =
-            (self.client.clone(), urls[number as usize % urls.len()].clone(), *assigns_ids);
+        let client = self.client.clone();
+        let Ingress { url, assigns_ids } = self.ingress.clone();
         let mut order = self.workload.order(number);
         if !assigns_ids {
             order["order_id"] = json!(key);
         }
         let begun = wall_clock();
         let request = async move {
-            let mut exchange = client.send(Method::POST, &url, &key.to_string(), &order, drop_at).await?;
+            let mut exchange = client.send(&url, &key.to_string(), &order, drop_at).await?;
             let id = |body: Vec<u8>| if assigns_ids { orders::order_id(&body) } else { Ok(key) };
             let order_id = exchange.accepted.take().map(id).transpose()?;
             anyhow::Ok(Answered { number, begun, order_id, exchange, _slot: slot })
@@ -191,7 +199,7 @@ async fn watch(
         // A slot stays taken until the next poll, so few slots need frequent polls, or the generator would be the bottleneck.
         Pace::InFlight(count) => Duration::from_millis(count as u64 / 5).clamp(POLL / 10, POLL),
         // An open loop does not wait for confirmations, so do not poll while it runs.
-        Pace::PerSecond(_) | Pace::TimesBest(_) => {
+        Pace::PerSecond(_) => {
             sleep(Duration::from_secs_f64(step.seconds)).await;
             POLL
         }

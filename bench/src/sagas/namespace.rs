@@ -1,7 +1,7 @@
 //! Runs programs in a network namespace with only a loopback interface.
 //!
 //! The orchestrators are third-party programs, and Restate checks the internet for a newer release, with no setting to stop it.
-//! The shop runs the same way, so that all systems have the same network.
+//! The mesh runs the same way, so that all systems have the same network.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

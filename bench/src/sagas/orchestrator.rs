@@ -1,8 +1,8 @@
-//! Runs the applications in `bench/orchestrators`: on Restate, on DBOS, or without a saga. One process runs all steps.
+//! Runs the applications in `bench/orchestrators`, on Restate or on DBOS. One process runs all steps.
 
 use std::path::Path;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use reqwest::header::ACCEPT;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -16,21 +16,18 @@ use super::system::{Ingress, READY_WITHIN, System, ready};
 use super::tables;
 use crate::orders::{Client, Workload};
 
-/// As in `restate.toml`. In a cluster these belong to the first node, which takes all requests, as one service of the mesh does.
+/// As in `restate.toml`.
 const RESTATE_INGRESS: &str = "http://127.0.0.1:8080";
 const RESTATE_ADMIN: &str = "http://127.0.0.1:9070";
-/// The first node's ports: for the other nodes, its ingress, and its administration. Each further node has the next ones.
-const RESTATE_PORTS: [usize; 3] = [5122, 8080, 9070];
-const CLUSTER_SIZE: usize = 3;
 const APPLICATION: &str = "application";
 const APPLICATION_PORT: u16 = 9080;
 /// The system database of DBOS.
 const DBOS: &str = "dbos";
 
 pub(super) struct Orchestrator {
-    kind: Kind,
     application: ChildProcess,
-    restate: Vec<ChildProcess>,
+    /// DBOS has no server.
+    restate: Option<ChildProcess>,
     databases: Databases,
     http: reqwest::Client,
     /// On the same file system as the data of PostgreSQL and nats-server.
@@ -48,15 +45,10 @@ impl Orchestrator {
             .args(["--no-logo", "--config-file"])
             .arg(packages.folder.join("restate.toml"))
             .env("AWS_EC2_METADATA_DISABLED", "true");
-        let servers = match kind {
-            Kind::Restate | Kind::RestateRust => vec![server],
-            Kind::RestateCluster => (0..CLUSTER_SIZE).map(|index| cluster_node(server.clone(), index)).collect(),
-            _ => Vec::new(),
-        };
-        let restate = servers.into_iter().map(ChildProcess::spawn).collect::<Result<Vec<_>, _>>()?;
-        let is_dbos = matches!(kind, Kind::Dbos | Kind::DbosPython);
+        let is_dbos = kind == Kind::DbosPython;
+        let restate = if is_dbos { None } else { Some(ChildProcess::spawn(server)?) };
         let names: Vec<_> = BUSINESS.into_iter().chain(is_dbos.then_some(DBOS)).collect();
-        let databases = Databases::start(names.clone(), false, false).await?;
+        let databases = Databases::start(&names, false).await?;
         tables::create(&databases).await?;
         tables::seed(&databases, workload).await?;
         let mut application = application(kind, packages, |path| confined(APPLICATION, path))?
@@ -68,13 +60,13 @@ impl Orchestrator {
             application = application.env(format!("DATABASE_{}", name.to_uppercase()), databases.url(name));
         }
         let (application, http) = (ChildProcess::spawn(application)?, Client::new()?.http);
-        let orchestrator = Self { kind, application, restate, databases, http, _data: data };
+        let orchestrator = Self { application, restate, databases, http, _data: data };
         orchestrator.ready().await?;
         Ok(orchestrator)
     }
 
     async fn ready(&self) -> anyhow::Result<()> {
-        let Some(server) = self.restate.first() else {
+        let Some(server) = &self.restate else {
             return ready(&self.application, || self.http.get(application_url())).await;
         };
         let deployment = json!({ "uri": application_url() });
@@ -83,26 +75,10 @@ impl Orchestrator {
             .with_context(|| format!("the application's log:\n{}", self.application.log_tail(20)))?;
         // The query needs every partition to have a leader, and the ingress has to learn of the service.
         self.running_invocations().await?;
-        if self.kind == Kind::RestateCluster {
-            self.cluster_is_complete().await?;
-        }
         ready(server, || self.http.get(format!("{RESTATE_INGRESS}/restate/health"))).await
     }
 
-    /// Two nodes already serve requests, so the third could otherwise be missing.
-    async fn cluster_is_complete(&self) -> anyhow::Result<()> {
-        let complete = wait::until("every node of Restate", READY_WITHIN, || async {
-            for index in 0..CLUSTER_SIZE {
-                let health: Value = self.http.get(format!("{}/health", node_url(index))).send().await?.json().await?;
-                let is_ready = health["worker_status"] == "Ready" && health["log_server_status"] == "Ready";
-                ensure!(is_ready && health["metadata_server_status"] == "Member", "a node reports {health}");
-            }
-            anyhow::Ok(())
-        });
-        Ok(complete.await?)
-    }
-
-    /// Repeats the query until it succeeds, since it fails while a partition has no leader or moves to another node.
+    /// Repeats the query until it succeeds, since it fails while a partition has no leader.
     async fn running_invocations(&self) -> anyhow::Result<u64> {
         let query = json!({ "query": "select count(*) as running from sys_invocation_state" });
         let running = wait::until("a count of Restate's invocations", READY_WITHIN, || async {
@@ -117,14 +93,10 @@ impl Orchestrator {
 }
 
 impl System for Orchestrator {
-    fn balances(&self) -> &'static str {
-        tables::BALANCES
-    }
-
     fn ingress(&self) -> Ingress {
-        // `send` answers once the invocation is durable, as the shop answers once the order is.
-        let url = if self.restate.is_empty() { application_url() } else { format!("{RESTATE_INGRESS}/saga/run/send") };
-        Ingress { urls: vec![url], assigns_ids: false }
+        // `send` answers once the invocation is durable, as the mesh answers once the order is.
+        let url = if self.restate.is_none() { application_url() } else { format!("{RESTATE_INGRESS}/saga/run/send") };
+        Ingress { url, assigns_ids: false }
     }
 
     fn databases(&self) -> &Databases {
@@ -137,11 +109,8 @@ impl System for Orchestrator {
     }
 
     async fn is_busy(&self, _sagas: usize) -> anyhow::Result<bool> {
-        if !self.restate.is_empty() {
+        if self.restate.is_some() {
             return Ok(self.running_invocations().await? > 0);
-        }
-        if self.kind == Kind::Bare {
-            return Ok(false);
         }
         let unfinished = "select exists (select from dbos.workflow_status where status <> 'SUCCESS')";
         Ok(sqlx::query_scalar(unfinished).fetch_one(&mut self.databases.connect(DBOS).await?).await?)
@@ -152,38 +121,18 @@ fn application_url() -> String {
     format!("http://127.0.0.1:{APPLICATION_PORT}")
 }
 
-fn node_url(index: usize) -> String {
-    format!("http://127.0.0.1:{}", RESTATE_PORTS[0] + index)
-}
-
-/// Overrides `restate.toml` for one node of a cluster. As Restate recommends for three nodes, all hold the metadata, and two hold
-/// each record of the log and each partition.
-fn cluster_node(server: Program, index: usize) -> Program {
-    let [own, ingress, admin] = RESTATE_PORTS.map(|port| port + index);
-    let nodes: Vec<String> = (0..CLUSTER_SIZE).map(node_url).collect();
-    server
-        .env("RESTATE_NODE_NAME", format!("node-{index}"))
-        .env("RESTATE_AUTO_PROVISION", (index == 0).to_string())
-        .env("RESTATE_DEFAULT_REPLICATION", "2")
-        .env("RESTATE_METADATA_CLIENT__ADDRESSES", json!(nodes).to_string())
-        .env("RESTATE_BIND_PORT", own.to_string())
-        .env("RESTATE_INGRESS__BIND_ADDRESS", format!("127.0.0.1:{ingress}"))
-        .env("RESTATE_ADMIN__BIND_ADDRESS", format!("127.0.0.1:{admin}"))
-}
-
 /// `program` begins the command for an executable.
 fn application(kind: Kind, packages: &Packages, program: impl Fn(&Path) -> Program) -> anyhow::Result<Program> {
-    // A larger young generation saves V8 most of its collections.
-    let node = |file: &str| program(&packages.node).arg("--max-semi-space-size=64").arg(packages.folder.join(file));
     Ok(match kind {
-        Kind::RestateRust | Kind::RestateCluster => program(&packages.rust_program("saga-on-restate")),
-        Kind::Restate => node("restate.js"),
-        Kind::Dbos => node("dbos.js"),
+        // A larger young generation saves V8 most of its collections.
+        Kind::Restate => {
+            program(&packages.node).arg("--max-semi-space-size=64").arg(packages.folder.join("restate.js"))
+        }
         Kind::DbosPython => {
             let python = packages.python.as_ref().context("DBOS for Python is not installed")?;
             let file = packages.folder.join("python/saga_on_dbos.py");
             program(&python.interpreter).arg("-S").arg(file).env("PYTHONPATH", &python.packages)
         }
-        _ => program(&packages.rust_program("no-saga")),
+        _ => program(&packages.rust_program()),
     })
 }

@@ -11,10 +11,9 @@ use super::kind::Kind;
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/orchestrators");
 /// Copied, because Node.js looks for packages beside the file that imports them.
-const APPLICATIONS: [&str; 9] = [
+const APPLICATIONS: [&str; 8] = [
     "steps.js",
     "restate.js",
-    "dbos.js",
     "python/saga_on_dbos.py",
     "restate.toml",
     "statements/place.sql",
@@ -72,15 +71,15 @@ impl Packages {
         for file in APPLICATIONS {
             copy(&Path::new(SOURCES).join(file), &packages.folder.join(file))?;
         }
-        if builds && systems.iter().any(|kind| matches!(kind, Kind::RestateRust | Kind::RestateCluster | Kind::Bare)) {
+        if builds && systems.contains(&Kind::RestateRust) {
             crate::cargo::build(&Path::new(SOURCES).join("rust"), &[]).await?;
         }
         Ok(packages)
     }
 
-    /// A program of `bench/orchestrators/rust`.
-    pub(super) fn rust_program(&self, name: &str) -> PathBuf {
-        self.folder.with_file_name("release").join(name)
+    /// The program of `bench/orchestrators/rust`.
+    pub(super) fn rust_program(&self) -> PathBuf {
+        self.folder.with_file_name("release").join("saga-on-restate")
     }
 
     /// The server binary itself. The package's launcher would add a Node.js process.

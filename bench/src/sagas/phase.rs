@@ -7,14 +7,14 @@ use std::time::Duration;
 use anyhow::ensure;
 use serde::{Deserialize, Serialize};
 
-use super::cpu::{BUSY_LOOPS, ELSEWHERE, GENERATOR};
-use crate::orders::{Exchange, Refusal};
+use super::cpu::{ELSEWHERE, GENERATOR};
+use crate::orders::Exchange;
 
 /// Collects what happens during a phase. Moments are seconds since the epoch.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     requests: usize,
-    refusals: Vec<Refusal>,
+    refusals: usize,
     failures: usize,
     latencies_ms: Vec<f64>,
     /// The last confirmation, or the last moment at which the system was seen to be busy.
@@ -30,8 +30,6 @@ pub(super) struct Percentiles {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Phase {
-    /// Requests, not counting retries.
-    pub(super) requests: usize,
     pub(super) sagas: usize,
     /// Sagas a second, from the first request until the system has nothing left to do.
     pub(super) throughput: f64,
@@ -40,8 +38,6 @@ pub(super) struct Phase {
     pub(super) latency: Percentiles,
     /// Answers with 503.
     pub(super) refusals: usize,
-    pub(super) refusals_without_retry_after: usize,
-    pub(super) refusal_time: Percentiles,
     /// Tries that got neither a success nor a 503.
     pub(super) failures: usize,
     /// Milliseconds per saga, by part.
@@ -56,7 +52,7 @@ pub(super) struct Phase {
 impl Tally {
     pub(super) fn answered(&mut self, exchange: &Exchange) {
         self.requests += 1;
-        self.refusals.extend(&exchange.refusals);
+        self.refusals += exchange.refusals;
         self.failures += exchange.failures;
     }
 
@@ -70,15 +66,12 @@ impl Tally {
         let (sagas, took) = (self.latencies_ms.len(), self.ended - begun);
         ensure!(sagas > 0, "all {} requests were refused", self.requests);
         Ok(Phase {
-            requests: self.requests,
             sagas,
             // A system that stops accepting early does not get a shorter phase for it.
             throughput: sagas as f64 / took.max(seconds),
             drain: (took - seconds).max(0.0),
             latency: Percentiles::of(self.latencies_ms),
-            refusals: self.refusals.len(),
-            refusals_without_retry_after: self.refusals.iter().filter(|refusal| !refusal.has_retry_after).count(),
-            refusal_time: Percentiles::of(self.refusals.iter().map(|refusal| milliseconds(refusal.took)).collect()),
+            refusals: self.refusals,
             failures: self.failures,
             cpu: cpu.into_iter().map(|(part, time)| (part, milliseconds(time) / sagas as f64)).collect(),
             ..Phase::default()
@@ -97,14 +90,9 @@ impl Percentiles {
 }
 
 impl Phase {
-    /// CPU milliseconds per saga of each part of the system itself.
-    pub(super) fn own_cpu(&self) -> impl Iterator<Item = (&str, f64)> {
-        let parts = self.cpu.iter().map(|(part, time)| (part.as_str(), *time));
-        parts.filter(|(part, _)| ![GENERATOR, BUSY_LOOPS, ELSEWHERE].contains(part))
-    }
-
+    /// CPU milliseconds per saga of the system itself.
     pub(super) fn total_cpu(&self) -> f64 {
-        self.own_cpu().map(|(_, time)| time).sum()
+        self.cpu.iter().filter(|(part, _)| ![GENERATOR, ELSEWHERE].contains(&part.as_str())).map(|(_, time)| time).sum()
     }
 }
 

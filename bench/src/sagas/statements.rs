@@ -30,21 +30,16 @@ pub(super) async fn enable(options: PostgresOptions) -> anyhow::Result<PostgresO
         .setting("pg_stat_statements.track_planning", "on"))
 }
 
-pub(super) async fn reset(servers: &[Postgres]) -> anyhow::Result<()> {
-    for server in servers {
-        server.execute("create extension if not exists pg_stat_statements").await?;
-        server.execute("select pg_stat_statements_reset()").await?;
-    }
+pub(super) async fn reset(server: &Postgres) -> anyhow::Result<()> {
+    server.execute("create extension if not exists pg_stat_statements").await?;
+    server.execute("select pg_stat_statements_reset()").await?;
     Ok(())
 }
 
 /// A table of what ran since the reset, divided by the number of sagas.
-pub(super) async fn table(servers: &[Postgres], sagas: usize) -> anyhow::Result<String> {
-    let mut rows: Vec<Row> = Vec::new();
-    for server in servers {
-        let mut connection = PgConnection::connect(&server.url("postgres")).await?;
-        rows.extend(sqlx::query_as::<_, Row>(READ).fetch_all(&mut connection).await?);
-    }
+pub(super) async fn table(server: &Postgres, sagas: usize) -> anyhow::Result<String> {
+    let mut connection = PgConnection::connect(&server.url("postgres")).await?;
+    let mut rows: Vec<Row> = sqlx::query_as(READ).fetch_all(&mut connection).await?;
     rows.sort_by(|one, other| (other.2 + other.3).total_cmp(&(one.2 + one.3)));
     let sum = |column: fn(&Row) -> f64| rows.iter().map(column).sum::<f64>();
     let total = ("all".to_owned(), sum(|row| row.1), sum(|row| row.2), sum(|row| row.3), sum(|row| row.4));

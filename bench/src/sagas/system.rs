@@ -13,18 +13,15 @@ pub(super) const READY_WITHIN: Duration = Duration::from_secs(60);
 const FINISHED_WITHIN: Duration = Duration::from_secs(180);
 
 /// Where orders are posted.
+#[derive(Clone)]
 pub(super) struct Ingress {
-    /// Used in turn.
-    pub(super) urls: Vec<String>,
+    pub(super) url: String,
     /// Whether the response carries the order id. Otherwise the request sets it to its idempotency key.
     pub(super) assigns_ids: bool,
 }
 
 /// A running system with its accounts and stock in place.
 pub(super) trait System {
-    /// A query of the payments database for each customer's id and balance.
-    fn balances(&self) -> &'static str;
-
     fn ingress(&self) -> Ingress;
 
     fn databases(&self) -> &Databases;

@@ -1,12 +1,10 @@
-//! The tables that all systems but the shop share.
+//! The tables that all systems share.
 
 use sqlx::{Connection, PgConnection};
 use uuid::Uuid;
 
 use super::databases::{BUSINESS, Databases};
 use crate::orders::{PLENTY, Workload};
-
-pub(super) const BALANCES: &str = "select customer_id::text, balance from account";
 
 /// For the databases of [`BUSINESS`].
 const SCHEMAS: [&str; 3] = [

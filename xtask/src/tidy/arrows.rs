@@ -186,7 +186,7 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     ("tests/chaos", &["acceptance", "testkit"]),
-    // `meshctl` starts the whole shop for the end-to-end benchmarks.
+    // The benchmark program also serves as `meshctl` and as the sidecar.
     ("bench", &["envelope", "mesh", "meshctl", "testkit"]),
     ("bench/lean", &["contracts", "mesh"]),
     // `mesh` and `meshctl` only in its tests, which compare their definitions with the documents.

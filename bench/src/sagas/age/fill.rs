@@ -27,7 +27,7 @@ pub(in crate::sagas) async fn fill(
     try_join_all(rows).await?;
     published.await??;
     // The fill's writes must not count against the measurement.
-    try_join_all(databases.servers.iter().map(|server| server.execute("checkpoint"))).await?;
+    databases.server.execute("checkpoint").await?;
     Ok(history.events.len() - history.expired)
 }
 

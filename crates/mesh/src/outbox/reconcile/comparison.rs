@@ -23,7 +23,7 @@ use crate::nats::stream::{Stream, StreamError};
 use crate::postgres::task_lease::{self, Task, TaskLease};
 
 /// The rate of a throttled comparison while no event is missing. It competes with the service for the broker and the database:
-/// unthrottled, it halved the speed at which a starting service processed its backlog (`bench consumer`). Once an event is missing,
+/// unthrottled, it would slow down a starting service that has a backlog to process. Once an event is missing,
 /// the limit no longer applies.
 const THROTTLED_ROWS_PER_SECOND: u32 = 1_000;
 
