@@ -3,7 +3,7 @@
 import asyncio
 import json
 import socket
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
 from functools import partial
@@ -20,6 +20,7 @@ from adapters import ADAPTERS, execute, savepoint, styled
 from sagamesh import Call, Database, DeclarationError, Effects, Problem, Saga, Service, Tx, step
 from sagamesh._database import invoke, run
 from sagamesh._failures import Fault, blame
+from sagamesh._gathering import Gathering
 from sagamesh._sharing import Sharing
 from sagamesh._statements import is_plain
 from sagamesh._tx import transaction
@@ -439,3 +440,35 @@ def test_the_size_of_a_batch_follows_from_its_handlers_and_failures() -> None:
     assert quick.start(500, 0) == 64
     quick.ended(quick.began(64, 0), [0.0001] * 64, 0)
     assert quick.start(500, 0) == 68
+
+
+def test_the_first_request_of_a_burst_waits_for_the_others_only_soon_after_a_large_batch(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    now = 0.0
+    sizes = []
+
+    async def share(members: Sequence[None]) -> list[float]:
+        sizes.append(len(members))
+        return [0.0001] * len(members)
+
+    gathering = Gathering(128, share)
+
+    async def request() -> None:
+        with gathering.joined(None) as place:
+            await place.called
+            await asyncio.sleep(0)
+            place.handlers = [0.0001]
+
+    async def bursts() -> None:
+        nonlocal now
+        monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: now)
+        for pause, length in [(0, 1), (0, 24), (0, 25), (0, 5), (1, 5)]:
+            now += pause
+            burst = asyncio.gather(*(request() for _ in range(length)))
+            await asyncio.sleep(0)
+            now += 0.02
+            await burst
+
+    asyncio.run(bursts())
+    assert sizes == [23, 24, 5, 4]

@@ -11,6 +11,7 @@ import { test } from "node:test";
 import pg from "pg";
 import { z } from "zod";
 
+import { Gathering } from "../src/batch/gathering.ts";
 import { isPlain } from "../src/batch/plain.ts";
 import { Sharing } from "../src/batch/sharing.ts";
 import { hookChecks } from "../src/connection/hooks.ts";
@@ -270,6 +271,25 @@ await test("the size of a batch follows from its handlers' time and from failure
   sharing.ended(sharing.began(1, 0), [1], 2);
   const { overdueAt } = sharing.began(1, 0);
   assert.deepEqual([sharing.start(15, 1), sharing.start(16, 1), sharing.start(15, overdueAt)], [0, 16, 15]);
+});
+
+await test("the first request of a burst waits for the others only soon after a large batch", async (t) => {
+  let now = 0;
+  t.mock.method(performance, "now", () => now);
+  const sizes: number[] = [];
+  const gathering = new Gathering<(value: unknown) => void>(128, (members) => {
+    sizes.push(members.length);
+    for (const answer of members) setImmediate(answer, undefined);
+    return Promise.resolve(members.map(() => 0.1));
+  });
+  const burst = async (length: number) => {
+    await Promise.all(Array.from({ length }, () => new Promise((answer) => gathering.add(answer))));
+    return sizes.splice(0);
+  };
+  await burst(1);
+  assert.deepEqual([await burst(24), await burst(25), await burst(5)], [[1, 23], [1, 24], [5]]);
+  now = 1000;
+  assert.deepEqual(await burst(5), [1, 4]);
 });
 
 await test("statements are plain or not as in the shared cases", () => {

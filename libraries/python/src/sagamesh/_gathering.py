@@ -33,11 +33,15 @@ class Gathering(Generic[M]):
         # The loop keeps only weak references to its tasks.
         self._tasks: set[asyncio.Task[None]] = set()
         self._timer: asyncio.TimerHandle | None = None
+        self._lingers_until = 0.0
 
     @contextmanager
     def joined(self, member: M) -> Iterator[Place]:
         """The block in which a request awaits `called`, and then runs alone unless a batch has settled it."""
         place = Place()
+        if not self._waiting:
+            now = asyncio.get_running_loop().time()
+            self._lingers_until = now + self._sharing.linger(now)
         self._waiting[place] = member
         self._start()
         try:
@@ -50,6 +54,9 @@ class Gathering(Generic[M]):
     def _start(self) -> None:
         loop = asyncio.get_running_loop()
         now = loop.time()
+        if now < self._lingers_until:
+            self._set_timer(loop, self._lingers_until)
+            return
         while self._waiting and (size := self._sharing.start(len(self._waiting), now)):
             group = {place: self._waiting.pop(place) for place in list(islice(self._waiting, size))}
             run = self._sharing.began(size, now)

@@ -16,6 +16,12 @@ _SHARED_MIN = 4
 _SINGLES = 8
 # This many batches run one at a time after one has failed beside another, as when they lock the same rows.
 _AFTER_CONTENTION = 128
+# A batch of this size shows a surge. It lasts longer than in the runtime, whose batches follow each other sooner.
+_SURGE_SIZE = 24
+_SURGE_LASTS = 1
+# The limits of the wait for the rest of a burst.
+_LINGER_MIN = 0.003
+_LINGER_MAX = 0.015
 
 
 @dataclass(eq=False)
@@ -35,6 +41,7 @@ class Sharing:
         self._handler: float | None = None
         self._overhead = 0.0
         self._contended = 0
+        self._surge_ends_at = float("-inf")
         self._running: set[Run] = set()
         self._latest: Run | None = None
 
@@ -50,6 +57,15 @@ class Sharing:
         may_add = not self._contended and (self._handler is not None or timely < _SINGLES)
         return min(ready, size) if timely == 0 or (ready >= size and may_add) else 0
 
+    def linger(self, now: float) -> float:
+        """How long the first waiting request waits for others.
+
+        In a surge they arrive in bursts, whose first would otherwise pay for a transaction of its own.
+        """
+        if now >= self._surge_ends_at or self._size() == 1:
+            return 0
+        return min(max(self._overhead, _LINGER_MIN), _LINGER_MAX)
+
     def overdue_at(self, now: float) -> float | None:
         """When the next running transaction becomes overdue."""
         return min((it.overdue_at for it in self._running if now < it.overdue_at), default=None)
@@ -58,6 +74,8 @@ class Sharing:
         usual = min(self._overhead, _BUDGET_MAX) + min(self._each(), _BUDGET_MAX) * size
         self._latest = Run(now, now + _BUDGET_MIN + usual * 3, is_concurrent=bool(self._running))
         self._running.add(self._latest)
+        if size >= _SURGE_SIZE:
+            self._surge_ends_at = now + _SURGE_LASTS
         return self._latest
 
     def ended(self, run: Run, handlers: list[float] | None, now: float) -> None:

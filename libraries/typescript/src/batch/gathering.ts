@@ -14,6 +14,7 @@ export class Gathering<Member> {
   /** Groups run in the context of the declaration, so that they see nothing of the request that starts them. */
   readonly #scope = new AsyncResource("sagamesh.batch");
   #timer: NodeJS.Timeout | undefined;
+  #isLingering = false;
 
   constructor(most: number, run: RunGroup<Member>) {
     this.#sharing = new Sharing(most);
@@ -23,10 +24,20 @@ export class Gathering<Member> {
   /** A member that has nothing to wait for starts before this returns. */
   add(member: Member): void {
     this.#waiting.push(member);
-    this.#scope.runInAsyncScope(this.#start, this);
+    const lingerMs = this.#waiting.length === 1 ? this.#sharing.lingerMs(performance.now()) : 0;
+    this.#scope.runInAsyncScope(() => (lingerMs > 0 ? this.#linger(lingerMs) : this.#start()));
+  }
+
+  #linger(ms: number): void {
+    this.#isLingering = true;
+    setTimeout(() => {
+      this.#isLingering = false;
+      this.#resume();
+    }, ms);
   }
 
   #start(): void {
+    if (this.#isLingering) return;
     const [sharing, waiting, now] = [this.#sharing, this.#waiting, performance.now()];
     for (let size; (size = sharing.start(waiting.length, now)) > 0;) {
       const run = sharing.began(size, now);

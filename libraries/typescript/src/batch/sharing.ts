@@ -16,6 +16,12 @@ const SHARED_MIN = 4;
 const SINGLES = 8;
 /** So many batches run one at a time after one has failed beside another, as happens when they lock the same rows. */
 const AFTER_CONTENTION = 128;
+/** A batch of this size shows a surge. It lasts longer than in the runtime, whose batches follow each other sooner. */
+const SURGE_SIZE = 24;
+const SURGE_MS = 1000;
+/** The limits of the wait for the rest of a burst. */
+const LINGER_MIN_MS = 3;
+const LINGER_MAX_MS = 15;
 
 /** A running transaction. */
 export interface Run {
@@ -37,6 +43,7 @@ export class Sharing {
   #overheadMs = 0;
   /** The number of batches that must still run one at a time. */
   #contended = 0;
+  #surgeEndsAt = -Infinity;
 
   constructor(most: number) {
     this.#most = most;
@@ -55,6 +62,15 @@ export class Sharing {
     return timely === 0 || (ready >= size && mayAdd) ? Math.min(ready, size) : 0;
   }
 
+  /**
+   * How long the first waiting request waits for others. In a surge they arrive in bursts, whose first would otherwise
+   * pay for a transaction of its own while the rest wait behind it.
+   */
+  lingerMs(now: number): number {
+    if (now >= this.#surgeEndsAt || this.#size() === 1) return 0;
+    return Math.min(Math.max(this.#overheadMs, LINGER_MIN_MS), LINGER_MAX_MS);
+  }
+
   /** When the next running transaction becomes overdue. */
   overdueAt(now: number): number {
     return Math.min(...this.#timely(now).map((run) => run.overdueAt));
@@ -66,6 +82,7 @@ export class Sharing {
     // If several are running, they are marked already.
     if (this.#running.size === 1) for (const other of this.#running) other.isConcurrent = true;
     this.#running.add(run);
+    if (size >= SURGE_SIZE) this.#surgeEndsAt = now + SURGE_MS;
     return run;
   }
 
