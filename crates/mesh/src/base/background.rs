@@ -62,6 +62,11 @@ impl Background {
         }
     }
 
+    /// Whether the task's last run failed.
+    pub(crate) fn has_failed(&self, task: &str) -> bool {
+        self.lock().contains_key(task)
+    }
+
     /// Adds a failed check for each task that keeps failing. The process stays ready, since its replicas would fail too.
     pub(crate) fn add_to(&self, mut report: Report) -> Report {
         for (name, Failures { in_row, error, .. }) in self.lock().iter() {

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use sqlx::PgPool;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
@@ -12,7 +13,9 @@ use super::clock::{SharedClock, SimulatedTime};
 use super::history::History;
 use super::links::Links;
 use super::ops::Ops;
+use super::pending::{LatestPoll, Pending};
 use super::recorded_tables::RecordedTables;
+use super::warm::{Borrowed, Warm};
 
 /// The grace period for operations on connections to a server that is gone or was replaced.
 pub(crate) const GRACE: Duration = Duration::from_secs(10);
@@ -36,6 +39,8 @@ pub struct ServiceContext {
     pub(crate) database_suspect: Notify,
     /// The connections to the database.
     pub(crate) links: Links,
+    pub(crate) warm: Warm,
+    pub(crate) latest_poll: LatestPoll,
     /// Whether the database agrees with the stream.
     pub(crate) history: History,
     /// Which background tasks are failing.
@@ -59,11 +64,24 @@ impl ServiceContext {
             ops: Ops::default(),
             database_suspect: Notify::new(),
             links: Links::default(),
+            warm: Warm::default(),
+            latest_poll: LatestPoll::default(),
             history: History::default(),
             background: Background::default(),
             simulated_time: SimulatedTime::default(),
             recorded_tables: OnceLock::new(),
         })
+    }
+
+    /// Takes the [warm connection](super::warm), or another while that is busy. `pool` is the one for requests and deliveries.
+    pub(crate) async fn warm_connection<'a>(&'a self, pool: &'a PgPool) -> sqlx::Result<Borrowed<'a>> {
+        self.warm.take(pool, &self.links).await
+    }
+
+    /// Sleeps for `pause`, and then until the task may have work. A task that has failed runs anyway, to show that it works again.
+    pub(crate) async fn until_work(&self, task: &str, pause: Duration, has_work: fn(&Pending) -> bool) {
+        tokio::time::sleep(pause).await;
+        self.latest_poll.wait_while(|pending| !has_work(pending) && !self.background.has_failed(task)).await;
     }
 
     /// Records which incarnation of the database a connection reached. Older connections may still reach the previous one.

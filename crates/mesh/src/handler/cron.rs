@@ -21,6 +21,7 @@ use super::timer::{self, Progress};
 use super::tx::Tx;
 use super::tx::untyped::UntypedEvent;
 use crate::base::context::ServiceContext;
+use crate::base::pending::Pending;
 use crate::outbox::PublishError;
 use schedule::Schedule;
 
@@ -82,10 +83,21 @@ impl Cron {
         let (name, pool, context) = (self.name, mesh.pool().clone(), Arc::clone(mesh.context()));
         let tick = move || {
             let (cron, pool, context) = (Arc::clone(&self), pool.clone(), Arc::clone(&context));
-            async move { cron.tick(&pool, &context).await.map(|_| Progress::Idle) }
+            async move {
+                if context.latest_poll.shows(|pending| cron.runs_later(pending)) {
+                    return Ok(Progress::Idle);
+                }
+                cron.tick(&pool, &context).await.map(|_| Progress::Idle)
+            }
         };
         let ticks = timer::repeat(name, PERIOD, tick, Arc::clone(mesh.context()), mesh.lifecycle().soft().clone());
         mesh.lifecycle().spawn_essential(name, ticks);
+    }
+
+    /// Whether the next run is stored as this build would store it, and is not due yet.
+    fn runs_later(&self, pending: &Pending) -> bool {
+        let next = self.schedule().ok().and_then(|schedule| schedule.next_after(pending.now).ok());
+        pending.later_runs.iter().any(|(name, stored)| name == self.name && Some(*stored) == next)
     }
 
     /// Publishes the latest run that is due, if any, and returns the time of the next.

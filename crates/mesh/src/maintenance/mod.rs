@@ -2,6 +2,7 @@
 
 pub(crate) mod janitor;
 pub(crate) mod kv_upkeep;
+pub(crate) mod poll;
 pub(crate) mod stream_health;
 pub(crate) mod upkeep;
 pub(crate) mod vacuum;

@@ -10,6 +10,7 @@ use crate::base::context::ServiceContext;
 use crate::base::errors::Refused;
 use crate::base::lifecycle::{Check, Lifecycle};
 use crate::base::metrics;
+use crate::base::ops::Gauges;
 use crate::handler::mesh::Mesh;
 use crate::nats::Broker;
 use crate::outbox::status;
@@ -17,6 +18,9 @@ use crate::postgres::schema::Tables;
 
 /// How often the gauges are taken.
 const GAUGES_EVERY: Duration = Duration::from_secs(5);
+
+/// How often they are taken in a quiet service, while they are all zero.
+const QUIET_GAUGES_EVERY: Duration = Duration::from_secs(30);
 
 /// This many parked deliveries that need nobody are counted less often, because a count reads every one.
 const LARGE_BACKLOG: u64 = 10_000;
@@ -41,6 +45,7 @@ pub(crate) async fn run(mesh: Mesh, broker: Arc<Broker>, tables: Tables) {
     gauges.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut partitions_due, mut tables_due) = (Instant::now(), Instant::now() + TABLES_EVERY);
     let mut backlog = None;
+    let mut all_zero_at: Option<Instant> = None;
     loop {
         tokio::select! {
             _ = gauges.tick() => {}
@@ -52,7 +57,15 @@ pub(crate) async fn run(mesh: Mesh, broker: Arc<Broker>, tables: Tables) {
             partitions_due = Instant::now() + if made.is_some() { PARTITIONS_EVERY } else { PARTITIONS_AGAIN };
         }
         check_broker(&broker, &lifecycle).await;
-        check_database(mesh.pool(), &lifecycle, mesh.context(), &mut backlog).await;
+        let pool = mesh.pool();
+        metrics::pool_connections(pool.size(), u32::try_from(pool.num_idle()).unwrap_or(u32::MAX));
+        let is_quiet = mesh.context().latest_poll.shows(|pending| pending.is_quiet && !pending.has_failure);
+        if !is_quiet || all_zero_at.is_none_or(|at| at.elapsed() >= QUIET_GAUGES_EVERY) {
+            let gauges = check_database(pool, &lifecycle, mesh.context(), &mut backlog).await;
+            let are_zero =
+                matches!(gauges, Some(Gauges { pending: 0, failed: 0, parked: 0, going_on: 0, dead: 0, .. }));
+            all_zero_at = are_zero.then(Instant::now);
+        }
         if Instant::now() >= tables_due {
             tables_due = Instant::now() + TABLES_EVERY;
             check_tables(&mesh, &tables).await;
@@ -104,24 +117,24 @@ async fn check_database(
     lifecycle: &Lifecycle,
     context: &ServiceContext,
     backlog: &mut Option<(u64, Instant)>,
-) {
-    metrics::pool_connections(pool.size(), u32::try_from(pool.num_idle()).unwrap_or(u32::MAX));
+) -> Option<Gauges> {
     if let Err(error) = context.links.bound(ping(pool)).await {
         context.database_suspect.notify_one();
-        return lifecycle.readiness().fails(Check::Database, format!("the database does not answer: {error}"));
+        lifecycle.readiness().fails(Check::Database, format!("the database does not answer: {error}"));
+        return None;
     }
     lifecycle.readiness().holds(Check::Database);
     backlog.take_if(|(_, counted_at)| counted_at.elapsed() >= LARGE_BACKLOG_EVERY);
     let gauges = context.links.bound(status::gauges_given(pool, backlog.map(|(count, _)| count))).await;
-    if let Some(gauges) = context.background.record("gauges", gauges) {
-        if gauges.going_on >= LARGE_BACKLOG {
-            backlog.get_or_insert((gauges.going_on, Instant::now()));
-        }
-        context.ops.outbox(gauges);
-        metrics::outbox_pending(gauges.pending, gauges.oldest);
-        metrics::outbox_failed(gauges.failed);
-        metrics::dead_letters(gauges.parked, gauges.going_on, gauges.dead);
+    let gauges = context.background.record("gauges", gauges)?;
+    if gauges.going_on >= LARGE_BACKLOG {
+        backlog.get_or_insert((gauges.going_on, Instant::now()));
     }
+    context.ops.outbox(gauges);
+    metrics::outbox_pending(gauges.pending, gauges.oldest);
+    metrics::outbox_failed(gauges.failed);
+    metrics::dead_letters(gauges.parked, gauges.going_on, gauges.dead);
+    Some(gauges)
 }
 
 async fn ping(pool: &PgPool) -> sqlx::Result<()> {

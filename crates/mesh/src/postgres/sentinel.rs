@@ -67,17 +67,27 @@ impl Examiner {
     }
 
     async fn examine(&self, connection: &mut PgConnection) -> sqlx::Result<()> {
-        refuse_read_only(connection).await?;
         if !self.follows_history {
-            return Ok(());
+            return refuse_read_only(connection).await;
         }
-        match sqlx::query_scalar!(r#"select mesh.incarnation() as "incarnation!""#).fetch_one(connection).await {
-            Ok(incarnation) => self.context.saw_database(&incarnation),
+        let select = sqlx::query!(
+            r#"select mesh.incarnation() as "incarnation!", current_setting('transaction_read_only') = 'off' as "is_writable!""#
+        );
+        match select.fetch_one(&mut *connection).await {
+            Ok(server) => {
+                if !server.is_writable {
+                    // The second question tells a standby from a read-only database.
+                    refuse_read_only(connection).await?;
+                }
+                self.context.saw_database(&server.incarnation);
+                Ok(())
+            }
             // The schema check reports a schema that is missing, outdated or inaccessible.
-            Err(sqlx::Error::Database(error)) if error.code().is_some_and(|code| is_about_schema(&code)) => {}
-            Err(error) => return Err(error),
+            Err(sqlx::Error::Database(error)) if error.code().is_some_and(|code| is_about_schema(&code)) => {
+                refuse_read_only(connection).await
+            }
+            Err(error) => Err(error),
         }
-        Ok(())
     }
 
     fn backends(&self) -> MutexGuard<'_, VecDeque<Backend>> {

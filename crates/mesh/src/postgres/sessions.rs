@@ -1,4 +1,4 @@
-//! Begins and ends transactions, and keeps a few busy connections out of the pool between them.
+//! Begins and ends transactions, and keeps a few connections out of the pool between them.
 //!
 //! The pool tests every returned connection with a round trip, and hands connections out in turn, so each transaction meets a
 //! backend whose caches have gone cold. A kept connection skips the test, and the one that was used last is used first.
@@ -13,15 +13,13 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::base::links::Links;
+use crate::base::warm::{KEPT_FOR, is_exhausted};
 
 /// The maximum number of kept connections. They are also at most a quarter of the pool, which serves everything else.
 const KEPT_MAX: u32 = 4;
 
-/// How long a kept connection may be unused.
+/// How long a kept connection may be unused while the pool has none left.
 const IDLE_MAX: Duration = Duration::from_millis(250);
-
-/// How long a connection is kept before the pool sees it again, and can retire it.
-const KEPT_FOR: Duration = Duration::from_secs(60);
 
 /// A statement that fails only when its transaction has failed.
 pub(crate) const CHECK: &str = "select";
@@ -86,11 +84,14 @@ impl Sessions {
         &self.pool
     }
 
-    /// Keeps connections until `stop`, and returns idle ones to the pool.
+    /// Keeps connections until `stop`, and returns idle ones when the pool needs them.
     pub(crate) async fn keep(self, stop: CancellationToken) {
         self.slots.add_permits(KEPT_MAX.min(self.pool.options().get_max_connections() / 4) as usize);
         while stop.run_until_cancelled(tokio::time::sleep(IDLE_MAX / 2)).await.is_some() {
-            self.release(IDLE_MAX);
+            self.idle().retain(|(session, _)| self.trusts(session));
+            if is_exhausted(&self.pool) {
+                self.release(IDLE_MAX);
+            }
         }
         self.slots.close();
         self.release(Duration::ZERO);

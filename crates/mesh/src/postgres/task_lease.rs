@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use sqlx::PgPool;
+use sqlx::{PgExecutor, PgPool};
 use uuid::Uuid;
 
 use crate::base::lease;
@@ -47,7 +47,7 @@ pub(crate) struct TaskLease {
 }
 
 /// Renews the task's lease, or acquires it if it is free. Returns `None` if another replica holds it.
-pub(crate) async fn hold(pool: &PgPool, task: Task, owner: Uuid) -> sqlx::Result<Option<TaskLease>> {
+pub(crate) async fn hold(executor: impl PgExecutor<'_>, task: Task, owner: Uuid) -> sqlx::Result<Option<TaskLease>> {
     let epoch = sqlx::query_scalar!(
         r#"
         update mesh.task_lease
@@ -61,7 +61,7 @@ pub(crate) async fn hold(pool: &PgPool, task: Task, owner: Uuid) -> sqlx::Result
         owner,
         patience::limit(LEASE).as_secs_f64(),
     )
-    .fetch_optional(pool)
+    .fetch_optional(executor)
     .await?;
     Ok(epoch.map(|epoch| TaskLease { owner, epoch }))
 }

@@ -238,7 +238,8 @@ impl Recovery {
 
     /// Loads the record, unless the database is still being restored.
     async fn load(&self) -> Result<Record, RecoveryError> {
-        let loaded = record::load(&self.pool).await;
+        let mut connection = self.context.warm_connection(&self.pool).await?;
+        let loaded = record::load(&mut *connection).await.inspect(move |_| connection.keep());
         if let Ok(record) = &loaded {
             self.context.saw_database(&record.incarnation);
         }
@@ -277,7 +278,9 @@ impl Recovery {
             && let Some(checkpoint) = self.confirm(record, &state).await?
             && record.checkpoint.as_ref() != Some(&checkpoint)
         {
-            record::write_checkpoint(&self.pool, &record.incarnation, &checkpoint).await?;
+            let mut connection = self.context.warm_connection(&self.pool).await?;
+            record::write_checkpoint(&mut *connection, &record.incarnation, &checkpoint).await?;
+            connection.keep();
         }
         sleep(if is_first_missing { FAILED.longest } else { CHECKPOINT_EVERY }).await;
         Ok(())

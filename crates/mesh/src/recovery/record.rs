@@ -3,7 +3,7 @@
 use control::status::Rollback;
 use envelope::Timestamp;
 use ordering::recovery::Missed;
-use sqlx::PgPool;
+use sqlx::{PgExecutor, PgPool};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
@@ -39,7 +39,7 @@ impl Record {
     }
 }
 
-pub(super) async fn load(pool: &PgPool) -> sqlx::Result<Record> {
+pub(super) async fn load(executor: impl PgExecutor<'_>) -> sqlx::Result<Record> {
     let row = sqlx::query!(
         r#"
         select now.incarnation as "incarnation!", (h.incarnation = now.incarnation) is true as "is_verified!",
@@ -52,7 +52,7 @@ pub(super) async fn load(pool: &PgPool) -> sqlx::Result<Record> {
         from mesh.history h, mesh.incarnation() as now (incarnation)
         "#,
     )
-    .fetch_one(pool)
+    .fetch_one(executor)
     .await?;
     let checkpoint = row.checkpoint.as_deref().map(serde_json::from_str).transpose();
     Ok(Record {
@@ -76,7 +76,11 @@ pub(super) async fn load(pool: &PgPool) -> sqlx::Result<Record> {
 }
 
 /// Writes the checkpoint. Its time is not advanced while deliveries are unconfirmed: a loss among them predates the failover.
-pub(super) async fn write_checkpoint(pool: &PgPool, incarnation: &str, checkpoint: &Checkpoint) -> sqlx::Result<()> {
+pub(super) async fn write_checkpoint(
+    executor: impl PgExecutor<'_>,
+    incarnation: &str,
+    checkpoint: &Checkpoint,
+) -> sqlx::Result<()> {
     let json = serde_json::to_string(checkpoint).map_err(|error| sqlx::Error::Encode(error.into()))?;
     sqlx::query!(
         r#"
@@ -88,7 +92,7 @@ pub(super) async fn write_checkpoint(pool: &PgPool, incarnation: &str, checkpoin
         json,
         checkpoint.unconfirmed.is_some(),
     )
-    .execute(pool)
+    .execute(executor)
     .await?;
     Ok(())
 }

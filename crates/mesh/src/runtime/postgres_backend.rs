@@ -18,7 +18,7 @@ use crate::handler::remote::library::Program;
 use crate::handler::tx::{Database, Worker};
 use crate::http;
 use crate::maintenance::janitor::{self, Janitor};
-use crate::maintenance::{upkeep, vacuum};
+use crate::maintenance::{poll, upkeep, vacuum};
 use crate::nats::Broker;
 use crate::outbox::handover::Handover;
 use crate::outbox::reconcile::{self, Reconciler};
@@ -195,8 +195,8 @@ fn relays(role: Role, config: &Config) -> bool {
     role != Role::Serve || config.relay == RelayMode::Inside
 }
 
-/// Starts the reconciler and the janitor, which one replica runs for all, and the watchers for blocked vacuum and for
-/// transactions stranded by a clock step.
+/// Starts the reconciler and the janitor, which one replica runs for all, the shared poll, and the watchers for blocked vacuum
+/// and for transactions stranded by a clock step.
 fn spawn_maintenance(config: &Config, mesh: &Mesh, broker: &Arc<Broker>) {
     let (lifecycle, retention) = (mesh.lifecycle(), config.retention);
     let parts = || (mesh.pool().clone(), Arc::clone(mesh.context()), Arc::clone(broker), lifecycle.soft().clone());
@@ -205,6 +205,8 @@ fn spawn_maintenance(config: &Config, mesh: &Mesh, broker: &Arc<Broker>) {
     lifecycle.spawn_essential("reconcile", Reconciler::new(pool, context, connection, soft, settings).run());
     let (pool, context, connection, soft) = parts();
     lifecycle.spawn_essential("janitor", Janitor::new(pool, context, connection, soft, retention).run());
+    let (pool, context, _, soft) = parts();
+    lifecycle.spawn_essential("poll", poll::run(pool, context, soft));
     let (pool, context, _, soft) = parts();
     lifecycle.spawn_essential("vacuum", vacuum::watch(pool, context, soft));
     let (pool, context, _, soft) = parts();

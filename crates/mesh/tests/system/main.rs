@@ -16,6 +16,7 @@ mod failover;
 #[expect(dead_code, reason = "the quick tests use the rest")]
 #[path = "../runtime/fixtures/mod.rs"]
 mod fixtures;
+mod idle;
 mod kv;
 mod ops;
 mod pooler;

@@ -179,9 +179,9 @@ impl Counting {
         let context = Arc::clone(&beat.context);
         self.begun = Some(Instant::now());
         self.running = Some(tokio::spawn(async move {
-            if let Some(counts) =
-                context.background.record("heartbeat counts", context.links.bound(counts::look(&pool)).await)
-            {
+            let has_none = context.latest_poll.shows(|pending| !pending.has_failure);
+            let counts = if has_none { Ok(Vec::new()) } else { context.links.bound(counts::look(&pool)).await };
+            if let Some(counts) = context.background.record("heartbeat counts", counts) {
                 context.ops.dead_letters(counts);
             }
         }));

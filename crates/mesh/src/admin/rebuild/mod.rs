@@ -82,7 +82,11 @@ impl Rebuilder {
             let started = self.started.notified();
             let worked = context.links.bound(self.work(model, &soft.child_token())).await;
             context.background.record(TASK_NAME, worked);
-            soft.run_until_cancelled(tokio::time::timeout(POLL, started)).await;
+            tokio::select! {
+                () = context.until_work(TASK_NAME, POLL, |pending| pending.has_rebuild) => {}
+                () = started => {}
+                () = soft.cancelled() => {}
+            }
         }
     }
 

@@ -32,6 +32,9 @@ const TENANT_RATES_KEPT_FOR: Duration = Duration::from_secs(60);
 /// The pause after a round that left nothing to do.
 const IDLE: Duration = Duration::from_secs(60);
 
+/// The most rounds in a row that a quiet service leaves out.
+const SKIPPED_ROUNDS_MAX: u32 = 9;
+
 /// The pause after a round that left work: a lock was held, or there was more than fits into a round.
 const BUSY: Duration = Duration::from_secs(2);
 
@@ -98,9 +101,12 @@ impl Janitor {
                     FAILED.delay(failures)
                 }
             };
-            tokio::select! {
-                () = sleep(jittered(pause, &*self.context.clock)) => {}
-                () = self.soft.cancelled() => {}
+            let may_skip = matches!(removed, Some(Removed::All));
+            for _ in 0..=SKIPPED_ROUNDS_MAX {
+                self.soft.run_until_cancelled(sleep(jittered(pause, &*self.context.clock))).await;
+                if !may_skip || !self.context.latest_poll.shows(|pending| pending.is_quiet) {
+                    break;
+                }
             }
         }
         // Skip this if the database was just unreachable: it would only delay the shutdown.

@@ -37,6 +37,9 @@ use state::Progress;
 /// How often the lease is renewed, and the stream's state and pending requests are checked.
 const TICK: Duration = Duration::from_secs(2);
 
+/// How long a quiet service leaves out ticks. The next one still renews the lease in time.
+const QUIET_PAUSE: Duration = Duration::from_secs(5);
+
 /// The back-off after a failed comparison.
 const FAILED: Backoff = Backoff { first: Duration::from_secs(1), longest: Duration::from_secs(60) };
 
@@ -111,22 +114,20 @@ impl Reconciler {
         }
     }
 
-    /// Checks the stream every two seconds and compares when due, until the soft token is cancelled.
+    /// Checks the stream every few seconds and compares when due, until the soft token is cancelled.
     pub(crate) async fn run(mut self) {
         let soft = self.soft.clone();
         let mut is_reachable = true;
         let links = self.context.links.clone();
         while !soft.is_cancelled() {
+            let connection = self.connection();
             let ticked = links.bound(self.tick()).await;
             is_reachable = !matches!(ticked, Err(TickError::Database(_)));
             // A tick that only waits out the back-off after a failed comparison does not count as a success.
             if ticked.is_err() || self.failures == 0 {
                 self.context.background.record(Task::Reconcile.name(), ticked);
             }
-            tokio::select! {
-                () = sleep(jittered(TICK, &*self.context.clock)) => {}
-                () = soft.cancelled() => {}
-            }
+            soft.run_until_cancelled(self.until_next_tick(connection)).await;
         }
         // Skip resigning if the database has just been unreachable: it would only delay the shutdown.
         let owner = self.context.instance;
@@ -135,12 +136,35 @@ impl Reconciler {
         }
     }
 
+    /// Identifies the connection to NATS by the number of disconnects before it.
+    fn connection(&self) -> Option<u64> {
+        let events = self.broker.events();
+        events.is_connected().then(|| events.disconnects())
+    }
+
+    /// A quiet service waits longer, unless something suggests a loss. `connection` is that of the last tick.
+    async fn until_next_tick(&self, connection: Option<u64>) {
+        let latest = Instant::now() + QUIET_PAUSE.min(self.settings.every);
+        let is_settled = self.repeats == 0 && !self.context.background.has_failed(Task::Reconcile.name());
+        loop {
+            sleep(jittered(TICK, &*self.context.clock)).await;
+            let is_quiet = self.context.latest_poll.shows(|pending| pending.is_quiet && !pending.has_reconcile_request);
+            if !is_settled || !is_quiet || self.connection() != connection || Instant::now() >= latest {
+                return;
+            }
+        }
+    }
+
     /// Compares, if this replica holds the lease and a comparison is due.
     async fn tick(&mut self) -> Result<(), TickError> {
-        let state = state::load(&self.pool).await?;
+        let mut database = self.context.warm_connection(&self.pool).await?;
+        let state = state::load(&mut *database).await?;
         let verified_ago = state.verified_seconds_ago.unwrap_or_else(|| self.begun.elapsed().as_secs_f64());
         metrics::reconciled(state.checked.unsigned_abs(), verified_ago);
-        let Some(lease) = task_lease::hold(&self.pool, Task::Reconcile, self.context.instance).await? else {
+        let lease = task_lease::hold(&mut *database, Task::Reconcile, self.context.instance).await?;
+        let has_sent = lease.is_some() && sent::is_any(&mut *database).await?;
+        database.keep();
+        let Some(lease) = lease else {
             self.failures = 0;
             return Ok(());
         };
@@ -148,7 +172,7 @@ impl Reconciler {
         if !self.broker.events().is_connected() {
             return Ok(());
         }
-        if !sent::is_any(&self.pool).await? {
+        if !has_sent {
             self.failures = 0;
             return self.nothing_sent(&state).await;
         }
@@ -166,7 +190,11 @@ impl Reconciler {
                 }
                 compared?;
             }
-            None if self.failures == 0 => state::saw(&self.pool, stream_state).await?,
+            None if self.failures == 0 && state.last_sequence != Some(stream_state.last_sequence.cast_signed()) => {
+                let mut database = self.context.warm_connection(&self.pool).await?;
+                state::saw(&mut *database, stream_state).await?;
+                database.keep();
+            }
             None => {}
         }
         Ok(())

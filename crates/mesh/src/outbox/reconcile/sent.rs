@@ -1,6 +1,6 @@
 //! Reads sent events by time range, and puts lost ones back into the outbox.
 
-use sqlx::PgPool;
+use sqlx::{PgExecutor, PgPool};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
@@ -75,8 +75,8 @@ pub(super) async fn are_more_than(pool: &PgPool, most: i64, stretch: TimeRange) 
 }
 
 /// Whether any sent event is still retained.
-pub(super) async fn is_any(pool: &PgPool) -> sqlx::Result<bool> {
-    sqlx::query_scalar!(r#"select exists (select from mesh.outbox_sent) as "any!""#).fetch_one(pool).await
+pub(super) async fn is_any(executor: impl PgExecutor<'_>) -> sqlx::Result<bool> {
+    sqlx::query_scalar!(r#"select exists (select from mesh.outbox_sent) as "any!""#).fetch_one(executor).await
 }
 
 /// Puts events back into the outbox, in the given order, and returns those moved. An event that was moved meanwhile is skipped,

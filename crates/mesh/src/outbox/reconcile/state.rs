@@ -1,7 +1,7 @@
 //! Stores the state of comparisons in one row, shared by all replicas and across restarts.
 
 use control::outbox::Reconciliation;
-use sqlx::PgPool;
+use sqlx::{PgExecutor, PgPool};
 use time::OffsetDateTime;
 
 use super::cause::Cause;
@@ -18,7 +18,7 @@ pub(super) struct Progress {
     pub(super) republished: u64,
 }
 
-pub(crate) async fn load(pool: &PgPool) -> sqlx::Result<Reconciliation> {
+pub(crate) async fn load(executor: impl PgExecutor<'_>) -> sqlx::Result<Reconciliation> {
     sqlx::query_as!(
         Reconciliation,
         r#"
@@ -33,7 +33,7 @@ pub(crate) async fn load(pool: &PgPool) -> sqlx::Result<Reconciliation> {
         from mesh.reconcile_state
         "#
     )
-    .fetch_one(pool)
+    .fetch_one(executor)
     .await
 }
 
@@ -119,13 +119,13 @@ pub(super) async fn fail(pool: &PgPool, progress: Progress, error: &str) -> sqlx
 }
 
 /// Records the state of a stream that shows no sign of loss.
-pub(super) async fn saw(pool: &PgPool, stream: StreamState) -> sqlx::Result<()> {
+pub(super) async fn saw(executor: impl PgExecutor<'_>, stream: StreamState) -> sqlx::Result<()> {
     sqlx::query!(
         "update mesh.reconcile_state set stream_created = $1, last_sequence = $2",
         stream.created,
         stream.last_sequence.cast_signed(),
     )
-    .execute(pool)
+    .execute(executor)
     .await?;
     Ok(())
 }

@@ -57,6 +57,10 @@ impl BlockedKeys {
         self.backing_off.remove(key);
     }
 
+    pub(super) fn has_dead(&self) -> bool {
+        !self.dead.is_empty()
+    }
+
     /// Keys that a claim must leave out at `now`.
     pub(super) fn held(&self, now: Instant) -> Vec<String> {
         let waiting = self.backing_off.iter().filter(|(_, entry)| entry.until > now).map(|(key, _)| key);

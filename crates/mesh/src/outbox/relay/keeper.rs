@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::leases::{self, Lease};
+use super::session::Session;
 use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
 
@@ -73,10 +74,21 @@ pub(super) async fn keep(pool: PgPool, context: Arc<ServiceContext>, shared: Arc
     let owner = context.instance;
     let label = format!("{}@{} pid {}", context.name, context.build, std::process::id());
     let mut is_reachable = true;
+    let mut session = Session::of(pool.clone());
     while !stop.is_cancelled() {
         let mut pause = RENEWAL;
-        let renewal = leases::renew(&pool, &context, &label, |group| shared.has_left(group));
+        session.follow(&context.links);
+        let renewal = async {
+            let mut connection = session.take().await?;
+            let renewal = leases::renew(&mut connection, &context, &label, |group| shared.has_left(group)).await?;
+            session.keep(connection);
+            Ok::<_, sqlx::Error>(renewal)
+        };
         let renewal = context.links.bound(renewal).await;
+        if is_reachable && renewal.is_err() {
+            // Perhaps only the kept connection was lost.
+            pause = Duration::ZERO;
+        }
         is_reachable = renewal.is_ok();
         match renewal {
             Ok(renewal) => {
@@ -99,6 +111,7 @@ pub(super) async fn keep(pool: PgPool, context: Arc<ServiceContext>, shared: Arc
             () = stop.cancelled() => {}
         }
     }
+    drop(session);
     shared.held.send_modify(|held| held.leases.clear());
     // Skip resigning if the database has just been unreachable: it would only delay the shutdown.
     if is_reachable && let Err(error) = leases::resign(&pool, owner).await {

@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use sqlx::PgPool;
+use sqlx::{PgConnection, PgPool};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -49,7 +49,7 @@ pub(super) struct Renewal {
 /// A group is released in two steps, so that no row is moved without a lease. First it is omitted from the result; once the
 /// relay has finished with it (`has_left`), another relay may take it.
 pub(super) async fn renew(
-    pool: &PgPool,
+    connection: &mut PgConnection,
     context: &ServiceContext,
     label: &str,
     has_left: impl Fn(i16) -> bool,
@@ -58,21 +58,17 @@ pub(super) async fn renew(
     // Take the time before the first statement, so that the lease in the database can only end later.
     let deadline = Instant::now() + patience::limit(LEASE) - MARGIN;
     let seconds = patience::limit(LEASE).as_secs_f64();
-    announce(pool, owner, label, seconds).await?;
     let longest = 2.0 * seconds;
-    let mut leases = extend(pool, owner, seconds).await?;
-    // Sort, so that every renewal picks the same surplus groups.
-    leases.sort_unstable_by_key(|lease| lease.bucket_group);
-    let share = fair_share(relays_alive(pool, longest).await?);
+    let Extended { mut leases, relays, next_free } = extend(connection, owner, label, [seconds, longest]).await?;
+    let share = fair_share(relays);
     let surplus: Vec<i16> = leases.drain(share.min(leases.len())..).map(|lease| lease.bucket_group).collect();
     let left: Vec<i16> = surplus.iter().copied().filter(|group| has_left(*group)).collect();
     if !left.is_empty() {
-        release(pool, owner, &left).await?;
+        release(connection, owner, &left).await?;
     }
     if leases.len() < share {
-        leases.extend(take_free(pool, owner, share - leases.len(), [seconds, longest]).await?);
+        leases.extend(take_free(connection, owner, share - leases.len(), [seconds, longest]).await?);
     }
-    let next_free = next_free(pool, owner).await?;
     Ok(Renewal { leases, is_leaving: left.len() < surplus.len(), deadline, next_free })
 }
 
@@ -82,64 +78,58 @@ fn fair_share(relays: i64) -> usize {
     (BUCKET_GROUPS as usize).div_ceil(relays)
 }
 
-async fn announce(pool: &PgPool, owner: Uuid, label: &str, seconds: f64) -> sqlx::Result<()> {
-    sqlx::query!(
+/// The state of the leases when a relay has extended its own.
+struct Extended {
+    /// Sorted, so that every renewal picks the same surplus groups.
+    leases: Vec<Lease>,
+    /// The live relays, including this one.
+    relays: i64,
+    next_free: Option<Duration>,
+}
+
+/// Announces that this relay is alive, and extends its leases. Most renewals need no other statement.
+async fn extend(
+    connection: &mut PgConnection,
+    owner: Uuid,
+    label: &str,
+    [seconds, longest]: [f64; 2],
+) -> sqlx::Result<Extended> {
+    let extend = sqlx::query!(
         r#"
-        insert into mesh.outbox_relay (owner, label, expires_at)
-        values ($1, $2, clock_timestamp() + make_interval(secs => $3))
-        on conflict (owner) do update set expires_at = excluded.expires_at
+        with announced as (
+            insert into mesh.outbox_relay (owner, label, expires_at)
+            values ($1, $2, clock_timestamp() + make_interval(secs => $3))
+            on conflict (owner) do update set expires_at = excluded.expires_at
+        ), extended as (
+            update mesh.outbox_lease set expires_at = clock_timestamp() + make_interval(secs => $3)
+            where owner = $1
+            returning bucket_group, epoch
+        )
+        select array(select bucket_group from extended order by bucket_group) as "groups!",
+               array(select epoch from extended order by bucket_group) as "epochs!",
+               (select count(*) + 1 from mesh.outbox_relay
+                where owner <> $1
+                  and expires_at between clock_timestamp() and clock_timestamp() + make_interval(secs => $4)) as "relays!",
+               (select extract(epoch from greatest(expires_at, clock_timestamp()) - clock_timestamp())::float8
+                from mesh.outbox_lease where owner <> $1 order by expires_at limit 1) as next_free
         "#,
         owner,
         label,
         seconds,
-    )
-    .execute(pool)
-    .await?;
-    Ok(())
-}
-
-async fn extend(pool: &PgPool, owner: Uuid, seconds: f64) -> sqlx::Result<Vec<Lease>> {
-    sqlx::query_as!(
-        Lease,
-        r#"
-        update mesh.outbox_lease set expires_at = clock_timestamp() + make_interval(secs => $2)
-        where owner = $1
-        returning bucket_group, epoch
-        "#,
-        owner,
-        seconds,
-    )
-    .fetch_all(pool)
-    .await
-}
-
-async fn relays_alive(pool: &PgPool, longest: f64) -> sqlx::Result<i64> {
-    sqlx::query_scalar!(
-        r#"
-        select count(*) as "count!" from mesh.outbox_relay
-        where expires_at between clock_timestamp() and clock_timestamp() + make_interval(secs => $1)
-        "#,
         longest,
-    )
-    .fetch_one(pool)
-    .await
+    );
+    let row = extend.fetch_one(connection).await?;
+    let leases = row.groups.into_iter().zip(row.epochs).map(|(bucket_group, epoch)| Lease { bucket_group, epoch });
+    let next_free = row.next_free.map(|seconds| Duration::try_from_secs_f64(seconds).unwrap_or_default());
+    Ok(Extended { leases: leases.collect(), relays: row.relays, next_free })
 }
 
-/// How long until the first lease of another relay runs out.
-async fn next_free(pool: &PgPool, owner: Uuid) -> sqlx::Result<Option<Duration>> {
-    let seconds = sqlx::query_scalar!(
-        r#"
-        select extract(epoch from min(expires_at) - clock_timestamp())::float8
-        from mesh.outbox_lease where owner <> $1
-        "#,
-        owner,
-    )
-    .fetch_one(pool)
-    .await?;
-    Ok(seconds.map(|seconds| Duration::try_from_secs_f64(seconds).unwrap_or_default()))
-}
-
-async fn take_free(pool: &PgPool, owner: Uuid, count: usize, [seconds, longest]: [f64; 2]) -> sqlx::Result<Vec<Lease>> {
+async fn take_free(
+    connection: &mut PgConnection,
+    owner: Uuid,
+    count: usize,
+    [seconds, longest]: [f64; 2],
+) -> sqlx::Result<Vec<Lease>> {
     sqlx::query_as!(
         Lease,
         r#"
@@ -159,18 +149,18 @@ async fn take_free(pool: &PgPool, owner: Uuid, count: usize, [seconds, longest]:
         seconds,
         longest,
     )
-    .fetch_all(pool)
+    .fetch_all(connection)
     .await
 }
 
 /// Releases groups for any relay to take.
-async fn release(pool: &PgPool, owner: Uuid, groups: &[i16]) -> sqlx::Result<()> {
+async fn release(connection: &mut PgConnection, owner: Uuid, groups: &[i16]) -> sqlx::Result<()> {
     sqlx::query!(
         "update mesh.outbox_lease set owner = null, expires_at = '-infinity' where owner = $1 and bucket_group = any ($2)",
         owner,
         groups,
     )
-    .execute(pool)
+    .execute(connection)
     .await?;
     Ok(())
 }

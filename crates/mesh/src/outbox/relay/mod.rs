@@ -49,9 +49,12 @@ use settler::Settler;
 /// from other writers whose hint did not arrive.
 const POLL: Backoff = Backoff { first: Duration::from_millis(25), longest: Duration::from_millis(100) };
 
-/// After this many consecutive empty polls, about half a minute, the relay polls less often.
-const POLLS_BEFORE_REST: u32 = 300;
+/// After this many claims without such a row, five seconds at most, the relay polls less often.
+const POLLS_BEFORE_REST: u32 = 50;
 const POLL_AT_REST: Duration = Duration::from_millis(400);
+
+/// How often an outbox that is known to be empty is read anyway, which tests the relay's connection.
+const POLL_WHEN_EMPTY: Duration = Duration::from_secs(15);
 
 /// The back-off after the database or the broker failed as a whole.
 const PAUSE: Backoff = Backoff { first: Duration::from_millis(100), longest: Duration::from_secs(1) };
@@ -79,6 +82,8 @@ pub(crate) struct Relay {
     handed: Vec<Committed>,
     held: HeldLeases,
     last_claim: Instant,
+    /// Whether the last wait ended with a commit, whose rows then come before any bookkeeping.
+    is_woken: bool,
     idle_polls: u32,
     failures: u32,
     dead_keys_due: Instant,
@@ -124,6 +129,7 @@ impl Relay {
             handed: Vec::new(),
             held: HeldLeases::default(),
             last_claim: Instant::now(),
+            is_woken: false,
             idle_polls: 0,
             failures: 0,
             dead_keys_due: Instant::now(),
@@ -189,18 +195,27 @@ impl Relay {
             return Ok(());
         }
         let identity = self.stream_identity().await?;
-        self.follow_dead_keys().await?;
         self.follow_unmoved(identity).await?;
-        self.reader.advance_floors().await?;
+        let is_woken = std::mem::take(&mut self.is_woken);
+        if !is_woken {
+            if self.empty_at().is_some() {
+                self.wait_for_events(soft).await;
+                return Ok(());
+            }
+            self.follow_dead_keys().await?;
+            self.reader.advance_floors().await?;
+        }
         let Ahead { mut rows, prepared } = std::mem::take(&mut self.ahead).still_publishable(&mut self.reader);
         if rows.is_empty() {
-            rows = self.next_rows().await?;
+            rows = self.next_rows(is_woken).await?;
         }
         if rows.is_empty() {
-            metrics::relay_state(RelayState::Idle);
-            self.wait_for_events(soft).await;
+            if !is_woken {
+                self.wait_for_events(soft).await;
+            }
             return Ok(());
         }
+        self.reader.settled_up_to = None;
         failpoints::hit("relay.after_claim");
         if self.held.deadline.is_none_or(|deadline| Instant::now() >= deadline) {
             self.reader.give_back(rows.iter().map(|row| row.seq));
@@ -227,7 +242,7 @@ impl Relay {
     }
 
     /// Returns the handed-over rows, or claims from the outbox if it may hold others. A claim also sees the handed-over rows.
-    async fn next_rows(&mut self) -> sqlx::Result<Vec<Row>> {
+    async fn next_rows(&mut self, is_woken: bool) -> sqlx::Result<Vec<Row>> {
         let mut handed = std::mem::take(&mut self.handed);
         if !handed.is_empty() || !self.reader.has_read_all {
             handed.extend(std::iter::from_fn(|| self.handover.try_recv().ok()));
@@ -238,8 +253,8 @@ impl Relay {
         }
         self.last_claim = Instant::now();
         let rows = self.reader.claim().await?;
-        // Rows that were handed over are no reason to poll more often.
-        self.idle_polls = if rows.len() > own { 0 } else { self.idle_polls.saturating_add(1) };
+        // Rows that were handed over or hinted at are no reason to poll more often.
+        self.idle_polls = if rows.len() > own && !is_woken { 0 } else { self.idle_polls.saturating_add(1) };
         Ok(rows)
     }
 
@@ -285,6 +300,7 @@ impl Relay {
         if newest.leases.iter().any(|lease| !self.held.leases.contains(lease)) {
             // The previous holder may just have moved a row to `outbox_dead`.
             self.dead_keys_due = Instant::now();
+            self.is_woken = false;
         }
         self.reader.set_leases(&newest.leases);
         self.reader.blocked.unmoved.follow(&newest.leases);
@@ -325,19 +341,38 @@ impl Relay {
         }
     }
 
+    /// The outbox's last sequence, if a claim would find nothing: every row up to it has left, and the shared poll has seen no
+    /// later one. A dead row is the exception, because it returns under its old sequence.
+    fn empty_at(&self) -> Option<i64> {
+        let settled = self.reader.settled_up_to?;
+        let is_at_rest = self.idle_polls >= POLLS_BEFORE_REST && self.last_claim.elapsed() < POLL_WHEN_EMPTY;
+        let is_last = self.context.latest_poll.shows(|pending| pending.outbox_sequence == settled);
+        (is_at_rest && is_last && !self.reader.blocked.has_dead()).then_some(settled)
+    }
+
     async fn wait_for_events(&mut self, soft: &CancellationToken) {
+        metrics::relay_state(RelayState::Idle);
         let pause = if self.idle_polls < POLLS_BEFORE_REST { POLL.delay(self.idle_polls.max(1)) } else { POLL_AT_REST };
         let poll = self.last_claim + pause;
         let until = self.reader.blocked.next_due(Instant::now()).map_or(poll, |due| due.min(poll));
+        let empty_at = self.empty_at();
+        let written = self.context.latest_poll.wait_while(|pending| Some(pending.outbox_sequence) == empty_at);
         // Biased, so that a steady handover starves neither the other processes' rows nor the poll.
         tokio::select! {
             biased;
             () = soft.cancelled() => {}
-            () = self.context.wake.for_relay() => self.idle_polls = 0,
-            () = tokio::time::sleep_until(until) => {}
-            Some(committed) = self.handover.recv() => return self.handed.push(committed),
+            () = self.context.wake.for_relay() => {
+                self.is_woken = true;
+                self.reader.has_read_all = false;
+            }
+            () = tokio::time::sleep_until(until), if empty_at.is_none() => self.reader.has_read_all = false,
+            // The timeout lets the relay follow its leases.
+            _ = tokio::time::timeout(POLL_AT_REST, written), if empty_at.is_some() => {}
+            Some(committed) = self.handover.recv() => {
+                self.is_woken = true;
+                self.handed.push(committed);
+            }
         }
-        self.reader.has_read_all = false;
     }
 
     /// Sleeps for `pause`, or until a lost connection is restored.

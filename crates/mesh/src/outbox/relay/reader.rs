@@ -58,7 +58,7 @@ pub(super) struct Reader {
     /// Whether the last claim read every available row, and no row was given back since.
     pub(super) has_read_all: bool,
     /// The last sequence for which all floors are known to be final.
-    settled_up_to: Option<i64>,
+    pub(super) settled_up_to: Option<i64>,
 }
 
 impl Reader {

@@ -1,7 +1,6 @@
 //! Holds a database connection for the relay between its statements.
 
 use std::collections::HashSet;
-use std::time::Duration;
 
 use sqlx::pool::PoolConnection;
 use sqlx::{PgPool, Postgres};
@@ -9,9 +8,7 @@ use time::OffsetDateTime;
 use tokio::time::Instant;
 
 use crate::base::links::Links;
-
-/// How long a connection is held before it returns to the pool, which replaces old connections.
-const KEPT_FOR: Duration = Duration::from_secs(60);
+use crate::base::warm::KEPT_FOR;
 
 /// The number of remembered backends: many more than the pool has at a time.
 const KNOWN_MAX: usize = 64;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use sqlx::{PgConnection, PgPool};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -32,6 +33,9 @@ const GATHER_FOR: Duration = Duration::from_millis(400);
 /// A move stops waiting when no round has ended for this long.
 const GATHER_GAP: Duration = Duration::from_millis(100);
 
+/// Once rounds have followed each other for this long, moves wait for their full time: the next round is likely to come.
+const STEADY_AFTER: Duration = Duration::from_secs(2);
+
 /// This many rows are moved without waiting for more.
 const GATHER_MAX: usize = 256;
 
@@ -48,6 +52,9 @@ pub(super) struct Settler {
     gathering: Option<(StreamIdentity, mpsc::UnboundedSender<Vec<Acknowledged>>)>,
     /// Whether the last round was large. The tail of a backlog is then moved without waiting.
     was_large: bool,
+    last_round_at: Instant,
+    /// The end of the last pause between rounds that a move could not have waited out.
+    busy_since: Instant,
     /// The connections of finished moves.
     sessions: Vec<Session>,
 }
@@ -84,6 +91,8 @@ impl Settler {
             gathers: true,
             gathering: None,
             was_large: false,
+            last_round_at: Instant::now(),
+            busy_since: Instant::now(),
             sessions: Vec::new(),
         }
     }
@@ -92,6 +101,7 @@ impl Settler {
     pub(super) async fn start(&mut self, identity: StreamIdentity, rows: Vec<Acknowledged>) -> Vec<Moved> {
         let is_large = rows.len() >= GATHER_MAX;
         let gathers = !std::mem::replace(&mut self.was_large, is_large) && !is_large && self.gathers;
+        let gap = if self.note_round() >= STEADY_AFTER { GATHER_FOR } else { GATHER_GAP };
         if self.add(identity, &rows) {
             return Vec::new();
         }
@@ -102,12 +112,22 @@ impl Settler {
         let mut session = self.sessions.pop().unwrap_or_else(|| Session::of(self.pool.clone()));
         let (context, stop) = (Arc::clone(&self.context), self.stop.clone());
         let task = tokio::spawn(async move {
-            let rows = gather(rows, more).await;
+            let rows = gather(rows, more, gap).await;
             let ended = move_rows(&mut session, &context, &stop, identity, &rows).await;
             (ended, session)
         });
         self.running.push_back((sequences, task));
         finished
+    }
+
+    /// Returns for how long rounds have followed each other.
+    fn note_round(&mut self) -> Duration {
+        let now = Instant::now();
+        if now - self.last_round_at >= GATHER_FOR {
+            self.busy_since = now;
+        }
+        self.last_round_at = now;
+        now - self.busy_since
     }
 
     /// Adds the rows to the last move, if it is still gathering. Returns whether it accepted them.
@@ -151,6 +171,7 @@ impl Settler {
 async fn gather(
     mut rows: Vec<Acknowledged>,
     mut more: mpsc::UnboundedReceiver<Vec<Acknowledged>>,
+    gap: Duration,
 ) -> Vec<Acknowledged> {
     let mut over = std::pin::pin!(tokio::time::sleep(GATHER_FOR));
     loop {
@@ -160,7 +181,7 @@ async fn gather(
                 None => return rows,
             },
             () = &mut over, if !more.is_closed() => more.close(),
-            () = tokio::time::sleep(GATHER_GAP), if !more.is_closed() => more.close(),
+            () = tokio::time::sleep(gap), if !more.is_closed() => more.close(),
         }
     }
 }

@@ -12,6 +12,8 @@ use super::firing;
 use crate::base::context::ServiceContext;
 use crate::postgres::errors::{is_locked, is_outage};
 
+const TASK: &str = "schedule";
+
 /// The longest pause. Nothing announces a newly scheduled event, so this is how late one with a short delay can be.
 const POLL: Duration = Duration::from_millis(400);
 
@@ -37,9 +39,10 @@ pub(crate) async fn run(pool: PgPool, context: Arc<ServiceContext>, soft: Cancel
         let pause = match pause {
             // An outage has its own alert.
             Err(error) if is_outage(&error) => None,
-            pause => context.background.record("schedule", pause),
+            pause => context.background.record(TASK, pause),
         };
-        soft.run_until_cancelled(tokio::time::sleep(pause.unwrap_or(AFTER_FAILURE))).await;
+        let pause = pause.unwrap_or(AFTER_FAILURE);
+        soft.run_until_cancelled(context.until_work(TASK, pause, |pending| pending.has_due_event)).await;
     }
 }
 

@@ -2,7 +2,7 @@
 
 use sqlx::Connection;
 use sqlx::postgres::PgPoolOptions;
-use testkit::{TestDatabase, wait};
+use testkit::TestDatabase;
 
 use super::*;
 use crate::postgres::schema;
@@ -97,15 +97,11 @@ async fn a_timeout_of_the_session_is_left_as_it_is() {
 }
 
 #[tokio::test]
-async fn an_idle_connection_goes_back_to_the_pool() {
+async fn an_idle_connection_goes_back_to_a_pool_that_needs_it() {
     let database = schema::migrated().await;
     let sessions = keeping(&database).await;
     sessions.commit_after(reused(&sessions).await, &[]).await.unwrap();
     tokio::spawn(sessions.clone().keep(CancellationToken::new()));
-    wait::until("the pool to have all its connections", Duration::from_secs(60), || async {
-        let (idle, size) = (sessions.pool().num_idle(), sessions.pool().size() as usize);
-        if idle == size { Ok(()) } else { Err(format!("{idle} of {size}")) }
-    })
-    .await
-    .unwrap();
+    futures_util::future::try_join_all((0..4).map(|_| sessions.pool().acquire())).await.unwrap();
+    assert!(sessions.idle().is_empty());
 }

@@ -147,7 +147,11 @@ impl Inbox for SqlInbox {
     }
 
     async fn pause(&self, subscriber: &str) -> Result<Option<Pause>, Outage> {
-        self.ask(pacing::pause(&self.pool, subscriber)).await
+        self.ask(pacing::pause(self, subscriber)).await
+    }
+
+    fn checks_pause(&self, subscriber: &str) -> bool {
+        super::remote::shortcut::find(self, subscriber).is_some()
     }
 
     async fn reserve_start(&self, name: &str, rate: Rate, within: Duration) -> Result<Option<Duration>, Outage> {

@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use nats_rules::KeyOrder;
-use sqlx::PgPool;
 use tokio::time::{Instant, timeout};
 
 use super::SqlInbox;
@@ -58,14 +57,14 @@ async fn store(
     let included: Vec<&str> = subscribers.iter().chain(awaited).copied().filter(|name| order.includes(name)).collect();
     let began = Instant::now();
     if !included.is_empty() {
-        inbox.ask(confirm(&inbox.pool, &included)).await?;
+        inbox.ask(confirm(inbox, &included)).await?;
     }
     *confirmations = if began.elapsed() < CONFIRM_EVERY { confirmations.saturating_add(1) } else { 0 };
     let lapses_after = (*confirmations >= CONFIRMATIONS_BEFORE_LAPSE).then(|| patience::limit(LAPSES_AFTER));
-    inbox.ask(take_out(&inbox.pool, order, lapses_after)).await
+    inbox.ask(take_out(inbox, order, lapses_after)).await
 }
 
-async fn confirm(pool: &PgPool, included: &[&str]) -> sqlx::Result<()> {
+async fn confirm(inbox: &SqlInbox, included: &[&str]) -> sqlx::Result<()> {
     // In a fixed order, so that two replicas cannot deadlock.
     let upsert = sqlx::query!(
         r#"
@@ -75,12 +74,15 @@ async fn confirm(pool: &PgPool, included: &[&str]) -> sqlx::Result<()> {
         "#,
         included as &[&str],
     );
-    upsert.execute(pool).await.map(drop)
+    let mut connection = inbox.context.warm_connection(&inbox.pool).await?;
+    upsert.execute(&mut *connection).await?;
+    connection.keep();
+    Ok(())
 }
 
 /// Takes out the subscribers that the setting does not include, and those that have lapsed. A confirmation far in the future
 /// was written before the clock was set back.
-async fn take_out(pool: &PgPool, order: &KeyOrder, lapses_after: Option<Duration>) -> sqlx::Result<()> {
+async fn take_out(inbox: &SqlInbox, order: &KeyOrder, lapses_after: Option<Duration>) -> sqlx::Result<()> {
     let except: Vec<&str> = order.except.iter().map(String::as_str).collect();
     let update = sqlx::query!(
         r#"
@@ -93,5 +95,8 @@ async fn take_out(pool: &PgPool, order: &KeyOrder, lapses_after: Option<Duration
         &except as &[&str],
         lapses_after.map(|after| after.as_secs_f64()),
     );
-    update.execute(pool).await.map(drop)
+    let mut connection = inbox.context.warm_connection(&inbox.pool).await?;
+    update.execute(&mut *connection).await?;
+    connection.keep();
+    Ok(())
 }

@@ -13,7 +13,7 @@ use crate::delivery::{Outcome, Unit, Verdict};
 use crate::handler::rate::Rate;
 use crate::handler::tx::BEGIN;
 
-pub(super) async fn pause(pool: &PgPool, subscriber: &str) -> sqlx::Result<Option<Pause>> {
+pub(super) async fn pause(inbox: &SqlInbox, subscriber: &str) -> sqlx::Result<Option<Pause>> {
     let select = sqlx::query!(
         r#"
         select paused_by as "who!", pause_reason as "reason!", paused_at as "since!", false as "for_rebuild!"
@@ -24,7 +24,9 @@ pub(super) async fn pause(pool: &PgPool, subscriber: &str) -> sqlx::Result<Optio
         "#,
         subscriber,
     );
-    let row = select.fetch_optional(pool).await?;
+    let mut connection = inbox.context.warm_connection(&inbox.pool).await?;
+    let row = select.fetch_optional(&mut *connection).await?;
+    connection.keep();
     Ok(row.map(|row| Pause {
         who: row.who,
         reason: row.reason,

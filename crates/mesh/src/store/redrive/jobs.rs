@@ -67,7 +67,7 @@ impl<I: Inbox> Engine<I> {
                 self.work_on(store, &mut job, soft).await.map(|()| true)
             };
             if !self.run_and_record_health(TASK, take_and_work).await {
-                self.wait_for_work(&self.requested, soft).await;
+                self.wait_for_work(TASK, |pending| pending.has_operation, &self.requested, soft).await;
             }
         }
     }

@@ -18,6 +18,7 @@ use uuid::Uuid;
 
 use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
+use crate::base::pending::Pending;
 use crate::delivery::{Delivery, Inbox, Registry};
 
 /// The polling interval for new work. Polling is needed because other replicas accept requests too.
@@ -135,9 +136,16 @@ impl<I: Inbox> Engine<I> {
         self.context().background.record(task, ended).unwrap_or_default()
     }
 
-    async fn wait_for_work(&self, woken: &Notify, soft: &CancellationToken) {
+    async fn wait_for_work(
+        &self,
+        task: &str,
+        has_work: fn(&Pending) -> bool,
+        woken: &Notify,
+        soft: &CancellationToken,
+    ) {
+        let context = self.context();
         tokio::select! {
-            () = tokio::time::sleep(jittered(POLL, &*self.context().clock)) => {}
+            () = context.until_work(task, jittered(POLL, &*context.clock), has_work) => {}
             () = woken.notified() => {}
             () = soft.cancelled() => {}
         }

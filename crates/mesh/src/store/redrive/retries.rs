@@ -34,7 +34,7 @@ impl<I: Inbox> Engine<I> {
             if polled.is_err() || tasks.len() == 0 {
                 self.context().background.record(TASK, polled);
             }
-            self.wait_for_work(&self.delivery.pacing.released, soft).await;
+            self.wait_for_work(TASK, |pending| pending.has_retry, &self.delivery.pacing.released, soft).await;
         }
         // Each task finishes its in-flight dead letter.
         while tasks.join_one().await.is_some() {}

@@ -137,6 +137,7 @@ async fn a_promoted_mirror_gets_the_events_that_it_lacks() {
     until_settled(&world, 60).await;
     let before = world.stored().await;
     running.stop().await.unwrap();
+    subscriber.clear_entries();
     // The first site is lost, and its server with it.
     world.nats = two;
 
@@ -154,7 +155,7 @@ async fn a_promoted_mirror_gets_the_events_that_it_lacks() {
     world.until_published().await;
     world.until_acknowledged(120).await;
     assert_effects_once(&world, 60).await;
-    assert_eq!(subscriber.entries().len(), 60, "the inbox filters every duplicate");
+    assert_eq!(subscriber.entries().len(), 0, "the inbox filters every duplicate");
     // Twenty events and their answers. The rest were in the mirror, at their original sequences.
     assert_eq!(compare(&world).await["republished_total"], 40);
     let entry = json!({ "last_by_subj": ENTRY });
