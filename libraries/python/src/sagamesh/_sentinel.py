@@ -30,6 +30,8 @@ _LINGER_SECONDS = 3
 _LINGER_SECONDS_AFTER_HEALTH = 30
 _FIRST_ANSWER_SECONDS = 5
 _HEALTH_SECONDS = 2.5
+# The sidecar's health checks come more often, and are the only probes of an idle program.
+_IDLE_PROBE_SECONDS = 3
 
 log = logging.getLogger("sagamesh")
 
@@ -93,11 +95,11 @@ class Sentinel:
             if watch and watch in self._watches and not watch.has_begun:
                 watch.connection, watch.asked_at = connection, now
 
-    def has_rested(self, connection: Any) -> bool:
+    def has_rested(self, connection: Any, seconds: int = 1) -> bool:
         """Whether `connection` may have fallen silent before the sentinel started, and so needs a ping."""
         with self._lock:
             seen = self._connections.get(connection)
-        return seen is None or seen.answered_at < time.monotonic() - 1
+        return seen is None or seen.answered_at < time.monotonic() - seconds
 
     def answered(self, connection: Any) -> None:
         with self._lock:
@@ -157,14 +159,21 @@ class Sentinel:
                 is_busy = not await self._look(probe, began)
                 for question in filter(Future.set_running_or_notify_cancel, questions):
                     question.set_result(self._finding)
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(1):
-                        await woken.wait()
+                await self._pause(woken, _IDLE_PROBE_SECONDS if questions else 1)
                 if not is_busy:
                     self._cut_unbegun(began - limit(_FIRST_ANSWER_SECONDS))
         finally:
             timekeeper.cancel()
             await probe.hang_up()
+
+    async def _pause(self, woken: asyncio.Event, idle_seconds: int) -> None:
+        """Waits for a second, or for up to `idle_seconds` while there is no session to watch or to end."""
+        for _ in range(idle_seconds):
+            with suppress(TimeoutError):
+                async with asyncio.timeout(1):
+                    await woken.wait()
+            if woken.is_set() or self._watches or self._abandoned:
+                return
 
     async def _keep_time(self, woken: asyncio.Event) -> None:
         while True:

@@ -82,7 +82,8 @@ class _OnEngine(Adapter[Db]):
     def _new_engine(self, url: str | None = None) -> Any:
         create = create_async_engine if self.is_async else create_engine
         pool = {"pool_size": 16, "max_overflow": 0, "pool_timeout": limit(CONNECT_SECONDS), "pool_pre_ping": True}
-        return create(engine_url(url), isolation_level="READ COMMITTED", **pool)
+        # The connection that was used last has its plans made and cached.
+        return create(engine_url(url), isolation_level="READ COMMITTED", pool_use_lifo=True, **pool)
 
     async def _blocking(self, function: Callable[..., Any], *arguments: Any) -> Any:
         """Calls SQLAlchemy's blocking interface, as its async one does."""

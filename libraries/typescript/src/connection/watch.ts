@@ -23,6 +23,9 @@ const CONNECT_WITHIN_MS = 10_000;
 const SPARE_KEPT_MS = 10_000;
 /** Both together stay below the time in which a health check is answered. */
 const [SPARE_WITHIN_MS, RENEWAL_WITHIN_MS] = [700, 2000];
+/** The default of node-postgres. */
+const IDLE_TIMEOUT_MS = 10_000;
+const WARM_CONNECTIONS = 2;
 
 /** Time is counted in ticks, so that a blocked event loop does not count as silence. */
 interface Wait {
@@ -91,6 +94,7 @@ export class Watch {
    * passes.
    */
   async inspect(check: (client: Client) => Promise<unknown>): Promise<void> {
+    keepWarm(this.#pool);
     const passes = (client: Client) => check(client).then(() => true);
     let spare = this.#spare;
     this.#spare = undefined;
@@ -166,6 +170,16 @@ export class Watch {
   #discardIdle(): void {
     for (let idle = this.#pool.idleCount; idle > 0; idle--) this.#pool.connect().then(discard, () => undefined);
   }
+}
+
+/**
+ * Keeps a few connections of a running service open, unless the application has chosen otherwise. The first transaction
+ * on a new connection costs the server ten times as much as a later one.
+ */
+function keepWarm({ options }: Pool): void {
+  if (options.min || options.idleTimeoutMillis !== IDLE_TIMEOUT_MS) return;
+  options.min = WARM_CONNECTIONS;
+  options.allowExitOnIdle = true;
 }
 
 /** Fails the connection's statements, as a reset by the network would. */
