@@ -124,6 +124,12 @@ impl History {
         self.standing() == Standing::Verified
     }
 
+    /// The latest incarnation, if it agrees with the stream.
+    pub(crate) fn verified_incarnation(&self) -> Option<String> {
+        let state = self.state.borrow();
+        state.incarnation.clone().filter(|_| state.standing == Standing::Verified)
+    }
+
     /// Waits until `is_awaited` accepts the state, and returns that state.
     pub(crate) async fn until(&self, is_awaited: impl Fn(Standing) -> bool) -> Standing {
         let mut states = self.state.subscribe();

@@ -136,6 +136,11 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
     /// The subscriber's pause, if it has one. An operator's comes before that of a rebuild.
     fn pause(&self, subscriber: &str) -> impl Future<Output = Result<Option<Pause>, Outage>> + Send;
 
+    /// Whether [`Inbox::run`] itself postpones a delivery from the broker if this subscriber is paused, which saves a round trip.
+    fn checks_pause(&self, _subscriber: &str) -> bool {
+        false
+    }
+
     /// Reserves the next start under the rate limit `name` if it is due `within` this time, and returns the wait for it.
     fn reserve_start(
         &self,

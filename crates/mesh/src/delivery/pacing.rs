@@ -155,6 +155,9 @@ impl<I: Inbox> Delivery<I> {
                 return Ok(Some(limit.exceeded()));
             }
         }
+        if source == Source::Broker && !subscriber.is_rate_limited() && self.inbox.checks_pause(name) {
+            return Ok(None);
+        }
         // A pause may have begun during the wait.
         Ok(self.pause(name).await?.map(|pause| pause.to_string()))
     }

@@ -35,6 +35,7 @@ pub(crate) struct SqlInbox {
     pub(crate) context: Arc<ServiceContext>,
     pub(super) savepoints: Arc<SavepointPolicy>,
     lookups: Arc<remote::lookup::Lookups>,
+    shortcuts: Arc<remote::shortcut::Shortcuts>,
     /// Outside calls are never made, and take their results from the capture.
     is_replaying: bool,
 }
@@ -48,6 +49,7 @@ impl SqlInbox {
             context,
             savepoints: Arc::default(),
             lookups: Arc::default(),
+            shortcuts: Arc::default(),
             is_replaying: false,
         }
     }

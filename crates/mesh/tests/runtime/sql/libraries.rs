@@ -62,6 +62,17 @@ async fn a_batch_derives_the_ids_of_single_deliveries_and_numbers_a_shared_key_i
 }
 
 #[tokio::test]
+async fn a_delivery_that_was_not_looked_up_is_claimed_only_in_the_incarnation_of_its_ticket() {
+    let database = database().await;
+    let mut tx = database.pool().begin().await.unwrap();
+    let current: String = sqlx::query_scalar("select mesh.incarnation()").fetch_one(&mut *tx).await.unwrap();
+    for (incarnation, is_claimed) in [("another", false), (current.as_str(), true)] {
+        let list = tickets(&mut tx, &[7], json!({ "incarnation": incarnation })).await;
+        assert_eq!(call(&mut tx, CLAIM, list).await.unwrap()[0].is_object(), is_claimed, "{incarnation}");
+    }
+}
+
+#[tokio::test]
 async fn no_claim_commits_before_mesh_apply() {
     let database = database().await;
     let mut db = database.pool().acquire().await.unwrap();

@@ -5,7 +5,10 @@
 pub(super) mod list;
 pub(super) mod lookup;
 mod request;
+pub(super) mod shortcut;
 pub(super) mod ticket;
+
+use std::time::Duration;
 
 use anyhow::anyhow;
 use replay::StoredEvent;
@@ -15,8 +18,8 @@ use super::{SqlInbox, attempts, calls};
 use crate::base::{failpoints, metrics};
 use crate::delivery::registry::{Prepared, RemoteClaim, Sending};
 use crate::delivery::remote::ProgramCommits;
-use crate::delivery::{Ended, Execution, Outage, Verdict};
-use crate::handler::failure::Failure;
+use crate::delivery::{Ended, Execution, Inbox, Outage, Verdict};
+use crate::handler::failure::{Failure, Postponed};
 use crate::handler::remote::ClosedConnection;
 use lookup::{Answer, State};
 use ticket::Purpose;
@@ -44,9 +47,26 @@ pub(super) async fn run(
     redo: Option<&Purpose>,
 ) -> Result<Ended, Outage> {
     let Execution { name, ref incoming, attempt, letter } = execution;
+    let may_be_held = || inbox.context.history.held().keys.contains(incoming.key());
+    let is_from_broker = letter.is_none() && redo.is_none();
+    let is_ordinary = is_from_broker && attempt == 1 && !may_be_held();
+    if let Some((server, unchecked)) = shortcut::find(inbox, name).filter(|_| is_ordinary) {
+        let posted = post(inbox, &execution, remote, &server, Some(&unchecked), Sending::Usual).await;
+        let after = look_up(inbox, &execution).await?;
+        if has_run(&posted) || (posted.is_err() && after.state == State::Open) {
+            return conclude(inbox, &execution, remote, &server, posted, after).await;
+        }
+        // The claim may have been refused, and the usual way finds out why.
+    }
+    // While the shortcut was open, the caller has left the pause to the claim.
+    if is_from_broker
+        && shortcut::has_been_open(inbox, name)
+        && let Some(pause) = inbox.pause(name).await?
+    {
+        return Ok(Ended::Failed(Postponed { delay: Duration::ZERO, why: pause.to_string() }.into()));
+    }
     let before = look_up(inbox, &execution).await?;
-    let may_be_held = inbox.context.history.held().keys.contains(incoming.key());
-    if before.state != State::Open || letter.is_some() || may_be_held {
+    if before.state != State::Open || letter.is_some() || may_be_held() {
         // Claim as for any handler, and roll back. So duplicates, order and held keys have one set of rules.
         let trial = Execution { incoming: incoming.clone(), ..execution };
         match inbox.ask(async { Ok(trial.transaction(inbox, handler).await) }).await? {
@@ -56,20 +76,38 @@ pub(super) async fn run(
     }
     let post = |sending| post(inbox, &execution, remote, &before.server, redo, sending);
     let mut posted = post(if redo.is_some() { Sending::Redo } else { Sending::Usual }).await;
-    failpoints::hit("consume.before_commit");
     let mut after = look_up(inbox, &execution).await?;
     // The lookup comes first: a program that claimed and then crashed would answer the resend with success.
     if ClosedConnection::ended(&posted) && after.state != State::Settled && after.server == before.server {
         posted = post(Sending::Resend).await;
         after = look_up(inbox, &execution).await?;
     }
+    conclude(inbox, &execution, remote, &before.server, posted, after).await
+}
+
+/// The time of the handler, which is zero if the program has not run it or does not report that.
+type Posted = Result<Duration, Failure>;
+
+fn has_run(posted: &Posted) -> bool {
+    posted.as_ref().is_ok_and(|took| !took.is_zero())
+}
+
+/// Judges a request, whose ticket has named `server`, by the lookup after it.
+async fn conclude(
+    inbox: &SqlInbox,
+    execution: &Execution<Letter>,
+    remote: &dyn RemoteClaim,
+    server: &str,
+    posted: Posted,
+    after: Answer,
+) -> Result<Ended, Outage> {
+    let Execution { name, ref incoming, attempt, letter } = *execution;
     Ok(match (after.state, posted) {
         (State::Settled, posted) => {
-            let has_failed = posted.is_err();
             // After an outage the program has not had this request, so the claim is that of another.
             let may_be_partial = |failure: &Failure| !remote.is_of_library() && !matches!(failure, Failure::Outage(_));
             if let Some(failure) = posted.err().filter(may_be_partial) {
-                report_failure_after_claim(inbox, &execution, &failure).await?;
+                report_failure_after_claim(inbox, execution, &failure).await?;
             }
             // An earlier attempt that committed late has left the count of this one.
             if attempt > 1 {
@@ -77,17 +115,13 @@ pub(super) async fn run(
                     .ask(async { attempts::forget(&mut *inbox.pool.acquire().await?, incoming.id(), name).await })
                     .await?;
             }
-            // A request that has succeeded has woken the relay already.
-            if has_failed {
-                wake_relay(inbox, remote);
-            }
             Ended::Settled(Verdict::Handled)
         }
-        _ if after.server != before.server => Ended::Outage("the database has restarted".to_owned()),
+        _ if after.server != server => Ended::Outage("the database has restarted".to_owned()),
         (State::Rebuilding, _) => Ended::Elsewhere,
         (State::Blocked, _) if letter.is_none() => Ended::Elsewhere,
         (_, Err(failure)) => Ended::Failed(failure),
-        (_, Ok(())) => Ended::Failed(Failure::Retry(anyhow!(
+        (_, Ok(_)) => Ended::Failed(Failure::Retry(anyhow!(
             "the program reported success without a committed `mesh.claim`: commit before replying, or set `mode = \"reply\"`"
         ))),
     })
@@ -131,13 +165,19 @@ async fn post(
     server: &str,
     purpose: Option<&Purpose>,
     sending: Sending,
-) -> Result<(), Failure> {
+) -> Posted {
     if inbox.is_replaying && !remote.subscriber().is_sandboxed {
         return Err(Failure::Reject(anyhow!("a replay posts only to the program that it starts: make `url` a path")));
     }
     let ticket = ticket::encode(inbox, execution, remote, server, purpose)?;
-    let took = remote.post(calls::key(inbox, execution.incoming.id(), execution.name), &ticket, sending).await?;
-    execution.incoming.handler_time.add(took);
+    let posted = remote.post(calls::key(inbox, execution.incoming.id(), execution.name), &ticket, sending).await;
+    // A request that has failed may have committed too.
     wake_relay(inbox, remote);
-    Ok(())
+    if has_run(&posted) {
+        shortcut::open(inbox, remote.subscriber(), server);
+    } else {
+        shortcut::close(inbox, execution.name);
+    }
+    failpoints::hit("consume.before_commit");
+    posted.inspect(|took| execution.incoming.handler_time.add(*took))
 }

@@ -69,12 +69,15 @@ struct RequestTicket<'a> {
     purpose: Purpose,
 }
 
-/// Why a library gets an event, other than for a single delivery or a redrive.
+/// Why a library gets an event, other than for a single delivery or a redrive that has been looked up.
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(in crate::store::postgres) enum Purpose {
     /// It is in a list, whose transaction starts handlers for this many milliseconds, and leaves the other deliveries.
     Batch(u64),
+    /// It has not been looked up. The claim checks its key and its pause, and that the database is this incarnation.
+    #[serde(rename = "incarnation")]
+    Unchecked(String),
     /// The run of a rebuild.
     Rebuild(i32),
     Rehearsal(()),
