@@ -7,7 +7,7 @@ import type { z } from "zod";
 
 import type { Gathering } from "./batch/gathering.ts";
 import type { Member } from "./batch/requests.ts";
-import { call, Rollback, TIMEOUT_MS, transact, transactInTime, type Database } from "./database.ts";
+import { Commit, Rollback, TIMEOUT_MS, transact, transactInTime, type Database, type Work } from "./database.ts";
 import type { Context, Effect, Emitter } from "./effects.ts";
 import type { AnyEvent } from "./event.ts";
 import { LostCommit, serverError } from "./failure.ts";
@@ -57,6 +57,7 @@ export interface OperationOptions<Db, Declared extends AnyEvent, Path> extends P
    * A lone request runs at once. Those that arrive during a transaction share the next one, as the deliveries of
    * `SubscriberOptions.batch` do. Each has its own reply, span and `AsyncLocalStorage`. If one handler throws, the
    * batch is rolled back and each request runs alone, so a handler may run once more: keep outside effects out of it.
+   * For a second after a batch of 24 or more, a request waits up to 15 ms for others.
    *
    * Requests run alone if their handlers are slow or fail often, or if their body exceeds 16 KiB. They also do if you
    * have hooked into transactions or the pool: see `SubscriberOptions.batch`.
@@ -171,19 +172,18 @@ function recordedInput(submitted: string): string | undefined {
 export async function execute<Db>(request: Accepted<Db>): Promise<Executed> {
   const { database } = request;
   let hasEffects = false;
-  const run = async (db: Db): Promise<Executed | Rollback<Executed>> => {
-    const claim: { seed: string } | Executed = await call(database, db, "claim_request", request.claim);
+  const run: Work<Db, Executed> = async (db, opened) => {
+    const [claim] = (await opened()) as [{ seed: string } | Executed];
     if ("reply" in claim) return new Rollback(claim);
     const startedAt = performance.now();
     const { effects, reply } = await handleRequest({ database, db, seed: claim.seed }, request);
     const handlerMs = performance.now() - startedAt;
-    await call(database, db, "apply", JSON.stringify({ effects: [effects], reply }));
     hasEffects = effects.length > 0;
-    return { reply, handlerMs };
+    return new Commit({ reply, handlerMs }, [["apply", JSON.stringify({ effects: [effects], reply })]]);
   };
   for (let runs = 1; ; runs++) {
     try {
-      const executed = await transact(database, TIMEOUT_MS, run);
+      const executed = await transact(database, TIMEOUT_MS, run, [["claim_request", request.claim]]);
       if (hasEffects) request.hint.send();
       return executed;
     } catch (error) {

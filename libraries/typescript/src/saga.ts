@@ -209,25 +209,8 @@ async function consumeStep<Db>(claim: Claim<Db>, step: Step, event: Posted, lock
 
 /** Runs a step that has a `tx`, for each event. The states are locked from the claim to the commit. */
 export function deliverStep<Db>(database: Database<Db>, step: Step, events: Posted[]): Promise<unknown> {
-  if (events.length !== 1) {
-    return deliverTogether(database, TIMEOUT_MS, events, {
-      part: step,
-      handle: (claim, index, locked) => consumeStep(claim, step, events[index] as Posted, locked as Locked),
-    });
-  }
-  const event = events[0] as Posted;
-  let next: Outcome["saga"];
-  return deliverAlone(
-    database,
-    TIMEOUT_MS,
-    event,
-    async (claim) => {
-      const { effects, saga } = await consumeStep(claim, step, event, await call(database, claim.db, "lock_saga"));
-      next = saga;
-      return effects;
-    },
-    async (db) =>
-      next &&
-      call(database, db, "save_saga", next.key, JSON.stringify(next.state), String(next.version), String(next.ended)),
-  );
+  const handle = (claim: Claim<Db>, index: number, locked: Locked | undefined) =>
+    consumeStep(claim, step, events[index] as Posted, locked as Locked);
+  if (events.length === 1) return deliverAlone(database, TIMEOUT_MS, events[0]?.delivery, handle, { isStep: true });
+  return deliverTogether(database, TIMEOUT_MS, events, { part: step, handle });
 }

@@ -2,9 +2,18 @@
 
 import type { z } from "zod";
 
-import { runBatch, type Batch } from "./batch/run.ts";
+import { runBatch, type Batch, type Locked, type Outcome } from "./batch/run.ts";
 import { refuseHooks } from "./connection/hooks.ts";
-import { call, Rollback, TIMEOUT_MS, transactInTime, type Database } from "./database.ts";
+import {
+  call,
+  Commit,
+  Rollback,
+  TIMEOUT_MS,
+  transactInTime,
+  type Database,
+  type MeshCall,
+  type Work,
+} from "./database.ts";
 import { milliseconds, type Duration } from "./duration.ts";
 import { contextOf, recorder, type Effect, type Effects, type Emitter, type Envelope, type Tx } from "./effects.ts";
 import { Reject } from "./errors.ts";
@@ -123,32 +132,8 @@ export interface Subscriber<Db> extends Emitter {
 /** An event as the sidecar posts it. */
 export type Posted = Envelope & { data: unknown; delivery?: string };
 
-export type Applied = { commit: boolean; answer?: unknown };
-
 function timeoutOf<Db>({ options }: Subscriber<Db>): number {
   return milliseconds(options.timeout ?? TIMEOUT_MS);
-}
-
-/**
- * Claims one delivery, runs `handle` if it is new, and applies its effects. `finish` is the last work before the
- * commit. Returns a rehearsal's answer.
- */
-function settle<Db>(
-  database: Database<Db>,
-  timeoutMs: number,
-  ticket: unknown,
-  handle: (claim: Claim<Db>) => Promise<Effect[]>,
-  finish?: (db: Db) => Promise<unknown>,
-): Promise<unknown> {
-  return transactInTime(database, timeoutMs, async (db) => {
-    const [claim]: ({ seed: string } | null)[] = await call(database, db, "claim_all", JSON.stringify([ticket]));
-    const effects = claim ? await handle({ database, db, seed: claim.seed }) : [];
-    // This also fails if a handler has swallowed an error, which a commit would turn into a silent rollback.
-    const applied: Applied = await call(database, db, "apply", JSON.stringify({ effects: [effects] }));
-    if (!applied.commit) return new Rollback(applied.answer);
-    await finish?.(db);
-    return undefined;
-  });
 }
 
 /** The answer from which the sidecar sizes its lists. */
@@ -156,22 +141,47 @@ function timesOf(handlerMs: number[]): { handler_ms: number[] } {
   return { handler_ms: handlerMs.map((ms) => Math.round(ms * 1000) / 1000) };
 }
 
-/** As `settle`, with the answer to a delivery. */
-export async function deliverAlone<Db>(
+/** The fields of a ticket. `mesh.claim_all` reports one that is invalid. */
+function readTicket(ticket: unknown): object {
+  try {
+    return Object(JSON.parse(String(ticket)));
+  } catch {
+    return {};
+  }
+}
+
+/**
+ * Claims one delivery, runs `handle` if it is new, and applies its outcome. A step's state is locked from the claim to
+ * the commit. Returns the answer for the sidecar.
+ */
+export function deliverAlone<Db>(
   database: Database<Db>,
   timeoutMs: number,
-  { delivery }: Posted,
-  handle: (claim: Claim<Db>) => Promise<Effect[]>,
-  finish?: (db: Db) => Promise<unknown>,
+  ticket: unknown,
+  handle: Batch<Db>["handle"],
+  { isStep = false } = {},
 ): Promise<unknown> {
-  let ms = 0;
-  const timed = async (claim: Claim<Db>) => {
+  const opening: MeshCall[] = [["claim_all", JSON.stringify([ticket])]];
+  if (isStep) opening.push(["lock_saga"]);
+  const work: Work<Db, unknown> = async (db, opened) => {
+    const [[claim], locked] = (await opened()) as [({ seed: string } | null)[], Locked?];
+    if (!claim) return timesOf([0]);
     const startedAt = performance.now();
-    const effects = await handle(claim);
-    ms = performance.now() - startedAt;
-    return effects;
+    const { effects, saga } = await handle({ database, db, seed: claim.seed }, 0, locked);
+    const answer = timesOf([performance.now() - startedAt]);
+    // This also fails if a handler has swallowed an error, which a commit would turn into a silent rollback.
+    const apply: MeshCall = ["apply", JSON.stringify({ effects: [effects] })];
+    if ("rehearsal" in readTicket(ticket)) {
+      const rehearsed: { answer: unknown } = await call(database, db, ...apply);
+      return new Rollback(rehearsed.answer);
+    }
+    return new Commit(answer, saga ? [apply, saving(saga)] : [apply]);
   };
-  return (await settle(database, timeoutMs, delivery, timed, finish)) ?? timesOf([ms]);
+  return transactInTime(database, timeoutMs, work, opening);
+}
+
+function saving({ key, state, version, ended }: NonNullable<Outcome["saga"]>): MeshCall {
+  return ["save_saga", key, JSON.stringify(state), String(version), String(ended)];
 }
 
 /** Runs a list of deliveries in one transaction. The answer leaves out those for which there was no time or room. */
@@ -210,21 +220,20 @@ export async function consume<Db>(
 
 export function deliver<Db>(database: Database<Db>, subscriber: Subscriber<Db>, events: Posted[]): Promise<unknown> {
   const timeoutMs = timeoutOf(subscriber);
-  const run = (claim: Claim<Db>, index = 0) => consume(claim, subscriber, events[index] as Posted, subscriber.handle);
-  if (events.length === 1) return deliverAlone(database, timeoutMs, events[0] as Posted, run);
-  return deliverTogether(database, timeoutMs, events, {
-    part: subscriber,
-    handle: async (claim, index) => ({ effects: await run(claim, index) }),
+  const handle = async (claim: Claim<Db>, index: number) => ({
+    effects: await consume(claim, subscriber, events[index] as Posted, subscriber.handle),
   });
+  if (events.length === 1) return deliverAlone(database, timeoutMs, events[0]?.delivery, handle);
+  return deliverTogether(database, timeoutMs, events, { part: subscriber, handle });
 }
 
 /** Runs the reset hooks of a read model's subscribers. */
 export function reset<Db>(database: Database<Db>, subscribers: Subscriber<Db>[], ticket: unknown): Promise<unknown> {
-  return settle(database, Math.max(...subscribers.map(timeoutOf)), ticket, async (claim) => {
+  return deliverAlone(database, Math.max(...subscribers.map(timeoutOf)), ticket, async (claim) => {
     for (const [hook, service] of new Map(subscribers.map(({ options, service }) => [options.reset, service]))) {
       if (hook) await runHook(claim, service, (db) => hook({ db }));
     }
-    return [];
+    return { effects: [] };
   });
 }
 
@@ -256,11 +265,9 @@ export function recordResult<Db>(
 ): Promise<unknown> {
   const { name, recorded } = subscriber;
   if (!recorded) throw new Error(`an earlier build has made the call ${name}, and this one does not record results`);
-  return settle(database, timeoutOf(subscriber), event.delivery, (claim) =>
-    consume(claim, subscriber, event, (tx, body) =>
-      recorded.record(tx, body, fromResult(recorded.result, result, `the stored result of ${name}`) as never),
-    ),
-  );
+  const handle = (tx: never, body: never) =>
+    recorded.record(tx, body, fromResult(recorded.result, result, `the stored result of ${name}`) as never);
+  return deliver(database, { ...subscriber, handle }, [event]);
 }
 
 /** Runs the function of a call that gave up. */

@@ -15,6 +15,7 @@ import pg from "pg";
 import { z } from "zod";
 
 import { poolOptions, postgres } from "../src/adapters/pg.ts";
+import { Rollback, transact, type Work } from "../src/database.ts";
 import { event, Reject, Reply, service, type Database, type Delivery } from "../src/index.ts";
 import { withTicket } from "../src/testing/ticket.ts";
 import { posted, postgresError, send, stopClock } from "./harness.ts";
@@ -332,6 +333,44 @@ async function health(name: string, db: Database<pg.ClientBase> | undefined) {
   return `${status} ${body}`;
 }
 
+await test("a pipeline keeps its values exact, and tells a failed apply from a lost commit", async () => {
+  await direct.query(`
+    create function die() returns trigger language plpgsql as
+    'begin perform pg_terminate_backend(pg_backend_pid()), pg_sleep(60); return new; end';
+    create trigger in_apply after insert on mesh.outbox
+    for each row when (new.partition_key = 'apply') execute function die();
+    create constraint trigger in_commit after insert on mesh.outbox initially deferred
+    for each row when (new.partition_key = 'commit') execute function die()`);
+  const text = `'); commit; -- \\' $1 $$ %s "é😀`;
+  // With its own option `pipeline`, node-postgres refuses the library's.
+  for (const options of [{}, { pipeline: true }]) {
+    const db = postgres(new pg.Pool({ connectionString: server.url, ...options }));
+    const mesh = service("shop", { db, log: () => undefined });
+    mesh.operation("POST /notes", id, { publishes: [Done] }, (tx, body) => {
+      tx.publish(Done, body);
+      return { text };
+    });
+    assert.match((await send(mesh, "POST /notes", { id: "apply" })).body.detail, /does not answer/);
+    assert.match((await send(mesh, "POST /notes", { id: "commit" })).body.detail, /may have been done/);
+    // The second round gets the reply that the first has stored.
+    assert.deepEqual((await send(mesh, "POST /notes", { id: "fine" }, { "idempotency-key": "a" })).body, { text });
+    await db.close();
+  }
+  await direct.query("drop function die cascade");
+});
+
+await test("a transaction has begun while its claim waits for a lock", { timeout: 300_000 }, async () => {
+  const [database, holder] = [postgres(server.url), await direct.connect()];
+  await holder.query("begin; lock mesh.service");
+  const work: Work<unknown, unknown[]> = async (_, opened) => {
+    await holder.query("commit").finally(() => holder.release());
+    return new Rollback(await opened());
+  };
+  const [claim] = await transact(database, 300_000, work, [["claim_request", '{"operation":"import"}']]);
+  assert.ok("seed" in Object(claim));
+  await database.close();
+});
+
 await test("the health check says why the program cannot work, also on an adapter of the application", async () => {
   await direct.query("create database bare");
   const closed = await link(server.url);
@@ -349,6 +388,16 @@ await test("the health check says why the program cannot work, also on an adapte
     assert.match(await health(name, { ...postgres(url), inspect: undefined }), expected);
   }
   assert.equal(await health("shop", undefined), "204 ");
+});
+
+await test("a running service's pool keeps two connections, unless the application has chosen otherwise", async () => {
+  const kept = [];
+  for (const chosen of [{}, { min: 1 }, { idleTimeoutMillis: 500 }]) {
+    const pool = new pg.Pool({ connectionString: server.url, ...chosen });
+    await health("shop", postgres(pool));
+    kept.push(pool.options.min);
+  }
+  assert.deepEqual(kept, [2, 1, 0]);
 });
 
 await test("TLS is set up as libpq's parameters say", async (t) => {

@@ -19,7 +19,7 @@ const fail = (error: unknown) => () => {
   throw error;
 };
 
-await test("a delivery is a claim, the handler if it is new, an apply and a commit", async () => {
+await test("a delivery is a claim, the handler and an apply if it is new, and a commit", async () => {
   const { mesh, log } = recorded();
   mesh.subscriber("work", Asked, { publishes: [Done, Grams] }, (tx, { id }) => {
     log.push(`${id} for ${tx.context.tenant}`);
@@ -47,16 +47,15 @@ await test("a delivery is a claim, the handler if it is new, an apply and a comm
   };
   const effects = [
     [{ do: "publish", type: "shop.done.v1", revision: 1, key: "a", data: { id: "a", count: 1 } }],
-    [],
     [
       { do: "cancel", event: "shop.done", key: "c" },
       { do: "schedule", ...scheduled, delay_ms: 90_000 },
     ],
   ];
-  const [a, b, c] = effects.map((list) => ({ apply: { effects: [list] } }));
+  const [a, c] = effects.map((list) => ({ apply: { effects: [list] } }));
   assert.deepEqual(log, [
     ...[{ claim_all: ["t1"] }, "a for a-inc", a, "commit"],
-    ...[{ claim_all: ["duplicate"] }, b, "commit"],
+    ...[{ claim_all: ["duplicate"] }, "commit"],
     ...[{ claim_all: ["t3"] }, "c for c-inc", c, "commit"],
   ]);
 });
@@ -182,7 +181,7 @@ await test("a rehearsal rolls back, and passes on its answer", async () => {
   const { mesh, log, answers } = recorded();
   answers.apply = () => ({ commit: false, answer: { events: [] } });
   mesh.subscriber("work", Asked, {}, () => 0);
-  const { status, body } = await send(mesh, PATH, ASKED);
+  const { status, body } = await send(mesh, PATH, { ...ASKED, delivery: '{"rehearsal":null}' });
   assert.deepEqual([status, body, log.at(-1)], [200, { events: [] }, "rollback"]);
 });
 

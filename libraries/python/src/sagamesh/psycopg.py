@@ -5,16 +5,17 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager, asyn
 from functools import partial
 from typing import Any, TypeAlias
 
-from psycopg import AsyncConnection, Connection, IsolationLevel
+from psycopg import AsyncConnection, Connection, IsolationLevel, capabilities
 from psycopg.rows import tuple_row
 from psycopg_pool import AsyncConnectionPool, ConnectionPool
 
-from . import _connections, _effects, _pools
+from . import _connections, _effects, _pipeline, _pools
 from ._adapter import Adapter
 from ._address import CONNECT_SECONDS, database_url
-from ._database import Db, drive, invoke
+from ._database import Db, Frame, drive, invoke
 from ._drivers import is_quiet
 from ._effects import Publishes
+from ._hooks import MustRunAlone, refuse_hooks
 from ._lease import Lease
 from ._patience import limit
 from ._savepoints import Savepoints
@@ -25,6 +26,9 @@ __all__ = ["AsyncPsycopg", "AsyncTx", "Psycopg", "Tx"]
 
 Tx: TypeAlias = _effects.Tx[Connection[Any], Publishes]
 AsyncTx: TypeAlias = _effects.Tx[AsyncConnection[Any], Publishes]
+
+# A firewall forgets an idle connection only after minutes. The sentinel cuts one that has fallen silent earlier.
+_PING_AFTER_SECONDS = 120
 
 
 class _OnPool(Adapter[Db]):
@@ -49,8 +53,8 @@ class _OnPool(Adapter[Db]):
         options |= {"min_size": 1, "max_size": 16, "timeout": limit(CONNECT_SECONDS), "open": False}
 
         async def check(db: Any) -> None:
-            # A connection that has just answered, and that the server has not closed since, needs no round trip.
-            if self._sentinel.has_rested(db) or not is_quiet(db):
+            # A connection that has answered lately, and that the server has not closed since, needs no round trip.
+            if self._sentinel.has_rested(db, _PING_AFTER_SECONDS) or not is_quiet(db):
                 await invoke(kind.check_connection, db)
 
         options["check"] = check if self.is_async else lambda db: drive(check(db))
@@ -79,6 +83,24 @@ class _OnPool(Adapter[Db]):
                 await invoke(pool.putconn, db)
                 if watch.is_down and not watch.is_overdue:
                     await _pools.replace_connections(pool)
+
+    @asynccontextmanager
+    async def _framed(self, frame: Frame) -> AsyncIterator[Db]:
+        if not self._may_pipeline():
+            async with super()._framed(frame) as db:
+                yield db
+            return
+        async with self._checked_out() as (db, watch), _pipeline.framed(db, frame, watch, partial(self._begin, watch)):
+            yield db
+
+    def _may_pipeline(self) -> bool:
+        """A pipeline would go around the application's hooks."""
+        try:
+            self._refuse_hooks()
+            refuse_hooks("the adapter's `select`", [self.select])
+        except MustRunAlone:
+            return False
+        return capabilities.has_pipeline()
 
     def _begin(self, watch: Watch) -> None:
         self._sentinel.answered(watch.connection)

@@ -3,6 +3,7 @@
 import pg from "pg";
 
 import type { Client, Pool } from "../connection/driver.ts";
+import { ownAdapter } from "../connection/hooks.ts";
 import { applicationClients } from "../connection/savepoints.ts";
 import type { Database } from "../database.ts";
 import { onPool } from "./pool.ts";
@@ -26,12 +27,12 @@ export function poolOptions(url: string): pg.PoolConfig {
 /** Takes a pool, or a URL for which it makes one with `poolOptions`. `tx.db` is a client in a transaction. */
 export function postgres(source: pg.Pool | string): Database<pg.ClientBase> {
   const pool = typeof source === "string" ? new pg.Pool(poolOptions(source)) : source;
-  return {
+  return ownAdapter<Database<pg.ClientBase>>({
     ...onPool<pg.ClientBase>(pool as unknown as Pool, (client, work) => work(client as unknown as pg.ClientBase)),
     async query(db, text, values) {
       applicationClients.set(db, db as unknown as Client);
       return (await db.query(text, values)).rows;
     },
     close: () => pool.end(),
-  };
+  });
 }

@@ -3,7 +3,7 @@
 import { EventEmitter } from "node:events";
 
 import type { Client as Connection, Pool } from "../connection/driver.ts";
-import { hasHooks, hookChecks, isOverridden, ownListener } from "../connection/hooks.ts";
+import { hasHooks, hookChecks, isOverridden, ownAdapter, ownListener } from "../connection/hooks.ts";
 import { allowLoans, borrow, type Loan } from "../connection/loan.ts";
 import { applicationClients } from "../connection/savepoints.ts";
 import { sessionOf } from "../connection/session.ts";
@@ -103,11 +103,10 @@ export function prisma<PrismaClient extends Client>(client: PrismaClient): Datab
     attached = attached ? attached.then((known) => (known.pool.ending ? attach() : known), attach) : attach();
     return attached;
   };
-  const transaction: Database<Db>["transaction"] = async (work, timeoutMs) =>
-    (await current()).transaction(work, timeoutMs);
+  const transaction: Database<Db>["transaction"] = async (...args) => (await current()).transaction(...args);
   // Until the first transaction or health check has found the pool, its hooks are unknown.
   hookChecks.set(transaction, () => !pooled || hasHooks(pooled));
-  return {
+  return ownAdapter<Database<Db>>({
     ...plain,
     transaction,
     inspect: async (check) => (await current()).inspect(check),
@@ -118,5 +117,5 @@ export function prisma<PrismaClient extends Client>(client: PrismaClient): Datab
       applicationClients.set(db as object, claimant(rows[0]?.result));
       return rows;
     },
-  };
+  });
 }

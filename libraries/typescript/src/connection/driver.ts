@@ -8,6 +8,16 @@ export interface Answer {
   readonly rows: Record<string, unknown>[];
 }
 
+/** Emits the server's messages, and sends those of the extended query protocol. */
+export interface Connection extends EventEmitter {
+  readonly stream: Socket;
+  parse(message: { text: string }): void;
+  bind(message: { values?: readonly string[] }): void;
+  execute(message: object): void;
+  flush(): void;
+  sync(): void;
+}
+
 export interface Client extends EventEmitter {
   connect(): Promise<unknown>;
   query(...args: unknown[]): Promise<Answer>;
@@ -18,8 +28,9 @@ export interface Client extends EventEmitter {
   readonly processID: number | null;
   /** False while a statement is unanswered, and undefined until the client has logged in. */
   readonly readyForQuery?: boolean;
-  /** Emits the server's messages. The native bindings have none. */
-  readonly connection?: EventEmitter & { readonly stream: Socket };
+  /** The native bindings have none. */
+  readonly connection?: Connection;
+  readonly pipeline?: boolean;
   readonly _activeQuery?: { text?: string } | null;
   /** The former name of `_activeQuery`. */
   readonly activeQuery?: { text?: string } | null;
@@ -28,7 +39,12 @@ export interface Client extends EventEmitter {
 export interface Pool extends EventEmitter {
   connect(...args: unknown[]): Promise<Client>;
   readonly Client: new (options: object) => Client;
-  readonly options: { connectionTimeoutMillis?: number };
+  readonly options: {
+    connectionTimeoutMillis?: number;
+    idleTimeoutMillis?: number;
+    min?: number;
+    allowExitOnIdle?: boolean;
+  };
   readonly idleCount: number;
   readonly totalCount: number;
   readonly ending: boolean;

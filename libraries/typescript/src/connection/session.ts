@@ -7,7 +7,8 @@ import { processWide } from "../copies.ts";
 import { limit, within } from "../deadline.ts";
 import { Interruption, isUnavailable, Outage, type ServerError } from "../failure.ts";
 import { transactionName } from "./backends.ts";
-import { overlay, type Answer, type Client } from "./driver.ts";
+import { overlay, type Client } from "./driver.ts";
+import { Pipeline, type Completion, type Statement } from "./pipeline.ts";
 import type { Watch } from "./watch.ts";
 
 /** A rollback waits behind a statement that is still running. After this time the connection is given up instead. */
@@ -26,12 +27,25 @@ export function sessionOf<Db>(db: Db): Session<Db> | undefined {
   return sessions.get(db as object) as Session<Db> | undefined;
 }
 
-/** A process that hangs or is cut off would hold its locks for ever, unless the server limits the idle time. */
-function begin(idleMs: number): string {
+/** The library's own statements that share a round trip with a transaction's begin and with its commit. */
+export interface Frame {
+  readonly opening: readonly Statement[];
+  /** The values of `opening`. The session sets this before the work starts. */
+  opened?: Promise<(string | undefined)[]>;
+  /** The work sets these. */
+  closing: readonly Statement[];
+  /** PostgreSQL has refused one of `closing`, so the commit has surely not run. */
+  isRefused?: boolean;
+}
+
+/**
+ * Selects the transaction's name. A process that hangs or is cut off would hold its locks for ever, so this also has the
+ * server limit the idle time.
+ */
+function setUp(idleMs: number): string {
   const [setting, value] = ["'idle_in_transaction_session_timeout'", `'${Math.round(limit(idleMs))}'`];
-  return `begin isolation level read committed;
-    select ${transactionName("pg_backend_pid()", "now()")} as name,
-           case current_setting(${setting}) when '0' then set_config(${setting}, ${value}, true) end`;
+  return `select ${transactionName("pg_backend_pid()", "now()")} as name,
+                 case current_setting(${setting}) when '0' then set_config(${setting}, ${value}, true) end`;
 }
 
 /** Fails a call of `query` in the way that its form expects. */
@@ -61,6 +75,7 @@ export class Session<Db> {
   #reject: (cause: Error) => void = () => undefined;
   #isOpen = false;
   #isAbandoned = false;
+  #closing: Pipeline | undefined;
   /** Why it was aborted. */
   #cause: Error | undefined;
   /** The server has reported that it is unavailable. A handler may recover from that in a savepoint. */
@@ -70,21 +85,23 @@ export class Session<Db> {
    * Commits unless `work` rejects. If the connection is at fault it throws an `Outage`, whatever `work` has made of
    * that.
    */
-  static async run<Db, Result>(watch: Watch, wrap: Wrap<Db>, work: (db: Db) => Promise<Result>, idleMs: number) {
+  static async run<Db, Result>(
+    watch: Watch,
+    wrap: Wrap<Db>,
+    work: (db: Db) => Promise<Result>,
+    idleMs: number,
+    frame: Frame = { opening: [], closing: [] },
+  ) {
     const client = await watch.acquire();
     const session = new Session(client, wrap);
     const unlisten = session.#listen();
     let hasEnded = true;
     try {
-      const [, begun] = (await session.#race(client.query(begin(idleMs)))) as unknown as Answer[];
-      watch.begun(client, String(begun?.rows[0]?.name));
+      watch.begun(client, await session.#begin(idleMs, frame));
       session.#isOpen = true;
       const result = await session.#race(session.lend(work));
-      session.#isOpen = false;
-      // PostgreSQL answers the commit of a failed transaction with a rollback, and no error.
-      const { command } = await session.#race(client.query("commit"));
-      if (command === "COMMIT") return result;
-      throw Object.assign(new Error("the transaction had failed"), { severity: "ERROR", code: "25P02" });
+      await session.#commit(frame);
+      return result;
     } catch (error) {
       session.#isOpen = false;
       hasEnded = await session.#rollBack();
@@ -112,7 +129,7 @@ export class Session<Db> {
   lend<Result>(work: (db: Db) => Promise<Result>): Promise<Result> {
     let isLent = true;
     const query = (...args: unknown[]) => {
-      if (!isLent || !this.#isOpen) return refuse(this.#cause ?? new Error(ENDED), args);
+      if (!isLent || !this.#isOpen || this.#closing) return refuse(this.#cause ?? new Error(ENDED), args);
       this.onStatement?.(textOf(args));
       return this.client.query(...args);
     };
@@ -146,6 +163,34 @@ export class Session<Db> {
     return !this.client.connection || this.#reported.has(code);
   }
 
+  /** Returns the transaction's name, without waiting for the frame's statements: a claim may wait for a lock. */
+  #begin(idleMs: number, frame: Frame): Promise<string> {
+    const named = new Promise<string>((resolve, reject) => {
+      const onCompleted = ({ value }: Completion) => resolve(String(value));
+      const own = [{ text: "begin isolation level read committed" }, { text: setUp(idleMs), onCompleted }];
+      const opening = new Pipeline([...own, ...frame.opening]);
+      const values = () => opening.completions.slice(own.length).map(({ value }) => value);
+      frame.opened = opening.run(this.client).then(values);
+      frame.opened.catch(reject);
+    });
+    return this.#race(named);
+  }
+
+  async #commit(frame: Frame): Promise<void> {
+    const closing = new Pipeline([...frame.closing, { text: "commit" }]);
+    this.#closing = closing;
+    try {
+      await this.#race(closing.run(this.client));
+    } catch (error) {
+      // A pooler's error names no routine, and may stand in for answers that were lost.
+      frame.isRefused = closing.completions.length < frame.closing.length && Boolean(Object(error).routine);
+      throw error;
+    }
+    // PostgreSQL answers the commit of a failed transaction with a rollback, and no error.
+    if (closing.completions.at(-1)?.command === "COMMIT") return;
+    throw Object.assign(new Error("the transaction had failed"), { severity: "ERROR", code: "25P02" });
+  }
+
   /** Returns whether the transaction has ended. */
   async #rollBack(): Promise<boolean> {
     if (this.#isAbandoned && !this.client.readyForQuery) return false;
@@ -166,7 +211,7 @@ export class Session<Db> {
       if (isUnavailable(error.code) || error.severity === "PANIC") this.#outage ??= new Outage(error);
     };
     const onReady = ({ status }: { status: string }) => {
-      if (!this.#isOpen || status !== "I") return;
+      if (!this.#isOpen || this.#closing?.isSent || status !== "I") return;
       this.abort(new Interruption("the handler has ended its transaction: leave commit and rollback to the library"));
       // The client is about to send its next statement, which would commit alone.
       client.connection?.stream.destroy();

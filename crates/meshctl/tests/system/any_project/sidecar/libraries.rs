@@ -8,6 +8,7 @@ mod failovers;
 mod generated;
 mod incidents;
 mod languages;
+mod lone;
 mod outages;
 mod packages;
 mod released;
