@@ -16,7 +16,7 @@ _SHARED_MIN = 4
 _SINGLES = 8
 # This many batches run one at a time after one has failed beside another, as when they lock the same rows.
 _AFTER_CONTENTION = 128
-# A batch of this size shows a surge. It lasts longer than in the runtime, whose batches follow each other sooner.
+# A batch of this size shows a surge.
 _SURGE_SIZE = 24
 _SURGE_LASTS = 1
 # The limits of the wait for the rest of a burst.

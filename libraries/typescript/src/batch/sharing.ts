@@ -16,7 +16,7 @@ const SHARED_MIN = 4;
 const SINGLES = 8;
 /** So many batches run one at a time after one has failed beside another, as happens when they lock the same rows. */
 const AFTER_CONTENTION = 128;
-/** A batch of this size shows a surge. It lasts longer than in the runtime, whose batches follow each other sooner. */
+/** A batch of this size shows a surge. */
 const SURGE_SIZE = 24;
 const SURGE_MS = 1000;
 /** The limits of the wait for the rest of a burst. */

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 /// A batch of this size shows a surge. With fewer, callers that wait for their results would lose more than batching gains.
 const BATCH_MIN: usize = 24;
 
-/// How long a surge lasts after such a batch.
-const LASTS: Duration = Duration::from_millis(250);
+/// How long a surge lasts after such a batch. A library's next burst can take most of this time to come.
+const LASTS: Duration = Duration::from_secs(1);
 
 /// A batch of this size does not wait for more.
 const BATCH_ENOUGH: usize = 64;
