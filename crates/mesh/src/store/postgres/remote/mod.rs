@@ -53,7 +53,9 @@ pub(super) async fn run(
     if let Some((server, unchecked)) = shortcut::find(inbox, name).filter(|_| is_ordinary) {
         let posted = post(inbox, &execution, remote, &server, Some(&unchecked), Sending::Usual).await;
         let after = look_up(inbox, &execution).await?;
-        if has_run(&posted) || (posted.is_err() && after.state == State::Open) {
+        let is_handled = has_run(&posted) && after.state == State::Settled;
+        let has_failed = posted.is_err() && after.state == State::Open;
+        if is_handled || has_failed {
             return conclude(inbox, &execution, remote, &server, posted, after).await;
         }
         // The claim may have been refused, and the usual way finds out why.
