@@ -43,7 +43,7 @@ export interface ServiceOptions<Db> {
    */
   schema?: URL | string;
   /**
-   * Lets up to this many deliveries share a transaction, which is several times faster under load. It is the default of
+   * Lets up to this many deliveries share a transaction, which is faster under load. It is the default of
    * `SubscriberOptions.batch` for each subscriber and saga step, and `batch: 1` opts one of them out. The default is 1,
    * and the maximum 256. Requests share a transaction only if their operation sets `OperationOptions.batch`.
    */

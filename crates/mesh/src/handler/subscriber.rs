@@ -58,7 +58,7 @@ pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
     /// catalogue and the service's permissions from it.
     const PUBLISHES: Publishes = Publishes::UNSTATED;
 
-    /// Whether deliveries of different keys may share a transaction and its commit, which is several times faster under load.
+    /// Whether deliveries of different keys may share a transaction and its commit, which is faster under load.
     ///
     /// Handlers then run one after the other. Each starts with the connection's own settings, role and `search_path`, and with no
     /// cursor or temporary table. Its deferred constraints and triggers run when it returns. So `set local` and row-level security
