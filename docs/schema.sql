@@ -5,6 +5,10 @@ create type mesh.effect as (place bigint, action text, event text, key text, ver
 
 create domain mesh.event_type as text;
 
+create type mesh.sent_effect as (do text, type text, revision integer, key text, data json, older json, context jsonb, delay_ms numeric, due_at timestamp with time zone, event text, starts_flow boolean);
+
+create type mesh.sent_request as (operation text, route text, path jsonb, body json, context jsonb, traceparent text, idempotency_key text, recorded boolean, rerun text);
+
 create type mesh.staged as (id uuid, event_type text, key text, bucket integer, headers text, body text);
 
 -- Outside calls and their results, kept as long as the inbox remembers their deliveries
@@ -598,6 +602,66 @@ exception when others then
 end
 $function$;
 
+-- Claims the key of a request and returns its ticket, or else the answer that it gets without running
+CREATE OR REPLACE FUNCTION mesh.admit_request(service text, sent mesh.sent_request, OUT ticket jsonb, OUT answer text)
+ RETURNS record
+ LANGUAGE plpgsql
+AS $function$
+declare
+    inherited   jsonb;
+    problem     text;
+    fingerprint bytea;
+    claim       record;
+    key         text;
+    digest      text;
+    path        json;
+    recorded    text;
+begin
+    if sent.context <> '{}' then
+        select jsonb_object_agg('ce-ctx' || name, value),
+               case when not bool_and(length(name) <= 17 and name collate "C" ~ '^[a-z0-9]+$' and mesh.is_header_token(value))
+                        then 'a context value must be 1 to 128 visible ASCII characters without % and ", and its name 1 to 17 '
+                             'lower-case letters and digits'
+                    when count(*) > 8 or sum(length(name) + length(value)) > 512
+                        then 'the context may have at most 8 values, and 512 bytes of names and values' end
+        into inherited, problem from jsonb_each_text(sent.context) as _ (name, value);
+        if problem is not null and sent.route is null then
+            perform mesh.refuse(problem);
+        elsif problem is not null then
+            answer := mesh.problem(400, 'bad-request', problem);
+            return;
+        end if;
+    end if;
+
+    if sent.idempotency_key is not null and sent.rerun is null then
+        -- `jsonb` sorts the fields, so neither their order nor the spacing counts.
+        fingerprint := sha256(convert_to(jsonb_build_array(
+            split_part(sent.route, ' ', 1), sent.operation, nullif(sent.path, '{}'), sent.body::jsonb, inherited)::text, 'UTF8'));
+        claim := mesh.claim_key(sent.operation, sent.idempotency_key, fingerprint);
+        if claim.answer is not null then
+            answer := claim.answer;
+            return;
+        end if;
+        key := claim.key;
+        digest := claim.digest;
+    end if;
+
+    if sent.recorded and sent.route is not null and sent.rerun is null then
+        -- The form of the runtime's `Record`. A path's parameters are text.
+        if sent.path <> '{}' then
+            path := (select json_object_agg(name, value) from jsonb_each_text(sent.path) as _ (name, value) where value is not null);
+        end if;
+        recorded := '{' || concat_ws(',', '"mesh.route":' || to_json(sent.route), '"mesh.path":' || path, '"mesh.body":' || sent.body) || '}';
+    end if;
+    ticket := jsonb_strip_nulls(jsonb_build_object(
+        'service', service, 'subscriber', sent.operation, 'emitter', sent.operation,
+        'root', coalesce(mesh.parse_uuid(sent.rerun), mesh.uuid_v7()), 'digest', digest, 'inherited', inherited,
+        'traceparent', case when length(sent.traceparent) = 55 and sent.traceparent ~ '^00-[0-9a-f]+-[0-9a-f]+-[0-9a-f][0-9a-f]$'
+                            then sent.traceparent end,
+        'key', key, 'fingerprint', encode(fingerprint, 'hex'), 'record', recorded));
+end
+$function$;
+
 -- Publishes, schedules and cancels for the claimed deliveries or request, and stores the reply
 CREATE OR REPLACE FUNCTION mesh.apply(work text)
  RETURNS text
@@ -609,7 +673,6 @@ AS $function$
 declare
     current    constant text := coalesce(current_setting('mesh.delivery', true), '');
     ticket     constant jsonb := nullif(current, '');
-    context    constant text := coalesce(current_setting('mesh.context', true), '');
     is_request constant boolean := ticket ? 'root';
     tickets    constant text[] := case when is_request then array[current]
                                        else string_to_array(current_setting('mesh.deliveries', true), chr(10)) end;
@@ -620,93 +683,62 @@ declare
     checked    text;
     schema     jsonb;
     problem    text;
+    outcome    json;
     lists      json;
-    reply      json;
-    effect     record;
-    staged     record;
-    delay      interval;
-    newest     mesh.staged;
-    versions   mesh.staged[];
+    listed     record;
+    effect     mesh.effect;
     version    mesh.staged;
     events     mesh.staged[];
+    guard      refcursor := 'mesh_awaits_apply';
     setting    text;
 begin
     if mesh.has_bad_escape(work) then
         perform mesh.refuse('an event or the reply has a NUL character or a lone surrogate in a string');
     end if;
-    select w.effects, w.reply into lists, reply from json_to_record(work::json) as w (effects json, reply json);
+    outcome := work;
+    lists := outcome -> 'effects';
     if (json_typeof(lists) = 'array' and json_array_length(lists) = nullif(cardinality(tickets), 0)) is not true then
         raise exception 'mesh.apply: call it once after mesh.claim_all or mesh.claim_request, in the same transaction, with one list '
                         'of `effects` for each delivery' using errcode = 'object_not_in_prerequisite_state';
     end if;
 
-    for effect in
-        select l.place, e.* from json_array_elements(lists) with ordinality as l (list, place),
-             json_to_recordset(l.list) as e ("do" text, type text, revision integer, key text, data json, older json, context jsonb,
-                                             delay_ms numeric, due_at timestamptz, event text, starts_flow boolean)
+    for listed in
+        select list.place, json_populate_recordset(null::mesh.sent_effect, list.json) as sent
+        from json_array_elements(lists) with ordinality as list (json, place)
     loop
         -- Only in a batch can no trigger publish, so that the events can be counted here. A request's ticket gains its first event.
         if cardinality(tickets) = 1 then
             own := current_setting('mesh.delivery');
-        elsif place is distinct from effect.place then
-            place := effect.place;
+        elsif place is distinct from listed.place then
+            place := listed.place;
             own := tickets[place];
             ordinal := 0;
         end if;
-        if own = 'false' then
-            perform mesh.refuse('a delivery that mesh.claim_all has not claimed can have no effects');
-        elsif effect.starts_flow and effect."do" <> 'publish' then
-            perform mesh.refuse('only `publish` can have `starts_flow`');
-        elsif effect."do" = 'cancel' then
+        effect := mesh.stage_effect(listed.place, own, ordinal, listed.sent, (events[1]).key);
+        if effect.action = 'cancel' then
             perform mesh.cancel_scheduled(effect.event, effect.key);
             continue;
-        elsif (effect."do" = 'publish' and num_nonnulls(effect.delay_ms, effect.due_at) = 0
-               or effect."do" = 'schedule' and num_nonnulls(effect.delay_ms, effect.due_at) = 1
-                  and coalesce(effect.delay_ms between 0 and 3e13, effect.due_at between '0001-01-01Z' and '9999-12-31Z')) is not true then
-            perform mesh.refuse('an effect is `publish`, `cancel`, or `schedule` with a `delay_ms` from 0 or a `due_at`');
         end if;
-        if effect.context is not null then
-            perform mesh.set_context(c.key, c.value) from jsonb_each_text(effect.context) c;
-        end if;
-        delay := make_interval(secs => effect.delay_ms / 1000);
-        staged := mesh.stage_under(own, ordinal, effect.type, effect.key, effect.data, null, 'sql', coalesce(effect.revision, 1),
-                                   effect.due_at, delay);
         if ordinal is not null then
             ordinal := ordinal + 1;
-            if checked is distinct from effect.type then
-                checked := effect.type;
+            if checked is distinct from (listed.sent).type then
+                checked := (listed.sent).type;
                 select e.schema into schema from mesh.declaration d, mesh.declared_event e
                 where e.event_type = checked and (d.paused_until is null or d.paused_until < now());
             end if;
-            problem := mesh.schema_problem(effect.data::jsonb, schema, 'body');
+            problem := mesh.schema_problem((listed.sent).data::jsonb, schema, 'body');
             if problem is not null then
                 perform mesh.refuse('the schema of ' || checked || ' refuses this body: ' || problem);
             end if;
         end if;
-        if effect.context is not null then
-            setting := set_config('mesh.context', context, true);
-        end if;
-        newest := row(staged.id, effect.type, effect.key, staged.bucket, staged.headers, effect.data::text);
-        if effect.starts_flow then
-            -- A request that continues no flow is in that of its first event.
-            newest.headers := mesh.in_own_flow(newest.headers, effect.key,
-                                               coalesce((own ->> 'flow')::uuid, mesh.flow_id((events[1]).key)));
-        end if;
-        versions := array[newest];
-        if effect.older is not null then
-            versions := array(select mesh.older_version(own, newest, older) from json_array_elements(effect.older) as older) || versions;
-        end if;
-        if effect."do" = 'schedule' then
-            -- When a lost delivery is repeated, a delay counts from its original time.
-            perform mesh.schedule_staged(
-                versions, coalesce(effect.due_at, coalesce((ticket #>> '{redo,time}')::timestamptz, clock_timestamp()) + delay),
-                staged.flow, staged.caused_by, staged.emitter);
+        if effect.action = 'schedule' then
+            perform mesh.schedule_staged(effect.versions, effect.due, effect.flow, effect.caused_by, effect.emitter);
             continue;
         end if;
         if is_held is null then
             is_held := exists (select from mesh.held_event);
         end if;
-        foreach version in array versions loop
+        foreach version in array effect.versions loop
             if not is_held or not mesh.settle_held(version) then
                 events := array_append(events, version);
             end if;
@@ -723,7 +755,7 @@ begin
         end if;
     elsif is_request then
         -- A trigger may have published the first event.
-        perform mesh.finish_request(ticket, reply, coalesce((ticket ->> 'id')::uuid, (events[1]).id));
+        perform mesh.finish_request(ticket, outcome -> 'reply', coalesce((ticket ->> 'id')::uuid, (events[1]).id));
     else
         setting := set_config('mesh.deliveries', '', true);
         if ticket ? 'redo' then
@@ -733,7 +765,7 @@ begin
         end if;
     end if;
     if 'false' <> any (tickets) then
-        execute 'close mesh_awaits_apply';
+        close guard;
     end if;
     return '{"commit":true}';
 end
@@ -751,7 +783,7 @@ CREATE OR REPLACE FUNCTION mesh.apply_batch(work text)
  SET enable_mergejoin TO 'off'
 AS $function$
 declare
-    tickets constant jsonb[] := string_to_array(nullif(current_setting('mesh.deliveries', true), ''), chr(10));
+    tickets constant jsonb[] := string_to_array(nullif(current_setting('mesh.deliveries', true), ''), chr(10))::jsonb[];
     first   constant jsonb := (array_remove(tickets, 'false'))[1];
     members json[];
     effects mesh.effect[];
@@ -851,13 +883,19 @@ $function$;
 
 CREATE OR REPLACE FUNCTION mesh.awaits_recovery()
  RETURNS boolean
- LANGUAGE sql
+ LANGUAGE plpgsql
 AS $function$
-    select exists (
-        select from mesh.history
-        where case when checkpoint is null or incarnation = mesh.incarnation() then false
-                   else noticed_at is not null and recovered_at is null or (lineage = mesh.lineage()) is not true
-                        or pg_catalog.clock_timestamp() < pg_catalog.pg_postmaster_start_time() + interval '10 seconds' end)
+declare
+    history record;
+begin
+    select lineage, noticed_at is not null and recovered_at is null as is_recovering into history
+    from mesh.history where checkpoint is not null and (incarnation = mesh.incarnation()) is not true;
+    if not found then
+        return false;
+    end if;
+    return history.is_recovering or (history.lineage = mesh.lineage()) is not true
+           or pg_catalog.clock_timestamp() < pg_catalog.pg_postmaster_start_time() + interval '10 seconds';
+end
 $function$;
 
 -- How many more handlers that may open a subtransaction can run before their batch has to ask again
@@ -1092,31 +1130,45 @@ CREATE OR REPLACE FUNCTION mesh.claim_all(deliveries text)
  SET plan_cache_mode TO 'force_generic_plan'
 AS $function$
 declare
-    lines   text[];
-    tickets jsonb[];
-    first   jsonb;
-    name    text;
-    claimed uuid[];
-    id      uuid;
-    seeds   text[];
-    setting text;
+    list       constant jsonb := case when starts_with(ltrim(deliveries), '[') then deliveries::jsonb else '[]' end;
+    size       constant integer := jsonb_array_length(list);
+    server     constant numeric := extract(epoch from pg_postmaster_start_time());
+    lines      text[];
+    ticket     jsonb;
+    tickets    jsonb[];
+    first      jsonb;
+    name       text;
+    is_valid   boolean;
+    is_stale   boolean;
+    is_blocked boolean;
+    claimed    uuid[];
+    id         uuid;
+    seeds      text[];
+    setting    text;
 begin
-    if starts_with(ltrim(deliveries), '[') then
-        select array_agg(line), array_agg(case when starts_with(line, '{') then line::jsonb end) into lines, tickets
-        from json_array_elements_text(deliveries::json) as line;
-    end if;
-    first := tickets[1];
-    name := first ->> 'subscriber';
-    if name is null or exists (select from unnest(tickets) as t
-                               where t ->> 'subscriber' is distinct from name or not t ? 'occurrence'
-                                  or cardinality(tickets) > 1 and t ?| '{letter,reset,redo}') then
+    for place in 1 .. size loop
+        lines[place] := list ->> (place - 1);
+        ticket := case when starts_with(lines[place], '{') then lines[place]::jsonb end;
+        tickets[place] := ticket;
+        name := coalesce(name, ticket ->> 'subscriber');
+        is_valid := ticket ->> 'subscriber' = name and ticket ? 'occurrence' and (size = 1 or not ticket ?| '{letter,reset,redo}');
+        exit when is_valid is not true;
+        is_stale := is_stale or (ticket ->> 'server')::numeric <> server;
+    end loop;
+    if is_valid is not true then
         raise exception 'mesh.claim_all: pass a JSON list of the attributes `delivery` of one request of the sidecar'
             using errcode = 'invalid_parameter_value';
     end if;
+    first := tickets[1];
+    -- The sidecar has posted such a delivery without asking the database, so the claim makes the sidecar's checks.
+    if first ? 'incarnation' then
+        is_stale := is_stale or first ->> 'incarnation' is distinct from mesh.incarnation();
+        is_blocked := exists (select from mesh.blocked(name, first ->> 'key', (first ->> 'occurrence')::uuid))
+                      or exists (select from mesh.subscriber s where s.name = first ->> 'subscriber' and s.paused_at is not null);
+    end if;
 
     -- A server that has restarted or taken over since may have lost transactions, and has to be compared with the stream first.
-    if exists (select from unnest(tickets) as t
-               where (t ->> 'server')::numeric <> (select extract(epoch from pg_postmaster_start_time()))) then
+    if is_stale or is_blocked then
         claimed := null;
     elsif first ? 'letter' then
         claimed := case when mesh.claim_letter(lines[1]) then array[first ->> 'occurrence'] end;
@@ -1155,12 +1207,13 @@ begin
     if claimed is not null then
         perform mesh.await_apply();
     end if;
-    for place in 1 .. cardinality(tickets) loop
-        id := tickets[place] ->> 'occurrence';
+    for place in 1 .. size loop
+        ticket := tickets[place];
+        id := ticket ->> 'occurrence';
         if id = any (claimed) then
             claimed := array_remove(claimed, id);
-            seeds[place] := '{"seed":"' || mesh.derive_id(id, 'mesh.named.1', first ->> 'service' || '/' || name, 'seed') || '"}';
-            if (tickets[place] ->> 'attempt')::bigint > 1 then
+            seeds[place] := '{"seed":"' || mesh.seed_of(ticket) || '"}';
+            if (ticket ->> 'attempt')::bigint > 1 then
                 delete from mesh.delivery_attempt where event_id = id and subscriber = name;
             end if;
         else
@@ -1169,7 +1222,7 @@ begin
         end if;
     end loop;
     setting := set_config('mesh.deliveries', array_to_string(lines, chr(10)), true);
-    setting := set_config('mesh.delivery', case when cardinality(lines) = 1 then lines[1] else '"batch"' end, true);
+    setting := set_config('mesh.delivery', case when size = 1 then lines[1] else '"batch"' end, true);
     -- A program that hangs would otherwise hold the claims, and block every retry, for ever.
     if current_setting('idle_in_transaction_session_timeout') = '0' then
         setting := set_config('idle_in_transaction_session_timeout', first ->> 'timeout_ms', true);
@@ -1206,9 +1259,10 @@ begin
                                'a request with this Idempotency-Key is still running; its reply can be had by repeating it');
         return;
     end if;
-    -- Recovery stores the key of a lost request under its digest.
-    select i.* into stored from mesh.idempotency i
-    where i.operation = operation and i.key in (key, 'restored ' || split_part(digest, '.', 1));
+    -- Recovery stores the key of a lost request under its digest. With `in`, a plan from an empty table might read all keys.
+    select i.* into stored
+    from (values (key), ('restored ' || split_part(digest, '.', 1))) as wanted (spelling),
+         lateral (select * from mesh.idempotency i where i.operation = operation and i.key = wanted.spelling offset 0) as i;
     if not found then
         return;
     elsif stored.fingerprint not in (fingerprint, convert_to(split_part(digest, '.', 2), 'UTF8')) then
@@ -1273,7 +1327,7 @@ begin
     setting := set_config('mesh.request', jsonb_build_object(
         'key', restored, 'fingerprint', encode(convert_to(split_part(ticket ->> 'digest', '.', 2), 'UTF8'), 'hex'))::text, true);
     setting := set_config('mesh.delivery', delivery, true);
-    return '{"seed":"' || mesh.derive_id(root, 'mesh.named.1', concat(ticket ->> 'service', '/', ticket ->> 'subscriber'), 'seed') || '"}';
+    return '{"seed":"' || mesh.seed_of(ticket) || '"}';
 end
 $function$;
 
@@ -1282,90 +1336,52 @@ CREATE OR REPLACE FUNCTION mesh.claim_request(request text)
  RETURNS text
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
+ SET jit TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET enable_seqscan TO 'off'
 AS $function$
 declare
-    service     constant text := (select name from mesh.service);
+    service    constant text := (select name from mesh.service);
     -- A publisher may run inside a handler, whose ticket `mesh.apply` then puts back.
-    enclosing   constant text := coalesce(current_setting('mesh.delivery', true), '');
-    given       record;
-    root        uuid;
-    inherited   jsonb;
-    fingerprint bytea;
-    key         text;
-    digest      text;
-    answer      text;
-    stored      text;
-    setting     text;
+    enclosing  constant text := coalesce(current_setting('mesh.delivery', true), '');
+    unverified constant text := 'the database was restarted or replaced, and has not been compared with the stream yet';
+    sent       mesh.sent_request;
+    admitted   record;
+    ticket     jsonb;
+    setting    text;
 begin
     if mesh.has_bad_escape(request) then
         return mesh.problem(400, 'bad-request', 'the request has a NUL character or a lone surrogate');
     end if;
-    select r.* into given from json_to_record(request::json) as r (
-        operation text, route text, path jsonb, body json, context jsonb, traceparent text, idempotency_key text, recorded boolean,
-        rerun text);
+    sent := json_populate_record(null::mesh.sent_request, request::json);
     if service is null then
         perform mesh.refuse('this database belongs to no service yet: run `meshctl relay SERVICE migrate`');
-    elsif given.operation is null or given.rerun is not null and mesh.parse_uuid(given.rerun) is null then
+    elsif sent.operation is null or sent.rerun is not null and mesh.parse_uuid(sent.rerun) is null then
         raise exception 'mesh.claim_request: pass a JSON object with `operation`, and `rerun` only as the sidecar has posted it'
             using errcode = 'invalid_parameter_value';
     elsif mesh.awaits_recovery() then
-        answer := 'the database was restarted or replaced, and has not been compared with the stream yet';
-        if given.route is null then
-            raise exception 'mesh.claim_request: %', answer using errcode = 'cannot_connect_now';
+        if sent.route is null then
+            raise exception 'mesh.claim_request: %', unverified using errcode = 'cannot_connect_now';
         end if;
-        return mesh.problem(503, 'unavailable', answer);
+        return mesh.problem(503, 'unavailable', unverified);
     end if;
 
-    if given.context <> '{}' then
-        select jsonb_object_agg('ce-ctx' || name, value),
-               case when bool_and(name collate "C" ~ '^[a-z0-9]{1,17}$' and length(value) <= 128
-                                  and coalesce(value, '') collate "C" ~ '^[!#$&-~]+$') is not true
-                        then 'a context value must be 1 to 128 visible ASCII characters without % and ", and its name 1 to 17 '
-                             'lower-case letters and digits'
-                    when count(*) > 8 or sum(length(name) + length(value)) > 512
-                        then 'the context may have at most 8 values, and 512 bytes of names and values' end
-        into inherited, answer from jsonb_each_text(given.context) as _ (name, value);
-        if answer is not null and given.route is null then
-            perform mesh.refuse(answer);
-        elsif answer is not null then
-            return mesh.problem(400, 'bad-request', answer);
-        end if;
+    admitted := mesh.admit_request(service, sent);
+    if admitted.answer is not null then
+        return admitted.answer;
     end if;
-
-    if given.idempotency_key is not null and given.rerun is null then
-        -- `jsonb` sorts the fields, so neither their order nor the spacing counts.
-        fingerprint := sha256(convert_to(jsonb_build_array(
-            split_part(given.route, ' ', 1), given.operation, nullif(given.path, '{}'), given.body::jsonb, inherited)::text, 'UTF8'));
-        select c.key, c.digest, c.answer into key, digest, answer
-        from mesh.claim_key(given.operation, given.idempotency_key, fingerprint) c;
-        if answer is not null then
-            return answer;
-        end if;
-    end if;
-
-    root := coalesce(mesh.parse_uuid(given.rerun), mesh.uuid_of(
-        substr(int8send(floor(extract(epoch from clock_timestamp()) * 1000)::bigint), 3) || substr(uuid_send(gen_random_uuid()), 7), 7));
-    if given.route is not null or enclosing = '' then
+    if sent.route is not null or enclosing = '' then
         perform mesh.await_apply();
     end if;
-    if given.route is not null then
-        if given.recorded and given.rerun is null then
-            -- The form of the runtime's `Record`. A path's parameters are text.
-            stored := '{' || concat_ws(',',
-                '"mesh.route":' || to_json(given.route),
-                '"mesh.path":' || (select json_object_agg(p.key, p.value) from jsonb_each_text(given.path) p where p.value is not null),
-                '"mesh.body":' || given.body) || '}';
-        end if;
-        setting := set_config('mesh.request', jsonb_build_object(
-            'key', key, 'fingerprint', encode(fingerprint, 'hex'), 'record', stored)::text, true);
+    -- The ticket is parsed for each event, so it leaves out what only `mesh.finish_request` needs.
+    ticket := admitted.ticket - array['key', 'fingerprint', 'record'];
+    if sent.route is null then
+        ticket := ticket || jsonb_build_object('outer', enclosing);
+    else
+        setting := set_config('mesh.request', admitted.ticket::text, true);
     end if;
-    setting := set_config('mesh.delivery', jsonb_strip_nulls(jsonb_build_object(
-        'service', service, 'subscriber', given.operation, 'emitter', given.operation, 'root', root, 'digest', digest,
-        'inherited', inherited,
-        'traceparent', case when length(given.traceparent) = 55 and given.traceparent ~ '^00-[0-9a-f]+-[0-9a-f]+-[0-9a-f][0-9a-f]$'
-                            then given.traceparent end,
-        'outer', case when given.route is null then enclosing end))::text, true);
-    return '{"seed":"' || mesh.derive_id(root, 'mesh.named.1', service || '/' || given.operation, 'seed') || '"}';
+    setting := set_config('mesh.delivery', ticket::text, true);
+    return '{"seed":"' || mesh.seed_of(ticket) || '"}';
 end
 $function$;
 
@@ -1380,79 +1396,40 @@ CREATE OR REPLACE FUNCTION mesh.claim_requests(requests text)
 AS $function$
 declare
     service constant text := (select name from mesh.service);
-    tickets jsonb[];
-    lines   text;
-    seeds   text;
+    sent    mesh.sent_request;
+    ticket  jsonb;
+    keys    text[] := '{}';
+    lines   text[] := '{}';
+    seeds   text[] := '{}';
     setting text;
 begin
     if service is null or mesh.has_bad_escape(requests) or mesh.awaits_recovery() then
         return array_to_json(array_fill(null::text, array[json_array_length(requests::json)]));
     end if;
 
-    select array_agg(case when r.is_usual and (k.lock is null or pg_try_advisory_xact_lock(hashtextextended(k.lock, 0))) then
-               jsonb_strip_nulls(jsonb_build_object(
-                   'service', service, 'subscriber', r.operation, 'emitter', r.operation, 'inherited', r.inherited,
-                   'root', mesh.uuid_of(substr(int8send(floor(extract(epoch from clock_timestamp()) * 1000)::bigint), 3)
-                                        || substr(uuid_send(gen_random_uuid()), 7), 7),
-                   'traceparent', case when length(r.traceparent) = 55
-                                        and r.traceparent ~ '^00-[0-9a-f]+-[0-9a-f]+-[0-9a-f][0-9a-f]$' then r.traceparent end,
-                   'key', r.key, 'fingerprint', encode(k.fingerprint, 'hex'),
-                   'digest', mesh.digest(convert_to(k.lock, 'UTF8')) || '.' || mesh.digest(convert_to(k.lock, 'UTF8') || k.fingerprint),
-                   'record', case when r.recorded then '{' || concat_ws(',',
-                       '"mesh.route":' || to_json(r.route),
-                       '"mesh.path":' || (select json_object_agg(p.key, p.value) from jsonb_each_text(r.path) p where p.value is not null),
-                       '"mesh.body":' || r.body) || '}' end))
-           end order by r.ordinality)
-    into tickets
-    from (
-        select g.*, header.key, context.inherited,
-               g.route is not null and g.rerun is null and length(g.operation) <= 128 and g.operation collate "C" ~ '^[!#$&-?A-~]+$'
-               and context.is_valid
-               and (header.key is null or length(header.key) <= 255 and header.key collate "C" ~ '^[!#-~][!-~]*$'
-                    and row_number() over (partition by header.key collate "C" order by g.ordinality) = 1) as is_usual
-        from rows from (json_to_recordset(requests::json) as (
-                 operation text, route text, path jsonb, body json, context jsonb, traceparent text, idempotency_key text,
-                 recorded boolean, rerun text)) with ordinality as g,
-             -- A quoted key with an escape keeps its quotes here, and so runs alone.
-             lateral (select case when not starts_with(g.idempotency_key, '"') then g.idempotency_key
-                                  else coalesce(substring(g.idempotency_key from E'^"([^"\\\\]*)"$'), g.idempotency_key) end
-                      offset 0) as header (key),
-             lateral (select jsonb_object_agg('ce-ctx' || name, value),
-                             count(*) <= 8 and coalesce(sum(length(name) + length(value)), 0) <= 512
-                             and bool_and(length(name) <= 17 and name collate "C" ~ '^[a-z0-9]+$' and length(value) <= 128
-                                          and coalesce(value, '') collate "C" ~ '^[!#$&-~]+$') is not false
-                      from jsonb_each_text(g.context) as _ (name, value)) as context (inherited, is_valid)
-    ) as r
-    left join lateral (
-        select concat_ws(chr(31), 'mesh/http', r.operation, r.key),
-               sha256(convert_to(jsonb_build_array(
-                   split_part(r.route, ' ', 1), r.operation, nullif(r.path, '{}'), r.body::jsonb, r.inherited)::text, 'UTF8'))
-        where r.key is not null offset 0
-    ) as k (lock, fingerprint) on true;
+    for sent in select * from json_populate_recordset(null::mesh.sent_request, requests::json) loop
+        ticket := case when sent.operation is not null and sent.route is not null and sent.rerun is null
+                       then (mesh.admit_request(service, sent)).ticket end;
+        -- The lock on a key does not keep out a second request of the same transaction.
+        if ticket is null or ticket ->> 'key' = any (keys) then
+            lines := array_append(lines, 'false');
+            seeds := array_append(seeds, 'null');
+        else
+            keys := array_append(keys, ticket ->> 'key');
+            lines := array_append(lines, ticket::text);
+            seeds := array_append(seeds, '{"seed":"' || mesh.seed_of(ticket) || '"}');
+        end if;
+    end loop;
 
-    -- This statement begins after the locks, and so sees the reply of each request that has held one.
-    select string_agg(case when is_new then ticket::text else 'false' end, chr(10) order by place),
-           string_agg(case when is_new then '{"seed":"' || mesh.derive_id(
-               (ticket ->> 'root')::uuid, 'mesh.named.1', service || '/' || (ticket ->> 'subscriber'), 'seed') || '"}'
-               else 'null' end, ',' order by place)
-    into lines, seeds
-    from unnest(tickets) with ordinality as _ (ticket, place),
-         lateral (select ticket is not null and not exists (
-                      select from mesh.idempotency i
-                      where i.operation = ticket ->> 'subscriber' and i.key = ticket ->> 'key' offset 0) and not exists (
-                      select from mesh.idempotency i
-                      where i.operation = ticket ->> 'subscriber' and i.key = 'restored ' || split_part(ticket ->> 'digest', '.', 1) offset 0)
-                  offset 0) as n (is_new);
-
-    if strpos(seeds, 'seed') > 0 then
+    if 'false' <> any (lines) then
         perform mesh.await_apply();
     end if;
-    setting := set_config('mesh.deliveries', lines, true);
+    setting := set_config('mesh.deliveries', array_to_string(lines, chr(10)), true);
     setting := set_config('mesh.delivery', '"batch"', true);
     if current_setting('idle_in_transaction_session_timeout') = '0' then
         setting := set_config('idle_in_transaction_session_timeout', '30s', true);
     end if;
-    return '[' || coalesce(seeds, '') || ']';
+    return '[' || array_to_string(seeds, ',') || ']';
 end
 $function$;
 
@@ -1692,12 +1669,31 @@ begin
 end
 $function$;
 
-create function mesh.derive_id(cause uuid, family text, emitter text, discriminator bytea) returns uuid
-language sql stable strict
-return mesh.uuid_of(substr(uuid_send(cause), 1, 6) || sha256(
-    int8send(length(family)::bigint) || convert_to(family, 'UTF8') || int8send(16::bigint) || uuid_send(cause)
-    || int8send(length(emitter)::bigint) || convert_to(emitter, 'UTF8')
-    || int8send(length(discriminator)::bigint) || discriminator), 8);
+CREATE OR REPLACE FUNCTION mesh.delivery_state(event_id uuid, subscriber text, key text)
+ RETURNS TABLE(is_settled boolean, has_dead_letter boolean)
+ LANGUAGE sql
+ STABLE
+AS $function$
+    select (select i.no_effect is distinct from 'dead_letter' from mesh.inbox i
+            where i.event_id = delivery_state.event_id and i.subscriber = delivery_state.subscriber),
+           exists (select from mesh.blocked(subscriber, key, event_id))
+$function$;
+
+CREATE OR REPLACE FUNCTION mesh.derive_id(cause uuid, family text, emitter text, discriminator bytea)
+ RETURNS uuid
+ LANGUAGE plpgsql
+ STABLE STRICT
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+declare
+    bytes constant bytea := substr(uuid_send(cause), 1, 6) || sha256(
+        int8send(length(family)::bigint) || convert_to(family, 'UTF8') || int8send(16::bigint) || uuid_send(cause)
+        || int8send(length(emitter)::bigint) || convert_to(emitter, 'UTF8')
+        || int8send(length(discriminator)::bigint) || discriminator);
+begin
+    return mesh.uuid_of(bytes, 8);
+end
+$function$;
 
 create function mesh.digest(bytes bytea) returns text language sql immutable strict
 return translate(encode(substr(sha256(bytes), 1, 16), 'base64'), '+/=', '-_');
@@ -1766,6 +1762,7 @@ begin
 end
 $function$;
 
+-- Unused, except by a batch that is running during the upgrade from 0.3.0
 CREATE OR REPLACE FUNCTION mesh.effects_of(effects json)
  RETURNS TABLE(action text, type text, revision integer, key text, data json, older json, context jsonb, delay_ms numeric, due_at timestamp with time zone, event text, starts_flow boolean, number bigint, ordinal integer, is_valid boolean)
  LANGUAGE sql
@@ -1835,6 +1832,45 @@ exception
     -- Rows of that day sit in the default partition already, a reader holds the parent, or another replica was faster: the
     -- default partition keeps serving, and the next call tries again.
     when lock_not_available or check_violation or duplicate_table or invalid_object_definition then return 0;
+end
+$function$;
+
+CREATE OR REPLACE FUNCTION mesh.event_problem(ticket jsonb, service text, event_type text, key text, body json, emitter text, revision integer)
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+declare
+    domain    constant text := split_part(event_type, '.', 1);
+    -- The sidecar has checked the form of the types that a ticket lists. It is null if there is no list.
+    is_listed constant boolean := ticket -> 'publishes' ? event_type;
+begin
+    if service is null then
+        return 'this database belongs to no service yet: run `meshctl relay SERVICE migrate`';
+    elsif ticket = 'false' then
+        return 'mesh.claim has returned false in this transaction, so it must do nothing';
+    elsif ticket = '"batch"' then
+        return 'the transaction has several deliveries, so an event has no one cause: use mesh.apply';
+    elsif (is_listed or event_type collate "C" ~ '^[a-z][a-z0-9_]*[.][a-z][a-z0-9_]*[.]v[1-9][0-9]?[0-9]?$'
+                        and length(domain) <= 32 and length(split_part(event_type, '.', 2)) <= 32) is not true then
+        return format('the type %L is not of the form <domain>.<event>.v<major>', event_type);
+    elsif domain <> service then
+        return format('the service %s cannot publish an event of the domain %s', service, domain);
+    elsif not is_listed then
+        return format('%s is not in `publishes` of the subscriber %s', event_type, ticket ->> 'subscriber');
+    elsif not mesh.is_header_token(key) then
+        return format('bad key %L: it must be 1 to 128 visible ASCII characters without %% and "', left(key, 200));
+    elsif (emitter collate "C" ~ '^[!#$&-?A-~]+(@[!#$&-~]+)?$' and length(split_part(emitter, '@', 1)) <= 128
+           and length(emitter) - strpos(emitter, '@') <= 128) is not true then
+        return format('bad emitter %L: it must be NAME or NAME@BUILD in visible ASCII without %% and "', left(emitter, 200));
+    elsif (revision between 0 and 65535) is not true then
+        return format('bad revision %L: it must be 0 to 65535', revision);
+    elsif body is null then
+        return 'the body is not one JSON object';
+    elsif not mesh.is_plain_body(body) then
+        return mesh.body_problem(body);
+    end if;
+    return null;
 end
 $function$;
 
@@ -1952,11 +1988,9 @@ begin
     end if;
     if request ->> 'key' is not null then
         insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body)
-        select ticket ->> 'subscriber', request ->> 'key', decode(request ->> 'fingerprint', 'hex'), (ticket ->> 'root')::uuid,
-               status::smallint, coalesce(array_to_json(array_agg(array[name, value]))::text, '[]'), convert_to(coalesce(body, ''), 'UTF8')
-        from (values ('location', reply ->> 'location'), ('mesh-awaited-key', reply ->> 'awaiting'),
-                     ('content-type', case when body is not null then 'application/json' end)) as _ (name, value)
-        where value is not null;
+        values (ticket ->> 'subscriber', request ->> 'key', decode(request ->> 'fingerprint', 'hex'), (ticket ->> 'root')::uuid,
+                status::smallint, mesh.reply_headers(reply ->> 'location', reply ->> 'awaiting', body),
+                convert_to(coalesce(body, ''), 'UTF8'));
     end if;
 end
 $function$;
@@ -1974,30 +2008,28 @@ begin
 
     perform mesh.record_silent_request(ticket, mesh.flow_id(member ->> 'flow'), ticket ->> 'record')
     from unnest(tickets, members) with ordinality as m (ticket, member, place)
-    where ticket ? 'record' and member ->> 'flow' is not null
-      and m.place not in (select e.place from unnest(effects) e where e.action = 'publish');
+    where case when ticket ? 'record' and m.place not in (select e.place from unnest(effects) e where e.action = 'publish')
+               then member ->> 'flow' is not null end;
 
     insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body)
     select ticket ->> 'subscriber', ticket ->> 'key', decode(ticket ->> 'fingerprint', 'hex'), (ticket ->> 'root')::uuid,
            -- The column refuses the null that a bad status becomes.
-           case when reply ->> 'status' ~ '^[2-5][0-9][0-9]$' then (reply ->> 'status')::smallint end,
-           coalesce(array_to_json(
-               case when reply ->> 'location' is not null then array[['location', reply ->> 'location']] end
-               || case when reply ->> 'awaiting' is not null then array[['mesh-awaited-key', reply ->> 'awaiting']] end
-               || case when reply -> 'body' is not null then array[['content-type', 'application/json']] end)::text, '[]'),
-           convert_to(coalesce((reply -> 'body')::text, ''), 'UTF8')
-    from unnest(tickets, members) as _ (ticket, member), lateral (select member -> 'reply' offset 0) as r (reply)
+           case when head.status ~ '^[2-5][0-9][0-9]$' then head.status::smallint end,
+           mesh.reply_headers(head.location, head.awaiting, reply.body), convert_to(coalesce(reply.body, ''), 'UTF8')
+    from unnest(tickets, members) as _ (ticket, member),
+         json_to_record(member -> 'reply') as head (status text, location text, awaiting text),
+         cast(member #> '{reply,body}' as text) as reply (body)
     where ticket ? 'key' and member is not null;
 end
 $function$;
 
+-- Unused, except by a batch that is running during the upgrade from 0.3.0
 CREATE OR REPLACE FUNCTION mesh.first_event(root uuid, effects json)
  RETURNS TABLE(number bigint, key text, id uuid)
  LANGUAGE sql
  STABLE
 AS $function$
-    select number, effect ->> 'key',
-           case major when 1 then root else mesh.derive_id(root, 'mesh.major.1', '', int2send(major)) end
+    select number, effect ->> 'key', mesh.version_id(root, major)
     from json_array_elements(effects) with ordinality as _ (effect, number),
          cast(substr(split_part(effect ->> 'type', '.', 3), 2) as smallint) as major
     where root is not null and effect ->> 'do' = 'publish' limit 1
@@ -2074,11 +2106,13 @@ $function$;
 
 CREATE OR REPLACE FUNCTION mesh.incarnation()
  RETURNS text
- LANGUAGE sql
+ LANGUAGE plpgsql
  STABLE
 AS $function$
-    select concat_ws('/', extract(epoch from greatest(pg_postmaster_start_time(), (select stats_reset from pg_stat_archiver))),
-                     (select oid from pg_database where datname = current_database()), pg_relation_filenode('mesh.history'))
+begin
+    return concat_ws('/', extract(epoch from greatest(pg_postmaster_start_time(), (select stats_reset from pg_stat_archiver))),
+                     (select oid from pg_database where datname = current_database()), pg_relation_filenode('mesh.history'));
+end
 $function$;
 
 CREATE OR REPLACE FUNCTION mesh.inherited_headers(cause jsonb)
@@ -2089,6 +2123,7 @@ AS $function$
 declare
     inherited jsonb;
     context   record;
+    invalid   text;
 begin
     select coalesce(jsonb_object_agg(name, value), '{}') into inherited
     from (select case when cause ? 'specversion' then 'ce-' else '' end || lower(name collate "C"),
@@ -2096,20 +2131,17 @@ begin
                       else mesh.header_value(coalesce(value ->> 0, value #>> '{}')) end collate "C"
           from jsonb_each(cause) as _ (name, value)
           where name collate "C" ~* '^(ce-)?(ctx|duetime)') as header (name, value)
-    where name ~ '^ce-ctx[a-z0-9]{1,17}$' and value <> '' or name = 'ce-duetime' and value ~ '^[0-9T:.Z-]{24}$';
+    where length(name) <= 23 and name ~ '^ce-ctx[a-z0-9]+$' and value <> ''
+       or name = 'ce-duetime' and value ~ '^[0-9T:.Z-]{24}$';
     inherited := inherited || coalesce(nullif(current_setting('mesh.context', true), ''), '{}')::jsonb;
 
-    select count(*) as entries, sum(length(substr(key, 7)) + length(value)) as bytes,
-           min(substr(key, 7)) filter (where (value collate "C" ~ '^[!#$&-~]{1,128}$') is not true) as invalid
-    into context
-    from jsonb_each_text(inherited - 'ce-duetime');
-    if context.invalid is not null then
-        perform mesh.refuse(format('the context value `%s` must be 1 to 128 visible ASCII characters without %% and "',
-                                   context.invalid));
-    elsif context.entries > 8 or context.bytes > 512 then
-        perform mesh.refuse('the context may have at most 8 values, and 512 bytes of names and values');
+    select * into context from mesh.context_headers(inherited, null, false);
+    if not context.is_valid then
+        select min(substr(key, 7)) into invalid from jsonb_each_text(inherited - 'ce-duetime') where not mesh.is_header_token(value);
+        perform mesh.refuse(coalesce('the context value `' || invalid || '` must be 1 to 128 visible ASCII characters without % and "',
+                                     'the context may have at most 8 values, and 512 bytes of names and values'));
     end if;
-    return (select array_agg(array[key, value] order by key collate "C") from jsonb_each_text(inherited));
+    return context.headers;
 end
 $function$;
 
@@ -2119,8 +2151,20 @@ CREATE OR REPLACE FUNCTION mesh.insert_staged(events mesh.staged[])
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 declare
+    first    constant mesh.staged := events[1];
     versions jsonb;
+    bumped   bigint;
 begin
+    -- A key's row is locked before `seq` is drawn, so that for one key the order of `seq` is the order of commits.
+    if cardinality(events) = 1 then
+        insert into mesh.key_version as k (partition_key, version) values (first.key, 1)
+        on conflict (partition_key) do update set version = k.version + 1
+        returning version into bumped;
+        insert into mesh.outbox (bucket_group, event_id, subject, event_type, partition_key, key_version, headers, payload)
+        values (first.bucket / 4, first.id, 'evt.' || first.event_type || '.' || first.bucket, first.event_type, first.key, bumped,
+                first.headers, convert_to(first.body, 'UTF8'));
+        return;
+    end if;
     with bumped as (
         insert into mesh.key_version as k (partition_key, version)
         select e.key, count(*) from unnest(events) e group by e.key order by e.key
@@ -2136,6 +2180,13 @@ begin
     order by e.ordinality;
 end
 $function$;
+
+-- Whether a key or a context value is 1 to 128 visible ASCII characters without % and "
+create function mesh.is_header_token(value text) returns boolean language sql immutable
+return coalesce(length(value) between 1 and 128 and value collate "C" !~ '[^!#$&-~]', false);
+
+create function mesh.is_hyphenated_uuid(spelled text) returns boolean language sql immutable
+return spelled collate "C" like '________-____-____-____-____________' and translate(spelled, '0123456789abcdefABCDEF', '') = '----';
 
 CREATE OR REPLACE FUNCTION mesh.is_own_write(writer xid)
  RETURNS boolean
@@ -2157,18 +2208,23 @@ CREATE OR REPLACE FUNCTION mesh.is_plain_body(body json)
 AS $function$
 declare
     spelled constant text collate "C" := body;
-    bare    text collate "C";
+    pieces  text[];
+    bare    text collate "C" := '';
 begin
     -- At most four bytes a character in UTF-8, whatever the database's encoding.
     if length(spelled) > 15360 or not starts_with(spelled, '{') or strpos(spelled, E'\\') > 0 then
         return false;
     end if;
-    bare := regexp_replace(spelled, '"[^"]*"', '', 'g');
+    -- Without escapes, every second piece lies outside the strings.
+    pieces := string_to_array(spelled, '"');
+    for place in 1 .. cardinality(pieces) by 2 loop
+        bare := bare || pieces[place];
+    end loop;
     if bare ~ 'null|[0-9][eE]|[0-9]{16}' or length(bare) - length(translate(bare, '[{', '')) > 32 then
         return false;
     end if;
     -- `jsonb` drops a repeated field, and with it some quotes.
-    return cardinality(string_to_array(spelled, '"')) = cardinality(string_to_array(body::jsonb::text, '"'));
+    return cardinality(pieces) = cardinality(string_to_array(body::jsonb::text, '"'));
 end
 $function$;
 
@@ -2214,8 +2270,7 @@ begin
             perform mesh.refuse(format('the key %s of the first event of a flow is the nil UUID', key));
         end if;
         hops := 0;
-        occurrence := mesh.uuid_of(substr(int8send(floor(extract(epoch from clock_timestamp()) * 1000)::bigint), 3)
-                                   || substr(uuid_send(gen_random_uuid()), 7), 7);
+        occurrence := mesh.uuid_v7();
         return;
     end if;
     select c.id, c.occurrence, c.flow, c.hops + 1, c.traceparent into caused_by, seed, flow, hops, traceparent
@@ -2228,8 +2283,19 @@ end
 $function$;
 
 -- Locks and returns the state of the claimed step
-create or replace function mesh.lock_saga() returns text language sql
-return (mesh.lock_sagas(array[mesh.claimed_step()]) -> 0)::text;
+CREATE OR REPLACE FUNCTION mesh.lock_saga()
+ RETURNS text
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+begin
+    -- A library sends this call together with the claim, before it knows the claim's result.
+    if current_setting('mesh.delivery', true) = 'false' then
+        return 'null';
+    end if;
+    return mesh.lock_sagas(array[mesh.claimed_step()]) -> 0;
+end
+$function$;
 
 CREATE OR REPLACE FUNCTION mesh.lock_sagas(tickets jsonb[])
  RETURNS json
@@ -2240,22 +2306,32 @@ CREATE OR REPLACE FUNCTION mesh.lock_sagas(tickets jsonb[])
  SET enable_seqscan TO 'off'
 AS $function$
 declare
+    sagas  text[];
     keys   text[];
-    states jsonb;
+    locked text[];
+    states json[];
+    sorted json[] := '{}';
 begin
+    for place in 1 .. coalesce(cardinality(tickets), 0) loop
+        sagas[place] := tickets[place] -> 'step' ->> 'saga';
+        keys[place] := tickets[place] -> 'step' ->> 'key';
+    end loop;
     -- Two first steps that spell a UUID differently would otherwise create a row each.
     perform pg_advisory_xact_lock(hashtextextended(lock, 0))
-    from (select concat_ws('/', 'mesh/saga', t #>> '{step,saga}', lower(t #>> '{step,key}')) from unnest(tickets) as t
-          where cardinality(mesh.spellings(t #>> '{step,key}')) > 1 order by 1) as _ (lock);
-    keys := array(select case when t ? 'step' then mesh.saga_key(t #>> '{step,saga}', t #>> '{step,key}') end from unnest(tickets) as t);
-    with locked as (
+    from (select concat_ws('/', 'mesh/saga', saga, lower(key)) from unnest(sagas, keys) as step (saga, key)
+          where mesh.is_hyphenated_uuid(key) order by 1) as _ (lock);
+    keys := array(select coalesce((select * from mesh.stored_saga_key(saga, key)), key) from unnest(sagas, keys) as step (saga, key));
+    with upserted as (
         insert into mesh.saga_state as s (saga, key)
-        select t #>> '{step,saga}', key from unnest(tickets, keys) as _ (t, key) where key is not null order by key
+        select saga, key from unnest(sagas, keys) as step (saga, key) where key is not null order by key
         on conflict (saga, key) do update set steps = s.steps
-        returning s.key, json_build_object('key', s.key, 'state', s.state, 'version', s.version)::text as state
+        returning s.key, json_build_object('key', s.key, 'state', s.state, 'version', s.version) as state
     )
-    select jsonb_object_agg(key, state) into states from locked;
-    return array_to_json(array(select (states ->> key)::json from unnest(keys) as key));
+    select array_agg(key), array_agg(state) into locked, states from upserted;
+    for place in 1 .. cardinality(keys) loop
+        sorted[place] := states[array_position(locked, keys[place])];
+    end loop;
+    return array_to_json(sorted);
 end
 $function$;
 
@@ -2267,15 +2343,21 @@ CREATE OR REPLACE FUNCTION mesh.look_up(event_ids uuid[], subscribers text[], ke
  SET plan_cache_mode TO 'force_generic_plan'
  SET enable_seqscan TO 'off'
 AS $function$
+declare
+    rebuilding constant text[] := array(select subscriber from mesh.rebuild where state in ('resetting', 'feeding'));
 begin
-    return query
-    select (select i.no_effect is distinct from 'dead_letter' from mesh.inbox i
-            where i.event_id = d.event_id and i.subscriber = d.subscriber),
-           exists (select from mesh.blocked(d.subscriber, d.key, d.event_id)),
-           d.subscriber in (select subscriber from mesh.rebuild where state in ('resetting', 'feeding')),
-           (select extract(epoch from pg_postmaster_start_time())::text)
-    from unnest(event_ids, subscribers, keys) with ordinality as d (event_id, subscriber, key, position)
-    order by d.position;
+    server := extract(epoch from pg_postmaster_start_time());
+    if cardinality(event_ids) = 1 then
+        -- A query that knows the id when it starts opens one partition of the inbox, and not all of them.
+        return query
+        select state.*, subscribers[1] = any (rebuilding), server from mesh.delivery_state(event_ids[1], subscribers[1], keys[1]) as state;
+    else
+        return query
+        select state.*, delivery.subscriber = any (rebuilding), server
+        from unnest(event_ids, subscribers, keys) with ordinality as delivery (event_id, subscriber, key, position),
+             mesh.delivery_state(delivery.event_id, delivery.subscriber, delivery.key) as state
+        order by delivery.position;
+    end if;
 end
 $function$;
 
@@ -2344,18 +2426,18 @@ CREATE OR REPLACE FUNCTION mesh.next_occurrence(seed uuid, emitter text)
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 declare
-    first    constant uuid := mesh.derive_id(seed, 'mesh.event.1', emitter, int4send(0));
+    first    constant uuid := mesh.occurrence_id(seed, emitter, 0);
     setting  constant text := 'mesh.published_' || right(first::text, 2);
-    counters constant text collate "C" := coalesce(current_setting(setting, true), '');
+    counters text collate "C" := coalesce(current_setting(setting, true), '');
     label    constant text := first || '=';
     ordinal  constant integer := nullif(split_part(split_part(counters, label, 2), ';', 1), '');
 begin
     if ordinal is null then
-        perform set_config(setting, counters || label || '1;', true);
+        counters := set_config(setting, counters || label || '1;', true);
         return first;
     end if;
-    perform set_config(setting, replace(counters, label || ordinal, label || (ordinal + 1)), true);
-    return mesh.derive_id(seed, 'mesh.event.1', emitter, int4send(ordinal));
+    counters := set_config(setting, replace(counters, label || ordinal, label || (ordinal + 1)), true);
+    return mesh.occurrence_id(seed, emitter, ordinal);
 end
 $function$;
 
@@ -2394,6 +2476,10 @@ begin
 end
 $function$;
 
+-- The occurrence of an event. The ordinal counts the events of one cause and emitter from 0
+create function mesh.occurrence_id(cause uuid, emitter text, ordinal integer) returns uuid language sql stable
+return mesh.derive_id(cause, 'mesh.event.1', emitter, int4send(ordinal));
+
 CREATE OR REPLACE FUNCTION mesh.older_version(ticket jsonb, newest mesh.staged, older json)
  RETURNS mesh.staged
  LANGUAGE plpgsql
@@ -2424,7 +2510,7 @@ begin
     if problem is not null then
         perform mesh.refuse(problem);
     end if;
-    version.id := case when major = 1 then occurrence else mesh.derive_id(occurrence, 'mesh.major.1', '', int2send(major::smallint)) end;
+    version.id := mesh.version_id(occurrence, major);
     select array_to_json(array_agg(array[pair ->> 0, case pair ->> 0
                when 'ce-id' then version.id::text when 'ce-type' then version.event_type
                when 'ce-dataschema' then format('urn:mesh:schema:%s:%s:%s', event, major, revision) else pair ->> 1 end] order by place))
@@ -2437,10 +2523,24 @@ $function$;
 create function mesh.original_time() returns timestamptz language sql stable
 return (nullif(current_setting('mesh.delivery', true), '')::jsonb #>> '{redo,time}')::timestamptz;
 
-create function mesh.parse_uuid(spelled text) returns uuid language sql immutable strict
-return case when spelled collate "C" ~ replace('^([0-9A-Fa-f]{32}|U|\{U\}|urn:uuid:U)$', 'U',
-                                               '[0-9A-Fa-f]{8}(-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}')
-            then replace(spelled, 'urn:uuid:', '')::uuid end;
+CREATE OR REPLACE FUNCTION mesh.parse_uuid(spelled text)
+ RETURNS uuid
+ LANGUAGE plpgsql
+ IMMUTABLE STRICT
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+begin
+    if mesh.is_hyphenated_uuid(spelled) then
+        return spelled::uuid;
+    elsif starts_with(spelled, 'urn:uuid:') and mesh.is_hyphenated_uuid(substr(spelled, 10)) then
+        return substr(spelled, 10)::uuid;
+    elsif length(spelled) = 32 and spelled collate "C" ~ '^[0-9A-Fa-f]+$'
+          or length(spelled) = 38 and spelled collate "C" like '{%}' and mesh.is_hyphenated_uuid(substr(spelled, 2, 36)) then
+        return spelled::uuid;
+    end if;
+    return null;
+end
+$function$;
 
 CREATE OR REPLACE FUNCTION mesh.prepare_once(statement_name text, definition text)
  RETURNS void
@@ -2508,16 +2608,7 @@ begin
           and not exists (select from mesh.held_event h where h.letter_event_id = d.event_id and h.subscriber = d.subscriber);
         return staged.id;
     end if;
-    -- The key's row is locked before `seq` is drawn, so that for one key the order of `seq` is the order of commits.
-    with bumped as (
-        insert into mesh.key_version as k (partition_key, version) values (key, 1)
-        on conflict (partition_key) do update set version = k.version + 1
-        returning version
-    )
-    insert into mesh.outbox (bucket_group, event_id, subject, event_type, partition_key, key_version, headers, payload)
-    select staged.bucket / 4, staged.id, format('evt.%s.%s', publish.event_type, staged.bucket), publish.event_type, key,
-           version, staged.headers, convert_to(body::text, 'UTF8')
-    from bumped;
+    perform mesh.insert_staged(array[row(staged.id, event_type, key, staged.bucket, staged.headers, body::text)::mesh.staged]);
     return staged.id;
 end
 $function$;
@@ -2623,8 +2714,7 @@ declare
 begin
     if ticket ->> 'outer' = '' and not mesh.has_bad_escape(record) then
         insert into mesh.request (event_id, request)
-        values (coalesce((ticket ->> 'id')::uuid, case when major > 1 then mesh.derive_id(root, 'mesh.major.1', '', int2send(major)) end, root),
-                record)
+        values (coalesce((ticket ->> 'id')::uuid, mesh.version_id(root, major)), record)
         on conflict do nothing;
     end if;
     return 'null';
@@ -2644,7 +2734,7 @@ begin
     -- A seed begins with the time in the id that it is derived from, so most tickets of a batch need no parsing.
     for ticket in select line::jsonb from string_to_table(tickets, chr(10)) as line where strpos(line, left(seed, 13)) > 0 loop
         id := coalesce(ticket ->> 'root', ticket ->> 'occurrence');
-        if mesh.derive_id(id, 'mesh.named.1', concat(ticket ->> 'service', '/', ticket ->> 'subscriber'), 'seed') = seed::uuid then
+        if mesh.seed_of(ticket) = seed::uuid then
             if not ticket ? 'rebuild' then
                 perform mesh.store_rows(id, ticket ->> 'subscriber', finding::jsonb, published);
             end if;
@@ -2736,6 +2826,12 @@ begin
 end
 $function$;
 
+create function mesh.reply_headers(location text, awaited_key text, body text) returns text language sql stable
+return coalesce(array_to_json(
+    case when location is not null then array[['location', location]] end
+    || case when awaited_key is not null then array[['mesh-awaited-key', awaited_key]] end
+    || case when body is not null then array[['content-type', 'application/json']] end)::text, '[]');
+
 -- Ends the part of one handler in a batch, as a commit would
 CREATE OR REPLACE FUNCTION mesh.reset_session(survey text)
  RETURNS text
@@ -2806,12 +2902,12 @@ CREATE OR REPLACE FUNCTION mesh.saga_key(saga text, key text)
  LANGUAGE plpgsql
  STABLE
  SET search_path TO 'pg_catalog', 'pg_temp'
+ SET jit TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET enable_seqscan TO 'off'
 AS $function$
-declare
-    spellings constant text[] := mesh.spellings(key);
 begin
-    return coalesce((select s.key from mesh.saga_state s where s.saga = saga_key.saga and s.key = any (spellings)
-                     order by s.key <> saga_key.key limit 1), key);
+    return coalesce((select * from mesh.stored_saga_key(saga, key)), key);
 end
 $function$;
 
@@ -3003,6 +3099,11 @@ begin
 end
 $function$;
 
+-- The seed from which the handler of a delivery or a request derives its own ids
+create function mesh.seed_of(ticket jsonb) returns uuid language sql stable
+return mesh.derive_id(coalesce(ticket ->> 'root', ticket ->> 'occurrence')::uuid, 'mesh.named.1',
+                      concat(ticket ->> 'service', '/', ticket ->> 'subscriber'), 'seed');
+
 CREATE OR REPLACE FUNCTION mesh.select_rows(relation regclass, keys jsonb)
  RETURNS TABLE(content json, writer xid)
  LANGUAGE plpgsql
@@ -3122,8 +3223,8 @@ begin
 end
 $function$;
 
-create function mesh.spellings(key text) returns text[] language sql immutable
-return case when length(key) = 36 and mesh.parse_uuid(key) is not null then array[key, lower(key), upper(key)] else array[key] end;
+create or replace function mesh.spellings(key text) returns text[] language sql immutable
+return case when mesh.is_hyphenated_uuid(key) then array[key, lower(key), upper(key)] else array[key] end;
 
 CREATE OR REPLACE FUNCTION mesh.stage(event_type text, key text, body json, cause jsonb, INOUT emitter text, revision integer, due_at timestamp with time zone, delay interval, OUT id uuid, OUT flow uuid, OUT caused_by uuid, OUT bucket integer, OUT headers text)
  RETURNS record
@@ -3144,90 +3245,116 @@ begin
 end
 $function$;
 
+-- Checks one effect of a library, and gives each version of its event an id and headers
+CREATE OR REPLACE FUNCTION mesh.stage_effect(place bigint, ticket jsonb, ordinal integer, sent mesh.sent_effect, first_key text)
+ RETURNS mesh.effect
+ LANGUAGE plpgsql
+AS $function$
+declare
+    context  text;
+    delay    interval;
+    due      timestamptz;
+    staged   record;
+    newest   mesh.staged;
+    versions mesh.staged[];
+begin
+    if ticket = 'false' then
+        perform mesh.refuse('a delivery that mesh.claim_all has not claimed can have no effects');
+    elsif sent.starts_flow and sent."do" <> 'publish' then
+        perform mesh.refuse('only `publish` can have `starts_flow`');
+    elsif sent."do" = 'cancel' then
+        return row(place, sent."do", sent.event, sent.key, null, null, null, null, null, true)::mesh.effect;
+    elsif sent."do" = 'publish' and num_nonnulls(sent.delay_ms, sent.due_at) = 0 then
+        due := null;
+    elsif sent."do" = 'schedule' and num_nonnulls(sent.delay_ms, sent.due_at) = 1
+          and coalesce(sent.delay_ms between 0 and 3e13, sent.due_at between '0001-01-01Z' and '9999-12-31Z') then
+        delay := make_interval(secs => sent.delay_ms / 1000);
+        -- When a lost delivery is repeated, a delay counts from its original time.
+        due := coalesce(sent.due_at, coalesce((ticket #>> '{redo,time}')::timestamptz, clock_timestamp()) + delay);
+    else
+        perform mesh.refuse('an effect is `publish`, `cancel`, or `schedule` with a `delay_ms` from 0 or a `due_at`');
+    end if;
+
+    if sent.context is not null then
+        context := coalesce(current_setting('mesh.context', true), '');
+        perform mesh.set_context(added.key, added.value) from jsonb_each_text(sent.context) as added;
+    end if;
+    staged := mesh.stage_under(ticket, ordinal, sent.type, sent.key, sent.data, null, 'sql', coalesce(sent.revision, 1), sent.due_at, delay);
+    if sent.context is not null then
+        context := set_config('mesh.context', context, true);
+    end if;
+
+    newest := row(staged.id, sent.type, sent.key, staged.bucket, staged.headers, sent.data::text)::mesh.staged;
+    if sent.starts_flow then
+        -- A request that continues no flow is in that of its first event.
+        newest.headers := mesh.in_own_flow(newest.headers, sent.key, coalesce((ticket ->> 'flow')::uuid, mesh.flow_id(first_key)));
+        staged.flow := mesh.flow_id(sent.key);
+    end if;
+    if sent.older is not null then
+        versions := array(select mesh.older_version(ticket, newest, older) from json_array_elements(sent.older) as older);
+    end if;
+    return row(place, sent."do", split_part(sent.type, '.', 1) || '.' || split_part(sent.type, '.', 2), sent.key, versions || newest,
+               due, staged.flow, staged.caused_by, staged.emitter, true)::mesh.effect;
+end
+$function$;
+
+-- Stages the effects of all members of a batch, in their order
 CREATE OR REPLACE FUNCTION mesh.stage_effects(tickets jsonb[], members json[])
  RETURNS mesh.effect[]
  LANGUAGE plpgsql
 AS $function$
 declare
     is_declared constant boolean := exists (select from mesh.declaration where paused_until is null or paused_until < now());
+    listed      record;
+    place       bigint;
+    ticket      jsonb;
+    ordinal     integer;
+    first_event mesh.staged;
+    -- The emitter and the type that were last found in the declarations.
+    declared    text[];
+    effect      mesh.effect;
+    effects     mesh.effect[] := '{}';
 begin
-    return array(
-        select row(
-            m.place, e.action, coalesce(e.event, kind.name), e.key,
-            case when e.older is null then array[newest.version]
-                 else array(select mesh.older_version(m.ticket, newest.version, o) from json_array_elements(e.older) as o)
-                      || newest.version end,
-            coalesce(e.due_at, clock_timestamp() + make_interval(secs => e.delay_ms / 1000)), line.flow, cause.id, m.emitter || m.build,
-            m.ticket <> 'false' and e.is_valid and context.is_valid and line.hops <= 32
-            and '00000000-0000-0000-0000-000000000000' <> all (array[cause.flow, line.flow]) and case
-                when e.action = 'cancel'
-                    then not is_declared or exists (select from mesh.declared_event d where starts_with(d.event_type, e.event || '.'))
-                when m.root is null then m.ticket -> 'publishes' ? e.type
-                when is_declared then exists (select from mesh.declared_event d
-                                              where d.event_type = e.type and m.ticket ->> 'emitter' = any (d.emitters) offset 0)
-                else e.type collate "C" ~ '^[a-z][a-z0-9_]*[.][a-z][a-z0-9_]*[.]v[1-9][0-9]?[0-9]?$'
-                     and split_part(e.type, '.', 1) = m.service and length(split_part(e.type, '.', 2)) <= 32
-            end
-        )::mesh.effect
-        from (
-            select place, ticket, member -> 'effects' as effects, ticket ->> 'service' as service, (ticket ->> 'root')::uuid as root,
-                   ticket ->> 'service' || '/' || split_part(ticket ->> 'emitter', '@', 1) as emitter,
-                   coalesce(substring(ticket ->> 'emitter' from '@.*'), '@0') as build,
-                   coalesce((ticket ->> 'flow')::uuid, mesh.flow_id(member ->> 'flow')) as flow
-            from unnest(tickets, members) with ordinality as _ (ticket, member, place) where member is not null offset 0
-        ) as m
-        left join mesh.first_event(m.root, m.effects) as first on true
-        cross join mesh.effects_of(m.effects) as e
-        cross join mesh.context_headers(m.ticket -> 'inherited', e.context, e.due_at is not null) as context
-        cross join lateral (
-            select split_part(e.type, '.', 1) || '.' || split_part(e.type, '.', 2) as name, mesh.bucket(e.key) as bucket,
-                   substr(split_part(e.type, '.', 3), 2)::smallint as major,
-                   case when e.number = first.number then m.root
-                        else mesh.derive_id(coalesce(m.root, (m.ticket ->> 'occurrence')::uuid), 'mesh.event.1', m.emitter,
-                                            int4send(e.ordinal)) end as occurrence
-            offset 0
-        ) as kind
-        cross join lateral (
-            select case when e.number > first.number then first.id else (m.ticket ->> 'id')::uuid end as id,
-                   coalesce(m.flow, mesh.flow_id(e.key)) as flow
-            offset 0
-        ) as cause
-        cross join lateral (
-            select case kind.major when 1 then kind.occurrence
-                        else mesh.derive_id(kind.occurrence, 'mesh.major.1', '', int2send(kind.major)) end as id,
-                   case when e.starts_flow then mesh.flow_id(e.key) else cause.flow end as flow,
-                   case when e.starts_flow then coalesce(m.flow, mesh.flow_id(first.key)) end as starter,
-                   -- A flow in which time passes is recurring, and no loop.
-                   case when cause.id is null then 0
-                        when m.root is not null or e.delay_ms >= 0.001 or date_trunc('milliseconds', e.due_at)
-                             > coalesce((m.ticket #>> '{inherited,ce-duetime}')::timestamptz, '-infinity') then 1
-                        else (m.ticket ->> 'hops')::integer + 1 end as hops
-            offset 0
-        ) as line
-        cross join lateral (
-            select row(line.id, e.type, e.key, kind.bucket, array_to_json(
-                array[['ce-specversion', '1.0'], ['ce-id', line.id::text], ['ce-source', 'urn:mesh:' || m.service], ['ce-type', e.type],
-                      ['ce-subject', e.key], ['ce-datacontenttype', 'application/json'], ['content-type', 'application/json'],
-                      ['ce-dataschema', concat_ws(':', 'urn:mesh:schema', kind.name, kind.major, e.revision)],
-                      ['ce-correlationid', line.flow::text], ['ce-partitionkey', e.key], ['ce-emitter', m.emitter || m.build],
-                      ['mesh-hops', line.hops::text]]
-                || case when cause.id is not null then array[['ce-causationid', cause.id::text]] end
-                || case when kind.major > 1 then array[['ce-occurrenceid', kind.occurrence::text]] end
-                || case when m.ticket ? 'traceparent' then array[['ce-traceparent', m.ticket ->> 'traceparent']] end
-                || context.headers
-                || case when e.due_at is not null
-                        then array[['ce-duetime', to_char(e.due_at at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"')]] end
-                || case when e.action = 'schedule' then array[['ce-scheduled', 'true']] end
-                || case when e.number = first.number and m.ticket ? 'digest' then array[['ce-requestdigest', m.ticket ->> 'digest']] end
-                || case when line.starter <> line.flow then array[['ce-startedby', line.starter::text]] end)::text,
-                e.data::text)::mesh.staged as version
-            offset 0
-        ) as newest
-        order by m.place, e.number
-    );
+    for listed in
+        select member.place, outcome.flow, unnest(outcome.effects) as sent
+        from unnest(members) with ordinality as member (json, place),
+             json_to_record(member.json) as outcome (flow text, effects mesh.sent_effect[])
+    loop
+        if place is distinct from listed.place then
+            place := listed.place;
+            ticket := tickets[place];
+            ordinal := 0;
+            first_event := null;
+            if listed.flow is not null and ticket ? 'root' then
+                ticket := ticket || jsonb_build_object('flow', mesh.flow_id(listed.flow));
+            end if;
+        elsif first_event.id is not null and not ticket ? 'id' then
+            -- A request's first event causes the later ones.
+            ticket := ticket || jsonb_build_object('id', first_event.id);
+        end if;
+
+        effect := mesh.stage_effect(place, ticket, ordinal, listed.sent, first_event.key);
+        if effect.action = 'cancel' then
+            effect.is_valid := effect.event collate "C" ~ '^[a-z0-9_]+[.][a-z0-9_]+$' and mesh.is_header_token(effect.key)
+                and (not is_declared or exists (select from mesh.declared_event where starts_with(event_type, effect.event || '.')));
+        else
+            ordinal := ordinal + 1;
+            if is_declared and ticket ? 'root' and declared is distinct from array[ticket ->> 'emitter', (listed.sent).type] then
+                effect.is_valid := exists (select from mesh.declared_event
+                                           where event_type = (listed.sent).type and ticket ->> 'emitter' = any (emitters));
+                declared := case when effect.is_valid then array[ticket ->> 'emitter', (listed.sent).type] end;
+            end if;
+        end if;
+        if effect.action = 'publish' and first_event.id is null then
+            first_event := effect.versions[cardinality(effect.versions)];
+        end if;
+        effects := array_append(effects, effect);
+    end loop;
+    return effects;
 end
 $function$;
 
+-- Gives an event its id and headers. Only a batch passes an ordinal, and checks the declarations itself
 CREATE OR REPLACE FUNCTION mesh.stage_under(ticket jsonb, ordinal integer, event_type text, key text, body json, cause jsonb, INOUT emitter text, revision integer, due_at timestamp with time zone, delay interval, OUT id uuid, OUT flow uuid, OUT caused_by uuid, OUT bucket integer, OUT headers text)
  RETURNS record
  LANGUAGE plpgsql
@@ -3246,32 +3373,14 @@ declare
     pair        text[];
     previous    timestamptz;
     is_first    boolean;
+    setting     text;
 begin
     if service is null then
         service := (select name from mesh.service);
     elsif emitter = 'sql' then
         emitter := ticket ->> 'emitter';
     end if;
-    -- Lengths are checked apart, because a bounded repetition makes a regular expression slow.
-    problem := case
-        when service is null then 'this database belongs to no service yet: run `meshctl relay SERVICE migrate`'
-        when ticket = 'false' then 'mesh.claim has returned false in this transaction, so it must do nothing'
-        when ticket = '"batch"' then 'the transaction has several deliveries, so an event has no one cause: use mesh.apply'
-        when (event_type collate "C" ~ '^[a-z][a-z0-9_]*[.][a-z][a-z0-9_]*[.]v[1-9][0-9]?[0-9]?$'
-              and length(parts[1]) <= 32 and length(parts[2]) <= 32) is not true
-            then format('the type %L is not of the form <domain>.<event>.v<major>', event_type)
-        when parts[1] <> service then format('the service %s cannot publish an event of the domain %s', service, parts[1])
-        when not ticket -> 'publishes' ? event_type
-            then format('%s is not in `publishes` of the subscriber %s', event_type, ticket ->> 'subscriber')
-        when (length(key) <= 128 and key collate "C" ~ '^[!#$&-~]+$') is not true
-            then format('bad key %L: it must be 1 to 128 visible ASCII characters without %% and "', left(key, 200))
-        when (emitter collate "C" ~ '^[!#$&-?A-~]+(@[!#$&-~]+)?$' and length(split_part(emitter, '@', 1)) <= 128
-              and length(emitter) - strpos(emitter, '@') <= 128) is not true
-            then format('bad emitter %L: it must be NAME or NAME@BUILD in visible ASCII without %% and "', left(emitter, 200))
-        when (revision between 0 and 65535) is not true then format('bad revision %L: it must be 0 to 65535', revision)
-        when body is null then 'the body is not one JSON object'
-        when not mesh.is_plain_body(body) then mesh.body_problem(body)
-    end;
+    problem := mesh.event_problem(ticket, service, event_type, key, body, emitter, revision);
     -- In a delivery, the ticket has said what may be published.
     if problem is null and ordinal is null then
         problem := mesh.declaration_problem(
@@ -3287,7 +3396,10 @@ begin
         -- As in Rust, the first published event has the request's own id, and causes the later ones.
         caused_by := ticket ->> 'id';
         occurrence := ticket ->> 'root';
-        flow := (mesh.lineage(key, null, emitter)).flow;
+        flow := coalesce((ticket ->> 'flow')::uuid, mesh.flow_id(key));
+        if flow = '00000000-0000-0000-0000-000000000000' then
+            perform mesh.refuse(format('the key %s of the first event of a flow is the nil UUID', key));
+        end if;
         hops := (caused_by is not null)::integer;
         traceparent := ticket ->> 'traceparent';
         cause := ticket -> 'inherited';
@@ -3322,7 +3434,7 @@ begin
         end if;
     end if;
     if ordinal is not null then
-        occurrence := mesh.derive_id(occurrence, 'mesh.event.1', split_part(emitter, '@', 1), int4send(ordinal));
+        occurrence := mesh.occurrence_id(occurrence, split_part(emitter, '@', 1), ordinal);
     elsif caused_by is not null or is_request then
         occurrence := mesh.next_occurrence(occurrence, split_part(emitter, '@', 1));
     end if;
@@ -3330,10 +3442,7 @@ begin
     if is_first then
         occurrence := ticket ->> 'root';
     end if;
-    id := occurrence;
-    if major > 1 then
-        id := mesh.derive_id(occurrence, 'mesh.major.1', '', int2send(major::smallint));
-    end if;
+    id := mesh.version_id(occurrence, major);
     bucket := mesh.bucket(key);
 
     lines := array[['ce-specversion', '1.0'], ['ce-id', id::text], ['ce-source', 'urn:mesh:' || service],
@@ -3354,7 +3463,9 @@ begin
     end if;
     if is_first then
         lines := lines || case when ticket ? 'digest' then array[['ce-requestdigest', ticket ->> 'digest']] end;
-        perform set_config('mesh.delivery', (ticket || jsonb_build_object('id', id))::text, true);
+        if ordinal is null then
+            setting := set_config('mesh.delivery', (ticket || jsonb_build_object('id', id))::text, true);
+        end if;
     end if;
     -- Spelled as the runtime does, without spaces: a capture searches this text.
     headers := array_to_json(lines);
@@ -3379,6 +3490,17 @@ begin
         where stored.snapshot_end is null;
     end if;
 end
+$function$;
+
+CREATE OR REPLACE FUNCTION mesh.stored_saga_key(saga text, key text)
+ RETURNS SETOF text
+ LANGUAGE sql
+ STABLE
+AS $function$
+    select spelling from unnest(mesh.spellings(key)) with ordinality as _ (spelling, rank)
+    where (rank = 1 or spelling <> key)
+      and exists (select from mesh.saga_state s where s.saga = stored_saga_key.saga and s.key = spelling offset 0)
+    order by rank limit 1
 $function$;
 
 -- The role, settings and constraint modes that mesh.reset_session restores
@@ -3417,3 +3539,19 @@ return encode(set_byte(set_byte(substr(bytes, 1, 16), 6, (get_byte(bytes, 6) & 1
 
 create function mesh.uuid_v5(name text) returns uuid language sql stable strict
 return mesh.uuid_of(mesh.sha1(uuid_send('6ba7b811-9dad-11d1-80b4-00c04fd430c8') || convert_to(name, 'UTF8')), 5);
+
+CREATE OR REPLACE FUNCTION mesh.uuid_v7()
+ RETURNS uuid
+ LANGUAGE plpgsql
+AS $function$
+declare
+    bytes constant bytea := substr(int8send(floor(extract(epoch from clock_timestamp()) * 1000)::bigint), 3)
+                            || substr(uuid_send(gen_random_uuid()), 7);
+begin
+    return mesh.uuid_of(bytes, 7);
+end
+$function$;
+
+-- The id of one major version of an occurrence
+create function mesh.version_id(occurrence uuid, major integer) returns uuid language sql stable
+return case when major > 1 then mesh.derive_id(occurrence, 'mesh.major.1', '', int2send(major::smallint)) else occurrence end;

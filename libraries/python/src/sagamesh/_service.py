@@ -81,7 +81,7 @@ class Service(Registry[Db]):
             events: A module whose events of this service are declared, also those that nothing publishes yet.
             schema: A file of SQL that is safe to repeat, which `main` runs for the argument `migrate`.
             batch: The default of `batch` for its subscribers and saga steps, from 1 to 256. Under load they then share
-                transactions, which is faster under load. An operation shares only if it sets `batch` itself.
+                transactions, which is faster. An operation shares only if it sets `batch` itself.
         """
         super().__init__(name, database, events, batch)
         self._schema = Path(schema) if schema else None
