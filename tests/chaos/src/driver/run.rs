@@ -201,7 +201,7 @@ impl Run<'_> {
     }
 
     fn seen(&self, verdict: Verdict, recovery: Option<Duration>) -> Seen {
-        Seen { verdict, looked: Vec::new(), tally: tally::of_processes(self.shop), recovery }
+        Seen { verdict, looked: Vec::new(), tally: tally::of_processes(self.shop, self.schedule), recovery }
     }
 
     /// Runs all checks, and sets the verdict.

@@ -9,16 +9,19 @@ use anyhow::Result;
 use serde_json::Value;
 
 use crate::outcome::Tally;
+use crate::schedule::{Fault, Schedule};
 
 /// Counts process exits, and reads from the logs which fail-points were reached and which fired.
-pub(super) fn of_processes(shop: &Shop) -> Tally {
+pub(super) fn of_processes(shop: &Shop, schedule: &Schedule) -> Tally {
+    let deletes_consumer = schedule.events.iter().any(|event| matches!(event.what, Fault::DurableRecreated { .. }));
     let mut tally = Tally { answers: shop.answers(), ..Tally::default() };
     for replica in shop.all_replicas() {
         let ended = replica.ended();
         tally.ended += ended.len();
         let unasked = ended.iter().filter(|end| !end.asked && end.status.signal() != Some(9));
-        tally.crashes.extend(unasked.map(|end| format!("{}: {}", replica.name(), end.status)));
         let log = replica.log_tail(usize::MAX);
+        let provoked = if deletes_consumer { starts_without_consumer(&log) } else { 0 };
+        tally.crashes.extend(unasked.skip(provoked).map(|end| format!("{}: {}", replica.name(), end.status)));
         let struck = points(&log, "injecting a fault");
         tally.injected += struck.len();
         let service = replica.name().rsplit_once('-').map_or(replica.name(), |(service, _)| service);
@@ -26,6 +29,11 @@ pub(super) fn of_processes(shop: &Shop) -> Tally {
         tally.points.extend(points(&log, "fail-point reached"));
     }
     tally
+}
+
+/// Counts the starts that ended because the consumer was missing. A service creates no consumer, so it is right to exit then.
+fn starts_without_consumer(log: &str) -> usize {
+    log.lines().filter(|line| line.contains(r#""message":"ending""#) && line.contains("consumer not found")).count()
 }
 
 /// The fail-point of each log line that contains this message.
