@@ -46,7 +46,7 @@ pub struct AccessConfig {
     /// Bearer tokens that may look, with personal fields masked; separated by commas
     #[arg(long, env = "OBSERVER_VIEWER_TOKENS", hide_env_values = true, value_name = "TOKENS", value_delimiter = ',')]
     pub viewer_tokens: Vec<String>,
-    /// Bearer tokens that may also see personal fields, redrive and discard; separated by commas
+    /// Bearer tokens that may also see personal fields, redrive, discard, publish events and correct saga states; separated by commas
     #[arg(
         long,
         env = "OBSERVER_OPERATOR_TOKENS",

@@ -1,4 +1,4 @@
-//! Capture files, format `mesh-capture/1`, and plain event logs. `docs/formats.md` is the reference.
+//! Capture files, format `mesh-capture/1`, and plain event logs. `meshctl capture --help` describes the format.
 
 mod flows;
 mod line;
