@@ -226,6 +226,17 @@ pub async fn nats_server_version(version: &str) -> Result<NatsServerProgram> {
     .await
 }
 
+/// Installs a package of conda-forge once, whatever is on the `PATH`, and returns the path of `program` in it. The version `"3.11"`
+/// stands for the newest `3.11.*`.
+///
+/// # Errors
+/// [`Error::Unavailable`] when there is no micromamba or conda, or that version cannot be installed.
+#[cfg(feature = "tools")]
+pub async fn conda_forge(package: &'static str, version: &str, program: &'static str) -> Result<PathBuf> {
+    let version = version.to_owned();
+    blocking(move || Forge { product: package, package, version: &version, program }.install(None)).await
+}
+
 /// Installs the mail server's libraries and returns a search path for Python.
 ///
 /// # Errors
