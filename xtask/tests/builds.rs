@@ -40,6 +40,37 @@ fn every_build_for_development_shares_its_dependencies() {
     }
 }
 
+/// Cargo compiles a package for macros and again for programs, unless it and all that it links have the same features in both.
+#[test]
+fn sqlx_compiles_once() {
+    let without_features = |package: &str| package.split(' ').take(2).collect::<Vec<_>>().join(" ");
+    let linked = packages("--workspace", "normal,no-proc-macro,dev");
+    let linked_names: BTreeSet<_> = linked.iter().map(|package| without_features(package)).collect();
+    let for_macros_only = &packages("--workspace", "normal,build,dev") - &linked;
+    let twice = for_macros_only.iter().filter(|package| linked_names.contains(&without_features(package)));
+    // Only our tools link these two, and sqlx links neither.
+    let twice: Vec<_> =
+        twice.filter(|package| !package.starts_with("proc-macro2 ") && !package.starts_with("syn ")).collect();
+    assert!(
+        twice.is_empty(),
+        "macros use {twice:#?} with other features than programs: add them to crates/shared-features"
+    );
+}
+
+#[test]
+fn the_optimised_programs_share_their_dependencies() {
+    let of =
+        |program| packages(&format!("--package {program} --features mesh/shared-features,mesh/cron"), "normal,build");
+    let meshctl = of("meshctl");
+    for program in ["sidecar", "orders", "notifications"] {
+        assert_eq!(
+            &of(program) - &meshctl,
+            BTreeSet::new(),
+            "{program} compiles these with other features than meshctl"
+        );
+    }
+}
+
 #[test]
 fn without_its_feature_meshctl_depends_on_nothing_of_the_shop() {
     let shop = |selection: &str| {
