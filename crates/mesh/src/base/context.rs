@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use sqlx::PgPool;
+use sqlx::{PgConnection, PgPool};
 use tokio::sync::Notify;
 use uuid::Uuid;
 
@@ -15,7 +15,7 @@ use super::links::Links;
 use super::ops::Ops;
 use super::pending::{LatestPoll, Pending};
 use super::recorded_tables::RecordedTables;
-use super::warm::{Borrowed, Warm};
+use super::warm::Warm;
 
 /// The grace period for operations on connections to a server that is gone or was replaced.
 pub(crate) const GRACE: Duration = Duration::from_secs(10);
@@ -73,9 +73,13 @@ impl ServiceContext {
         })
     }
 
-    /// Takes the [warm connection](super::warm), or another while that is busy. `pool` is the one for requests and deliveries.
-    pub(crate) async fn warm_connection<'a>(&'a self, pool: &'a PgPool) -> sqlx::Result<Borrowed<'a>> {
-        self.warm.take(pool, &self.links).await
+    /// Runs `work` on the [warm connection](super::warm). `pool` is the one for requests and deliveries.
+    pub(crate) async fn run_warm<T>(
+        &self,
+        pool: &PgPool,
+        work: impl AsyncFnOnce(&mut PgConnection) -> sqlx::Result<T>,
+    ) -> sqlx::Result<T> {
+        self.warm.run(pool, &self.links, work).await
     }
 
     /// Sleeps for `pause`, and then until the task may have work. A task that has failed runs anyway, to show that it works again.

@@ -3,12 +3,11 @@
 //! The pool tests a connection before and after each use. It also hands connections out in turn, so each of its backends has to
 //! plan every statement. The warm connection needs no test, because the shared poll uses it several times a second.
 
-use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use sqlx::pool::PoolConnection;
 use sqlx::{PgConnection, PgPool, Postgres};
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::links::Links;
@@ -29,17 +28,7 @@ pub(crate) struct Warm(Mutex<Slot>);
 struct Slot {
     is_enabled: bool,
     /// With the time at which it left the pool.
-    kept: Option<(PoolConnection<Postgres>, Instant)>,
-}
-
-/// A connection in use. If it is dropped, as after a failure, it returns to the pool, which tests it.
-#[derive(Debug)]
-pub(crate) struct Borrowed<'a> {
-    connection: PoolConnection<Postgres>,
-    since: Instant,
-    pool: &'a PgPool,
-    /// `None` for a connection that only stands in while the warm one is busy.
-    slot: Option<MutexGuard<'a, Slot>>,
+    kept: Option<(Instant, PoolConnection<Postgres>)>,
 }
 
 impl Warm {
@@ -47,39 +36,27 @@ impl Warm {
         *self.0.lock().await = Slot { is_enabled, kept: None };
     }
 
-    pub(super) async fn take<'a>(&'a self, pool: &'a PgPool, links: &Links) -> sqlx::Result<Borrowed<'a>> {
+    /// Runs `work` on the warm connection, or on another while that is busy. If `work` fails or is cancelled, the connection
+    /// returns to the pool, which tests it.
+    pub(super) async fn run<T>(
+        &self,
+        pool: &PgPool,
+        links: &Links,
+        work: impl AsyncFnOnce(&mut PgConnection) -> sqlx::Result<T>,
+    ) -> sqlx::Result<T> {
         let mut slot = self.0.try_lock().ok().filter(|slot| slot.is_enabled);
         let kept = slot.as_mut().and_then(|slot| slot.kept.take());
-        if let Some((connection, since)) = kept.filter(|(_, since)| links.trusts(since.elapsed())) {
-            return Ok(Borrowed { connection, since, pool, slot });
-        }
-        let since = Instant::now();
-        Ok(Borrowed { connection: pool.acquire().await?, since, pool, slot })
-    }
-}
-
-impl Borrowed<'_> {
-    /// Keeps the connection for its next user. Call it once the statements have succeeded.
-    pub(crate) fn keep(self) {
-        if let Some(mut slot) = self.slot
-            && self.since.elapsed() < KEPT_FOR
-            && !is_exhausted(self.pool)
+        let (since, mut connection) = match kept.filter(|(since, _)| links.trusts(since.elapsed())) {
+            Some(kept) => kept,
+            None => (Instant::now(), pool.acquire().await?),
+        };
+        let result = work(&mut connection).await?;
+        if let Some(slot) = &mut slot
+            && since.elapsed() < KEPT_FOR
+            && !is_exhausted(pool)
         {
-            slot.kept = Some((self.connection, self.since));
+            slot.kept = Some((since, connection));
         }
-    }
-}
-
-impl Deref for Borrowed<'_> {
-    type Target = PgConnection;
-
-    fn deref(&self) -> &PgConnection {
-        &self.connection
-    }
-}
-
-impl DerefMut for Borrowed<'_> {
-    fn deref_mut(&mut self) -> &mut PgConnection {
-        &mut self.connection
+        Ok(result)
     }
 }

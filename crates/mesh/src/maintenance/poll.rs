@@ -73,9 +73,7 @@ async fn poll(
         from mesh.cron where next_at > now() + interval '1 second'
         "#
     );
-    let mut connection = context.warm_connection(pool).await?;
-    let row = select.fetch_one(&mut *connection).await?;
-    connection.keep();
+    let row = context.run_warm(pool, async |db| select.fetch_one(db).await).await?;
     last_change.take_if(|(sequence, _)| *sequence != row.outbox_sequence);
     let (_, changed_at) = last_change.get_or_insert((row.outbox_sequence, Instant::now()));
     Ok(Pending {

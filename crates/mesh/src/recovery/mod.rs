@@ -238,8 +238,7 @@ impl Recovery {
 
     /// Loads the record, unless the database is still being restored.
     async fn load(&self) -> Result<Record, RecoveryError> {
-        let mut connection = self.context.warm_connection(&self.pool).await?;
-        let loaded = record::load(&mut *connection).await.inspect(move |_| connection.keep());
+        let loaded = self.context.run_warm(&self.pool, async |db| record::load(db).await).await;
         if let Ok(record) = &loaded {
             self.context.saw_database(&record.incarnation);
         }
@@ -278,9 +277,10 @@ impl Recovery {
             && let Some(checkpoint) = self.confirm(record, &state).await?
             && record.checkpoint.as_ref() != Some(&checkpoint)
         {
-            let mut connection = self.context.warm_connection(&self.pool).await?;
-            record::write_checkpoint(&mut *connection, &record.incarnation, &checkpoint).await?;
-            connection.keep();
+            let write = async |db: &mut sqlx::PgConnection| {
+                record::write_checkpoint(db, &record.incarnation, &checkpoint).await
+            };
+            self.context.run_warm(&self.pool, write).await?;
         }
         sleep(if is_first_missing { FAILED.longest } else { CHECKPOINT_EVERY }).await;
         Ok(())

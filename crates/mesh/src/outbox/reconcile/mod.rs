@@ -157,13 +157,17 @@ impl Reconciler {
 
     /// Compares, if this replica holds the lease and a comparison is due.
     async fn tick(&mut self) -> Result<(), TickError> {
-        let mut database = self.context.warm_connection(&self.pool).await?;
-        let state = state::load(&mut *database).await?;
-        let verified_ago = state.verified_seconds_ago.unwrap_or_else(|| self.begun.elapsed().as_secs_f64());
-        metrics::reconciled(state.checked.unsigned_abs(), verified_ago);
-        let lease = task_lease::hold(&mut *database, Task::Reconcile, self.context.instance).await?;
-        let has_sent = lease.is_some() && sent::is_any(&mut *database).await?;
-        database.keep();
+        let (state, lease, has_sent) = self
+            .context
+            .run_warm(&self.pool, async |db| {
+                let state = state::load(&mut *db).await?;
+                let verified_ago = state.verified_seconds_ago.unwrap_or_else(|| self.begun.elapsed().as_secs_f64());
+                metrics::reconciled(state.checked.unsigned_abs(), verified_ago);
+                let lease = task_lease::hold(&mut *db, Task::Reconcile, self.context.instance).await?;
+                let has_sent = lease.is_some() && sent::is_any(db).await?;
+                Ok((state, lease, has_sent))
+            })
+            .await?;
         let Some(lease) = lease else {
             self.failures = 0;
             return Ok(());
@@ -185,15 +189,13 @@ impl Reconciler {
                 self.disconnects = disconnects;
                 let compared = self.compare(cause, &state, stream_state, lease).await;
                 if compared.is_err() {
-                    // The cause may not have been stored, and the stream may soon stream_state normal again. Force another comparison.
+                    // The cause may not have been stored, and the stream may soon look normal again. Force another comparison.
                     self.compared_under = None;
                 }
                 compared?;
             }
             None if self.failures == 0 && state.last_sequence != Some(stream_state.last_sequence.cast_signed()) => {
-                let mut database = self.context.warm_connection(&self.pool).await?;
-                state::saw(&mut *database, stream_state).await?;
-                database.keep();
+                self.context.run_warm(&self.pool, async |db| state::saw(db, stream_state).await).await?;
             }
             None => {}
         }

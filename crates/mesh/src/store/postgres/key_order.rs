@@ -74,9 +74,7 @@ async fn confirm(inbox: &SqlInbox, included: &[&str]) -> sqlx::Result<()> {
         "#,
         included as &[&str],
     );
-    let mut connection = inbox.context.warm_connection(&inbox.pool).await?;
-    upsert.execute(&mut *connection).await?;
-    connection.keep();
+    inbox.context.run_warm(&inbox.pool, async |db| upsert.execute(db).await).await?;
     Ok(())
 }
 
@@ -95,8 +93,6 @@ async fn take_out(inbox: &SqlInbox, order: &KeyOrder, lapses_after: Option<Durat
         &except as &[&str],
         lapses_after.map(|after| after.as_secs_f64()),
     );
-    let mut connection = inbox.context.warm_connection(&inbox.pool).await?;
-    update.execute(&mut *connection).await?;
-    connection.keep();
+    inbox.context.run_warm(&inbox.pool, async |db| update.execute(db).await).await?;
     Ok(())
 }

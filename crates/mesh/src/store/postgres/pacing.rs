@@ -24,9 +24,7 @@ pub(super) async fn pause(inbox: &SqlInbox, subscriber: &str) -> sqlx::Result<Op
         "#,
         subscriber,
     );
-    let mut connection = inbox.context.warm_connection(&inbox.pool).await?;
-    let row = select.fetch_optional(&mut *connection).await?;
-    connection.keep();
+    let row = inbox.context.run_warm(&inbox.pool, async |db| select.fetch_optional(db).await).await?;
     Ok(row.map(|row| Pause {
         who: row.who,
         reason: row.reason,
