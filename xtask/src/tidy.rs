@@ -9,6 +9,7 @@ mod manifest;
 mod manual;
 mod metadata;
 mod rust;
+mod shipped;
 mod sql;
 mod timing;
 mod transactions;
@@ -73,8 +74,11 @@ impl Tidy {
 fn check(tree: &Tree, graph: &Graph) -> anyhow::Result<Vec<Finding>> {
     let ratchet = Ratchet::read(tree)?;
     let system = SystemPrograms::read()?;
+    let sidecar = metadata::built_into("sidecar")?;
     let rules: [&(dyn Fn() -> Vec<Finding> + Sync); _] = [
         &|| arrows::check(graph),
+        &|| shipped::check_shop(graph),
+        &|| shipped::check_sidecar(&sidecar),
         &|| manifest::check(tree, graph),
         &|| rust::check(tree),
         &|| layers::check(tree),

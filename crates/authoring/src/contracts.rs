@@ -82,29 +82,32 @@ struct Report {
     findings: Vec<Finding>,
 }
 
-/// Runs the subcommand on the `--dir` folders, or else on the project in the working directory.
-///
-/// # Errors
-/// When a folder or a file cannot be read.
-pub fn run(subcommand: Verb, format: Format) -> anyhow::Result<Outcome> {
-    match subcommand.named(None)? {
-        Some(named) => subcommand.run_on(named, None, format),
-        None => {
-            let sources = Sources::local(Project::find(None)?);
-            subcommand.run_on(sources.contracts()?, sources.project(), format)
-        }
-    }
-}
+/// Compares a project's contracts with the event types that are built into the calling program.
+pub type CodeCheck = fn(&[ContractFolder]) -> anyhow::Result<Vec<Finding>>;
 
 impl Verb {
-    /// Like [`run`], for the project or mesh that the command line selects.
-    pub async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+    /// Runs the subcommand on the `--dir` folders, or else on the project in the working directory.
+    pub fn run_here(self, check_code: CodeCheck, format: Format) -> anyhow::Result<Outcome> {
+        if let Some(named) = self.named(None)? {
+            return self.run_on(named, None, check_code, format);
+        }
+        let sources = Sources::local(Project::find(None)?);
+        self.run_on(sources.contracts()?, sources.project(), check_code, format)
+    }
+
+    /// Like [`Verb::run_here`], for the project or mesh that the command line selects.
+    pub async fn run_for(
+        self,
+        selection: &Selection,
+        check_code: CodeCheck,
+        format: Format,
+    ) -> anyhow::Result<Outcome> {
         let sources = match (self.named(selection.project_dir())?, &self) {
-            (Some(named), _) => return self.run_on(named, None, format),
+            (Some(named), _) => return self.run_on(named, None, check_code, format),
             (None, Self::Check(_)) => Sources::find_with_others(selection, true).await?,
             (None, _) => Sources::find(selection).await?,
         };
-        self.run_on(sources.contracts()?, sources.project(), format)
+        self.run_on(sources.contracts()?, sources.project(), check_code, format)
     }
 
     /// Reads the contracts in the `--dir` folders, if any are given. A check that begins with the project's own folder takes
@@ -120,7 +123,13 @@ impl Verb {
         Ok(Some(Contracts { own, others }))
     }
 
-    fn run_on(self, contracts: Contracts, project: Option<&Project>, format: Format) -> anyhow::Result<Outcome> {
+    fn run_on(
+        self,
+        contracts: Contracts,
+        project: Option<&Project>,
+        check_code: CodeCheck,
+        format: Format,
+    ) -> anyhow::Result<Outcome> {
         let Contracts { own: files, others } = contracts;
         if let [ContractFiles { path, files, .. }] = files.as_slice()
             && files.is_empty()
@@ -146,7 +155,7 @@ impl Verb {
                     findings.retain(|finding| finding.rule != "undeclared" || !retired.contains(&finding.subject));
                 }
                 if folders.dir.is_empty() {
-                    findings.extend(crate::shop_contracts::check_sources(&own)?);
+                    findings.extend(check_code(&own)?);
                 }
                 let report = Report::new(&own, waiver::apply(findings, &files, clock::now())?);
                 format.print(&report)?;

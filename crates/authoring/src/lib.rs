@@ -5,8 +5,7 @@
 
 pub mod contracts;
 pub mod graph;
+pub mod library_version;
 pub mod scaffold;
-#[cfg_attr(not(feature = "shop"), path = "no_shop_contracts.rs")]
-pub mod shop_contracts;
 pub mod sync;
 mod versions;

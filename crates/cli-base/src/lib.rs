@@ -1,4 +1,4 @@
-//! The basics that the commands of `meshctl` share: terminal output, exit codes, prompts, the clock and JSON files.
+//! The basics that the commands of `meshctl` share: terminal output, exit codes, prompts, the clock, and JSON and TOML files.
 //!
 //! A command prints through [`output`], and ends with an [`outcome`], which decides its exit code. Nothing here depends on a mesh.
 //!
@@ -10,5 +10,7 @@ pub mod json;
 pub mod names;
 pub mod outcome;
 pub mod output;
+pub mod runtime;
 pub mod signals;
 pub mod text;
+pub mod toml_file;

@@ -20,8 +20,6 @@ pub mod replicas;
 pub mod seeds;
 pub mod selection;
 pub mod services;
-#[cfg_attr(not(feature = "shop"), path = "no_shop.rs")]
-pub mod shop;
 pub mod state_dir;
 pub mod target;
 pub mod with;

@@ -5,7 +5,7 @@ mod names;
 
 use authoring::contracts;
 use authoring::graph::Draw;
-use authoring::scaffold::{Init, New, Pull};
+use authoring::scaffold::{Init, New, Pull, Upgrade};
 use authoring::sync::SyncFiles;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
@@ -48,6 +48,8 @@ enum Verb {
     New(New),
     /// Generate the schemas, the catalogue, the NATS declarations and the Helm values from the code
     Sync(SyncFiles),
+    /// Bring a project of an earlier release up to date: its libraries, generated files and settings
+    Upgrade(Upgrade),
     /// Run the project on this machine: NATS, PostgreSQL and the services in mesh.toml
     Dev(Dev),
     /// Start the project, send its demo requests and print each flow; exits 1 unless all flows finish or rest
@@ -157,6 +159,7 @@ impl Cli {
         match self.verb {
             Verb::Init(init) => Box::pin(async move { init.run(format) }),
             Verb::New(new) => Box::pin(async move { new.run(&selection, format).await }),
+            Verb::Upgrade(upgrade) => Box::pin(async move { upgrade.run(&selection, format).await }),
             Verb::Sync(sync) => Box::pin(async move { sync.run(&selection, format).await }),
             Verb::Dev(dev) => Box::pin(async move {
                 dev.refuse_address(&selection)?;
@@ -185,7 +188,9 @@ impl Cli {
             Verb::Graph(draw) => Box::pin(async move { draw.run_for(&selection, format).await }),
             Verb::Contracts(Contracts::Pull(command)) => Box::pin(async move { command.run(&selection, format).await }),
             Verb::Contracts(Contracts::Read(command)) => {
-                Box::pin(async move { command.run_for(&selection, format).await })
+                Box::pin(
+                    async move { command.run_for(&selection, crate::shop::contracts::check_sources, format).await },
+                )
             }
             Verb::Streams(streams) => {
                 Box::pin(async move { streams.run(&selection.resolve()?, selection.project()?.as_ref(), format).await })

@@ -11,10 +11,13 @@ use shared_features as _;
 
 pub mod cli;
 mod commands;
+#[cfg_attr(not(feature = "shop"), path = "no_shop.rs")]
+#[doc(hidden)]
+pub mod shop;
 
 // The public paths, which stay when a module moves to another folder or crate. Code in this crate uses the real paths.
 #[doc(hidden)]
-pub use ::project::{self, catalogue, nats as declaration, permissions, source};
+pub use ::project::{catalogue, nats as declaration, permissions, source};
 #[doc(hidden)]
 pub use ::streams;
 #[doc(hidden)]
@@ -23,7 +26,7 @@ pub use cli_base::outcome;
 #[doc(hidden)]
 pub use cli_base::{confirm, output};
 #[doc(hidden)]
-pub use client::{broker, control, declarations, heartbeat as ops, operation, selection, services, shop, target};
+pub use client::{broker, control, declarations, heartbeat as ops, operation, selection, services, target};
 #[cfg(feature = "shop")]
 #[doc(hidden)]
 pub use commands::shop::{load, order};
@@ -36,13 +39,34 @@ pub use sidecar as relay;
 #[doc(hidden)]
 pub mod contracts {
     pub use authoring::contracts::*;
+    use cli_base::outcome::Outcome;
+    use cli_base::output::Format;
     pub use project::contracts::folder;
+
+    /// Runs the subcommand on the `--dir` folders, or else on the project in the working directory.
+    pub fn run(subcommand: Verb, format: Format) -> anyhow::Result<Outcome> {
+        subcommand.run_here(crate::shop::contracts::check_sources, format)
+    }
 
     /// Checks whether contracts may be released.
     pub mod check {
-        pub use authoring::contracts::check::*;
         #[cfg(feature = "shop")]
-        pub use authoring::shop_contracts::check as code;
+        pub use crate::shop::contracts::check as code;
+        pub use authoring::contracts::check::*;
+    }
+}
+
+/// Reads a project.
+#[doc(hidden)]
+pub mod project {
+    pub use ::project::*;
+    pub use ::sidecar::subscribers;
+
+    /// The example shop as a project.
+    pub mod shop {
+        pub use ::project::shop::*;
+
+        pub use crate::shop::services;
     }
 }
 
@@ -51,7 +75,7 @@ pub mod contracts {
 pub mod dev {
     pub use crate::commands::dev::*;
     #[cfg(feature = "shop")]
-    pub use client::shop::demo_data;
+    pub use crate::shop::demo_data;
     pub use client::state_dir as state;
 
     /// The services of the shop.

@@ -2,7 +2,6 @@
 
 use std::process::ExitCode;
 
-use anyhow::Context;
 use meshctl::cli::Cli;
 use meshctl::outcome::exit_code;
 
@@ -11,15 +10,13 @@ use meshctl::outcome::exit_code;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => return exit_code(Err(error).context("cannot start the runtime")),
-    };
-    if let Some(code) = runtime.block_on(project::shop::services::run_if_asked()) {
-        return code;
-    }
-    if let Some(code) = runtime.block_on(sidecar::run_if_asked()) {
-        return code;
-    }
-    exit_code(runtime.block_on(Cli::parse_in_project().run()))
+    cli_base::runtime::block_on(async {
+        if let Some(code) = meshctl::shop::services::run_if_asked().await {
+            return code;
+        }
+        if let Some(code) = sidecar::run_if_asked().await {
+            return code;
+        }
+        exit_code(Cli::parse_in_project().run().await)
+    })
 }

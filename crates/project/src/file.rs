@@ -1,14 +1,11 @@
 //! Parses and validates `mesh.toml`.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use cli_base::{names, text};
+use cli_base::toml_file::{self, Located, Mistake};
 use envelope::json::Json;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use toml::Spanned;
 
 use crate::environment::SET_FOR_EACH_SERVICE;
@@ -122,49 +119,11 @@ impl DemoRequest {
     }
 }
 
-/// An error in a TOML file, with its line number.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Mistake {
-    line: usize,
-    problem: String,
-}
-
-impl fmt::Display for Mistake {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.line, self.problem)
-    }
-}
-
-/// The byte range of an error, and its message.
-pub(crate) type Located = (Range<usize>, String);
-
 pub(crate) fn parse(bytes: &[u8], root: &Path) -> Result<Project, Mistake> {
-    parse_toml(bytes, |file, text| {
+    toml_file::parse(bytes, |file, text| {
         crate::demo_keys::check(text)?;
         project(with_exact_bodies(file, text)?, root)
     })
-}
-
-/// Decodes and deserializes a file, and passes it to `check` with its text.
-pub(crate) fn parse_toml<F: DeserializeOwned, T>(
-    bytes: &[u8],
-    check: impl FnOnce(F, &str) -> Result<T, Located>,
-) -> Result<T, Mistake> {
-    let text = text::decode(bytes).map_err(|line| Mistake { line, problem: text::NOT_UTF_8.to_owned() })?;
-    // TOML does not take a carriage return alone as the end of a line.
-    let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
-    let file = toml::from_str(&text).map_err(|error| (error.span().unwrap_or_default(), explained(error.message())));
-    file.and_then(|file| check(file, &text)).map_err(|(span, problem)| {
-        let line = 1 + text.bytes().take(span.start).filter(|byte| *byte == b'\n').count();
-        let lookalike = text::lookalike(&text, line).filter(|_| text.parse::<toml::Table>().is_err());
-        Mistake { line, problem: lookalike.unwrap_or(problem) }
-    })
-}
-
-/// Rewrites a message of serde in the words of TOML.
-fn explained(message: &str) -> String {
-    names::unknown_key(message)
-        .unwrap_or_else(|| message.trim_end().replace("missing field", "missing key").replace('\n', ": "))
 }
 
 fn with_exact_bodies(mut file: File, text: &str) -> Result<File, Located> {

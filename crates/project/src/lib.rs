@@ -1,6 +1,6 @@
 //! Reads a project: the folder with `mesh.toml`, and the services, contracts and NATS declarations that it names.
 //!
-//! Start at [`Project`]. [`programs`] builds or finds the programs of its services, and [`subscribers`] parses `subscribers.toml`.
+//! Start at [`Project`]. [`programs`] builds or finds the programs of its services.
 //! [`permissions`] and [`accounts`] derive what each NATS user may do from the [`catalogue`].
 //!
 //! This crate is a part of `meshctl`, and has no stable interface of its own.
@@ -19,10 +19,9 @@ pub mod language;
 pub mod nats;
 pub mod permissions;
 pub mod programs;
-#[cfg_attr(not(feature = "shop"), path = "no_shop.rs")]
+#[cfg_attr(not(feature = "shop-files"), path = "no_shop.rs")]
 pub mod shop;
 pub mod source;
-pub mod subscribers;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -138,7 +137,7 @@ impl Project {
     /// The example shop.
     ///
     /// # Errors
-    /// When its files cannot be read, or this program was built without the feature `shop`.
+    /// When its files cannot be read, or this program was built without the shop.
     pub fn shop() -> anyhow::Result<Self> {
         shop::project()
     }

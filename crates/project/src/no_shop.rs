@@ -1,4 +1,4 @@
-//! Replaces `shop` in a build without that feature: there is no fallback project.
+//! Replaces `shop` in a build without the feature `shop-files`: there is no fallback project.
 
 use cli_base::outcome::Failure;
 
@@ -7,14 +7,6 @@ use crate::nats::Declaration;
 use crate::{FILE, Project};
 
 pub(crate) const IS_BUILT_IN: bool = false;
-
-/// The shop's services, of which this build has none.
-pub mod services {
-    /// Always `None`.
-    pub async fn run_if_asked() -> Option<std::process::ExitCode> {
-        None
-    }
-}
 
 pub(crate) fn project() -> anyhow::Result<Project> {
     Err(no_project())

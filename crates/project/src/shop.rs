@@ -1,7 +1,10 @@
-//! The built-in shop project, which commands fall back to when there is no other, and short summaries of its events.
+//! The example shop's declarations, which commands fall back to when there is no other project.
+//!
+//! The shop's code is in `meshctl`. Its files are here because programs call `Project::shop` and `Catalogue::built_in` without
+//! any setup, in which `meshctl` could hand them in.
 
+pub mod host;
 mod load;
-pub mod services;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

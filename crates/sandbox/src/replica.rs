@@ -10,7 +10,7 @@ use anyhow::Context;
 use cli_base::output::say;
 use client::target::ServiceRecord;
 use project::programs::{CommandLine, Launch};
-use project::subscribers::{FILE_VARIABLE, PROGRAM_VARIABLE};
+use sidecar::subscribers::{FILE_VARIABLE, PROGRAM_VARIABLE};
 use testkit::{ChildProcess, Program, wait};
 use tokio::sync::MutexGuard;
 use tokio::time::Instant;

@@ -12,10 +12,11 @@ use cli_base::output::say;
 use futures_util::future::BoxFuture;
 use jsonschema::Validator;
 use mesh::remote::{Post, ProgramHealth, RemoteOffer, RepliedEvent, ReplyEvent, Transport};
-use project::subscribers::{Offered, Subscribers, schema_path};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use uuid::Uuid;
+
+use crate::subscribers::{Offered, Subscribers, schema_path};
 
 /// The schemas of the events that the service publishes. The default accepts every body.
 #[derive(Clone, Default)]

@@ -8,12 +8,12 @@ use mesh::remote::{
     Answer, Library, Mode, Post, Program, ProgramHealth, RemoteCron, RemoteOperation, RemoteSubscriber, Role,
     RouteRequest,
 };
-use project::subscribers::{Cron, Operation, Step, Subscriber, Subscribers};
 use reqwest::header::CONTENT_TYPE;
 use serde_json::value::RawValue;
 
 use crate::declared::Schemas;
 use crate::hints::Hints;
+use crate::subscribers::{Cron, Operation, Step, Subscriber, Subscribers};
 use crate::webhook::{Webhook, below};
 
 /// How much of a route's refusal is quoted.

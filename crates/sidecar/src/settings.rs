@@ -6,9 +6,6 @@ use std::sync::Arc;
 use cli_base::outcome::Failure;
 use mesh::remote::{Library, Mode, ProgramHealth, RemoteOffer, RemoteSubscriber, Transport};
 use mesh::{Policy, Table};
-use project::subscribers::{
-    Address, CapturedTable, FILE_VARIABLE, PROGRAM_VARIABLE, Subscriber, Subscribers, TEXT_VARIABLE, http_url,
-};
 use reqwest::Url;
 use serde_json::Value;
 
@@ -16,6 +13,9 @@ use crate::declared::{self, Checked, Schemas};
 use crate::hints::Hints;
 use crate::library::{self, LibraryProgram};
 use crate::signature::Signer;
+use crate::subscribers::{
+    Address, CapturedTable, FILE_VARIABLE, PROGRAM_VARIABLE, Subscriber, Subscribers, TEXT_VARIABLE, http_url,
+};
 use crate::webhook::{Clients, Webhook, below, health_of};
 
 const SECRET_VARIABLE: &str = "MESH_WEBHOOK_SECRET";

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use contracts::catalogue::ServiceEntry;
+use project::catalogue::Catalogue;
 use project::permissions::filters;
 use serde_json::{Value, json};
 
@@ -9,6 +11,10 @@ use crate::*;
 
 fn declared() -> Declaration {
     Declaration::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../nats")).unwrap()
+}
+
+fn shop_services() -> Vec<ServiceEntry> {
+    Catalogue::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../events")).unwrap().services
 }
 
 fn config(value: &Value) -> Config {
@@ -73,7 +79,7 @@ fn operational_events_have_their_own_stream() {
     }
     assert!(ops["max_bytes"].as_u64().unwrap() <= 100 * 1024 * 1024);
     // Every service may publish to a subject that this stream stores.
-    for entry in events::catalogue::services().unwrap() {
+    for entry in shop_services() {
         let users = project::permissions::users(std::slice::from_ref(&entry), "EVT", &[]).users;
         assert!(users[0].permissions.publish.allow.contains(&format!("mesh.ops.{}.events", entry.service)));
     }
@@ -82,7 +88,7 @@ fn operational_events_have_their_own_stream() {
 #[test]
 fn each_consumers_filters_match_its_catalogue_entry() {
     let consumers = declared().consumers;
-    let services = events::catalogue::services().unwrap();
+    let services = shop_services();
     let reacting: Vec<_> = services.iter().filter(|entry| !entry.reactions.is_empty()).collect();
     assert_eq!(consumers.len(), reacting.len());
     for entry in reacting {

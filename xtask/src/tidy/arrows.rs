@@ -32,43 +32,16 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     ("examples/billing", &["contracts", "mesh", "testkit"]),
     ("examples/marketplace", &["contracts", "mesh", "testkit"]),
     ("examples/rentals", &["contracts", "mesh", "testkit"]),
-    // The parts of `meshctl`, from the bottom up. They see the shop only in tests, or with their feature `shop`.
+    // The parts of `meshctl`, from the bottom up.
     ("crates/cli-base", &["envelope", "terminal", "testkit"]),
-    (
-        "crates/project",
-        &[
-            "cli-base",
-            "contracts",
-            "control",
-            "envelope",
-            "events",
-            "inventory",
-            "mesh",
-            "nats-rules",
-            "notifications",
-            "orders",
-            "payments",
-            "replay",
-            "testkit",
-        ],
-    ),
+    ("crates/project", &["cli-base", "contracts", "control", "envelope", "nats-rules", "replay", "testkit"]),
     (
         "crates/client",
-        &[
-            "cli-base",
-            "contracts",
-            "control",
-            "envelope",
-            "flows",
-            "mesh",
-            "nats-rules",
-            "project",
-            "replay",
-            "testkit",
-        ],
+        &["cli-base", "contracts", "control", "envelope", "flows", "mesh", "nats-rules", "project", "replay"],
     ),
-    ("crates/streams", &["cli-base", "client", "contracts", "envelope", "events", "flows", "nats-rules", "project"]),
-    ("crates/sidecar", &["cli-base", "envelope", "mesh", "project", "replay"]),
+    ("crates/streams", &["cli-base", "client", "contracts", "envelope", "flows", "nats-rules", "project"]),
+    // `testkit` only in tests.
+    ("crates/sidecar", &["cli-base", "contracts", "control", "envelope", "mesh", "replay", "testkit"]),
     (
         "crates/authoring",
         &[
@@ -77,10 +50,10 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
             "client",
             "contracts",
             "envelope",
-            "events",
             "flows",
             "nats-rules",
             "project",
+            "sidecar",
             "testkit",
         ],
     ),
@@ -96,6 +69,7 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
             "mesh",
             "project",
             "replay",
+            "sidecar",
             "streams",
             "testkit",
         ],
@@ -116,7 +90,7 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
             "testkit",
         ],
     ),
-    // `charts` and `orders` only in tests.
+    // `charts` only in tests, and the shop only there or with the feature `shop`.
     (
         "crates/meshctl",
         &[
@@ -130,10 +104,13 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
             "events",
             "explore",
             "flows",
+            "inventory",
             "mesh",
             "nats-rules",
+            "notifications",
             "observer",
             "orders",
+            "payments",
             "project",
             "replay",
             "sandbox",

@@ -31,7 +31,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
             "base",
         ],
     ),
-    ("crates/meshctl/src/", &["cli", "commands"]),
+    ("crates/meshctl/src/", &["cli", "commands", "shop", "no_shop"]),
 ];
 
 /// Stops following re-exports at this depth. A longer chain is assumed to be a function with the same name as its module.

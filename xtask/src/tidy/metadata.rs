@@ -26,6 +26,8 @@ pub(super) struct Package {
     pub(super) features: BTreeSet<String>,
     /// Ids of the packages that it depends on.
     pub(super) dependencies: BTreeSet<(Kind, String)>,
+    /// Names of all dependencies in its manifest, also of optional ones that nothing enables.
+    pub(super) declared: BTreeSet<String>,
 }
 
 /// The resolved packages by cargo's id.
@@ -53,7 +55,9 @@ impl Graph {
             let folder = manifest.strip_prefix(root).and_then(|path| path.strip_suffix("/Cargo.toml"));
             let folder = folder.filter(|_| members.contains(&id)).map(|folder| folder.trim_matches('/').to_owned());
             let name = package["name"].as_str()?.to_owned();
-            packages.insert(id.to_owned(), Package { name, folder, ..Package::default() });
+            let declared = package["dependencies"].as_array()?.iter();
+            let declared = declared.filter_map(|dependency| dependency["name"].as_str()).map(str::to_owned).collect();
+            packages.insert(id.to_owned(), Package { name, folder, declared, ..Package::default() });
         }
         for node in metadata["resolve"]["nodes"].as_array()? {
             let package = packages.get_mut(node["id"].as_str()?)?;
@@ -90,6 +94,13 @@ impl Graph {
         }
         seen.into_iter().filter_map(|id| self.0.get(id)).map(|package| package.name.as_str()).collect()
     }
+}
+
+/// The names of everything in a build of this package alone. A [`Graph`] has more, because it has the features of all tests.
+pub(super) fn built_into(package: &str) -> anyhow::Result<BTreeSet<String>> {
+    let arguments = ["tree", "--package", package, "--edges", "normal", "--prefix", "none"];
+    let lines = tree::output(&mut tree::cargo(&arguments))?;
+    Ok(lines.lines().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect())
 }
 
 fn kind_of(value: &Value) -> Kind {

@@ -109,8 +109,7 @@ fn pair(rule: &'static str, subject: &str) -> (&'static str, String) {
 fn our_own_contracts_may_be_released() {
     let folder = ContractFolder::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../events")).unwrap();
     assert!(folder.facts().len() >= 9 && folder.samples.len() >= 9 && folder.needs.len() >= 9, "all of it was read");
-    let mut findings = check::all(std::slice::from_ref(&folder));
-    findings.extend(crate::shop_contracts::check(&folder).unwrap());
+    let findings = check::all(&[folder]);
     let wrong: Vec<String> = findings.iter().filter(|finding| finding.is_error()).map(Finding::to_string).collect();
     assert_eq!(wrong, [""; 0]);
 }

@@ -42,7 +42,7 @@ pub enum Severity {
 
 impl Finding {
     /// A finding that fails the check.
-    pub(crate) fn error(rule: &'static str, subject: impl Into<String>, detail: impl Into<String>) -> Self {
+    pub fn error(rule: &'static str, subject: impl Into<String>, detail: impl Into<String>) -> Self {
         Self { rule, severity: Severity::Error, subject: subject.into(), detail: detail.into() }
     }
 

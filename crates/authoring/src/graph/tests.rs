@@ -4,7 +4,7 @@ mod roles;
 
 use std::path::Path;
 
-use events::catalogue::ServiceEntry;
+use contracts::catalogue::ServiceEntry;
 use project::catalogue::Catalogue;
 use serde_json::{Value, json};
 

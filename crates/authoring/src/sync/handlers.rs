@@ -8,6 +8,7 @@ mod remedy;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ::sidecar::subscribers::Subscribers;
 use cli_base::names::advice;
 use cli_base::outcome::Failure;
 use contracts::Roles;
@@ -16,7 +17,6 @@ use contracts::description::ServiceDescription;
 use envelope::EventType;
 use nats_rules::REPLACED;
 use project::catalogue::ROLES;
-use project::subscribers::Subscribers;
 use project::{Project, Service};
 use serde_json::{Value, json};
 

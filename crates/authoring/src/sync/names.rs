@@ -11,8 +11,8 @@ use contracts::description::ServiceDescription;
 use envelope::EventType;
 use project::contracts::files::PERSONAL;
 use project::contracts::folder::ContractFolder;
-use project::subscribers::Subscribers;
 use project::{Project, Service};
+use sidecar::subscribers::Subscribers;
 
 use super::plan::Plan;
 use crate::contracts::check::references;

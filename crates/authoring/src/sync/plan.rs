@@ -11,16 +11,16 @@ use project::Project;
 use project::contracts::files::ContractFiles;
 use project::contracts::folder::{ContractFolder, clean};
 use project::nats::{Config, config};
-use project::subscribers::Subscribers;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use sidecar::subscribers::Subscribers;
 
 /// The mark in the first line of a generated text file.
 pub(super) const GENERATED: &str = "Written by `meshctl sync`";
 
 /// New file contents by absolute path; `None` for a file to remove.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Plan {
     root: PathBuf,
     files: BTreeMap<PathBuf, Option<Vec<u8>>>,
@@ -61,7 +61,7 @@ impl Plan {
     }
 
     /// Reads a file; `None` if it does not exist.
-    pub(super) fn bytes(&self, path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
+    pub(crate) fn bytes(&self, path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
         if let Some(planned) = self.files.get(path) {
             return Ok(planned.clone());
         }
@@ -79,7 +79,7 @@ impl Plan {
     }
 
     /// The configuration in the file of a stream, a bucket or a consumer.
-    pub(super) fn config(&self, path: &Path) -> anyhow::Result<Option<Config>> {
+    pub(crate) fn config(&self, path: &Path) -> anyhow::Result<Option<Config>> {
         self.json(path)?.map(|file| config::of_file(file, path)).transpose()
     }
 
@@ -159,7 +159,7 @@ impl Plan {
         }
     }
 
-    pub(super) fn set(&mut self, path: PathBuf, bytes: Vec<u8>) {
+    pub(crate) fn set(&mut self, path: PathBuf, bytes: Vec<u8>) {
         self.files.insert(path, Some(bytes));
     }
 

@@ -10,9 +10,9 @@ use contracts::catalogue::{Action, ServiceEntry};
 use contracts::description::{EventDescription, ServiceDescription, SubscriberDescription};
 use envelope::EventType;
 use heck::ToUpperCamelCase;
-use project::subscribers::{Offered, SCHEMAS, Subscribers, schema_path};
 use project::{Project, Service};
 use serde_json::{Value, json};
+use sidecar::subscribers::{Offered, SCHEMAS, Subscribers, schema_path};
 
 use super::plan::Plan;
 use super::schemas::{self, Schemas};

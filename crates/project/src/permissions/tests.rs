@@ -6,15 +6,20 @@ use control::Extension;
 use serde_json::json;
 
 use super::*;
+use crate::catalogue::Catalogue;
 use crate::nats::Declaration;
 
 fn declaration() -> Declaration {
     Declaration::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../nats")).unwrap()
 }
 
+fn shop_services() -> Vec<ServiceEntry> {
+    Catalogue::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../events")).unwrap().services
+}
+
 fn derived() -> Vec<User> {
     let buckets: Vec<String> = declaration().buckets.into_keys().collect();
-    users(&events::catalogue::services().unwrap(), "EVT", &buckets).users
+    users(&shop_services(), "EVT", &buckets).users
 }
 
 #[test]
@@ -24,15 +29,15 @@ fn users_json_matches_the_derived_permissions() {
 
 #[test]
 fn a_user_is_limited_to_its_own_event_subjects_and_inbox() {
-    let services: Vec<String> = events::catalogue::names().map(str::to_owned).collect();
+    let services = shop_services();
     for user in derived() {
-        for other in services.iter().filter(|other| **other != user.name) {
+        for other in services.iter().map(|entry| &entry.service).filter(|other| **other != user.name) {
             for subject in &user.permissions.publish.allow {
                 assert!(!subject.starts_with(&format!("evt.{other}")), "{} may publish {subject}", user.name);
             }
         }
         let may_publish = user.permissions.publish.allow.iter().any(|subject| subject.starts_with("evt."));
-        let has_events = events::catalogue::service(&user.name).is_ok_and(|entry| !entry.facts.is_empty());
+        let has_events = services.iter().any(|entry| entry.service == user.name && !entry.facts.is_empty());
         assert_eq!(may_publish, has_events, "{}", user.name);
         if user.name == OPERATOR {
             assert_eq!(user.permissions.subscribe.allow, [">"], "it may read everything");
@@ -69,7 +74,7 @@ fn only_a_service_that_publishes_or_subscribes_may_read_events_by_their_sequence
         let user = users(&[entry], "EVT", &["inbox_notifications".to_owned()]).users.swap_remove(0);
         user.permissions.publish.allow.iter().any(|subject| subject == "$JS.API.STREAM.MSG.GET.EVT")
     };
-    for entry in events::catalogue::services().unwrap() {
+    for entry in shop_services() {
         assert!(may_read(entry.clone()), "{}", entry.service);
         assert!(may_read(ServiceEntry { facts: Vec::new(), ..entry.clone() }), "it may have missed deliveries");
         assert!(!may_read(ServiceEntry { facts: Vec::new(), reactions: Vec::new(), ..entry }));

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::services;
+use super::host;
 use crate::shop;
 use crate::source::{self, Source};
 use crate::{FILE, Project};
@@ -17,12 +17,12 @@ pub(crate) fn load() -> anyhow::Result<Project> {
     let mut files = shop::files()?;
     files.insert(PathBuf::from(FILE), MESH_TOML.to_vec());
     let mut project = Project::load(&testkit::install::files("shop", &files)?)?;
-    services::without_cargo(&mut project.services)?;
+    host::without_cargo(&mut project.services)?;
     Ok(project)
 }
 
 fn checkout() -> Option<PathBuf> {
     let Ok(Source::Checkout(checkout)) = source::installed() else { return None };
     let is_built_there = std::env::current_exe().is_ok_and(|own| own.starts_with(&checkout));
-    (is_built_there || !services::is_host()).then_some(checkout)
+    (is_built_there || !host::is_host()).then_some(checkout)
 }

@@ -6,8 +6,8 @@ use contracts::Roles;
 use contracts::catalogue::ServiceEntry;
 use envelope::EventType;
 use project::catalogue::Catalogue;
-use project::subscribers::Subscribers;
 use project::{FILE, Program, Project};
+use sidecar::subscribers::Subscribers;
 
 use crate::graph::Finding;
 

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
 use std::path::PathBuf;
 
+use ::sidecar::subscribers::{PROTOCOL, Subscribers};
 use cli_base::names::{advice, unknown_key};
 use cli_base::outcome::Failure;
 use contracts::OutcomeKind;
 use contracts::description::{EventDescription, ServiceDescription};
 use envelope::EventType;
 use heck::ToUpperCamelCase;
-use project::subscribers::{PROTOCOL, Subscribers};
 use project::{FILE, Service};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -33,6 +33,8 @@ pub(in crate::sync) struct Described {
     pub(in crate::sync) text: String,
     pub(in crate::sync) samples: Samples,
     pub(in crate::sync) warnings: Vec<String>,
+    /// The version that its library reports.
+    pub(in crate::sync) library: Option<String>,
 }
 
 /// The results of trying the types on made-up values.
@@ -81,6 +83,7 @@ fn described(service: &Service, bytes: &[u8], earlier: &Earlier<'_>) -> Result<D
     if other != *name {
         return Err(format!("it describes the service {other}: use the name that {FILE} has"));
     }
+    let library = description.remove("library").and_then(|version| version.as_str().map(str::to_owned));
     let mut tried = Tried { samples: Samples::new(), problems: list(&mut description, "problems")? };
     let events = events(name, list(&mut description, "events")?, earlier, &mut tried)?;
     let schema_of = |name: &str| events.iter().find(|it| it.entry.event_type.to_string() == name).map(|it| &it.schema);
@@ -100,7 +103,7 @@ fn described(service: &Service, bytes: &[u8], earlier: &Earlier<'_>) -> Result<D
     }
     described.personal.extend(personal);
     let file = service.subscribers.clone().unwrap_or_default();
-    Ok(Described { service: described, file, text, samples: tried.samples, warnings })
+    Ok(Described { service: described, file, text, samples: tried.samples, warnings, library })
 }
 
 /// Takes a list out of its parent.

@@ -226,7 +226,7 @@ fn the_values_for_helm_carry_the_schemas_to_the_sidecar() {
     let values = fs::read_to_string(notes.0.folder.path().join("helm/values/notes.yaml")).unwrap();
     let block = values.lines().skip_while(|line| !line.ends_with("subscribers: |")).skip(1);
     let text: Vec<&str> = block.take_while(|line| line.is_empty() || line.starts_with("    ")).collect();
-    let declared = project::subscribers::Subscribers::parse(text.join("\n").as_bytes(), "values", "notes").unwrap();
+    let declared = ::sidecar::subscribers::Subscribers::parse(text.join("\n").as_bytes(), "values", "notes").unwrap();
     let fields =
         json!({ "id": { "type": "string", "format": "uuid" }, "email": { "type": "string", "pattern": "^.+@.+$" } });
     let expected = json!({ "type": "object", "required": ["id"], "properties": fields });

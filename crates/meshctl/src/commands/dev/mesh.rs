@@ -8,7 +8,6 @@ use anyhow::Context;
 use cli_base::output::say;
 use client::broker::Broker;
 use client::declarations::Submission;
-use client::shop::demo_data;
 use client::target::{DevRecord, NatsRecord, Target};
 use futures_util::future::{join_all, try_join_all};
 use project::permissions::{self, OBSERVER, OPERATOR};
@@ -21,6 +20,7 @@ use streams::Folders;
 use testkit::{ChildProcess, Nats, Postgres};
 
 use super::home::Home;
+use crate::shop::demo_data;
 
 /// How to run a mesh.
 #[derive(Debug, Clone)]

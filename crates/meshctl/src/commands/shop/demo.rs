@@ -9,8 +9,6 @@ use anyhow::Context;
 use cli_base::clock;
 use cli_base::output::say;
 use client::broker::Broker;
-use client::shop::demo_data::CURRENCY;
-use client::shop::{NewLine, NewOrder, Order, Shop};
 use project::permissions::OPERATOR;
 use testkit::wait;
 use uuid::Uuid;
@@ -18,6 +16,8 @@ use uuid::Uuid;
 use crate::commands::demo_run::{DemoRun, all_handled};
 use crate::commands::dev::mesh::DevMesh;
 use crate::commands::flows;
+use crate::shop::demo_data::CURRENCY;
+use crate::shop::{NewLine, NewOrder, Order, Shop};
 use report::{Ended, Moved, Report, facts};
 use scenario::{Scenario, UNIT_PRICE};
 

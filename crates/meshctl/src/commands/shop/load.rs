@@ -15,7 +15,6 @@ use cli_base::output::duration;
 use cli_base::output::{Format, Live, say};
 use client::broker::Broker;
 use client::selection::Selection;
-use client::shop::Shop;
 use project::permissions::OPERATOR;
 use tokio::time::Instant;
 
@@ -23,6 +22,8 @@ use goods::Goods;
 use mix::Mix;
 use report::Report;
 use watch::Watched;
+
+use crate::shop::Shop;
 
 /// The maximum number of orders in one run, since each is held in memory until it ends.
 const ORDERS_MAX: u64 = 200_000;

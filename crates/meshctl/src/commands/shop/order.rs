@@ -7,9 +7,10 @@ use cli_base::clock;
 use cli_base::outcome::Outcome;
 use cli_base::output::{Format, say};
 use client::selection::Selection;
-use client::shop::demo_data;
-use client::shop::{NewLine, NewOrder, Shop};
 use uuid::Uuid;
+
+use crate::shop::demo_data;
+use crate::shop::{NewLine, NewOrder, Shop};
 
 /// The arguments of `order`. The defaults are the demo data of `dev`.
 #[derive(Debug, Clone, Args)]

@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use client::shop::Order;
-use client::shop::demo_data::{CURRENCY, SCALE};
 use serde::Serialize;
 use serde_json::json;
 
@@ -11,6 +9,8 @@ use super::scenario::Scenario;
 use crate::commands::demo_run::DemoRun;
 use crate::commands::flows::phrase::money;
 use crate::commands::flows::timeline::Timeline;
+use crate::shop::Order;
+use crate::shop::demo_data::{CURRENCY, SCALE};
 
 /// All four orders.
 #[derive(Debug, Serialize)]

@@ -1,7 +1,8 @@
 //! The demo's four orders and their expected outcomes.
 
-use client::shop::demo_data::{PLENTY, POOR, RICH, SOLD_OUT};
 use uuid::Uuid;
+
+use crate::shop::demo_data::{PLENTY, POOR, RICH, SOLD_OUT};
 
 /// The price of one unit, in minor units: more than the poor customer has.
 pub(super) const UNIT_PRICE: i64 = 1_999;

@@ -2,11 +2,11 @@
 
 use anyhow::Context;
 use cli_base::clock;
-use client::shop::demo_data::CURRENCY;
-use client::shop::{NewLine, NewOrder, Shop};
 use uuid::Uuid;
 
 use super::mix::Kind;
+use crate::shop::demo_data::CURRENCY;
+use crate::shop::{NewLine, NewOrder, Shop};
 
 /// The price of one unit, in minor units.
 const PRICE: i64 = 1_999;

@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use cli_base::clock;
-use client::shop::Shop;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
 use super::goods::Goods;
 use super::mix::{Kind, Mix};
+use crate::shop::Shop;
 
 /// The number of orders, their interval, and the limit of requests in flight.
 #[derive(Debug, Clone, Copy)]

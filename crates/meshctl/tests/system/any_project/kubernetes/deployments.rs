@@ -163,7 +163,7 @@ async fn two_hundred_event_types_install_unchanged_and_sync_refuses_what_would_n
     let pods = revision.the("Deployment", "store");
     let file = Object::variable(pods.container("serve"), "MESH_SUBSCRIBERS")["value"].as_str().unwrap();
     let file = mesh.desk.mount(pods, "serve").join(&file[1..]);
-    assert_eq!(project::subscribers::Subscribers::read(&file, "store").unwrap().schemas.len(), 200);
+    assert_eq!(sidecar::subscribers::Subscribers::read(&file, "store").unwrap().schemas.len(), 200);
 
     let sample = format!(r#"{{{}"id": "0197b7a0-0000-7000-8000-000000000001"}}"#, " ".repeat(30_000));
     for number in 0..15 {

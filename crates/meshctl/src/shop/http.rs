@@ -1,8 +1,5 @@
 //! An HTTP client of the example shop.
 
-pub mod demo_data;
-mod token;
-
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
@@ -10,6 +7,7 @@ use std::time::Duration;
 use anyhow::Context;
 use cli_base::outcome::Failure;
 use cli_base::output::Escaped;
+use client::target::Target;
 use reqwest::{Client, Method, Response, StatusCode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -17,7 +15,7 @@ use serde_json::{Value, json};
 use testkit::wait;
 use uuid::Uuid;
 
-use crate::target::Target;
+use super::token;
 
 /// The timeout of an HTTP request.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use authoring::graph::Finding;
 use cli_base::json::{json_files, read_json};
 use envelope::{DecodeError, EventType, RawMessage, Subject};
 use events::FactDeclaration;
@@ -9,8 +10,6 @@ use project::contracts::folder::{ContractFolder, SampleFile};
 use serde::Deserialize;
 use serde_json::Value;
 use uuid::Uuid;
-
-use crate::graph::Finding;
 
 /// One message of the hostile corpus.
 #[derive(Deserialize)]
@@ -135,4 +134,16 @@ pub(crate) fn check_sources(folders: &[ContractFolder]) -> anyhow::Result<Vec<Fi
 fn is_source_of_code(folder: &ContractFolder) -> bool {
     let has = |name| folder.catalogue.services.iter().any(|entry| entry.service == name);
     folder.path.join("hostile").is_dir() && events::catalogue::names().all(has)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_contract_files_of_the_checkout_match_the_code() {
+        let folder = ContractFolder::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../events")).unwrap();
+        assert!(is_source_of_code(&folder));
+        assert_eq!(check(&folder).unwrap(), []);
+    }
 }

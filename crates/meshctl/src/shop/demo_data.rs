@@ -1,9 +1,9 @@
 //! Seed data for the shop: two customers and two products, enough for every way in which an order can end.
 
+use client::target::Target;
 use uuid::Uuid;
 
 use crate::shop::Shop;
-use crate::target::Target;
 
 /// A customer who can pay.
 pub const RICH: Uuid = Uuid::from_u128(0x1111_1111_1111_4111_8111_1111_1111_1111);

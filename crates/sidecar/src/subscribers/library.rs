@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU16;
 use std::ops::Range;
 
+use cli_base::toml_file::Located;
 use mesh::remote::Mode;
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::{Address, File, Subscriber, Table, name, subscriber};
-use crate::file::Located;
 
 /// The version of the libraries' protocol that this `meshctl` speaks.
 pub const PROTOCOL: u32 = 1;

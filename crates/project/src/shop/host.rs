@@ -1,33 +1,22 @@
-//! The shop's four services inside `meshctl`, so that one installed program can run the demo.
+//! Finds the programs of the shop's services, which this crate does not have. A program that has them can be their host.
 
 use std::path::PathBuf;
-use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context;
-use cli_base::outcome::{Failure, exit_code};
+use cli_base::outcome::Failure;
 
 use crate::{Program, Service};
 
 /// The variable that selects the service to run. It is not an argument, because the command line belongs to the service.
-const SERVICE: &str = "MESHCTL_SHOP_SERVICE";
+pub const SERVICE: &str = "MESHCTL_SHOP_SERVICE";
 
-/// Whether this program's `main` calls [`run_if_asked`]. Another program that uses this library does not.
+/// Whether this program has called [`register`].
 static IS_HOST: AtomicBool = AtomicBool::new(false);
 
-/// Runs a shop service until it exits, if this process was started as one. Call it first in `main`.
-pub async fn run_if_asked() -> Option<ExitCode> {
+/// Records that this program has the shop's services in it, and runs the one that [`SERVICE`] names.
+pub fn register() {
     IS_HOST.store(true, Ordering::Relaxed);
-    let name = std::env::var_os(SERVICE)?;
-    Some(match name.to_str() {
-        Some("orders") => orders::run().await,
-        Some("payments") => payments::run().await,
-        Some("inventory") => inventory::run().await,
-        Some("notifications") => notifications::run().await,
-        _ => exit_code(Err(Failure::usage(format!(
-            "{SERVICE} is {name:?}, which is not a service of the shop: unset it"
-        )))),
-    })
 }
 
 pub(super) fn is_host() -> bool {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use cli_base::json::read_bytes;
 use cli_base::outcome::Failure;
+use cli_base::toml_file::{self, Located};
 use contracts::catalogue::Reaction;
 use contracts::{Flow, Roles};
 use envelope::EventType;
@@ -20,7 +21,6 @@ use serde::Deserialize;
 use serde_json::Value;
 use toml::Spanned;
 
-use crate::file::{Located, parse_toml};
 pub use library::{Cron, Operation, PROTOCOL, Requests, Saga, Step};
 use library::{CronTable, OperationTable, SagaTable};
 pub use roles::Offered;
@@ -226,7 +226,7 @@ impl Subscribers {
 
     /// An error begins with `origin` and the line.
     pub fn parse(bytes: &[u8], origin: &str, service: &str) -> anyhow::Result<Self> {
-        let parsed = parse_toml(bytes, |file, text| Self::checked(file, text, service));
+        let parsed = toml_file::parse(bytes, |file, text| Self::checked(file, text, service));
         parsed.map_err(|mistake| Failure::usage(format!("{origin}:{mistake}")))
     }
 

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
 
+use cli_base::toml_file::Located;
 use contracts::Roles;
 use envelope::EventType;
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::{File, library, older_majors, own_event, own_events};
-use crate::file::Located;
 
 /// An event that an operator may publish.
 #[derive(Debug, Clone, PartialEq, Eq)]
