@@ -2,6 +2,20 @@
 //!
 //! The steps are fitted one after the other. The first guess for each is that the consumer went through the stream in order. If
 //! the events differ, the search changes the guess in one way at a time, and goes on from the one with the fewest differences.
+//!
+//! # Example
+//!
+//! An order waits for three parts. The stream holds the answers A, B and C, and then a cancellation. The answers are *quiet*,
+//! because they published nothing. The cancellation is a *step*: it published an undo for A and one for C, under the order's key.
+//!
+//! | guess | undoes | differences |
+//! |---|---|---|
+//! | A, B, C, cancellation | A, B, C | 1 |
+//! | cancellation | nothing | 2 |
+//! | A, B, cancellation | A, B | 2 |
+//! | A, C, cancellation | A, C | 0 |
+//!
+//! So B had not been counted yet, perhaps because it waited for a retry. The result is one slot, in which A and C precede the step.
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
@@ -77,6 +91,15 @@ struct Fitted<State> {
     differences: usize,
 }
 
+/// A guess that was rehearsed, from which the search can go on.
+struct Tried {
+    guess: Vec<Slot>,
+    /// How far the step's events were from those in the stream.
+    differences: usize,
+    /// The changes that have not been applied to the guess yet.
+    changes: VecDeque<Change>,
+}
+
 pub(super) struct Search<'a, W: Work> {
     work: &'a W,
     steps: &'a [Step],
@@ -146,9 +169,10 @@ impl<'a, W: Work> Search<'a, W> {
         best: &mut Option<(usize, Vec<Fitted<W::State>>)>,
     ) -> Result<bool, W::Error> {
         let patience = GUESSES_IN_VAIN + 4 * self.arrived(step).len();
-        let (mut seen, mut fewest, mut in_vain) = (HashSet::new(), usize::MAX, 0);
-        // The guesses that were rehearsed, with their differences and the changes that have not been tried on them.
-        let mut tried: Vec<(usize, Vec<Slot>, VecDeque<Change>)> = Vec::new();
+        let mut seen = HashSet::new();
+        let mut fewest = usize::MAX;
+        let mut in_vain = 0;
+        let mut tried = Vec::new();
         let mut next = Some(self.first_guess(step, rule));
         while let Some(guess) = next {
             let is_first = seen.is_empty();
@@ -159,7 +183,7 @@ impl<'a, W: Work> Search<'a, W> {
             if run.is_some() || is_first {
                 let guess = run.as_ref().map_or(guess, |run| run.iter().map(|fitted| fitted.slot.clone()).collect());
                 let changes = self.changes(&guess, step);
-                tried.push((differences, guess, changes));
+                tried.push(Tried { guess, differences, changes });
             }
             if repeats && best.as_ref().is_none_or(|(least, _)| differences < *least) {
                 *best = run.map(|run| (differences, run));
@@ -205,15 +229,10 @@ impl<'a, W: Work> Search<'a, W> {
     }
 
     /// Applies the next change to the closest guess that has one left.
-    fn next_guess(
-        &self,
-        tried: &mut [(usize, Vec<Slot>, VecDeque<Change>)],
-        seen: &HashSet<Vec<Slot>>,
-        step: usize,
-        rule: Rule,
-    ) -> Option<Vec<Slot>> {
+    fn next_guess(&self, tried: &mut [Tried], seen: &HashSet<Vec<Slot>>, step: usize, rule: Rule) -> Option<Vec<Slot>> {
         loop {
-            let (_, guess, changes) = tried.iter_mut().filter(|it| !it.2.is_empty()).min_by_key(|it| it.0)?;
+            let open = tried.iter_mut().filter(|it| !it.changes.is_empty());
+            let Tried { guess, changes, .. } = open.min_by_key(|it| it.differences)?;
             while let Some(change) = changes.pop_front() {
                 let changed = self.apply(change, guess, step, rule);
                 if changed != *guess && !seen.contains(&changed) {

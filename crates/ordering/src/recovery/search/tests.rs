@@ -88,3 +88,8 @@ fn the_keys_of_its_events_show_the_counted_parts_of_the_largest_join_at_the_seco
 fn without_such_keys_the_counted_parts_of_a_join_of_fifty_are_found() {
     assert_eq!(recover(50, &[1, 2, 3, 25, 49], |_| "order".to_owned()).0, [1, 2, 3, 25, 49]);
 }
+
+#[test]
+fn the_example_of_the_module_takes_its_four_guesses() {
+    assert_eq!(recover(3, &[2], |_| "order".to_owned()), (vec![2], 4 + 1 + 3 + 3));
+}
