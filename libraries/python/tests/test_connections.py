@@ -251,3 +251,9 @@ def test_verify_full_without_a_ca_file_trusts_the_system(monkeypatch: pytest.Mon
             monkeypatch.setattr(sys, "argv", ["shop", "migrate"])
             with pytest.raises(SystemExit, match=outcome):
                 Service("shop", Psycopg(), schema=__file__).main()
+
+
+def test_only_the_test_kit_lets_a_variable_lengthen_the_time_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TESTKIT_PATIENT", "1")
+    program = "from sagamesh._patience import limit; print(limit(5)); import sagamesh.testing; print(limit(5))"
+    assert subprocess.check_output([sys.executable, "-c", program], text=True).split() == ["5", "3605"]

@@ -3,9 +3,20 @@
 /** The most that a timer of Node.js or a timeout of PostgreSQL takes. */
 export const FOREVER_MS = 2 ** 31 - 1;
 
-/** As in the runtime, a limit lasts an hour longer in tests that a stalled machine must not fail. */
+let isUnderTest = false;
+
+/**
+ * Lets `TESTKIT_PATIENT=1` add an hour to each limit, so that a stalled machine cannot fail a test. Only the test kit
+ * calls it, so production ignores that variable.
+ */
+export function allowPatience(): void {
+  isUnderTest = true;
+}
+
+/** The length of a time limit in this process. */
 export function limit(milliseconds: number): number {
-  return Math.min(milliseconds + (process.env.TESTKIT_PATIENT === "1" ? 3_600_000 : 0), FOREVER_MS);
+  const isPatient = isUnderTest && process.env.TESTKIT_PATIENT === "1";
+  return Math.min(milliseconds + (isPatient ? 3_600_000 : 0), FOREVER_MS);
 }
 
 /** Gives the result of `work`, or undefined if the limit ends first. The work is not cancelled. */

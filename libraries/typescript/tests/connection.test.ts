@@ -3,6 +3,7 @@ import { test } from "node:test";
 
 import { splitTls } from "../src/adapters/tls.ts";
 import { savepointStatements } from "../src/connection/savepoints.ts";
+import { allowPatience, limit } from "../src/deadline.ts";
 import { serverError } from "../src/failure.ts";
 
 await test("a URL and libpq's variables give the TLS mode that they give the sidecar", () => {
@@ -50,4 +51,12 @@ await test("a SQLSTATE is found in the errors of Prisma's Rust engine, and not i
   for (const own of [{ code: "23505" }, { code: "P2002" }, { code: "53", severity: "high" }]) {
     assert.equal(serverError(own), undefined);
   }
+});
+
+await test("only the test kit lets a variable lengthen the time limits", (t) => {
+  process.env.TESTKIT_PATIENT = "1";
+  t.after(() => delete process.env.TESTKIT_PATIENT);
+  assert.equal(limit(5), 5);
+  allowPatience();
+  assert.equal(limit(5), 3_600_005);
 });

@@ -2,6 +2,7 @@
 
 import { mock } from "node:test";
 
+import { allowPatience } from "../src/deadline.ts";
 import { route } from "../src/http/node.ts";
 import { service, type Database, type Service } from "../src/index.ts";
 
@@ -69,6 +70,7 @@ export function random(seed: number): (bound: number) => number {
 /** Replaces the library's clock and lengthens its limits, so that no stall ends a batch. The result undoes that. */
 export function stopClock(now = () => 0): () => void {
   const clock = mock.method(performance, "now", now);
+  allowPatience();
   process.env.TESTKIT_PATIENT = "1";
   return () => {
     clock.mock.restore();

@@ -14,6 +14,9 @@ import probe_branches
 import probe_events as ev
 import probe_loans
 from sagamesh import Effects, Join, Personal, Problem, Reject, Reply, Request, Saga, Service, Step, Tx, step
+from sagamesh._patience import allow_patience
+
+allow_patience()
 
 HAS_BUG = bool(os.environ.get("PROBE_BUG"))
 

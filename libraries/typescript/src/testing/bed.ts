@@ -3,6 +3,7 @@
 import { randomUUID } from "node:crypto";
 
 import { TIMEOUT_MS, transact, type Database } from "../database.ts";
+import { allowPatience } from "../deadline.ts";
 import { checkSynchronous, type Context, type Effect } from "../effects.ts";
 import type { AnyEvent, Input } from "../event.ts";
 import { route } from "../http/node.ts";
@@ -80,6 +81,7 @@ export class TestBed<Db> {
    * give the test a longer timeout.
    */
   static async start<Db>(service: Service<Db>, options: BedOptions<NoInfer<Db>> = {}): Promise<TestBed<Db>> {
+    allowPatience();
     const { registry } = service;
     const connect = options.db ?? registry.options.db;
     if (typeof connect !== "function") {

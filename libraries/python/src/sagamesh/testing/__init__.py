@@ -1,7 +1,10 @@
 """The test kit: a saga in memory, handlers on a real PostgreSQL, and whole flows in every order."""
 
+from .._patience import allow_patience
 from ._bed import Bed, Result, StartBed
 from ._explore import explore
 from ._saga import SagaTest
 
 __all__ = ["Bed", "Result", "SagaTest", "StartBed", "explore"]
+
+allow_patience()
