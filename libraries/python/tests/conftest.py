@@ -3,6 +3,7 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from importlib.metadata import entry_points
+from pathlib import Path
 
 import psycopg
 import pytest
@@ -16,13 +17,18 @@ SCHEMA = "create table item (name text primary key, count integer not null defau
 
 
 @pytest.fixture(scope="session")
-def mesh_database(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[str], str]]:
-    """One database for all tests, of a service `shop` with the table `item`."""
+def shop_project(tmp_path_factory: pytest.TempPathFactory) -> Path:
     project = tmp_path_factory.mktemp("project")
     (project / "mesh.toml").write_text(
         f'[project]\nname = "tests"\n\n[services.shop]\ncommand = [{sys.executable!r}]\nrelay = true\n'
     )
-    with _server.database("shop", project) as url:
+    return project
+
+
+@pytest.fixture(scope="session")
+def mesh_database(shop_project: Path) -> Iterator[Callable[[str], str]]:
+    """One database for all tests, of a service `shop` with the table `item`."""
+    with _server.database("shop", shop_project) as url:
         with psycopg.connect(url) as db:
             db.execute(SCHEMA)
         yield lambda _: url

@@ -1,13 +1,11 @@
 """Deliveries, steps and requests share transactions, and each handler runs as if it had its own."""
 
 import asyncio
-import json
 import socket
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
 from functools import partial
-from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
@@ -22,7 +20,6 @@ from sagamesh._database import invoke, run
 from sagamesh._failures import Fault, blame
 from sagamesh._gathering import Gathering
 from sagamesh._sharing import Sharing
-from sagamesh._statements import is_plain
 from sagamesh._tx import transaction
 from sagamesh.asgi import application
 from sagamesh.django import Django
@@ -419,27 +416,6 @@ def test_the_default_of_a_service_reaches_its_subscribers_and_steps_and_pure_ste
     good, bad = ([body | {"state": {"count": it}} for it in counts] for counts in ([1, 5], [1, "many"]))
     assert [it["state"]["count"] for it in post(mesh, "/mesh/steps/tally-on-ordered", good).json] == [2, 6]
     assert post(mesh, "/mesh/steps/tally-on-ordered", bad).json == {"handler_ms": []}
-
-
-def test_statements_are_plain_as_in_every_library() -> None:
-    cases = json.loads((Path(__file__).parents[2] / "plain-statements.json").read_text())
-    assert list(filter(is_plain, cases["plain"] + cases["not_plain"])) == cases["plain"]
-
-
-def test_the_size_of_a_batch_follows_from_its_handlers_and_failures() -> None:
-    def measured(seconds: float) -> Sharing:
-        sharing = Sharing(128)
-        sharing.ended(sharing.began(1, 0), [seconds], seconds)
-        return sharing
-
-    assert [measured(seconds).start(500, 0) for seconds in (0.0001, 0.004, 0.02)] == [128, 12, 1]
-    quick = measured(0.0001)
-    running = quick.began(2, 0)
-    assert [quick.start(ready, now) for ready, now in [(127, 0), (128, 0), (127, running.overdue_at)]] == [0, 128, 127]
-    quick.ended(running, [], 0)
-    assert quick.start(500, 0) == 64
-    quick.ended(quick.began(64, 0), [0.0001] * 64, 0)
-    assert quick.start(500, 0) == 68
 
 
 def test_the_first_request_of_a_burst_waits_for_the_others_only_soon_after_a_large_batch(

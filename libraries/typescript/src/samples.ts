@@ -1,4 +1,6 @@
-// Makes up values for a JSON Schema, with which a type is tried. The Python library makes the same ones.
+// Makes up values for a JSON Schema, with which a type is tried.
+//
+// `libraries/sample-cases.json` holds it to the values of the Python library and of `meshctl sync`.
 
 import { isObject } from "./json.ts";
 
@@ -32,8 +34,9 @@ const NUMBERS = [2, 12, 0, 1000, -3];
 const TEXTS = ["example", "EUR", "EXAMPLE", " Example ", "12", "12.50", "true", "someone@example.org", "ZXhhbXBsZQ=="];
 const FORMATS: Record<string, string[]> = {
   uuid: ["01900000-0000-7000-8000-000000000001", "01900000-0000-4000-8000-000000000001"],
-  "date-time": ["2026-01-31T09:30:00.123Z", "2126-01-31T09:30:00Z"],
+  "date-time": ["2026-01-31T09:30:00.123Z", "2126-01-31T09:30:00Z", "2026-01-31T09:30:00"],
   date: ["2026-01-31", "2126-01-31"],
+  time: ["09:30:00Z", "09:30:00"],
   duration: ["PT1H"],
   email: ["someone@example.org"],
   uri: ["https://example.org/"],
@@ -68,8 +71,8 @@ function textFor(pattern: string): string {
   );
 }
 
-function texts({ format = "", pattern = "", minLength = 0, maxLength = Infinity }: Schema): string[] {
-  const all = [...(FORMATS[format] ?? []), ...TEXTS, textFor(pattern), "x".repeat(minLength)];
+function texts({ format = "", pattern = "", minLength = 1, maxLength = Infinity }: Schema): string[] {
+  const all = [...(FORMATS[format] ?? TEXTS), textFor(pattern), "x".repeat(minLength)];
   return all.filter((text) => text && text.length >= minLength && text.length <= maxLength && matches(pattern, text));
 }
 

@@ -5,15 +5,12 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
 import pg from "pg";
 import { z } from "zod";
 
 import { Gathering } from "../src/batch/gathering.ts";
-import { isPlain } from "../src/batch/plain.ts";
-import { Sharing } from "../src/batch/sharing.ts";
 import { hookChecks } from "../src/connection/hooks.ts";
 import { describe } from "../src/describe.ts";
 import type { Emitter } from "../src/effects.ts";
@@ -258,21 +255,6 @@ await test("the sidecar gets a hint after a request, a batch and a publisher's t
   while (hints < 4) await once(socket, "message");
 });
 
-await test("the size of a batch follows from its handlers' time and from failures", () => {
-  const sizeAfter = (handlerMs: number, failures = 0) => {
-    const sharing = new Sharing(128);
-    sharing.ended(sharing.began(1, 0), [handlerMs], handlerMs + 1);
-    for (let count = 0; count < failures; count++) sharing.ended(sharing.began(2, 0), "failed", 1);
-    return sharing.start(1000, 0);
-  };
-  assert.deepEqual([sizeAfter(0.1), sizeAfter(5), sizeAfter(20), sizeAfter(0.1, 2)], [128, 10, 1, 32]);
-
-  const sharing = new Sharing(16);
-  sharing.ended(sharing.began(1, 0), [1], 2);
-  const { overdueAt } = sharing.began(1, 0);
-  assert.deepEqual([sharing.start(15, 1), sharing.start(16, 1), sharing.start(15, overdueAt)], [0, 16, 15]);
-});
-
 await test("the first request of a burst waits for the others only soon after a large batch", async (t) => {
   let now = 0;
   t.mock.method(performance, "now", () => now);
@@ -290,12 +272,6 @@ await test("the first request of a burst waits for the others only soon after a 
   assert.deepEqual([await burst(24), await burst(25), await burst(5)], [[1, 23], [1, 24], [5]]);
   now = 1000;
   assert.deepEqual(await burst(5), [1, 4]);
-});
-
-await test("statements are plain or not as in the shared cases", () => {
-  const text = readFileSync(new URL("../../plain-statements.json", import.meta.url), "utf8");
-  const cases = JSON.parse(text) as { plain: string[]; not_plain: string[] };
-  assert.deepEqual([...cases.plain, ...cases.not_plain].filter(isPlain), cases.plain);
 });
 
 await Promise.all([direct.end(), ...Object.values(orms).map(({ database }) => database.close())]);

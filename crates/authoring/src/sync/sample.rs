@@ -1,4 +1,6 @@
 //! Generates a deterministic sample body that satisfies a schema.
+//!
+//! The libraries make up values too, to try a type without `meshctl`. `libraries/sample-cases.json` tests all three.
 
 use regex_syntax::hir::{Class, ClassUnicodeRange, Hir, HirKind};
 use serde_json::{Map, Value, json};
@@ -7,7 +9,7 @@ use serde_json::{Map, Value, json};
 pub(crate) const FIRST: &str = "first.json";
 
 /// Candidate strings, tried in this order. They read better than the shortest match of a pattern.
-const TEXTS: [&str; 9] = [
+const TEXTS: [&str; 12] = [
     "example",
     "EUR",
     "EXAMPLE",
@@ -17,6 +19,9 @@ const TEXTS: [&str; 9] = [
     "2026-01-31",
     "https://example.org/",
     "192.0.2.1",
+    "2001:db8::1",
+    "09:30:00Z",
+    "PT1H",
 ];
 
 /// Whether `body` satisfies `schema`, formats included.
@@ -45,6 +50,7 @@ pub fn of(schema: &Value) -> Value {
         Some("string") => text(schema),
         Some("integer" | "number") => number(schema),
         Some("boolean") => json!(true),
+        Some("null") => Value::Null,
         Some("array") => list(schema),
         _ => object(schema),
     }
@@ -64,9 +70,18 @@ fn list(schema: &Value) -> Value {
     (0..least).map(|_| of(&schema["items"])).collect()
 }
 
+/// The number within the bounds that is closest to 2.
 fn number(schema: &Value) -> Value {
-    let bound = |name: &str| schema[name].as_i64();
-    json!(2.max(bound("minimum").unwrap_or(i64::MIN)).min(bound("maximum").unwrap_or(i64::MAX)))
+    let keyword = |name: &str| schema[name].as_f64();
+    let above = keyword("exclusiveMinimum").unwrap_or(f64::NEG_INFINITY);
+    let below = keyword("exclusiveMaximum").unwrap_or(f64::INFINITY);
+    let step = keyword("multipleOf").unwrap_or(((below - above) / 2.0).min(1.0));
+    let least = keyword("minimum").unwrap_or(above + step);
+    let most = keyword("maximum").unwrap_or(below - step);
+    let within = least.max(2.0).min(most);
+    let number = keyword("multipleOf").map_or(within, |step| (within / step).ceil() * step);
+    // A whole number is written without a fraction, so that an integer type can read it.
+    number.to_string().parse().unwrap_or_default()
 }
 
 fn text(schema: &Value) -> Value {
@@ -90,5 +105,21 @@ fn shortest(pattern: &Hir) -> String {
         HirKind::Capture(capture) => shortest(&capture.sub),
         HirKind::Concat(parts) => parts.iter().map(shortest).collect(),
         HirKind::Alternation(branches) => branches.first().map(shortest).unwrap_or_default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sample_is_valid_and_is_the_first_choice_of_the_libraries() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../libraries/sample-cases.json");
+        let file: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
+        for case in file["choices"].as_array().unwrap() {
+            let sample = of(&case["schema"]);
+            assert_eq!(&sample, case.get("sample").unwrap_or(&case["values"][0]), "{case}");
+            assert_eq!(problem(&case["schema"], &sample), None, "{case}");
+        }
     }
 }

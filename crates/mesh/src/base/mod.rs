@@ -17,6 +17,8 @@ pub(crate) mod ops;
 pub(crate) mod patience;
 pub(crate) mod pending;
 pub(crate) mod recorded_tables;
+#[cfg(test)]
+pub(crate) mod shared_cases;
 pub(crate) mod sharing;
 pub mod telemetry;
 pub(crate) mod text_file;

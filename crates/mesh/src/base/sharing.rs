@@ -7,6 +7,8 @@
 //! A handler's duration alone cannot tell the two kinds apart, because on busy cores quick handlers take long too. But so do the
 //! transaction's own statements and its commit, which are its *overhead*. The size of a batch follows from the ratio of the two, and
 //! therefore stays the same when the whole machine slows down.
+//!
+//! Each library decides the same in its own process. `libraries/sharing-cases.json` tests all three.
 
 mod surge;
 

@@ -11,6 +11,8 @@
 //! Behind a busy pooler the process ends no transaction, since others share those backends, and replaces its own connections only
 //! after two minutes without any answer. The server ends the sessions of a cut-off replica by TCP keepalive after 14 seconds.
 //! Behind a proxy or pooler that keeps them open, each holds its locks for up to 30.
+//!
+//! Each library watches its own connections. `libraries/silence-cases.json` tests all three, and says why they share no SQL.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -112,6 +114,26 @@ async fn own_backend(connection: &mut PgConnection) -> sqlx::Result<Option<Backe
     }
 }
 
+/// Terminates the backends whose transactions are older than `age`, and counts them. A commit that waits for a standby is spared,
+/// because ending that wait would show a commit that the standby lacks.
+async fn terminate(connection: &mut PgConnection, backends: &[Backend], age: Duration) -> sqlx::Result<i64> {
+    let (pids, starts): (Vec<_>, Vec<_>) = backends.iter().copied().unzip();
+    let end = sqlx::query_scalar!(
+        r#"
+        select count(*) filter (where pg_terminate_backend(pid)) as "ended!"
+        from pg_stat_activity
+        where (pid, backend_start) in (select * from unnest($1::integer[], $2::timestamptz[]))
+          and application_name = current_setting('application_name')
+          and xact_start < clock_timestamp() - make_interval(secs => $3::float8)
+          and wait_event is distinct from 'SyncRep'
+        "#,
+        &pids,
+        &starts as &[Option<OffsetDateTime>],
+        age.as_secs_f64()
+    );
+    end.fetch_one(connection).await
+}
+
 /// Whether a pooler rejected a client for lack of capacity. PgBouncer gives all its errors one code, so the message decides.
 fn is_busy(error: &sqlx::Error) -> bool {
     let message = error.as_database_error().map_or("", sqlx::error::DatabaseError::message);
@@ -195,20 +217,8 @@ impl Sentinel {
     /// Terminates the backends of unresponsive connections. The server never sees them close, so their transactions would hold
     /// locks until they time out, one after the other. The age limit of half the silence excludes transactions on new connections.
     async fn end_silent(&self, connection: &mut PgConnection) {
-        let (pids, starts): (Vec<_>, Vec<_>) = self.examiner.backends().iter().copied().unzip();
-        let end = sqlx::query_scalar!(
-            r#"
-            select count(*) filter (where pg_terminate_backend(pid)) as "ended!"
-            from pg_stat_activity
-            where (pid, backend_start) in (select * from unnest($1::integer[], $2::timestamptz[]))
-              and application_name = current_setting('application_name')
-              and xact_start < clock_timestamp() - make_interval(secs => $3::float8 / 2)
-            "#,
-            &pids,
-            &starts as &[Option<OffsetDateTime>],
-            SILENCE_MAX.as_secs_f64()
-        );
-        match end.fetch_one(connection).await {
+        let backends = Vec::from(self.examiner.backends().clone());
+        match terminate(connection, &backends, SILENCE_MAX / 2).await {
             Ok(sessions) => tracing::info!(sessions, "the transactions of silent connections were ended"),
             Err(error) => tracing::warn!(%error, "the transactions of silent connections end by their time-out"),
         }
@@ -273,3 +283,6 @@ impl Sentinel {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

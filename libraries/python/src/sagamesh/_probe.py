@@ -133,6 +133,21 @@ class Probe:
         await self.hang_up()
         raise Silence if had_connected else TimeoutError("the login takes too long")
 
+    async def terminate(self, sessions: list[tuple[int, float]]) -> int:
+        """Ends sessions, each given by its process id and its least age in seconds, and counts them.
+
+        A younger session only has the same process id. A commit that waits for a standby is spared, because ending that
+        wait would show a commit that the standby lacks.
+        """
+        rows = ", ".join(f"({pid}, {age:f})" for pid, age in sessions)
+        ended: int = await self.ask(
+            f"select count(pg_terminate_backend(pid)) from pg_stat_activity join (values {rows}) as cut (pid, age) "
+            "using (pid) where (usename, datname) = (session_user, current_database()) "
+            "and backend_start < clock_timestamp() - age * interval '1 second' "
+            "and wait_event is distinct from 'SyncRep'"
+        )
+        return ended
+
     async def hang_up(self) -> None:
         line, self._line = self._line, Line(self._connect, self._run)
         if line.is_pooled is not None:

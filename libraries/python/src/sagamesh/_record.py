@@ -51,7 +51,9 @@ class Received:
 def encode_record(received: Received, caller: object, recording: Recording) -> str | None:
     """The record as JSON, or `None` for a request that cannot be sent again, such as an upload."""
     parameters = {name: str(value) for name, value in received.parameters.items()}
-    hidden = {part for name, value in parameters.items() if recording.is_secret(name) for part in value.split("/")}
+    secrets = [value for name, value in parameters.items() if recording.is_secret(name)]
+    # A value with a slash is either one escaped segment or several.
+    hidden = {part for value in secrets for part in (value, *value.split("/"))}
     media_type = received.content_type.partition(";")[0].strip().lower()
     try:
         record = {

@@ -1,4 +1,7 @@
-"""Makes up values for a JSON Schema, with which a type is tried. The TypeScript library makes the same ones."""
+"""Makes up values for a JSON Schema, with which a type is tried.
+
+`libraries/sample-cases.json` holds it to the values of the TypeScript library and of `meshctl sync`.
+"""
 
 import math
 import re
@@ -13,10 +16,11 @@ _FORMATS = {
     "uuid": ["01900000-0000-7000-8000-000000000001", "01900000-0000-4000-8000-000000000001"],
     "date-time": ["2026-01-31T09:30:00.123Z", "2126-01-31T09:30:00Z", "2026-01-31T09:30:00"],
     "date": ["2026-01-31", "2126-01-31"],
-    "time": ["09:30:00"],
+    "time": ["09:30:00Z", "09:30:00"],
     "duration": ["PT1H"],
     "email": ["someone@example.org"],
     "uri": ["https://example.org/"],
+    "ipv6": ["2001:db8::1"],
     "ipv": ["192.0.2.1", "2001:db8::1"],
 }
 

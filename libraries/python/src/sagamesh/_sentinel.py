@@ -230,14 +230,8 @@ class Sentinel:
         # Other clients share a pooler's sessions.
         if not (abandoned and probe.is_direct):
             return
-        # A session that began after its connection was first seen only has the same process id.
-        rows = ", ".join(f"({it.pid}, {time.monotonic() - it.first_at:f})" for it in abandoned)
         try:
-            await probe.ask(
-                f"select count(pg_terminate_backend(pid)) from pg_stat_activity join (values {rows}) as cut (pid, age) "
-                "using (pid) where (usename, datname) = (session_user, current_database()) "
-                "and backend_start < clock_timestamp() - age * interval '1 second'"
-            )
+            await probe.terminate([(it.pid, time.monotonic() - it.first_at) for it in abandoned if it.pid])
         except Silence:
             raise
         except Exception as error:

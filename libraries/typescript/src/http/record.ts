@@ -47,13 +47,15 @@ export async function encodeRecord(received: Received, options: PublisherOptions
   const isSecret = (name: string) => secret.includes(name) || (CREDENTIAL.test(name) && !personal.includes(name));
   const [, path = "", query = ""] = /^\/([^?]*)\??(.*)$/s.exec(received.url) ?? [];
   const parameters = isObject(received.parameters) ? received.parameters : {};
-  const hidden = Object.entries(parameters).flatMap(([name, value]) => (isSecret(name) ? value : []));
+  const secrets = Object.entries(parameters).flatMap(([name, value]) => (isSecret(name) ? value : []));
+  // A value with a slash is either one escaped segment or several.
+  const hidden = secrets.map(String).flatMap((value) => [value, ...value.split("/")]);
   const mediaType = received.contentType.replace(/;.*/s, "").trim().toLowerCase();
   try {
     const segments = path.split("/").map(decodeURIComponent);
     const record = {
       "mesh.method": received.method,
-      "mesh.segments": segments.map((segment) => (hidden.includes(segment) ? REDACTED : segment)),
+      "mesh.segments": segments.map((segment) => (segment && hidden.includes(segment) ? REDACTED : segment)),
       "mesh.path": parameters,
       "mesh.query": fields(new URLSearchParams(query)),
       "mesh.caller": received.caller,

@@ -38,29 +38,3 @@ impl Surge {
         (is_surge && waiting < BATCH_ENOUGH).then(|| now + overhead.clamp(LINGER_MIN, LINGER_MAX))
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_small_batch_soon_after_a_large_one_waits() {
-        let (mut surge, now) = (Surge::default(), Instant::now());
-        surge.batch_began(BATCH_MIN - 1, now);
-        assert_eq!(surge.start_at(1, Duration::ZERO, now), None, "a service with little load adds no delay");
-        surge.batch_began(BATCH_MIN, now);
-        assert_eq!(
-            [1, BATCH_ENOUGH].map(|waiting| surge.start_at(waiting, Duration::ZERO, now)),
-            [Some(now + LINGER_MIN), None]
-        );
-        assert_eq!(surge.start_at(1, Duration::ZERO, now + LASTS), None);
-    }
-
-    #[test]
-    fn the_wait_grows_with_the_overhead_up_to_its_limit() {
-        let (mut surge, now) = (Surge::default(), Instant::now());
-        surge.batch_began(BATCH_MIN, now);
-        let wait = |overhead| (surge.start_at(1, Duration::from_millis(overhead), now).unwrap() - now).as_millis();
-        assert_eq!([1, 8, 500].map(wait), [3, 8, 15]);
-    }
-}

@@ -1,4 +1,68 @@
+use serde::Deserialize;
+
 use super::*;
+use crate::base::shared_cases;
+
+#[derive(Deserialize)]
+struct Case {
+    name: String,
+    most: usize,
+    calls: Vec<Call>,
+}
+
+#[derive(Deserialize)]
+#[serde(tag = "call", rename_all = "snake_case")]
+enum Call {
+    Wait { ms: u64 },
+    Begin { size: usize },
+    Commit { handler_ms: u64, first_ms: Option<u64> },
+    Fail,
+    Interrupt,
+    Start { ready: Vec<usize>, sizes: Vec<usize> },
+    Linger { ms: u64 },
+    Overdue { ms: Option<u64> },
+}
+
+impl Call {
+    /// The measurements of the transaction that this call ends.
+    fn sample(&self, size: usize) -> Option<Sample> {
+        match *self {
+            Self::Commit { handler_ms, first_ms } => {
+                let mut handlers = vec![Duration::from_millis(handler_ms); size];
+                handlers[0] = Duration::from_millis(first_ms.unwrap_or(handler_ms));
+                Some(Sample { handlers, settled: size })
+            }
+            Self::Fail => Some(Sample { handlers: vec![Duration::ZERO; size], settled: 0 }),
+            _ => None,
+        }
+    }
+}
+
+#[test]
+fn batches_have_the_same_sizes_and_waits_as_in_the_libraries() {
+    for Case { name, most, calls } in shared_cases::read("sharing-cases.json", "cases") {
+        let mut sharing = Sharing::new(most);
+        let mut running = Vec::new();
+        let mut now = Instant::now();
+        for call in calls {
+            let after = move |ms| now + Duration::from_millis(ms);
+            match call {
+                Call::Wait { ms } => now = after(ms),
+                Call::Begin { size } => running.push((sharing.began(size, now), size)),
+                Call::Commit { .. } | Call::Fail | Call::Interrupt => {
+                    let (run, size) = running.pop().unwrap();
+                    sharing.ended(run, call.sample(size), now);
+                }
+                Call::Start { ready, sizes } => {
+                    let started: Vec<_> = ready.into_iter().map(|ready| sharing.start(ready, now)).collect();
+                    assert_eq!(started, sizes, "{name}");
+                }
+                Call::Linger { ms } => assert_eq!(sharing.lingers_until(1, now).unwrap_or(now), after(ms), "{name}"),
+                Call::Overdue { ms } => assert_eq!(sharing.overdue_at(now), ms.map(after), "{name}"),
+            }
+        }
+    }
+}
 
 const fn micros(micros: u64) -> Duration {
     Duration::from_micros(micros)
@@ -25,14 +89,6 @@ fn quick() -> Sharing {
 }
 
 #[test]
-fn quick_handlers_wait_for_the_transaction_in_progress_unless_their_batch_is_full() {
-    let (mut sharing, now) = (quick(), Instant::now());
-    assert_eq!([0, 1, 2, 500].map(|ready| sharing.start(ready, now)), [0, 1, 2, 100]);
-    sharing.began(1, now);
-    assert_eq!([1, 99, 100].map(|ready| sharing.start(ready, now)), [0, 0, 100]);
-}
-
-#[test]
 fn a_large_batch_that_ends_early_limits_the_next_to_what_it_has_settled() {
     let mut sharing = quick();
     let now = Instant::now();
@@ -42,41 +98,12 @@ fn a_large_batch_that_ends_early_limits_the_next_to_what_it_has_settled() {
 }
 
 #[test]
-fn nothing_waits_for_an_overdue_transaction() {
-    let (mut sharing, now) = (quick(), Instant::now());
-    sharing.began(10, now);
-    let overdue = sharing.overdue_at(now).unwrap();
-    assert_eq!(overdue - now, Duration::from_millis(50 + 3 * (5 + 5)));
-    assert_eq!([2, 50].map(|ready| sharing.start(ready, overdue)), [1, 50]);
-    assert_eq!(sharing.overdue_at(overdue), None);
-}
-
-#[test]
-fn a_few_unmeasured_handlers_run_alone_and_the_rest_wait_for_their_measurement() {
-    let (mut sharing, now) = (Sharing::new(256), Instant::now());
-    assert_eq!(sharing.start(500, now), 8, "a first batch is small");
-    for _ in 0..SINGLES {
-        assert_eq!(sharing.start(1, now), 1);
-        sharing.began(1, now);
-    }
-    assert_eq!(sharing.start(500, now), 0);
-}
-
-#[test]
 fn a_machine_that_is_ten_times_slower_has_batches_of_the_same_size() {
     for slowdown in [1, 3, 10] {
         let mut sharing = quick();
         (0..50).for_each(|_| transact(&mut sharing, 20, micros(500) * slowdown, micros(5_000) * slowdown));
         assert!((99..=100).contains(&sharing.size()), "{} at a slowdown of {slowdown}", sharing.size());
     }
-}
-
-#[test]
-fn handlers_that_wait_run_alone_and_all_at_once() {
-    let (mut sharing, now) = (quick(), Instant::now());
-    transact(&mut sharing, 10, Duration::from_millis(100), micros(5_000));
-    (0..20).for_each(|_| _ = sharing.began(1, now));
-    assert_eq!(sharing.start(500, now), 1);
 }
 
 /// The number of batches among 2,000 transactions beside another one, whose handlers take `alone` or `in_batch`.
@@ -101,16 +128,6 @@ fn batches_are_tried_again_and_kept_only_if_they_end_the_wait() {
 }
 
 #[test]
-fn batches_that_fail_beside_each_other_run_one_at_a_time() {
-    let (mut sharing, now) = (quick(), Instant::now());
-    let other = sharing.began(100, now);
-    fail(&mut sharing, 100);
-    assert_eq!(sharing.start(500, now), 0);
-    sharing.ended(other, None, now);
-    assert_eq!(sharing.start(500, now), 100, "their size stays");
-}
-
-#[test]
 fn batches_that_always_fail_become_rare() {
     let mut sharing = quick();
     let is_batch = |_: &usize| match sharing.size() {
@@ -128,10 +145,9 @@ fn batches_that_always_fail_become_rare() {
 }
 
 #[test]
-fn the_size_never_exceeds_the_maximum() {
-    for most in [1, 2, 3, 16] {
-        let mut sharing = Sharing::new(most);
-        transact(&mut sharing, 1, Duration::ZERO, micros(5_000));
-        assert_eq!(sharing.start(500, Instant::now()), most);
-    }
+fn a_batch_of_64_does_not_wait_for_the_rest_of_its_burst() {
+    let mut sharing = quick();
+    let now = Instant::now();
+    sharing.began(24, now);
+    assert_eq!([63, 64].map(|ready| sharing.lingers_until(ready, now).is_some()), [true, false]);
 }

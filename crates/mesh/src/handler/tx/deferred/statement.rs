@@ -7,18 +7,33 @@ const WRITES: [&str; 4] = ["insert", "update", "delete", "merge"];
 const QUERIES: [&str; 3] = ["select", "values", "table"];
 
 /// Words with which a write could leave a setting or a table to the next handler.
-const CHANGES_SESSION: [&str; 4] = ["set_config", "temp", "temporary", "pg_temp"];
+const CHANGES_SESSION: [&str; 5] = ["set_config", "pg_settings", "temp", "temporary", "mesh"];
 
-/// Whether the text is a single write without a result, which cannot change the session by itself. A word of
-/// [`CHANGES_SESSION`] in a comment or a string counts too.
+/// Parts of words with the same effect: a temporary schema, an escaped name, and the functions that run a query from a string.
+const CHANGES_SESSION_PARTS: [&str; 3] = ["pg_temp", "u&", "_to_xml"];
+
+/// The functions of the schema `mesh` that are known to leave the session alone.
+const KEEPS_SESSION: [&str; 3] = ["mesh.read_saga(", "mesh.find_rows(", "mesh.record_rows("];
+
+/// Whether the text is a single write without a result, which cannot change the session by itself.
 pub(super) fn is_plain_write(sql: &str) -> bool {
     let sql = sql.to_ascii_lowercase();
-    let words = |text| str::split(text, |character: char| !is_in_word(character));
     let first_line = sql.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with("--"));
     first_line.and_then(|line| words(line).next()).is_some_and(|first| first == "with" || WRITES.contains(&first))
-        && !sql.trim_end().trim_end_matches(';').contains([';', '\0'])
-        && !words(&sql).any(|word| CHANGES_SESSION.contains(&word))
+        && !may_change_session(&sql)
         && !may_return_rows(&sql)
+}
+
+/// Whether text in lower case has a second statement, or a way to the session. A word in a comment or a string counts too.
+fn may_change_session(sql: &str) -> bool {
+    let sql = KEEPS_SESSION.iter().fold(sql.to_owned(), |sql, call| sql.replace(call, "("));
+    sql.trim_end().trim_end_matches(';').contains([';', '\0'])
+        || words(&sql).any(|word| CHANGES_SESSION.contains(&word))
+        || CHANGES_SESSION_PARTS.iter().any(|part| sql.contains(part))
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|character| !is_in_word(character))
 }
 
 /// Whether the statement may have a result. Once a migration has changed the columns of its result, a prepared statement fails
@@ -72,6 +87,23 @@ fn is_in_word(character: char) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::shared_cases;
+
+    #[test]
+    fn the_same_statements_are_plain_as_in_the_libraries() {
+        for (list, is_plain) in [("plain", true), ("not_plain", false)] {
+            for sql in shared_cases::read::<String>("plain-statements.json", list) {
+                // Only writes are held back, so a query is tried as the source of one.
+                if sql.starts_with("select ") {
+                    assert_eq!(is_plain_write(&format!("insert into t {sql}")), is_plain, "{sql}");
+                } else if is_plain {
+                    assert!(!may_change_session(&sql.to_ascii_lowercase()), "{sql}");
+                } else {
+                    assert!(!is_plain_write(&sql), "{sql}");
+                }
+            }
+        }
+    }
 
     #[test]
     fn only_a_single_write_that_leaves_the_session_alone_is_held_back() {
@@ -79,12 +111,8 @@ mod tests {
             ("insert into t values ($1)", true),
             ("\r\n  -- Why.\r\n  UPDATE t SET attempts = 1;\r\n", true),
             ("select pg_advisory_xact_lock($1)", false),
-            ("set local role other", false),
             ("/* insert */ set local role other", false),
-            ("insert into t values (1); set local role other", false),
-            ("insert into t values (pg_catalog.\"set_config\"('app.tenant', $1, true))", false),
             ("with a as (select 1) select * into TEMP scratch from a", false),
-            ("", false),
         ] {
             assert_eq!(is_plain_write(sql), is_held, "{sql}");
         }

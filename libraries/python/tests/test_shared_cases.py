@@ -1,0 +1,120 @@
+"""The files of cases that hold this library, the TypeScript library and the runtime to one behaviour."""
+
+import asyncio
+import json
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+from urllib.parse import unquote
+
+import psycopg
+import pytest
+
+from sagamesh._probe import Probe, _is_busy
+from sagamesh._record import Received, Recording, encode_record
+from sagamesh._samples import choices, variants
+from sagamesh._sharing import Sharing
+from sagamesh._statements import is_plain
+from sagamesh.testing import _server
+from shop import until
+
+Case = dict[str, Any]
+
+
+def read(file: str) -> Any:
+    return json.loads((Path(__file__).parents[2] / file).read_text())
+
+
+def each_case(file: str, group: str) -> pytest.MarkDecorator:
+    return pytest.mark.parametrize("case", read(file)[group], ids=lambda case: case.get("name"))
+
+
+def test_plain_statements() -> None:
+    cases = read("plain-statements.json")
+    assert list(filter(is_plain, cases["plain"] + cases["not_plain"])) == cases["plain"]
+
+
+@each_case("sample-cases.json", "choices")
+def test_the_values_for_a_schema(case: Case) -> None:
+    assert choices(case["schema"])[: len(case["values"])] == case["values"]
+
+
+@each_case("sample-cases.json", "variants")
+def test_the_variants_of_a_value(case: Case) -> None:
+    assert set(map(json.dumps, variants(case["schema"], case["value"]))) == set(map(json.dumps, case["values"]))
+
+
+@each_case("record-cases.json", "cases")
+def test_the_record_of_a_request(case: Case) -> None:
+    case = read("record-cases.json")["usual"] | case
+    segments = [unquote(it) for it in case["path"].split("/")[1:]]
+    body = case["body"].encode()
+    received = Received("POST", segments, case["parameters"], case["query"], case["content_type"], body)
+    record = encode_record(received, None, Recording(case["personal"], case["secret"]))
+    assert (record and {name: json.loads(record)[name] for name in case["stored"] or {}}) == case["stored"]
+
+
+@each_case("sharing-cases.json", "cases")
+def test_the_sizes_and_waits_of_batches(case: Case) -> None:
+    sharing = Sharing(case["most"])
+    running = []
+    now = 0.0
+    for call in case["calls"]:
+        match call["call"]:
+            case "wait":
+                now += call["ms"] / 1000
+            case "begin":
+                running.append((sharing.began(call["size"], now), call["size"]))
+            case "commit":
+                run, size = running.pop()
+                handlers = [call.get("first_ms", call["handler_ms"])] + [call["handler_ms"]] * (size - 1)
+                sharing.ended(run, [ms / 1000 for ms in handlers], now)
+            case "fail" | "interrupt":
+                run, _ = running.pop()
+                sharing.ended(run, [] if call["call"] == "fail" else None, now)
+            case "start":
+                assert [sharing.start(ready, now) for ready in call["ready"]] == call["sizes"]
+            case "linger":
+                assert sharing.linger(now) == pytest.approx(call["ms"] / 1000)
+            case "overdue":
+                assert sharing.overdue_at(now) == (call["ms"] and pytest.approx(now + call["ms"] / 1000))
+            case unknown:
+                pytest.fail(f"there is no call {unknown}")
+
+
+@pytest.fixture(scope="module")
+def without_standby(shop_project: Path) -> Iterator[str]:
+    """The URL of a server of its own, whose synchronous standby is absent."""
+    with _server.database("shop", shop_project) as url:
+        with psycopg.connect(url, user="postgres", autocommit=True) as db:
+            db.execute("alter system set synchronous_standby_names = 'absent'")
+            db.execute("select pg_reload_conf()")
+            until(lambda: db.execute("show synchronous_standby_names").fetchone() == ("absent",))
+            # The checkpointer puts this setting into effect.
+            db.execute("checkpoint")
+        yield url
+
+
+@each_case("silence-cases.json", "errors")
+def test_the_errors_of_a_busy_server(case: Case, without_standby: str) -> None:
+    with psycopg.connect(without_standby) as db, pytest.raises(psycopg.Error) as raised:
+        db.execute(f"do $$ begin raise '{case['message']}' using errcode = '{case['code']}'; end $$".encode())
+    assert _is_busy(raised.value) == case["is_busy"]
+
+
+@each_case("silence-cases.json", "sessions")
+def test_the_sessions_that_are_ended(case: Case, without_standby: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def terminate(pid: int) -> int:
+        probe = Probe(lambda: psycopg.AsyncConnection.connect(without_standby, autocommit=True), lambda work: work)
+        try:
+            return await probe.terminate([(pid, 0)])
+        finally:
+            await probe.hang_up()
+
+    monkeypatch.setenv("TESTKIT_PATIENT", "1")
+    with closing(psycopg.connect(without_standby)) as silent, psycopg.connect(without_standby, autocommit=True) as db:
+        silent.pgconn.send_query(case["statement"].encode())
+        waiting = "select 1 from pg_stat_activity where query = %(statement)s and wait_event = %(wait_event)s"
+        until(lambda: db.execute(waiting, case).rowcount == 1)
+        assert asyncio.run(terminate(silent.info.backend_pid)) == int(case["is_ended"])

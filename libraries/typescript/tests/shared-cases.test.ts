@@ -1,0 +1,148 @@
+// The files of cases that hold this library, the Python library and the runtime to one behaviour.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import pg from "pg";
+
+import { isPlain } from "../src/batch/plain.ts";
+import { Sharing, type Run, type Sample } from "../src/batch/sharing.ts";
+import { terminate, transactionName } from "../src/connection/backends.ts";
+import type { Pool } from "../src/connection/driver.ts";
+import { isFull } from "../src/connection/outside.ts";
+import { encodeRecord } from "../src/http/record.ts";
+import { choices, variants, type Schema } from "../src/samples.ts";
+import { postgresError, stopClock } from "./harness.ts";
+import { startServer } from "./server.ts";
+
+type Ending = { call: "commit"; handler_ms: number; first_ms?: number } | { call: "fail" } | { call: "interrupt" };
+type Call =
+  | Ending
+  | { call: "wait"; ms: number }
+  | { call: "begin"; size: number }
+  | { call: "start"; ready: number[]; sizes: number[] }
+  | { call: "linger"; ms: number }
+  | { call: "overdue"; ms: number | null };
+
+interface Request {
+  path: string;
+  parameters: object;
+  query: string;
+  content_type: string;
+  body: string;
+  personal: string[];
+  secret: string[];
+}
+
+interface Files {
+  "plain-statements.json": { plain: string[]; not_plain: string[] };
+  "record-cases.json": { usual: Request; cases: (Partial<Request> & { name: string; stored: object | null })[] };
+  "sample-cases.json": Record<"choices" | "variants", { schema: Schema; value?: unknown; values: unknown[] }[]>;
+  "sharing-cases.json": { cases: { name: string; most: number; calls: Call[] }[] };
+  "silence-cases.json": {
+    errors: { code: string; message: string; is_busy: boolean }[];
+    sessions: { name: string; statement: string; wait_event: string; is_ended: boolean }[];
+  };
+}
+
+function read<Name extends keyof Files>(name: Name): Files[Name] {
+  return JSON.parse(readFileSync(new URL(`../../${name}`, import.meta.url), "utf8")) as Files[Name];
+}
+
+await test("plain statements", () => {
+  const cases = read("plain-statements.json");
+  assert.deepEqual([...cases.plain, ...cases.not_plain].filter(isPlain), cases.plain);
+});
+
+await test("the values for a schema", () => {
+  for (const { schema, values } of read("sample-cases.json").choices) {
+    assert.deepEqual(choices(schema).slice(0, values.length), values);
+  }
+});
+
+await test("the variants of a value", () => {
+  const texts = (values: Iterable<unknown>) => new Set(Array.from(values, (value) => JSON.stringify(value)));
+  for (const { schema, value, values } of read("sample-cases.json").variants) {
+    assert.deepEqual(texts(variants(schema, value)), texts(values));
+  }
+});
+
+await test("the record of a request", async () => {
+  const { usual, cases } = read("record-cases.json");
+  for (const { name, stored, ...changes } of cases) {
+    const { path, query, parameters, content_type: contentType, body, ...options } = { ...usual, ...changes };
+    const head = { method: "POST", url: `${path}?${query}`, parameters, contentType, caller: undefined };
+    const text = await encodeRecord({ ...head, body: Buffer.from(body) }, options);
+    const record = JSON.parse(text ?? "null") as object | null;
+    assert.deepEqual(record, stored && { ...record, ...stored }, name);
+  }
+});
+
+function sampleOf(ending: Ending, size: number): Sample {
+  if (ending.call !== "commit") return ending.call === "fail" ? "failed" : undefined;
+  return [ending.first_ms ?? ending.handler_ms, ...Array<number>(size - 1).fill(ending.handler_ms)];
+}
+
+for (const { name, most, calls } of read("sharing-cases.json").cases) {
+  await test(name, () => {
+    const sharing = new Sharing(most);
+    const running: { run: Run; size: number }[] = [];
+    let now = 0;
+    const start = (ready: number) => sharing.start(ready, now);
+    for (const step of calls) {
+      if (step.call === "wait") now += step.ms;
+      else if (step.call === "begin") running.push({ run: sharing.began(step.size, now), size: step.size });
+      else if (step.call === "start") assert.deepEqual(step.ready.map(start), step.sizes);
+      else if (step.call === "linger") assert.equal(sharing.lingerMs(now), step.ms);
+      else if (step.call === "overdue") assert.equal(sharing.overdueAt(now), now + (step.ms ?? Infinity));
+      else {
+        const { run, size } = running.pop() ?? assert.fail("no transaction is running");
+        sharing.ended(run, sampleOf(step, size), now);
+      }
+    }
+  });
+}
+
+await test("the errors of a busy server", () => {
+  for (const { code, message, is_busy } of read("silence-cases.json").errors) {
+    assert.equal(isFull(postgresError(code, message)), is_busy, message);
+  }
+});
+
+/** Waits until a query has a row, and gives its column `name`. */
+async function untilFound(pool: pg.Pool, text: string, values: string[] = []): Promise<string> {
+  for (;;) {
+    const [row] = (await pool.query<{ name: string }>(text, values)).rows;
+    if (row) return row.name;
+    await sleep(10);
+  }
+}
+
+await test("the sessions that are ended", { timeout: 300_000 }, async (t) => {
+  const server = await startServer();
+  const superuser = new URL(server.url);
+  superuser.username = "postgres";
+  const pool = new pg.Pool({ connectionString: superuser.href }).on("error", () => undefined);
+  t.after(() => pool.end().finally(server.stop));
+  t.after(stopClock());
+  await pool.query("alter system set synchronous_standby_names = 'absent'");
+  await pool.query("select pg_reload_conf()");
+  await untilFound(pool, "select name from pg_settings where setting = 'absent'");
+  // The checkpointer puts this setting into effect.
+  await pool.query("checkpoint");
+
+  const waiting = `select ${transactionName("pid", "xact_start")} as name from pg_stat_activity
+                   where query = $1 and wait_event = $2`;
+  for (const { name, statement, wait_event, is_ended } of read("silence-cases.json").sessions) {
+    const silent = new pg.Client(server.url).on("error", () => undefined);
+    await silent.connect();
+    silent.query(statement).catch(() => undefined);
+    const values = [statement, wait_event];
+    await terminate(pool as unknown as Pool, [await untilFound(pool, waiting, values)]);
+    if (is_ended) await untilFound(pool, `select 'gone' as name where not exists (${waiting})`, values);
+    else assert.equal((await pool.query(waiting, values)).rowCount, 1, name);
+    await silent.end();
+  }
+});
