@@ -1,7 +1,7 @@
 //! `init` and `new`: generate a project, service, event, subscriber or saga as code that compiles, and declare it.
 //!
 //! Both create files and add lines to existing ones. They never overwrite, and write only after checking every file for
-//! conflicts. `contracts pull` keeps the generated types of other teams' events current.
+//! conflicts. `contracts pull` keeps the generated types of other teams' events current, and `upgrade` what `init` wrote.
 
 mod changes;
 mod copy;
@@ -19,6 +19,7 @@ mod saga;
 mod service;
 mod source_file;
 mod subscriber;
+mod upgrade;
 mod workspace;
 
 use std::path::PathBuf;
@@ -34,6 +35,7 @@ use crate::sync::{self, SyncFiles};
 pub use init::Init;
 use pull::Fetched;
 pub use pull::Pull;
+pub use upgrade::Upgrade;
 
 /// The arguments of `new`.
 #[derive(Debug, Clone, Args)]

@@ -10,7 +10,7 @@ mod handlers;
 mod helm;
 mod library;
 mod names;
-mod nats;
+pub(crate) mod nats;
 mod needs;
 pub(crate) mod plan;
 mod release;
@@ -131,7 +131,8 @@ impl SyncFiles {
         described: Vec<Described>,
     ) -> anyhow::Result<Report> {
         let (mut plan, mut all_samples) = (Plan::new(&project.root), Samples::new());
-        for Described { service, file, text, samples, warnings } in described {
+        library::version_warnings(&described).iter().for_each(say);
+        for Described { service, file, text, samples, warnings, .. } in described {
             for warning in warnings {
                 say(format_args!("warning: the code of {}: {warning}", service.service));
             }

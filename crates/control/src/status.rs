@@ -17,6 +17,40 @@ pub struct Status {
     pub database_connections: Option<BTreeMap<String, u64>>,
 }
 
+/// The whole answer of a process that is asked for its status.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StatusReply {
+    /// The state of the process.
+    #[serde(flatten)]
+    pub status: Status,
+    /// Absent unless the process is the sidecar of a program, of release 0.4.0 or later.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub versions: Option<Versions>,
+}
+
+/// The versions of a sidecar and of its program's library.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Versions {
+    /// The sidecar's own version.
+    pub sidecar: String,
+    /// The library's version, according to the program's latest answer to a health check.
+    pub library: LibraryVersion,
+}
+
+/// The version of a program's library, as far as its sidecar knows it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LibraryVersion {
+    /// The program is not built on a library.
+    NoLibrary,
+    /// The program has not answered yet.
+    NoAnswer,
+    /// The program answers without a version, as the libraries before 0.4.0 do.
+    Unreported,
+    /// The library has reported this version.
+    Reported(String),
+}
+
 /// Whether a process may receive traffic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {

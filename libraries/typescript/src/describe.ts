@@ -12,6 +12,7 @@ import type { Registry } from "./registry.ts";
 import { describeRoles, ownEvents } from "./roles.ts";
 import { jsonSchema, personalFields } from "./schema.ts";
 import type { CycleOptions, Subscriber } from "./subscriber.ts";
+import { VERSION } from "./version.ts";
 
 const PROTOCOL = 1;
 
@@ -78,6 +79,7 @@ export function describe<Db>(registry: Registry<Db>): unknown {
   }
   return toJson({
     protocol: PROTOCOL,
+    library: VERSION,
     service,
     events: describeEvents(own, service),
     subscribers: subscribers.map(describeSubscriber),

@@ -6,6 +6,7 @@ import { z } from "zod";
 import { describe } from "../src/describe.ts";
 import { event, join, personal, service } from "../src/index.ts";
 import { personalFields } from "../src/schema.ts";
+import { VERSION } from "../src/version.ts";
 import { recorded } from "./harness.ts";
 import { projectOf } from "./synced.ts";
 
@@ -60,6 +61,7 @@ await test("the description has every part, with full types and no empty keys", 
   const expected = { after: "shop.placed", expect: ["bank.paid"], within_seconds: 60, owner: "bank" };
   assert.deepEqual(describe(mesh.registry), {
     protocol: 1,
+    library: VERSION,
     service: "shop",
     events: [
       { type: v1, revision: 1, key: "id", outcome: ["entry"], personal: [], schema: first, sample: { id: "example" } },

@@ -65,5 +65,8 @@ mod tests {
         assert_eq!(read("typescript/package.json").parse::<serde_json::Value>().unwrap()["version"], VERSION);
         let python: toml::Table = read("python/pyproject.toml").parse().unwrap();
         assert_eq!(python["project"]["version"].as_str(), Some(VERSION));
+        for file in ["typescript/src/version.ts", "python/src/sagamesh/_registry.py"] {
+            assert!(read(file).contains(&format!("VERSION = \"{VERSION}\"")), "{file} reports another version");
+        }
     }
 }

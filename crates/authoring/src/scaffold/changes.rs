@@ -11,7 +11,7 @@ use cli_base::outcome::Failure;
 use project::{FILE, Project};
 use serde::Serialize;
 
-use super::source_file::{formatted, read};
+use super::source_file::{formatted, plain, read, saved_like};
 use crate::sync;
 
 /// New files, and existing ones with lines added, by absolute path.
@@ -88,24 +88,23 @@ impl Changes {
     ) -> anyhow::Result<()> {
         let path = self.root.join(path);
         let saved = self.text(&path)?;
-        let before = saved.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-        let before = if before.contains('\n') { before } else { before.replace('\r', "\n") };
+        let before = plain(&saved);
         let mut after = add(&before).with_context(|| path.display().to_string())?;
         if is_rust(&path) && formatted(&self.root, &before).as_ref() == Some(&before) {
             after = formatted(&self.root, &after).unwrap_or(after);
         }
-        if saved.contains("\r\n") {
-            after = after.replace('\n', "\r\n");
-        }
-        if saved.starts_with('\u{feff}') {
-            after.insert(0, '\u{feff}');
-        }
+        let after = saved_like(&saved, &after);
         if self.created.contains_key(&path) {
             self.create(path, after);
         } else {
             self.edited.insert(path, after);
         }
         Ok(())
+    }
+
+    /// The new and the edited files, for a caller that writes them itself.
+    pub(super) fn into_files(self) -> impl Iterator<Item = (PathBuf, Vec<u8>)> {
+        self.created.into_iter().chain(self.edited.into_iter().map(|(path, text)| (path, text.into_bytes())))
     }
 
     pub(super) fn write(self) -> anyhow::Result<Report> {

@@ -7,6 +7,12 @@ use super::changes::Changes;
 /// Files of environment variables, at any depth. Git and Docker read these patterns alike.
 const ENV_FILES: &str = "**/.env\n**/.env.*\n!**/.env.example";
 
+/// Adds the lines for git that a project has in any language.
+pub(super) fn in_project(changes: &mut Changes) -> anyhow::Result<()> {
+    by_git(changes, Path::new(""), "/keys/")?;
+    changes.add_lines(".gitattributes", super::template!("project/gitattributes.in"))
+}
+
 /// Adds the secrets and the patterns of `others` to a folder's `.gitignore`.
 pub(super) fn by_git(changes: &mut Changes, folder: &Path, others: &str) -> anyhow::Result<()> {
     changes.add_lines(folder.join(".gitignore"), &format!("{ENV_FILES}\n{others}"))

@@ -78,8 +78,7 @@ fn empty_project(root: &Path) -> anyhow::Result<(Changes, String)> {
     let (mut changes, name) = (Changes::new(root), project_name(root)?);
     refuse_existing(GENERATED.map(|generated| root.join(generated)))?;
     changes.create(project::FILE, fill(template!("project/mesh.toml.in"), &[("project", &name)]));
-    super::ignored::by_git(&mut changes, Path::new(""), "/keys/")?;
-    changes.add_lines(".gitattributes", template!("project/gitattributes.in"))?;
+    super::ignored::in_project(&mut changes)?;
     Ok((changes, name))
 }
 

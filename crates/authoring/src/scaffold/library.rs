@@ -7,7 +7,7 @@ mod layout;
 mod modules;
 mod parts;
 mod saga;
-mod vendor;
+pub(super) mod vendor;
 
 use std::path::Path;
 
@@ -24,7 +24,7 @@ pub(super) use layout::Layout;
 static TYPESCRIPT: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/templates/typescript");
 static PYTHON: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/templates/python");
 
-/// A package's directory, relative to the project's root.
+/// A package's directory. A relative one is in the project's root.
 #[derive(Clone, Copy)]
 pub(super) struct Package<'a> {
     pub(super) language: Language,
@@ -47,13 +47,25 @@ impl Package<'_> {
         mesh: Option<&str>,
     ) -> anyhow::Result<()> {
         let copy = vendor::add(changes, self.directory, self.language, mesh)?;
-        let (library, installed) = match self.language {
-            Language::TypeScript => (format!("file:{copy}"), "node_modules\n"),
-            Language::Python => {
-                (format!("./{copy}"), ".venv\n**/__pycache__\n.*_cache\n/vendor/*/build\n**/*.egg-info\n")
-            }
-        };
+        let library = self.requirement(&copy);
         self.copy(changes, "package", &[("project", project), ("service", service), ("library", &library)]);
+        self.ignore(changes)
+    }
+
+    /// How a manifest names the library at this path in the package.
+    pub(super) fn requirement(self, copy: &str) -> String {
+        match self.language {
+            Language::TypeScript => format!("file:{copy}"),
+            Language::Python => format!("./{copy}"),
+        }
+    }
+
+    /// Keeps installed files and secrets out of git and out of images, and marks the generated files.
+    pub(super) fn ignore(self, changes: &mut Changes) -> anyhow::Result<()> {
+        let installed = match self.language {
+            Language::TypeScript => "node_modules\n",
+            Language::Python => ".venv\n**/__pycache__\n.*_cache\n/vendor/*/build\n**/*.egg-info\n",
+        };
         ignored::by_git(changes, self.directory, installed)?;
         ignored::by_docker(changes, self.directory, installed)?;
         changes.add_lines(self.directory.join(".gitattributes"), super::template!("library/gitattributes.in"))

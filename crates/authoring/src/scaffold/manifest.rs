@@ -61,17 +61,22 @@ impl Origin {
         })
     }
 
-    fn dependency(&self, name: &str) -> String {
-        let quoted = |text: &str| toml::Value::from(text).to_string();
-        let place = match self {
-            Self::Folder(folder) => format!("path = {}", quoted(&folder.join("crates").join(name).to_string_lossy())),
-            Self::Git { url, revision: None } => format!("git = {}", quoted(url)),
-            Self::Git { url, revision: Some(revision) } => format!("git = {}, rev = {}", quoted(url), quoted(revision)),
+    /// The keys of a dependency that say where the crate `name` comes from.
+    pub(super) fn place(&self, name: &str) -> Vec<(&'static str, String)> {
+        match self {
+            Self::Folder(folder) => vec![("path", folder.join("crates").join(name).display().to_string())],
+            Self::Git { url, revision: None } => vec![("git", url.clone())],
+            Self::Git { url, revision: Some(revision) } => vec![("git", url.clone()), ("rev", revision.clone())],
             Self::Registry { family } => {
                 let package = if name == "mesh" { (*family).to_owned() } else { format!("{family}-{name}") };
-                format!("package = {}, version = {}", quoted(&package), quoted(env!("CARGO_PKG_VERSION")))
+                vec![("package", package), ("version", env!("CARGO_PKG_VERSION").to_owned())]
             }
-        };
+        }
+    }
+
+    fn dependency(&self, name: &str) -> String {
+        let keys = self.place(name).into_iter().map(|(key, value)| format!("{key} = {}", toml::Value::from(value)));
+        let place = Vec::from_iter(keys).join(", ");
         let features = if name == "contracts" { "" } else { ", default-features = false" };
         format!("{name} = {{ {place}{features} }}")
     }

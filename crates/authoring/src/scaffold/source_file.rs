@@ -13,10 +13,27 @@ use project::{Program, Project};
 
 /// The text of a file, with its byte order mark if it has one.
 pub(super) fn read(path: &Path) -> anyhow::Result<String> {
-    let bytes = json::read_bytes(path)?;
+    decoded(&json::read_bytes(path)?, path)
+}
+
+/// Like [`read`], with the file's contents.
+pub(super) fn decoded(bytes: &[u8], path: &Path) -> anyhow::Result<String> {
     let not_text = |line: usize| Failure::usage(format!("{}:{line}: {}", path.display(), text::NOT_UTF_8));
-    let text = text::decode(&bytes).map_err(not_text)?;
+    let text = text::decode(bytes).map_err(not_text)?;
     Ok(if text.as_bytes() == bytes { text } else { format!("\u{feff}{text}") })
+}
+
+/// A text without its byte order mark, and with `\n` at the end of its lines.
+pub(super) fn plain(saved: &str) -> String {
+    let text = saved.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    if text.contains('\n') { text } else { text.replace('\r', "\n") }
+}
+
+/// Gives a [`plain`] text the byte order mark and the line endings of `saved`.
+pub(super) fn saved_like(saved: &str, text: &str) -> String {
+    let mark = if saved.starts_with('\u{feff}') { "\u{feff}" } else { "" };
+    let line_end = if saved.contains("\r\n") { "\r\n" } else { "\n" };
+    mark.to_owned() + &text.replace('\n', line_end)
 }
 
 /// The `main.rs` or `lib.rs` that calls the service's constructor.
@@ -36,7 +53,7 @@ pub(super) fn of_service(project: &Project, name: &str) -> anyhow::Result<PathBu
     })
 }
 
-fn crate_roots(folder: &Path) -> Vec<PathBuf> {
+pub(super) fn crate_roots(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();

@@ -22,6 +22,11 @@ pub(super) fn create(changes: &mut Changes, project: &str, service: &str, origin
     changes.create("Cargo.lock", manifest::LOCK);
     changes.create("rustfmt.toml", include_str!("../../../../rustfmt.toml"));
     changes.create(".cargo/config.toml", template!("project/config.toml.in"));
+    ignore(changes)
+}
+
+/// Keeps Cargo's output and the secrets out of git and out of images.
+pub(super) fn ignore(changes: &mut Changes) -> anyhow::Result<()> {
     ignored::by_git(changes, Path::new(""), "/target/")?;
     ignored::by_docker(changes, Path::new(""), "target")
 }

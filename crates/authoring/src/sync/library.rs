@@ -24,6 +24,7 @@ use tokio::process::Command;
 
 use super::plan::Plan;
 use super::types;
+use crate::library_version::{self, CURRENT, REMEDY};
 pub(super) use description::Described;
 use problems::Earlier;
 
@@ -66,6 +67,19 @@ pub(super) async fn describe_all<'a>(
         }
     }
     anyhow::bail!("the generated types change with every description: an event's schema must not vary from run to run")
+}
+
+/// One warning for each version that is, or may be, older than the sidecar of this release.
+pub(super) fn version_warnings(described: &[Described]) -> Vec<String> {
+    let mut users: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    for Described { service, library, .. } in described {
+        users.entry(library.as_deref()).or_default().push(&service.service);
+    }
+    let warnings = users.into_iter().filter_map(|(version, services)| {
+        let concern = library_version::concern(version, CURRENT)?;
+        Some(format!("warning: the library of {}: {concern}: {REMEDY}", services.join(", ")))
+    });
+    warnings.collect()
 }
 
 /// Reports one error of each package, since one may only lack the events of another, and its services share their code.

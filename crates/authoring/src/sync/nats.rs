@@ -73,7 +73,7 @@ fn domain(users: &[User]) -> Option<Api> {
     subjects.find_map(|subject| Api::of_domain(subject.strip_prefix("$JS.")?.split_once(".API.")?.0).ok())
 }
 
-pub(super) fn consumer_path(project: &Project, service: &str) -> PathBuf {
+pub(crate) fn consumer_path(project: &Project, service: &str) -> PathBuf {
     project.nats.join("consumers").join(format!("{service}.json"))
 }
 

@@ -8,6 +8,7 @@ mod dead_letters;
 mod examine;
 mod expected;
 mod finding;
+mod library;
 mod order;
 mod replies;
 mod route;

@@ -1,8 +1,9 @@
 //! Asks the service's own program whether it can work.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, anyhow};
+use control::status::{LibraryVersion, Versions};
 use futures_util::future::BoxFuture;
 use mesh::remote::{Condition, HealthCheck, ProgramHealth};
 use reqwest::header::CONTENT_TYPE;
@@ -11,6 +12,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use uuid::Uuid;
 
 use super::{EXCERPT_BYTES, Signer, address, below, connect, direct, read, signed};
+
+/// The header with which a library reports its version.
+const VERSION_HEADER: &str = "mesh-library";
 
 /// The health of the program at this address. Each check tells a library the port for its [hints](crate::hints).
 pub(crate) fn health_of(
@@ -25,7 +29,13 @@ pub(crate) fn health_of(
     // No connection attempt has a limit, since a program that hangs lets them wait once its backlog is full.
     let client = direct().pool_max_idle_per_host(0).build().context("cannot make an HTTP client")?;
     let body = hint_port.map_or_else(|| "{}".to_owned(), |port| format!(r#"{{"hint_port":{port}}}"#));
-    Ok(Arc::new(ProgramHealth::new(OfLibrary { client, url: below(program, "/mesh/health/program")?, signer, body })))
+    let url = below(program, "/mesh/health/program")?;
+    let version = Mutex::new(LibraryVersion::NoAnswer);
+    Ok(Arc::new(ProgramHealth::new(OfLibrary { client, url, signer, body, version })))
+}
+
+fn versions_with(library: LibraryVersion) -> Versions {
+    Versions { sidecar: env!("CARGO_PKG_VERSION").to_owned(), library }
 }
 
 /// A program without a library may take any request for an event, so this check sends none. It ends a new connection, and waits
@@ -45,6 +55,10 @@ impl HealthCheck for OfServer {
             Condition::Answers
         })
     }
+
+    fn versions(&self) -> Option<Versions> {
+        Some(versions_with(LibraryVersion::NoLibrary))
+    }
 }
 
 struct OfLibrary {
@@ -52,6 +66,7 @@ struct OfLibrary {
     url: Url,
     signer: Option<Signer>,
     body: String,
+    version: Mutex<LibraryVersion>,
 }
 
 impl HealthCheck for OfLibrary {
@@ -70,6 +85,9 @@ impl HealthCheck for OfLibrary {
                 }
                 Err(_) => return Condition::Answers,
             };
+            let reported = response.headers().get(VERSION_HEADER).and_then(|version| version.to_str().ok());
+            *self.version.lock().unwrap_or_else(PoisonError::into_inner) =
+                reported.map_or(LibraryVersion::Unreported, |version| LibraryVersion::Reported(version.to_owned()));
             match response.status() {
                 StatusCode::NO_CONTENT => Condition::Works,
                 StatusCode::SERVICE_UNAVAILABLE => {
@@ -80,6 +98,10 @@ impl HealthCheck for OfLibrary {
                 _ => Condition::Answers,
             }
         })
+    }
+
+    fn versions(&self) -> Option<Versions> {
+        Some(versions_with(self.version.lock().unwrap_or_else(PoisonError::into_inner).clone()))
     }
 }
 

@@ -22,6 +22,8 @@ from ._record import Recording
 from ._saga import Saga, SagaStep
 
 PROTOCOL = 1
+# The release of this library, which `meshctl sync` and `meshctl doctor` compare with the sidecar's.
+VERSION = "0.4.0"
 
 
 class Registry(Generic[Db]):
@@ -76,6 +78,7 @@ class Registry(Generic[Db]):
                 sagas.setdefault(step.saga, []).append(step)
         return present(
             protocol=PROTOCOL,
+            library=VERSION,
             service=self.name,
             events=[describe_event(event) for event in self._published()],
             subscribers=[_subscriber(it) for it in emitters if isinstance(it, Subscriber)],

@@ -22,7 +22,7 @@ from ._health import health, stay_silent
 from ._http import Request, Response
 from ._operations import Host, Invocation, log
 from ._patience import limit
-from ._registry import Registry
+from ._registry import VERSION, Registry
 from ._saga import SagaStep
 from ._signature import refusal
 from ._stack import stack_header
@@ -42,7 +42,9 @@ async def answer(service: Registry[Any], kind: str, name: str, request: Request,
         return await stay_silent(service)
     if (kind, name) == ("health", "program"):
         service._hint.learn(request.body)
-        return await health(service)
+        response = await health(service)
+        response.headers["mesh-library"] = VERSION
+        return response
     try:
         body = json.loads(request.body)
     except ValueError as error:

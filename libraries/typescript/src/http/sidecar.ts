@@ -14,6 +14,7 @@ import { Problem } from "../reply.ts";
 import { deliverStep, runStep, type Step, type StepRequest } from "../saga.ts";
 import { callOut, deliver, giveUp, recordResult, reset, type Posted } from "../subscriber.ts";
 import { traced } from "../trace.ts";
+import { VERSION } from "../version.ts";
 import { header, json, parseJson, readBody, type Request, type Response } from "./message.ts";
 import { render, renderFailure } from "./operations.ts";
 import { refusal, secrets } from "./signature.ts";
@@ -51,7 +52,8 @@ async function dispatch<Db>(registry: Registry<Db>, kind: string, name: string, 
   if (kind === "health" && name === "program") {
     registry.hint.learn((body as { hint_port?: unknown } | null)?.hint_port);
     const reason = await whyUnready(registry);
-    return reason === undefined ? json(204, undefined) : text(503, reason);
+    const response = reason === undefined ? json(204, undefined) : text(503, reason);
+    return { ...response, headers: { ...response.headers, "mesh-library": VERSION } };
   }
 
   const subscriber = kind === "subscribers" && registry.subscribers.get(name);

@@ -22,7 +22,7 @@ pub(in crate::scaffold) struct Code<'a> {
     pub(super) service: &'a Service,
     pub(super) language: Language,
     /// The file that constructs the service.
-    pub(super) file: PathBuf,
+    pub(in crate::scaffold) file: PathBuf,
     /// The module of the package's own events.
     pub(super) events: PathBuf,
 }

@@ -10,7 +10,7 @@ use control::holdup::HoldupsRequest;
 use control::operation::{self, Action, Operations, StopRequest};
 use control::rehearsal::RehearseRequest;
 use control::saga::SagasRequest;
-use control::status::{CheckReport, Status};
+use control::status::{CheckReport, Status, StatusReply};
 use control::{Endpoint, Extension, Reply};
 use replay::protocol::{CaptureRequest, FLOWS_MAX};
 use serde::Serialize;
@@ -118,7 +118,7 @@ impl<S: DeadLetterStore> Control<S> {
         encode(&Reply { service: name.to_owned(), build: build.to_owned(), instance, content })
     }
 
-    fn status(&self) -> Status {
+    fn status(&self) -> StatusReply {
         let database_connections = self.mesh.as_ref().map(Mesh::pool).map(|pool| {
             let counts = [
                 ("open", u64::from(pool.size())),
@@ -137,7 +137,8 @@ impl<S: DeadLetterStore> Control<S> {
                 detail: Some(format!("{unchecked}{rollback}")),
             });
         }
-        Status { readiness, database_connections }
+        let versions = self.lifecycle.readiness().versions();
+        StatusReply { status: Status { readiness, database_connections }, versions }
     }
 
     async fn explain(&self, ExplainRequest { events, keys }: ExplainRequest) -> Result<ExplainReply, Refused> {

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use control::status::{CheckReport, Report};
+use control::status::{CheckReport, Report, Versions};
 use tokio::time::Instant;
 
 use crate::base::metrics;
@@ -69,6 +69,8 @@ struct State {
     recovering: bool,
     /// The program behind a sidecar hangs.
     program_needs_restart: bool,
+    /// Those of a sidecar and its program's library, as of the latest check of the program.
+    versions: Option<Versions>,
     /// In the order of [`Check::ALL`].
     checks: [CheckState; Check::ALL.len()],
 }
@@ -78,7 +80,7 @@ impl Default for State {
     fn default() -> Self {
         let applies = |check| !matches!(check, Check::Buckets | Check::Program);
         let checks = Check::ALL.map(|check| CheckState { applies: applies(check), ..CheckState::default() });
-        Self { draining: false, recovering: false, program_needs_restart: false, checks }
+        Self { draining: false, recovering: false, program_needs_restart: false, versions: None, checks }
     }
 }
 
@@ -138,6 +140,14 @@ impl Readiness {
 
     pub(crate) fn set_recovering(&self, recovering: bool) {
         self.lock().recovering = recovering;
+    }
+
+    pub(crate) fn set_versions(&self, versions: Option<Versions>) {
+        self.lock().versions = versions;
+    }
+
+    pub(crate) fn versions(&self) -> Option<Versions> {
+        self.lock().versions.clone()
     }
 
     pub(crate) fn set_program_needs_restart(&self, needs_restart: bool) {

@@ -15,6 +15,7 @@ const ASK_AGAIN_EVERY: Duration = Duration::from_millis(500);
 /// Adds the check `program`.
 pub(crate) fn watch(health: Arc<ProgramHealth>, lifecycle: &Lifecycle) {
     lifecycle.readiness().with_program();
+    lifecycle.readiness().set_versions(health.versions());
     let checking = check(health, lifecycle.clone());
     lifecycle.spawn_essential("program", lifecycle.soft().clone().run_until_cancelled_owned(checking));
 }
@@ -23,6 +24,7 @@ async fn check(health: Arc<ProgramHealth>, lifecycle: Lifecycle) {
     let readiness = lifecycle.readiness();
     loop {
         let condition = health.examine().await;
+        readiness.set_versions(health.versions());
         match condition.problem() {
             Some(why) => readiness.fails(Check::Program, why),
             None => readiness.holds(Check::Program),

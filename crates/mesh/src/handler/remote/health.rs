@@ -7,6 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::anyhow;
+use control::status::Versions;
 use futures_util::future::BoxFuture;
 use uuid::Uuid;
 
@@ -57,6 +58,11 @@ impl Condition {
 pub trait HealthCheck: Send + Sync {
     /// Waits for the answer without a limit.
     fn ask(&self) -> BoxFuture<'_, Condition>;
+
+    /// The versions of the sidecar and of the program's library, for `meshctl doctor`.
+    fn versions(&self) -> Option<Versions> {
+        None
+    }
 }
 
 /// The error of a request that has met its timeout.
@@ -103,6 +109,10 @@ impl ProgramHealth {
     #[must_use]
     pub fn is_reported(&self) -> bool {
         matches!(self.state().condition, Some(Condition::Works | Condition::Unable(_)))
+    }
+
+    pub(crate) fn versions(&self) -> Option<Versions> {
+        self.check.versions()
     }
 
     /// Whether the program hangs, and no handler within its timeout can be the reason.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ::control::Endpoint;
+use ::control::status::StatusReply;
 use async_nats::HeaderMap;
 use cli_base::outcome::Failure;
 use client::broker::{ANSWER_WITHIN, Broker, RequestError};
@@ -16,10 +17,11 @@ use project::nats::{Config, Declaration};
 use project::permissions::OPERATOR;
 use serde_json::Value;
 
-use super::checks::{self, Status};
+use super::checks;
 use super::expected::{Expected, Local};
 use super::{
-    Check, Finding, State, accounts, certificates, contracts, dead_letters, order, replies, route, space, subscribers,
+    Check, Finding, State, accounts, certificates, contracts, dead_letters, library, order, replies, route, space,
+    subscribers,
 };
 use crate::commands::outbox;
 
@@ -199,9 +201,9 @@ async fn pulling(broker: &Broker, stream: &str, service: &str, config: &Config) 
 }
 
 async fn examine_service(broker: &Broker, service: &str, endpoints: &Verbs, probe: bool) -> Vec<Check> {
-    let answers = control::ask_all::<Status>(broker, service, Endpoint::Status.name()).await;
+    let answers = control::ask_all::<StatusReply>(broker, service, Endpoint::Status.name()).await;
     let replicas = match &answers {
-        Ok(answers) => checks::replicas(service, answers),
+        Ok(answers) => checks::replicas(service, &Vec::from_iter(answers.iter().map(|it| it.status.readiness.clone()))),
         Err(error) => {
             let remedy = "use a meshctl of the same release";
             Check::failed(Finding::ServiceUnreadable, format!("service {service}"), error.to_string(), remedy)
@@ -209,7 +211,9 @@ async fn examine_service(broker: &Broker, service: &str, endpoints: &Verbs, prob
     };
     let has_failed = replicas.state == State::Failed;
     let mut found = vec![replicas];
-    found.extend(order::check(broker, service, answers.map_or(0, |answers| answers.len())).await);
+    let answers = answers.unwrap_or_default();
+    found.extend(library::check(service, &answers));
+    found.extend(order::check(broker, service, answers.len()).await);
     if endpoints.contains(Endpoint::DeadList.name()) {
         found.push(dead_letters::check(broker, service).await);
     }

@@ -9,5 +9,6 @@ mod new;
 mod project;
 #[expect(dead_code, reason = "the system tests use the rest")]
 mod suite;
+mod upgrade;
 
 use project::{MESHCTL, PATIENCE, Project, SECRET, execute, until};

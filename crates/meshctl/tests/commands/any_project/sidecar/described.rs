@@ -35,7 +35,7 @@ fn shop() -> Project {
 fn orders(schema: &Value) -> Value {
     let placed = "orders.order_placed.v1";
     json!({
-        "protocol": 1, "service": "orders",
+        "protocol": 1, "library": env!("CARGO_PKG_VERSION"), "service": "orders",
         "events": [{ "type": placed, "revision": 1, "key": "id", "outcome": ["entry", "end"], "personal": ["email"], "schema": schema }],
         "subscribers": [{ "name": "index", "event": placed, "attempts": 3, "reads": { "type": "object" } }],
         "sagas": [{ "name": "order", "personal": ["phone"], "steps": [{ "name": "order-on-placed", "event": placed, "reads": { "type": "object" } }] }],

@@ -149,6 +149,7 @@ async fn a_read_only_database_is_waited_for(probe: &Probe, replica: &Replica) {
     replica.expect(503, "/work", &[], work("refused", "ok")).await;
     let findings = probe.project.expect(1, "doctor").await.out;
     assert!(findings.contains("program: the program cannot work") && findings.contains("read-only"), "{findings}");
+    assert!(findings.contains(concat!("ok       library of probe: ", env!("CARGO_PKG_VERSION"))), "{findings}");
 
     probe.postgres.execute("alter database probe reset default_transaction_read_only").await.unwrap();
     probe.until_stored("read-only", IMPORTED_ONCE).await;

@@ -1,0 +1,117 @@
+//! Updates the files that `init` writes once, and that the user may edit.
+
+use std::path::Path;
+
+use project::language::Language;
+use semver::Version;
+
+use super::crates;
+use super::draft::Draft;
+use super::merge::Merge;
+use super::packages::{self, Installed};
+use crate::scaffold::changes::Changes;
+use crate::scaffold::library::{self, Package};
+use crate::scaffold::source_file::plain;
+use crate::scaffold::{ignored, template, workspace};
+
+/// The first release whose projects have a test that explores. A later project without one has deleted it.
+const EXPLORES_SINCE: Version = Version::new(0, 3, 0);
+
+pub(super) fn build_files(draft: &mut Draft<'_>) -> anyhow::Result<()> {
+    let project = draft.project;
+    for (package, service) in packages::all(project) {
+        of_package(draft, package, service)?;
+    }
+    let Some(service) = crates::services(project).next() else { return Ok(()) };
+    let values = [("project", &*project.name), ("service", service), ("rust", env!("CARGO_PKG_RUST_VERSION"))];
+    let dockerfile = if project.root.join("rust.Dockerfile").exists() { "rust.Dockerfile" } else { "Dockerfile" };
+    for (file, name, current) in [
+        (dockerfile, "project/Dockerfile.in", template!("project/Dockerfile.in")),
+        (".cargo/config.toml", "project/config.toml.in", template!("project/config.toml.in")),
+    ] {
+        let path = project.root.join(file);
+        let Some(ours) = draft.text(&path)? else { continue };
+        let merge = Merge::new(name, current, &ours, &values);
+        match merge.merged(&path) {
+            Some(text) => draft.set_text(&path, &text)?,
+            None if merge.is_rewritten() => {}
+            None => leave(draft, &path, "you have edited it", &merge),
+        }
+    }
+    Ok(())
+}
+
+fn of_package(draft: &mut Draft<'_>, package: Package<'_>, service: &str) -> anyhow::Result<()> {
+    let project = draft.project;
+    let Installed { copy, version } = Installed::find(draft, package)?;
+    // The generated manifests are written for a library in vendor/.
+    let files: &[&str] = match package.language {
+        _ if copy.is_none() => &["Dockerfile"],
+        Language::TypeScript => &["Dockerfile", "package.json", "tsconfig.json", "build.sh"],
+        Language::Python => &["Dockerfile", "requirements-dev.txt", "pyproject.toml", "requirements.txt", "build.sh"],
+    };
+    let library = package.requirement(&copy.unwrap_or_default());
+    let values = [("project", &*project.name), ("service", service), ("library", &library)];
+    // A file of the user's own is mentioned only with a new library, or it would be in every run.
+    let keeps_library = Installed::find(&draft.original(), package)?.version == version;
+    // The files after pyproject.toml rely on the dependencies in it.
+    let mut waits_for_pyproject = false;
+    for file in files {
+        let path = package.directory.join(file);
+        let Some(ours) = draft.text(&path)? else {
+            waits_for_pyproject |= *file == "pyproject.toml";
+            continue;
+        };
+        let name = format!("package/{file}.in");
+        let current = library::template(package.language, &name)?;
+        let merge = Merge::new(&format!("{}/{name}", package.language.name()), current, &ours, &values);
+        let merged = merge.merged(&path);
+        match &merged {
+            Some(text) if *text == ours => {}
+            Some(text) if !waits_for_pyproject => draft.set_text(&path, text)?,
+            _ if keeps_library && merge.is_rewritten() => {}
+            Some(_) => leave(draft, &path, "pyproject.toml must list the dependencies first", &merge),
+            None => leave(draft, &path, "you have edited it", &merge),
+        }
+        waits_for_pyproject |= *file == "pyproject.toml" && merged.is_none();
+    }
+    Ok(())
+}
+
+fn leave(draft: &mut Draft<'_>, path: &Path, why: &str, merge: &Merge<'_>) {
+    draft.leave(path, format!("{why}, so it stays. That of a new project has changed like this:\n{}", merge.diff()));
+}
+
+pub(super) fn ignore_files(draft: &mut Draft<'_>) -> anyhow::Result<()> {
+    let project = draft.project;
+    let mut changes = Changes::new(&project.root);
+    ignored::in_project(&mut changes)?;
+    if crates::services(project).next().is_some() {
+        workspace::ignore(&mut changes)?;
+    }
+    for (package, _) in packages::all(project) {
+        package.ignore(&mut changes)?;
+    }
+    for (path, bytes) in changes.into_files() {
+        draft.set_text(&path, &plain(&String::from_utf8(bytes)?))?;
+    }
+    Ok(())
+}
+
+/// Adds the test to one package, since it runs the whole project.
+pub(super) fn explore_test(draft: &mut Draft<'_>) -> anyhow::Result<()> {
+    let project = draft.project;
+    let Some(&(package, _)) = packages::all(project).first() else { return Ok(()) };
+    let file = match package.language {
+        Language::TypeScript => "explore.test.ts",
+        Language::Python => "tests/test_explore.py.in",
+    };
+    let path = package.directory.join(file.trim_end_matches(".in"));
+    let version_before = Installed::find(&draft.original(), package)?.version;
+    let lacks_it = version_before.is_some_and(|version| version < EXPLORES_SINCE) && !path.exists();
+    if lacks_it && !project.demo.requests.is_empty() && Installed::find(draft, package)?.is_current() {
+        let test = library::template(package.language, &format!("travel/{file}"))?;
+        draft.set_text(&path, &test.replace("trip", "flow"))?;
+    }
+    Ok(())
+}

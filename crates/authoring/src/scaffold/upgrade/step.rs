@@ -1,0 +1,92 @@
+//! The steps of an upgrade, and what each changes in a project's behaviour.
+
+use std::fmt;
+
+use clap::ValueEnum;
+use serde::Serialize;
+
+use super::draft::Draft;
+use super::{batch, crates, files, packages, settings};
+
+/// The steps, in the order in which they run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Step {
+    /// The library in vendor/, or the version that a manifest requires
+    Library,
+    /// The Dockerfile, build.sh and the dependencies
+    BuildFiles,
+    /// .gitignore, .dockerignore and .gitattributes
+    IgnoreFiles,
+    /// Order per key across replicas
+    Order,
+    /// Order per key across subscribers
+    KeyOrder,
+    /// Shared transactions in Python and TypeScript
+    Batch,
+    /// The strict checks of `explore`
+    Thorough,
+    /// A test that runs `explore`
+    ExploreTest,
+}
+
+impl Step {
+    /// `mesh` is the flag `--mesh`.
+    pub(super) fn draft(self, draft: &mut Draft<'_>, mesh: Option<&str>) -> anyhow::Result<()> {
+        match self {
+            Self::Library => packages::upgrade(draft, mesh).and_then(|()| crates::upgrade(draft, mesh)),
+            Self::BuildFiles => files::build_files(draft),
+            Self::IgnoreFiles => files::ignore_files(draft),
+            Self::Order => settings::order(draft),
+            Self::KeyOrder => settings::key_order(draft),
+            Self::Batch => batch::add(draft),
+            Self::Thorough => settings::thorough(draft),
+            Self::ExploreTest => files::explore_test(draft),
+        }
+    }
+
+    pub(super) fn explanation(self) -> &'static str {
+        match self {
+            Self::Library => {
+                "The services get the fixes of this release. The charts' UPGRADING.md lists the code that can notice them.\n\
+                 Deploy a library for Python or TypeScript together with this release's sidecar, or after it."
+            }
+            Self::BuildFiles => {
+                "The project installs and builds as a new one does, so the next build may install other versions.\n\
+                 An image for Python or TypeScript can run the service's migrations, and takes its command as a build argument.\n\
+                 Python's dependencies are in pyproject.toml, with the faster HTTP parser httptools. Those that you added stay."
+            }
+            Self::IgnoreFiles => {
+                "Files such as .env stay out of git and out of images, so a deployed service can no longer read one.\n\
+                 Replace any secret that is already in a commit or an image."
+            }
+            Self::Order => {
+                "A service's replicas divide the keys, so each key's events run in order. Every replica then receives all of the\n\
+                 service's events. Apply the service's NATS user with the consumer. To opt out, write \"within_replica\"."
+            }
+            Self::KeyOrder => {
+                "A dead letter, a pause or a rate limit holds back its key for all subscribers of the service, not only its own.\n\
+                 So a cancellation cannot overtake its booking, but it waits until you redrive or discard that booking.\n\
+                 To opt out, write \"within_subscriber\", or list single subscribers in \"mesh.key_order.except\"."
+            }
+            Self::Batch => {
+                "Under load, up to 256 deliveries share a transaction, which is faster. They share its `now()`, and their locks\n\
+                 last until its commit. After a rollback their handlers run again, with whatever they do outside the database.\n\
+                 To opt out, set `batch` to 1 on the service or on a handler."
+            }
+            Self::Thorough => {
+                "`meshctl explore` fails on a skipped check, and on findings about rows and deadlines that were only warnings.\n\
+                 So a run that passes today may fail. To opt out, write false."
+            }
+            Self::ExploreTest => {
+                "Your tests also run the demo requests in every order of their deliveries. That takes longer, and needs meshctl."
+            }
+        }
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.to_possible_value().map_or(Ok(()), |value| f.write_str(value.get_name()))
+    }
+}

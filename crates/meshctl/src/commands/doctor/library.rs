@@ -1,0 +1,60 @@
+//! Reports whether a program's library is older than its sidecar, and so lacks the fixes of that release.
+
+use ::control::status::{LibraryVersion, StatusReply, Versions};
+use authoring::library_version::{REMEDY, concern};
+
+use super::{Check, State};
+
+/// One check for each different answer among the replicas, and none for a service that is not on a library.
+pub(super) fn check(service: &str, replicas: &[StatusReply]) -> Vec<Check> {
+    let mut checks = Vec::from_iter(replicas.iter().filter_map(|replica| of_replica(service, replica)));
+    checks.sort_by(|a, b| a.detail.cmp(&b.detail));
+    checks.dedup();
+    checks
+}
+
+fn of_replica(service: &str, replica: &StatusReply) -> Option<Check> {
+    let name = format!("library of {service}");
+    let unknown =
+        |why: &str| Check { state: State::Skipped, ..Check::ok(&name, format!("cannot tell its version: {why}")) };
+    let Some(Versions { sidecar, library }) = &replica.versions else {
+        let is_sidecar = replica.status.readiness.checks.iter().any(|check| check.name == "program");
+        return is_sidecar.then(|| unknown("a sidecar before 0.4.0 does not report it"));
+    };
+    let version = match library {
+        LibraryVersion::NoLibrary => return None,
+        LibraryVersion::NoAnswer => return Some(unknown("the program has not answered its sidecar")),
+        LibraryVersion::Unreported => None,
+        LibraryVersion::Reported(version) => Some(version.as_str()),
+    };
+    let Some(concern) = concern(version, sidecar) else {
+        return Some(Check::ok(name, format!("{}, with the sidecar {sidecar}", version?)));
+    };
+    let remedy = format!("{REMEDY} in its project, and deploy a new image");
+    Some(Check { state: State::Warning, remedy: Some(remedy), ..Check::ok(name, concern) })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn states(replicas: &[Value]) -> Vec<State> {
+        let replicas: Vec<StatusReply> = serde_json::from_value(json!(replicas)).unwrap();
+        check("mail", &replicas).iter().map(|check| check.state).collect()
+    }
+
+    #[test]
+    fn an_older_library_gets_a_warning_and_an_unknown_one_is_skipped() {
+        let with = |library| json!({ "ready": true, "versions": { "sidecar": "0.10.0", "library": library } });
+        let rollout = ["0.9.0", "0.10.0", "0.9.0"].map(|version| with(json!({ "reported": version })));
+        assert_eq!(states(&rollout), [State::Ok, State::Warning]);
+        assert_eq!(states(&[with(json!("unreported"))]), [State::Warning]);
+        assert_eq!(states(&[with(json!("no_answer"))]), [State::Skipped]);
+        let old_sidecar = json!({ "ready": true, "checks": [{ "name": "program", "ok": true }] });
+        assert_eq!(states(&[old_sidecar]), [State::Skipped]);
+        let in_rust = json!({ "ready": true });
+        assert_eq!(states(&[with(json!("no_library")), in_rust]), []);
+    }
+}

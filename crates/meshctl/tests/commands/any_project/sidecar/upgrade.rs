@@ -1,0 +1,221 @@
+//! `meshctl upgrade` on the projects of the releases.
+//!
+//! `cargo xtask released data COMMIT` saves what a release generates as `projects.tar.gz`, through [`record`]. The archive of
+//! 0.2.0 was filled in from that commit's templates and libraries, and has only the consumers of what `sync` writes.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+use super::described::files;
+use super::suite::language::{add_to_python_path, empty_project, succeeds};
+use super::{MESHCTL, Project};
+use crate::any_project::travel::{checkout, each};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+const LANGUAGES: [&str; 3] = ["rust", "python", "typescript"];
+const RELEASE_0_2: &str = "2204bfe";
+const RELEASE_0_3: &str = "48d61dc";
+const REPOSITORY: &str = "https://example.org/sagamesh.git";
+
+fn archive(release: impl AsRef<Path>) -> PathBuf {
+    checkout("tests/released-data").join(release).join("projects.tar.gz")
+}
+
+/// Generates the example with one more service, in `LANGUAGE/travel`. Nothing is fetched or built.
+async fn generate(meshctl: &Path, revision: &str) -> Project {
+    let projects = Project::new();
+    let meshctl = meshctl.display();
+    for language in LANGUAGES {
+        let flag = if language == "rust" { format!("--mesh {REPOSITORY}#{revision}") } else { "--no-sync".to_owned() };
+        let init = format!("'{meshctl}' init {language}/travel --language {language} {flag}");
+        let line = format!("{init} && cd {language}/travel && '{meshctl}' new service mails --no-sync");
+        succeeds(&projects, &projects.root, &line).await;
+    }
+    projects
+}
+
+async fn record(release: &Path) {
+    let projects = generate(&release.join("target/debug/meshctl"), "released").await;
+    let archive = archive(release.file_name().unwrap());
+    let pack = format!("tar --owner=0 --group=0 --numeric-owner -czf '{}' *", archive.display());
+    succeeds(&projects, &projects.root, &pack).await;
+}
+
+async fn unpack(project: Project, release: impl AsRef<Path>, language: &str) -> Project {
+    let unpack = format!("tar -xzf '{}' --strip-components=2 {language}", archive(release).display());
+    succeeds(&project, &project.root, &unpack).await;
+    project
+}
+
+/// Upgrades a project, and checks that a second run changes nothing. Returns the report of the first.
+async fn upgrade(project: &Project, flags: &str) -> Value {
+    let line = format!("upgrade --yes --no-sync --json {flags}");
+    let report = project.expect(0, line.trim()).await.out;
+    let upgraded = files(&project.root);
+    let again = project.expect(0, line.trim()).await.out;
+    assert!(again.contains(r#""steps": []"#) && files(&project.root) == upgraded, "{again}");
+    report.parse().unwrap()
+}
+
+/// The texts that an upgraded project must share with a new one. The example's own files count only by their names.
+fn essentials(root: &Path) -> BTreeMap<String, String> {
+    let essential = |(path, bytes): (PathBuf, Vec<u8>)| {
+        let name = path.strip_prefix(root).unwrap().to_str().unwrap().to_owned();
+        let text = String::from_utf8(bytes).unwrap();
+        let ends_with = |endings: &[&str]| endings.iter().any(|ending| name.ends_with(ending));
+        let text = if ["contracts/", "helm/", "nats/users"].iter().any(|synced| name.starts_with(synced)) {
+            return None;
+        } else if name.starts_with("vendor/") {
+            text
+        } else if ends_with(&["ignore"]) {
+            let mut lines = Vec::from_iter(text.lines());
+            lines.sort_unstable();
+            lines.join("\n")
+        } else if ends_with(&["mails.py", "mails.ts", "mails/src/main.rs", "Cargo.toml"]) {
+            let code = text.lines().filter_map(|line| line.split("# ").next()?.split("// ").next());
+            String::from_iter(code).replace([' ', ','], "")
+        } else if ends_with(&[".py", ".ts", ".rs", ".sql", ".jsonl", ".md", ".lock"]) {
+            String::new()
+        } else {
+            text
+        };
+        Some((name, text))
+    };
+    files(root).into_iter().filter_map(essential).collect()
+}
+
+#[tokio::test]
+async fn a_project_of_each_release_becomes_like_a_new_one() {
+    if let Some(release) = std::env::var_os("RECORD_RELEASE") {
+        record(Path::new(&release)).await;
+    }
+    let new = generate(Path::new(MESHCTL), "today").await;
+    let releases = fs::read_dir(checkout("tests/released-data")).unwrap().map(|it| it.unwrap().file_name());
+    let releases = Vec::from_iter(releases.filter(|release| archive(release).exists()));
+    assert!(releases.len() >= 2, "{releases:?}");
+    for release in &releases {
+        // A release keeps its library until the workspace has the next version.
+        let lock = unpack(Project::new(), release, "rust").await.read("Cargo.lock");
+        if lock.contains(&format!("name = \"mesh\"\nversion = \"{VERSION}\"")) {
+            continue;
+        }
+        for language in LANGUAGES {
+            let project = unpack(Project::new(), release, language).await;
+            let report = upgrade(&project, &format!("--mesh {REPOSITORY}#today")).await;
+            assert!(each(&report["by_hand"], "path").is_empty(), "{report:#}");
+            let upgraded = essentials(&project.root);
+            let expected = essentials(&new.root.join(language).join("travel"));
+            for name in expected.keys().chain(upgraded.keys()) {
+                let remedy = "teach `upgrade` this change, as authoring's scaffold/upgrade.rs says";
+                assert_eq!(upgraded.get(name), expected.get(name), "{name} of {release:?} in {language}: {remedy}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn sync_warns_of_an_old_library_until_the_upgrade_has_replaced_it() {
+    let mut project = unpack(empty_project().await, RELEASE_0_2, "python").await;
+    let library = project.root.join("vendor/sagamesh/src");
+    add_to_python_path(&mut project, library);
+    let manifest = "[project]\nname = 'travel'\n[services.mails]\nsubscribers = 'generated/mails.toml'\n";
+    let command = "['python3', '-m', 'services.mails']";
+    project.write("mesh.toml", &format!("{manifest}command = {command}\ndescribe = {command}\n"));
+    let warnings = project.expect(0, "sync").await.err;
+    assert!(warnings.contains("the library of mails: it reports no version"), "{warnings}");
+
+    fs::remove_file(project.root.join("generated/mails.toml")).unwrap();
+    let warnings = project.expect(0, "upgrade --yes").await.err;
+    assert!(!warnings.contains("the library of"), "{warnings}");
+    assert!(project.root.join("generated/mails.toml").exists(), "the upgrade ends with a sync");
+}
+
+#[tokio::test]
+async fn edits_names_and_line_endings_are_kept() {
+    let project = unpack(Project::new(), RELEASE_0_2, "python").await;
+    project.replace("mesh.toml", "\"travel\"", "\"journeys\"");
+    project.replace("Dockerfile", "SERVICE=trips", "SERVICE=renamed");
+    project.replace("Dockerfile", "WORKDIR /app\n", "RUN ours\nWORKDIR /app\n");
+    project.replace("build.sh", "python3 -m", "python3.12 -m");
+    project.replace("services/hotels.py", "events=ev", "batch=1, events=ev");
+    project.write("requirements.txt", &(project.read("requirements.txt") + "stripe==1\n"));
+    project.write("explore.json", r#"{"thorough": false}"#);
+    project.write("nats/consumers/trips.json", r#"{"metadata": {"mesh.key_order": "within_subscriber"}}"#);
+    for (path, bytes) in files(&project.root) {
+        fs::write(path, format!("\u{feff}{}", String::from_utf8(bytes).unwrap().replace('\n', "\r\n"))).unwrap();
+    }
+    let chosen = || ["build.sh", "services/hotels.py", "explore.json"].map(|file| project.read(file));
+    let before = chosen();
+
+    let report = upgrade(&project, "").await;
+    assert_eq!(each(&report["by_hand"], "path"), ["build.sh"]);
+    assert_eq!(chosen(), before);
+    let dockerfile = project.read("Dockerfile");
+    assert!(dockerfile.contains("RUN ours\r\n") && dockerfile.contains("=renamed\r\nARG COMMAND"), "{dockerfile}");
+    let requirements =
+        "\u{feff}./vendor/sagamesh\r\nstripe==1\r\n# The dependencies in pyproject.toml.\r\n--editable .\r\n";
+    assert_eq!(project.read("requirements.txt"), requirements);
+    let consumer = project.read("nats/consumers/trips.json");
+    assert!(consumer.contains("within_subscriber") && consumer.contains("across_replicas"), "{consumer}");
+}
+
+#[tokio::test]
+async fn an_edited_library_stays_and_so_does_the_code_that_would_need_the_new_one() {
+    let project = unpack(Project::new(), RELEASE_0_2, "typescript").await;
+    project.write("vendor/sagamesh/src/tx.ts", "// patched");
+    let library = files(&project.root.join("vendor"));
+    let report = upgrade(&project, "--skip thorough").await;
+    assert_eq!(each(&report["steps"], "step"), ["build-files", "ignore-files"]);
+    assert!(each(&report["by_hand"], "task")[0].contains("src/tx.ts"), "{report:#}");
+    assert!(files(&project.root.join("vendor")) == library);
+
+    fs::remove_dir_all(project.root.join("vendor/sagamesh")).unwrap();
+    assert_eq!(each(&upgrade(&project, "").await["steps"], "step"), ["library", "batch", "thorough"]);
+}
+
+#[tokio::test]
+async fn nothing_is_written_without_consent_or_to_a_newer_project() {
+    let project = unpack(Project::new(), RELEASE_0_3, "python").await;
+    let before = files(&project.root);
+    let preview = project.expect(0, "upgrade --dry-run").await.out;
+    assert!(preview.contains("\n+--editable .\n") && preview.contains(&format!("0.3.0 -> {VERSION}")), "{preview}");
+    let unasked = succeeds(&project, &project.root, &format!("'{MESHCTL}' upgrade < /dev/null; test $? = 2")).await;
+    assert_eq!(unasked, preview);
+    assert!(files(&project.root) == before);
+
+    project.replace("vendor/sagamesh/pyproject.toml", "\"0.3.0\"", "\"99.0.0\"");
+    let before = files(&project.root);
+    assert!(project.expect(2, "upgrade --yes --skip library").await.err.contains("99.0.0, which is newer"));
+    assert!(files(&project.root) == before);
+}
+
+#[tokio::test]
+async fn each_package_keeps_the_way_in_which_it_gets_its_library() {
+    let project = unpack(Project::new(), RELEASE_0_3, "rust").await;
+    let published = |version: &str| {
+        format!(
+            "[workspace.dependencies]\nmesh = {{ package = 'sagamesh', version = \"={version}\" }} # ours\nother = '0.3.0'\n"
+        )
+    };
+    project.write("Cargo.toml", &published("0.3.0"));
+    for (name, program) in [("packed", "node"), ("pinned", "python")] {
+        let table = format!("[services.{name}]\ndirectory = '{name}'\nsubscribers = 'generated.toml'");
+        let commands = format!("command = ['{program}']\ndescribe = ['{program}']");
+        project.write("mesh.toml", &format!("{}\n{table}\n{commands}\n", project.read("mesh.toml")));
+    }
+    project.write("packed/package.json", r#"{"dependencies": {"sagamesh": "file:vendor/sagamesh-0.3.0.tgz"}}"#);
+    project.write("packed/vendor/sagamesh-0.3.0.tgz", "old");
+    project.write("pinned/requirements.txt", "sagamesh[django]==0.3.0\n");
+    let packed = format!("sagamesh-{VERSION}.tgz");
+    project.write(&format!("release/{packed}"), "new");
+
+    upgrade(&project, "--mesh release").await;
+    assert_eq!(project.read("Cargo.toml"), published(VERSION));
+    assert_eq!(project.read("pinned/requirements.txt"), format!("sagamesh[django]=={VERSION}\n"));
+    assert!(project.read("packed/package.json").contains(&packed));
+    let vendor = project.root.join("packed/vendor");
+    assert_eq!(files(&vendor), BTreeMap::from([(vendor.join(packed), b"new".to_vec())]));
+}
