@@ -134,7 +134,7 @@ migrations:
 relay:
   # -- Where the relay runs: in every pod of the service (`inside`) or in its own Deployment (`deployment`).
   mode: inside
-  # -- The name of a service in another language. With the image of `meshctl`, this release migrates and relays its outbox.
+  # -- The name of a service in another language. With `event-mesh/sidecar` as its `image`, this release migrates and relays its outbox.
   of: ""
   # -- Pods of that Deployment.
   replicaCount: 2
@@ -146,8 +146,8 @@ relay:
     limits:
       memory: 256Mi
 
-# For a program in another language, which `image` then names. `meshctl relay` runs in its pod, from `provisioning.image`, and posts
-# events to it. `meshctl sync` writes the first four values. Only the sidecar gets the NATS credentials. A rollout stops at the first
+# For a program in another language, which `image` then names. The sidecar runs in its pod, and posts events to it.
+# `meshctl sync` writes the first four values. Only the sidecar gets the NATS credentials. A rollout stops at the first
 # unhealthy pod. Kubernetes restarts the program if it hangs, or if its sidecar is down, for about a minute.
 sidecar:
   # -- The service's name in the mesh. If empty, there is no sidecar.
@@ -168,6 +168,17 @@ sidecar:
   existingSecret: ""
   # -- Key of that Secret.
   secretKey: secret
+  # While these four are empty, the sidecar stays on the image of `meshctl` if `provisioning.image` selects another one than the default,
+  # and after `--reuse-values` from a chart before 0.4.0. That image is larger, and has the same sidecar.
+  image:
+    # -- Registry of the sidecar. Defaults to `global.imageRegistry`, else to `image.registry`.
+    registry: ""
+    # -- Its image name. Defaults to `event-mesh/sidecar`.
+    repository: ""
+    # -- Its tag. Defaults to the chart's `appVersion`.
+    tag: ""
+    # -- Its digest. Overrides the tag.
+    digest: ""
 
 config:
   # -- IP address to listen on, which probes and requests must reach. Use `"::"` on an IPv6-only cluster. -> MESH_LISTEN

@@ -75,8 +75,8 @@
 {{- end }}
 
 {{- define "service.container" -}}
-image: {{ include (ternary "mesh-common.image" "service.meshctlImage" (empty (.Values.sidecar).of)) . | quote }}
-{{- include "service.meshctlCommand" . }}
+image: {{ include (ternary "mesh-common.image" "service.sidecarImage" (empty (.Values.sidecar).of)) . | quote }}
+{{- include "service.sidecarCommand" . }}
 {{ include "service.containerSettings" . }}
 {{- end }}
 

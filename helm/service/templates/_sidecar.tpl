@@ -1,9 +1,42 @@
 {{/*
-With `sidecar.of`, `image` is a program in another language. The chart's usual containers run `meshctl relay`, and these are added.
+With `sidecar.of`, `image` is a program in another language. The chart's usual containers run the sidecar, and these are added.
 After `helm upgrade --reuse-values` from an older chart there are no values for it.
 */}}
 
-{{/* The variables that make `meshctl relay` deliver. Kubernetes expands `$(NAME)` in a value, and reads `$$` as one `$`. */}}
+{{/*
+The sidecar's image. Charts before 0.4.0 ran the sidecar from the image of `meshctl`, which can still do that. So unless `sidecar.image`
+says otherwise, two kinds of values stay on it: those that choose a mirror or a version of it, which may have no image `sidecar`, and those
+that `--reuse-values` took from such a chart.
+*/}}
+{{- define "service.sidecarImage" -}}
+{{- $own := .Values.sidecar.image | default dict -}}
+{{- $isChosen := or $own.registry $own.repository $own.tag $own.digest -}}
+{{- $registry := (.Values.global).imageRegistry | default .Values.image.registry -}}
+{{- $default := dict "registry" $registry "repository" "event-mesh/meshctl" "tag" .Chart.AppVersion -}}
+{{- $meshctl := include "service.meshctlImage" . -}}
+{{- $isMeshctlDefault := eq $meshctl (include "mesh-common.image" (dict "Chart" .Chart "Values" (dict "image" $default))) -}}
+{{- if or $isChosen (and $own $isMeshctlDefault) -}}
+{{- $image := merge (deepCopy $own) (dict "repository" "event-mesh/sidecar") $default -}}
+{{ include "mesh-common.image" (dict "Chart" .Chart "Values" (dict "image" $image)) }}
+{{- else -}}
+{{ $meshctl }}
+{{- end -}}
+{{- end }}
+
+{{/*
+The command of a sidecar, or with `relay.of`, of the migrator and relay of a service in another language. The images `sidecar` and `meshctl`
+both accept it. Kubernetes appends each container's own arguments: migrate, serve, relay or check.
+*/}}
+{{- define "service.sidecarCommand" -}}
+{{- with .Values.relay.of | default (.Values.sidecar).of }}
+{{- if not $.Values.database.enabled }}
+{{- fail (printf "%s: %s.of needs the database of %s: set database.enabled" $.Chart.Name (ternary "sidecar" "relay" (empty $.Values.relay.of)) .) }}
+{{- end }}
+command: ["/app", "relay", {{ quote . }}]
+{{- end }}
+{{- end }}
+
+{{/* The variables that make the sidecar deliver. Kubernetes expands `$(NAME)` in a value, and reads `$$` as one `$`. */}}
 {{- define "service.sidecarEnv" -}}
 {{- if (.Values.sidecar).of }}
 {{- if include "service.subscribersMap" . }}

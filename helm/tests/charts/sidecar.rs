@@ -27,7 +27,7 @@ fn program_and_sidecar_share_a_pod_and_only_the_sidecar_has_nats_credentials() {
     let rendering = members(&[]);
     let pod = rendering.manifest.of("Deployment")[0].pod();
     for list in [&pod["initContainers"], &pod["containers"]] {
-        assert_eq!([image(&list[0]), image(&list[1])], ["event-mesh/meshctl", "polyglot/members"]);
+        assert_eq!([image(&list[0]), image(&list[1])], ["event-mesh/sidecar", "polyglot/members"]);
         assert_eq!(list[0]["command"], json!(["/app", "relay", "members"]));
         assert_eq!(list[0]["securityContext"], list[1]["securityContext"]);
         assert!(!list[1].to_string().to_lowercase().contains("nats"), "{}", list[1]);
@@ -69,8 +69,35 @@ fn the_hook_migrates_the_schema_mesh_before_the_tables_of_the_program() {
 fn a_teams_image_keeps_its_released_default_tag_while_ours_follows_the_chart() {
     let rendering = members(&[]);
     let containers = &rendering.manifest.of("Deployment")[0].pod()["containers"];
-    assert_eq!(containers[0]["image"], concat!("event-mesh/meshctl:", env!("CARGO_PKG_VERSION")));
+    assert_eq!(containers[0]["image"], concat!("event-mesh/sidecar:", env!("CARGO_PKG_VERSION")));
     assert_eq!(containers[1]["image"], "polyglot/members:0.1.0");
+}
+
+#[test]
+fn values_that_chose_an_image_of_meshctl_keep_it_until_they_choose_one_of_the_sidecar() {
+    let digest = format!("sha256:{}", "a".repeat(64));
+    let filled = |text: &str| text.replace("VERSION", env!("CARGO_PKG_VERSION")).replace("DIGEST", &digest);
+    for (set, expected) in [
+        ("global.imageRegistry=all.test", "all.test/event-mesh/sidecar:VERSION"),
+        ("provisioning.image.registry=mirror.test", "mirror.test/event-mesh/meshctl:VERSION"),
+        ("provisioning.image.repository=tools/meshctl", "tools/meshctl:VERSION"),
+        ("provisioning.image.tag=0.3.0", "event-mesh/meshctl:0.3.0"),
+        ("provisioning.image.digest=DIGEST", "event-mesh/meshctl@DIGEST"),
+        ("image.repository=event-mesh/members,image.tag=0.3.0", "event-mesh/meshctl:0.3.0"),
+        // The key is missing after `--reuse-values` from an older chart.
+        ("sidecar.image=null", "event-mesh/meshctl:VERSION"),
+        ("provisioning.image.digest=DIGEST,sidecar.image.repository=tools/sidecar", "tools/sidecar:VERSION"),
+        ("provisioning.image.tag=0.3.0,sidecar.image.digest=DIGEST", "event-mesh/sidecar@DIGEST"),
+    ] {
+        let rendering = members(&[&filled(set)]);
+        let pod = rendering.manifest.of("Deployment")[0].pod();
+        for list in ["initContainers", "containers"] {
+            assert_eq!(pod[list][0]["image"], filled(expected), "{set}");
+        }
+        // The sidecar's program has no `streams`.
+        let job = rendering.manifest.of("Job")[0].container("streams");
+        assert!(image(job).contains("/meshctl"), "{set}: {job}");
+    }
 }
 
 #[test]
