@@ -1,12 +1,12 @@
 //! Runs the commands of `docs/install.md` on a real single-node Kubernetes cluster.
 //!
-//! This process prepares programs and images, then re-executes itself in new PID, mount and network namespaces. No network
-//! interface leads out of the namespaces, and everything in them ends with the inner process.
+//! This process prepares a release's files and two projects, then re-executes itself in new PID, mount and network namespaces. No
+//! network interface leads out of the namespaces, and everything in them ends with the inner process.
 //!
 //! The node runs Kubernetes 1.34 under the `restricted` standard. Orders arrive during the upgrade, the rollback and the
 //! replacement of a key and the certificates, and each must end once. The runbooks' `kubectl` commands run too, except those for
 //! Prometheus and the observer. Not covered are several nodes, the enforcement of network policies, operators, a registry, arm64,
-//! the Dockerfiles, and the official NATS chart and images.
+//! the projects' Dockerfiles, and the official NATS chart and images.
 
 mod evidence;
 mod given;
@@ -15,9 +15,11 @@ mod images;
 mod node;
 mod page;
 mod production;
+mod project;
+mod release;
+mod repositories;
 mod runbooks;
 mod shell;
-mod sidecar;
 mod stages;
 
 use std::ffi::OsString;
@@ -27,18 +29,19 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
 use testkit::install::{self, HelmMajor, KubernetesPrograms};
+use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::tree;
+use crate::{dist, tree};
 use host::{Cgroups, Settings};
 use stages::Stage;
 
 /// Arguments of `cargo xtask cluster`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Cluster {
-    /// Take the programs from this folder instead of building them: meshctl, the four shop services, loyalty, trips, flights and hotels
+    /// Take the programs from this folder instead of building them: meshctl and sidecar, and for the shop its four services and loyalty
     ///
-    /// The run then does not check that the programs are static and within the size limits of `cargo xtask image`.
+    /// A static program gets the image that a release has. Any other gets one with its libraries. No size is checked.
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
     /// The stages to run [default: all]
@@ -55,6 +58,7 @@ struct Tools {
     helm: PathBuf,
     kubectl: PathBuf,
     nats_server: PathBuf,
+    node: PathBuf,
 }
 
 impl Cluster {
@@ -72,17 +76,28 @@ impl Cluster {
             remove(folder)?;
             fs::create_dir_all(folder)?;
         }
-        let ended = runtime.block_on(self.run_outside(&state));
+        let ended = self.prepare(&runtime, &state).and_then(|tools| runtime.block_on(self.run_outside(&tools, &state)));
         let removed = remove(&state);
         ended.with_context(|| format!("the logs are in {}", logs.display())).and(removed)
     }
 
-    async fn run_outside(&self, state: &Path) -> anyhow::Result<()> {
-        let tools = Tools::install().await?;
-        images::build(&tools, self.programs.as_deref(), state, self.stages != [Stage::Sidecar])?;
-        if self.stages.is_empty() || self.stages.contains(&Stage::Sidecar) {
-            sidecar::build_image(state).await?;
+    fn stages(&self) -> &[Stage] {
+        if self.stages.is_empty() { Stage::value_variants() } else { &self.stages }
+    }
+
+    /// Installs and builds what the stages need, while the network can be reached.
+    fn prepare(&self, runtime: &Runtime, state: &Path) -> anyhow::Result<Tools> {
+        let tools = runtime.block_on(Tools::install())?;
+        let with_shop = self.stages().iter().any(|stage| stage.has_shop());
+        let meshctl = release::write(runtime, self.programs.as_deref(), state, with_shop)?;
+        if self.stages().contains(&Stage::Project) {
+            repositories::create(&meshctl, state)?;
         }
+        images::of_servers(&tools, state)?;
+        Ok(tools)
+    }
+
+    async fn run_outside(&self, tools: &Tools, state: &Path) -> anyhow::Result<()> {
         // The SMTP server installs its libraries on first start, and the namespaces have no network access.
         drop(testkit::Smtp::start().await?);
         let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
@@ -110,11 +125,10 @@ impl Cluster {
     async fn run_inside(&self, state: &Path, logs: &Path) -> anyhow::Result<()> {
         // Outside the namespaces, kubelet would reconfigure the host.
         ensure!(host::is_isolated(), "--inside is not for use by hand");
-        let shell = shell::Shell::new(Tools::install().await?.path(state)?, state, logs)?;
+        let shell = shell::Shell::new(Tools::install().await?.path()?, state, logs)?;
         let _daemons = node::start(&shell, &install::kubernetes().await?.debian).await?;
-        let stages = if self.stages.is_empty() { Stage::value_variants() } else { &self.stages };
         let mut failed = Vec::new();
-        for stage in stages {
+        for stage in self.stages() {
             if let Err(error) = stage.run(&shell).await {
                 println!("FAILED: {stage:?}: {error:#}");
                 failed.push(stage);
@@ -132,13 +146,16 @@ impl Tools {
             helm: install::helm(HelmMajor::Four).await?,
             kubectl: install::kubectl().await?,
             nats_server: install::nats_server().await?.path,
+            node: install::node().await?,
         })
     }
 
-    /// The `PATH` inside the namespaces: our `meshctl`, the iptables wrappers, these tools, then the system's folders.
-    fn path(&self, state: &Path) -> anyhow::Result<OsString> {
-        let mut folders = vec![state.join("bin"), "/run/bin".into()];
-        folders.extend([&self.helm, &self.kubectl].into_iter().filter_map(|program| Some(program.parent()?.into())));
+    /// The `PATH` inside the namespaces: the unpacked `meshctl`, the iptables wrappers, these tools, then the system's folders.
+    fn path(&self) -> anyhow::Result<OsString> {
+        let mut folders = vec![Path::new(shell::DESK).join(dist::name(false)).join("bin"), "/run/bin".into()];
+        folders.extend(
+            [&self.helm, &self.kubectl, &self.node].into_iter().filter_map(|program| Some(program.parent()?.into())),
+        );
         folders.extend(self.kubernetes.directories.iter().cloned());
         folders.extend(["usr/bin", "usr/sbin"].map(|folder| self.kubernetes.debian.join(folder)));
         folders.extend(host::SYSTEM_PATH.map(PathBuf::from));

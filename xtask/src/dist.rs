@@ -15,7 +15,7 @@ use crate::image::PROGRAMS;
 use crate::tree::{self, with_folder};
 
 /// The installable charts; `mesh-common` is a library chart that they include.
-const CHARTS: [&str; 3] = ["helm/mesh", "helm/service", "helm/shop"];
+pub(crate) const CHARTS: [&str; 3] = ["helm/mesh", "helm/service", "helm/shop"];
 /// Each shell with the file that it looks for, under a prefix such as `/usr/local`.
 const COMPLETIONS: [(&str, &str); 3] = [
     ("bash", "share/bash-completion/completions/meshctl"),
@@ -49,23 +49,31 @@ impl Dist {
 
 /// Writes the contents of the archive to a folder in `staging`, and returns its name.
 pub(crate) fn stage(staging: &Path, debug: bool) -> anyhow::Result<String> {
-    let (processor, system) = (std::env::consts::ARCH, std::env::consts::OS);
-    let suffix = if debug { "-debug" } else { "" };
-    let name = format!("sagamesh-{}-{processor}-{system}{suffix}", env!("CARGO_PKG_VERSION"));
+    let name = name(debug);
     let prefix = staging.join(&name);
-
-    // Projects name their runtime by a path below `share/event-mesh`, so that folder keeps its name.
     // Run the quick steps first, so that they fail before the long build.
-    copy_sources(&prefix.join("share/event-mesh/source"))?;
-    fs::copy(tree::root().join("LICENSE"), prefix.join("LICENSE")).context("cannot copy LICENSE")?;
-    package_charts(&prefix.join("share/event-mesh/charts"))?;
-    libraries::pack(&prefix.join(libraries::FOLDER))?;
+    stage_data(&prefix)?;
     programs::install(&PROGRAMS, &prefix.join("bin"), debug)?;
     for (shell, file) in COMPLETIONS {
         let script = tree::output(Command::new(prefix.join("bin/meshctl")).args(["completions", shell]))?;
         fs::write(with_folder(prefix.join(file))?, script)?;
     }
     Ok(name)
+}
+
+/// The name of the archive's top folder.
+pub(crate) fn name(debug: bool) -> String {
+    let suffix = if debug { "-debug" } else { "" };
+    format!("sagamesh-{}-{}-{}{suffix}", env!("CARGO_PKG_VERSION"), std::env::consts::ARCH, std::env::consts::OS)
+}
+
+/// Writes the contents of the archive that need no program.
+pub(crate) fn stage_data(prefix: &Path) -> anyhow::Result<()> {
+    // Projects name their runtime by a path below `share/event-mesh`, so that folder keeps its name.
+    copy_sources(&prefix.join("share/event-mesh/source"))?;
+    fs::copy(tree::root().join("LICENSE"), prefix.join("LICENSE")).context("cannot copy LICENSE")?;
+    package_charts(&prefix.join("share/event-mesh/charts"))?;
+    libraries::pack(&prefix.join(libraries::FOLDER))
 }
 
 /// Copies the whole workspace, since Cargo needs every member's manifest to use any of them. Copies only files that git tracks,

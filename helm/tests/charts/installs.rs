@@ -19,7 +19,7 @@ fn refusal(set: &[&str]) -> String {
 #[test]
 fn production_takes_one_values_file_and_no_hand_made_secret() {
     let page = read("docs/install.md").unwrap();
-    let section = page.split("\n## ").find(|section| section.starts_with("Production\n")).unwrap();
+    let section = page.split("\n## ").find(|section| section.starts_with("The shop in production\n")).unwrap();
     let commands = charts::blocks(section, "sh").concat().replace("\\\n", "");
     assert!(!commands.contains("create secret") && commands.matches("--values").count() == 1, "{commands}");
 }

@@ -31,15 +31,15 @@ fn mesh_notes_explain_what_services_wait_for() {
 #[test]
 fn the_page_installs_in_the_order_that_works() {
     let page = read("docs/install.md").unwrap();
-    let (_, page) = page.split_once("\n## Production\n").unwrap();
     let steps = [
-        "meshctl secrets create keys",
-        "helm install shop helm/shop",
+        "skopeo copy",
+        "meshctl secrets create keys --project travel",
+        "helm install mesh",
+        "helm install $service",
         "meshctl secrets admit keys",
-        "helm install loyalty helm/service",
-        "meshctl secrets create travel/keys",
-        "helm install mesh helm/mesh",
-        "helm install \"$service\" helm/service",
+        "helm install reports",
+        "meshctl secrets create keys --project source",
+        "values-production.yaml",
     ];
     let places: Vec<Option<usize>> = steps.iter().map(|step| page.find(step)).collect();
     assert!(places.iter().all(Option::is_some) && places.is_sorted(), "{places:?}");

@@ -99,10 +99,7 @@ fn charts_programs_and_images_have_one_version() {
         }
     }
     let page = read("docs/install.md").unwrap();
-    assert!(
-        page.contains(&format!("/event-mesh/orders:{version}`")),
-        "docs/install.md names images of another version"
-    );
+    assert!(page.contains(&format!("\nversion={version}\n")), "docs/install.md names images of another version");
     // A team's images have their own versions.
     let ours = super::rendered().filter(|(title, _)| !["shop, trial", "service, subscriber"].contains(&title.as_str()));
     for (title, rendering) in ours {

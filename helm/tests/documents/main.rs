@@ -137,7 +137,7 @@ fn every_example_is_documented() {
     let page = read("docs/install.md").unwrap();
     for entry in fs::read_dir(root().join("helm/examples")).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
-        assert!(page.contains(&format!("helm/examples/{name}")), "docs/install.md does not mention {name}");
+        assert!(page.contains(&name), "docs/install.md does not mention {name}");
     }
 }
 

@@ -20,15 +20,21 @@ fn pages() -> Vec<String> {
     pages.map(str::to_owned).into_iter().chain(runbooks).collect()
 }
 
-/// Sets up the working directory of a reader of `docs/install.md`: the checkout, plus the files that they have created.
-fn checkout(directory: &Path) {
+/// Sets up the working directory of a reader: a release's charts and sources, a checkout's folders, and the files that they have created.
+fn prepare(directory: &Path, helm: &Path) {
     for folder in ["examples", "helm", "nats"] {
         symlink(root().join(folder), directory.join(folder)).unwrap();
     }
-    fs::create_dir_all(directory.join("travel/helm/values")).unwrap();
-    for service in ["trips", "flights", "hotels"] {
-        let values = directory.join(format!("travel/helm/values/{service}.yaml"));
-        symlink(root().join("examples/loyalty/helm/values/loyalty.yaml"), values).unwrap();
+    symlink(root(), directory.join("source")).unwrap();
+    let charts = ["mesh", "service", "shop"].map(|chart| root().join("helm").join(chart));
+    let packaged = Command::new(helm).arg("package").args(charts).current_dir(directory).output().unwrap();
+    assert!(packaged.status.success(), "{packaged:?}");
+    for (project, service) in [("travel", "trips"), ("travel", "flights"), ("travel", "hotels"), ("reports", "reports")]
+    {
+        let folder = directory.join(project).join("helm/values");
+        fs::create_dir_all(&folder).unwrap();
+        let values = root().join("examples/polyglot/helm/values/members.yaml");
+        symlink(values, folder.join(format!("{service}.yaml"))).unwrap();
     }
     fs::create_dir(directory.join("sites")).unwrap();
     fs::write(directory.join("sites/site-two.nk"), "SU\n").unwrap();
@@ -49,10 +55,10 @@ async fn helm_and_kubectl_accept_every_documented_command() {
     let helms = [install::helm(HelmMajor::Four).await.unwrap(), install::helm(HelmMajor::Three).await.unwrap()];
     let kubectl = [install::kubectl().await.unwrap()];
     let directory = charts::scratch().unwrap();
-    checkout(directory.path());
+    prepare(directory.path(), &helms[0]);
     let mut tried = 0;
     for page in pages() {
-        for command in commands(&read(&page).unwrap()) {
+        for command in commands(&read(&page).unwrap().replace("$version", env!("CARGO_PKG_VERSION"))) {
             let (programs, more): (&[_], &[&str]) = match command[0].as_str() {
                 "helm" if command[1] == "install" => (&helms, &["--dry-run=client"]),
                 "helm" => (&helms, &[]),

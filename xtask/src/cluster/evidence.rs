@@ -4,6 +4,7 @@ use std::fs;
 
 use anyhow::{Context, ensure};
 
+use super::given::query;
 use super::shell::Shell;
 
 pub(super) async fn nothing_has_failed(shell: &Shell, namespace: &str) -> anyhow::Result<()> {
@@ -16,6 +17,25 @@ pub(super) async fn nothing_has_failed(shell: &Shell, namespace: &str) -> anyhow
         ensure!(status["phase"] != "Failed" && !has_restarted, "the pod {name} has failed or restarted");
     }
     Ok(())
+}
+
+pub(super) async fn nothing_is_left(shell: &Shell, namespaces: &[&str]) -> anyhow::Result<()> {
+    for namespace in namespaces {
+        let left = format!("kubectl --namespace {namespace} get all,networkpolicies --output name");
+        shell.until(&left, str::is_empty).await?;
+    }
+    Ok(())
+}
+
+/// A query that counts the published events whose type matches `pattern`, and their keys.
+pub(super) fn count_events(pattern: &str) -> String {
+    format!("select count(*), count(distinct aggregate_id) from mesh.outbox_events where event_type ~ '{pattern}'")
+}
+
+/// Waits until both counts of a query are `expected`.
+pub(super) async fn each_once(shell: &Shell, database: &str, sql: &str, expected: u64) -> anyhow::Result<()> {
+    let agrees = |found: &str| found.trim() == format!("{expected}|{expected}");
+    shell.until(&query(database, sql), agrees).await.with_context(|| format!("expected {expected} twice")).map(drop)
 }
 
 /// Checks that the output of `doctor` has no failure and, unlike its exit code, no warning either.

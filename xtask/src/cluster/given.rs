@@ -21,7 +21,7 @@ const WITH_ONE_ROLE: [(&str, &str); 6] = [
     ("flights", "travel"),
     ("hotels", "travel"),
     ("observer", "travel"),
-    ("notes", "notebook"),
+    ("reports", "reports"),
 ];
 
 /// Creates namespaces that enforce the Pod Security Standard `restricted`.

@@ -16,7 +16,7 @@ pub(super) const SERVICES: &str = "10.96.0.0/16";
 pub(super) const SYSTEM_PATH: [&str; 4] = ["/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 
 /// The required programs, each with its Debian package.
-const PROGRAMS: [(&str, &str); 10] = [
+const PROGRAMS: [(&str, &str); 11] = [
     ("unshare", "util-linux"),
     ("setpriv", "util-linux"),
     ("mount", "mount"),
@@ -27,6 +27,7 @@ const PROGRAMS: [(&str, &str); 10] = [
     ("jq", "jq"),
     ("tar", "tar"),
     ("ldd", "libc-bin"),
+    ("readelf", "binutils"),
 ];
 const CONTROLLERS: [&str; 7] = ["cpu", "cpuacct", "cpuset", "memory", "devices", "freezer", "pids"];
 /// The host-wide sysctls that kubelet requires.

@@ -1,5 +1,5 @@
-//! Builds the images as archives for `ctr images import`. The cluster reaches no registry, so the NATS and PostgreSQL images
-//! are built here too, under the names of their copies in the registry.
+//! Builds the images that no release has, as archives for `ctr images import`. The cluster reaches no registry, so those of NATS
+//! and PostgreSQL are among them, under the names of their copies in the registry.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -10,21 +10,18 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 
 use super::Tools;
-use crate::{image, tree};
+use super::shell::Shell;
+use crate::tree;
 
 /// The registry that the commands of `docs/install.md` use.
 pub(super) const REGISTRY: &str = "registry.example.org";
 pub(super) const PAUSE: &str = "localhost/pause:1";
 pub(super) const POSTGRES: &str = "registry.example.org/postgres:18";
 const NATS: &str = "registry.example.org/nats:2.15.1";
-/// The version that an upgrade goes to: the same programs under another tag.
-pub(super) const NEXT: &str = concat!(env!("CARGO_PKG_VERSION"), "-next");
 /// The tag that the chart `service` takes for a team's own image.
 pub(super) const TEAM_TAG: &str = "0.1.0";
 /// The tag that `docs/install.md` upgrades a team's image to.
 pub(super) const TEAM_NEXT: &str = "0.2.0";
-/// The services of `meshctl init`.
-const TRAVEL: [&str; 3] = ["trips", "flights", "hotels"];
 
 /// The files of one image.
 pub(super) struct Image {
@@ -33,46 +30,28 @@ pub(super) struct Image {
     shared: Vec<PathBuf>,
 }
 
-/// Leaves the archives in `state/images`, `meshctl` in `state/bin` and a new project in `state/travel`.
-pub(super) fn build(tools: &Tools, built: Option<&Path>, state: &Path, with_services: bool) -> anyhow::Result<()> {
-    let program = |name: &str| match built {
-        Some(folder) => folder.join(name).canonicalize().with_context(|| format!("{} has no {name}", folder.display())),
-        None if TRAVEL.contains(&name) => of_project(state, name),
-        None => image::program(name),
-    };
-    let meshctl = program("meshctl")?;
-    fs::create_dir(state.join("bin"))?;
-    // A copy, so that a build in the meantime does not change the run.
-    fs::copy(&meshctl, state.join("bin/meshctl"))?;
-    tree::output(Command::new(meshctl).args(["init", "travel", "--mesh"]).arg(tree::root()).current_dir(state))?;
+/// Moves the archives in `state/images` to the node.
+pub(super) async fn import(shell: &Shell) -> anyhow::Result<()> {
+    let import = r#"for image in "$STATE"/images/*.tar; do ctr -n k8s.io images import "$image"; rm "$image"; done"#;
+    shell.run(import).await.map(drop)
+}
 
-    let ours = image::PROGRAMS.map(|name| ("event-mesh", name));
-    for (project, name) in ours.into_iter().chain([("loyalty", "loyalty")]).chain(TRAVEL.map(|name| ("travel", name))) {
-        if !with_services && name != "meshctl" {
-            continue;
-        }
-        let tags = if project == "event-mesh" { [env!("CARGO_PKG_VERSION"), NEXT] } else { [TEAM_TAG, TEAM_NEXT] };
-        let names = tags.map(|tag| format!("{REGISTRY}/{project}/{name}:{tag}"));
-        let image = Image::new(state, name)?;
-        image.add_program(&program(name)?, "app")?;
-        image.pack(&names, &json!({ "Entrypoint": ["/app"], "User": "65532:65532" }))?;
-    }
+/// Builds the images of a pod's sandbox, NATS and PostgreSQL.
+pub(super) fn of_servers(tools: &Tools, state: &Path) -> anyhow::Result<()> {
     let image = Image::new(state, "pause")?;
     image.add_program(&tools.kubernetes.debian.join("usr/bin/catatonit"), "pause")?;
-    image.pack(&[PAUSE.to_owned()], &json!({ "Entrypoint": ["/pause", "-P"], "User": "65535" }))?;
+    image.pack(PAUSE, json!({ "Entrypoint": ["/pause", "-P"], "User": "65535" }))?;
     let image = Image::new(state, "nats")?;
     image.add_program(&tools.nats_server, "nats-server")?;
-    image.pack(&[NATS.to_owned()], &json!({ "Entrypoint": ["/nats-server"], "Env": ["PATH=/"] }))?;
+    image.pack(NATS, json!({ "Entrypoint": ["/nats-server"], "Env": ["PATH=/"] }))?;
     postgres(tools, state)
 }
 
-fn of_project(state: &Path, name: &str) -> anyhow::Result<PathBuf> {
-    let target = state.with_file_name("travel");
-    let mut build = tree::cargo(&["build", "--quiet", "--bin", name]);
-    // Reuse the dependencies that the checkout has compiled with the same features.
-    build.env("CARGO_BUILD_BUILD_DIR", tree::target());
-    tree::run(build.env("CARGO_TARGET_DIR", &target).current_dir(state.join("travel")))?;
-    Ok(target.join("debug").join(name))
+/// Builds an image with one program and the libraries that it links, and returns the archive.
+pub(super) fn of_program(state: &Path, program: &Path, name: String) -> anyhow::Result<PathBuf> {
+    let image = Image::new(state, &program.file_name().unwrap_or_default().to_string_lossy())?;
+    image.add_program(program, "app")?;
+    image.pack_each(&[(vec![name], json!({ "Entrypoint": ["/app"], "User": "65532:65532" }))])
 }
 
 fn postgres(tools: &Tools, state: &Path) -> anyhow::Result<()> {
@@ -90,7 +69,7 @@ fn postgres(tools: &Tools, state: &Path) -> anyhow::Result<()> {
     fs::write(image.place("entry")?, include_str!("postgres.sh"))?;
     fs::set_permissions(image.place("entry")?, Permissions::from_mode(0o755))?;
     let path = format!("PATH={}:/bin", bin.display());
-    image.pack(&[POSTGRES.to_owned()], &json!({ "Entrypoint": ["/entry"], "Env": [path], "StopSignal": "SIGINT" }))
+    image.pack(POSTGRES, json!({ "Entrypoint": ["/entry"], "Env": [path], "StopSignal": "SIGINT" }))
 }
 
 impl Image {
@@ -112,14 +91,16 @@ impl Image {
         self.add_libraries(program)
     }
 
-    /// Copies a program to the same path, with the libraries of its own installation too.
-    pub(super) fn add_installed(&self, program: &Path) -> anyhow::Result<()> {
-        fs::copy(program, self.place(&program.to_string_lossy())?)?;
-        self.add_libraries_below(program, &["/"])
+    /// Copies a program to the same path, with the libraries of its own installation too, and points `link` at it.
+    pub(super) fn add_installed(&self, program: &Path, link: &str) -> anyhow::Result<()> {
+        let program = program.canonicalize()?;
+        fs::copy(&program, self.place(&program.to_string_lossy())?)?;
+        tree::run(Command::new("ln").arg("-sfn").arg(&program).arg(self.place(link)?))?;
+        self.add_libraries_below(&program, &["/"])
     }
 
     /// Copies the system libraries that a program links.
-    fn add_libraries(&self, program: &Path) -> anyhow::Result<()> {
+    pub(super) fn add_libraries(&self, program: &Path) -> anyhow::Result<()> {
         self.add_libraries_below(program, &["/lib", "/usr/lib"])
     }
 
@@ -133,8 +114,13 @@ impl Image {
         Ok(())
     }
 
-    /// Writes the archive in the format of `docker save`, with one layer.
-    pub(super) fn pack(self, names: &[String], config: &Value) -> anyhow::Result<()> {
+    fn pack(self, name: &str, config: Value) -> anyhow::Result<()> {
+        self.pack_each(&[(vec![name.to_owned()], config)]).map(drop)
+    }
+
+    /// Writes an archive in the format of `docker save`, and returns it. Its images share one layer, and each has its own names
+    /// and configuration.
+    pub(super) fn pack_each(self, images: &[(Vec<String>, Value)]) -> anyhow::Result<PathBuf> {
         let tar = |file: &Path| {
             let mut tar = Command::new("tar");
             tar.args(["--create", "--owner=0", "--group=0", "--mode=a+rX", "--exclude=*.a", "--file"]).arg(file);
@@ -146,12 +132,20 @@ impl Image {
         let layer = format!("sha256:{}", sum.split(' ').next().unwrap_or_default());
         let architecture = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
         let rootfs = json!({ "type": "layers", "diff_ids": [layer] });
-        let config = json!({ "architecture": architecture, "os": "linux", "rootfs": rootfs, "config": config });
-        fs::write(self.work.join("config.json"), config.to_string())?;
-        let manifest = json!([{ "Config": "config.json", "RepoTags": names, "Layers": ["layer.tar"] }]);
-        fs::write(self.work.join("manifest.json"), manifest.to_string())?;
-        tree::output(tar(&self.work.with_extension("tar")).args(["layer.tar", "config.json", "manifest.json"]))?;
-        Ok(fs::remove_dir_all(&self.work)?)
+        let archive = self.work.with_extension("tar");
+        let mut pack = tar(&archive);
+        let mut manifest = Vec::new();
+        for (number, (names, config)) in images.iter().enumerate() {
+            let file = format!("config-{number}.json");
+            let config = json!({ "architecture": architecture, "os": "linux", "rootfs": rootfs, "config": config });
+            fs::write(self.work.join(&file), config.to_string())?;
+            manifest.push(json!({ "Config": file, "RepoTags": names, "Layers": ["layer.tar"] }));
+            pack.arg(file);
+        }
+        fs::write(self.work.join("manifest.json"), json!(manifest).to_string())?;
+        tree::output(pack.args(["layer.tar", "manifest.json"]))?;
+        fs::remove_dir_all(&self.work)?;
+        Ok(archive)
     }
 }
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::process::Child;
 
 use super::host::{NODE, PODS, SERVICES};
-use super::images::PAUSE;
+use super::images::{self, PAUSE};
 use super::shell::Shell;
 
 /// Enough for all stages: a volume is not reused.
@@ -29,9 +29,7 @@ pub(super) async fn start(shell: &Shell, debian: &Path) -> anyhow::Result<Vec<Ch
     );
     let mut daemons = spawn(shell, &["etcd --data-dir etcd", "containerd --config containerd.toml", &api_server])?;
     shell.until("ctr version", |_| true).await?;
-    shell
-        .run(r#"for image in "$STATE"/images/*.tar; do ctr -n k8s.io images import "$image"; rm "$image"; done"#)
-        .await?;
+    images::import(shell).await?;
     shell.until("kubectl get --raw /readyz", |_| true).await?;
 
     let controllers = "kube-controller-manager --kubeconfig kubeconfig --leader-elect=false --secure-port 0 \

@@ -9,16 +9,30 @@ use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag};
 use crate::tree;
 
 pub(super) const PAGE: &str = "docs/install.md";
-/// The sections whose commands need a registry or an operator.
-const NOT_RUN: [&str; 3] = ["Images", "Databases", "Other setups"];
+/// The section whose commands need an operator.
+const NOT_RUN: &str = "Databases";
+/// The page operates the project `travel` and the team `reports`. These replacements, in order, give the commands for the shop
+/// and the team `loyalty`.
+const SHOP_NAMES: [(&str, &str); 9] = [
+    ("--namespace travel", "--namespace shop"),
+    ("mesh-toolbox", "shop-mesh-toolbox"),
+    ("upgrade mesh mesh-", "upgrade shop shop-"),
+    ("rollback trips", "rollback shop --timeout 10m"),
+    ("uninstall trips flights hotels mesh", "uninstall shop"),
+    ("keys trips", "keys orders"),
+    ("--project reports", "--project source/examples/loyalty"),
+    ("--values reports", "--values source/examples/loyalty"),
+    ("reports", "loyalty"),
+];
 
 /// The blocks of all other sections. Reading fails if the page has more or fewer, so that no block is skipped unnoticed.
 pub(super) struct Page {
-    pub(super) trial: [String; 4],
+    pub(super) unpack: [String; 1],
+    pub(super) trial: [String; 5],
     pub(super) production: [String; 1],
     pub(super) meshctl: [String; 3],
     pub(super) team: [String; 2],
-    pub(super) upgrade: [String; 2],
+    pub(super) upgrade: [String; 3],
     pub(super) rotation: [String; 3],
     pub(super) renewal: [String; 3],
     pub(super) uninstall: [String; 1],
@@ -29,10 +43,25 @@ type Sections = BTreeMap<String, Vec<String>>;
 
 impl Page {
     pub(super) fn read() -> anyhow::Result<Self> {
+        Self::of(blocks(PAGE, "sh")?)
+    }
+
+    pub(super) fn read_for_shop() -> anyhow::Result<Self> {
         let mut sections = blocks(PAGE, "sh")?;
+        for (written, replacement) in SHOP_NAMES {
+            ensure!(sections.values().flatten().any(|block| block.contains(written)), "{PAGE} has no `{written}`");
+            for block in sections.values_mut().flatten() {
+                *block = block.replace(written, replacement);
+            }
+        }
+        Self::of(sections)
+    }
+
+    fn of(mut sections: Sections) -> anyhow::Result<Self> {
         let page = Self {
-            trial: take(&mut sections, "A trial on one node")?,
-            production: take(&mut sections, "Production")?,
+            unpack: take(&mut sections, "Unpack the release")?,
+            trial: take(&mut sections, "Try the example shop")?,
+            production: take(&mut sections, "The shop in production")?,
             meshctl: take(&mut sections, "Run meshctl")?,
             team: take(&mut sections, "A team's service")?,
             upgrade: take(&mut sections, "Upgrade and roll back")?,
@@ -41,7 +70,7 @@ impl Page {
             uninstall: take(&mut sections, "Uninstall")?,
             project: take(&mut sections, "Your own project")?,
         };
-        sections.retain(|heading, _| !NOT_RUN.contains(&heading.as_str()));
+        sections.remove(NOT_RUN);
         ensure!(sections.is_empty(), "no stage runs these sections of {PAGE}: {:?}", sections.keys());
         Ok(page)
     }
@@ -74,5 +103,6 @@ mod tests {
     #[test]
     fn the_stages_run_every_block_of_the_page() {
         super::Page::read().unwrap();
+        super::Page::read_for_shop().unwrap();
     }
 }

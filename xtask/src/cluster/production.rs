@@ -8,15 +8,16 @@ use serde_json::Value;
 use testkit::{Smtp, wait};
 use tokio::time::Instant;
 
-use super::evidence::{has_captured, is_green};
+use super::evidence::{count_events, each_once, has_captured, is_green, nothing_is_left};
 use super::given::{self, query};
-use super::images::NEXT;
 use super::page::Page;
+use super::release::{NEXT, VERSION, with_next};
 use super::runbooks;
 use super::shell::{Running, Shell};
 
+pub(super) const NAMESPACES: [&str; 2] = ["shop", "loyalty"];
 /// `meshctl` on the node, which reaches the cluster's Services.
-const MESHCTL: &str = "meshctl --nats-url tls://nats.shop.svc:4222 --nats-ca keys/ca.crt";
+const MESHCTL: &str = "meshctl --project source --nats-url tls://nats.shop.svc:4222 --nats-ca keys/ca.crt";
 const DOCTOR: &str = "kubectl --namespace shop exec deployment/shop-mesh-toolbox -- /app doctor";
 /// The field of a server's `/varz` that changes with its users. The load time would also change on a reload of the same users.
 const DIGEST: &str = "config_digest";
@@ -25,7 +26,7 @@ const LOAD_TIME: &str = "config_load_time";
 const REFUSED_WITHIN: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(shell: &Shell, page: &Page) -> anyhow::Result<()> {
-    given::databases(shell, &["shop", "loyalty"]).await?;
+    given::databases(shell, &NAMESPACES).await?;
     let (smtp, smtp_url) = given::mail_server().await?;
     shell.run(&format!("export NOTIFICATIONS_SMTP_URL={smtp_url}\n{}", page.production[0])).await?;
     let info = shell.run("exec 3<> /dev/tcp/nats.shop.svc/4222; head -n 1 <&3").await?;
@@ -71,26 +72,21 @@ async fn run_meshctl(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     let _forwarded = shell.forward(forward, &[4222, 8222]).await?;
     is_green(&shell.run(outside).await?)?;
     has_captured(shell, "orders.order_confirmed")?;
-    // The working directory is the shop's project. Also run from the team's project, an unrelated one, and outside any project.
+    // The working directory is in no project. Also run from the shop's, the team's and an unrelated one.
     let export = outside.lines().next().unwrap_or_default();
-    for folder in ["examples/loyalty", "travel", "/"] {
+    for folder in ["source", "source/examples/loyalty", "source/examples/polyglot"] {
         is_green(&shell.run(&format!("{export}\ncd {folder}\nmeshctl doctor")).await?)?;
     }
     shell.passed("production: doctor is green and capture works, in the pod and outside, from any folder");
     runbooks::run(shell, export).await
 }
 
-/// Simulates checking out another version.
-pub(super) async fn set_version(shell: &Shell, version: &str) -> anyhow::Result<()> {
-    shell.run(&format!("sed -i 's/^appVersion: .*/appVersion: {version}/' helm/*/Chart.yaml")).await.map(drop)
-}
-
 async fn upgrade_and_roll_back(shell: &Shell, page: &Page) -> anyhow::Result<()> {
-    set_version(shell, NEXT).await?;
+    let [upgrade, _services, rollback] = &page.upgrade;
     let versions = r#"kubectl --namespace shop get pods --selector 'app.kubernetes.io/component in (serve,nats)' \
         --output 'jsonpath={.items[*].metadata.labels.app\.kubernetes\.io/version}'"#;
     let log = shell.start("kubectl --namespace shop logs nats-0 --container nats --follow")?;
-    for (block, version) in page.upgrade.iter().zip([NEXT, env!("CARGO_PKG_VERSION")]) {
+    for (block, version) in [(&with_next(upgrade), NEXT), (rollback, VERSION)] {
         shell.run(block).await?;
         // Two pods of each of four services, and three servers.
         shell.until(versions, |found| found.split(' ').eq([version; 11])).await?;
@@ -171,18 +167,14 @@ async fn every_order_ends_once(shell: &Shell, load: Running, smtp: &Smtp) -> any
     let count = |pointer: &str| report.pointer(pointer).and_then(Value::as_u64).unwrap_or_default();
     let (accepted, refunded) = (count("/sent"), count("/ended/out_of_stock"));
     let charged = count("/ended/confirmed") + refunded;
-    let once = |pattern: &str| {
-        format!("select count(*), count(distinct aggregate_id) from mesh.outbox_events where event_type ~ '{pattern}'")
-    };
     for (database, sql, expected) in [
         ("orders", "select count(*), count(*) filter (where status <> 'pending') from orders".to_owned(), accepted),
-        ("orders", once("order_(confirmed|cancelled)"), accepted),
-        ("payments", once("payment_processed"), charged),
-        ("payments", once("refund_issued"), refunded),
+        ("orders", count_events("order_(confirmed|cancelled)"), accepted),
+        ("payments", count_events("payment_processed"), charged),
+        ("payments", count_events("refund_issued"), refunded),
         ("loyalty", "select count(*), count(points) from award".to_owned(), charged),
     ] {
-        let agrees = |found: &str| found.trim() == format!("{expected}|{expected}");
-        shell.until(&query(database, &sql), agrees).await.with_context(|| format!("expected {expected} twice"))?;
+        each_once(shell, database, &sql, expected).await?;
     }
     let mailed = || async {
         let mails = smtp.mails().map_err(|error| error.to_string())?;
@@ -195,10 +187,11 @@ async fn every_order_ends_once(shell: &Shell, load: Running, smtp: &Smtp) -> any
 }
 
 async fn nats_is_not_removed(shell: &Shell) -> anyhow::Result<()> {
-    let upgrade = "helm upgrade shop helm/shop --namespace shop";
-    for values in
-        ["--values helm/examples/values-shop-production.yaml", "--reset-then-reuse-values --set mesh.enabled=false"]
-    {
+    let upgrade = "helm upgrade shop shop-$version.tgz --namespace shop";
+    for values in [
+        "--values source/helm/examples/values-shop-production.yaml",
+        "--reset-then-reuse-values --set mesh.enabled=false",
+    ] {
         let ended = shell.attempt(&format!("{upgrade} {values}")).await?;
         ensure!(!ended.succeeded && ended.err.contains("would remove NATS"), "{values} was not refused: {}", ended.err);
     }
@@ -212,7 +205,7 @@ async fn a_refusal_fails_the_upgrade(shell: &Shell, page: &Page) -> anyhow::Resu
     let generations =
         "kubectl --namespace shop get deployments,statefulsets --output 'jsonpath={.items[*].metadata.generation}'";
     let (before, begun) = (shell.run(generations).await?, Instant::now());
-    let upgrade = "helm upgrade shop helm/shop --namespace shop --reset-then-reuse-values --wait \
+    let upgrade = "helm upgrade shop shop-$version.tgz --namespace shop --reset-then-reuse-values --wait \
         --set mesh.provisioning.maxBytes=1024 2>&1";
     let ended = shell.attempt(upgrade).await?;
     let took = begun.elapsed();
@@ -228,7 +221,6 @@ async fn a_refusal_fails_the_upgrade(shell: &Shell, page: &Page) -> anyhow::Resu
         took.as_secs()
     ));
     // The next upgrade must not reuse the refused value, and must remove the failed hook.
-    set_version(shell, env!("CARGO_PKG_VERSION")).await?;
     shell.run(&page.upgrade[0]).await.map(drop)
 }
 
@@ -237,9 +229,7 @@ async fn uninstall(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     let test = shell.attempt("helm test loyalty --namespace loyalty 2>&1").await?;
     ensure!(!test.succeeded && test.out.contains("authorization violation"), "a revoked user's test:\n{}", test.out);
     shell.run(&page.uninstall[0]).await?;
-    let left =
-        "for namespace in shop loyalty; do kubectl --namespace $namespace get all,networkpolicies --output name; done";
-    shell.until(left, str::is_empty).await?;
+    nothing_is_left(shell, &NAMESPACES).await?;
     shell.passed("production: uninstalled; nothing is left, not even a failed test's pod");
     Ok(())
 }

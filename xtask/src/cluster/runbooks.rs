@@ -42,7 +42,6 @@ pub(super) async fn run(shell: &Shell, export: &str) -> anyhow::Result<()> {
         .run(&index.remove("From your machine").context("the runbooks do not fetch the operator's files")?.concat())
         .await?;
     shell.run("cmp operator.nk keys/operator.nk; cmp ca.crt keys/ca.crt").await?;
-    // The other block is the upgrade of the installation page.
     let compare = index.into_values().flatten().find(|block| block.contains("--dir installed"));
     is_green(
         &shell.run(&format!("{export}\n{}", compare.context("the runbooks do not fetch the declarations")?)).await?,

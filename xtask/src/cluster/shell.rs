@@ -1,4 +1,4 @@
-//! Runs commands as a reader of the docs would: in Bash, in a copy of the checkout, with a clean environment.
+//! Runs commands as a reader of the docs would: in Bash, in a folder with a release's files, with a clean environment.
 
 use std::cell::Cell;
 use std::ffi::OsString;
@@ -14,6 +14,8 @@ use serde_json::Value;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
+/// The working directory. It is outside the checkout, whose `mesh.toml` would be found otherwise. The namespaces have their own `/run`.
+pub(super) const DESK: &str = "/run/desk";
 /// Longer than any `--timeout` in `docs/install.md`.
 const COMMAND_MAX: Duration = Duration::from_secs(660);
 const WAIT_MAX: Duration = Duration::from_secs(120);
@@ -49,7 +51,7 @@ pub(super) struct Ended {
 
 impl Shell {
     pub(super) fn new(path: OsString, state: &Path, logs: &Path) -> anyhow::Result<Self> {
-        let desk = state.join("desk");
+        let desk = PathBuf::from(DESK);
         for folder in [&desk, &state.join("home"), &state.join("output")] {
             fs::create_dir_all(folder)?;
         }
@@ -64,6 +66,8 @@ impl Shell {
     pub(super) fn command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
         command.env_clear().env("PATH", &self.path).env("HOME", self.state.join("home")).env("STATE", &self.state);
+        // The page's first block sets this for the others.
+        command.env("version", env!("CARGO_PKG_VERSION"));
         command.env("KUBECONFIG", self.state.join("kubeconfig")).stdin(Stdio::null());
         command
     }
