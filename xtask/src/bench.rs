@@ -16,7 +16,8 @@ pub(crate) struct Bench {
 impl Bench {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         let mut cargo = tree::cargo(&["run", "--quiet", "--package", "bench"]);
-        cargo.args(tree::RELEASE).arg("--").args(&self.arguments);
+        // With this feature, the benchmark shares its compiled dependencies with the services that it builds.
+        cargo.args(["--release", "--features", "mesh/shared-features", "--"]).args(&self.arguments);
         tree::run(&mut cargo)
     }
 }

@@ -1,5 +1,6 @@
 //! Builds the container images that the charts expect, from the `Dockerfile`.
 
+mod archive;
 mod base;
 mod builder;
 mod container;
@@ -15,18 +16,15 @@ use std::process::Command;
 use anyhow::{Context, ensure};
 use testkit::install::Version;
 
-use crate::tree;
+use crate::{optimised, tree};
+pub(crate) use archive::{archive, archive_name};
 use builder::{Builder, Known};
 use platform::Platform;
 
 /// The programs that the charts run by default.
-pub(crate) const PROGRAMS: [&str; 5] = ["orders", "payments", "inventory", "notifications", "meshctl"];
+pub(crate) const PROGRAMS: [&str; 6] = ["sidecar", "orders", "payments", "inventory", "notifications", "meshctl"];
 /// The locations of the system CA bundle on common distributions.
 const CA_BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
-/// Size limit of a service. A larger one has linked something that no service needs.
-const SERVICE_MIB_MAX: u64 = 64;
-/// Size limit of `meshctl`, which holds the observer, the sidecar and the shop's four services besides its commands.
-const MESHCTL_MIB_MAX: u64 = 96;
 
 /// Arguments of `cargo xtask image`.
 #[derive(Debug, clap::Args)]
@@ -91,8 +89,13 @@ impl Image {
     /// The image name, composed as the charts compose it.
     fn name(&self, program: &str) -> String {
         let registry = self.registry.as_ref().map(|registry| format!("{registry}/")).unwrap_or_default();
-        format!("{registry}event-mesh/{program}:{}", self.tag)
+        format!("{registry}{}", name(program, &self.tag))
     }
+}
+
+/// The name of a program's image, without a registry.
+pub(crate) fn name(program: &str, tag: &str) -> String {
+    format!("event-mesh/{program}:{tag}")
 }
 
 /// The first glibc with name resolution built in. A static program linked against an older one loads the resolver from shared
@@ -113,34 +116,45 @@ pub(crate) fn program(name: &str) -> anyhow::Result<PathBuf> {
 }
 
 /// Builds a statically linked program. Only the final compiler invocation gets special flags, so dependencies are shared with
-/// other builds. Backtraces name functions but not lines, because line tables are five times the size of the program.
+/// other builds.
 fn link(program: &str, platform: Platform, purpose: Build) -> anyhow::Result<PathBuf> {
-    let (flags, profile): (&[&str], _) = match purpose {
-        Build::Release => (&tree::RELEASE, "release"),
-        Build::Trial => (&["--features", "workspace"], "debug"),
-    };
     let library = tree::output(Command::new("getconf").arg("GNU_LIBC_VERSION"))?;
     let version: Version = library.trim().trim_start_matches("glibc ").parse()?;
     ensure!(
         version >= GLIBC_OLDEST,
         "glibc {version} is too old for images: build them where it is {GLIBC_OLDEST} or newer"
     );
-    let mut build = tree::cargo(&["rustc", "--quiet", "--locked", "--package", program, "--bin", program]);
-    let folder = platform.aim(&mut build)?;
-    let is_meshctl = program == "meshctl";
-    // A service keeps its symbols for backtraces. Those of `meshctl` are a fifth of its size, and would put it over its limit.
-    let strip = if is_meshctl { "strip=symbols" } else { "strip=debuginfo" };
-    build.args(flags).args(["--", "-C", "target-feature=+crt-static", "-C", strip]);
-    tree::run(&mut build)?;
-    let built = tree::target().join(folder).join(profile).join(program);
+    let (mut build, target, profile) = match purpose {
+        Build::Release => (optimised::build(program)?, optimised::target(), "release"),
+        Build::Trial => {
+            let mut build = tree::cargo(&["rustc", "--quiet", "--locked", "--features", "workspace"]);
+            build.args(["--package", program, "--bin", program]);
+            (build, tree::target(), "debug")
+        }
+    };
+    let built = target.join(platform.aim(&mut build)?).join(profile).join(program);
+    // A service keeps its symbols for backtraces. They are a fifth of a program's size, and would put these two over their limits.
+    let strip = if matches!(program, "meshctl" | "sidecar") { "strip=symbols" } else { "strip=debuginfo" };
+    tree::run(build.args(["--", "-C", "target-feature=+crt-static", "-C", strip]))?;
     // Unlike `ldd`, `readelf` also reads programs built for other architectures.
     let sections = tree::output(Command::new("readelf").arg("--dynamic").arg(&built))?;
     let needs: Vec<&str> = sections.lines().filter(|line| line.contains("(NEEDED)")).collect();
     ensure!(needs.is_empty(), "{program} is not static, it needs:\n{}", needs.join("\n"));
-    let mib = fs::metadata(&built)?.len() >> 20;
-    let limit = if is_meshctl { MESHCTL_MIB_MAX } else { SERVICE_MIB_MAX };
-    ensure!(mib < limit, "{program} has {mib} MiB, and every node has to load it: at most {limit} were expected");
+    check_size(program, fs::metadata(&built)?.len() + u64::try_from(ca_bundle()?.len())?)?;
     Ok(built)
+}
+
+/// Checks the size of an image's unpacked files. A larger one has linked something that the program does not need.
+fn check_size(program: &str, bytes: u64) -> anyhow::Result<()> {
+    let limit = match program {
+        "sidecar" => 35,
+        // Besides its commands, `meshctl` holds the observer, the sidecar and the shop's four services.
+        "meshctl" => 96,
+        _ => 64,
+    };
+    let mib = bytes.div_ceil(1 << 20);
+    ensure!(mib <= limit, "the image of {program} has {mib} MiB, and every node has to load it: the limit is {limit}");
+    Ok(())
 }
 
 /// Copies a program to where the `Dockerfile` expects it, with a CA bundle: the system's certificates plus `more`.
@@ -156,4 +170,15 @@ fn lay_out(context: &Path, program: &str, platform: Platform, built: &Path, more
 fn ca_bundle() -> anyhow::Result<String> {
     let known = CA_BUNDLES.into_iter().find_map(|file| fs::read_to_string(file).ok());
     known.context("this machine has no CA bundle: run `sudo apt-get install -y ca-certificates`")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sidecars_image_may_have_35_mib_and_no_byte_more() {
+        check_size("sidecar", 36_700_160).unwrap();
+        assert!(check_size("sidecar", 36_700_161).unwrap_err().to_string().contains("has 36 MiB"));
+    }
 }

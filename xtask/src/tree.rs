@@ -6,9 +6,6 @@ use std::process::Command;
 
 use anyhow::Context;
 
-/// The flags of an optimised build of one package. With them the images and the benchmarks share their compiled dependencies.
-pub(crate) const RELEASE: [&str; 3] = ["--release", "--features", "mesh/shared-features"];
-
 /// The root of the checkout that this program was built in.
 pub(crate) fn root() -> PathBuf {
     let own = Path::new(env!("CARGO_MANIFEST_DIR"));

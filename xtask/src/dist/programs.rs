@@ -3,15 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 
-use crate::tree;
+use crate::{optimised, tree};
 
 /// Builds the programs and puts them into `bin`, without debugging information.
 pub(crate) fn install(programs: &[&str], bin: &Path, debug: bool) -> anyhow::Result<()> {
     // A debug build shares its dependencies with other builds, so they still contain paths in Cargo's home.
-    let hidden = if debug { vec![(tree::root(), "")] } else { local_folders()? };
-    let built = if debug { build_debug(programs)? } else { build_release(programs, &hidden)? };
+    let hidden = if debug { vec![(tree::root(), "")] } else { optimised::local_folders()? };
+    let built = if debug { build_debug(programs)? } else { build_release(programs)? };
     std::fs::create_dir_all(bin)?;
     for program in programs {
         let packed = bin.join(program);
@@ -36,32 +36,11 @@ fn build_debug(programs: &[&str]) -> anyhow::Result<PathBuf> {
     Ok(tree::target().join("debug"))
 }
 
-/// Builds in a separate target directory, so that these flags do not invalidate the cache of `cargo build --release`.
-fn build_release(programs: &[&str], hidden: &[(PathBuf, &str)]) -> anyhow::Result<PathBuf> {
-    let target = tree::target().join("dist-build");
-    let flags = |flag: &str, separator: &str| {
-        let each = hidden.iter().map(|(folder, name)| format!("{flag}={}={name}", folder.display()));
-        each.collect::<Vec<_>>().join(separator)
-    };
-    let mut build = tree::cargo(&["build", "--locked", "--release", "--target-dir"]);
-    build.arg(&target).args(programs.iter().flat_map(|program| ["--package", program]));
-    build.env("CARGO_ENCODED_RUSTFLAGS", flags("--remap-path-prefix", "\x1f"));
-    build.env("CFLAGS", format!("'{}'", flags("-ffile-prefix-map", "' '"))).env("CC_SHELL_ESCAPED_FLAGS", "1");
-    tree::run(build.env("CARGO_PROFILE_RELEASE_DEBUG", "false"))?;
-    Ok(target.join("release"))
-}
-
-/// The local folders that a panic message could name, each with its replacement.
-fn local_folders() -> anyhow::Result<Vec<(PathBuf, &'static str)>> {
-    let cargo_home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
-    let cargo_home = cargo_home.or_else(|| Some(std::env::home_dir()?.join(".cargo"))).context("there is no HOME")?;
-    let sysroot = tree::output(Command::new("rustc").args(["--print", "sysroot"]))?;
-    Ok(vec![
-        (Path::new(sysroot.trim()).join("lib/rustlib"), "rustlib"),
-        (cargo_home.join("registry"), "registry"),
-        (tree::root(), "sagamesh"),
-        (tree::target(), "target"),
-    ])
+fn build_release(programs: &[&str]) -> anyhow::Result<PathBuf> {
+    for program in programs {
+        tree::run(&mut optimised::build(program)?)?;
+    }
+    Ok(optimised::target().join("release"))
 }
 
 /// The beginning of the first path in `text` that is in `folder`.

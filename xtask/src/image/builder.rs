@@ -1,11 +1,15 @@
 //! Builds and pushes images with Docker, Podman or Buildah, which take nearly the same arguments.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Context;
 use clap::ValueEnum;
+use serde_json::json;
+use testkit::install::Tool;
 
+use super::container::is_root;
 use super::platform::Platform;
 use crate::tree;
 
@@ -35,7 +39,7 @@ impl Builder {
     }
 
     /// A builder that is run through `command`.
-    pub(super) fn called(known: Known, command: impl Fn() -> Command + 'static) -> Builder {
+    fn called(known: Known, command: impl Fn() -> Command + 'static) -> Builder {
         Builder { known, command: Box::new(command) }
     }
 
@@ -90,6 +94,27 @@ impl Builder {
     pub(super) fn run(&self, arguments: &[&str]) -> anyhow::Result<()> {
         tree::output((self.command)().args(arguments)).map(drop)
     }
+}
+
+/// Configures Buildah to work for any user, including root in a container. A non-root user becomes root in a new user namespace.
+pub(super) fn without_daemon(buildah: Tool, work: &Path) -> anyhow::Result<Builder> {
+    let settings = work.join(".config/containers");
+    fs::create_dir_all(&settings)?;
+    fs::write(settings.join("policy.json"), json!({ "default": [{ "type": "insecureAcceptAnything" }] }).to_string())?;
+    let storage = settings.join("storage.conf");
+    let (images, running) = (work.join("images"), work.join("running"));
+    fs::write(&storage, format!("[storage]\ndriver = \"vfs\"\ngraphroot = {images:?}\nrunroot = {running:?}\n"))?;
+    let (home, is_root) = (work.to_owned(), is_root(work)?);
+    Ok(Builder::called(Known::Buildah, move || {
+        let mut command = buildah.command();
+        if !is_root {
+            let program = std::mem::replace(&mut command, Command::new("unshare"));
+            command.arg("--map-root-user").arg(program.get_program());
+            command.envs(program.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        }
+        command.env("HOME", &home).env("CONTAINERS_STORAGE_CONF", &storage).env("BUILDAH_ISOLATION", "chroot");
+        command
+    }))
 }
 
 impl Known {

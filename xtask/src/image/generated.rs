@@ -11,11 +11,11 @@ use serde_json::Value;
 use sqlx::{Connection, PgConnection};
 use testkit::{ChildProcess, Postgres, PostgresOptions, Program, install, wait};
 
+use super::archive::USER;
 use super::base;
-use super::builder::Builder;
+use super::builder::{Builder, without_daemon};
 use super::container::{TIMEOUT, contained};
 use super::layout::Layout;
-use super::trial::{USER, without_daemon};
 use crate::tree;
 
 /// A new project with the service `shop`, and the files of `generated/NAME` in place of its own.

@@ -1,0 +1,47 @@
+//! The optimised build of the programs that a release ships. The archive and the images share it, and differ only in how they link.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::Context;
+
+use crate::tree;
+
+/// With these features, every program has the same build of the runtime and of its dependencies.
+const FEATURES: &str = "mesh/shared-features,mesh/cron";
+
+/// Cargo's target directory. It is a separate one, so that this build does not invalidate the cache of `cargo build --release`.
+pub(crate) fn target() -> PathBuf {
+    tree::target().join("dist-build")
+}
+
+/// The `cargo rustc` that builds a program. Flags that the caller adds after `--` apply to the program alone.
+pub(crate) fn build(program: &str) -> anyhow::Result<Command> {
+    let hidden = local_folders()?;
+    let flags = |flag: &str, separator: &str| {
+        let each = hidden.iter().map(|(folder, name)| format!("{flag}={}={name}", folder.display()));
+        each.collect::<Vec<_>>().join(separator)
+    };
+    let mut build = tree::cargo(&["rustc", "--locked", "--release", "--package", program, "--bin", program]);
+    build.args(["--features", FEATURES, "--target-dir"]).arg(target());
+    build.env("CARGO_ENCODED_RUSTFLAGS", flags("--remap-path-prefix", "\x1f"));
+    build.env("CFLAGS", format!("'{}'", flags("-ffile-prefix-map", "' '"))).env("CC_SHELL_ESCAPED_FLAGS", "1");
+    // Backtraces name no lines, because line tables are five times the size of a program.
+    build.env("CARGO_PROFILE_RELEASE_DEBUG", "false");
+    // Each code generation unit has its own copy of inlined functions, so one unit gives the smallest program.
+    build.env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "1");
+    Ok(build)
+}
+
+/// The local folders that a panic message could name, each with its replacement.
+pub(crate) fn local_folders() -> anyhow::Result<Vec<(PathBuf, &'static str)>> {
+    let cargo_home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
+    let cargo_home = cargo_home.or_else(|| Some(std::env::home_dir()?.join(".cargo"))).context("there is no HOME")?;
+    let sysroot = tree::output(Command::new("rustc").args(["--print", "sysroot"]))?;
+    Ok(vec![
+        (Path::new(sysroot.trim()).join("lib/rustlib"), "rustlib"),
+        (cargo_home.join("registry"), "registry"),
+        (tree::root(), "sagamesh"),
+        (tree::target(), "target"),
+    ])
+}
