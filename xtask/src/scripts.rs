@@ -29,6 +29,7 @@ const PYTHON_LIBRARY: &str = "libraries/python";
 const TICKETS: &str = "examples/tickets";
 const PLANTED_BUGS: &str = "tests/planted";
 const CONTESTED_ROWS: &str = "tests/contested";
+const SIGNUP: &str = "tests/signup";
 const CHAOS_SHOPS: &str = "tests/chaos/libraries";
 const BENCH_IN_TYPESCRIPT: &str = "bench/libraries/typescript";
 const BENCH_IN_PYTHON: &str = "bench/libraries/python";
@@ -76,6 +77,7 @@ fn python(runtime: &Runtime, copies: &Path) -> anyhow::Result<()> {
         (tree::root().join(TICKETS), of_library.clone()),
         (tree::root().join(PLANTED_BUGS), of_library.clone()),
         (tree::root().join(CONTESTED_ROWS), of_library.clone()),
+        (tree::root().join(SIGNUP), of_library.clone()),
         (tree::root().join(CHAOS_SHOPS), of_library.clone()),
         (tree::root().join(BENCH_ON_DBOS), install(&read(&format!("{BENCH_ON_DBOS}/requirements.txt"))?)?),
         (tree::root().join(BENCH_IN_PYTHON), of_library.clone()),

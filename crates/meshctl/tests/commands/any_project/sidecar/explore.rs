@@ -15,6 +15,9 @@ pub(super) async fn copy_of(folder: &str) -> Project {
     let mut project = empty_project().await;
     let home = project.home.path().to_owned();
     succeeds(&project, &home, &format!("cp -r '{}' library", checkout("libraries/python/src").display())).await;
+    // These programs do not load the test kit, and a stall must not trip their limits either.
+    let patient = "from sagamesh._patience import allow_patience\nallow_patience()\n";
+    std::fs::write(home.join("library/sitecustomize.py"), patient).unwrap();
     add_to_python_path(&mut project, home.join("library"));
     let copy = format!("tar -cC '{}' --exclude=.venv . | tar -x", checkout(folder).display());
     succeeds(&project, &project.root, &copy).await;
@@ -178,6 +181,17 @@ async fn undos_in_the_wrong_sequence_break_a_stated_rule() {
         "{printed}"
     );
     assert!(printed.find("publishes QuotaReleased") < printed.find("publishes VmDeleted"), "{printed}");
+}
+
+/// The sagas guide quotes this project.
+#[tokio::test]
+async fn a_signup_undoes_its_stages_in_reverse_and_waits_for_each_undo() {
+    let project = copy_of("tests/signup").await;
+    project.expect(0, "sync").await;
+    let report = report(&project, 0, "explore --strict").await;
+    let made = checks(&report, "made");
+    assert!(made.contains(&"before") && made.contains(&"undos"), "{report:#}");
+    assert_eq!(report["events_not_reached"], json!([]));
 }
 
 #[tokio::test]
