@@ -23,6 +23,7 @@ from pydantic import (
     computed_field,
     create_model,
 )
+from pydantic.json_schema import GenerateJsonSchema
 
 from generated import FAULTY, ID, ORDINARY, Generator
 from released import released_shop
@@ -203,7 +204,16 @@ def test_a_mark_holds_wherever_its_type_is_used() -> None:
     assert (has_unnamed_mark(Personal[str]), has_unnamed_mark(Personal[Address])) == (True, False)
 
 
-def test_a_project_of_0_2_0_keeps_its_contracts_and_gets_warnings_where_a_new_one_is_refused(tmp_path: Path) -> None:
+def test_a_project_of_0_2_0_keeps_its_contracts_and_gets_warnings_where_a_new_one_is_refused(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # The contracts were recorded with Pydantic 2.14. Unlike 2.12, it has no pattern for a decimal that is written.
+    own = GenerateJsonSchema.decimal_schema
+
+    def as_recorded(generator: GenerateJsonSchema, schema: Any) -> dict[str, Any]:
+        return {"type": "string"} if generator.mode == "serialization" else own(generator, schema)
+
+    monkeypatch.setattr(GenerateJsonSchema, "decimal_schema", as_recorded)
     refusal = sync(tmp_path, released_shop.mesh)
     shutil.copytree(Path(__file__).parent / "released/0.2.0", tmp_path, dirs_exist_ok=True)
     before = {it: it.read_text() for it in (tmp_path / "contracts/schemas").rglob("*.json")}

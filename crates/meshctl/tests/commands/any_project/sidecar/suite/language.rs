@@ -64,8 +64,10 @@ pub(crate) async fn bundle_probe(project: &Project, folder: &Path, adapter: &str
 
 /// A folder in which the dependencies of both libraries are installed, and the libraries are not.
 pub(crate) async fn empty_project() -> Project {
-    let mut project =
-        Project::with_packages("libraries/typescript", &["libraries/python/requirements-dev.txt".into()]).await;
+    // `cargo xtask oldest` names a folder with other versions.
+    let pins = std::env::var("LIBRARY_PINS").unwrap_or_else(|_| "libraries".to_owned());
+    let requirements = [format!("{pins}/python/requirements-dev.txt")];
+    let mut project = Project::with_packages(&format!("{pins}/typescript"), &requirements).await;
     project.variables.push(("MESHCTL", MESHCTL.into()));
     project
 }
