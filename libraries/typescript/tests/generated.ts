@@ -18,6 +18,8 @@ export interface Case {
 
 const UUID = "0198c2f0-7abc-4def-8000-00000000abcd";
 const TIME = "2031-05-06T07:08:09.120Z";
+/** Zod 4.3 leaves the length of a tuple out of its schema, so there a contract accepts a shorter one. */
+const SHORT_TUPLES = "minItems" in z.toJSONSchema(z.tuple([z.boolean()])) ? [[true]] : [];
 
 const cents = z.codec(z.int().min(0).max(9999), z.int(), { decode: (it) => it * 100, encode: (it) => it / 100 });
 const big = z.codec(z.string().regex(/^\d+$/), z.bigint(), { decode: (it) => BigInt(it), encode: String });
@@ -88,7 +90,7 @@ export class Generator {
     const wrappers = [
       () => ({ type, good, bad, marked }),
       () => each(z.array(type).max(8), (it) => [it, good[0]], Array(9).fill(good[0])),
-      () => each(z.tuple([z.boolean(), type]), (it) => [true, it], [true]),
+      () => each(z.tuple([z.boolean(), type]), (it) => [true, it], ...SHORT_TUPLES),
       () => each(z.record(z.string(), type), (it) => ({ key: it })),
       () => each(z.lazy(() => type).readonly(), (it) => it),
       () => this.object({ type, good, bad, marked }),
