@@ -9,6 +9,7 @@ mod cross;
 mod dist;
 mod image;
 mod markdown;
+mod optimised;
 mod pre_release;
 mod release;
 mod released;
@@ -40,6 +41,10 @@ struct Cli {
 enum Task {
     /// Run the tests that `cargo test` leaves out: clusters, failovers, rollouts, poolers, the other adapters, the browser, the charts
     System,
+    /// Run a selection of the tests on the oldest promised PostgreSQL, NATS, Python, Node.js and drivers; needs micromamba or conda
+    ///
+    /// The versions are the lower bounds in the libraries' manifests and in `testkit::install`. It prints them first.
+    Oldest,
     /// Measure the times that the manual promises, one at a time, and fail if one is missed; needs an idle machine
     Promises,
     /// Check dependencies, module layers, sizes, words, SQL, documents and the time limits of tests
@@ -90,16 +95,19 @@ enum Task {
     ///
     /// It needs Linux, mdBook, micromamba, npm and pip. Packages get their registry names only in these files. If a package compiles in
     /// a file from outside its folder, list that file in xtask/src/release/crates.rs.
-    ///
-    /// To publish the crates, unpack sagamesh-VERSION-crates.tar.gz and run `sh publish.sh` in it. The registry takes five new crates at
-    /// once and then one in ten minutes, so a first release takes hours. The script waits whenever the registry tells it to, and you can
-    /// run it again after a failure.
     Release(release::Release),
     /// Install from those files with the checkout hidden, and run a new project's demo and tests
     ///
     /// It hides the checkout in a mount namespace, so it needs root or user namespaces. A folder of the release's crates and their locked
     /// dependencies replaces the public registry. It compiles everything anew, unless --cache has an earlier run, and is not part of CI.
     TryRelease(release::trial::TryRelease),
+    /// Upload the files of `release`: images, charts, npm packages, wheels and crates
+    ///
+    /// It needs skopeo, helm, npm, twine and cargo on the PATH, each logged in to its registry. It checks the tag and the files before the
+    /// first upload, and you can run it again after a failure.
+    ///
+    /// Cargo's registry takes five new crates at once and then one in ten minutes, so a first release takes hours.
+    Publish(release::publish::Publish),
     /// Record the public API or the stored data of a release, which later commits are checked against
     Released(released::Released),
     /// Lint and type-check the JavaScript, TypeScript and Python
@@ -126,6 +134,7 @@ fn main() -> ExitCode {
     let exit_code = |passed| if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     let ended = match Cli::parse().task {
         Task::System => system().map(exit_code),
+        Task::Oldest => suite::oldest::run().map(exit_code),
         Task::Promises => pre_release::promises().map(|()| ExitCode::SUCCESS),
         Task::Tidy(tidy) => tidy.run().map(|()| ExitCode::SUCCESS),
         Task::SqlxPrepare(prepare) => prepare.run().map(|()| ExitCode::SUCCESS),
@@ -142,6 +151,7 @@ fn main() -> ExitCode {
         Task::PreRelease => pre_release::run_all().map(|()| ExitCode::SUCCESS),
         Task::Release(release) => release.run().map(|()| ExitCode::SUCCESS),
         Task::TryRelease(trial) => trial.run().map(|()| ExitCode::SUCCESS),
+        Task::Publish(publish) => publish.run().map(|()| ExitCode::SUCCESS),
         Task::Released(released) => released.run().map(|()| ExitCode::SUCCESS),
         Task::Scripts => scripts::check().map(|()| ExitCode::SUCCESS),
         Task::Lint { build_lints } => ci::lint(build_lints).map(|()| ExitCode::SUCCESS),

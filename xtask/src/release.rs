@@ -1,16 +1,17 @@
-//! Writes every file of a release: crates, packages for npm and PyPI, archive, charts, site and checksums. It uploads nothing.
+//! Writes every file of a release: crates, packages for npm and PyPI, archive, images, charts, site and checksums. It uploads nothing.
 
 mod crates;
 mod hidden;
 mod manifests;
 pub(crate) mod packages;
+pub(crate) mod publish;
 pub(crate) mod trial;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::{dist, pre_release, site, tree};
+use crate::{dist, image, pre_release, site, tree};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const CHECKSUMS: &str = "SHA256SUMS";
@@ -18,7 +19,7 @@ const CHECKSUMS: &str = "SHA256SUMS";
 /// Arguments of `cargo xtask release`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Release {
-    /// Pack the programs of `cargo build`, to try a release without waiting for an optimised build
+    /// Pack the programs of `cargo build`, to try a release without waiting for an optimised build; writes no images
     #[arg(long)]
     debug: bool,
 }
@@ -43,6 +44,9 @@ impl Release {
         let archive = dist::stage(staging, self.debug)?;
         pack(&archive)?;
         packages::write(&staging.join(&archive), &out)?;
+        if !self.debug {
+            write_images(&out)?;
+        }
         let manual = format!("sagamesh-{VERSION}-site");
         site::build(&staging.join(archive).join("bin/meshctl"), &staging.join(&manual))?;
         pack(&manual)?;
@@ -52,6 +56,14 @@ impl Release {
         println!("{}", out.display());
         Ok(())
     }
+}
+
+fn write_images(out: &Path) -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    for program in image::PROGRAMS {
+        runtime.block_on(image::archive(program, &image::program(program)?, out))?;
+    }
+    Ok(())
 }
 
 /// The folder with the files of this release.

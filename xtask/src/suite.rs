@@ -3,6 +3,7 @@
 mod failures;
 pub(crate) mod guarantees;
 mod named;
+pub(crate) mod oldest;
 mod report;
 mod summary;
 pub(crate) mod tiers;

@@ -67,6 +67,11 @@ pub(super) fn write(prefix: &Path, out: &Path) -> anyhow::Result<()> {
     wheel(platform, prefix, &scratch.path().join("wheel"), out)
 }
 
+/// The npm packages, each after those that it depends on.
+pub(super) fn npm_names() -> anyhow::Result<[String; 3]> {
+    Ok(["sagamesh".to_owned(), Platform::host()?.npm_package(NAME), NAME.to_owned()])
+}
+
 /// Copies `meshctl` to the folder `programs`, and the libraries that it gives to a new project to their place below `data`.
 fn copy_program(prefix: &Path, programs: &Path, data: &Path) -> anyhow::Result<()> {
     fs::copy(prefix.join("bin/meshctl"), with_folder(programs.join("meshctl"))?)?;

@@ -49,6 +49,12 @@ impl Report {
         self.problems.extend(missing.map(|test| format!("{test}, which did not run")));
     }
 
+    /// Fails the report for each of these filters that selected no test.
+    pub(super) fn require_matches(&mut self, filters: &[&str]) {
+        let unused = filters.iter().filter(|filter| !self.ran.iter().any(|ran| ran.contains(**filter)));
+        self.problems.extend(unused.map(|filter| format!("no test ran for the filter `{filter}`")));
+    }
+
     /// Repeats the failures, and prints the totals as the last line. Returns whether everything ran and passed.
     pub(crate) fn conclude(&self, took: Duration) -> bool {
         let passed = self.has_passed();

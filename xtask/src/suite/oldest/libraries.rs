@@ -1,0 +1,99 @@
+//! Reads the lower bounds in the libraries' manifests, and pins the packages of their tests to those.
+
+use std::ffi::OsStr;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::Context;
+use serde_json::Value;
+use testkit::install::{self, Version};
+use tokio::runtime::Runtime;
+
+use super::exactly;
+use crate::tree::{self, with_folder};
+
+const PYPROJECT: &str = "python/pyproject.toml";
+const REQUIREMENTS: &str = "python/requirements-dev.txt";
+const PACKAGE: &str = "typescript/package.json";
+
+/// The manual promises the first Prisma with savepoints. The manifest also admits older ones, for the projects that have them.
+const PRISMA: &str = "7.5.0";
+/// Unlike pip, uv can prefer the lowest versions.
+const UV: &str = "uv==0.14.0\n";
+/// The packages that only the Python library's tests need. They keep their usual versions.
+const TEST_TOOLS: [&str; 4] = ["flit_core", "opentelemetry-api", "pytest", "pytest-django"];
+
+pub(super) fn python() -> anyhow::Result<Version> {
+    let manifest: toml::Table = read(PYPROJECT)?.parse()?;
+    lower_bound(manifest["project"]["requires-python"].as_str().unwrap_or_default())
+}
+
+pub(super) fn node() -> anyhow::Result<Version> {
+    let manifest: Value = read(PACKAGE)?.parse()?;
+    lower_bound(manifest["engines"]["node"].as_str().unwrap_or_default())
+}
+
+/// Writes the requirements below `pins`, and prints them.
+pub(super) fn pin_python(runtime: &Runtime, python: &Path, pins: &Path) -> anyhow::Result<()> {
+    let is_tool = |line: &&str| line.split_once("==").is_some_and(|(name, _)| TEST_TOOLS.contains(&name));
+    let tools = with_folder(pins.join("python/tools.txt"))?;
+    fs::write(&tools, String::from_iter(read(REQUIREMENTS)?.split_inclusive('\n').filter(is_tool)))?;
+
+    let mut uv = Command::new(runtime.block_on(install::python_packages(UV))?.join("bin/uv"));
+    uv.args(["pip", "compile", "--resolution=lowest-direct", "--all-extras", "--only-binary=:all:"]);
+    uv.args(["--no-header", "--no-annotate", "--python"]).arg(python);
+    let requirements = tree::output(uv.arg(tree::root().join("libraries").join(PYPROJECT)).arg(tools))?;
+    print!("{requirements}");
+    Ok(fs::write(pins.join(REQUIREMENTS), requirements)?)
+}
+
+/// Writes a manifest and its lock file below `pins`, and prints the versions. `path` has npm.
+pub(super) fn pin_typescript(path: &OsStr, pins: &Path) -> anyhow::Result<()> {
+    let mut manifest: Value = read(PACKAGE)?.parse()?;
+    let peers = manifest["peerDependencies"].as_object().cloned().context("the library has no peer dependencies")?;
+    let pinned = &mut manifest["devDependencies"];
+    for (name, range) in peers {
+        pinned[name] = exactly(lower_bound(range.as_str().unwrap_or_default())?).into();
+    }
+    for name in ["prisma", "@prisma/adapter-pg", "@prisma/client"] {
+        pinned[name] = PRISMA.into();
+    }
+    // Prisma would bring a newer copy of node-postgres, and then not recognise the pools of the tests.
+    manifest["overrides"]["pg"] = "$pg".into();
+    fs::write(with_folder(pins.join(PACKAGE))?, manifest.to_string())?;
+
+    for arguments in [&["install", "--ignore-scripts", "--no-audit", "--no-fund"][..], &["ls"]] {
+        let mut npm = Command::new("npm");
+        tree::run(
+            npm.args(arguments).arg("--package-lock-only").env("PATH", path).current_dir(pins.join("typescript")),
+        )?;
+    }
+    Ok(())
+}
+
+/// The version with which a range begins.
+fn lower_bound(range: &str) -> anyhow::Result<Version> {
+    let bound = range.strip_prefix(">=").or_else(|| range.strip_prefix('^'));
+    bound.and_then(|bound| bound.parse().ok()).with_context(|| format!("{range:?} does not begin with a lower bound"))
+}
+
+fn read(file: &str) -> anyhow::Result<String> {
+    fs::read_to_string(tree::root().join("libraries").join(file))
+        .with_context(|| format!("cannot read libraries/{file}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_gives_its_lower_bound_or_an_error() {
+        for (range, bound) in [(">=3.11", "3.11.0"), ("^1.4.2", "1.4.2"), (">=8.11.0 <8.24.0", "8.11.0")] {
+            assert_eq!(exactly(lower_bound(range).unwrap()), bound);
+        }
+        for range in ["", "*", "<2.0.0", ">1.0.0"] {
+            assert!(lower_bound(range).is_err(), "{range}");
+        }
+    }
+}
