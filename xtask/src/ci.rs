@@ -4,6 +4,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use testkit::install;
 
 use crate::steps::{self, Step, clippy, own};
 use crate::suite::Report;
@@ -26,6 +27,8 @@ const LINTS: &[Step] = &[
 const STEPS: &[Step] = &[
     ("formatting", || tree::run(&mut tree::cargo(&["fmt", "--all", "--check"]))),
     ("tidy", || own(&["tidy"])),
+    ("dependencies", || run_tool("cargo-deny", "0.19.0", &["--locked", "check", "bans", "licenses", "sources"])),
+    ("workflows", || run_tool("actionlint", "1.7.12", &[])),
     ("generated files", || own(&["schemas", "--check"])),
     ("the files of the shop and of loyalty against their code", sync),
 ];
@@ -70,6 +73,16 @@ pub(crate) fn lint(build_lints: bool) -> anyhow::Result<()> {
         steps::run(&[CLIPPY])?;
     }
     steps::run(LINTS)
+}
+
+/// Runs this version of a program from conda-forge, or else the program on the `PATH`.
+fn run_tool(name: &'static str, version: &str, arguments: &[&str]) -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().build()?;
+    let program = runtime.block_on(install::conda_forge(name, version, name)).unwrap_or_else(|error| {
+        println!("{error}, so {name} has to be on the PATH");
+        name.into()
+    });
+    tree::run(Command::new(program).args(arguments).current_dir(tree::root()))
 }
 
 /// Runs `meshctl sync --check`. The selection gives the programs the features of the test build, and builds the test programs and the
