@@ -130,9 +130,9 @@ fn system() -> anyhow::Result<bool> {
     Ok(suite::system()?.conclude(begun.elapsed()))
 }
 
-fn main() -> ExitCode {
+fn run(task: Task) -> anyhow::Result<ExitCode> {
     let exit_code = |passed| if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE };
-    let ended = match Cli::parse().task {
+    match task {
         Task::System => system().map(exit_code),
         Task::Oldest => suite::oldest::run().map(exit_code),
         Task::Promises => pre_release::promises().map(|()| ExitCode::SUCCESS),
@@ -156,8 +156,11 @@ fn main() -> ExitCode {
         Task::Scripts => scripts::check().map(|()| ExitCode::SUCCESS),
         Task::Lint { build_lints } => ci::lint(build_lints).map(|()| ExitCode::SUCCESS),
         Task::Ci(arguments) => ci::run(&arguments).map(exit_code),
-    };
-    ended.unwrap_or_else(|error| {
+    }
+}
+
+fn main() -> ExitCode {
+    run(Cli::parse().task).unwrap_or_else(|error| {
         eprintln!("error: {error:#}");
         ExitCode::FAILURE
     })

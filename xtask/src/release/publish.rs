@@ -52,7 +52,7 @@ impl Publish {
             .with_context(|| format!("cannot read {}: run `cargo xtask release`", folder.display()))?;
         let scratch = testkit::scratch::dir("publish")?;
 
-        // A package cannot be taken back, so images and charts go first. The crates can take hours, so they go last.
+        // A package cannot be unpublished, so images and charts go first. The crates can take hours, so they go last.
         let mut uploads = images_and_charts(self.registry.trim_end_matches('/'));
         uploads.extend(packages::npm_names()?.iter().map(|name| npm_package(name)));
         uploads.extend(wheels(&files)?);

@@ -30,11 +30,9 @@ async fn until_waiting(pool: &PgPool, session: &Session) -> Backend {
 
 #[tokio::test]
 async fn the_same_errors_mean_busy_and_the_same_sessions_are_ended_as_in_the_libraries() {
-    let options = PostgresOptions::new()
-        .without_fsync()
-        .setting("synchronous_commit", "local")
-        .setting("synchronous_standby_names", "absent");
-    let postgres = Postgres::start(options).await.unwrap();
+    let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
+    postgres.execute("alter system set synchronous_standby_names = 'absent'").await.unwrap();
+    postgres.restart().await.unwrap();
     let url = postgres.url("postgres");
     let pool = PgPool::connect(&url).await.unwrap();
     for case in shared_cases::read::<Refusal>("silence-cases.json", "errors") {
