@@ -60,7 +60,7 @@ pub(super) fn pin_typescript(path: &OsStr, pins: &Path) -> anyhow::Result<()> {
         pinned[name] = PRISMA.into();
     }
     // Prisma would bring a newer copy of node-postgres, and then not recognise the pools of the tests.
-    manifest["overrides"]["pg"] = "$pg".into();
+    manifest["overrides"]["pg"] = manifest["devDependencies"]["pg"].clone();
     fs::write(with_folder(pins.join(PACKAGE))?, manifest.to_string())?;
 
     for arguments in [&["install", "--ignore-scripts", "--no-audit", "--no-fund"][..], &["ls"]] {
