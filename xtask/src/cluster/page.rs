@@ -13,7 +13,7 @@ pub(super) const PAGE: &str = "docs/install.md";
 const NOT_RUN: &str = "Databases";
 /// The page operates the project `travel` and the team `reports`. These replacements, in order, give the commands for the shop
 /// and the team `loyalty`.
-const SHOP_NAMES: [(&str, &str); 9] = [
+const SHOP_NAMES: [(&str, &str); 10] = [
     ("--namespace travel", "--namespace shop"),
     ("mesh-toolbox", "shop-mesh-toolbox"),
     ("upgrade mesh mesh-", "upgrade shop shop-"),
@@ -23,6 +23,8 @@ const SHOP_NAMES: [(&str, &str); 9] = [
     ("--project reports", "--project source/examples/loyalty"),
     ("--values reports", "--values source/examples/loyalty"),
     ("reports", "loyalty"),
+    // On a busy node, a capture of every order takes minutes.
+    ("capture --since", "capture --sample 3 --since"),
 ];
 
 /// The blocks of all other sections. Reading fails if the page has more or fewer, so that no block is skipped unnoticed.

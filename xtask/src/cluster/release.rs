@@ -70,7 +70,8 @@ pub(super) async fn copy_images(shell: &Shell, block: &str) -> anyhow::Result<()
     let skopeo = r#"skopeo() {
         [[ $2 == oci-archive:* ]] || return 0
         local name=${3#docker://}
-        ctr -n k8s.io images import --index-name "$name" "${2#oci-archive:}"
+        # --base-name drops the name in the archive, which has no registry. With that name, no container would start.
+        ctr -n k8s.io images import --base-name "${name%:*}" --index-name "$name" "${2#oci-archive:}"
         ctr -n k8s.io images tag --force "$name" "${name%:*}:$next"
     }"#;
     shell.run(&format!("next={NEXT}\n{skopeo}\n{block}")).await.map(drop)
