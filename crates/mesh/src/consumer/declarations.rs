@@ -20,8 +20,9 @@ use super::durable::{as_json, filters};
 use crate::delivery::{DeclaredOrder, Delivery, Inbox, Registry};
 use crate::nats::{Broker, STREAM};
 
-/// How often the declarations are read while no message arrives. The order setting also concerns parked deliveries.
-const IDLE_READ_EVERY: Duration = Duration::from_secs(3);
+/// The pause between reads while no message arrives. It ends before the declarations expire, so that the next message need not
+/// wait for a read. The order setting also concerns parked deliveries.
+const IDLE_READ_EVERY: Duration = DECLARATIONS_AGE_MAX.saturating_sub(Duration::from_millis(100));
 
 /// How long a read may take before it is repeated. A request that was lost with its connection gets no answer.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);

@@ -56,6 +56,10 @@ const POLL_AT_REST: Duration = Duration::from_millis(400);
 /// How often an outbox that is known to be empty is read anyway, which tests the relay's connection.
 const POLL_WHEN_EMPTY: Duration = Duration::from_secs(15);
 
+/// How long the relay only publishes after an event has ended its rest. All of its bookkeeping is overdue by then, and would
+/// compete with the flow that the event belongs to.
+const BOOKKEEPING_AFTER_REST: Duration = Duration::from_millis(100);
+
 /// The back-off after the database or the broker failed as a whole.
 const PAUSE: Backoff = Backoff { first: Duration::from_millis(100), longest: Duration::from_secs(1) };
 
@@ -84,6 +88,8 @@ pub(crate) struct Relay {
     last_claim: Instant,
     /// Whether the last wait ended with a commit, whose rows then come before any bookkeeping.
     is_woken: bool,
+    /// The earliest time for the next bookkeeping or poll.
+    bookkeeping_from: Instant,
     idle_polls: u32,
     failures: u32,
     dead_keys_due: Instant,
@@ -130,6 +136,7 @@ impl Relay {
             held: HeldLeases::default(),
             last_claim: Instant::now(),
             is_woken: false,
+            bookkeeping_from: Instant::now(),
             idle_polls: 0,
             failures: 0,
             dead_keys_due: Instant::now(),
@@ -197,7 +204,7 @@ impl Relay {
         let identity = self.stream_identity().await?;
         self.follow_unmoved(identity).await?;
         let is_woken = std::mem::take(&mut self.is_woken);
-        if !is_woken {
+        if !is_woken && Instant::now() >= self.bookkeeping_from {
             if self.empty_at().is_some() {
                 self.wait_for_events(soft).await;
                 return Ok(());
@@ -300,6 +307,7 @@ impl Relay {
         if newest.leases.iter().any(|lease| !self.held.leases.contains(lease)) {
             // The previous holder may just have moved a row to `outbox_dead`.
             self.dead_keys_due = Instant::now();
+            self.bookkeeping_from = Instant::now();
             self.is_woken = false;
         }
         self.reader.set_leases(&newest.leases);
@@ -353,7 +361,7 @@ impl Relay {
     async fn wait_for_events(&mut self, soft: &CancellationToken) {
         metrics::relay_state(RelayState::Idle);
         let pause = if self.idle_polls < POLLS_BEFORE_REST { POLL.delay(self.idle_polls.max(1)) } else { POLL_AT_REST };
-        let poll = self.last_claim + pause;
+        let poll = self.bookkeeping_from.max(self.last_claim + pause);
         let until = self.reader.blocked.next_due(Instant::now()).map_or(poll, |due| due.min(poll));
         let empty_at = self.empty_at();
         let written = self.context.latest_poll.wait_while(|pending| Some(pending.outbox_sequence) == empty_at);
@@ -372,6 +380,9 @@ impl Relay {
                 self.is_woken = true;
                 self.handed.push(committed);
             }
+        }
+        if self.is_woken && empty_at.is_some() {
+            self.bookkeeping_from = Instant::now() + BOOKKEEPING_AFTER_REST;
         }
     }
 
