@@ -11,7 +11,7 @@ pub(crate) fn target() -> anyhow::Result<PathBuf> {
     Ok(own.ancestors().nth(2).context("this program is not in a target directory")?.to_owned())
 }
 
-/// Makes a release build of `workspace` in [`target`].
+/// Makes a release build of `workspace` in [`target`]. Both sides of a comparison get thin LTO, as a new project does.
 pub(crate) async fn build(workspace: &Path, arguments: &[&str]) -> anyhow::Result<()> {
     let mut cargo = Command::new(env!("CARGO"));
     // `cargo run` has set these for the benchmark. Build scripts that watch them would have nearly everything rebuilt.
@@ -20,6 +20,7 @@ pub(crate) async fn build(workspace: &Path, arguments: &[&str]) -> anyhow::Resul
         cargo.env_remove(name);
     }
     cargo.args(["build", "--release", "--locked", "--target-dir"]).arg(target()?).args(arguments);
+    cargo.env("CARGO_PROFILE_RELEASE_LTO", "thin");
     let status = cargo.current_dir(workspace).status().await.context("cannot run cargo")?;
     ensure!(status.success(), "the programs in {} do not build ({status})", workspace.display());
     Ok(())
@@ -27,7 +28,5 @@ pub(crate) async fn build(workspace: &Path, arguments: &[&str]) -> anyhow::Resul
 
 /// Builds the services of the lean saga.
 pub(crate) async fn build_services() -> anyhow::Result<()> {
-    // With the benchmark's own package and features, the libraries that were compiled for it are used again.
-    let arguments = ["--package=bench", "--package=lean", "--bin=lean", "--features=mesh/shared-features"];
-    build(Path::new(env!("CARGO_MANIFEST_DIR")), &arguments).await
+    build(Path::new(env!("CARGO_MANIFEST_DIR")), &["--package=lean"]).await
 }

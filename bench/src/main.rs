@@ -28,8 +28,6 @@ use crate::sagas::Sagas;
 use crate::sagas::aged::Aged;
 use crate::sagas::idle::{self, Idle};
 
-/// The number of measured runs, unless a benchmark has its own default.
-const RUNS: usize = 5;
 /// Chooses between the pinned servers and those on the `PATH`.
 const SERVERS: &str = "TESTKIT_SERVERS";
 
@@ -43,9 +41,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 struct Arguments {
     #[command(subcommand)]
     what: Benchmark,
-    /// Measured runs [default: 5; 3 for idle]
-    #[arg(long, global = true)]
-    runs: Option<NonZeroUsize>,
+    /// Measured runs
+    #[arg(long, global = true, default_value = "5")]
+    runs: NonZeroUsize,
     /// Also write the results to this JSON file, replacing earlier results of the same benchmarks
     #[arg(long, global = true)]
     json: Option<PathBuf>,
@@ -95,8 +93,7 @@ async fn main() -> anyhow::Result<ExitCode> {
 
 async fn run() -> anyhow::Result<()> {
     let Arguments { what, runs, json } = Arguments::parse();
-    let default = if matches!(what, Benchmark::Idle(_)) { idle::RUNS } else { RUNS };
-    let runs = runs.map_or(default, NonZeroUsize::get);
+    let runs = runs.get();
     let mut report = Report::new(json);
     match what {
         Benchmark::Page => return page::write(),

@@ -8,8 +8,7 @@
 //! The services on the libraries have this program as their sidecar, and those in Rust are the program `lean` beside it. To compare
 //! two builds, put each into its own folder of the target directory, and run them in turn with `--no-build`.
 //!
-//! Restate has four partitions and keeps no finished journal, and its Rust application is built with thin LTO. DBOS starts workflows
-//! without a queue.
+//! Restate has four partitions and keeps no finished journal. DBOS starts workflows without a queue.
 //!
 //! For a flame graph of the whole machine, run this beside `bench sagas`:
 //!

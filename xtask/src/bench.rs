@@ -8,7 +8,7 @@ use crate::tree;
 #[derive(Debug, Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct Bench {
-    /// A measure, such as sagas, relay or all; `--help` lists the others
+    /// A measure, such as sagas or idle; `--help` lists the others
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
 }
@@ -16,7 +16,7 @@ pub(crate) struct Bench {
 impl Bench {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         let mut cargo = tree::cargo(&["run", "--quiet", "--package", "bench"]);
-        // With this feature, the benchmark shares its compiled dependencies with the services that it builds.
+        // The benchmark is also the sidecar, which a release builds with this feature.
         cargo.args(["--release", "--features", "mesh/shared-features", "--"]).args(&self.arguments);
         tree::run(&mut cargo)
     }

@@ -17,8 +17,6 @@ use super::load::{Generator, Pace, Step};
 use crate::orders::Workload;
 use crate::report::{Goal, Report, Series};
 
-/// Fewer than for the other benchmarks, because each takes a whole pause.
-pub(crate) const RUNS: usize = 3;
 const SYSTEMS: [Kind; 3] = [Kind::Mesh, Kind::TypescriptSteps, Kind::PythonSteps];
 const STEADY: Step = Step { pace: Pace::PerSecond(STEADY_RATE as f64), seconds: 5.0 };
 /// The step ends before a second saga is due.

@@ -82,6 +82,17 @@ impl Origin {
     }
 }
 
+/// Turns thin LTO on, if the manifest has a release profile that leaves it open. Our own profile does without it, because it
+/// would add many minutes to each build of `meshctl`.
+pub(super) fn optimise_at_link_time(manifest: &mut DocumentMut) {
+    let profiles = manifest.get_mut("profile").and_then(Item::as_table_like_mut);
+    if let Some(release) = profiles.and_then(|profiles| profiles.get_mut("release")?.as_table_like_mut())
+        && !release.contains_key("lto")
+    {
+        release.insert("lto", toml_edit::value("thin"));
+    }
+}
+
 pub(super) fn of(project: &str, origin: &Origin) -> String {
     // Cargo has parsed this text to build the program.
     let mut ours: DocumentMut = OURS.parse().unwrap_or_default();
@@ -89,6 +100,7 @@ pub(super) fn of(project: &str, origin: &Origin) -> String {
     let line = |name| Some(format!("{name} = {}", shared[name].as_value()?.clone().decorated("", "")));
     let dependencies: Vec<String> = THIRD_PARTY.into_iter().filter_map(line).collect();
     ours["profile"]["dev"]["package"][ALLOCATOR] = Item::None;
+    optimise_at_link_time(&mut ours);
     ours.retain(|table, _| table == "profile");
     let profile = ours.to_string();
     let mesh = MESH_CRATES.map(|name| origin.dependency(name)).join("\n");

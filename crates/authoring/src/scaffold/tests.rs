@@ -186,6 +186,7 @@ fn a_project_names_the_mesh_by_git_and_has_our_features_and_profile() {
     let theirs: toml::Table = manifest::of("travel", &origin).parse().unwrap();
     let mut ours: toml::Table = include_str!("../../../../Cargo.toml").parse().unwrap();
     ours["profile"]["dev"]["package"].as_table_mut().unwrap().remove("libmimalloc-sys");
+    ours["profile"]["release"].as_table_mut().unwrap().insert("lto".to_owned(), "thin".into());
     assert_eq!(theirs["profile"], ours["profile"]);
     let dependencies = theirs["workspace"]["dependencies"].as_table().unwrap();
     assert_eq!(dependencies.len(), 13);

@@ -1,4 +1,4 @@
-//! Points a Rust project at the crates of this release.
+//! Updates a Rust project's manifests: the crates of this release, and the release profile.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use toml_edit::{DocumentMut, Item, TableLike};
 use super::draft::Draft;
 use super::{is_outdated, requirement};
 use crate::library_version::CURRENT;
-use crate::scaffold::manifest::Origin;
+use crate::scaffold::manifest::{Origin, optimise_at_link_time};
 use crate::scaffold::source_file;
 
 /// The runtime's package in a registry, and the prefix of the others.
@@ -147,6 +147,17 @@ pub(super) fn upgrade(draft: &mut Draft<'_>, mesh: Option<&str>) -> anyhow::Resu
         draft.set_text(&path, &manifest.to_string())?;
     }
     suggest_allocator(draft)
+}
+
+pub(super) fn lto(draft: &mut Draft<'_>) -> anyhow::Result<()> {
+    if services(draft.project).next().is_none() {
+        return Ok(());
+    }
+    for (path, mut manifest) in manifests(draft)? {
+        optimise_at_link_time(&mut manifest);
+        draft.set_text(&path, &manifest.to_string())?;
+    }
+    Ok(())
 }
 
 /// The project's own manifest, and then those of its packages.

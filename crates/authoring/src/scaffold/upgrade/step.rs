@@ -16,6 +16,8 @@ pub(super) enum Step {
     Library,
     /// The Dockerfile, build.sh and the dependencies
     BuildFiles,
+    /// Link-time optimisation in Rust's release builds
+    Lto,
     /// .gitignore, .dockerignore and .gitattributes
     IgnoreFiles,
     /// Order per key across replicas
@@ -36,6 +38,7 @@ impl Step {
         match self {
             Self::Library => packages::upgrade(draft, mesh).and_then(|()| crates::upgrade(draft, mesh)),
             Self::BuildFiles => files::build_files(draft),
+            Self::Lto => crates::lto(draft),
             Self::IgnoreFiles => files::ignore_files(draft),
             Self::Order => settings::order(draft),
             Self::KeyOrder => settings::key_order(draft),
@@ -55,6 +58,10 @@ impl Step {
                 "The project installs and builds as a new one does, so the next build may install other versions.\n\
                  An image for Python or TypeScript can run the service's migrations, and takes its command as a build argument.\n\
                  Python's dependencies are in pyproject.toml, with the faster HTTP parser httptools. Those that you added stay."
+            }
+            Self::Lto => {
+                "A release build optimises across crates. Its services answer sooner, but each takes minutes longer to link.\n\
+                 To opt out, write false."
             }
             Self::IgnoreFiles => {
                 "Files such as .env stay out of git and out of images, so a deployed service can no longer read one.\n\
