@@ -60,7 +60,7 @@ impl Step {
                  Python's dependencies are in pyproject.toml, with the faster HTTP parser httptools. Those that you added stay."
             }
             Self::Lto => {
-                "A release build optimises across crates. Its services answer sooner, but each takes minutes longer to link.\n\
+                "A release build optimises across crates. A service may get a little faster, but takes minutes longer to link.\n\
                  To opt out, write false."
             }
             Self::IgnoreFiles => {
