@@ -7,6 +7,7 @@ use tokio::sync::watch;
 
 /// The result of one poll.
 #[derive(Debug)]
+#[cfg_attr(not(feature = "cron"), expect(dead_code, reason = "only cron schedules read `now` and `later_runs`"))]
 pub(crate) struct Pending {
     /// The database's time.
     pub(crate) now: OffsetDateTime,
