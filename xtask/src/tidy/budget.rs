@@ -1,5 +1,5 @@
-//! Limits the length of files and functions. Exceptions are listed in `xtask/ratchet.json` with their maximum length: they may
-//! shrink but not grow, and adding one changes that file, which a reviewer sees.
+//! Limits the length of files, functions and SQL routines. Exceptions are listed in `xtask/ratchet.json` with their maximum length:
+//! they may shrink but not grow, and adding one changes that file, which a reviewer sees.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +11,8 @@ use super::{Finding, rust};
 use crate::tree::{self, Tree};
 
 const RATCHET: &str = "xtask/ratchet.json";
+/// Migrations never change, so routines are measured in the schema that they result in.
+const SCHEMA: &str = "docs/schema.sql";
 
 const FILE_LINES: usize = 600;
 const FUNCTION_LINES: usize = 60;
@@ -93,7 +95,25 @@ fn sizes(tree: &Tree) -> Vec<Size> {
             functions.visit_file(&file);
         }
     }
+    sizes.extend(tree.files.get(SCHEMA).map(|schema| routines(schema)).unwrap_or_default());
     sizes
+}
+
+/// Measures the body of each routine, in the form that `pg_get_functiondef` prints.
+fn routines(schema: &str) -> Vec<Size> {
+    let measure = |(start, keywords): (usize, &str)| {
+        let (kind, rest) = schema[start + keywords.len()..].split_once(' ')?;
+        let (name, rest) = rest.split_once('(')?;
+        let body = rest.split(&format!("${}$", kind.to_lowercase())).nth(1)?;
+        Some(Size {
+            name: format!("{SCHEMA}::{name}"),
+            path: SCHEMA.to_owned(),
+            line: schema[..start].lines().count() + 1,
+            lines: body.trim().lines().count(),
+            limit: FUNCTION_LINES,
+        })
+    };
+    schema.match_indices("CREATE OR REPLACE ").filter_map(measure).collect()
 }
 
 struct Functions<'a> {
@@ -163,6 +183,17 @@ mod tests {
         assert_eq!(over, ["crates/a/src/lib.rs::long has 61 lines, at most 60 fit"]);
         assert!(problems("crates/a/src/tests.rs", &function(100), &[]).is_empty());
         assert_eq!(problems("tests/flows.rs", &function(101), &[]).len(), 1);
+    }
+
+    #[test]
+    fn a_routine_of_the_schema_fits_up_to_the_same_limit() {
+        let routine = |kind: &str, name: &str, lines| {
+            let (quote, body) = (kind.to_lowercase(), "    perform 1;\n".repeat(lines));
+            format!("CREATE OR REPLACE {kind} mesh.{name}(a text)\n LANGUAGE plpgsql\nAS ${quote}$\n{body}${quote}$;\n")
+        };
+        let one_line = "CREATE OR REPLACE FUNCTION mesh.short()\nAS $function$select 1$function$;\n".to_owned();
+        let schema = [routine("FUNCTION", "fits", 60), one_line, routine("PROCEDURE", "long", 61)].concat();
+        assert_eq!(problems(SCHEMA, &schema, &[]), ["docs/schema.sql::mesh.long has 61 lines, at most 60 fit"]);
     }
 
     #[test]
