@@ -122,9 +122,13 @@ impl Run<'_> {
         self.shop.servers().add_old_replies(service.of_shop(), OLD_REPLIES, OLD_DAYS).await
     }
 
-    /// Waits until the janitor has deleted the [expired rows](Run::expire), without intervention.
+    /// Waits until the janitor has deleted the [expired rows](Run::expire).
+    ///
+    /// The janitor of a service that writes no events runs only every ten minutes. So each count also takes an outbox sequence, as a
+    /// transaction that publishes and rolls back does.
     pub(super) async fn until_removed(&self, service: Service) -> Result<()> {
-        const OLD: &str = "select count(*) from mesh.idempotency where operation = 'of-the-past'";
+        const OLD: &str = "select count(*) from mesh.idempotency
+                           where operation = 'of-the-past' and (select nextval('mesh.outbox_seq_seq')) > 0";
         self.shop.servers().until_none(service.of_shop(), "replies past their retention", OLD, REMOVED_WITHIN).await
     }
 
