@@ -26,6 +26,8 @@ pub(crate) fn build(program: &str) -> anyhow::Result<Command> {
     build.args(["--features", FEATURES, "--target-dir"]).arg(target());
     build.env("CARGO_ENCODED_RUSTFLAGS", flags("--remap-path-prefix", "\x1f"));
     build.env("CFLAGS", format!("'{}'", flags("-ffile-prefix-map", "' '"))).env("CC_SHELL_ESCAPED_FLAGS", "1");
+    // The wrapper of `.ci/run` compiles with clippy, which turns some optimisations off.
+    build.env_remove("RUSTC_WORKSPACE_WRAPPER");
     // Backtraces name no lines, because line tables are five times the size of a program.
     build.env("CARGO_PROFILE_RELEASE_DEBUG", "false");
     // Each code generation unit has its own copy of inlined functions, so one unit gives the smallest program.
