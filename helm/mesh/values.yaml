@@ -132,7 +132,7 @@ provisioning:
   consumers: {}
   # -- Buckets of services without a database by name, in the format of `nats/buckets/`.
   buckets: {}
-  # -- Retries of the Job, with backoff. A refused change fails it at once. The logs of failed pods are kept.
+  # -- Retries of the Job, with backoff. A refused change fails it at once. The logs of failed pods are kept for a day.
   backoffLimit: 8
   # -- Deadline of the Job in seconds. NATS may start long after it.
   deadlineSeconds: 3600

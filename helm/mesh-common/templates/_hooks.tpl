@@ -45,11 +45,20 @@ helm.sh/hook-output-log-policy: hook-failed
 
 {{/*
 Annotations of a Job that every revision runs. Argo CD has no revisions, so the Job keeps its name there, and runs again only as a hook
-of Argo CD. The phase is that of the other objects, because NATS may be among them.
+of Argo CD. The phase is that of the other objects, because NATS may be among them. Flux must not take the Job's expiry for drift.
 */}}
 {{- define "mesh-common.everySync" -}}
 argocd.argoproj.io/hook: Sync
 argocd.argoproj.io/hook-delete-policy: BeforeHookCreation,HookSucceeded
+helm.toolkit.fluxcd.io/driftDetection: disabled
+{{- end }}
+
+{{/*
+Such a Job expires, because Helm can lose track of it. After a refused upgrade, `helm uninstall` removes the objects of the refused
+revision, whose Job has another name. Nobody waits for this Job, so its log stays longer than a hook's.
+*/}}
+{{- define "mesh-common.expiresAfterADay" -}}
+ttlSecondsAfterFinished: 86400
 {{- end }}
 
 {{/*

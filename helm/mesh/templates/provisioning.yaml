@@ -1,8 +1,8 @@
 {{- if eq .Values.provisioning.mode "job" }}
 {{- /*
 The pod of a Job cannot be changed, so whatever changes has a Job of its own, and each revision has one; Helm takes the one before
-away. Nothing is deleted in NATS, and what would lose facts is refused: applying the same again, or an older declaration after a
-rollback, loses none. A pod that failed stays, with its log.
+away. Nothing is deleted in NATS, and what would lose events is refused: applying the same again, or an older declaration after a
+rollback, loses none. A pod that failed stays for a day, with its log.
 */}}
 {{- $spec := include "mesh.provisioningSpec" . }}
 {{- $hash := print .Release.Revision (include "mesh.declaration" .) $spec | sha256sum | trunc 8 }}
@@ -48,6 +48,7 @@ spec:
 {{- $of := dict "root" . "component" "provisioning" -}}
 backoffLimit: {{ .Values.provisioning.backoffLimit }}
 activeDeadlineSeconds: {{ .Values.provisioning.deadlineSeconds }}
+{{ include "mesh-common.expiresAfterADay" . }}
 {{ include "mesh-common.failAtOnce" . }}
 template:
   metadata:

@@ -42,6 +42,7 @@ spec:
   {{- else }}
   # An eviction during the long wait counts as a failure.
   backoffLimit: 8
+  {{- include "mesh-common.expiresAfterADay" . | nindent 2 }}
   {{- end }}
   {{- include "mesh-common.failAtOnce" . | nindent 2 }}
   template:

@@ -90,8 +90,8 @@ fn jobs_are_upgradable_and_have_a_deadline() {
             assert!(job.at("/spec/activeDeadlineSeconds").as_u64().is_some_and(|seconds| seconds <= limit), "{title}");
             // With `OnFailure`, a failed Job would delete its pod, and the log with it.
             assert_eq!(job.at("/spec/template/spec/restartPolicy"), "Never", "{title}");
-            // GitOps tools ignore hooks when comparing, and `helm uninstall` leaves them behind.
-            let provisions = job.is_hook() && job.at("/metadata/labels/app.kubernetes.io~1component") == "provisioning";
+            // `helm uninstall` leaves hooks behind, and after a refused upgrade also the Job of the running revision.
+            let provisions = job.at("/metadata/labels/app.kubernetes.io~1component") == "provisioning";
             assert_eq!(job.at("/spec").get("ttlSecondsAfterFinished").is_some(), provisions, "{title}");
             assert!(job.at("/spec/backoffLimit").is_u64(), "{title}");
             if job.is_hook() {
@@ -103,6 +103,12 @@ fn jobs_are_upgradable_and_have_a_deadline() {
                 );
                 assert!(
                     !job.at("/metadata/annotations/helm.sh~1hook").as_str().unwrap().contains("post-install"),
+                    "{title}"
+                );
+            } else {
+                assert_eq!(
+                    job.at("/metadata/annotations/helm.toolkit.fluxcd.io~1driftDetection"),
+                    "disabled",
                     "{title}"
                 );
             }

@@ -37,12 +37,22 @@ pub(super) async fn run(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     a_flow_crosses_both(shell).await?;
     every_trip_counts_once(shell, load).await?;
 
-    // The refused Job would stay for an hour, with its log.
-    shell.run("kubectl --namespace travel delete job/trips-apply").await?;
     shell.run(&page.uninstall[0]).await?;
+    expire_jobs_of_trips(shell).await?;
     nothing_is_left(shell, &NAMESPACES).await?;
-    shell.passed("project: uninstalled, and nothing is left");
+    shell.passed("project: uninstalled after a refusal, and nothing is left once the Jobs have expired");
     Ok(())
+}
+
+/// Stands in for a day's wait: sets each time to live to zero, and waits until Kubernetes has removed the Jobs. A Job without one stays.
+async fn expire_jobs_of_trips(shell: &Shell) -> anyhow::Result<()> {
+    let jobs = "kubectl --namespace travel get jobs --selector app.kubernetes.io/instance=trips";
+    let shorten = format!(
+        r#"{jobs} --output 'jsonpath={{.items[?(@.spec.ttlSecondsAfterFinished)].metadata.name}}' \
+        | xargs kubectl --namespace travel patch job --patch '{{"spec": {{"ttlSecondsAfterFinished": 0}}}}'"#
+    );
+    shell.run(&shorten).await?;
+    shell.until(jobs, str::is_empty).await.map(drop)
 }
 
 /// With the default replicas and requests, the pods do not fit on a node with two cores.
@@ -131,8 +141,11 @@ async fn until_green(shell: &Shell) -> anyhow::Result<String> {
 async fn upgrade_and_roll_back(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     let [mesh, services, rollback] = &page.upgrade;
     shell.run(&with_next(mesh)).await?;
+    // Helm has to upgrade and roll back a release whose Job is gone.
+    expire_jobs_of_trips(shell).await?;
     shell.run(&with_next(services)).await?;
     has_images(shell, "trips", NEXT, TEAM_NEXT).await?;
+    expire_jobs_of_trips(shell).await?;
     shell.run(rollback).await?;
     has_images(shell, "trips", VERSION, TEAM_TAG).await?;
     has_images(shell, "flights", NEXT, TEAM_NEXT).await?;
