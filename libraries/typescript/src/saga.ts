@@ -195,7 +195,9 @@ export function runStep(step: Step, request: StepRequest): StepAnswer {
   let compensates: string | undefined;
   const all: StepEffects<AnyEvent> = Object.assign(effects, {
     envelope,
-    compensates: (label: string) => void (compensates = label),
+    compensates: (label: string) => {
+      compensates = label;
+    },
   });
   checkSynchronous(step.run(state as never, all as never, body as never), `the step ${step.name}`);
   return { ...leave(), effects: finish(), compensates };
