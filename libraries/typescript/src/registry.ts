@@ -38,7 +38,7 @@ export interface ServiceOptions<Db> {
    */
   db?: Database<Db> | ((url: string) => Database<Db>);
   /**
-   * A file of SQL that `migrate` applies at every start, so it must be safe to repeat. Leave it out if another tool
+   * A file of SQL that every `migrate` applies whole, so it must be safe to repeat. Leave it out if another tool
    * migrates your tables. Under Jest, which cannot read `import.meta`, give a path.
    */
   schema?: URL | string;
