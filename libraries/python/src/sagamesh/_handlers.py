@@ -186,7 +186,9 @@ def signature(
     arguments = get_args(annotation)
     if first is Tx and arguments and all(hasattr(it, "__event__") for it in members(arguments[0])):
         raise DeclarationError(f"{function.__qualname__}: import Tx from your adapter, such as sagamesh.psycopg")
-    return events_in(function, arguments[-1]) if arguments else (), dict(others)
+    # The events follow the connection's type. Not every Python fills in their default, so `Tx[Db]` may end there.
+    declared = arguments[1:] if first is Tx else arguments
+    return events_in(function, declared[0]) if declared else (), dict(others)
 
 
 def consumed(function: Callable[..., Any], others: dict[str, Any]) -> tuple[type[Event], ...]:
