@@ -4,11 +4,12 @@ import re
 from itertools import groupby, takewhile
 from typing import Any
 
+# The groups are atomic, because early releases of Python 3.11 match `(...)*+` wrongly.
 _TOKEN = re.compile(
     r"""
-    (?P<comment> --[^\n]* | /\* (?: /\*.*?\*/ | [^*] | \*(?!/) )*+ \*/ )
-    | [eE]'(?: [^'\\] | \\. | '' )*+' | '[^']*' | (?P<tag> \$\w*\$ ) .*? (?P=tag)
-    | (?P<quoted> "(?: [^"] | "" )*+" )
+    (?P<comment> --[^\n]* | /\* (?> (?: /\*.*?\*/ | [^*] | \*(?!/) )* ) \*/ )
+    | [eE]'(?> (?: [^'\\]+ | \\. | '' )* )' | '[^']*' | (?P<tag> \$\w*\$ ) .*? (?P=tag)
+    | (?P<quoted> "(?> (?: [^"]+ | "" )* )" )
     | [\w$]+ | \S
     """,
     re.DOTALL | re.VERBOSE,

@@ -4,9 +4,10 @@ import re
 from functools import lru_cache
 
 # A comment with another inside it does not match, so its statement counts as not plain.
+# The group is atomic, because early releases of Python 3.11 match `(...)*+` wrongly.
 _PLAIN_START = re.compile(
     r"""
-    (?: [\s(] | --[^\r\n]* | /\* (?: (?! /\* | \*/ ) . )*+ \*/ )*+
+    (?> (?: [\s(] | --[^\r\n]* | /\* (?: (?! /\* | \*/ ) . )* \*/ )* )
     (?: select | insert | update | delete | merge | with | values | table | savepoint | release | rollback \s+ to ) \b
     """,
     re.ASCII | re.DOTALL | re.VERBOSE,
