@@ -5,6 +5,7 @@
 
 mod projects;
 mod repairs;
+mod teams;
 mod tools;
 
 use std::collections::BTreeMap;
@@ -37,6 +38,8 @@ const WITHOUT_TOOLS: &str = "b4f7d95";
 const WITHOUT_PROJECTS: [&str; 2] = [WITHOUT_TOOLS, "251450b"];
 /// The releases from before an operator's acts and links between flows.
 const WITHOUT_REPAIRS: [&str; 4] = [WITHOUT_TOOLS, "251450b", "dde6a15", "2204bfe"];
+/// The releases from before pulled contracts and `handlers.lock.json`.
+const WITHOUT_TEAMS: [&str; 5] = [WITHOUT_TOOLS, "251450b", "dde6a15", "2204bfe", "48d61dc"];
 
 /// The state of the clients and the mail server when the release stopped.
 #[derive(Serialize, Deserialize)]
@@ -72,7 +75,9 @@ fn what_a_release_stored_opens_whole_and_its_unfinished_work_is_done_once() -> R
                 async { if has_projects(release) { projects::check_sidecars(release).await } else { Ok(()) } };
             let has_repairs = !WITHOUT_REPAIRS.iter().any(|commit| release.ends_with(commit));
             let repairs = async { if has_repairs { repairs::check(release).await } else { Ok(()) } };
-            tokio::try_join!(upgrade(release), tools, sidecars, repairs)
+            let has_teams = !WITHOUT_TEAMS.iter().any(|commit| release.ends_with(commit));
+            let teams = async { if has_teams { teams::check(release).await } else { Ok(()) } };
+            tokio::try_join!(upgrade(release), tools, sidecars, repairs, teams)
                 .with_context(|| format!("the upgrade from {}", release.display()))
         });
         // Each check runs about ten programs, so all of them at once would starve each other on two cores.
@@ -237,5 +242,6 @@ async fn record(checkout: &Path, folder: &Path) -> Result<()> {
     fs::write(folder.join(CLIENTS), serde_json::to_string_pretty(&clients)? + "\n")?;
     recorder.save(folder).await?;
     repairs::record(checkout, folder).await?;
+    teams::record(checkout, folder).await?;
     projects::record(checkout, folder).await
 }

@@ -35,7 +35,7 @@ pub(super) async fn record(checkout: &Path, folder: &Path) -> Result<()> {
     record_exploration(checkout, folder).await
 }
 
-fn meshctl_in(meshctl: &Path, project: &Path, line: &str) -> Command {
+pub(super) fn meshctl_in(meshctl: &Path, project: &Path, line: &str) -> Command {
     let mut command = Command::new(meshctl);
     command.current_dir(project).args(line.split(' '));
     command

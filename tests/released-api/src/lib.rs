@@ -16,3 +16,5 @@ mod release_48d61dc;
 mod release_b4f7d95;
 #[rustfmt::skip]
 mod release_dde6a15;
+#[rustfmt::skip]
+mod release_f201df1;

@@ -94,6 +94,7 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     (
         "crates/meshctl",
         &[
+            "acceptance",
             "authoring",
             "charts",
             "cli-base",

@@ -1,6 +1,6 @@
 //! The folder of a project in another language, and waits on its databases.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
@@ -23,6 +23,8 @@ pub(crate) struct Project {
     pub(crate) root: PathBuf,
     pub(crate) variables: Vec<(&'static str, OsString)>,
     pub(crate) home: TempDir,
+    /// Today's `meshctl`, unless a test records what a release writes.
+    pub(crate) meshctl: PathBuf,
 }
 
 impl Project {
@@ -31,7 +33,8 @@ impl Project {
         let home = testkit::scratch::dir("sidecar").unwrap();
         let root = home.path().join("polyglot");
         fs::create_dir(&root).unwrap();
-        Self { root, variables: vec![("CARGO", "false".into()), ("MESH_WEBHOOK_SECRET", SECRET.into())], home }
+        let variables = vec![("CARGO", "false".into()), ("MESH_WEBHOOK_SECRET", SECRET.into())];
+        Self { root, variables, home, meshctl: MESHCTL.into() }
     }
 
     /// An empty folder, with the dependencies of an npm package and of requirements files of the checkout.
@@ -74,14 +77,14 @@ impl Project {
         fs::write(self.root.join(file), text.replace(from, to)).unwrap();
     }
 
-    pub(crate) fn command(&self, program: &str) -> Command {
+    pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(program);
         command.envs(self.variables.clone()).current_dir(&self.root).kill_on_drop(true);
         command
     }
 
     pub(crate) async fn expect(&self, code: i32, line: &str) -> Ran {
-        let mut command = self.command(MESHCTL);
+        let mut command = self.command(&self.meshctl);
         command.args(line.split(' '));
         let ran = run(command).await;
         assert_eq!(ran.code, code, "{line}: {}{}", ran.out, ran.err);
@@ -90,7 +93,7 @@ impl Project {
 
     /// A `meshctl` that keeps running.
     pub(crate) fn program(&self, line: &str) -> Program {
-        let program = Program::new("meshctl", MESHCTL).args(line.split(' ')).current_dir(&self.root);
+        let program = Program::new("meshctl", &self.meshctl).args(line.split(' ')).current_dir(&self.root);
         self.variables.iter().fold(program, |program, (name, value)| program.env(name, value))
     }
 }

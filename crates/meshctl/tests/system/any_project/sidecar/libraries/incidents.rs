@@ -3,6 +3,7 @@
 
 mod giving_up;
 mod providers;
+mod released;
 mod rows;
 
 use serde_json::Value;

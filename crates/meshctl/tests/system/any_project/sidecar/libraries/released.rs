@@ -99,11 +99,19 @@ async fn goes_on_after_a_restart(probe: &Probe, replica: &mut Replica) {
 
 /// The archive of each release that has the library.
 async fn archives(language: Language) -> Vec<PathBuf> {
-    let (releases, name) = (checkout("tests/released-data"), format!("{}.tar.gz", language.name()));
+    recorded(&format!("{}.tar.gz", language.name()), async |release, archive| record(language, release, archive).await)
+        .await
+}
+
+/// The archive `name` of each release that has one. If a release is being recorded, `record` first writes its archive.
+pub(super) async fn recorded(name: &str, record: impl AsyncFnOnce(&Path, &Path)) -> Vec<PathBuf> {
+    let releases = checkout("tests/released-data");
     if let Some(release) = std::env::var_os(RECORD).map(PathBuf::from) {
-        record(language, &release, &releases.join(release.file_name().unwrap()).join(&name)).await;
+        let folder = releases.join(release.file_name().unwrap());
+        fs::create_dir_all(&folder).unwrap();
+        record(&release, &folder.join(name)).await;
     }
-    let archives = fs::read_dir(releases).unwrap().map(|release| release.unwrap().path().join(&name));
+    let archives = fs::read_dir(releases).unwrap().map(|release| release.unwrap().path().join(name));
     let archives = Vec::from_iter(archives.filter(|archive| archive.exists()));
     assert!(!archives.is_empty(), "no release has a {name}");
     archives
@@ -127,7 +135,6 @@ async fn record(language: Language, release: &Path, archive: &Path) {
     succeeds(&project, &root, &format!("'{shown}/target/debug/meshctl' sync")).await;
     project.write(&format!("library/tests/{names}"), &exports(language, &project).await);
 
-    fs::create_dir_all(archive.parent().unwrap()).unwrap();
     let pack = format!(
         "tar --owner=0 --group=0 --numeric-owner --exclude=__pycache__ -czf '{}' \
          contracts nats {SUBSCRIBERS} library/src library/tests/probe library/tests/{names}",

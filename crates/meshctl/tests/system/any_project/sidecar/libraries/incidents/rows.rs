@@ -11,7 +11,7 @@ use super::{Incident, Language, assert_reports};
 use crate::any_project::sidecar::PATIENCE;
 use crate::observer::rig;
 
-const SHOP: &str = "
+pub(super) const SHOP: &str = "
     create table if not exists stock (sku text primary key, items integer not null);
     create table if not exists till (name text primary key, sales integer not null);";
 
