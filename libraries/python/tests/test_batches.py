@@ -16,9 +16,9 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from adapters import ADAPTERS, execute, savepoint, styled
 from sagamesh import Call, Database, DeclarationError, Effects, Problem, Saga, Service, Tx, step
+from sagamesh._batcher import Batcher
 from sagamesh._database import invoke, run
 from sagamesh._failures import Fault, blame
-from sagamesh._gathering import Gathering
 from sagamesh._sharing import Sharing
 from sagamesh._tx import transaction
 from sagamesh.asgi import application
@@ -225,7 +225,7 @@ def test_a_burst_is_gathered_only_if_its_operation_asks(shop: Shop, calls: list[
     assert (shop.together(shop.request("lone"))[0].status, calls) == (200, ["claim_request", "apply"])
     shop.together(*(shop.request(f"alone-{n}", route="alone") for n in range(3)))
     assert shop.transactions() == 4
-    shop.mesh._gatherings.clear()
+    shop.mesh._batchers.clear()
     assert {it.status for it in shop.together(*(shop.request(f"burst-{n}") for n in range(16)))} == {200}
     assert "claim_requests" in calls
 
@@ -428,13 +428,13 @@ def test_the_first_request_of_a_burst_waits_for_the_others_only_soon_after_a_lar
         sizes.append(len(members))
         return [0.0001] * len(members)
 
-    gathering = Gathering(128, share)
+    batcher = Batcher(128, share)
 
     async def request() -> None:
-        with gathering.joined(None) as place:
-            await place.called
+        with batcher.joined(None) as waiting:
+            await waiting.turn
             await asyncio.sleep(0)
-            place.handlers = [0.0001]
+            waiting.handler_seconds = [0.0001]
 
     async def bursts() -> None:
         nonlocal now

@@ -2,8 +2,11 @@
 
 import asyncio
 import json
+import random
+import re
 from collections.abc import Iterator
 from contextlib import closing
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 from urllib.parse import unquote
@@ -11,13 +14,16 @@ from urllib.parse import unquote
 import psycopg
 import pytest
 
+from sagamesh._flows import describe_flow
 from sagamesh._probe import Probe, _is_busy
 from sagamesh._record import Received, Recording, encode_record
 from sagamesh._samples import choices, variants
+from sagamesh._savepoints import _split
 from sagamesh._sharing import Sharing
+from sagamesh._sql import tokens
 from sagamesh._statements import is_plain
 from sagamesh.testing import _server
-from shop import until
+from shop import Ordered, Stocked, until
 
 Case = dict[str, Any]
 
@@ -33,6 +39,49 @@ def each_case(file: str, group: str) -> pytest.MarkDecorator:
 def test_plain_statements() -> None:
     cases = read("plain-statements.json")
     assert list(filter(is_plain, cases["plain"] + cases["not_plain"])) == cases["plain"]
+
+
+@each_case("sql-cases.json", "tokens")
+def test_the_tokens_of_sql(case: Case) -> None:
+    assert list(tokens(case["text"])) == case["tokens"]
+
+
+@each_case("sql-cases.json", "savepoints")
+def test_the_commands_on_savepoints(case: Case) -> None:
+    early, late = _split(case["text"])
+    assert list(map(list, early + late)) == case["commands"]
+
+
+def test_whatever_a_quote_or_a_comment_holds_the_tokens_around_it_stay_the_same() -> None:
+    fragments = read("sql-cases.json")["fragments"]
+    dice = random.Random(1)
+
+    def noise() -> str:
+        return "".join(dice.choices(fragments, k=dice.randrange(8)))
+
+    def comment(depth: int) -> str:
+        return f"/*{comment(0)}{comment(depth - 1)}*/" if depth else noise().replace("*", "* ").replace("/", "/ ")
+
+    def gap() -> str:
+        line_comment = "--" + re.sub("[\n\r]", "", noise()) + dice.choice("\n\r")
+        return dice.choice([" ", comment(dice.randint(1, 4)), line_comment])
+
+    for _ in range(2000):
+        quotes = [
+            "'" + noise().replace("'", "''") + "'",
+            '"' + noise().replace('"', '""') + '"',
+            "E'" + re.sub(r"['\\]", r"\\\g<0>", noise()) + "'",
+            f"$tag${noise()}$tag$",
+        ]
+        quoted = dice.choice(quotes)
+        text = f"{gap()}A{gap()}{quoted}{gap()};{gap()}"
+        assert list(tokens(text)) == ["a", quoted, ";"], text
+
+
+@each_case("flow-cases.json", "deadlines")
+def test_the_deadlines_of_flows(case: Case) -> None:
+    flow = describe_flow("order", Ordered, [Stocked], [], timedelta(milliseconds=case["within_ms"]))
+    assert flow["steps"][0]["within_seconds"] == case["within_seconds"]
 
 
 @each_case("sample-cases.json", "choices")

@@ -5,7 +5,7 @@ import { Reject } from "./errors.ts";
 import { decode, encode, typeOf, type AnyEvent } from "./event.ts";
 import type { Registry } from "./registry.ts";
 import { offeredEvents } from "./roles.ts";
-import type { SagaDefinition } from "./saga.ts";
+import type { SagaDefinition } from "./step.ts";
 import { DroppedField, load, save } from "./state.ts";
 
 export interface OfferRequest {

@@ -8,7 +8,7 @@ export interface Flow {
   name: string;
   entry: AnyEvent;
   ends: readonly AnyEvent[];
-  /** The flow is stuck if it has not ended this long after its entry event. */
+  /** The flow is stuck if it has not ended this long after its entry event, in whole seconds. */
   within?: Duration;
   /** Finer deadlines. */
   steps?: readonly FlowStep[];
@@ -21,7 +21,7 @@ export interface FlowStep {
   given?: AnyEvent;
   /** Any of these closes the step. The publisher of the first owes it. */
   expect: readonly [AnyEvent, ...AnyEvent[]];
-  /** When the step is late; 30 seconds. */
+  /** When the step is late, in whole seconds. The default is 30 seconds. */
   within?: Duration;
 }
 
@@ -44,7 +44,7 @@ export function describeFlow(flow: Flow, service: string): object {
     after: name(after),
     given: given && name(given),
     expect: expect.map(name),
-    within_seconds: Math.ceil(milliseconds(within) / 1000),
+    within_seconds: Math.floor(milliseconds(within) / 1000),
     owner: name(expect[0]).split(".")[0],
   }));
   return { name: flow.name, entry: name(flow.entry), terminal: flow.ends.map(name), steps };

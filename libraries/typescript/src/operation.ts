@@ -5,17 +5,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import type { z } from "zod";
 
-import type { Gathering } from "./batch/gathering.ts";
-import type { Member } from "./batch/requests.ts";
 import { Commit, Rollback, TIMEOUT_MS, transact, transactInTime, type Database, type Work } from "./database.ts";
 import type { Context, Effect, Emitter } from "./effects.ts";
 import type { AnyEvent } from "./event.ts";
 import { LostCommit, serverError } from "./failure.ts";
 import { recordingRows } from "./found-rows.ts";
 import type { Hint } from "./hint.ts";
-import { explain, fieldErrors } from "./json.ts";
-import type { Registry } from "./registry.ts";
-import { Problem, toReply, type ReplyData } from "./reply.ts";
+import { toReply, type ReplyData } from "./reply.ts";
 import type { Pattern } from "./route.ts";
 import type { PublishOptions } from "./subscriber.ts";
 import { runHandler, runHook, type Claim } from "./tx.ts";
@@ -73,8 +69,8 @@ export interface Operation<Db> extends Emitter {
   readonly handle: (tx: never, body: never, path: never) => unknown;
   /** The last read of an outcome in each lane. */
   readonly lanes: Promise<unknown>[];
-  /** Present if its requests may share transactions. */
-  readonly gathering: Gathering<Member<Db>> | undefined;
+  /** Runs a request in a transaction that it may share with others. Absent if requests always run alone. */
+  readonly runBatched: ((request: Accepted<Db>) => Promise<Executed>) | undefined;
 }
 
 /** A request as `mesh.claim_request` takes it. */
@@ -87,12 +83,6 @@ export interface Submission {
   rerun?: string;
 }
 
-/** The arguments of a handler. */
-interface Input {
-  readonly body: unknown;
-  readonly path: unknown;
-}
-
 /** A request whose body and path fit their types. */
 export interface Accepted<Db> {
   readonly database: Database<Db>;
@@ -103,7 +93,7 @@ export interface Accepted<Db> {
   /** The argument of `mesh.claim_request`. */
   readonly claim: string;
   /** Gives each run its own arguments, since a handler may change what it gets. */
-  readonly input: () => Input;
+  readonly input: () => { readonly body: unknown; readonly path: unknown };
 }
 
 export interface Executed {
@@ -122,30 +112,6 @@ export function lostRace(error: unknown): "unique key" | "serialization" | undef
   const code = serverError(error)?.code ?? "";
   if (code === "23505") return "unique key";
   return ["40001", "40P01", "55P03"].includes(code) ? "serialization" : undefined;
-}
-
-function parse<Db>(operation: Operation<Db>, submission: Submission): Input {
-  const [path, body] = [operation.options.path?.safeParse(submission.path), operation.body.safeParse(submission.body)];
-  if (path?.error) throw new Problem(400, `the path is invalid: ${explain(path.error)}`, fieldErrors(path.error));
-  if (body.error) throw Problem.invalid(fieldErrors(body.error));
-  return { body: body.data, path: path ? path.data : submission.path };
-}
-
-/** Throws a problem if the body or the path is invalid. */
-export function accept<Db>(registry: Registry<Db>, operation: Operation<Db>, submission: Submission): Accepted<Db> {
-  const [database, { name, route, options }] = [registry.database(), operation];
-  const claim = JSON.stringify({ operation: name, route, recorded: options.recorded ?? true, ...submission });
-  const unused = [parse(operation, submission)];
-  return {
-    database,
-    hint: registry.hint,
-    operation,
-    context: submission.context,
-    hasKey: submission.idempotency_key !== undefined,
-    claim,
-    // Zod passes some values on without a copy, so the first run may have changed `submission`.
-    input: () => unused.pop() ?? parse(operation, JSON.parse(claim) as Submission),
-  };
 }
 
 /** Runs the handler of a claimed request. */

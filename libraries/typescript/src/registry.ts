@@ -8,7 +8,7 @@ import { Hint } from "./hint.ts";
 import type { PublisherOptions } from "./http/record.ts";
 import type { Operation } from "./operation.ts";
 import type { Redo } from "./redo.ts";
-import type { SagaDefinition, Step } from "./saga.ts";
+import type { SagaDefinition, Step } from "./step.ts";
 import type { PublishOptions, Subscriber } from "./subscriber.ts";
 
 const BATCH_MAX = 256;

@@ -2,7 +2,7 @@
 
 import type { z } from "zod";
 
-import { gatherRequests } from "./batch/requests.ts";
+import { batchRequests } from "./batch/requests.ts";
 import type { Publishing, RequestTx } from "./effects.ts";
 import type { AnyEvent, Data } from "./event.ts";
 import type { Flow } from "./flow.ts";
@@ -13,7 +13,8 @@ import { declarePublisher, type Publisher } from "./publisher.ts";
 import { redoable, type Redoable } from "./redo.ts";
 import { Registry, type ServiceOptions, type TableOptions } from "./registry.ts";
 import { parseRoute, pathOf, type PathOf, type Route } from "./route.ts";
-import { Saga, type SagaOptions } from "./saga.ts";
+import { Saga } from "./saga.ts";
+import type { SagaOptions } from "./state.ts";
 import type { Call, CallOptions, Delivery, GiveUpOptions, PublishOptions, SubscriberOptions } from "./subscriber.ts";
 
 export interface CronOptions<Declared extends AnyEvent> extends PublishOptions<Declared> {
@@ -132,8 +133,8 @@ export class Service<Db> {
     const name = options.name ?? (route.toLowerCase().match(/[a-z0-9]+/g) ?? []).join("-");
     const emitter = registry.emitter("operation", name, options, handle);
     const lanes = [Promise.resolve(), Promise.resolve()];
-    const gathering = gatherRequests<Db>(registry.batchOf(route, { batch: options.batch ?? 1 }));
-    const operation = { ...emitter, route, pattern, body, options, handle, lanes, gathering };
+    const runBatched = batchRequests<Db>(registry.batchOf(route, { batch: options.batch ?? 1 }));
+    const operation = { ...emitter, route, pattern, body, options, handle, lanes, runBatched };
     registry.operations.set(name, operation);
     return redoable({}, operation, registry.redos);
   }

@@ -8,12 +8,23 @@ import { toStored } from "./stored.ts";
 
 const STATE_BYTES_MAX = 128 * 1024;
 
+export interface SagaOptions<State> {
+  /** When this becomes true, the saga's scheduled events are cancelled, and its state is removed some weeks later. */
+  endsWhen?: (state: State) => boolean;
+  /** The field of every event that selects the state, instead of the event's key. */
+  key?: string;
+  /** The version of the state's type. The default is 1. Raise it with every change of that type, and add an upcast. */
+  version?: number;
+  /** For each older version, converts its stored JSON to that of the next one. Annotate the parameter. */
+  upcasts?: Record<number, (stored: never) => unknown>;
+}
+
 /** The part of a saga that says how its state is stored. */
 export interface StateType {
   readonly name: string;
   readonly schema: z.ZodType;
   readonly version: number;
-  readonly options: { upcasts?: Record<number, (stored: never) => unknown> };
+  readonly options: SagaOptions<never>;
 }
 
 /** A state has a field that its type lacks. */

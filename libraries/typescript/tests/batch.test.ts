@@ -10,7 +10,7 @@ import { test } from "node:test";
 import pg from "pg";
 import { z } from "zod";
 
-import { Gathering } from "../src/batch/gathering.ts";
+import { Batcher } from "../src/batch/batcher.ts";
 import { hookChecks } from "../src/connection/hooks.ts";
 import { describe } from "../src/describe.ts";
 import type { Emitter } from "../src/effects.ts";
@@ -259,13 +259,13 @@ await test("the first request of a burst waits for the others only soon after a 
   let now = 0;
   t.mock.method(performance, "now", () => now);
   const sizes: number[] = [];
-  const gathering = new Gathering<(value: unknown) => void>(128, (members) => {
+  const batcher = new Batcher<(value: unknown) => void>(128, (members) => {
     sizes.push(members.length);
     for (const answer of members) setImmediate(answer, undefined);
     return Promise.resolve(members.map(() => 0.1));
   });
   const burst = async (length: number) => {
-    await Promise.all(Array.from({ length }, () => new Promise((answer) => gathering.add(answer))));
+    await Promise.all(Array.from({ length }, () => new Promise((answer) => batcher.add(answer))));
     return sizes.splice(0);
   };
   await burst(1);

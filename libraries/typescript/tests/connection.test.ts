@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { splitTls } from "../src/adapters/tls.ts";
-import { savepointStatements } from "../src/connection/savepoints.ts";
 import { allowPatience, limit } from "../src/deadline.ts";
 import { serverError } from "../src/failure.ts";
 
@@ -29,17 +28,6 @@ await test("a URL and libpq's variables give the TLS mode that they give the sid
     tls: { mode: "verify", files: { ca: "ca.crt", cert: "tls.crt", key: "own.key" } },
   });
   assert.throws(() => splitTls("postgres://host", { PGSSLMODE: "verify_full" }), /must be one of disable, /);
-});
-
-await test("a savepoint's name is read as PostgreSQL reads it, and nothing in a string or a comment counts", () => {
-  const text = `SAVEPOINT Ünö_A; select ';savepoint a', E'\\';savepoint b', $$;savepoint c$$, $x$ $$;savepoint d $x$;
-    -- ;savepoint e
-    /* /* ;savepoint f */ ;savepoint g */ Rollback Transaction To "It's ""A;"; release savepoint a$1;`;
-  assert.deepEqual(savepointStatements(text), [
-    { command: "SAVEPOINT", name: "Ünö_a" },
-    { command: "ROLLBACK", name: `It's "A;` },
-    { command: "RELEASE", name: "a$1" },
-  ]);
 });
 
 await test("a SQLSTATE is found in the errors of Prisma's Rust engine, and not in any error with a code", () => {

@@ -6,15 +6,20 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import pg from "pg";
+import { z } from "zod";
 
 import { isPlain } from "../src/batch/plain.ts";
 import { Sharing, type Run, type Sample } from "../src/batch/sharing.ts";
 import { terminate, transactionName } from "../src/connection/backends.ts";
 import type { Pool } from "../src/connection/driver.ts";
 import { isFull } from "../src/connection/outside.ts";
+import { savepointStatements } from "../src/connection/savepoints.ts";
+import { event } from "../src/event.ts";
+import { describeFlow } from "../src/flow.ts";
 import { encodeRecord } from "../src/http/record.ts";
 import { choices, variants, type Schema } from "../src/samples.ts";
-import { postgresError, stopClock } from "./harness.ts";
+import { tokens } from "../src/sql.ts";
+import { postgresError, random, stopClock } from "./harness.ts";
 import { startServer } from "./server.ts";
 
 type Ending = { call: "commit"; handler_ms: number; first_ms?: number } | { call: "fail" } | { call: "interrupt" };
@@ -37,6 +42,7 @@ interface Request {
 }
 
 interface Files {
+  "flow-cases.json": { deadlines: { within_ms: number; within_seconds: number }[] };
   "plain-statements.json": { plain: string[]; not_plain: string[] };
   "record-cases.json": { usual: Request; cases: (Partial<Request> & { name: string; stored: object | null })[] };
   "sample-cases.json": Record<"choices" | "variants", { schema: Schema; value?: unknown; values: unknown[] }[]>;
@@ -44,6 +50,11 @@ interface Files {
   "silence-cases.json": {
     errors: { code: string; message: string; is_busy: boolean }[];
     sessions: { name: string; statement: string; wait_event: string; is_ended: boolean }[];
+  };
+  "sql-cases.json": {
+    tokens: { name: string; text: string; tokens: string[] }[];
+    savepoints: { name: string; text: string; commands: string[][] }[];
+    fragments: string[];
   };
 }
 
@@ -54,6 +65,47 @@ function read<Name extends keyof Files>(name: Name): Files[Name] {
 await test("plain statements", () => {
   const cases = read("plain-statements.json");
   assert.deepEqual([...cases.plain, ...cases.not_plain].filter(isPlain), cases.plain);
+});
+
+await test("the tokens of SQL", () => {
+  for (const { name, text, tokens: expected } of read("sql-cases.json").tokens) {
+    assert.deepEqual([...tokens(text)], expected, name);
+  }
+});
+
+await test("the commands on savepoints", () => {
+  for (const { name, text, commands } of read("sql-cases.json").savepoints) {
+    const found = savepointStatements(text).map((it) => [it.command.toLowerCase(), it.name]);
+    assert.deepEqual(found, commands, name);
+  }
+});
+
+await test("whatever a quote or a comment holds, the tokens around it stay the same", () => {
+  const { fragments } = read("sql-cases.json");
+  const below = random(1);
+  const pick = (choices: string[]) => choices[below(choices.length)] as string;
+  const noise = () => Array.from({ length: below(8) }, () => pick(fragments)).join("");
+  const comment = (depth: number): string =>
+    depth === 0 ? noise().replaceAll("*", "* ").replaceAll("/", "/ ") : `/*${comment(0)}${comment(depth - 1)}*/`;
+  for (let round = 0; round < 2000; round++) {
+    const quoted = pick([
+      `'${noise().replaceAll("'", "''")}'`,
+      `"${noise().replaceAll('"', '""')}"`,
+      `E'${noise().replace(/['\\]/g, "\\$&")}'`,
+      `$tag$${noise()}$tag$`,
+    ]);
+    const gap = () => pick([" ", comment(1 + below(4)), `--${noise().replace(/[\n\r]/g, "")}${pick(["\n", "\r"])}`]);
+    const text = `${gap()}A${gap()}${quoted}${gap()};${gap()}`;
+    assert.deepEqual([...tokens(text)], ["a", quoted, ";"], text);
+  }
+});
+
+await test("the deadlines of flows", () => {
+  const entry = event("placed", z.object({ id: z.string() }), { key: "id" });
+  for (const { within_ms: within, within_seconds } of read("flow-cases.json").deadlines) {
+    const described = describeFlow({ name: "order", entry, ends: [entry], within }, "shop");
+    assert.equal((described as { steps: [{ within_seconds: number }] }).steps[0].within_seconds, within_seconds);
+  }
 });
 
 await test("the values for a schema", () => {

@@ -11,7 +11,10 @@ from ._events import Event, info
 
 @dataclass(frozen=True)
 class Step:
-    """After `after`, one of `expect` is due `within` a time. With `given`, only in a flow that has that event too."""
+    """After `after`, one of `expect` is due `within` a time, in whole seconds.
+
+    With `given`, that holds only in a flow that has that event too.
+    """
 
     after: type[Event]
     expect: Sequence[type[Event]]

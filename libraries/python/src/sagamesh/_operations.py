@@ -18,13 +18,13 @@ from pydantic import ValidationError
 from pydantic_core import from_json
 
 from ._batch import Member
+from ._batcher import Batcher
 from ._database import Frame, InThread, Rollback, in_context, invoke, run
 from ._effects import Tx
 from ._errors import Reject, RetryAfter, faults, summary
 from ._events import BadKey
 from ._failures import Fault, fault_of, reason, sqlstate
 from ._found_rows import find_rows, record_rows
-from ._gathering import Gathering
 from ._handlers import Handler, Operation
 from ._http import BODY_BYTES_MAX, Problem, Request, Response, encode_reply
 from ._patience import limit
@@ -126,16 +126,16 @@ class Invocation:
         arguments, body = self._arguments()
         variables = await self._run(self._take_context()) if self.operation.context else copy_context()
         joined = Joined(variables.run(self._claim, body), Member(partial(self._work, arguments, body), variables))
-        with _gathering(self.service, self.operation).joined(joined) as place:
-            await place.called
+        with _batcher(self.service, self.operation).joined(joined) as waiting:
+            await waiting.turn
             if joined.reply is not None:
                 return {"reply": joined.reply}
             if joined.may_be_done and "idempotency-key" not in self.request.headers:
                 raise Problem(503, _MAY_BE_DONE)
-            unused = (arguments, body) if place.lone_run else None
+            unused = (arguments, body) if waiting.lone_run else None
             work = self._settle_when_key_is_free() if joined.was_abandoned else self._settle(unused)
             result = await in_context(variables, work)
-            place.handlers = [self._handler_seconds] if self.committed else None
+            waiting.handler_seconds = [self._handler_seconds] if self.committed else None
             return result
 
     async def _settle_when_key_is_free(self) -> Any:
@@ -280,12 +280,12 @@ class Invocation:
         return Problem(500, "the request failed inside the service")
 
 
-def _gathering(service: Registry[Any], operation: Operation) -> Gathering[Joined]:
-    gatherings = service._gatherings.setdefault(asyncio.get_running_loop(), {})
-    if operation.name not in gatherings:
+def _batcher(service: Registry[Any], operation: Operation) -> Batcher[Joined]:
+    batchers = service._batchers.setdefault(asyncio.get_running_loop(), {})
+    if operation.name not in batchers:
         most = min(operation.batch or 1, REQUESTS_MAX)
-        gatherings[operation.name] = Gathering(most, partial(share, service, operation))
-    return gatherings[operation.name]
+        batchers[operation.name] = Batcher(most, partial(share, service, operation))
+    return batchers[operation.name]
 
 
 def _json_text(request: Request) -> str:

@@ -9,12 +9,12 @@ from types import ModuleType
 from typing import Any, Generic
 from weakref import WeakKeyDictionary
 
+from ._batcher import Batcher
 from ._contracts import describe_event, describe_types, event_schema, personal_of_request, present
 from ._database import Database, Db
 from ._effects import Emitter
 from ._errors import DeclarationError
 from ._events import Event, check_name, consumed_versions, info, published_versions
-from ._gathering import Gathering
 from ._handlers import Consumer, Cron, Operation, Redo, Subscriber, check_batch
 from ._hint import Hint
 from ._personal import personal_fields
@@ -40,7 +40,7 @@ class Registry(Generic[Db]):
         self._recordings: dict[str, Recording] = {}
         self._routes: dict[str, str] = {}
         self._tables: list[dict[str, Any]] = []
-        self._gatherings: WeakKeyDictionary[AbstractEventLoop, dict[str, Gathering[Any]]] = WeakKeyDictionary()
+        self._batchers: WeakKeyDictionary[AbstractEventLoop, dict[str, Batcher[Any]]] = WeakKeyDictionary()
         self._hint = Hint()
         self._is_mounted = False
         self._is_draining = False

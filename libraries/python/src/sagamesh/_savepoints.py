@@ -1,19 +1,9 @@
 """Drops the effects of a savepoint that is rolled back, by following the statements of the transaction."""
 
-import re
 from itertools import groupby, takewhile
 from typing import Any
 
-# The groups are atomic, because early releases of Python 3.11 match `(...)*+` wrongly.
-_TOKEN = re.compile(
-    r"""
-    (?P<comment> --[^\n]* | /\* (?> (?: /\*.*?\*/ | [^*] | \*(?!/) )* ) \*/ )
-    | [eE]'(?> (?: [^'\\]+ | \\. | '' )* )' | '[^']*' | (?P<tag> \$\w*\$ ) .*? (?P=tag)
-    | (?P<quoted> "(?> (?: [^"]+ | "" )* )" )
-    | [\w$]+ | \S
-    """,
-    re.DOTALL | re.VERBOSE,
-)
+from ._sql import tokens
 
 Command = tuple[str, str]
 """`savepoint`, `release` or `rollback`, and the savepoint's name."""
@@ -58,8 +48,7 @@ def _split(text: str) -> tuple[list[Command], list[Command]]:
     lower = text.lower()
     if not ("savepoint" in lower or "release" in lower or "rollback" in lower):
         return [], []
-    tokens = (it["quoted"] or it[0].lower() for it in _TOKEN.finditer(text) if not it["comment"])
-    statements = [_command(list(words)) for is_end, words in groupby(tokens, ";".__eq__) if not is_end]
+    statements = [_command(list(words)) for is_end, words in groupby(tokens(text), ";".__eq__) if not is_end]
     leading = 0 if all(statements) else len(list(takewhile(bool, statements)))
     commands = list(filter(None, statements))
     return commands[:leading], commands[leading:]

@@ -78,18 +78,18 @@ class Sharing:
             self._surge_ends_at = now + _SURGE_LASTS
         return self._latest
 
-    def ended(self, run: Run, handlers: list[float] | None, now: float) -> None:
-        """`handlers` has the time of each request that is committed, and is empty if the batch has failed.
+    def ended(self, run: Run, handler_seconds: list[float] | None, now: float) -> None:
+        """`handler_seconds` has the time of each request that is committed, and is empty if the batch has failed.
 
         It is `None` if the transaction says nothing about batches, as after an outage or the failure of a lone request.
         """
         self._running.remove(run)
         run.is_concurrent |= run is not self._latest
-        if handlers:
-            self._contended = max(0, self._contended - (len(handlers) > 1))
-            self._allowed = min(self._allowed + len(handlers) / 16, self._most)
-            self._measure(run, handlers, now)
-        elif handlers is None:
+        if handler_seconds:
+            self._contended = max(0, self._contended - (len(handler_seconds) > 1))
+            self._allowed = min(self._allowed + len(handler_seconds) / 16, self._most)
+            self._measure(run, handler_seconds, now)
+        elif handler_seconds is None:
             return
         elif run.is_concurrent and not self._contended:
             # The batches may do well one at a time, so this does not count against their size.
@@ -97,11 +97,11 @@ class Sharing:
         else:
             self._allowed = max(self._allowed / 2, 1)
 
-    def _measure(self, run: Run, handlers: list[float], now: float) -> None:
+    def _measure(self, run: Run, handler_seconds: list[float], now: float) -> None:
         """The wait for a row that all transactions need does not count, because a batch would end it."""
-        first, *others = handlers
+        first, *others = handler_seconds
         handler = sum(others) / len(others) if others else first
-        overhead = max(0.0, now - run.began_at - sum(handlers))
+        overhead = max(0.0, now - run.began_at - sum(handler_seconds))
         if self._handler is None:
             self._handler, self._overhead = handler, overhead
             return

@@ -2,16 +2,12 @@
 
 import re
 from functools import lru_cache
+from itertools import dropwhile
 
-# A comment with another inside it does not match, so its statement counts as not plain.
-# The group is atomic, because early releases of Python 3.11 match `(...)*+` wrongly.
-_PLAIN_START = re.compile(
-    r"""
-    (?> (?: [\s(] | --[^\r\n]* | /\* (?: (?! /\* | \*/ ) . )* \*/ )* )
-    (?: select | insert | update | delete | merge | with | values | table | savepoint | release | rollback \s+ to ) \b
-    """,
-    re.ASCII | re.DOTALL | re.VERBOSE,
-)
+from ._sql import tokens
+
+_COMMANDS = {"select", "insert", "update", "delete", "merge", "with", "values", "table", "savepoint", "release"}
+# A second statement, or a way to the settings or a temporary table. A word in a string or a comment counts too.
 _SUSPECT = re.compile(
     r"\b(?:set_config|pg_settings|temp|temporary|pg_temp\w*|mesh(?!\.(?:read_saga|find_rows|record_rows)\b))\b"
     r"|u&|_to_xml|;(?!\s*\Z)",
@@ -53,8 +49,10 @@ class Statements:
 
 def is_plain(text: str) -> bool:
     """Whether the statement `text` cannot change its session by itself. In doubt it is not plain."""
-    lower = text.lower()
-    return bool(_PLAIN_START.match(lower)) and not _SUSPECT.search(lower)
+    rest = dropwhile("(".__eq__, tokens(text))
+    command = next(rest, None)
+    is_known = next(rest, None) == "to" if command == "rollback" else command in _COMMANDS
+    return is_known and not _SUSPECT.search(text.lower())
 
 
 _is_plain_cached = lru_cache(1024)(is_plain)

@@ -6,10 +6,10 @@ import { hasHooks, refuseHooks } from "../connection/hooks.ts";
 import { Rollback, TIMEOUT_MS, transact } from "../database.ts";
 import { limit } from "../deadline.ts";
 import { Busy, LostCommit, Outage } from "../failure.ts";
-import { execute, handleRequest, type Accepted, type Executed } from "../operation.ts";
+import { execute, handleRequest, type Accepted, type Executed, type Operation } from "../operation.ts";
 import type { ReplyData } from "../reply.ts";
+import { Batcher } from "./batcher.ts";
 import { inOwnContext } from "./context.ts";
-import { Gathering } from "./gathering.ts";
 import { noteAlone, runBatch, type Batch, type Handled } from "./run.ts";
 import type { Sample } from "./sharing.ts";
 
@@ -18,25 +18,26 @@ const MEMBERS_MAX = 128;
 const BODY_BYTES_MAX = 16 * 1024;
 const WITHIN_MS = 1000;
 
-export interface Member<Db> {
+interface Member<Db> {
   readonly request: Accepted<Db>;
   /** The request's own asynchronous context, with its span and whatever the application has stored. */
   readonly scope: AsyncResource;
   readonly answer: (executed: Executed | Promise<Executed>) => void;
 }
 
-export function gatherRequests<Db>(batch = 1): Gathering<Member<Db>> | undefined {
+export function batchRequests<Db>(batch = 1): Operation<Db>["runBatched"] {
   if (batch === 1) return undefined;
-  return new Gathering(Math.min(batch, MEMBERS_MAX), (members) =>
+  const batcher = new Batcher<Member<Db>>(Math.min(batch, MEMBERS_MAX), (members) =>
     members.length === 1 ? runAlone(members[0]) : runTogether(members),
   );
+  return (request) =>
+    new Promise((answer) => batcher.add({ request, scope: new AsyncResource("sagamesh.request"), answer }));
 }
 
 /** Runs a client's request, whose body has `bytes` bytes. */
 export function submit<Db>(request: Accepted<Db>, bytes: number): Promise<Executed> {
-  const { gathering } = request.operation;
-  if (!gathering || bytes > BODY_BYTES_MAX || hasHooks(request.database)) return execute(request);
-  return new Promise((answer) => gathering.add({ request, scope: new AsyncResource("sagamesh.request"), answer }));
+  const { runBatched } = request.operation;
+  return runBatched && bytes <= BODY_BYTES_MAX && !hasHooks(request.database) ? runBatched(request) : execute(request);
 }
 
 function runAlone<Db>({ request, scope, answer }: Member<Db>): Promise<Sample> {

@@ -5,13 +5,13 @@
 import { processWide } from "../copies.ts";
 import type { Pool } from "./driver.ts";
 
-/** By the function `transaction` of each of the library's adapters, whether its pool or its ORM has a hook now. */
+/** Maps an adapter's `transaction` to a check for hooks on its pool or its ORM. */
 export const hookChecks = processWide("hookChecks", new WeakMap<object, () => boolean>());
 
 /** The functions `query` of the library's adapters. Any other has to see each of the library's statements. */
 const ownQueries = processWide("ownQueries", new WeakSet<object>());
 
-/** By each method that the library has put on a pool, the one that it wraps. */
+/** Maps each method that the library has put on a pool to the method that it wraps. */
 export const wrappedMethods = new WeakMap<object, object>();
 
 const ownListeners = new WeakSet<object>();

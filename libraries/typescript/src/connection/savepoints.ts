@@ -4,6 +4,7 @@
 // only once it is known to concern a savepoint, and no statement is added.
 
 import { processWide } from "../copies.ts";
+import { tokens } from "../sql.ts";
 import type { Client } from "./driver.ts";
 import { sessionOf } from "./session.ts";
 
@@ -15,34 +16,17 @@ const COMMANDS = new Map([
 ]);
 const REPORTED = new Set(COMMANDS.values());
 
-const STRING = String.raw`[eE]'(?:\\[^]|''|[^'\\])*'|'[^']*'|(?<tag>\$(?:[\p{L}_][\p{L}\d_]*)?\$)[^]*?\k<tag>`;
-const NAME = String.raw`"(?<quoted>(?:""|[^"])*)"|(?<word>[\p{L}\d_$]+)`;
-const TOKEN = String.raw`--.*|(?<comment>/\*)|${STRING}|${NAME}|(?<end>;)`;
-
-/** The position after a block comment whose inside begins at `start`. Such comments nest. */
-function afterComment(text: string, start: number): number {
-  let depth = 1;
-  for (const { 0: mark, index } of text.slice(start).matchAll(/\/\*|\*\//g)) {
-    depth += mark === "/*" ? 1 : -1;
-    if (depth === 0) return start + index + mark.length;
-  }
-  return text.length;
-}
-
 /** The statements of a text that concern savepoints, each as its command and the savepoint's name. */
 export function savepointStatements(text: string): { command: string; name: string }[] {
   const statements: string[][] = [[]];
-  const tokens = new RegExp(TOKEN, "gu");
-  for (let token; (token = tokens.exec(text));) {
-    const { comment, quoted, word, end } = token.groups ?? {};
-    const name = quoted?.replaceAll('""', '"') ?? word?.replace(/[A-Z]/g, (letter) => letter.toLowerCase());
-    if (comment) tokens.lastIndex = afterComment(text, tokens.lastIndex);
-    else if (end) statements.push([]);
-    else if (name !== undefined) statements.at(-1)?.push(name);
+  for (const token of tokens(text)) {
+    if (token === ";") statements.push([]);
+    else statements.at(-1)?.push(token);
   }
   return statements.flatMap((words) => {
     const command = COMMANDS.get(words[0] ?? "");
-    return command ? [{ command, name: words.at(-1) ?? "" }] : [];
+    const last = words.at(-1) ?? "";
+    return command ? [{ command, name: last.startsWith('"') ? last.slice(1, -1).replaceAll('""', '"') : last }] : [];
   });
 }
 

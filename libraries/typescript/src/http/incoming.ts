@@ -45,7 +45,9 @@ export class Incoming {
   #isTaken = false;
 
   constructor(message: Message, response: { readonly writableEnded: boolean }, routed: object) {
-    [this.#message, this.#response, this.#routed] = [message, response, routed];
+    this.#message = message;
+    this.#response = response;
+    this.#routed = routed;
     this.rerun = rerunOf(message);
     this.caller = { isRerun: !!this.rerun, id: this.rerun?.caller ?? undefined, context: this.rerun?.context ?? {} };
     this.#chunks = message.readableDidRead ? undefined : [];

@@ -4,13 +4,40 @@ import { submit } from "../batch/requests.ts";
 import type { Context } from "../effects.ts";
 import { BadKey, Reject, RetryAfter } from "../errors.ts";
 import { LostCommit, Outage, serverError } from "../failure.ts";
-import { accept, awaitOutcome, lostRace, waitSeconds, type Executed, type Operation } from "../operation.ts";
+import { explain, fieldErrors } from "../json.ts";
+import { awaitOutcome, lostRace, waitSeconds } from "../operation.ts";
+import type { Accepted, Executed, Operation, Submission } from "../operation.ts";
 import type { Registry } from "../registry.ts";
 import { Problem } from "../reply.ts";
 import { traced } from "../trace.ts";
 import { header, json, parseJson, readBody, type Request, type Response } from "./message.ts";
 import { BODY_BYTES_MAX } from "./record.ts";
+
 const WAITS_MAX = 4096;
+
+function parseInput<Db>(operation: Operation<Db>, submission: Submission) {
+  const [path, body] = [operation.options.path?.safeParse(submission.path), operation.body.safeParse(submission.body)];
+  if (path?.error) throw new Problem(400, `the path is invalid: ${explain(path.error)}`, fieldErrors(path.error));
+  if (body.error) throw Problem.invalid(fieldErrors(body.error));
+  return { body: body.data, path: path ? path.data : submission.path };
+}
+
+/** Throws a problem if the body or the path is invalid. */
+export function accept<Db>(registry: Registry<Db>, operation: Operation<Db>, submission: Submission): Accepted<Db> {
+  const [database, { name, route, options }] = [registry.database(), operation];
+  const claim = JSON.stringify({ operation: name, route, recorded: options.recorded ?? true, ...submission });
+  const unused = [parseInput(operation, submission)];
+  return {
+    database,
+    hint: registry.hint,
+    operation,
+    context: submission.context,
+    hasKey: submission.idempotency_key !== undefined,
+    claim,
+    // Zod passes some values on without a copy, so the first run may have changed `submission`.
+    input: () => unused.pop() ?? parseInput(operation, JSON.parse(claim) as Submission),
+  };
+}
 
 export function render({ reply, replayed }: Executed, headers: Record<string, string> = {}): Response {
   return json(reply.status, reply.body, {

@@ -12,7 +12,7 @@ import {
   type Sample,
   type Version,
 } from "../event.ts";
-import type { Step } from "../saga.ts";
+import type { Step } from "../step.ts";
 import type { Posted } from "../subscriber.ts";
 
 export const NAMESPACE = "7f0f3a52-6c1d-4e8b-9a57-0d2c4b6e8f10";

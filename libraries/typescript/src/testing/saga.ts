@@ -5,7 +5,8 @@ import { uuidV5, type Context, type Effect } from "../effects.ts";
 import { messageOf } from "../errors.ts";
 import type { AnyEvent, Input, Sample } from "../event.ts";
 import { lowerUuid } from "../json.ts";
-import { runStep, type Saga, type SagaDefinition, type Step } from "../saga.ts";
+import type { Saga } from "../saga.ts";
+import { runStep, type SagaDefinition, type Step } from "../step.ts";
 import { load } from "../state.ts";
 import { nameOf, NAMESPACE, occurrenceOf, post, Published, readable, sagaKey, type Occurrence } from "./published.ts";
 

@@ -2,7 +2,7 @@
 
 import { publishes } from "../describe.ts";
 import { contextOf, type Emitter } from "../effects.ts";
-import type { Step } from "../saga.ts";
+import type { Step } from "../step.ts";
 import type { Posted } from "../subscriber.ts";
 import { sagaKey } from "./published.ts";
 

@@ -1,4 +1,4 @@
-// Gathers the requests that arrive during a transaction, so that they can share the next one.
+// Collects the requests that arrive during a transaction, so that they can share the next one.
 
 import { AsyncResource } from "node:async_hooks";
 
@@ -7,7 +7,7 @@ import { Sharing, type Sample } from "./sharing.ts";
 /** Runs a group in one transaction. It never rejects. */
 type RunGroup<Member> = (members: [Member, ...Member[]]) => Promise<Sample>;
 
-export class Gathering<Member> {
+export class Batcher<Member> {
   readonly #sharing: Sharing;
   readonly #run: RunGroup<Member>;
   readonly #waiting: Member[] = [];

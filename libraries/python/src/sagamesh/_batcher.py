@@ -1,4 +1,4 @@
-"""Gathers the requests that arrive during a transaction of their operation, so that they can share the next one."""
+"""Collects the requests that arrive during a transaction of their operation, so that they can share the next one."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -14,42 +14,43 @@ M = TypeVar("M")
 
 
 @dataclass(eq=False)
-class Place:
-    """A request's place in a gathering."""
+class WaitingRequest:
+    """A request that waits for a batch, or for its turn to run alone."""
 
-    called: asyncio.Future[None] = field(default_factory=asyncio.Future)
+    turn: asyncio.Future[None] = field(default_factory=asyncio.Future)
     """It is done once the request's batch has ended, or the request may run alone."""
-    handlers: list[float] | None = None
+    handler_seconds: list[float] | None = None
     """A request that has committed alone notes its handler's time here."""
     lone_run: Run | None = None
+    """It is set if the request got a transaction of its own, without having been in a batch."""
 
 
-class Gathering(Generic[M]):
+class Batcher(Generic[M]):
     """The waiting requests of one operation on one event loop. `share` runs a batch, and returns its measurements."""
 
     def __init__(self, most: int, share: Callable[[Sequence[M]], Awaitable[list[float] | None]]) -> None:
         self._sharing, self._share = Sharing(most), share
-        self._waiting: dict[Place, M] = {}
+        self._waiting: dict[WaitingRequest, M] = {}
         # The loop keeps only weak references to its tasks.
         self._tasks: set[asyncio.Task[None]] = set()
         self._timer: asyncio.TimerHandle | None = None
         self._lingers_until = 0.0
 
     @contextmanager
-    def joined(self, member: M) -> Iterator[Place]:
-        """The block in which a request awaits `called`, and then runs alone unless a batch has settled it."""
-        place = Place()
+    def joined(self, member: M) -> Iterator[WaitingRequest]:
+        """The block in which a request awaits its `turn`, and then runs alone unless a batch has settled it."""
+        request = WaitingRequest()
         if not self._waiting:
             now = asyncio.get_running_loop().time()
             self._lingers_until = now + self._sharing.linger(now)
-        self._waiting[place] = member
+        self._waiting[request] = member
         self._start()
         try:
-            yield place
+            yield request
         finally:
-            self._waiting.pop(place, None)
-            if place.lone_run:
-                self._end(place.lone_run, place.handlers)
+            self._waiting.pop(request, None)
+            if request.lone_run:
+                self._end(request.lone_run, request.handler_seconds)
 
     def _start(self) -> None:
         loop = asyncio.get_running_loop()
@@ -58,12 +59,12 @@ class Gathering(Generic[M]):
             self._set_timer(loop, self._lingers_until)
             return
         while self._waiting and (size := self._sharing.start(len(self._waiting), now)):
-            group = {place: self._waiting.pop(place) for place in list(islice(self._waiting, size))}
+            group = {request: self._waiting.pop(request) for request in list(islice(self._waiting, size))}
             run = self._sharing.began(size, now)
             if size == 1:
-                [place] = group
-                place.lone_run = run
-                _call(place)
+                [request] = group
+                request.lone_run = run
+                _wake(request)
             else:
                 # The task is no request's, so it has no client's variables, and no client that leaves can cancel it.
                 task = loop.create_task(self._run(group, run), context=Context())
@@ -82,23 +83,23 @@ class Gathering(Generic[M]):
         if at is not None and not self._timer:
             self._timer = loop.call_at(at, ring, context=Context())
 
-    async def _run(self, group: dict[Place, M], run: Run) -> None:
-        handlers = None
+    async def _run(self, group: dict[WaitingRequest, M], run: Run) -> None:
+        handler_seconds = None
         try:
-            handlers = await self._share(list(group.values()))
-            for place in group:
-                _call(place)
+            handler_seconds = await self._share(list(group.values()))
+            for request in group:
+                _wake(request)
         finally:
             # A batch that was interrupted may still commit, so its requests must not run alone.
-            for place in group:
-                place.called.cancel()
-            self._end(run, handlers)
+            for request in group:
+                request.turn.cancel()
+            self._end(run, handler_seconds)
 
-    def _end(self, run: Run, handlers: list[float] | None) -> None:
-        self._sharing.ended(run, handlers, asyncio.get_running_loop().time())
+    def _end(self, run: Run, handler_seconds: list[float] | None) -> None:
+        self._sharing.ended(run, handler_seconds, asyncio.get_running_loop().time())
         self._start()
 
 
-def _call(place: Place) -> None:
-    if not place.called.cancelled():
-        place.called.set_result(None)
+def _wake(request: WaitingRequest) -> None:
+    if not request.turn.cancelled():
+        request.turn.set_result(None)
