@@ -3,7 +3,7 @@
 //! [`Timeline::of`] derives a flow from its events, the [`Kinds`] and the time. A [`Survey`] says what to ask the
 //! services, and turns their replies into the [`Waits`] of each flow. Declared steps only add deadlines and name parts:
 //! a step opens once for each occurrence of its event, and [`Timeline::parts`] says which of those are open. Nothing
-//! here does I/O or reads a clock.
+//! here opens a connection or reads the time of day.
 //!
 //! # Matching answers to parts
 //!
@@ -39,6 +39,8 @@ mod lineage;
 pub mod links;
 mod matching;
 mod occurrence;
+#[doc(hidden)]
+pub mod operator;
 mod outline;
 mod outlook;
 mod parts;
@@ -77,6 +79,8 @@ pub use since::Since;
 pub use state::FlowState;
 pub use summary::{signature, summary};
 pub use timeline::{Timeline, TimelineEvent};
+#[doc(hidden)]
+pub use waits::Stalls;
 pub use waits::{Route, Silence, Silent, Survey, Verdict, Wait, Waits};
 
 #[cfg(test)]

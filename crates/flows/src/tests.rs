@@ -2,6 +2,7 @@
 
 mod causes;
 mod desk;
+mod operator;
 mod outlook;
 mod rounds;
 mod waits;

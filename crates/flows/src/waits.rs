@@ -5,6 +5,7 @@
 
 mod judge;
 mod outside;
+mod stalls;
 mod survey;
 mod text;
 mod wait;
@@ -15,6 +16,7 @@ use serde::Serialize;
 use crate::cause::{Cause, Diagnosis};
 use crate::state::FlowState;
 
+pub use stalls::Stalls;
 pub use survey::{Silence, Survey};
 pub use wait::{Route, Silent, Wait};
 
@@ -103,13 +105,17 @@ impl Waits {
     /// The services answer after the stream was read. A handler may have run in between, and its event may have left
     /// the outbox. So read the stream on after the last reply, and call this for each flow that has moved.
     pub fn moved_on(&mut self) {
+        self.withdraw_stall("the flow has moved on since it was read");
+    }
+
+    fn withdraw_stall(&mut self, why: &str) {
         if self.verdict != Verdict::Stalled {
             return;
         }
         self.verdict = Verdict::Moving;
         self.state = self.state_of_timeline;
         if let Some(wait) = self.waits.first_mut() {
-            let cause = Cause::Unknown { missing: "the flow has moved on since it was read".to_owned() };
+            let cause = Cause::Unknown { missing: why.to_owned() };
             *wait = Wait::Delivery(Diagnosis::new(wait.service(), wait.expect().to_vec(), cause));
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_nats::jetstream::stream::LastRawMessageErrorKind;
 use control::explain::ExplainRequest;
-use flows::{FlowState, Heartbeat, LastDeliveries, Silence, Survey, Timeline, Verdict, Waits};
+use flows::{FlowState, Heartbeat, LastDeliveries, Silence, Stalls, Survey, Timeline, Waits};
 use tokio::time::{Instant, sleep, timeout_at};
 use uuid::Uuid;
 
@@ -31,24 +31,13 @@ impl Observer {
         let mut survey = Survey::new(&model.kinds, &links, timelines, &heartbeats);
         survey.finished(finished);
         self.ask_all(&mut survey, timeout).await;
-        let mut all = survey.waits(clock::now());
-        let stalled = flows.iter().zip(&all).filter(|(_, waits)| waits.verdict == Verdict::Stalled);
-        let stalled: Vec<Uuid> = stalled.map(|(flow_id, _)| *flow_id).collect();
-        let mut doubtful = self.unconfirmed(&stalled, read_to, timeout).await?;
-        // A delivery of a finished flow may still answer the flow that started it.
-        let started = stalled.iter().flat_map(|flow_id| links.started(*flow_id)).map(|link| link.flow_id);
-        let started = Vec::from_iter(started.collect::<HashSet<_>>());
-        for flow in self.store.derived(&started, &model.kinds, clock::now()).await? {
-            if !LastDeliveries::of(&flow.timeline, &model.declarations.services).are_settled(&heartbeats) {
-                doubtful.extend(links.starters(flow.timeline.flow_id).iter().map(|link| link.started_by));
-            }
+        let stalls = Stalls::of(&survey, clock::now());
+        let moved = self.unconfirmed(&stalls.flows(), read_to, timeout).await?;
+        let mut started = Vec::new();
+        for flow in self.store.derived(&stalls.started(), &model.kinds, clock::now()).await? {
+            started.push((flow.timeline.flow_id, LastDeliveries::of(&flow.timeline, &model.declarations.services)));
         }
-        for (flow_id, waits) in flows.iter().zip(&mut all) {
-            if doubtful.contains(flow_id) {
-                waits.moved_on();
-            }
-        }
-        Ok(all)
+        Ok(stalls.confirm(&moved, &started, &heartbeats))
     }
 
     async fn ask_all(&self, survey: &mut Survey<'_>, timeout: Duration) {

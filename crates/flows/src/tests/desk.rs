@@ -141,13 +141,22 @@ pub(super) fn survey(
     links: &Links,
     change: impl Fn(&str, &mut ExplainReply) -> Result<(), Silence>,
 ) -> Waits {
-    let timelines = [timeline];
-    let mut survey = Survey::new(kinds, links, &timelines, &BTreeMap::new());
+    answered(&[timeline], kinds, links, change).waits(at(NOW)).remove(0)
+}
+
+/// A survey with all its replies, after `change` has edited them.
+pub(super) fn answered<'a>(
+    timelines: &'a [Timeline],
+    kinds: &'a Kinds,
+    links: &'a Links,
+    change: impl Fn(&str, &mut ExplainReply) -> Result<(), Silence>,
+) -> Survey<'a> {
+    let mut survey = Survey::new(kinds, links, timelines, &BTreeMap::new());
     for (service, requests) in survey.requests() {
         for request in requests {
             let mut reply = all_handled(&service, &request);
             survey.add(&service, &request, change(&service, &mut reply).map(|()| reply));
         }
     }
-    survey.waits(at(NOW)).remove(0)
+    survey
 }

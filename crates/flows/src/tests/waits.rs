@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use contracts::Roles;
 use control::explain::ExplainReply;
 
-use super::desk::{NOW, kinds, order, roles, scheduled, services, survey};
+use super::desk::{NOW, answered, kinds, order, roles, scheduled, services, survey};
 use super::*;
 use crate::links::Links;
-use crate::{Silence, Survey, Verdict, Wait, Waits};
+use crate::{LastDeliveries, Silence, Stalls, Survey, Verdict, Wait, Waits};
 
 const OPENED: [&str; 3] = ["seats.held", "shop.billed", "bank.opened"];
 const DEADLINE: &str = "last deadline: Expired of shop is due in 15 min 0 s, at 1970-01-01T00:15:20.000Z";
@@ -291,6 +291,37 @@ fn a_flow_may_wait_for_one_that_it_has_started() {
     let waits = survey(story.at(NOW, &kinds), &kinds, &links, |_, _| Ok(()));
     assert!(matches!(&waits.waits[0], Wait::Linked { keys, .. } if keys == &["next"]), "{waits:?}");
     assert_eq!(waits.verdict, Verdict::Resting);
+}
+
+#[test]
+fn a_stall_stands_only_if_the_flow_has_not_moved_and_no_started_flow_can_answer_it() {
+    let kinds = kinds(&[], &roles());
+    let mut story = order(&["seats.held"]);
+    story.add("shop.placed", "next", 2);
+    let mut links = Links::default();
+    story.0.iter_mut().for_each(|event| _ = links.relabel(&kinds, &mut event.metadata));
+    let next = Timeline::of(ids::flow("next"), story.0.split_off(2), &kinds, at(NOW)).unwrap();
+    let started = [(next.flow_id, LastDeliveries::of(&next, &kinds.services))];
+    let timelines = [story.at(NOW, &kinds)];
+    let mut survey = answered(&timelines, &kinds, &links, |_, _| Ok(()));
+    survey.finished([next.flow_id]);
+    for (watermark, moved, doubt) in [
+        (None, None, Some("may still answer it")),
+        (Some(2), None, Some("may still answer it")),
+        (Some(3), Some(ids::flow("o")), Some("has moved on")),
+        (Some(3), None, None),
+    ] {
+        let heartbeats = [("shop", "start"), ("seats", "hold")].map(|(service, subscriber)| {
+            let handlers = json!([{ "subscriber": subscriber, "watermark": watermark }]);
+            let beats = json!([{ "service": service, "instance": Uuid::nil(), "handlers": handlers }]);
+            (service.to_owned(), serde_json::from_value(beats).unwrap())
+        });
+        let stalls = Stalls::of(&survey, at(NOW));
+        assert_eq!([stalls.flows(), stalls.started()], [[ids::flow("o")], [next.flow_id]]);
+        let waits = stalls.confirm(&moved.into_iter().collect(), &started, &heartbeats.into()).remove(0);
+        assert_eq!(waits.verdict, doubt.map_or(Verdict::Stalled, |_| Verdict::Moving), "{watermark:?}");
+        assert!(doubt.is_none_or(|doubt| waits.lines()[0].contains(doubt)), "{waits:?}");
+    }
 }
 
 #[test]

@@ -41,8 +41,8 @@ pub enum Silence {
 #[derive(Debug)]
 pub struct Survey<'a> {
     kinds: &'a Kinds,
-    links: &'a Links,
-    timelines: &'a [Timeline],
+    pub(super) links: &'a Links,
+    pub(super) timelines: &'a [Timeline],
     requests: BTreeMap<String, Vec<ExplainRequest>>,
     /// By service, the number of its requests that have no reply.
     unanswered: HashMap<String, usize>,

@@ -1,5 +1,7 @@
 //! Operators' acts on flows: what is possible, a preview with its outcome, and the record.
 
+use envelope::json::Json;
+use flows::operator::{PlannedAct, Status};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -164,6 +166,43 @@ pub struct FlowAct {
     pub outcome: ActOutcome,
     /// Why it was refused, or its outcome is unknown.
     pub detail: Option<String>,
+}
+
+impl FlowAct {
+    pub(crate) fn new(act: &PlannedAct, service: &str) -> Self {
+        let accepted = act.preview.as_ref().filter(|_| act.what.is_some());
+        let state = accepted.and_then(|preview| preview.state.as_ref());
+        let body = accepted.and_then(|preview| preview.events.last()).map(|event| &event.body);
+        let (outcome, detail) = match act.status {
+            Status::WouldApply => (ActOutcome::WouldApply, None),
+            Status::Applied | Status::AlreadyApplied if act.is_pending() => (
+                ActOutcome::Unknown,
+                Some("it is committed, but its record is not in the stream yet, so a failover could lose it"),
+            ),
+            Status::Applied | Status::AlreadyApplied => (ActOutcome::Applied, None),
+            Status::Refused => (ActOutcome::Refused, act.detail.as_deref()),
+            Status::NotSent => {
+                (ActOutcome::Unknown, Some("it was not sent, because the service had stopped answering"))
+            }
+            _ => (ActOutcome::Unknown, act.detail.as_deref()),
+        };
+        Self {
+            flow_id: act.flow_id,
+            key: act.key.clone(),
+            service: service.to_owned(),
+            what: act.what.clone(),
+            remarks: act.remarks.clone(),
+            waits: act.waits.clone(),
+            before: state.map(|state| indented(&state.before)),
+            after: state.map(|state| &state.after).or(body).map(|json| indented(json)),
+            outcome,
+            detail: detail.map(str::to_owned),
+        }
+    }
+}
+
+fn indented(json: &str) -> String {
+    Json::parse(json.as_bytes()).map_or_else(|_| json.to_owned(), |value| format!("{value:#}"))
 }
 
 /// How far an act has come.

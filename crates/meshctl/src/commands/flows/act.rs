@@ -1,30 +1,37 @@
 //! `flows publish`, `fire`, `unschedule` and `correct`: an operator's acts on flows. Each is previewed and confirmed,
 //! and then the owning service carries it out.
 
-mod batch;
 mod chosen;
 pub(crate) mod correct;
-mod entry;
 mod event_name;
 mod possible;
 mod publish;
+mod report;
 mod schedule;
+mod services;
+
+use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
 use cli_base::clock;
 use cli_base::confirm::confirm;
 use cli_base::outcome::{Failure, Outcome};
-use cli_base::output::{Format, say};
+use cli_base::output::{Format, Progress, say};
 use client::broker::Broker;
 use client::declarations;
 use client::operation::Order;
 use client::selection::Selection;
 use control::act::TEXT_CHARS_MAX;
+use flows::operator::{Batch, Status, Subject};
 use project::permissions::OPERATOR;
 
-use batch::Batch;
+use chosen::Chosen;
 pub(super) use possible::{possible, redrives};
-use schedule::Change;
+use report::Report;
+use services::{Control, unanswered};
+
+/// The flag that names the key of an act.
+const KEY_FLAG: &str = "--key";
 
 /// The exit codes section of each subcommand's `--help`.
 const EXIT_CODES: &str = "Exit codes:
@@ -85,15 +92,22 @@ impl Verb {
         let request = self.checked_request()?;
         let broker = Broker::connect(&selection.resolve()?, OPERATOR).await?;
         let declarations = declarations::of_mesh(&broker, selection.project()?.as_ref()).await?;
-        let id = request.order.operation_id.unwrap_or_else(clock::draw_id);
-        let mut batch = match &self {
-            Self::Publish { act, .. } => act.plan(id, &broker, &declarations).await?,
-            Self::Fire { act, .. } => act.plan(Change::Fire, id, &broker, &declarations).await?,
-            Self::Unschedule { act, .. } => act.plan(Change::Unschedule, id, &broker, &declarations).await?,
-            Self::Correct { act, .. } => act.plan(id, &broker, &declarations).await?,
+        let (wish, flows) = match &self {
+            Self::Publish { act, .. } => act.read(&broker, &declarations).await?,
+            Self::Fire { act, .. } => {
+                act.read(|event| Subject::Fire { event, event_id: None }, &broker, &declarations).await?
+            }
+            Self::Unschedule { act, .. } => {
+                act.read(|event| Subject::Unschedule { event, event_id: None }, &broker, &declarations).await?
+            }
+            Self::Correct { act, .. } => act.read(&broker, &declarations).await?,
         };
-        batch.preview(&broker, &declarations).await?;
-        request.carry_out(&broker, batch, format).await
+        let id = request.order.operation_id.unwrap_or_else(clock::draw_id);
+        let mut batch = Batch::new(id, wish, flows.iter().map(|flow| &flow.target));
+        let mut bar = Progress::new("previewing", batch.acts.len() as u64);
+        let previewed = batch.preview(&Control(&broker), &declarations.kinds(), move |done| bar.at(done as u64)).await;
+        previewed.map_err(|error| unanswered(batch.wish.service(), error))?;
+        request.carry_out(&broker, batch, &flows, &declarations.personal_fields, format).await
     }
 
     /// Checks the flags that clap cannot, before anything is read.
@@ -118,19 +132,47 @@ impl Verb {
 }
 
 impl Request {
-    async fn carry_out(&self, broker: &Broker, mut batch: Batch, format: Format) -> anyhow::Result<Outcome> {
-        let count = batch.pending();
+    async fn carry_out(
+        &self,
+        broker: &Broker,
+        mut batch: Batch,
+        flows: &[Chosen],
+        personal_fields: &BTreeSet<String>,
+        format: Format,
+    ) -> anyhow::Result<Outcome> {
+        let count = batch.acts.iter().filter(|act| act.is_pending()).count() as u64;
         if let Some(because) = self.because.as_deref().filter(|_| !self.order.dry_run && count > 0) {
-            say(batch.to_string().trim_end());
-            if !confirm(&broker.mesh, &batch.question(), count, self.order.yes)? {
+            say(Report::new(&batch, flows, personal_fields).to_string().trim_end());
+            let purpose = batch.wish.purpose();
+            let question = if count == 1 { purpose } else { format!("{purpose} {count} times") };
+            if !confirm(&broker.mesh, &question, count, self.order.yes)? {
                 say("nothing was done");
                 return Ok(Outcome::No);
             }
             // The id is printed first, because an act may be applied even if the command is interrupted.
             say(format_args!("operation {}", batch.operation_id));
-            batch.apply(broker, &self.order.who, because).await;
+            let mut bar = Progress::new("applying", count);
+            let mut done = 0;
+            let progress = |_, _: &_| {
+                done += 1;
+                bar.at(done);
+            };
+            batch.apply(&Control(broker), &self.order.who, because, progress).await;
         }
-        format.print(&batch)?;
-        batch.outcome()
+        format.print(&Report::new(&batch, flows, personal_fields))?;
+        outcome(&batch)
     }
+}
+
+/// The command's result, which is an error unless it is known of every act whether it is applied.
+fn outcome(batch: &Batch) -> anyhow::Result<Outcome> {
+    let has = |status| batch.acts.iter().any(|act| act.status == status);
+    if has(Status::Unknown) {
+        return Err(Failure::unreachable(format!(
+            "{} did not answer: repeat the command with --operation-id {}, which applies no act twice",
+            batch.wish.service(),
+            batch.operation_id
+        )));
+    }
+    Ok(Outcome::from_answer(!batch.acts.is_empty() && !has(Status::Refused)))
 }

@@ -11,7 +11,7 @@ use client::heartbeat;
 use client::reader::Scan;
 use contracts::catalogue::ServiceEntry;
 use flows::links::Links;
-use flows::{Heartbeat, Kinds, LastDeliveries, RecordedEvent, Survey, Timeline, Verdict, Waits};
+use flows::{Heartbeat, Kinds, LastDeliveries, RecordedEvent, Stalls, Survey, Timeline, Waits};
 use futures_util::future::join_all;
 use uuid::Uuid;
 
@@ -28,11 +28,10 @@ pub(super) struct Seen<'a> {
     links: &'a Links,
     /// The last stream sequence that was read.
     as_of: u64,
-    /// The linked flows that have finished, each with the deliveries from which an answer to its starter could still
-    /// come.
-    finished: Vec<(Uuid, LastDeliveries<'a>)>,
-    /// The linked flows that finished so long ago that their events are gone.
-    long_finished: Vec<Uuid>,
+    /// The linked flows, each with the deliveries from which an answer to its starter could still come.
+    pub(super) linked: Vec<(Uuid, LastDeliveries<'a>)>,
+    /// The linked flows that have finished.
+    finished: Vec<Uuid>,
 }
 
 /// Which services run. Finding that out takes seconds, so a command does it once for all its batches.
@@ -53,21 +52,16 @@ impl<'a> Seen<'a> {
         as_of: u64,
         flows: impl IntoIterator<Item = &'f Timeline>,
     ) -> Self {
-        let linked = flows.into_iter().filter(|flow| flow.finished && !links.starters(flow.flow_id).is_empty());
-        let finished = linked.map(|flow| (flow.flow_id, LastDeliveries::of(flow, services))).collect();
-        Self { kinds, links, as_of, finished, long_finished: Vec::new() }
+        let linked = Vec::from_iter(flows.into_iter().filter(|flow| !links.starters(flow.flow_id).is_empty()));
+        let finished = linked.iter().filter(|flow| flow.finished).map(|flow| flow.flow_id).collect();
+        let linked = linked.iter().map(|flow| (flow.flow_id, LastDeliveries::of(flow, services))).collect();
+        Self { kinds, links, as_of, linked, finished }
     }
 
     /// Adds linked flows that have finished, and whose events were not read.
     pub(super) fn with_finished(mut self, flows: &BTreeSet<Uuid>) -> Self {
-        self.long_finished.extend(flows);
+        self.finished.extend(flows);
         self
-    }
-
-    /// The linked flows from which nothing more can come, except through an outbox.
-    pub(super) fn settled(&self, heartbeats: &Heartbeats) -> Vec<Uuid> {
-        let settled = self.finished.iter().filter(|(_, deliveries)| deliveries.are_settled(heartbeats));
-        settled.map(|(flow_id, _)| *flow_id).chain(self.long_finished.iter().copied()).collect()
     }
 
     /// The waits of each flow, in their order.
@@ -91,22 +85,15 @@ impl<'a> Seen<'a> {
         }
         let heartbeats = liveness.heartbeats.clone().unwrap_or_default();
         let mut survey = Survey::new(self.kinds, self.links, flows, &heartbeats);
-        survey.finished(self.settled(&heartbeats));
+        survey.finished(self.finished.iter().copied());
         let mut silent = Vec::from_iter(survey.requests().into_keys());
         silent.retain(|it| any_is_open && !heartbeats.contains_key(it) && liveness.checked.insert(it.clone()));
         liveness.frozen.extend(frozen_among(broker, silent.into_iter()).await);
         let now = clock::now();
         evidence::ask_all_but(broker, &mut survey, patience::limit(ANSWER_WITHIN), &liveness.frozen).await;
-        let mut all = survey.waits(now);
-        if all.iter().any(|waits| waits.verdict == Verdict::Stalled) {
-            let moved = self.moved_since(broker).await?;
-            for (flow, waits) in flows.iter().zip(&mut all) {
-                if moved.contains(&flow.flow_id) {
-                    waits.moved_on();
-                }
-            }
-        }
-        Ok(all)
+        let stalls = Stalls::of(&survey, now);
+        let moved = if stalls.flows().is_empty() { HashSet::new() } else { self.moved_since(broker).await? };
+        Ok(stalls.confirm(&moved, &self.linked, &heartbeats))
     }
 
     /// The flows that have had an event, or have caused one in another flow, since the stream was read.

@@ -6,11 +6,11 @@ use std::time::Duration;
 use control::Extension;
 use control::act::{Choices, ListRequest, Timer, revision};
 use envelope::ids;
+use flows::operator::Target;
 use futures_util::future::join_all;
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::selection::Target;
 use crate::access::Caller;
 use crate::clock;
 use crate::error::Error;
@@ -43,7 +43,7 @@ impl Observer {
         let events: BTreeSet<String> = declared.map(|event| event.event_type.qualified_name()).collect();
         let mut choices = ActChoices {
             flows: targets.len(),
-            key: newest.name(),
+            key: newest.name.clone(),
             offered: Vec::new(),
             scheduled: Vec::new(),
             sagas: self.correctable(newest).await?,
@@ -75,7 +75,7 @@ impl Observer {
             let is_own = |timer: &Timer| {
                 let placed = links.flow_of(header_flow, &timer.key, None);
                 let is_of_part = placed == header_flow && ids::flow(&timer.key) != header_flow;
-                placed == target.flow_id || is_of_part && target.keys.contains(&timer.key)
+                placed == target.flow_id || is_of_part && target.has_event_about(&timer.key)
             };
             all.scheduled.extend(listed.scheduled.into_iter().filter(is_own));
             all.offered = listed.offered;

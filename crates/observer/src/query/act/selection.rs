@@ -1,8 +1,9 @@
 //! The flows that an act is for: one by its name, or all that match the filter of a list.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
-use envelope::{FlowContext, Metadata, ids};
+use envelope::ids;
+use flows::operator::Target;
 use uuid::Uuid;
 
 use crate::error::Error;
@@ -13,48 +14,6 @@ use crate::store::{FlowRecord, Row};
 
 /// The most flows in one operation. Their previews are held in memory.
 const FLOWS_MAX: usize = 1_000;
-
-/// A selected flow.
-#[derive(Debug, Default)]
-pub(super) struct Target {
-    pub(super) flow_id: Uuid,
-    pub(super) kind: Option<String>,
-    /// The key that it started from, if it has an event about that.
-    pub(super) key: Option<String>,
-    /// The keys of its first events.
-    pub(super) keys: BTreeSet<String>,
-    /// By key, the occurrence ids and types of those events.
-    pub(super) events: HashMap<String, Vec<(Uuid, String)>>,
-    /// Its first event that has a context.
-    pub(super) with_context: Option<Metadata>,
-}
-
-impl Target {
-    fn new(flow_id: Uuid, rows: &[Row]) -> Self {
-        let events: Vec<Metadata> = rows.iter().filter_map(Row::metadata).collect();
-        let mut by_key: HashMap<_, Vec<_>> = HashMap::new();
-        for event in &events {
-            by_key.entry(event.key.clone()).or_default().push((event.occurrence(), event.event_type.to_string()));
-        }
-        Self {
-            flow_id,
-            events: by_key,
-            kind: None,
-            key: events.iter().map(|event| &event.key).find(|key| ids::flow(key) == flow_id).cloned(),
-            keys: events.iter().map(|event| event.key.clone()).collect(),
-            with_context: events.into_iter().find(|event| FlowContext::of(event) != FlowContext::new()),
-        }
-    }
-
-    pub(super) fn events_about(&self, key: &str) -> &[(Uuid, String)] {
-        self.events.get(key).map_or(&[], Vec::as_slice)
-    }
-
-    /// Its key, or else its id.
-    pub(super) fn name(&self) -> String {
-        self.key.clone().unwrap_or_else(|| self.flow_id.to_string())
-    }
-}
 
 impl Observer {
     /// The selected flows, newest first. There is at least one.
@@ -68,11 +27,14 @@ impl Observer {
         };
         let ids: Vec<Uuid> = records.iter().map(|record| record.flow_id).collect();
         let mut targets = HashMap::new();
-        self.store.first_messages(&ids, |id, rows| drop(targets.insert(id, Target::new(id, &rows)))).await?;
-        let target = |record: FlowRecord| Target {
-            flow_id: record.flow_id,
-            kind: record.category.kind,
-            ..targets.remove(&record.flow_id).unwrap_or_default()
+        let read = |id, rows: Vec<Row>| {
+            targets.insert(id, Target::of_events(id, &Vec::from_iter(rows.iter().filter_map(Row::metadata))));
+        };
+        self.store.first_messages(&ids, read).await?;
+        let target = |record: FlowRecord| {
+            let mut target = targets.remove(&record.flow_id).unwrap_or_else(|| Target::of_events(record.flow_id, &[]));
+            target.kind = record.category.kind;
+            target
         };
         Ok(records.into_iter().map(target).collect())
     }

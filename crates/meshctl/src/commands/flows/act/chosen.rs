@@ -9,8 +9,8 @@ use cli_base::output::say;
 use client::broker::Broker;
 use client::declarations::Declarations;
 use client::message::event_at;
-use control::act::{Act, Action};
 use flows::Timeline;
+use flows::operator::Target;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use replay::StoredEvent;
 use replay::personal::PersonalValues;
@@ -41,13 +41,12 @@ pub(super) struct Which {
 /// A flow to act on.
 #[derive(Debug)]
 pub(super) struct Chosen {
-    pub(super) flow_id: Uuid,
-    /// The key that started it, else its id.
-    pub(super) name: String,
+    pub(super) target: Target,
     /// `None` if the stream has none of its events. They may have expired while it still waits for a scheduled one.
     pub(super) timeline: Option<Timeline>,
-    /// Its first and its last event, with their headers as they were published.
-    ends: Vec<StoredEvent>,
+    /// The ids under which services know the flow. Without `start_flow`, a linked flow's headers name the one that
+    /// started it.
+    pub(super) header_ids: BTreeSet<Uuid>,
     /// The personal values that are known of it.
     pub(super) personal: PersonalValues,
 }
@@ -85,10 +84,9 @@ impl Chosen {
         match read::anywhere(broker, &kinds, name, read::OTHER_KEYS_SCAN_MAX).await?.timeline(&kinds, clock::now()) {
             Some(timeline) => Self::of(broker, timeline, declarations).await,
             None => Ok(Self {
-                flow_id: name.id(),
-                name: name.to_string(),
+                target: Target::without_events(name.id(), name.to_string()),
                 timeline: None,
-                ends: Vec::new(),
+                header_ids: [name.id()].into(),
                 personal: PersonalValues::for_masking(),
             }),
         }
@@ -106,33 +104,8 @@ impl Chosen {
         for body in bodies.chain(ends.iter().map(|event| event.raw().body.clone())) {
             personal.learn(&body, &declarations.personal_fields);
         }
-        Ok(Self { flow_id: timeline.flow_id, name: timeline.name(), timeline: Some(timeline), ends, personal })
-    }
-
-    /// The request for an action, with the flow's context.
-    pub(super) fn act(&self, action: Action) -> Act {
-        Act::new(self.flow_id, self.ends.iter().map(StoredEvent::metadata), action)
-    }
-
-    /// The ids under which services know the flow. Without `start_flow`, a linked flow's headers name the one that
-    /// started it.
-    pub(super) fn header_ids(&self) -> BTreeSet<Uuid> {
-        self.ends.iter().map(|event| event.metadata().correlation_id).chain([self.flow_id]).collect()
-    }
-
-    /// Whether one of its events is about this key.
-    pub(super) fn has_event_about(&self, key: &str) -> bool {
-        self.timeline.iter().flat_map(|timeline| &timeline.facts).any(|event| event.key == key)
-    }
-
-    /// The occurrence ids and types of its events about this key.
-    pub(super) fn events_about(&self, key: &str) -> Vec<(Uuid, String)> {
-        let events = self.timeline.iter().flat_map(|timeline| &timeline.facts).filter(|event| event.key == key);
-        events.map(|event| (event.occurrence_id, event.event_type.clone())).collect()
-    }
-
-    /// Whether the stream has the record of this act.
-    pub(super) fn has_record(&self, act_id: Uuid) -> bool {
-        self.timeline.iter().flat_map(|timeline| &timeline.facts).any(|event| event.id == act_id)
+        let target = Target::of_timeline(&timeline, ends.iter().map(StoredEvent::metadata));
+        let header_ids = ends.iter().map(|event| event.metadata().correlation_id).chain([target.flow_id]).collect();
+        Ok(Self { target, timeline: Some(timeline), header_ids, personal })
     }
 }

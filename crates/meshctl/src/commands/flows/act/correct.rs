@@ -9,15 +9,15 @@ use client::broker::{Broker, RequestError};
 use client::control::ask_for;
 use client::declarations::Declarations;
 use client::services::{Asked, Missing};
-use control::act::{Action, Edit};
+use control::act::Edit;
 use control::explain::ExplainRequest;
 use control::saga::{SagaState, SagaStates, SagasRequest};
 use envelope::ids;
+use flows::operator::{Subject, Wish};
 use futures_util::future::join_all;
 use serde_json::json;
-use uuid::Uuid;
 
-use super::batch::Batch;
+use super::KEY_FLAG;
 use super::chosen::Chosen;
 use crate::commands::flows::name::FlowName;
 
@@ -60,12 +60,11 @@ pub(crate) fn assignment(text: &str) -> Result<Edit, String> {
 type Found = (String, SagaState);
 
 impl Correct {
-    pub(super) async fn plan(
+    pub(super) async fn read(
         &self,
-        operation_id: Uuid,
         broker: &Broker,
         declarations: &Declarations,
-    ) -> anyhow::Result<Batch> {
+    ) -> anyhow::Result<(Wish, Vec<Chosen>)> {
         let flow = Chosen::named(broker, &self.flow, declarations).await?;
         let Asked { answered, missing } = self.ask(broker, &flow, declarations).await;
         let mut states = Vec::new();
@@ -74,25 +73,23 @@ impl Correct {
         }
         let Some((service, state)) = self.choose(&flow, states)? else {
             missing.ended(Outcome::No)?;
-            bail!("flow {} has no such saga state; `meshctl flows show` lists those that it has", flow.name);
+            bail!("flow {} has no such saga state; `meshctl flows show` lists those that it has", flow.target.name);
         };
-        let action = Action::Correct {
-            saga: state.saga.clone(),
-            key: state.key.clone(),
+        let subject = Subject::Correct {
+            service,
+            saga: state.saga,
             revision: self.revision.clone(),
             changes: [self.set.as_slice(), self.unset.as_slice()].concat(),
             personal: declarations.personal_fields.iter().cloned().collect(),
         };
-        let mut batch = Batch::new(operation_id, &service, format!("correct {service}/{}", state.saga));
-        batch.add(&flow, &state.key, Ok(action), Vec::new());
-        Ok(batch)
+        Ok((Wish::new(subject, Some(state.key), KEY_FLAG), vec![flow]))
     }
 
     /// Asks for the states that have the wanted key. Without `--key`, also for those that the flow's events have
     /// touched.
     async fn ask(&self, broker: &Broker, flow: &Chosen, declarations: &Declarations) -> Asked<SagaStates> {
         let events = flow.timeline.as_ref().filter(|_| self.key.is_none()).map(|timeline| timeline.facts.as_slice());
-        let key = self.key.as_ref().unwrap_or(&flow.name);
+        let key = self.key.as_ref().unwrap_or(&flow.target.name);
         let subscribing = declarations.catalogue.services.iter().filter(|entry| !entry.reactions.is_empty());
         let answers = subscribing.map(async |entry| {
             let question = flows::saga_question(events.unwrap_or_default(), entry).unwrap_or_else(|| SagasRequest {
@@ -114,7 +111,7 @@ impl Correct {
         if let Some(name) = &self.saga {
             states.retain(|(service, state)| *name == state.saga || *name == format!("{service}/{}", state.saga));
         }
-        let is_own = |(_, state): &Found| ids::flow(&state.key) == flow.flow_id;
+        let is_own = |(_, state): &Found| ids::flow(&state.key) == flow.target.flow_id;
         if states.iter().any(is_own) {
             states.retain(is_own);
         }
@@ -122,7 +119,7 @@ impl Correct {
             let sagas = states.iter().map(|(service, state)| format!("{service}/{}", state.saga));
             return Err(Failure::usage(format!(
                 "flow {} has {} states, of {}: choose one with --saga or --key, as `meshctl flows show` lists them",
-                flow.name,
+                flow.target.name,
                 states.len(),
                 Vec::from_iter(sagas.collect::<BTreeSet<_>>()).join(" and ")
             )));

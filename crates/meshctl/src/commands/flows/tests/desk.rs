@@ -234,7 +234,9 @@ fn a_finished_flow_may_still_answer_its_starter_until_its_deliveries_are_settled
         let handlers = json!([{ "subscriber": "waitlist", "watermark": watermark }]);
         let beat = json!({ "service": "desk", "instance": ORDER, "handlers": handlers });
         let beat: Heartbeat = serde_json::from_value(beat).unwrap();
-        assert_eq!(seen.settled(&[("desk".to_owned(), vec![beat])].into()), expected, "{watermark:?}");
+        let heartbeats = [("desk".to_owned(), vec![beat])].into();
+        let settled = seen.linked.iter().filter(|(_, deliveries)| deliveries.are_settled(&heartbeats));
+        assert_eq!(Vec::from_iter(settled.map(|(flow_id, _)| *flow_id)), expected, "{watermark:?}");
     }
 }
 
