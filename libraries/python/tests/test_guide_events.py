@@ -1,4 +1,4 @@
-"""The code of `docs/guides/events.md` and `docs/guides/sagas.md`."""
+"""The code of `docs/guides/events.md`, `docs/guides/sagas.md` and `docs/guides/joins.md`."""
 
 import asyncio
 from typing import Annotated

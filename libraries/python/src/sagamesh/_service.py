@@ -114,7 +114,7 @@ class Service(Registry[Db]):
                 does not list custom settings such as `app.region`, so only those that a policy, function, default or
                 view reads are restored. Set any other in the connection's `options`, or with `alter role`. Work runs
                 alone if its transaction has hooks, or if a call waits 100 ms for a lock or takes a second. "Share
-                transactions under load" in docs/guides/services.md lists what still differs, such as `now()`.
+                transactions under load" in docs/guides/tuning.md lists what still differs, such as `now()`.
             read_model: The name under which it is rebuilt together with other subscribers.
             reset: A function of `tx` that deletes the subscriber's rows, for a rebuild.
             options: The settings in `Options`, such as `attempts=3` or `timeout=timedelta(seconds=5)`.

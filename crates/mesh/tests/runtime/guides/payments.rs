@@ -1,4 +1,4 @@
-//! The code of `docs/guides/services.md` and `docs/guides/calls-and-time.md`: a service that takes a trip's payment.
+//! The code of `docs/guides/requests.md` and `docs/guides/calls-and-time.md`: a service that takes a trip's payment.
 
 use std::time::Duration;
 

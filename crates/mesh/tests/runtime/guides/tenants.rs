@@ -1,4 +1,4 @@
-//! A tenant in the context, used for row-level security. `docs/guides/services.md` links to it.
+//! A tenant in the context, used for row-level security. `docs/guides/requests.md` links to it.
 
 use mesh::prelude::*;
 use uuid::Uuid;
