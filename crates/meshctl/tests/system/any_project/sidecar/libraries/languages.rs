@@ -45,12 +45,26 @@ fn declares(source: &str, name: &str) -> bool {
     })
 }
 
+/// Whether a file of the macros has this attribute, such as `#[call]`, or accepts this option, such as `record =`.
+fn expands(source: &str, name: &str) -> bool {
+    match name.strip_suffix(" =") {
+        Some(option) => {
+            source.lines().any(|line| line.contains("options: &[") && line.contains(&format!("{option:?}")))
+        }
+        None => name.starts_with("#[") && source.contains(&format!("`{name}`")),
+    }
+}
+
 #[test]
 fn the_table_of_languages_holds_for_rust() {
-    let sources = sources(&checkout("crates/mesh/src"));
-    let is_missing = |name: &String| !sources.iter().any(|source| declares(source, name));
+    let (runtime, macros) = (sources(&checkout("crates/mesh/src")), sources(&checkout("crates/contracts-derive/src")));
+    let is_missing = |name: &String| {
+        !runtime.iter().any(|source| declares(source, name)) && !macros.iter().any(|source| expands(source, name))
+    };
     assert_eq!(Vec::from_iter(names("Rust").into_iter().filter(is_missing)), [""; 0]);
-    assert!(is_missing(&"Tx::subscribe".to_owned()));
+    for unknown in ["Tx::subscribe", "#[consumer]", "batch ="] {
+        assert!(is_missing(&unknown.to_owned()), "{unknown}");
+    }
 }
 
 #[tokio::test]
