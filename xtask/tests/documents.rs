@@ -13,15 +13,63 @@ use mesh::telemetry::metrics::{Kind, definitions};
 /// Only builds with fail-points read this variable; the page names it by hand.
 const FAILPOINTS: &str = "MESH_FAILPOINT";
 
+/// The variables that every deployment of a service sets. They have a table of their own.
+const BASIC: [&str; 4] = ["MESH_DATABASE_URL", "MESH_NATS_URL", "MESH_NATS_CREDS", "MESH_LISTEN"];
+
 #[test]
 fn documented_service_variables_match_the_command_line() {
     let service = mesh::config::Arguments::augment_args(Command::new("service"));
-    assert_block("docs/configuration.md", "service", &variables(&service));
+    assert_block("docs/configuration.md", "basic", &variables(&service, |name| BASIC.contains(&name)));
+    assert_block("docs/configuration.md", "service", &variables(&service, |name| !BASIC.contains(&name)));
+}
+
+#[test]
+fn documented_sidecar_variables_match_the_help() {
+    let help = read(&root().join("crates/sidecar/src/help.txt"));
+    let variables = help.split("\n\n").find(|section| section.starts_with("Variables")).expect("the variables");
+    assert_block("docs/configuration.md", "sidecar", &format!("```text\n{variables}\n```\n"));
+}
+
+#[test]
+fn every_key_of_subscribers_toml_is_documented() {
+    let parsers = ["subscribers.rs", "subscribers/library.rs", "subscribers/roles.rs"];
+    for parser in parsers {
+        assert_names_fields("docs/subscribers-toml.md", &format!("crates/sidecar/src/{parser}"));
+    }
+}
+
+#[test]
+fn every_field_of_a_capture_is_documented() {
+    assert_names_fields("docs/capture-format.md", "crates/replay/src/file/line.rs");
+    assert_names_fields("docs/capture-format.md", "crates/replay/src/capture.rs");
+}
+
+/// Checks that the document's code spans name each field of the structs that `source` reads from a user's file. Those are the structs
+/// that refuse unknown fields.
+fn assert_names_fields(document: &str, source: &str) {
+    let text = read(&root().join(document));
+    let spans = text.split('`').skip(1).step_by(2);
+    let named: Vec<&str> = spans.flat_map(|span| span.split(|it: char| !it.is_alphanumeric() && it != '_')).collect();
+    let refuses_unknown = |attribute: &syn::Attribute| {
+        attribute.meta.require_list().is_ok_and(|list| list.tokens.to_string().contains("deny_unknown_fields"))
+    };
+    let mut fields = Vec::new();
+    for item in syn::parse_file(&read(&root().join(source))).expect("Rust source").items {
+        if let syn::Item::Struct(table) = item
+            && table.attrs.iter().any(refuses_unknown)
+        {
+            fields.extend(table.fields.into_iter().filter_map(|field| field.ident).map(|name| name.to_string()));
+        }
+    }
+    assert!(!fields.is_empty(), "{source} no longer has such structs");
+    // A field that is accepted and never read begins with `_`.
+    fields.retain(|field| !named.contains(&field.trim_start_matches('_')));
+    assert!(fields.is_empty(), "{document} does not name {fields:?} of {source}");
 }
 
 #[test]
 fn documented_meshctl_variables_match_the_command_line() {
-    assert_block("docs/configuration.md", "meshctl", &variables(&meshctl::cli::Cli::command()));
+    assert_block("docs/configuration.md", "meshctl", &variables(&meshctl::cli::Cli::command(), |_| true));
 }
 
 #[test]
@@ -78,17 +126,17 @@ fn snake_case(name: &str) -> String {
     snake
 }
 
-/// A table row for each flag of a command or its subcommands that is also an environment variable.
-fn variables(command: &Command) -> String {
+/// A table row for each flag of a command or its subcommands that is also an environment variable, if its name is wanted.
+fn variables(command: &Command, is_wanted: fn(&str) -> bool) -> String {
     let mut rows = Vec::new();
-    collect_variables(command, &mut rows);
+    collect_variables(command, is_wanted, &mut rows);
     format!("| variable | flag | meaning |\n|---|---|---|\n{}", rows.concat())
 }
 
-fn collect_variables(command: &Command, rows: &mut Vec<String>) {
+fn collect_variables(command: &Command, is_wanted: fn(&str) -> bool, rows: &mut Vec<String>) {
     for argument in command.get_arguments() {
         let Some(variable) = argument.get_env().map(|name| name.to_string_lossy()) else { continue };
-        if variable == FAILPOINTS {
+        if variable == FAILPOINTS || !is_wanted(&variable) {
             continue;
         }
         let flag = argument.get_long().expect("a variable is also a flag");
@@ -100,7 +148,7 @@ fn collect_variables(command: &Command, rows: &mut Vec<String>) {
             rows.push(row);
         }
     }
-    command.get_subcommands().for_each(|subcommand| collect_variables(subcommand, rows));
+    command.get_subcommands().for_each(|subcommand| collect_variables(subcommand, is_wanted, rows));
 }
 
 fn cell(text: &str) -> String {

@@ -1,4 +1,4 @@
-//! Capture files, format `mesh-capture/1`, and plain event logs. `meshctl capture --help` describes the format.
+//! Capture files, format `mesh-capture/1`, and plain event logs. `docs/capture-format.md` describes both.
 
 mod flows;
 mod line;

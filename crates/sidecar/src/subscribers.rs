@@ -162,7 +162,7 @@ struct File {
     schemas: BTreeMap<Spanned<String>, Spanned<String>>,
 }
 
-/// The table `[subscribers.NAME]`, or that of a saga's step. `meshctl relay --help` lists the keys for users.
+/// The table `[subscribers.NAME]`, or that of a saga's step. `docs/subscribers-toml.md` lists the keys for users.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Table {

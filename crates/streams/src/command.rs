@@ -21,20 +21,13 @@ use crate::{Folders, Verb, install};
 
 /// The end of `streams --help`.
 const DETAILS: &str = "\
-Format: the files use the JetStream API's format. -1 is unlimited, and a duration is nanoseconds or text such \
-as `14d`. An omitted field has the server's default. Any other difference is drift, except a paused consumer \
-or extra replicas; remove those replicas with `nats stream edit`. In a project, a file may also be the output \
-of `nats stream info --json` or `nats consumer info --json`, but the chart `mesh` needs plain configurations. \
-A project without stream.json creates the default streams only if they are missing.\n\n\
+Format: the files use the JetStream API's format, which nats/README.md describes.\n\n\
 Sources: `streams`, `graph`, `contracts` and `nats` take their declarations from flags, else from the project, \
 else from what all owners have installed in the mesh. `flows` and `doctor` prefer the installed ones to the \
 project's. The last resort is the example shop, whose declarations are also added if its consumers exist \
 without its catalogue; a note on standard error says so.\n\n\
-Owners: `apply` stores the declarations and contracts under an owner, which is `--owner`, else the project's \
-name, else `unnamed` (pass `--contracts` then). The charts use `helm/NAMESPACE/...`. A stream, bucket or \
-consumer belongs to the first owner that applies it. Others may declare it identically, and need `--take-over` \
-to change it. That prevents mistakes, and is not access control. Another owner's consumer is not drift. An \
-unowned consumer is drift for the stream's owner, and so are contracts that differ from the installed ones.\n\n\
+Owners: `apply` stores the declarations and contracts under an owner, and needs `--take-over` to change what \
+another owner has applied. \"Owners\" in nats/README.md has the rules.\n\n\
 The store is the stream DECLARATIONS, which is replicated like EVT, and has 16 MiB if the account requires a \
 limit; `nats stream edit` raises that. No running service depends on it, but `apply` fails if it cannot write \
 there. `meshctl retire` removes a service or an event.\n\n\
@@ -56,7 +49,7 @@ use `meshctl nats permissions --domain NAME`.";
 pub struct Streams {
     #[command(subcommand)]
     pub(crate) verb: Verb,
-    /// Accept the harm that the declaration with this hash does to subscribers; a refusal prints the hash, and `doctor` lists
+    /// Apply the declaration with this hash although it breaks subscribers; the refusal prints the hash, and `doctor` lists
     /// each use
     #[arg(long = "override", global = true, env = "MESH_OVERRIDE", value_name = "HASH")]
     #[arg(value_delimiter = ',', value_parser = parse_hash)]

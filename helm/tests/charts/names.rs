@@ -55,8 +55,8 @@ fn every_variable_is_one_that_a_program_reads() {
 #[test]
 fn every_variable_of_a_service_can_be_set() {
     let documented = read("docs/configuration.md").unwrap();
-    let (_, table) = documented.split_once("<!-- generated: service -->").unwrap();
-    let (table, _) = table.split_once("<!-- end -->").unwrap();
+    let (_, table) = documented.split_once("<!-- generated: basic -->").unwrap();
+    let (table, _) = table.split_once("### The address of the database").unwrap();
     let names: BTreeSet<&str> = table.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
     assert!(names.len() > 15, "{names:?}");
     let text = helm().template("service", &everything_set()).unwrap().text;

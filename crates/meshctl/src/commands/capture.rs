@@ -35,7 +35,7 @@ pub(crate) use select::Wanted;
 #[derive(Debug, Clone, Args)]
 #[command(group = clap::ArgGroup::new("which").required(true).multiple(true)
     .args(["flows", "dead", "since", "state", "anomalous", "fact", "service", "cause", "sample"]))]
-#[command(after_long_help = concat!(include_str!("capture/help.txt"), "\n", include_str!("capture/format.txt")))]
+#[command(after_long_help = include_str!("capture/help.txt"))]
 pub struct Capture {
     /// The flows, each by its id or by the key that started it
     #[arg(value_name = "FLOW", conflicts_with = "Selector")]

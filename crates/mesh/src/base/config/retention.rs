@@ -32,8 +32,8 @@ pub struct RetentionArguments {
     #[arg(long, env = "MESH_IDEMPOTENCY_RETENTION_DAYS", value_name = "DAYS", global = true)]
     pub idempotency_retention_days: Option<String>,
 
-    /// Retention of discarded dead letters and finished operations, in days; anything that waits for an operator never
-    /// expires [default: 90]
+    /// Retention of discarded dead letters and finished admin operations such as redrives, in days; anything that waits for
+    /// an operator never expires [default: 90]
     #[arg(long, env = "MESH_DISCARDED_RETENTION_DAYS", value_name = "DAYS", global = true)]
     pub discarded_retention_days: Option<String>,
 }
