@@ -3,10 +3,8 @@
 
 use envelope::Timestamp;
 use nats_rules::{AWAITED_PREFIX, SUBSCRIBER_PREFIX, limit, list};
-use project::nats::Config;
+use project::nats::{AssetKind, Config};
 use serde_json::Value;
-
-use crate::plan::AssetKind;
 
 const SECOND: u64 = 1_000_000_000;
 

@@ -3,10 +3,9 @@
 mod shape;
 
 use nats_rules::{Violation, flag, forgets_at_restart};
-use project::nats::{Config, Declaration};
+use project::nats::{AssetKind, Config, Declaration};
 use serde_json::Value;
 
-use crate::plan::AssetKind;
 use shape::Shape::{self, Choice, Count, Duration, Flag, Labels, Limit, List, Object, Subject, Text, Time};
 
 /// The shortest marker TTL that the server accepts. Buckets have no watchers, so no client needs the markers.

@@ -4,10 +4,8 @@
 use std::time::Duration;
 
 use nats_rules::{Violation, covers, duration, flag, forgets_at_restart, limit, list, text};
-use project::nats::Config;
+use project::nats::{AssetKind, Config};
 use serde_json::Value;
-
-use crate::plan::AssetKind;
 
 /// The shortest `max_age` and `duplicate_window` that the server accepts.
 const SHORTEST: Duration = Duration::from_millis(100);

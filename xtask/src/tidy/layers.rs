@@ -1,7 +1,9 @@
 //! Checks module layering: a layer uses only those below it, and in every crate sibling modules form no cycle at any depth.
 //!
-//! A child may use its parent and a parent its children. Re-exports are followed to the module that defines the item. Tests, and
-//! paths inside macro calls, are not looked at.
+//! A child may use its parent and a parent its children. Re-exports are followed to the module that defines the item, or that takes
+//! it from another crate. Tests, and paths inside macro calls, are not looked at.
+//!
+//! The files of the TypeScript library form no cycle either, not even through imports of types.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,6 +36,8 @@ const LAYERS: [(&str, &[&str]); 2] = [
     ("crates/meshctl/src/", &["cli", "commands", "shop", "no_shop"]),
 ];
 
+const TYPESCRIPT: &str = "libraries/typescript/src/";
+
 /// Stops following re-exports at this depth. A longer chain is assumed to be a function with the same name as its module.
 const REEXPORTS_MAX: usize = 8;
 
@@ -44,7 +48,22 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut crates: BTreeMap<String, &[&str]> =
         tree.ending("/Cargo.toml").map(|(manifest, _)| (manifest.replace("Cargo.toml", "src/"), &[][..])).collect();
     crates.extend(LAYERS.map(|(source, layers)| (source.to_owned(), layers)));
-    crates.iter().flat_map(|(source, layers)| check_crate(tree, source, layers)).collect()
+    crates.iter().flat_map(|(source, layers)| check_crate(tree, source, layers)).chain(check_typescript(tree)).collect()
+}
+
+fn check_typescript(tree: &Tree) -> Vec<Finding> {
+    let mut edges = Edges::new();
+    for (file, text) in tree.ending(".ts").filter(|(file, _)| file.starts_with(TYPESCRIPT)) {
+        for (index, line) in text.lines().enumerate() {
+            let link = line.strip_suffix("\";").and_then(|line| line.split_once(" from \""));
+            let Some((_, link)) = link.filter(|(_, link)| link.starts_with('.')) else { continue };
+            edges.insert((vec![file.to_owned()], vec![tree::beside(file, link)]), (file, index + 1));
+        }
+    }
+    let cyclic = edges.iter().filter(|((from, to), _)| reaches(&edges, to, from));
+    cyclic
+        .map(|((_, to), (file, line))| Finding::new(file, *line, format!("is in an import cycle with {}", to[0])))
+        .collect()
 }
 
 fn check_crate(tree: &Tree, source: &str, layers: &[&str]) -> Vec<Finding> {
@@ -142,7 +161,7 @@ impl<'a> Modules<'a> {
                 _ => {
                     let reexport = self.0.get(&at)?.names.get(segment).filter(|_| reexports < REEXPORTS_MAX);
                     let Some(reexport) = reexport else { break };
-                    return self.definer(&at, &[reexport, &path[index + 1..]].concat(), reexports + 1);
+                    return self.definer(&at, &[reexport, &path[index + 1..]].concat(), reexports + 1).or(Some(at));
                 }
             }
         }
@@ -243,6 +262,23 @@ mod tests {
             [("a/Cargo.toml", ""), ("a/src/one.rs", "use crate::two::Two;"), ("a/src/two.rs", "use crate::one::One;")];
         let found = check(&Tree::of(files));
         assert_eq!(found[0].to_string(), "a/src/one.rs:1: `one` and `two` are in an import cycle");
+    }
+
+    #[test]
+    fn a_cycle_is_found_through_an_item_of_another_crate() {
+        let found = problems("", "", "pub use far::Kind; use super::other::Other;", "use super::one::Kind;");
+        assert_eq!(found.len(), 2, "{found:?}");
+    }
+
+    #[test]
+    fn a_cycle_of_types_is_found_in_typescript() {
+        let found = check_typescript(&Tree::of([
+            ("libraries/typescript/src/index.ts", r#"export { one } from "./one.ts";"#),
+            ("libraries/typescript/src/one.ts", r#"import type { Two } from "./sub/two.ts";"#),
+            ("libraries/typescript/src/sub/two.ts", "import {\n  one,\n} from \"../one.ts\";"),
+        ]));
+        let places = Vec::from_iter(found.iter().map(|finding| (&finding.path[TYPESCRIPT.len()..], finding.line)));
+        assert_eq!(places, [("one.ts", 1), ("sub/two.ts", 3)]);
     }
 
     #[test]
