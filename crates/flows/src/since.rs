@@ -37,6 +37,7 @@ impl FromStr for Since {
                 .map(Self::At)
                 .map_err(|_| unusable());
         }
+        // humantime would also take `5M`, for five months, and would refuse `+5m`.
         let unit = text.chars().last().ok_or_else(unusable)?;
         let seconds = match unit {
             's' => 1,

@@ -82,6 +82,16 @@ fn the_committed_flows_are_the_declared_ones() {
     assert_eq!(serde_json::from_str::<Vec<flow::Flow>>(&committed).expect("flows"), flow::all(), "read back");
 }
 
+#[test]
+fn a_deadline_is_rounded_as_in_the_libraries() {
+    let cases: serde_json::Value = include_str!("../../../libraries/flow-cases.json").parse().expect("JSON");
+    for case in cases["deadlines"].as_array().expect("cases") {
+        let within = Duration::from_millis(case["within_ms"].as_u64().expect("milliseconds"));
+        let step = flow::order().steps.remove(0).within(within);
+        assert_eq!(serde_json::to_value(step).expect("JSON")["within_seconds"], case["within_seconds"]);
+    }
+}
+
 /// The form that observers in other languages read.
 #[test]
 fn a_flow_is_plain_json() {

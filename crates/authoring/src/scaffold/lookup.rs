@@ -32,16 +32,24 @@ pub(super) struct Source {
     pub(super) step: Option<String>,
 }
 
+/// The event that a [`Source`] names.
+pub(super) struct FoundEvent {
+    pub(super) event_type: EventType,
+    pub(super) schema: Value,
+    /// The file of a sample, if the event is this project's own and has one.
+    pub(super) sample: Option<PathBuf>,
+}
+
 impl Source {
-    /// Finds the event. Returns its type, its schema, and a sample if this project has one.
-    pub(super) fn find(&self, project: &Project) -> anyhow::Result<(EventType, Value, Option<PathBuf>)> {
+    pub(super) fn find(&self, project: &Project) -> anyhow::Result<FoundEvent> {
         let own = published(project)?;
         let candidates = own.iter().filter(|_| self.from.is_empty());
         let Some(found) = self.choose(candidates.map(|event| (&event.event_type, event)))? else {
-            return self.find_foreign(project, &own).map(|(event_type, schema)| (event_type, schema, None));
+            return self.find_foreign(project, &own);
         };
         let samples = json_files(&folder(project, found).join("samples")).unwrap_or_default();
-        Ok((found.event_type.clone(), schema(project, found)?, samples.into_iter().next()))
+        let sample = samples.into_iter().next();
+        Ok(FoundEvent { event_type: found.event_type.clone(), schema: schema(project, found)?, sample })
     }
 
     /// Selects the newest major version of the event given by `--on`.
@@ -78,10 +86,10 @@ impl Source {
         versions::consumable(&if named.is_empty() { ContractFiles::pulled(project)? } else { named })
     }
 
-    fn find_foreign(&self, project: &Project, own: &[FactEntry]) -> anyhow::Result<(EventType, Value)> {
+    fn find_foreign(&self, project: &Project, own: &[FactEntry]) -> anyhow::Result<FoundEvent> {
         let foreign = self.foreign(project)?;
         if let Some((event_type, version)) = self.choose(foreign.iter().map(|found| (found.0, found)))? {
-            return Ok((event_type.clone(), version.schema.clone()));
+            return Ok(FoundEvent { event_type: event_type.clone(), schema: version.schema.clone(), sample: None });
         }
         if self.from.is_empty() {
             return self.by_key(&listed(own.iter().map(|event| &event.event_type).chain(foreign.keys())));
@@ -111,7 +119,7 @@ impl Source {
     }
 
     /// Builds a minimal schema for an event of which only the key field is known.
-    fn by_key(&self, known: &str) -> anyhow::Result<(EventType, Value)> {
+    fn by_key(&self, known: &str) -> anyhow::Result<FoundEvent> {
         let event_type = self.on.parse().or_else(|_| format!("{}.v1", self.on).parse::<EventType>());
         let (Ok(event_type), Some(key)) = (event_type, &self.key) else {
             return Err(Failure::usage(format!(
@@ -121,10 +129,9 @@ impl Source {
             )));
         };
         let field = json!({ "type": "string", "description": "The key." });
-        Ok((
-            event_type,
-            json!({ "properties": { key: field }, "required": [key], "type": "object", "x-event": { "key": key } }),
-        ))
+        let schema =
+            json!({ "properties": { key: field }, "required": [key], "type": "object", "x-event": { "key": key } });
+        Ok(FoundEvent { event_type, schema, sample: None })
     }
 }
 

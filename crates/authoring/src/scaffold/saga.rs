@@ -90,10 +90,10 @@ impl NewSaga {
             let here = Source { on: on.trim().to_owned(), from: Vec::new(), key: None, step: None };
             let named = Source { from: self.from.clone(), ..here.clone() };
             let source = match here.find(project) {
-                Ok((found, ..)) if project.service(&found.domain).is_ok() || !named.is_foreign(project)? => here,
+                Ok(found) if project.service(&found.event_type.domain).is_ok() || !named.is_foreign(project)? => here,
                 _ => named,
             };
-            let (event, ..) = source.find(project)?;
+            let event = source.find(project)?.event_type;
             if !seen.insert(event.qualified_name()) {
                 return Err(Failure::usage(format!("`{on}` is named twice: a saga has one step for each event")));
             }

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::changes::Changes;
 use super::library::Code;
-use super::lookup::{self, Source};
+use super::lookup::{self, FoundEvent, Source};
 use super::name::Name;
 use super::source_file::read;
 use super::{event, fill, foreign, inert_json, source_file, template};
@@ -141,7 +141,8 @@ pub(super) fn string_literal(body: &Value) -> String {
 impl Source {
     /// Finds the event, and adds a Rust type for it when the project has none.
     pub(super) fn consumed(&self, changes: &mut Changes, project: &Project) -> anyhow::Result<Consumed> {
-        let (own, (event_type, schema, file)) = (lookup::published(project)?, self.find(project)?);
+        let own = lookup::published(project)?;
+        let FoundEvent { event_type, schema, sample: file } = self.find(project)?;
         let is_own = own.iter().any(|event| event.event_type.same_event(&event_type));
         let title = schema["title"].as_str().filter(|title| is_own && event::exports(project, title).unwrap_or(false));
         let camel = match title {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::imports::{self, local, mentions};
 use super::{modules, template};
 use crate::scaffold::changes::Changes;
-use crate::scaffold::lookup::Source;
+use crate::scaffold::lookup::{FoundEvent, Source};
 use crate::scaffold::name::Name;
 use crate::scaffold::{copy, fill, inert_json};
 use crate::sync::types;
@@ -144,7 +144,7 @@ impl<'a> Code<'a> {
     /// Finds a consumed event. Of another project's event the service gets a copy of the schema, from which `sync` makes a type.
     pub(super) fn consumed(&self, changes: &mut Changes, source: &Source) -> anyhow::Result<Named> {
         let (Service { name: service, directory, types, .. }, project) = (self.service, self.project);
-        let (event_type, schema, _) = source.find(project)?;
+        let FoundEvent { event_type, schema, .. } = source.find(project)?;
         if types::is_of_package(project, directory, &event_type) {
             let name = types::plain_name(&event_type);
             let declares = |file: &&PathBuf| changes.text(file).is_ok_and(|text| mentions(&text, &name));
