@@ -74,9 +74,9 @@ enum Verb {
     /// Pull, check, document and list event contracts
     #[command(subcommand)]
     Contracts(Contracts),
-    /// Migrate and relay the outbox of a service in another language, which publishes with the SQL function mesh.publish
-    #[command(visible_alias = "sidecar")]
-    Relay(Relay),
+    /// Deliver events to a service that is not in Rust, and publish the events that it commits
+    #[command(alias = "relay")]
+    Sidecar(Relay),
     /// Inspect and retry events that are committed but not yet published
     #[command(subcommand)]
     Outbox(outbox::Verb),
@@ -135,7 +135,7 @@ impl Cli {
     /// Parses this process's command line, with the project's services and subscribers in any spelling that `new` takes.
     /// Exits on a usage error.
     pub fn parse_in_project() -> Self {
-        let matches = help::grouped(Self::command(), help::is_in_shop()).get_matches();
+        let matches = help::grouped(help::without_unused_flags(Self::command()), help::is_in_shop()).get_matches();
         let typed = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         let Ok(Some(project)) = typed.selection.project() else { return typed };
         let command = names::Names::of(&project).respell(Self::command());
@@ -167,7 +167,7 @@ impl Cli {
             }),
             Verb::Demo(demo) => Box::pin(async move { demo.of_project(selection.project_dir()).run(format).await }),
             Verb::Shop(command) => Box::pin(async move { command.run(&selection, format).await }),
-            Verb::Relay(relay) => Box::pin(async move { relay.run() }),
+            Verb::Sidecar(sidecar) => Box::pin(async move { sidecar.run() }),
             Verb::Outbox(command) => Box::pin(async move { outbox::run(command, &selection.resolve()?, format).await }),
             Verb::Dead(command) => Box::pin(async move { dead::run(command, &selection.resolve()?, format).await }),
             Verb::Erase(erase) => Box::pin(async move { erase.run(&selection, format).await }),
@@ -235,6 +235,35 @@ mod tests {
             let parsed = Cli::try_parse_from(["meshctl", "flows"].into_iter().chain(line.split(' ')));
             assert_eq!(parsed.is_ok(), is_accepted, "{line}: {parsed:?}");
         }
+    }
+
+    #[test]
+    fn the_flags_of_nats_are_accepted_everywhere_and_shown_only_where_they_apply() {
+        let parse = |line: &str| help::without_unused_flags(Cli::command()).try_get_matches_from(line.split(' '));
+        for (command, shows_nats, shows_state) in [
+            ("init shop", false, false),
+            ("new service mails", false, false),
+            ("dev", false, true),
+            ("doctor", true, true),
+            ("contracts pull", true, true),
+        ] {
+            let help = parse(&format!("meshctl {command} --help")).unwrap_err().to_string();
+            assert_eq!(
+                (help.contains("--nats-c"), help.contains("MESH_STATE_DIR")),
+                (shows_nats, shows_state),
+                "{help}"
+            );
+            let flags = "--nats-url a --nats-creds b --nats-ca c --nats-cert d --nats-key e --state-dir f";
+            for line in [format!("meshctl {command} {flags}"), format!("meshctl {flags} {command}")] {
+                assert!(Cli::from_arg_matches(&parse(&line).unwrap()).unwrap().selection.has_address_flag(), "{line}");
+            }
+        }
+    }
+
+    #[test]
+    fn relay_is_a_hidden_name_of_sidecar() {
+        assert!(matches!(Cli::parse_from(["meshctl", "relay", "notes"]).verb, Verb::Sidecar(_)));
+        assert!(!help::grouped(Cli::command(), false).render_help().to_string().contains("relay"));
     }
 
     #[test]

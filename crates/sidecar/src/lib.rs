@@ -1,6 +1,6 @@
 //! The sidecar of a service that is not written in Rust. It publishes the outbox, and posts events to the program's subscribers.
 //!
-//! It is the program `sidecar`, which starts at [`run`], and also `meshctl relay` or `meshctl sidecar`, which start at
+//! It is the program `sidecar`, which starts at [`run`], and also `meshctl sidecar`, or by its older name `relay`, which starts at
 //! [`run_if_asked`]. [`Relay`] supplies the help of both, and [`subscribers`] parses `subscribers.toml`.
 //!
 //! This crate is a part of `meshctl`, and has no stable interface of its own.
@@ -39,18 +39,13 @@ pub struct Relay {
 impl Relay {
     /// Reached only when a meshctl flag came before the service's name.
     pub fn run(&self) -> anyhow::Result<Outcome> {
-        Err(Failure::usage(format!("flags come after the service's name: `meshctl relay {} [FLAGS]`", self.service)))
+        Err(Failure::usage(format!("flags come after the service's name: `meshctl sidecar {} [FLAGS]`", self.service)))
     }
 }
 
-/// The Sagamesh sidecar: migrates and relays the outbox of a service in another language, and posts events to its subscribers
+/// The Sagamesh sidecar: delivers events to a service that is not in Rust, and publishes the events that it commits
 #[derive(Debug, Parser)]
-#[command(
-    name = "sidecar",
-    version,
-    no_binary_name = true,
-    override_usage = "sidecar [relay] <SERVICE> [ARGUMENTS]..."
-)]
+#[command(name = "sidecar", version, no_binary_name = true, override_usage = "sidecar <SERVICE> [ARGUMENTS]...")]
 struct Program {
     #[command(flatten)]
     relay: Relay,
@@ -66,7 +61,7 @@ pub async fn run() -> ExitCode {
     run_service(relay).await
 }
 
-/// Runs `meshctl relay SERVICE` or `meshctl sidecar SERVICE` to completion, if that is the command line. It uses a service's exit codes.
+/// Runs `meshctl sidecar SERVICE` or `meshctl relay SERVICE` to completion, if that is the command line. It uses a service's exit codes.
 pub async fn run_if_asked() -> Option<ExitCode> {
     let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
     Some(run_service(split(after_subcommand(&arguments)?)?).await)

@@ -25,7 +25,8 @@ that `--reuse-values` took from such a chart.
 
 {{/*
 The command of a sidecar, or with `relay.of`, of the migrator and relay of a service in another language. The images `sidecar` and `meshctl`
-both accept it. Kubernetes appends each container's own arguments: migrate, serve, relay or check.
+both accept it, and it says `relay` because older images lack the name `sidecar`. Kubernetes appends each container's own arguments:
+migrate, serve, relay or check.
 */}}
 {{- define "service.sidecarCommand" -}}
 {{- with .Values.relay.of | default (.Values.sidecar).of }}

@@ -1,6 +1,7 @@
-//! Groups the subcommands in `meshctl --help` by task. clap has headings for flags only.
+//! Groups the subcommands in `meshctl --help` by task, since clap has headings for flags only, and hides the flags that a
+//! subcommand has no use for.
 
-use clap::Command;
+use clap::{Arg, Command};
 use project::Project;
 
 const SHOP: &str = "Shop";
@@ -9,9 +10,26 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Build", &["init", "new", "sync", "dev", "demo", "graph", "contracts", "explore", "upgrade", "completions"]),
     ("Debug", &["doctor", "flows", "observer", "capture", "replay"]),
     ("Repair", &["dead", "outbox", "subscribers", "reconcile", "erase"]),
-    ("Deploy", &["streams", "retire", "nats", "secrets", "relay"]),
+    ("Deploy", &["streams", "retire", "nats", "secrets", "sidecar"]),
     (SHOP, &["order", "load"]),
 ];
+
+/// The subcommands that reach no running mesh through the global flags. The sidecar has a service's flags of the same names.
+const WITHOUT_MESH: [&str; 11] =
+    ["init", "new", "sync", "upgrade", "dev", "demo", "explore", "replay", "secrets", "sidecar", "completions"];
+
+/// Hides the flags that select a running mesh from the help of [`WITHOUT_MESH`]. They are still accepted there, because scripts
+/// pass the same flags to every subcommand.
+pub(super) fn without_unused_flags(command: Command) -> Command {
+    let selects_mesh = |flag: &&Arg| flag.get_id() == "state_dir" || flag.get_id().as_str().starts_with("nats_");
+    let flags = Vec::from_iter(command.get_arguments().filter(selects_mesh).cloned());
+    WITHOUT_MESH.iter().fold(command, |command, &name| {
+        // `dev` keeps its run in the state directory.
+        let unused = flags.iter().filter(|flag| name != "dev" || flag.get_id() != "state_dir");
+        // clap passes a global flag down only to the subcommands that lack it.
+        command.mut_subcommand(name, |subcommand| subcommand.args(unused.map(|flag| flag.clone().hide(true))))
+    })
+}
 
 /// Whether the working directory is in the shop, or in no project, where commands fall back to the shop.
 pub(super) fn is_in_shop() -> bool {
@@ -22,9 +40,7 @@ pub(super) fn is_in_shop() -> bool {
 pub(super) fn grouped(command: Command, is_in_shop: bool) -> Command {
     let (heading, literal) = (command.get_styles().get_header(), command.get_styles().get_literal());
     let row = |name: &&str| {
-        let subcommand = command.find_subcommand(name)?;
-        let aliases: String = subcommand.get_visible_aliases().map(|alias| format!(" [alias: {alias}]")).collect();
-        Some(format!("\n  {literal}{name:<12}{literal:#} {}{aliases}", subcommand.get_about()?))
+        Some(format!("\n  {literal}{name:<12}{literal:#} {}", command.find_subcommand(name)?.get_about()?))
     };
     let section = |(task, names): &(&str, &[&str])| {
         let rows: String = names.iter().filter_map(row).collect();
