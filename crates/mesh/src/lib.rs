@@ -265,7 +265,7 @@ pub use contracts_derive::operation;
 /// |---|---|
 /// | `"trip"` | [`Saga::NAME`] |
 /// | `ends_when = self.done` | [`Saga::has_ended`]. Without it, the state is never removed |
-/// | `default = Self(Join::of(["flight", "hotel"]))` | its `Default`, instead of deriving that |
+/// | `default = Self { parts: Join::of(["flight", "hotel"]) }` | its `Default`, instead of deriving that |
 /// | `key = field` | the `key` of each step that has none |
 /// | `personal = ["name"]` | [`Saga::PERSONAL`] |
 /// | `version = 2, upcast(from = 1, with = f)` | [`Saga::VERSION`] and [`Saga::UPCASTS`] |
@@ -293,13 +293,13 @@ pub use contracts_derive::operation;
 /// use mesh::prelude::*;
 ///
 /// #[derive(serde::Serialize, serde::Deserialize)]
-/// struct Trip(Join);
+/// struct Trip { parts: Join }
 ///
-/// #[saga("trip", default = Self(Join::of(["flight", "hotel"])), ends_when = self.0.has_ended())]
+/// #[saga("trip", default = Self(Join::of(["flight", "hotel"])), ends_when = self.parts.has_ended())]
 /// impl Trip {
-///     #[step(FlightBooked => self.0.done("flight"), publishes![TripConfirmed])]
-///     #[step(HotelBooked => self.0.done("hotel"), publishes![TripConfirmed, HotelUnneeded])]
-///     #[step(FlightRefused => self.0.refused("flight"), publishes![HotelUnneeded])]
+///     #[step(FlightBooked => self.parts.done("flight"), publishes![TripConfirmed])]
+///     #[step(HotelBooked => self.parts.done("hotel"), publishes![TripConfirmed, HotelUnneeded])]
+///     #[step(FlightRefused => self.parts.refused("flight"), publishes![HotelUnneeded])]
 ///     fn decided(&mut self, effects: &mut Effects, trip_id: uuid::Uuid, decision: Decision) {
 ///         effects.publish_if(decision.completed, TripConfirmed { trip_id });
 ///         effects.publish_if(decision.undoes("hotel"), HotelUnneeded { trip_id });

@@ -5,15 +5,11 @@ import { z } from "zod";
 import { FlightBooked, FlightRefused, FlightUnneeded, HotelBooked, HotelRefused, HotelUnneeded } from "./events.ts";
 import { TripCancelled, TripConfirmed, TripExpired, TripRequested } from "./events.ts";
 
-export const mesh = service("trips", {
-  db: postgres,
-  batch: 256, // Under load, handlers share transactions.
-});
+export const mesh = service("trips", { db: postgres });
 
 const NewTrip = TripRequested.schema.omit({ trip_id: true });
 
-// Remove `onlyPublishes` if you add SQL: recovery after a failover relies on it.
-mesh.operation("POST /trips", NewTrip, { publishes: [TripRequested], onlyPublishes: true }, (tx, body) => {
+mesh.operation("POST /trips", NewTrip, { publishes: [TripRequested] }, (tx, body) => {
   const trip = { ...body, trip_id: tx.deriveId("trip") };
   tx.publish(TripRequested, trip);
   return Reply.accepted(trip);

@@ -76,7 +76,8 @@ fn essentials(root: &Path) -> BTreeMap<String, String> {
             lines.join("\n")
         } else if ends_with(&["mails.py", "mails.ts", "mails/src/main.rs", "Cargo.toml"]) {
             let code = text.lines().filter_map(|line| line.split("# ").next()?.split("// ").next());
-            String::from_iter(code).replace([' ', ','], "")
+            // An upgraded service shares transactions, which a new one leaves for later.
+            String::from_iter(code).replace([' ', ','], "").replace("batch=256", "").replace("batch:256", "")
         } else if ends_with(&[".py", ".ts", ".rs", ".sql", ".jsonl", ".md", ".lock"]) {
             String::new()
         } else {
@@ -93,6 +94,10 @@ async fn a_project_of_each_release_becomes_like_a_new_one() {
         record(Path::new(&release)).await;
     }
     let new = generate(Path::new(MESHCTL), "today").await;
+    for language in ["python", "typescript"] {
+        let report = new.expect(0, &format!("upgrade --dry-run --json --project {language}/travel")).await.out;
+        assert!(report.contains(r#""steps": []"#), "a new project needs no upgrade: {report}");
+    }
     let releases = fs::read_dir(checkout("tests/released-data")).unwrap().map(|it| it.unwrap().file_name());
     let releases = Vec::from_iter(releases.filter(|release| archive(release).exists()));
     assert!(releases.len() >= 2, "{releases:?}");
@@ -174,6 +179,7 @@ async fn an_edited_library_stays_and_so_does_the_code_that_would_need_the_new_on
 
     fs::remove_dir_all(project.root.join("vendor/sagamesh")).unwrap();
     assert_eq!(each(&upgrade(&project, "").await["steps"], "step"), ["library", "batch", "thorough"]);
+    assert!(project.read("mails.ts").contains("batch: 256"));
 }
 
 #[tokio::test]

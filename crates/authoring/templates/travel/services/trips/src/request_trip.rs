@@ -11,8 +11,7 @@ pub struct NewTrip {
 }
 
 /// `POST /trips`. A request that is repeated with its `Idempotency-Key` gets the first reply, and no second trip.
-// Remove `only_publishes` if you add SQL: recovery after a failover relies on it.
-#[operation("request-trip", publishes![TripRequested], only_publishes = true)]
+#[operation("request-trip", publishes![TripRequested])]
 pub async fn request_trip(tx: &mut Tx, body: NewTrip) -> Result<Reply, Problem> {
     let NewTrip { traveller, flight, seats } = body;
     if traveller.trim().is_empty() || flight.trim().is_empty() {
