@@ -160,7 +160,7 @@ pub mod patience {
     pub use crate::base::patience::limit;
 }
 
-/// Support for `meshctl relay`, which delivers to programs in other languages. Not part of the API.
+/// Support for `meshctl sidecar`, which delivers to programs in other languages. Not part of the API.
 #[doc(hidden)]
 pub mod remote {
     pub use crate::handler::act::offer::{RemoteOffer, SchemaCheck};

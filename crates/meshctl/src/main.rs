@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use meshctl::cli::Cli;
 use meshctl::outcome::exit_code;
 
-/// The allocator of every service, which `meshctl relay` is too.
+/// The allocator of every service, which `meshctl sidecar` is too.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -77,9 +77,9 @@ pub struct Service {
     pub port: Option<u16>,
     /// Whether it gets a database.
     pub database: bool,
-    /// Whether `meshctl relay` runs beside it, because it publishes through SQL.
+    /// Whether `meshctl sidecar` runs beside it, because it publishes through SQL.
     pub relay: bool,
-    /// The file with the subscribers to which `meshctl relay` posts events.
+    /// The file with the subscribers to which `meshctl sidecar` posts events.
     pub subscribers: Option<PathBuf>,
     /// The command that writes the description of a program on a library. `sync` then generates `subscribers`.
     pub describe: Option<Vec<String>>,

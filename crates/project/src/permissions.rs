@@ -152,7 +152,7 @@ fn service<'a>(name: &str, roles: Roles, stream: &str, buckets: impl Iterator<It
         // A stopping replica unpins itself, so that the next one need not wait on a consumer that serves one client at a time.
         publish.push(format!("$JS.API.CONSUMER.UNPIN.{stream}.{name}"));
         if has_outbox {
-            // For `meshctl relay`, to redeliver messages whose effects a database lost. The catalogue does not show who uses it.
+            // For `meshctl sidecar`, to redeliver messages whose effects a database lost. The catalogue does not show who uses it.
             publish.push(format!("$JS.API.CONSUMER.RESET.{stream}.{name}"));
         }
         publish.push(format!("$JS.ACK.{stream}.{name}.>"));

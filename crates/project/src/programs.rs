@@ -37,7 +37,7 @@ pub struct CommandLine {
 }
 
 impl Launch {
-    /// The launch of `meshctl relay` with this subcommand. `None` unless the service sets `relay`.
+    /// The launch of `meshctl sidecar` with this subcommand. `None` unless the service sets `relay`.
     pub fn relay(&self, subcommand: &str) -> anyhow::Result<Option<Self>> {
         if !self.service.relay {
             return Ok(None);

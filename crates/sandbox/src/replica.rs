@@ -49,7 +49,7 @@ pub struct Plan {
     pub launch: Launch,
     /// The replica's index, from 0.
     pub index: usize,
-    /// Whether this is the service's `meshctl relay` sidecar.
+    /// Whether this is the service's sidecar.
     pub is_relay: bool,
     /// The complete environment, except for the addresses below.
     pub env: Vec<(OsString, OsString)>,
@@ -74,7 +74,7 @@ pub struct Replica {
 }
 
 impl Plan {
-    /// The plan for `meshctl relay` with this subcommand, if the service uses a relay.
+    /// The plan for `meshctl sidecar` with this subcommand, if the service uses a relay.
     pub fn relay(&self, subcommand: &str) -> anyhow::Result<Option<Self>> {
         Ok(self.launch.relay(subcommand)?.map(|launch| Self { launch, is_relay: true, ..self.clone() }))
     }

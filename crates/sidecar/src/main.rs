@@ -1,4 +1,4 @@
-//! The entry point of `sidecar`, which is `meshctl relay` without the rest of `meshctl`.
+//! The entry point of `sidecar`, which is `meshctl sidecar` without the rest of `meshctl`.
 
 use std::process::ExitCode;
 

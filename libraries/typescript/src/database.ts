@@ -53,7 +53,7 @@ function classify(cause: unknown): unknown {
   const error = serverError(cause);
   if (!error || error.code.startsWith("08")) return new Outage(cause);
   if (error.code === "3F000" || (error.code === "42883" && error.message.includes("mesh."))) {
-    return new Error(`${error.message}: run \`meshctl relay SERVICE migrate\` on this database`);
+    return new Error(`${error.message}: run \`meshctl sidecar SERVICE migrate\` on this database`);
   }
   return interpret(cause);
 }

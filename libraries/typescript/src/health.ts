@@ -15,7 +15,7 @@ class Unfit extends Error {}
 
 async function check(service: string, query: Query): Promise<void> {
   const address = "give the program the same database as its sidecar, in MESH_DATABASE_URL";
-  const unmigrated = `the database has no schema mesh: ${address}, or run \`meshctl relay ${service} migrate\``;
+  const unmigrated = `the database has no schema mesh: ${address}, or run \`meshctl sidecar ${service} migrate\``;
   const [state] = await query(STATE).catch((error: unknown) => {
     const code = serverError(error)?.code;
     if (code === "42501") throw new Unfit(`${reasonOf(error)}: grant the program's role the rights of its sidecar's`);

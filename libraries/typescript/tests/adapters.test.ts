@@ -379,7 +379,7 @@ await test("the health check says why the program cannot work, also on an adapte
   const cases: [string, string, RegExp][] = [
     ["shop", server.url, /^204 $/],
     ["desk", server.url, /^503 the database belongs to the service shop: /],
-    ["shop", at({ pathname: "/bare" }), /^503 the database has no schema mesh: .*relay shop migrate/],
+    ["shop", at({ pathname: "/bare" }), /^503 the database has no schema mesh: .*sidecar shop migrate/],
     ["shop", at({ search: "options=-c%20default_transaction_read_only%3Don" }), /^503 the database is read-only: /],
     ["shop", closed.url, /^503 the program cannot connect .*ECONNREFUSED/],
   ];

@@ -124,7 +124,7 @@ await test("each failure rolls back, with the status that the sidecar expects", 
     ],
     [() => 0, "apply", postgresError("25P02"), 500, /the handler caught a database error/],
     [() => 0, "apply", postgresError("22023", "too large"), 422, /^too large$/],
-    [() => 0, "claim_all", postgresError("3F000"), 500, /meshctl relay SERVICE migrate/],
+    [() => 0, "claim_all", postgresError("3F000"), 500, /meshctl sidecar SERVICE migrate/],
     [() => 0, "begin", new Error("ECONNREFUSED"), 503, /does not answer/],
   ];
   for (const [handle, failing, error, status, reason] of cases) {

@@ -1,4 +1,4 @@
-//! Subscribers whose handler is another program. `meshctl relay` declares them, and supplies the transport.
+//! Subscribers whose handler is another program. `meshctl sidecar` declares them, and supplies the transport.
 
 pub(crate) mod effects;
 pub(crate) mod health;

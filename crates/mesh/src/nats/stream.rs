@@ -37,7 +37,7 @@ pub(crate) enum StreamError {
 pub(crate) enum Consumption {
     Nobody,
     Subscribers,
-    /// The program beside `meshctl relay`, if it consumes at all.
+    /// The program beside `meshctl sidecar`, if it consumes at all.
     External,
 }
 

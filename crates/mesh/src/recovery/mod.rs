@@ -160,7 +160,7 @@ impl Recovery {
         }
     }
 
-    /// For `meshctl relay`, whose consumer another program pulls from.
+    /// For `meshctl sidecar`, whose consumer another program pulls from.
     pub(crate) fn with_external_consumer(mut self, is_external: bool) -> Self {
         if is_external {
             self.stream.consumption = Consumption::External;

@@ -8,7 +8,7 @@ use crate::handler::act::ActRules;
 use crate::handler::act::offer::{Offer, RemoteOffer};
 
 impl Service {
-    /// For `meshctl relay`: adds the events that the program offers to operators, and the names of its personal fields.
+    /// For `meshctl sidecar`: adds the events that the program offers to operators, and the names of its personal fields.
     #[doc(hidden)]
     #[must_use]
     pub fn with_remote_acts(mut self, offers: Vec<RemoteOffer>, personal: Vec<&'static str>) -> Self {

@@ -125,7 +125,7 @@ impl Service {
         })
     }
 
-    /// The whole of `meshctl relay`: a service without code of its own, for a program that publishes through SQL.
+    /// The whole of `meshctl sidecar`: a service without code of its own, for a program that publishes through SQL.
     #[doc(hidden)]
     #[must_use]
     pub fn relay_main(

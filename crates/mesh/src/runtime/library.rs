@@ -5,7 +5,7 @@ use crate::handler::remote::library::Library;
 use crate::http::remote::RemoteOperations;
 
 impl Service {
-    /// For `meshctl relay`: adds the subscribers, sagas, operations and cron schedules of a program on a library.
+    /// For `meshctl sidecar`: adds the subscribers, sagas, operations and cron schedules of a program on a library.
     #[doc(hidden)]
     #[must_use]
     pub fn with_library(mut self, library: Library) -> Self {

@@ -125,14 +125,14 @@ impl Service {
         }
     }
 
-    /// For `meshctl relay`: another program pulls from the service's durable consumer, and claims its deliveries in the inbox.
+    /// For `meshctl sidecar`: another program pulls from the service's durable consumer, and claims its deliveries in the inbox.
     #[doc(hidden)]
     #[must_use]
     pub fn with_external_consumer(self) -> Self {
         Self { has_external_consumer: true, ..self }
     }
 
-    /// For `meshctl relay`: adds a subscriber whose handler is another program.
+    /// For `meshctl sidecar`: adds a subscriber whose handler is another program.
     #[doc(hidden)]
     #[must_use]
     pub fn subscribe_remote(mut self, subscriber: RemoteSubscriber) -> Self {

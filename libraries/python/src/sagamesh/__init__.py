@@ -1,4 +1,4 @@
-"""Typed events, subscribers, operations and sagas for a service that runs beside the sidecar `meshctl relay`.
+"""Typed events, subscribers, operations and sagas for a service that runs beside `meshctl sidecar`.
 
 The adapters are in `sagamesh.psycopg`, `sagamesh.sqlalchemy` and `sagamesh.django`, the mounts in `sagamesh.fastapi`,
 `sagamesh.django` and `sagamesh.asgi`, and the test kit in `sagamesh.testing`.

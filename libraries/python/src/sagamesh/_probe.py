@@ -189,7 +189,7 @@ def _is_busy(error: BaseException) -> bool:
 
 def _trouble(error: Exception) -> str:
     if sqlstate(error) in ("42P01", "3F000"):
-        return "the database has no schema mesh: check MESH_DATABASE_URL, and run `meshctl relay SERVICE migrate`"
+        return "the database has no schema mesh: check MESH_DATABASE_URL, and run `meshctl sidecar SERVICE migrate`"
     if sqlstate(error) == "42501":
         return f"the program's role cannot read the schema mesh ({reason(error)}): grant it what the sidecar's role has"
     return f"the program cannot connect to its database ({reason(error)}): check MESH_DATABASE_URL and the server"

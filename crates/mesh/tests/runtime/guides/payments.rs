@@ -136,7 +136,8 @@ async fn abandon(tx: &mut Tx, payment: PaymentRequested, gave_up: GaveUp) -> Res
 }
 
 async fn record_charge(tx: &mut Tx, payment: PaymentRequested, charge: Charge) -> Result<Handled, Failure> {
-    tx.defer("update payment set charge_id = $1 where trip_id = $2").bind(charge.id).bind(payment.trip_id).await?;
+    let update = sqlx::query("update payment set charge_id = $1 where trip_id = $2");
+    update.bind(charge.id).bind(payment.trip_id).execute(&mut **tx).await?;
     if charge.declined {
         tx.publish(&CardDeclined { trip_id: payment.trip_id })?;
     }

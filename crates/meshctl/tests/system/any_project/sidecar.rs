@@ -1,4 +1,4 @@
-//! Tests services in other languages behind `meshctl relay`: the example, services on a library, and a scripted program.
+//! Tests services in other languages behind `meshctl sidecar`: the example, services on a library, and a scripted program.
 
 mod alone;
 mod declared;

@@ -1,4 +1,4 @@
-//! Tests rollback recovery for a program in another language that consumes beside `meshctl relay`. The test plays that program.
+//! Tests rollback recovery for a program in another language that consumes beside `meshctl sidecar`. The test plays that program.
 
 use async_nats::jetstream::Message;
 use serde_json::Value;
