@@ -13,6 +13,7 @@ mod optimised;
 mod pre_release;
 mod release;
 mod released;
+mod routines;
 mod schemas;
 mod scripts;
 mod simulate;
@@ -49,6 +50,11 @@ enum Task {
     Promises,
     /// Check dependencies, module layers, sizes, words, SQL, documents and the time limits of tests
     Tidy(tidy::Tidy),
+    /// Write the next migration of the schema `mesh` from what has changed in migrations/routines
+    ///
+    /// Run it again with the same name after further edits: it rewrites the newest migration, if it has written that one and no release
+    /// has it. It refuses a change that would break the calls of a released routine.
+    Routines(routines::Routines),
     /// Generate the sqlx metadata for offline builds from the migrations
     SqlxPrepare(sqlx_prepare::SqlxPrepare),
     /// Regenerate the files derived from the contracts and the runtime's definitions, and release new contracts
@@ -137,6 +143,7 @@ fn run(task: Task) -> anyhow::Result<ExitCode> {
         Task::Oldest => suite::oldest::run().map(exit_code),
         Task::Promises => pre_release::promises().map(|()| ExitCode::SUCCESS),
         Task::Tidy(tidy) => tidy.run().map(|()| ExitCode::SUCCESS),
+        Task::Routines(routines) => routines.run().map(|()| ExitCode::SUCCESS),
         Task::SqlxPrepare(prepare) => prepare.run().map(|()| ExitCode::SUCCESS),
         Task::Schemas(schemas) => schemas.run().map(|()| ExitCode::SUCCESS),
         Task::Chaos(chaos) => chaos.run(),

@@ -60,7 +60,7 @@ fn record_data(release: &Release) -> anyhow::Result<()> {
         let mut test = tree::cargo(&["test", "--workspace", "--test", program, filter]);
         tree::run(test.env("RECORD_RELEASE", &release.folder))?;
     }
-    Ok(())
+    crate::routines::record_release(&release.folder)
 }
 
 /// The sources of a release.

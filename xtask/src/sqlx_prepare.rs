@@ -12,7 +12,7 @@ use sqlx::migrate::Migrator;
 use sqlx::{Connection, PgConnection};
 use testkit::{Postgres, PostgresOptions};
 
-use crate::tree;
+use crate::{routines, tree};
 
 mod touch;
 
@@ -102,9 +102,7 @@ async fn migrated(postgres: &Postgres, package: Package) -> anyhow::Result<Strin
     postgres.execute(&format!("create database {}", package.name)).await?;
     let url = postgres.url(package.name);
     let mut connection = PgConnection::connect(&url).await?;
-    let mut mesh = migrations("migrations/mesh").await?;
-    mesh.create_schema("mesh");
-    mesh.dangerous_set_table_name("mesh._sqlx_migrations");
+    let mesh = routines::migrator(&tree::root()).await?;
     mesh.run(&mut connection).await.context("the migrations in migrations/mesh")?;
     if let Some(folder) = package.migrations {
         let own = migrations(folder).await?;

@@ -2,8 +2,7 @@
 //! schemas`).
 //!
 //! The file must be the same on every version of PostgreSQL, which the output of `pg_dump` is not. So it is assembled from the
-//! catalogue. Views and functions whose body is a `return` are stored parsed, and each version prints them differently, so their
-//! text is taken from the migrations.
+//! catalogue. Views are stored parsed, and each version prints them differently, so their text is taken from the migrations.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +16,8 @@ const FILE: &str = "docs/schema.sql";
 const MIGRATIONS: &str = "migrations/mesh";
 
 const HEAD: &str = "\
--- The schema `mesh` after all migrations in migrations/mesh. `cargo xtask schemas` generates this file.
+-- The types, tables and views of the schema `mesh` after all migrations. Its routines are in migrations/routines.
+-- `cargo xtask schemas` generates this file.
 -- It is for reading, not for running: it leaves out partitions, privileges, storage settings and initial rows.";
 
 const TYPES: &str = r"
@@ -60,13 +60,6 @@ order by c.relname";
 const VIEWS: &str =
     "select relname::text from pg_class where relnamespace = 'mesh'::regnamespace and relkind = 'v' order by relname";
 
-/// The name, the comment, and the definition if the body is stored as text.
-const FUNCTIONS: &str = r#"
-select proname::text, concat('-- ' || obj_description(oid, 'pg_proc') || E'\n'),
-    case when prosqlbody is null then pg_get_functiondef(oid) end
-from pg_proc where pronamespace = 'mesh'::regnamespace
-order by proname, pg_get_function_identity_arguments(oid) collate "C""#;
-
 #[tokio::test]
 async fn the_schema_file_matches_the_migrations() -> anyhow::Result<()> {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await?;
@@ -97,24 +90,15 @@ async fn dump(connection: &mut PgConnection) -> anyhow::Result<String> {
     }
     let views: Vec<String> = sqlx::query_scalar(VIEWS).fetch_all(&mut *connection).await?;
     for name in views {
-        parts.push(as_written(&migrations, &format!("view mesh.{name} "), "select")?);
-    }
-    let functions: Vec<(String, String, Option<String>)> = sqlx::query_as(FUNCTIONS).fetch_all(connection).await?;
-    for (name, comment, definition) in functions {
-        let statement = match definition {
-            Some(definition) => format!("{};", definition.trim_end()),
-            None => as_written(&migrations, &format!("function mesh.{name}("), "\nreturn ")?,
-        };
-        parts.push(format!("{comment}{statement}"));
+        parts.push(as_written(&migrations, &format!("view mesh.{name} "))?);
     }
     Ok(format!("{}\n", parts.join("\n\n")))
 }
 
-/// The last statement that creates `object` and has `mark` before its first semicolon. The mark tells overloads apart.
-fn as_written(migrations: &str, object: &str, mark: &str) -> anyhow::Result<String> {
-    let statements = migrations.rsplit("\ncreate ").filter_map(|rest| Some(rest.split_once(";\n")?.0));
-    let mut creating = statements.filter(|statement| statement.trim_start_matches("or replace ").starts_with(object));
-    let found = creating.find(|statement| statement.contains(mark));
+/// The last statement that creates `object`.
+fn as_written(migrations: &str, object: &str) -> anyhow::Result<String> {
+    let mut statements = migrations.rsplit("\ncreate ").filter_map(|rest| Some(rest.split_once(";\n")?.0));
+    let found = statements.find(|statement| statement.trim_start_matches("or replace ").starts_with(object));
     Ok(format!("create {};", found.with_context(|| format!("no migration creates {object}"))?))
 }
 

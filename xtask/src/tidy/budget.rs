@@ -8,11 +8,10 @@ use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
 use super::{Finding, rust};
+use crate::routines::sources::{self, Source};
 use crate::tree::{self, Tree};
 
 const RATCHET: &str = "xtask/ratchet.json";
-/// Migrations never change, so routines are measured in the schema that they result in.
-const SCHEMA: &str = "docs/schema.sql";
 
 const FILE_LINES: usize = 600;
 const FUNCTION_LINES: usize = 60;
@@ -88,32 +87,29 @@ fn sizes(tree: &Tree) -> Vec<Size> {
     let mut sizes = Vec::new();
     for (path, text) in tree.rust() {
         let in_tests = tree::is_test(path);
-        let lines = text.lines().count();
-        sizes.push(Size { name: path.to_owned(), path: path.to_owned(), line: 0, lines, limit: FILE_LINES });
+        sizes.push(file_size(path, text));
         if let Some(file) = rust::parsed(text) {
             let mut functions = Functions { path, in_tests, sizes: &mut sizes };
             functions.visit_file(&file);
         }
     }
-    sizes.extend(tree.files.get(SCHEMA).map(|schema| routines(schema)).unwrap_or_default());
+    sizes.extend(sources::files(tree).map(|(path, text)| file_size(path, text)));
+    sizes.extend(sources::read(tree).iter().filter_map(routine_size));
     sizes
 }
 
-/// Measures the body of each routine, in the form that `pg_get_functiondef` prints.
-fn routines(schema: &str) -> Vec<Size> {
-    let measure = |(start, keywords): (usize, &str)| {
-        let (kind, rest) = schema[start + keywords.len()..].split_once(' ')?;
-        let (name, rest) = rest.split_once('(')?;
-        let body = rest.split(&format!("${}$", kind.to_lowercase())).nth(1)?;
-        Some(Size {
-            name: format!("{SCHEMA}::{name}"),
-            path: SCHEMA.to_owned(),
-            line: schema[..start].lines().count() + 1,
-            lines: body.trim().lines().count(),
-            limit: FUNCTION_LINES,
-        })
-    };
-    schema.match_indices("CREATE OR REPLACE ").filter_map(measure).collect()
+fn file_size(path: &str, text: &str) -> Size {
+    Size { name: path.to_owned(), path: path.to_owned(), line: 0, lines: text.lines().count(), limit: FILE_LINES }
+}
+
+fn routine_size(source: &Source<'_>) -> Option<Size> {
+    Some(Size {
+        name: format!("{}::mesh.{}", source.path, source.name()?),
+        path: source.path.to_owned(),
+        line: source.line,
+        lines: source.body().lines().count(),
+        limit: FUNCTION_LINES,
+    })
 }
 
 struct Functions<'a> {
@@ -188,12 +184,14 @@ mod tests {
     #[test]
     fn a_routine_of_the_schema_fits_up_to_the_same_limit() {
         let routine = |kind: &str, name: &str, lines| {
-            let (quote, body) = (kind.to_lowercase(), "    perform 1;\n".repeat(lines));
-            format!("CREATE OR REPLACE {kind} mesh.{name}(a text)\n LANGUAGE plpgsql\nAS ${quote}$\n{body}${quote}$;\n")
+            let body = "    perform 1;\n".repeat(lines);
+            format!("-- Why.\ncreate or replace {kind} mesh.{name}(a text)\nlanguage plpgsql as $$\n{body}$$;\n")
         };
-        let one_line = "CREATE OR REPLACE FUNCTION mesh.short()\nAS $function$select 1$function$;\n".to_owned();
-        let schema = [routine("FUNCTION", "fits", 60), one_line, routine("PROCEDURE", "long", 61)].concat();
-        assert_eq!(problems(SCHEMA, &schema, &[]), ["docs/schema.sql::mesh.long has 61 lines, at most 60 fit"]);
+        let one_line = "create or replace function mesh.short() returns int language sql return 1;\n".to_owned();
+        let file = [routine("function", "fits", 60), one_line, routine("procedure", "long", 61)].concat();
+        let over = problems("migrations/routines/a.sql", &file, &[]);
+        assert_eq!(over, ["migrations/routines/a.sql::mesh.long has 61 lines, at most 60 fit"]);
+        assert!(problems("migrations/mesh/0001_a.sql", &file, &[]).is_empty());
     }
 
     #[test]

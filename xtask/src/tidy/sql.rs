@@ -5,6 +5,7 @@ use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
 use super::{Finding, rust};
+use crate::routines;
 use crate::tree::{self, Tree};
 
 /// Words that a statement begins with.
@@ -20,10 +21,9 @@ pub(super) const CURSOR_FILES: [&str; 2] =
 /// The crate that starts and inspects test servers, which may lower their durability.
 pub(super) const SERVERS_OF_TESTS: &str = "crates/testkit/";
 
-/// The migrations that pass a handler's stricter `synchronous_commit` on to a shared commit, the schema that they result in, and
-/// the tests of that.
+/// The routines that pass a handler's stricter `synchronous_commit` on to a shared commit, their migrations, and their tests.
 const RAISES_DURABILITY: [&str; 5] = [
-    "docs/schema.sql",
+    "migrations/routines/batches.sql",
     "migrations/mesh/0028_durability.sql",
     "migrations/mesh/0035_library_batches.sql",
     "crates/mesh/tests/system/consumer/isolation.rs",
@@ -39,7 +39,8 @@ const UNCHECKED: [(&str, &str); 1] =
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (path, text) in tree.ending(".sql") {
+    // A generated migration only repeats sources, which are checked.
+    for (path, text) in tree.ending(".sql").filter(|(_, text)| !text.starts_with(routines::GENERATED)) {
         findings.extend(in_statement(path, 1, text));
     }
     for (path, text) in tree.rust().filter(|(path, _)| !path.starts_with("xtask/")) {

@@ -191,3 +191,23 @@ async fn every_table_and_partition_has_a_replica_identity_after_the_upgrade() {
                      and not exists (select from pg_index where indrelid = c.oid and indisprimary)";
     assert_eq!(sqlx::query_scalar::<_, String>(without).fetch_all(database.pool()).await.unwrap(), [""; 0]);
 }
+
+#[tokio::test]
+async fn a_role_that_could_read_the_dead_letters_can_check_a_claim_after_the_upgrade() {
+    let (_database, options) = empty().await;
+    let mut connection = PgConnection::connect_with(&options).await.unwrap();
+    lenient(&MESH).run_direct(Some(46), &mut connection, false).await.unwrap();
+    let grants =
+        "grant usage on schema mesh to pg_database_owner; grant select on mesh.dead_letter to pg_database_owner;
+                  alter default privileges revoke execute on functions from public";
+    sqlx::raw_sql(grants).execute(&mut connection).await.unwrap();
+    migrate(&options, &Migrator::DEFAULT).await.unwrap();
+    let blocked = "insert into mesh.subscriber (name, keeps_key_order) values ('a', true), ('b', true);
+                   insert into mesh.dead_letter (subscriber, event_id, event_type, partition_key, state, reason, detail, attempts,
+                                                 subject, headers, payload, stream_sequence, build)
+                   values ('a', gen_random_uuid(), '', 'k', 'dead', 'rejected', '', 1, '', '', '', 1, '');
+                   set role pg_database_owner";
+    sqlx::raw_sql(blocked).execute(&mut connection).await.unwrap();
+    let must_wait = "select exists (select from mesh.must_wait('b', 'k', gen_random_uuid()))";
+    assert!(sqlx::query_scalar::<_, bool>(must_wait).fetch_one(&mut connection).await.unwrap());
+}

@@ -22,8 +22,8 @@ pub(crate) enum Claim {
     Elsewhere,
 }
 
-/// Claims the delivery of an event to a subscriber, unless an earlier event of its key is in the way. The SQL function
-/// `mesh.obstacle` decides that.
+/// Claims the delivery of an event to a subscriber, unless an earlier event of its key is in the way or the subscriber is being
+/// rebuilt. The SQL function `mesh.must_wait` decides that.
 pub(crate) async fn claim(
     connection: &mut PgConnection,
     event_id: Uuid,
@@ -35,8 +35,7 @@ pub(crate) async fn claim(
         r#"
         insert into mesh.inbox (event_id, subscriber, content)
         select $1, $2, $4
-        where not exists (select from mesh.blocked($2, $3, $1))
-          and not exists (select from mesh.rebuild where subscriber = $2 and state in ('resetting', 'feeding'))
+        where not exists (select from mesh.must_wait($2, $3, $1))
         on conflict do nothing
         "#,
         event_id,
@@ -134,8 +133,7 @@ pub(crate) async fn claim_all(connection: &mut PgConnection, claimants: &[Claima
         select c.event_id, c.subscriber, c.content
         from unnest($1::uuid[], $2::text[], $3::text[], $4::bigint[]) with ordinality
              as c (event_id, subscriber, partition_key, content, position)
-        where not exists (select from mesh.blocked(c.subscriber, c.partition_key, c.event_id))
-          and c.subscriber not in (select subscriber from mesh.rebuild where state in ('resetting', 'feeding'))
+        where not exists (select from mesh.must_wait(c.subscriber, c.partition_key, c.event_id))
         order by c.event_id, c.subscriber, c.position
         on conflict do nothing
         returning event_id, subscriber

@@ -72,6 +72,35 @@ async fn a_delivery_that_was_not_looked_up_is_claimed_only_in_the_incarnation_of
     }
 }
 
+/// The obstacle may arise after the sidecar has looked the delivery up.
+#[tokio::test]
+async fn every_kind_of_claim_waits_for_the_same_obstacles() {
+    let database = database().await;
+    let letter = "insert into mesh.dead_letter (subscriber, event_id, event_type, partition_key, state, reason, detail, attempts,
+                                                subject, headers, payload, stream_sequence, build)
+                  values ('other', gen_random_uuid(), '', 'k', 'parked', 'retrying', '', 1, '', '', '', 1, '')";
+    execute(database.pool(), letter).await;
+    for (change, is_claimed) in [
+        ("select", true),
+        ("update mesh.dead_letter set subscriber = 'note'", false),
+        ("update mesh.dead_letter set subscriber = 'note', state = 'discarded', discarded_at = now()", true),
+        ("update mesh.dead_letter set is_queued = true", false),
+        ("update mesh.dead_letter set holds_key = true", false),
+        ("update mesh.dead_letter set holds_key = true, partition_key = 'another'", true),
+        ("insert into mesh.subscriber (name, keeps_key_order) values ('note', true), ('other', true)", false),
+        ("insert into mesh.rebuild (subscriber, requested_by, reason) values ('note', '', '')", false),
+        ("insert into mesh.rebuild (subscriber, requested_by, reason) values ('other', '', '')", true),
+    ] {
+        let mut tx = database.pool().begin().await.unwrap();
+        sqlx::query(change).execute(&mut *tx).await.unwrap();
+        let list = tickets(&mut tx, &[7, 8], json!({ "key": "k" })).await;
+        let claim = sqlx::query_scalar("select mesh.claim($1)").bind(list[0].as_str());
+        let without_library: bool = claim.fetch_one(&mut *tx).await.unwrap();
+        let with_library = call(&mut tx, CLAIM, json!([list[1]])).await.unwrap()[0].is_object();
+        assert_eq!((without_library, with_library), (is_claimed, is_claimed), "{change}");
+    }
+}
+
 #[tokio::test]
 async fn no_claim_commits_before_mesh_apply() {
     let database = database().await;

@@ -1,0 +1,29 @@
+-- Routines that only an earlier release calls. One can be deleted after a release in which its comment begins with `Unused`.
+
+create or replace function mesh.effects_of(effects json)
+returns table (action text, type text, revision integer, key text, data json, older json, context jsonb, delay_ms numeric,
+               due_at timestamptz, event text, starts_flow boolean, number bigint, ordinal integer, is_valid boolean)
+language sql stable as $$
+    select "do", type, coalesce(revision, 1), key, data, older, context, delay_ms, due_at, event, starts_flow, ordinality,
+           (count(*) filter (where "do" <> 'cancel') over (order by ordinality) - 1)::integer,
+           case "do"
+               when 'publish' then num_nonnulls(delay_ms, due_at) = 0
+               when 'schedule' then starts_flow is not true and num_nonnulls(delay_ms, due_at) = 1
+                                    and coalesce(delay_ms between 0 and 3e13, due_at between '0001-01-01Z' and '9999-12-31Z')
+               when 'cancel' then starts_flow is not true and event collate "C" ~ '^[a-z0-9_]+[.][a-z0-9_]+$'
+           end
+           and length(key) <= 128 and key collate "C" ~ '^[!#$&-~]+$' and coalesce(revision, 1) between 0 and 65535
+           and case when "do" = 'cancel' or mesh.is_plain_body(data) then true else data is not null and mesh.body_problem(data) is null end
+    from rows from (json_to_recordset(effects) as (
+        "do" text, type text, revision integer, key text, data json, older json, context jsonb, delay_ms numeric, due_at timestamptz,
+        event text, starts_flow boolean)) with ordinality
+$$;
+comment on function mesh.effects_of is 'Unused, except by a batch that is running during the upgrade from 0.3.0';
+
+create or replace function mesh.first_event(root uuid, effects json) returns table (number bigint, key text, id uuid) language sql stable as $$
+    select number, effect ->> 'key', mesh.version_id(root, major)
+    from json_array_elements(effects) with ordinality as _ (effect, number),
+         cast(substr(split_part(effect ->> 'type', '.', 3), 2) as smallint) as major
+    where root is not null and effect ->> 'do' = 'publish' limit 1
+$$;
+comment on function mesh.first_event is 'Unused, except by a batch that is running during the upgrade from 0.3.0';
