@@ -1,7 +1,7 @@
 //! Runs the adapters' suite on the plain driver of each library. The system tests run it on the ORMs, and check batches and outages.
 
-use super::suite::probe::Probe;
-use super::suite::{self, Adapter, PG, PSYCOPG, deliveries};
+use crate::suite::probe::Probe;
+use crate::suite::{self, Adapter, PG, PSYCOPG, deliveries};
 
 async fn keeps_every_guarantee(adapter: Adapter) {
     let probe = Probe::new(adapter, &[]).await;

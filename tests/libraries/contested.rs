@@ -1,8 +1,8 @@
-//! `explore --races` lets the flows of `tests/contested` compete. It passes the sound project, and finds each planted bug.
+//! `explore --races` lets the flows of `tests/projects/contested` compete. It passes the sound project, and finds each planted bug.
 
 use serde_json::{Value, json};
 
-use super::explore::{copy_of, report, set};
+use super::explore::{copy_of, set};
 
 /// The columns in which the booking's undo leaves something behind, each with whether that is certain to be wrong.
 fn left_behind(report: &Value) -> Value {
@@ -14,9 +14,9 @@ fn left_behind(report: &Value) -> Value {
 /// Among its interleavings are a late refusal, and a guest who is refused because of a reservation that is then cancelled.
 #[tokio::test]
 async fn flows_that_reserve_or_check_again_pass_and_a_tally_gets_a_warning() {
-    let project = copy_of("tests/contested").await;
+    let project = copy_of("tests/projects/contested").await;
     project.expect(0, "sync").await;
-    let report = report(&project, 0, "explore --races --strict").await;
+    let report = project.json(0, "explore --races --strict").await;
     let flows = &report["races"]["flows"];
     for table in ["desk/mug", "desk/pen", "desk/cap", "desk/seat", "desk/hotel", "desk/ticket"] {
         assert!(flows["shared_tables"].as_array().unwrap().contains(&json!(table)), "{flows:#}");
@@ -29,12 +29,12 @@ async fn flows_that_reserve_or_check_again_pass_and_a_tally_gets_a_warning() {
 
 #[tokio::test]
 async fn an_oversell_a_lost_update_and_a_stale_undo_are_found_and_the_first_replays() {
-    let project = copy_of("tests/contested").await;
+    let project = copy_of("tests/projects/contested").await;
     project.replace("mesh.toml", "\"none\"", "\"all\"");
     set(&project, "thorough", json!(false));
     set(&project, "compare", json!(["desk/garage.used"]));
     project.expect(0, "sync").await;
-    let report = report(&project, 1, "explore --races").await;
+    let report = project.json(1, "explore --races").await;
     assert_eq!(report["races"]["failed"], json!([]), "{report:#}");
     let failed = report["races"]["flows"]["failed"].as_array().unwrap();
     let found =

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use rig::{Project, each};
 use serde_json::{Value, json};
-
-use super::Project;
 
 const SCHEMA: &str = "contracts/schemas/orders.order_placed/v1/r1.schema.json";
 const SAFE: i64 = (1 << 53) - 1;
@@ -26,7 +25,7 @@ fn describe(project: &Project, service: &str, guard: &str, description: &Value) 
 }
 
 fn shop() -> Project {
-    let project = Project::new();
+    let project = Project::without_cargo();
     project.write("mesh.toml", &format!("[project]\nname = 'shop'\n{}", table("orders", "events.ts")));
     describe(&project, "orders", "true", &orders(&zod()));
     project
@@ -102,8 +101,8 @@ async fn a_description_gives_every_file_and_the_same_schema_from_zod_and_pydanti
     assert_eq!((&schema["properties"], &schema["required"]), (&expected, &json!(["id", "lines"])));
     assert_eq!(read_json(&project, "contracts/personal.json")["fields"], json!(["email", "phone"]));
     let entry = read_json(&project, "contracts/catalogue/orders.json");
-    assert_eq!(crate::any_project::each(&entry["actions"], "name"), ["place", "restock"]);
-    assert_eq!(crate::any_project::each(&entry["reactions"], "subscriber"), ["index", "order-on-placed"]);
+    assert_eq!(each(&entry["actions"], "name"), ["place", "restock"]);
+    assert_eq!(each(&entry["reactions"], "subscriber"), ["index", "order-on-placed"]);
     let declared: toml::Table = project.read("orders/subscribers.toml").parse().unwrap();
     assert_eq!(declared["subscribers"]["index"]["url"].as_str(), Some("/mesh/subscribers/index"));
     assert_eq!(declared["subscribers"]["index"]["attempts"].as_integer(), Some(3));

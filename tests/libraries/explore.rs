@@ -1,26 +1,21 @@
-//! `explore` passes the sound project in `tests/planted`, and finds each bug that is planted in it, with no check in SQL.
+//! `explore` passes the sound project in `tests/projects/planted`, and finds each bug that is planted in it, with no check in SQL.
 
+use rig::{PATIENCE, Project};
 use serde_json::{Value, json};
 use testkit::{ChildProcess, wait};
 
-use super::suite::language::{add_to_python_path, empty_project, succeeds};
-use super::{PATIENCE, Project};
-use crate::any_project::travel::checkout;
+use crate::suite::language::{python_project, succeeds};
 
 /// Enough steps for the standstills and the first orders of the flow.
 const SHORT: &str = "explore flow.jsonl --budget 150";
 
 /// A copy of a project in Python, on the library's own dependencies.
 pub(super) async fn copy_of(folder: &str) -> Project {
-    let mut project = empty_project().await;
-    let home = project.home.path().to_owned();
-    succeeds(&project, &home, &format!("cp -r '{}' library", checkout("libraries/python/src").display())).await;
+    let project = python_project().await;
     // These programs do not load the test kit, and a stall must not trip their limits either.
     let patient = "from sagamesh._patience import allow_patience\nallow_patience()\n";
-    std::fs::write(home.join("library/sitecustomize.py"), patient).unwrap();
-    add_to_python_path(&mut project, home.join("library"));
-    let copy = format!("tar -cC '{}' --exclude=.venv . | tar -x", checkout(folder).display());
-    succeeds(&project, &project.root, &copy).await;
+    std::fs::write(project.home.path().join("library/sitecustomize.py"), patient).unwrap();
+    project.copy_from(folder).await;
     project
 }
 
@@ -30,7 +25,7 @@ async fn planted(bugs: &str) -> Project {
 
 /// The same, with some roles taken from its events.
 async fn planted_without(bugs: &str, roles: &[&str]) -> Project {
-    let project = copy_of("tests/planted").await;
+    let project = copy_of("tests/projects/planted").await;
     roles.iter().for_each(|role| project.replace("events.py", &format!(", {role}=True"), ""));
     project.replace("mesh.toml", "\"none\"", &format!("{bugs:?}"));
     project.expect(0, "sync").await;
@@ -56,7 +51,7 @@ fn rename(text: &str, names: &[String]) -> String {
 
 /// The planted project with nonsense for the name of every event and column, and those new names.
 async fn planted_in_nonsense(bugs: &str) -> (Project, Vec<String>) {
-    let project = copy_of("tests/planted").await;
+    let project = copy_of("tests/projects/planted").await;
     let mut events = Vec::new();
     for class in project.read("events.py").lines().filter_map(|line| line.strip_prefix("class ")?.split('(').next()) {
         let snake_case =
@@ -101,10 +96,6 @@ pub(super) fn set(project: &Project, setting: &str, value: Value) {
     project.write("explore.json", &settings.to_string());
 }
 
-pub(super) async fn report(project: &Project, code: i32, line: &str) -> Value {
-    project.expect(code, &format!("{line} --json")).await.out.parse().unwrap()
-}
-
 /// The names of the checks in this state.
 fn checks<'a>(report: &'a Value, state: &str) -> Vec<&'a str> {
     let entries = report["checklist"].as_array().unwrap().iter();
@@ -114,7 +105,7 @@ fn checks<'a>(report: &'a Value, state: &str) -> Vec<&'a str> {
 /// Its tables differ between orders in times, ids, a counter and a random number. A call's result is listed as its plain value.
 #[tokio::test]
 async fn a_sound_project_passes_every_check_without_a_waiver() {
-    let report = report(&planted("none").await, 0, "explore flow.jsonl").await;
+    let report = planted("none").await.json(0, "explore flow.jsonl").await;
     assert_eq!(checks(&report, "not_needed"), ["sql", "races"], "{report:#}");
     assert_eq!(checks(&report, "made").len(), 11, "{report:#}");
     assert_eq!(report["flows"][0]["findings"], json!([]));
@@ -127,10 +118,10 @@ async fn wrong_amounts_a_late_deadline_and_an_endless_renewal_are_found_under_an
     let bugs = "invoice,amount,deadline,renewal";
     let (renamed, nonsense) = planted_in_nonsense(bugs).await;
     set(&renamed, "thorough", json!(false));
-    let of_renamed = report(&renamed, 0, "explore flow.jsonl").await;
+    let of_renamed = renamed.json(0, "explore flow.jsonl").await;
     let project = planted(bugs).await;
     set(&project, "thorough", json!(false));
-    let report = report(&project, 0, "explore flow.jsonl").await;
+    let report = project.json(0, "explore flow.jsonl").await;
     assert_ne!(verdicts(&of_renamed, &[]), verdicts(&report, &[]));
     assert_eq!(verdicts(&of_renamed, &nonsense), verdicts(&report, &[]));
     let [invoice, amount, deadline, renewal] = &report["flows"][0]["findings"].as_array().unwrap()[..] else {
@@ -165,7 +156,7 @@ async fn wrong_amounts_a_late_deadline_and_an_endless_renewal_are_found_under_an
 async fn an_order_that_hangs_is_found_by_those_that_do_not() {
     let project = planted_without("stall", &["rests"]).await;
     set(&project, "thorough", json!(false));
-    let report = report(&project, 1, SHORT).await;
+    let report = project.json(1, SHORT).await;
     assert_eq!(checks(&report, "failed"), ["stalls"]);
     let flow = &report["flows"][0];
     assert_eq!(flow["problems"][1], "another order with the same requests and call results goes on to EnvReady");
@@ -186,9 +177,9 @@ async fn undos_in_the_wrong_sequence_break_a_stated_rule() {
 /// The sagas guide quotes this project.
 #[tokio::test]
 async fn a_signup_undoes_its_stages_in_reverse_and_waits_for_each_undo() {
-    let project = copy_of("tests/signup").await;
+    let project = copy_of("tests/projects/signup").await;
     project.expect(0, "sync").await;
-    let report = report(&project, 0, "explore --strict").await;
+    let report = project.json(0, "explore --strict").await;
     let made = checks(&report, "made");
     assert!(made.contains(&"before") && made.contains(&"undos"), "{report:#}");
     assert_eq!(report["events_not_reached"], json!([]));
@@ -206,7 +197,7 @@ async fn a_skipped_check_is_listed_with_its_reason_and_fails_unless_it_is_waived
     assert!(line.contains("mark the event that it waits at as `rests`"), "{printed}");
 
     set(&project, "waive", json!({ "checks": { "ends": "a", "undos": "b", "stalls": "c" } }));
-    assert_eq!(checks(&report(&project, 0, SHORT).await, "waived"), ["ends", "undos", "stalls"]);
+    assert_eq!(checks(&project.json(0, SHORT).await, "waived"), ["ends", "undos", "stalls"]);
 
     for (waivers, error) in [
         (json!({ "checks": { "stall": "" } }), "unknown variant `stall`"),
@@ -226,7 +217,7 @@ async fn the_tickets_pass_with_a_webhook_an_approval_a_started_flow_and_a_refund
     project.write("build.sh", "");
     project.write(".venv/bin/python", "#!/bin/sh\nexec python3 \"$@\"\n");
     succeeds(&project, &project.root, "chmod +x .venv/bin/python").await;
-    let report = report(&project, 0, "explore flows/refund.jsonl flows/waiting_list.jsonl --budget 300").await;
+    let report = project.json(0, "explore flows/refund.jsonl flows/waiting_list.jsonl --budget 300").await;
     assert_eq!((&report["thorough"], checks(&report, "skipped")), (&json!(true), vec![]), "{report:#}");
     assert_eq!(report["events_not_reached"], json!([]), "{report:#}");
     let [order, concert, waiting_list] = &report["flows"].as_array().unwrap()[..] else { panic!("{report:#}") };

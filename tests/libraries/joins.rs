@@ -1,9 +1,8 @@
 //! Checks Rust's join against the cases that the libraries' own tests use, so that all three decide and store the same.
 
 use mesh::prelude::Join;
+use rig::checkout;
 use serde_json::{Value, json};
-
-use crate::any_project::travel::checkout;
 
 /// The fields of a call's decision that are neither false nor empty; `None` if it is rejected.
 fn decide(join: &mut Join, call: &Value) -> Option<Value> {

@@ -1,14 +1,15 @@
-//! Tests services in other languages: their descriptions, their generated projects, and one adapter of each library.
+//! The quick tests of services in TypeScript and Python: their descriptions, their generated projects, and one adapter of each
+//! library. The slow tests, and those of the sidecar without a library, are in `system`.
+#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
+mod adapters;
 mod contested;
 mod described;
 mod explore;
 mod joins;
-mod libraries;
 mod new;
-mod project;
 #[expect(dead_code, reason = "the system tests use the rest")]
 mod suite;
 mod upgrade;
 
-use project::{MESHCTL, PATIENCE, Project, SECRET, execute, until};
+const MESHCTL: &str = env!("CARGO_BIN_EXE_meshctl");

@@ -1,14 +1,14 @@
 //! Tests `init` and `new` in TypeScript and Python, without installing anything. The program `scaffold` runs what they write.
 
-use super::Project;
+use rig::{Project, checkout};
+
 use super::described::files;
-use crate::any_project::travel::checkout;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 #[tokio::test]
 async fn a_package_gets_its_library_from_a_release_or_from_meshctl_and_never_by_name() {
-    let project = Project::new();
+    let project = Project::without_cargo();
     let wheel = format!("sagamesh-{VERSION}-py3-none-any.whl");
     project.write(&format!("release/{wheel}"), "packed");
     project.expect(0, "init a --language python --mesh release --no-sync").await;
@@ -30,7 +30,7 @@ async fn new_keeps_how_a_file_is_saved_and_changes_nothing_when_it_refuses() {
     for (language, file, call) in
         [("typescript", "cars.ts", "if (isMain("), ("python", "services/cars.py", "if __name__")]
     {
-        let project = Project::new();
+        let project = Project::without_cargo();
         let mesh = checkout("").display().to_string();
         project.expect(0, &format!("init . --language {language} --service trips --mesh {mesh} --no-sync")).await;
         project.expect(0, "new service cars --no-sync").await;
@@ -59,7 +59,7 @@ async fn new_keeps_how_a_file_is_saved_and_changes_nothing_when_it_refuses() {
 
 #[tokio::test]
 async fn env_files_stay_out_of_git_and_of_images_in_every_language() {
-    let project = Project::new();
+    let project = Project::without_cargo();
     let mesh = checkout("").display().to_string();
     for language in ["rust", "typescript", "python"] {
         project.expect(0, &format!("init {language} --language {language} --mesh {mesh} --no-sync")).await;
@@ -72,7 +72,7 @@ async fn env_files_stay_out_of_git_and_of_images_in_every_language() {
 
 #[tokio::test]
 async fn new_follows_a_package_that_has_moved_into_src() {
-    let project = Project::new();
+    let project = Project::without_cargo();
     project.expect(0, "init . --language python --service trips --no-sync").await;
     std::fs::create_dir_all(project.root.join("src/travel")).unwrap();
     for moved in ["events.py", "services"] {

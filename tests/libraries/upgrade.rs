@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use rig::{Project, checkout, each};
 use serde_json::Value;
 
 use super::described::files;
-use super::suite::language::{add_to_python_path, empty_project, succeeds};
-use super::{MESHCTL, Project};
-use crate::any_project::travel::{checkout, each};
+use crate::MESHCTL;
+use crate::suite::language::{add_to_python_path, empty_project, succeeds};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const LANGUAGES: [&str; 3] = ["rust", "python", "typescript"];
@@ -26,7 +26,7 @@ fn archive(release: impl AsRef<Path>) -> PathBuf {
 
 /// Generates the example with one more service, in `LANGUAGE/travel`. Nothing is fetched or built.
 async fn generate(meshctl: &Path, revision: &str) -> Project {
-    let projects = Project::new();
+    let projects = Project::without_cargo();
     let meshctl = meshctl.display();
     for language in LANGUAGES {
         let flag = if language == "rust" { format!("--mesh {REPOSITORY}#{revision}") } else { "--no-sync".to_owned() };
@@ -103,12 +103,12 @@ async fn a_project_of_each_release_becomes_like_a_new_one() {
     assert!(releases.len() >= 2, "{releases:?}");
     for release in &releases {
         // A release keeps its library until the workspace has the next version.
-        let lock = unpack(Project::new(), release, "rust").await.read("Cargo.lock");
+        let lock = unpack(Project::without_cargo(), release, "rust").await.read("Cargo.lock");
         if lock.contains(&format!("name = \"mesh\"\nversion = \"{VERSION}\"")) {
             continue;
         }
         for language in LANGUAGES {
-            let project = unpack(Project::new(), release, language).await;
+            let project = unpack(Project::without_cargo(), release, language).await;
             let report = upgrade(&project, &format!("--mesh {REPOSITORY}#today")).await;
             assert!(each(&report["by_hand"], "path").is_empty(), "{report:#}");
             let upgraded = essentials(&project.root);
@@ -140,7 +140,7 @@ async fn sync_warns_of_an_old_library_until_the_upgrade_has_replaced_it() {
 
 #[tokio::test]
 async fn edits_names_and_line_endings_are_kept() {
-    let project = unpack(Project::new(), RELEASE_0_2, "python").await;
+    let project = unpack(Project::without_cargo(), RELEASE_0_2, "python").await;
     project.replace("mesh.toml", "\"travel\"", "\"journeys\"");
     project.replace("Dockerfile", "SERVICE=trips", "SERVICE=renamed");
     project.replace("Dockerfile", "WORKDIR /app\n", "RUN ours\nWORKDIR /app\n");
@@ -169,7 +169,7 @@ async fn edits_names_and_line_endings_are_kept() {
 
 #[tokio::test]
 async fn an_edited_library_stays_and_so_does_the_code_that_would_need_the_new_one() {
-    let project = unpack(Project::new(), RELEASE_0_2, "typescript").await;
+    let project = unpack(Project::without_cargo(), RELEASE_0_2, "typescript").await;
     project.write("vendor/sagamesh/src/tx.ts", "// patched");
     let library = files(&project.root.join("vendor"));
     let report = upgrade(&project, "--skip thorough").await;
@@ -184,7 +184,7 @@ async fn an_edited_library_stays_and_so_does_the_code_that_would_need_the_new_on
 
 #[tokio::test]
 async fn nothing_is_written_without_consent_or_to_a_newer_project() {
-    let project = unpack(Project::new(), RELEASE_0_3, "python").await;
+    let project = unpack(Project::without_cargo(), RELEASE_0_3, "python").await;
     let before = files(&project.root);
     let preview = project.expect(0, "upgrade --dry-run").await.out;
     assert!(preview.contains("\n+--editable .\n") && preview.contains(&format!("0.3.0 -> {VERSION}")), "{preview}");
@@ -200,7 +200,7 @@ async fn nothing_is_written_without_consent_or_to_a_newer_project() {
 
 #[tokio::test]
 async fn each_package_keeps_the_way_in_which_it_gets_its_library() {
-    let project = unpack(Project::new(), RELEASE_0_3, "rust").await;
+    let project = unpack(Project::without_cargo(), RELEASE_0_3, "rust").await;
     let published = |version: &str| {
         format!(
             "[workspace.dependencies]\nmesh = {{ package = 'sagamesh', version = \"={version}\" }} # ours\nother = '0.3.0'\n"

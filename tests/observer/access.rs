@@ -4,12 +4,12 @@ use meshctl::broker::{Broker, RequestError};
 use meshctl::permissions::OBSERVER;
 use meshctl::target::{NatsTls, Target};
 use reqwest::Method;
+use rig::observer::{Api, OPERATOR_TOKEN, TOKENS, VIEWER_TOKEN, reply};
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::observer::rig::{
-    Api, Bare, CUSTOMER, Event, MESHCTL, OPERATOR_TOKEN, TOKENS, VIEWER_TOKEN, meshctl, project, reply,
-};
+use crate::MESHCTL;
+use crate::fixtures::{Bare, CUSTOMER, Event, meshctl, project};
 
 #[test]
 fn listening_beyond_loopback_requires_authentication() {
@@ -30,14 +30,12 @@ fn listening_beyond_loopback_requires_authentication() {
 #[tokio::test]
 async fn the_observers_nats_user_is_optional_and_checked_if_present() {
     let project = project();
-    let permissions = async |flags: &[&str], code| {
-        let mut command = tokio::process::Command::new(MESHCTL);
-        meshctl(command.args(["nats", "permissions"]).args(flags).current_dir(project.path()), &[code]).await
-    };
+    let permissions =
+        async |flags: &[&str], code| meshctl(project.meshctl("nats permissions").args(flags), &[code]).await;
     let (without, mut with) = (permissions(&[], 0).await, permissions(&["--observer"], 0).await);
     let (observer, others) = with["users"].as_array().unwrap().split_last().unwrap();
     assert_eq!((&observer["name"], &json!(others)), (&json!(OBSERVER), &without["users"]));
-    let file = project.path().join("nats/users.json");
+    let file = project.root.join("nats/users.json");
     for users in [&without, &with] {
         std::fs::write(&file, users.to_string()).unwrap();
         permissions(&["--check"], 0).await;
@@ -58,7 +56,7 @@ async fn access_control_and_input_validation_cover_every_route() {
     assert_eq!(reply(api.http.get(format!("{}/api/v1/flows", api.url))).await.0, 200, "loopback needs no login");
     other_hosts_and_origins_are_refused(&api).await;
     process.term();
-    assert!(process.wait_exit(crate::observer::rig::PATIENCE).await.unwrap().success());
+    assert!(process.wait_exit(rig::PATIENCE).await.unwrap().success());
 
     let (_process, api) = mesh.observe(&TOKENS).await;
     api.has_read(last).await;

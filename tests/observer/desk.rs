@@ -7,12 +7,13 @@ use std::time::Duration;
 use mesh::config::Config;
 use mesh::prelude::*;
 use mesh::testing::{Running, migrate};
+use rig::{Project, checkout};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use testkit::TestDatabase;
 
-use crate::observer::rig::{self, Bare, MESHCTL, checkout, meshctl};
+use crate::fixtures::{self, Bare};
 
 pub(crate) const GUEST: &str = "ann@example.org";
 
@@ -115,17 +116,15 @@ fn service() -> Service {
 }
 
 /// A project with the files that `sync` generates. A script stands in for the service's program, and only describes it.
-async fn project() -> tempfile::TempDir {
-    let project = tempfile::tempdir().unwrap();
-    let path = |name: &str| project.path().join(name);
-    fs::write(path("described.json"), service().description().to_string()).unwrap();
-    fs::write(path("desk"), "#!/bin/sh\ncat described.json\n").unwrap();
-    fs::set_permissions(path("desk"), fs::Permissions::from_mode(0o755)).unwrap();
-    let settings = format!("[project]\nname = 'desk'\n[services.desk]\nbin = '{}'\n", path("desk").display());
-    fs::write(path("mesh.toml"), settings).unwrap();
-    fs::create_dir(path("nats")).unwrap();
-    fs::copy(checkout().join("nats/stream.json"), path("nats/stream.json")).unwrap();
-    meshctl(tokio::process::Command::new(MESHCTL).args(["sync", "--no-build"]).current_dir(&project), &[0]).await;
+async fn project() -> Project {
+    let project = Project::new("desk");
+    let program = project.path("desk");
+    project.write("described.json", &service().description().to_string());
+    project.write("desk", "#!/bin/sh\ncat described.json\n");
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+    project.write("mesh.toml", &format!("[project]\nname = 'desk'\n[services.desk]\nbin = '{program}'\n"));
+    project.write("nats/stream.json", &fs::read_to_string(checkout("nats/stream.json")).unwrap());
+    project.expect(0, "sync --no-build --json").await;
     project
 }
 
@@ -140,7 +139,7 @@ impl Desk {
     pub(crate) async fn start() -> Self {
         let project = project().await;
         let migrated = testkit::database("desk", |url: String| async move { migrate(&service(), &url).await });
-        let (mesh, database) = tokio::join!(Bare::of(project.path()), migrated);
+        let (mesh, database) = tokio::join!(Bare::of(&project.root), migrated);
         let database = database.unwrap();
         let mut config = Config::new(database.url().parse().unwrap(), mesh.nats.url());
         config.process.listen = ([127, 0, 0, 1], 0).into();
@@ -149,16 +148,16 @@ impl Desk {
     }
 }
 
-pub(crate) fn held(order: &str, seats: u8, next: Option<&str>) -> rig::Event {
+pub(crate) fn held(order: &str, seats: u8, next: Option<&str>) -> fixtures::Event {
     requested(order, "desk.held", "hold", json!({ "order": order, "guest": GUEST, "seats": seats, "next": next }))
 }
 
-pub(crate) fn paid(order: &str) -> rig::Event {
+pub(crate) fn paid(order: &str) -> fixtures::Event {
     requested(order, "desk.paid", "pay", json!({ "order": order }))
 }
 
-fn requested(order: &str, name: &str, publisher: &str, body: Value) -> rig::Event {
-    let mut event = rig::Event { body, ..rig::Event::new(order, name, 0) };
+fn requested(order: &str, name: &str, publisher: &str, body: Value) -> fixtures::Event {
+    let mut event = fixtures::Event { body, ..fixtures::Event::new(order, name, 0) };
     event.metadata.emitter = format!("desk/{publisher}@test");
     event
 }

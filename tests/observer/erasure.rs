@@ -6,7 +6,7 @@ use replay::erasure;
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 
-use crate::observer::rig::{Bare, Event, each, meshctl};
+use crate::fixtures::{Bare, Event, each, meshctl};
 
 #[tokio::test]
 async fn the_observer_forgets_erased_flows_and_keeps_the_others() {

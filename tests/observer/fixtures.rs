@@ -1,6 +1,6 @@
-//! Test fixtures: an observer process, a mesh without services, and synthetic events.
+//! A mesh without services, synthetic events, and a copy of the shop.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -9,25 +9,15 @@ use envelope::{EventType, Metadata, Subject, Timestamp, ids};
 use meshctl::declaration::Declaration;
 use meshctl::dev::servers::nats_users;
 use meshctl::permissions::{self, OBSERVER, OPERATOR};
-use reqwest::{Method, RequestBuilder};
+use rig::observer::{Api, database, observe};
+use rig::{Project, checkout};
 use serde_json::{Value, json};
-use testkit::{ChildProcess, Nats, NatsOptions, Program, TestDatabase, wait};
+use testkit::{ChildProcess, Nats, NatsOptions, TestDatabase};
 use uuid::Uuid;
 
-pub(crate) const MESHCTL: &str = env!("CARGO_BIN_EXE_meshctl");
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
-pub(crate) const VIEWER_TOKEN: &str = "the-token-of-a-viewer";
-pub(crate) const OPERATOR_TOKEN: &str = "the-token-of-an-operator";
-pub(crate) const TOKENS: [&str; 4] = ["--viewer-tokens", VIEWER_TOKEN, "--operator-tokens", OPERATOR_TOKEN];
+use crate::MESHCTL;
+
 pub(crate) const CUSTOMER: &str = "01998f10-77a2-7d35-8b44-0e5c1a2f9b08";
-
-pub(crate) fn checkout() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
-
-pub(crate) async fn database() -> TestDatabase {
-    testkit::database("empty", async |_| Ok::<_, std::io::Error>(())).await.unwrap()
-}
 
 /// Runs a command, asserts that its exit code is one of `codes`, and returns its JSON.
 pub(crate) async fn meshctl(command: &mut tokio::process::Command, codes: &[i32]) -> Value {
@@ -35,109 +25,6 @@ pub(crate) async fn meshctl(command: &mut tokio::process::Command, codes: &[i32]
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(codes.contains(&output.status.code().unwrap()), "{command:?} ended with {}: {errors}", output.status);
     serde_json::from_slice(&output.stdout).unwrap_or_default()
-}
-
-/// An HTTP client of the observer. It sends the operator's token by default.
-#[derive(Debug, Clone)]
-pub(crate) struct Api {
-    pub(crate) url: String,
-    pub(crate) http: reqwest::Client,
-    token: &'static str,
-}
-
-impl Api {
-    pub(crate) fn new(url: &str) -> Self {
-        Self {
-            url: url.to_owned(),
-            http: reqwest::Client::builder().no_proxy().build().unwrap(),
-            token: OPERATOR_TOKEN,
-        }
-    }
-
-    pub(crate) fn viewer(&self) -> Self {
-        Self { token: VIEWER_TOKEN, ..self.clone() }
-    }
-
-    pub(crate) fn request(&self, method: Method, path: &str) -> RequestBuilder {
-        self.http.request(method, format!("{}{path}", self.url)).bearer_auth(self.token)
-    }
-
-    pub(crate) async fn text(&self, path: &str) -> String {
-        let response = self.request(Method::GET, path).send().await.unwrap();
-        let (status, text) = (response.status(), response.text().await.unwrap());
-        assert_eq!(status, 200, "{path}: {text}");
-        text
-    }
-
-    pub(crate) async fn get(&self, path: &str) -> Value {
-        serde_json::from_str(&self.text(&format!("/api/v1/{path}")).await).unwrap()
-    }
-
-    pub(crate) async fn post(&self, path: &str, body: &Value) -> (u16, Value) {
-        reply(self.request(Method::POST, &format!("/api/v1/{path}")).json(body)).await
-    }
-
-    pub(crate) async fn until(&self, path: &str, is_right: impl Fn(&Value) -> bool) -> Value {
-        let found = wait::until(path, PATIENCE, || async {
-            let (status, body) = reply(self.request(Method::GET, &format!("/api/v1/{path}"))).await;
-            if status == 200 && is_right(&body) { Ok(body) } else { Err(body) }
-        });
-        found.await.map_err(|late| late.to_string()).unwrap()
-    }
-
-    /// Waits until a page has all these texts. A flow's page leaves out what a service does not report within a second.
-    pub(crate) async fn until_text(&self, path: &str, texts: &[&str]) -> String {
-        let found = wait::until(path, PATIENCE, || async {
-            let page = self.text(path).await;
-            if texts.iter().all(|text| page.contains(text)) { Ok(page) } else { Err(page) }
-        });
-        found.await.unwrap()
-    }
-
-    pub(crate) async fn has_read(&self, sequence: u64) -> Value {
-        self.until("status", |status| status["state"] == "live" && status["sequence"] == sequence).await
-    }
-
-    /// The rows of all pages.
-    pub(crate) async fn flows(&self, query: &str) -> Vec<Value> {
-        let (mut flows, mut cursor) = (Vec::new(), String::new());
-        loop {
-            let page = self.get(&format!("flows?{query}&cursor={cursor}")).await;
-            flows.extend(page["flows"].as_array().unwrap().iter().cloned());
-            let Some(next) = page["next_cursor"].as_str() else { return flows };
-            cursor = next.to_owned();
-        }
-    }
-}
-
-pub(crate) async fn reply(request: RequestBuilder) -> (u16, Value) {
-    let response = request.send().await.unwrap();
-    (response.status().as_u16(), response.json().await.unwrap_or_default())
-}
-
-/// Starts `meshctl observer` on a free port.
-pub(crate) async fn observe(
-    nats: &str,
-    creds: Option<&Path>,
-    database: &TestDatabase,
-    flags: &[&str],
-) -> (ChildProcess, Api) {
-    let program = Program::new("observer", MESHCTL)
-        .args(["observer", "--listen", "127.0.0.1:0"])
-        .args(flags)
-        .clear_env()
-        .current_dir(std::env::temp_dir())
-        .env("OBSERVER_DATABASE_URL", database.url())
-        .env("MESH_NATS_URL", nats);
-    let program = creds.into_iter().fold(program, |program, creds| program.env("MESH_NATS_CREDS", creds));
-    let process = ChildProcess::spawn(program).unwrap();
-    let url = wait::until("the observer's address", PATIENCE, || async {
-        let log = process.log_tail(50);
-        assert!(process.is_running(), "{log}");
-        log.lines().find_map(|line| line.strip_prefix("the observer is at ")).map(str::to_owned).ok_or(log)
-    });
-    let api = Api::new(&url.await.unwrap());
-    (process, api)
 }
 
 /// A broker with the shop's declarations and users, and a database for the observer. No service runs.
@@ -148,7 +35,7 @@ pub(crate) struct Bare {
 
 impl Bare {
     pub(crate) async fn start() -> Self {
-        Self::of(&checkout()).await
+        Self::of(&checkout("")).await
     }
 
     /// The same with the declarations and users of another project.
@@ -258,13 +145,12 @@ impl Event {
 }
 
 /// A copy of the shop's project, whose services `meshctl` runs itself, so that nothing has to be built.
-pub(crate) fn project() -> tempfile::TempDir {
-    let folder = tempfile::tempdir().unwrap();
+pub(crate) fn project() -> Project {
+    let project = Project::new("shop");
     let mut copy = std::process::Command::new("cp");
-    assert!(
-        copy.arg("-r").args(["events", "nats"]).arg(folder.path()).current_dir(checkout()).status().unwrap().success()
-    );
-    let mut file: toml::Table = std::fs::read_to_string(checkout().join("mesh.toml")).unwrap().parse().unwrap();
+    copy.arg("-r").args(["events", "nats"].map(checkout)).arg(&project.root);
+    assert!(copy.status().unwrap().success());
+    let mut file: toml::Table = std::fs::read_to_string(checkout("mesh.toml")).unwrap().parse().unwrap();
     for (name, service) in file["services"].as_table_mut().unwrap() {
         let service = service.as_table_mut().unwrap();
         service.insert("command".to_owned(), vec![MESHCTL].into());
@@ -272,8 +158,8 @@ pub(crate) fn project() -> tempfile::TempDir {
         let env = service.entry("env").or_insert(toml::Table::new().into());
         env.as_table_mut().unwrap().insert("MESHCTL_SHOP_SERVICE".to_owned(), name.as_str().into());
     }
-    std::fs::write(folder.path().join("mesh.toml"), file.to_string()).unwrap();
-    folder
+    project.write("mesh.toml", &file.to_string());
+    project
 }
 
 /// One field of each item.

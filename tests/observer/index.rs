@@ -1,11 +1,12 @@
 //! Tests that the commands read the observer's index, with the permissions of the operator and of the observer.
 
 use async_nats::jetstream;
+use rig::PATIENCE;
 use serde_json::{Value, json};
 use sqlx::{Connection, PgConnection};
 use testkit::wait;
 
-use crate::observer::rig::{Bare, Event, PATIENCE, each, meshctl};
+use crate::fixtures::{Bare, Event, each, meshctl};
 
 const MONTH: u64 = 30 * 86_400;
 

@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use envelope::{Timestamp, ids};
 use flows::{Kinds, Outline, RecordedEvent, Timeline};
 use reqwest::Method;
+use rig::checkout;
+use rig::observer::{Api, TOKENS, reply};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::observer::rig::{Api, Bare, Event, TOKENS, checkout, each, meshctl, reply};
+use crate::fixtures::{Bare, Event, each, meshctl};
 
 const KEY: &str = "long";
 const SECRET: &str = "kim@example.org";
@@ -206,7 +208,7 @@ fn random_messages(random: &mut fastrand::Rng) -> Vec<RecordedEvent> {
 #[test]
 fn an_outline_agrees_with_the_timeline_of_all_messages() {
     let declared: Vec<contracts::flow::Flow> =
-        serde_json::from_slice(&std::fs::read(checkout().join("events/flows.json")).unwrap()).unwrap();
+        serde_json::from_slice(&std::fs::read(checkout("events/flows.json")).unwrap()).unwrap();
     let (kinds, flow_id) = (Kinds::new(&[], &declared, BTreeSet::new()), ids::flow(KEY));
     let now: Timestamp = Event::created(KEY, 0).metadata.time;
     let essence = |mut flow: Timeline| {

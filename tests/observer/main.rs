@@ -1,8 +1,10 @@
 //! Tests `meshctl observer` against real servers.
+#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 mod access;
 mod desk;
 mod erasure;
+mod fixtures;
 mod index;
 mod long_flows;
 mod outages;
@@ -10,5 +12,6 @@ mod parts;
 mod proxy;
 mod read_model;
 mod repair;
-pub(crate) mod rig;
 mod shop;
+
+const MESHCTL: &str = env!("CARGO_BIN_EXE_meshctl");

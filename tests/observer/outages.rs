@@ -2,13 +2,16 @@
 
 use std::process::Stdio;
 
+use rig::observer::{database, observe};
+use rig::{PATIENCE, checkout};
 use serde_json::Value;
 use testkit::{Direction, NatsCluster, NatsOptions, Proxy, StoreCopy, wait};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
 
-use crate::observer::rig::{Bare, Event, MESHCTL, PATIENCE, checkout, database, each, meshctl, observe};
+use crate::MESHCTL;
+use crate::fixtures::{Bare, Event, each, meshctl};
 
 /// A running `flows tail --all`.
 struct Tail {
@@ -34,7 +37,7 @@ impl Tail {
 async fn followers_get_each_event_once_while_every_server_of_a_cluster_is_replaced() {
     let (cluster, database) = tokio::join!(NatsCluster::start(3, NatsOptions::new()), database());
     let cluster = cluster.unwrap();
-    cluster.apply(checkout().join("nats")).await.unwrap();
+    cluster.apply(checkout("nats")).await.unwrap();
     let mut command = Command::new(MESHCTL);
     command.env_clear().env("MESH_NATS_URL", cluster.url());
     let mut tail = Tail::start(command);

@@ -2,11 +2,11 @@
 
 use mesh::config::Config;
 use mesh::testing::{Running, migrate};
+use rig::{json_in, until_printed};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::observer::rig::{Bare, CUSTOMER, Event, each, project};
-use crate::printed::{json_in, until_printed};
+use crate::fixtures::{Bare, CUSTOMER, Event, each, project};
 
 const KEY: &str = "basket";
 
@@ -16,8 +16,8 @@ async fn mesh() -> Bare {
     let step = |after, expect| json!({ "after": after, "expect": [expect], "within_seconds": 30, "owner": "orders" });
     let steps = [step("payments.payment_declined", "orders.order_cancelled")];
     let flows = json!([{ "name": "order", "entry": "orders.order_created", "terminal": ["orders.order_confirmed"], "steps": steps }]);
-    std::fs::write(project.path().join("events/flows.json"), flows.to_string()).unwrap();
-    mesh.apply(project.path()).await;
+    project.write("events/flows.json", &flows.to_string());
+    mesh.apply(&project.root).await;
     mesh
 }
 

@@ -1,9 +1,11 @@
 //! Tests the observer behind a reverse proxy: on another port, and under a path prefix.
 
 use reqwest::Method;
+use rig::observer::{Api, TOKENS, reply};
 use serde_json::json;
 
-use crate::observer::rig::{Api, Bare, Event, MESHCTL, TOKENS, reply};
+use crate::MESHCTL;
+use crate::fixtures::{Bare, Event};
 
 const PREFIX: &str = "/tools/observer";
 

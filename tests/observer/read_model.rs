@@ -1,10 +1,12 @@
 //! Tests the read model with synthetic events, so that every count is known beforehand.
 
 use futures_util::StreamExt;
+use rig::PATIENCE;
+use rig::observer::Api;
 use serde_json::{Value, json};
 use testkit::StoreCopy;
 
-use crate::observer::rig::{Api, Bare, Event, PATIENCE, each, project};
+use crate::fixtures::{Bare, Event, each, project};
 
 async fn keys(api: &Api, query: &str) -> Vec<String> {
     each(&api.flows(query).await, "key")
@@ -143,9 +145,8 @@ async fn finished_flows_expire_and_the_others_follow_changed_declarations() {
     tokio::join!(api.has_read(last), other.has_read(last));
 
     let changed = project();
-    let flows = changed.path().join("events/flows.json");
-    std::fs::write(&flows, std::fs::read_to_string(&flows).unwrap().replace(r#""order""#, r#""purchase""#)).unwrap();
-    mesh.apply(changed.path()).await;
+    changed.replace("events/flows.json", r#""order""#, r#""purchase""#);
+    mesh.apply(&changed.root).await;
 
     let kinds = json!([
         { "kind": "purchase", "state": "completed", "count": 1 },
@@ -154,7 +155,7 @@ async fn finished_flows_expire_and_the_others_follow_changed_declarations() {
     let summary = api.until("summary", |summary| summary["kinds"] == kinds).await;
     assert_eq!(summary["status"]["reset"], json!(null));
     assert_eq!(keys(&api, "").await, ["recent", "open"]);
-    assert_eq!(crate::observer::rig::reply(api.request(reqwest::Method::GET, "/api/v1/flows/old")).await.0, 404);
+    assert_eq!(rig::observer::reply(api.request(reqwest::Method::GET, "/api/v1/flows/old")).await.0, 404);
     assert_eq!(api.get("flows/recent").await["events"][0]["duplicates"], 0);
 }
 

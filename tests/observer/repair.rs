@@ -1,14 +1,13 @@
 //! Tests waits, linked flows and operators' acts in the observer, on flows that declare no steps.
 
-#[path = "../../browser/playwright.rs"]
-mod playwright;
-
 use envelope::ids;
 use reqwest::Method;
+use rig::observer::{Api, OPERATOR_TOKEN, TOKENS, reply};
+use rig::playwright;
 use serde_json::{Value, json};
 
-use crate::observer::desk::{Desk, GUEST, held, paid};
-use crate::observer::rig::{Api, Bare, Event, OPERATOR_TOKEN, TOKENS, each, meshctl, reply};
+use crate::desk::{Desk, GUEST, held, paid};
+use crate::fixtures::{Bare, Event, each, meshctl};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn flows_without_steps_rest_stall_link_and_are_repaired() {

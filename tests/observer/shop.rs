@@ -1,52 +1,35 @@
 //! Tests the observer beside the running shop, with the permissions of its own NATS user.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 
 use async_nats::{ConnectOptions, jetstream};
 use meshctl::permissions::inbox_prefix;
+use rig::observer::{Api, TOKENS, database, observe};
+use rig::{Dev, PATIENCE};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use testkit::{ChildProcess, TestDatabase, wait};
-use tokio::process::Command;
 use uuid::Uuid;
 
-use crate::observer::rig::{
-    Api, CUSTOMER, Event, MESHCTL, PATIENCE, TOKENS, database, each, meshctl, observe, project,
-};
+use crate::fixtures::{CUSTOMER, Event, each, meshctl, project};
 
-/// A `dev` run, which ends with the test.
+/// The shop under `meshctl dev`.
 struct Shop {
-    project: tempfile::TempDir,
-    record: Value,
-    supervisor: ChildProcess,
+    dev: Dev,
 }
 
 impl Shop {
     async fn start() -> Self {
-        let project = project();
-        let program = testkit::Program::new("dev", MESHCTL).args(["dev", "--state-dir", "state"]);
-        let supervisor = ChildProcess::spawn(program.current_dir(project.path())).unwrap();
-        let printed = wait::until("the addresses", PATIENCE, || async {
-            let log = supervisor.log_tail(50);
-            assert!(supervisor.is_running(), "{log}");
-            let line = log.lines().find_map(|line| line.strip_prefix("observer "));
-            line.map(|url| url.trim().to_owned()).ok_or(log)
-        });
-        let printed = printed.await.unwrap();
-        let record: Value =
-            serde_json::from_slice(&std::fs::read(project.path().join("state/dev.json")).unwrap()).unwrap();
-        assert_eq!(record["observer"]["http_url"], printed);
-        Self { project, record, supervisor }
-    }
-
-    fn text(&self, pointer: &str) -> &str {
-        self.record.pointer(pointer).unwrap().as_str().unwrap()
+        let dev = Dev::start(&project(), "dev").await;
+        dev.until_logged("\nobserver ", 1).await;
+        let log = dev.log();
+        let printed = log.lines().find_map(|line| line.strip_prefix("observer ")).unwrap();
+        assert_eq!(dev.observer().http_url, printed.trim());
+        Self { dev }
     }
 
     async fn run(&self, arguments: &[&str], codes: &[i32]) -> Value {
-        let mut command = Command::new(MESHCTL);
-        meshctl(command.args(arguments).args(["--state-dir", "state"]).current_dir(self.project.path()), codes).await
+        meshctl(&mut self.dev.meshctl(arguments), codes).await
     }
 
     /// Places orders, and fails unless each ends as expected.
@@ -56,13 +39,14 @@ impl Shop {
     }
 
     async fn observe(&self, database: &TestDatabase, flags: &[&str]) -> (ChildProcess, Api) {
-        observe(self.text("/nats/url"), Some(Path::new(self.text("/observer/nats_creds"))), database, flags).await
+        observe(&self.dev.record().nats.url, Some(&self.dev.observer().nats_creds), database, flags).await
     }
 
     async fn connect(&self, user: &str) -> async_nats::Client {
-        let creds = PathBuf::from(self.text("/nats/operator_creds")).with_file_name(format!("{user}.creds"));
+        let nats = self.dev.record().nats;
+        let creds = nats.operator_creds.with_file_name(format!("{user}.creds"));
         let options = ConnectOptions::with_credentials_file(creds).await.unwrap().retry_on_initial_connect();
-        options.custom_inbox_prefix(inbox_prefix(user)).connect(self.text("/nats/url")).await.unwrap()
+        options.custom_inbox_prefix(inbox_prefix(user)).connect(nats.url).await.unwrap()
     }
 
     /// Kills the broker, which the supervisor starts again.
@@ -70,13 +54,13 @@ impl Shop {
         let children = std::fs::read_dir("/proc").unwrap().flatten().filter_map(|process| {
             let stat = std::fs::read_to_string(process.path().join("stat")).ok()?;
             let parent = stat.split_once("(nats-server) ")?.1.split(' ').nth(1)?;
-            (parent == self.supervisor.pid().to_string()).then(|| process.file_name().to_str()?.parse().ok())?
+            (parent == self.dev.supervisor().pid().to_string()).then(|| process.file_name().to_str()?.parse().ok())?
         });
         let [broker] = children.collect::<Vec<i32>>().try_into().unwrap();
         kill_process(Pid::from_raw(broker).unwrap(), Signal::KILL).unwrap();
         let stream = jetstream::new(self.connect("operator").await);
         wait::until("the broker", PATIENCE, || async {
-            let log = self.supervisor.log_tail(50);
+            let log = self.dev.log();
             log.contains("nats-server ended").then_some(()).ok_or(log)?;
             stream.get_stream("EVT").await.map_err(|error| error.to_string())
         })
@@ -112,21 +96,10 @@ impl Shop {
     }
 }
 
-impl Drop for Shop {
-    fn drop(&mut self) {
-        let mut stop = std::process::Command::new(MESHCTL);
-        let _ = stop.args(["dev", "stop", "--state-dir", "state"]).current_dir(self.project.path()).output();
-        // Under root, PostgreSQL's data is linked from a directory that its own account can access.
-        if let Ok(elsewhere) = std::fs::read_link(self.project.path().join("state/postgres")) {
-            let _ = std::fs::remove_dir_all(elsewhere);
-        }
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn the_observer_survives_a_kill_a_broker_restart_and_a_recreated_stream() {
     let (shop, database) = tokio::join!(Shop::start(), database());
-    let of_dev = Api::new(shop.text("/observer/http_url"));
+    let of_dev = Api::new(&shop.dev.observer().http_url);
     let (process, api) = shop.observe(&database, &[]).await;
     let kill_in_the_middle = async {
         api.until("summary", |summary| summary["total"].as_u64() >= Some(5)).await;

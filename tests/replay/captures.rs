@@ -3,9 +3,10 @@
 use std::fs;
 
 use mesh::testing::TestBed;
+use rig::{checkout, each};
 use serde_json::{Value, json};
 
-use crate::{Project, SHOP, checkout, each, flow, lines};
+use crate::project::{self, SHOP, flow, lines};
 
 fn all() -> Vec<String> {
     let files = fs::read_dir(checkout("tests/flows")).unwrap().map(|file| file.unwrap().path());
@@ -28,20 +29,21 @@ fn joined(files: &[String]) -> String {
     format!("{text}{end}\n")
 }
 
-#[test]
-fn every_capture_replays_identically_and_matches_the_contracts() {
-    let (project, files) = (Project::shop(), all());
+#[tokio::test]
+async fn every_capture_replays_identically_and_matches_the_contracts() {
+    let (project, files) = (project::shop(), all());
     assert!(files.len() >= 10, "{files:?}");
-    let printed = project.expect(0, &["replay", &project.write("all.jsonl", &joined(&files))]);
+    project.write("all.jsonl", &joined(&files));
+    let printed = project.expect(0, "replay all.jsonl").await.printed();
     assert!(printed.contains(&format!(": the same; flows: {}", files.len())), "{printed}");
     let dry = [&["replay", "--dry"], &files.iter().map(String::as_str).collect::<Vec<_>>()[..]].concat();
-    assert_eq!(project.expect(0, &dry).matches("the contracts read it").count(), files.len());
+    assert_eq!(project.expect(0, &dry).await.printed().matches("the contracts read it").count(), files.len());
 }
 
-#[test]
-fn a_race_replays_deterministically_in_the_captured_order() {
-    let (project, file) = (Project::shop(), flow("cancelled_before_confirmation"));
-    let printed = project.expect(0, &["replay", &file, "--times", "2"]);
+#[tokio::test]
+async fn a_race_replays_deterministically_in_the_captured_order() {
+    let (project, file) = (project::shop(), flow("cancelled_before_confirmation"));
+    let printed = project.expect(0, &["replay", &file, "--times", "2"]).await.printed();
     assert!(printed.ends_with("the same in 2 of 2 runs\n"), "{printed}");
 
     let without_turns = |line: &str| {
@@ -50,15 +52,17 @@ fn a_race_replays_deterministically_in_the_captured_order() {
         format!("{line}\n")
     };
     let in_stream_order: String = fs::read_to_string(file).unwrap().lines().map(without_turns).collect();
-    let printed = project.expect(1, &["replay", &project.write("race.jsonl", &in_stream_order)]);
+    project.write("race.jsonl", &in_stream_order);
+    let printed = project.expect(1, "replay race.jsonl").await.printed();
     assert!(printed.lines().next().unwrap().contains("subscriber confirm-order, event orders.order_confirmed.v1"));
 }
 
-#[test]
-fn the_shop_passes_under_duplicates_reordering_and_crashes() {
+#[tokio::test]
+async fn the_shop_passes_under_duplicates_reordering_and_crashes() {
     let (race, failure) = (flow("cancelled_in_flight"), flow("out_of_stock"));
     let mutated = ["replay", &race, &failure, "--mutate", "duplicate,reorder,crash", "--seed", "7"];
-    assert_eq!(Project::shop().expect(0, &mutated).matches("1 of 1 mutated runs ended well").count(), 2);
+    let printed = project::shop().expect(0, &mutated).await.printed();
+    assert_eq!(printed.matches("1 of 1 mutated runs ended well").count(), 2);
 }
 
 #[tokio::test]
@@ -97,11 +101,11 @@ fn cloud_events(file: &str) -> Value {
     lines(file, "event").iter().map(event).collect()
 }
 
-#[test]
-fn a_plain_log_reports_missing_state_and_passes_with_load() {
-    let (project, events) = (Project::shop(), cloud_events(&flow("out_of_stock")));
-    let log = project.write("log.json", &format!("\u{feff}{events:#}").replace('\n', "\r\n"));
-    let printed = project.expect(1, &["replay", &log]);
+#[tokio::test]
+async fn a_plain_log_reports_missing_state_and_passes_with_load() {
+    let (project, events) = (project::shop(), cloud_events(&flow("out_of_stock")));
+    project.write("log.json", &format!("\u{feff}{events:#}").replace('\n', "\r\n"));
+    let printed = project.expect(1, "replay log.json").await.printed();
     assert!(printed.contains("cannot tell") && printed.contains("the table event_store, which payments"), "{printed}");
 
     let money = |minor| json!({ "minor": minor, "currency": "EUR", "scale": 2 });
@@ -113,15 +117,15 @@ fn a_plain_log_reports_missing_state_and_passes_with_load() {
         &format!("copy event_store (stream_id, stream_version, event_type, payload) from stdin;\n{rows}\\.\n"),
     );
     project.write("inventory.sql", "insert into stock (sku, on_hand) values ('poster', 0);");
-    project.expect(0, &["replay", &log, "--load", "payments=payments.sql", "--load", "inventory=inventory.sql"]);
+    project.expect(0, "replay log.json --load payments=payments.sql --load inventory=inventory.sql").await;
 }
 
-#[test]
-fn a_program_that_cannot_be_stepped_consumes_from_the_stream() {
+#[tokio::test]
+async fn a_program_that_cannot_be_stepped_consumes_from_the_stream() {
     // Without `MESH_SANDBOX` the runtime cannot be stepped, like a program that does not use it.
     let unstepped = format!("command = [\"env\", \"-u\", \"MESH_SANDBOX\", {SHOP:?}, \"payments\"]");
     let payments = format!("[services.payments]\n{unstepped}\nmigrate = [{SHOP:?}, \"payments\", \"migrate\"]\n");
-    let report = Project::with_payments(&payments).json(0, &["replay", &flow("unknown_account")]);
+    let report = project::with_payments(&payments).json(0, &["replay", &flow("unknown_account")]).await;
     let emitters = each(&report["files"][0]["flows"][0]["replayed"], "emitter");
     assert_eq!(emitters, ["place-order", "charge-customer", "cancel-declined-order"]);
 }

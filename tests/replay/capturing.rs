@@ -8,18 +8,19 @@ use events::{Currency, Money, OrderCreated, OrderLine, Sku};
 use meshctl::dev::demo_data::{PLENTY, POOR, RICH, SOLD_OUT};
 use meshctl::shop::{NewLine, NewOrder, Shop};
 use meshctl::target::{DevRecord, Target};
+use rig::{Dev, Project, each};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 use testkit::wait;
 use uuid::Uuid;
 
-use crate::{Project, each, ended_with, lines};
+use crate::project::{self, lines};
 
 const WITHIN: Duration = Duration::from_secs(120);
 
 /// A running `meshctl dev`, with a build of payments that fails to charge 13.13.
 struct Mesh {
-    project: Project,
+    dev: Dev,
     record: DevRecord,
     shop: Shop,
     orders: PgPool,
@@ -36,22 +37,11 @@ impl Drop for Held {
     }
 }
 
-impl Drop for Mesh {
-    fn drop(&mut self) {
-        let _ = self.project.command(&["dev", "stop", "--state-dir", "state"]).output();
-        // When run as root, PostgreSQL's data is in another directory, which its own user can access.
-        if let Ok(elsewhere) = fs::read_link(self.project.path("state/postgres")) {
-            let _ = fs::remove_dir_all(elsewhere);
-        }
-    }
-}
-
 impl Mesh {
     async fn start() -> Self {
-        let project = Project::with_bug("superstitious");
+        let dev = Dev::new(&project::with_bug("superstitious"));
         // Without the observer, a capture has to search the stream, and cannot fill its gaps.
-        let dev = ["dev", "--detach", "--without", "observer", "--state-dir", "state"];
-        let record: DevRecord = serde_json::from_value(project.json(0, &dev)).unwrap();
+        let record: DevRecord = serde_json::from_value(dev.json(0, "dev --detach --without observer").await).unwrap();
         let shop = Shop::of(Target::of_run(record.clone(), "the test")).unwrap();
         let mut databases = BTreeMap::new();
         for (service, replicas) in &record.services {
@@ -62,11 +52,7 @@ impl Mesh {
         let orders = databases["orders"].clone();
         let operator = async_nats::ConnectOptions::with_credentials_file(&record.nats.operator_creds).await.unwrap();
         let jetstream = async_nats::jetstream::new(operator.connect(&record.nats.url).await.unwrap());
-        Self { project, record, shop, orders, databases, jetstream }
-    }
-
-    fn run(&self, code: i32, arguments: &[&str]) -> String {
-        self.project.expect(code, &[arguments, &["--state-dir", "state"]].concat())
+        Self { dev, record, shop, orders, databases, jetstream }
     }
 
     fn hold(&self, service: &str) -> Held {
@@ -220,9 +206,9 @@ async fn flows_captured_after_state_changes_replay_identically_offline() {
     let mesh = Mesh::start().await;
     let flows = mesh.every_ending().await;
     mesh.change_state().await;
-    let files: Vec<String> = flows.iter().map(|(name, _)| mesh.project.path(&format!("{name}.jsonl"))).collect();
+    let files: Vec<String> = flows.iter().map(|(name, _)| mesh.dev.path(&format!("{name}.jsonl"))).collect();
     for ((_, flow), file) in flows.iter().zip(&files) {
-        let printed = mesh.run(0, &["capture", &flow.to_string(), "-o", file]);
+        let printed = mesh.dev.expect(0, &["capture", &flow.to_string(), "-o", file]).await.printed();
         assert!(!printed.contains("gap"), "{printed}");
         let text = fs::read_to_string(file).unwrap();
         assert!(
@@ -230,12 +216,11 @@ async fn flows_captured_after_state_changes_replay_identically_offline() {
             "{text}"
         );
     }
-    flows_are_selected_by_filter_or_dead_letter(&mesh, &flows);
-    let tail = ["flows", "tail", "--json", "--all", "--count", "4", "--state-dir", "state", "--flow"];
-    let (log, _) = ended_with(0, mesh.project.command(&tail).arg(flows[0].1.to_string()));
+    flows_are_selected_by_filter_or_dead_letter(&mesh, &flows).await;
+    let log = mesh.dev.expect(0, &format!("flows tail --json --all --count 4 --flow {}", flows[0].1)).await.out;
     missing_flows_are_rejected_and_gaps_are_reported(&mesh, flows[4].1).await;
     a_cancellation_far_down_the_stream_is_found(&mesh).await;
-    mesh.run(0, &["dev", "stop"]);
+    mesh.dev.expect(0, "dev stop").await;
 
     // The committed captures are written by this test when `BLESS_FLOWS` names their folder.
     for file in files.iter().filter(|file| !file.ends_with("unlucky.jsonl")) {
@@ -243,18 +228,19 @@ async fn flows_captured_after_state_changes_replay_identically_offline() {
             fs::copy(file, std::path::Path::new(&folder).join(file.rsplit('/').next().unwrap())).unwrap();
         }
     }
-    let project = &mesh.project;
-    all_replay_with_their_ids(project, &flows, &files);
-    assert!(project.expect(4, &["replay", "expired.jsonl"]).contains("the capture lacks earlier events"));
-    differences_are_summed_up_by_kind(&project.path("all.jsonl"));
-    a_fix_finishes_the_flow_and_updates_the_capture(&files[6]);
-    let loyalty = Project::loyalty();
-    assert!(loyalty.expect(0, &["replay", &loyalty.write("tail.jsonl", &log)]).contains("events: 4"));
+    let project = &mesh.dev;
+    all_replay_with_their_ids(project, &flows, &files).await;
+    project.expect(4, "replay expired.jsonl").await.assert_printed("the capture lacks earlier events");
+    differences_are_summed_up_by_kind(&project.path("all.jsonl")).await;
+    a_fix_finishes_the_flow_and_updates_the_capture(&files[6]).await;
+    let loyalty = project::loyalty();
+    loyalty.write("tail.jsonl", &log);
+    loyalty.expect(0, "replay tail.jsonl").await.assert_printed("events: 4");
 }
 
 /// Replays the capture of all flows, which takes one sandbox, and compares each flow with its own capture.
-fn all_replay_with_their_ids(project: &Project, flows: &[(&str, Uuid)], files: &[String]) {
-    let report = project.json(0, &["replay", "all.jsonl"]);
+async fn all_replay_with_their_ids(project: &Project, flows: &[(&str, Uuid)], files: &[String]) {
+    let report = project.json(0, "replay all.jsonl").await;
     for ((name, _), file) in flows.iter().zip(files) {
         let headers: Value = lines(file, "event").iter().map(|it| it["headers"].clone()).collect();
         let mut all = report["files"][0]["flows"].as_array().unwrap().iter();
@@ -270,39 +256,43 @@ fn all_replay_with_their_ids(project: &Project, flows: &[(&str, Uuid)], files: &
     }
 }
 
-fn flows_are_selected_by_filter_or_dead_letter(mesh: &Mesh, flows: &[(&str, Uuid)]) {
-    let flows_in = |arguments: &[&str]| -> Value {
-        let all = [&["capture", "--state-dir", "state"], arguments].concat();
-        mesh.project.json(0, &all)["flows"].clone()
+async fn flows_are_selected_by_filter_or_dead_letter(mesh: &Mesh, flows: &[(&str, Uuid)]) {
+    let flows_in = async |arguments: &[&str]| -> Value {
+        let all = [&["capture"], arguments].concat();
+        mesh.dev.json(0, &all).await["flows"].clone()
     };
     // All but the two confirmed orders and the two dead letters.
-    assert_eq!(flows_in(&["--state", "cancelled", "--since", "2h", "-o", "some.jsonl"]), 8);
-    assert_eq!(flows_in(&["--since", "2h", "-o", "all.jsonl"]), flows.len() + 1);
+    assert_eq!(flows_in(&["--state", "cancelled", "--since", "2h", "-o", "some.jsonl"]).await, 8);
+    assert_eq!(flows_in(&["--since", "2h", "-o", "all.jsonl"]).await, flows.len() + 1);
     // Confirmed, declined, not in stock, cancelled and past the deadline; and the two dead letters, which differ in their publisher.
-    assert_eq!(flows_in(&["--sample", "1", "-o", "new/folder/sample.jsonl"]), 7);
+    assert_eq!(flows_in(&["--sample", "1", "-o", "new/folder/sample.jsonl"]).await, 7);
     // Only the declined orders are three of one shape.
-    assert_eq!(flows_in(&["--sample", "2", "-o", "sample.jsonl"]), flows.len());
-    let letters = mesh.project.json(1, &["dead", "list", "--state-dir", "state"]);
+    assert_eq!(flows_in(&["--sample", "2", "-o", "sample.jsonl"]).await, flows.len());
+    let letters = mesh.dev.json(1, "dead list").await;
     let letters = letters["letters"].as_array().unwrap();
     let letter = letters.iter().find(|letter| letter["reason"] == "attempts_exhausted").unwrap();
-    assert_eq!(flows_in(&["--dead", &format!("payments/{}", letter["id"]), "--raw", "-o", "dead.jsonl"]), 1);
-    let delivery = &lines(&mesh.project.path("dead.jsonl"), "delivery")[0];
+    assert_eq!(flows_in(&["--dead", &format!("payments/{}", letter["id"]), "--raw", "-o", "dead.jsonl"]).await, 1);
+    let delivery = &lines(&mesh.dev.path("dead.jsonl"), "delivery")[0];
     assert_eq!(delivery["error"], format!("an unlucky total for {RICH}"));
 }
 
 async fn missing_flows_are_rejected_and_gaps_are_reported(mesh: &Mesh, out_of_stock: Uuid) {
-    let before = fs::read_dir(mesh.project.path("")).unwrap().count();
+    let before = fs::read_dir(mesh.dev.path("")).unwrap().count();
     let unknown = Uuid::from_u128(404).to_string();
-    let printed = mesh.run(2, &["capture", &out_of_stock.to_string(), &unknown, "-o", "unknown.jsonl"]);
-    assert!(printed.contains(&format!("no event of flow \"{unknown}\"")), "{printed}");
-    assert!(mesh.run(2, &["capture", "--dead", "payments/999", "-o", "unknown.jsonl"]).contains("no dead letter 999"));
-    assert_eq!(fs::read_dir(mesh.project.path("")).unwrap().count(), before, "no file, and no part of one");
+    mesh.dev
+        .expect(2, &["capture", &out_of_stock.to_string(), &unknown, "-o", "unknown.jsonl"])
+        .await
+        .assert_printed(&format!("no event of flow \"{unknown}\""));
+    mesh.dev.expect(2, "capture --dead payments/999 -o unknown.jsonl").await.assert_printed("no dead letter 999");
+    assert_eq!(fs::read_dir(mesh.dev.path("")).unwrap().count(), before, "no file, and no part of one");
 
-    let first = lines(&mesh.project.path("out_of_stock.jsonl"), "event")[0]["sequence"].as_u64().unwrap();
+    let first = lines(&mesh.dev.path("out_of_stock.jsonl"), "event")[0]["sequence"].as_u64().unwrap();
     mesh.jetstream.get_stream("EVT").await.unwrap().delete_message(first).await.unwrap();
-    let printed = mesh.run(0, &["capture", &out_of_stock.to_string(), "-o", "expired.jsonl"]);
-    assert!(printed.contains("the cause of payments.payment_processed.v1 has expired"), "{printed}");
-    assert_eq!(lines(&mesh.project.path("expired.jsonl"), "capture")[0]["gaps"][0]["cause"], "expired");
+    mesh.dev
+        .expect(0, &["capture", &out_of_stock.to_string(), "-o", "expired.jsonl"])
+        .await
+        .assert_printed("the cause of payments.payment_processed.v1 has expired");
+    assert_eq!(lines(&mesh.dev.path("expired.jsonl"), "capture")[0]["gaps"][0]["cause"], "expired");
 }
 
 /// The cancellation is a second request, so no outbox can find it by the first request's id.
@@ -329,22 +319,23 @@ async fn a_cancellation_far_down_the_stream_is_found(mesh: &Mesh) {
     mesh.shop.cancel(order, &order.to_string()).await.unwrap();
     drop(still);
     mesh.wait_until_idle().await;
-    let ids = |flags: &[&str]| {
-        mesh.run(0, &[&["capture", &order.to_string(), "-o", "far.jsonl"], flags].concat());
-        let events = lines(&mesh.project.path("far.jsonl"), "event");
-        each(&events.iter().map(|event| event["headers"].clone()).collect(), "ce-id")
+    let ids = async |flags: &[&str]| {
+        mesh.dev.expect(0, &[&["capture", &order.to_string(), "-o", "far.jsonl"], flags].concat()).await;
+        let events = lines(&mesh.dev.path("far.jsonl"), "event");
+        Vec::from_iter(events.iter().map(|event| event["headers"]["ce-id"].as_str().unwrap().to_owned()))
     };
-    let all = ids(&["--all"]);
+    let all = ids(&["--all"]).await;
     assert!(all.len() >= 4, "created, charged, cancelled and refunded: {all:?}");
-    assert_eq!(ids(&[]), all);
+    assert_eq!(ids(&[]).await, all);
 }
 
 /// This build refunds too little for the two orders that were not in stock, and charges the unlucky one.
-fn differences_are_summed_up_by_kind(file: &str) {
-    let project = Project::with_bug("wrong-refund");
+async fn differences_are_summed_up_by_kind(file: &str) {
+    let project = project::with_bug("wrong-refund");
     // Empty lines make the file large enough to be read in parts.
-    let file = project.write("large.jsonl", &(fs::read_to_string(file).unwrap() + &"\n".repeat(256 << 10)));
-    let printed = project.expect(1, &["replay", &file]);
+    project.write("large.jsonl", &(fs::read_to_string(file).unwrap() + &"\n".repeat(256 << 10)));
+    let file = project.path("large.jsonl");
+    let printed = project.expect(1, &["replay", &file]).await.printed();
     for line in [
         "3 of 12 flows differ",
         "  2 of 12 now have another data.amount.minor in RefundIssued v1; first in payments/refund-failed-order",
@@ -353,23 +344,23 @@ fn differences_are_summed_up_by_kind(file: &str) {
         assert!(printed.lines().any(|printed| printed == line), "{printed}");
     }
     // Every difference begins in payments, so the other formats need no other service.
-    let kind = &project.json(1, &["replay", &file, "--service", "payments"])["summary"]["kinds"][0];
+    let kind = &project.json(1, &["replay", &file, "--service", "payments"]).await["summary"]["kinds"][0];
     assert_eq!((&kind["count"], &kind["example"]["difference"]["replayed"]), (&json!(2), &json!(1899)));
-    let markdown = project.expect(1, &["replay", &file, "--service", "payments", "--markdown"]);
+    let markdown = project.expect(1, &["replay", &file, "--service", "payments", "--markdown"]).await.printed();
     let row = format!("| `{}` | `1999` | `1899` |\n", kind["example"]["flow_id"].as_str().unwrap());
     assert!(markdown.starts_with("### Replay: 3 of 12 flows differ\n") && markdown.contains(&row), "{markdown}");
 }
 
-fn a_fix_finishes_the_flow_and_updates_the_capture(file: &str) {
-    let fixed = Project::shop();
-    let printed = fixed.expect(1, &["replay", file]);
+async fn a_fix_finishes_the_flow_and_updates_the_capture(file: &str) {
+    let fixed = project::shop();
+    let printed = fixed.expect(1, &["replay", file]).await.printed();
     let first = printed.lines().next().unwrap();
     assert!(
         first.ends_with("service payments, subscriber charge-customer, event orders.order_created.v1, field delivery")
     );
     assert!(printed.contains("= finished with OrderConfirmed"), "{printed}");
-    fixed.expect(0, &["replay", file, "--update"]);
+    fixed.expect(0, &["replay", file, "--update"]).await;
     assert_eq!((lines(file, "event").len(), lines(file, "delivery").len()), (4, 0));
-    fixed.expect(0, &["replay", file]);
-    Project::with_bug("superstitious").expect(1, &["replay", file, "--service", "payments"]);
+    fixed.expect(0, &["replay", file]).await;
+    project::with_bug("superstitious").expect(1, &["replay", file, "--service", "payments"]).await;
 }

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use rig::{Project, checkout, each};
 use serde_json::{Value, json};
 
-use crate::{Project, checkout, each, finds, flow};
+use crate::project::{self, finds, flow};
 
 /// The file in which `explore` saves the first failure.
 const SAVED: &str = "failed_order.jsonl";
@@ -53,7 +54,6 @@ fn enumerate(histories: &Histories, events: &[&'static str], ends: &mut BTreeSet
 }
 
 fn with_check(project: Project, sql: &str) -> Project {
-    fs::create_dir_all(project.path("checks/payments")).unwrap();
     project.write(LEDGER_CHECK, sql);
     project
 }
@@ -66,11 +66,11 @@ fn with_ledger_check(project: Project) -> Project {
     )
 }
 
-#[test]
-fn the_demo_passes_in_as_many_orders_as_a_brute_force_enumeration_has() {
+#[tokio::test]
+async fn the_demo_passes_in_as_many_orders_as_a_brute_force_enumeration_has() {
     let mut cancelled = BTreeSet::new();
     enumerate(&Histories::default(), &["created", "cancel request"], &mut cancelled);
-    let report = with_ledger_check(Project::shop().without_key_order()).json(0, &["explore", "--strict"]);
+    let report = with_ledger_check(project::without_key_order(project::shop())).json(0, "explore --strict").await;
     let flows = report["flows"].as_array().unwrap();
     assert!(flows.iter().all(|flow| flow["ended_by"].is_null() && flow["cut_short"] == json!([])), "{report:#}");
     // Without a cancellation, only inventory has a choice: which of its first two events comes first.
@@ -78,112 +78,121 @@ fn the_demo_passes_in_as_many_orders_as_a_brute_force_enumeration_has() {
 }
 
 /// The number of pairs grows with the square of the steps, so this takes the shortest flow that passes through every service.
-#[test]
-fn the_steps_of_a_confirmed_order_pass_every_race() {
-    let report = Project::shop().json(0, &["explore", &flow("confirmed"), "--races", "--strict"]);
+#[tokio::test]
+async fn the_steps_of_a_confirmed_order_pass_every_race() {
+    let report = project::shop().json(0, &["explore", &flow("confirmed"), "--races", "--strict"]).await;
     assert!(["inventory", "orders", "payments"].iter().all(|it| report["races"]["pairs"][it] != 0), "{report:#}");
 }
 
 #[tokio::test]
 async fn a_missing_tombstone_is_found_each_time_and_kept_as_a_test() {
-    let project = Project::with_bug("no-tombstone");
+    let project = project::with_bug("no-tombstone");
     // Two requests, two deliveries to payments and three to inventory.
-    let find = || finds(&project, "cancelled_in_flight", "PaymentProcessed is not undone by RefundIssued", 7);
-    assert_eq!(find(), find());
-    project.expect(0, &["replay", SAVED]);
+    let find =
+        async || finds(&project, "cancelled_in_flight", "PaymentProcessed is not undone by RefundIssued", 7).await;
+    assert_eq!(find().await, find().await);
+    project.expect(0, &["replay", SAVED]).await;
 
     let (_database, fixed) = mesh::testing::TestBed::start(payments::service()).await.unwrap();
     let differs = fixed.replay(project.path(SAVED)).await.unwrap_err().to_string();
     assert!(differs.contains("payments.payment_declined.v1"), "{differs}");
-    Project::shop().expect(0, &["explore", &project.path(SAVED), "--budget", "20"]);
+    project::shop().expect(0, &["explore", &project.path(SAVED), "--budget", "20"]).await;
 }
 
-#[test]
-fn a_refund_that_is_forgotten_in_one_order_is_found() {
+#[tokio::test]
+async fn a_refund_that_is_forgotten_in_one_order_is_found() {
     let problem = "payments owes RefundIssued, because of PaymentProcessed and InventoryFailed";
-    finds(&Project::with_bug("deferred-refund"), "cancelled_in_flight", problem, 8);
+    finds(&project::with_bug("deferred-refund"), "cancelled_in_flight", problem, 8).await;
 }
 
-#[test]
-fn a_failed_delivery_is_shown_without_the_steps_that_it_does_not_need() {
+#[tokio::test]
+async fn a_failed_delivery_is_shown_without_the_steps_that_it_does_not_need() {
     let problem = "payments/refund-cancelled-order fails on OrderCancelled: no payment";
-    let project = Project::with_bug("assumed-payment");
-    let found = finds(&project, "cancelled_in_flight", problem, 3);
-    project.expect(0, &["replay", SAVED]);
+    let project = project::with_bug("assumed-payment");
+    let found = finds(&project, "cancelled_in_flight", problem, 3).await;
+    project.expect(0, &["replay", SAVED]).await;
     assert_eq!(each(&found["timeline"], "name"), ["place-order", "cancel-order", "refund-cancelled-order"]);
 }
 
 /// The bug needs a cancellation that overtakes the creation of its order.
-#[test]
-fn only_the_orders_that_the_key_order_of_a_service_allows_are_tried() {
-    let project = Project::with_bug("assumed-payment");
+#[tokio::test]
+async fn only_the_orders_that_the_key_order_of_a_service_allows_are_tried() {
+    let project = project::with_bug("assumed-payment");
     let with_key_order = "nats/consumers/payments.json";
     fs::copy(checkout(with_key_order), project.path(with_key_order)).unwrap();
-    let printed = project.expect(0, &["explore", &flow("cancelled_in_flight"), "--strict"]);
-    assert!(printed.contains("  not tried: the orders that mesh.key_order rules out in payments\n"), "{printed}");
+    project
+        .expect(0, &["explore", &flow("cancelled_in_flight"), "--strict"])
+        .await
+        .assert_printed("  not tried: the orders that mesh.key_order rules out in payments\n");
 }
 
-#[test]
-fn a_deadline_that_races_with_the_confirmation_is_found() {
+#[tokio::test]
+async fn a_deadline_that_races_with_the_confirmation_is_found() {
     let problem = "it ended in more than one way: OrderCancelled, OrderConfirmed";
-    let project = Project::with_orders("unnoticed-deadline");
+    let project = project::with_orders("unnoticed-deadline");
     // The request, one delivery to payments, two to inventory and three to orders; then the deadline and its two deliveries.
-    finds(&project, "confirmed", problem, 10);
-    project.expect(0, &["replay", SAVED]);
+    finds(&project, "confirmed", problem, 10).await;
+    project.expect(0, &["replay", SAVED]).await;
 }
 
-#[test]
-fn a_duplicate_with_an_effect_is_found() {
-    let printed = Project::with_orders("pruned-inbox").expect(1, &["explore", &flow("confirmed")]);
-    assert!(printed.contains("a duplicate publishes OrderConfirmed"), "{printed}");
+#[tokio::test]
+async fn a_duplicate_with_an_effect_is_found() {
+    project::with_orders("pruned-inbox")
+        .expect(1, &["explore", &flow("confirmed")])
+        .await
+        .assert_printed("a duplicate publishes OrderConfirmed");
 }
 
-#[test]
-fn a_check_in_sql_finds_a_refund_that_the_ledger_lacks() {
-    let printed = with_ledger_check(Project::with_bug("wrong-refund")).expect(1, &["explore", &flow("out_of_stock")]);
+#[tokio::test]
+async fn a_check_in_sql_finds_a_refund_that_the_ledger_lacks() {
+    let printed = with_ledger_check(project::with_bug("wrong-refund"))
+        .expect(1, &["explore", &flow("out_of_stock")])
+        .await
+        .printed();
     assert!(
         printed.contains(&format!("{LEDGER_CHECK} returns order_id = ")) && printed.contains("unexplained = 1899"),
         "{printed}"
     );
 }
 
-#[test]
-fn a_wrong_or_misplaced_check_is_refused_by_name() {
-    let (project, file) = (with_check(Project::shop(), "select from ledger"), flow("confirmed"));
-    assert!(
-        project.expect(2, &["explore", &file]).contains(&format!("{LEDGER_CHECK}: relation \"ledger\" does not exist"))
-    );
+#[tokio::test]
+async fn a_wrong_or_misplaced_check_is_refused_by_name() {
+    let (project, file) = (with_check(project::shop(), "select from ledger"), flow("confirmed"));
+    project
+        .expect(2, &["explore", &file])
+        .await
+        .assert_printed(&format!("{LEDGER_CHECK}: relation \"ledger\" does not exist"));
     project.write(LEDGER_CHECK, "select where false");
-    fs::create_dir_all(project.path("checks/payments/money")).unwrap();
     project.write("checks/payments/money/sum.sql", "-- select 1\n");
-    assert!(project.expect(2, &["explore", &file]).contains("checks/payments/money/sum.sql has no query"));
+    project.expect(2, &["explore", &file]).await.assert_printed("checks/payments/money/sum.sql has no query");
     project.write("checks/payments/money/sum.sql", "-- always\rselect 1 as wrong");
     project.write("checks/payments/draft.sql.txt", "select 1");
-    let printed = project.expect(1, &["explore", &file, "--budget", "20"]);
+    let printed = project.expect(1, &["explore", &file, "--budget", "20"]).await.printed();
     assert!(printed.contains("checks/payments/money/sum.sql returns wrong = 1"), "{printed}");
     assert!(printed.contains("not run, as they do not end in .sql: checks/payments/draft.sql.txt"), "{printed}");
     project.write("checks/loose.sql", "select");
-    assert!(project.expect(2, &["explore", &file]).contains("checks/loose.sql: a check belongs in checks/SERVICE/"));
+    project.expect(2, &["explore", &file]).await.assert_printed("checks/loose.sql: a check belongs in checks/SERVICE/");
 }
 
-#[test]
-fn a_budget_that_ends_the_search_is_stated_first_and_fails_a_strict_run() {
-    let printed = Project::shop().expect(0, &["explore", &flow("deadline"), "--budget", "20"]);
+#[tokio::test]
+async fn a_budget_that_ends_the_search_is_stated_first_and_fails_a_strict_run() {
+    let printed = project::shop().expect(0, &["explore", &flow("deadline"), "--budget", "20"]).await.printed();
     assert!(printed.starts_with("NOT ALL: --budget ended the search\n"), "{printed}");
     assert!(!printed.contains("which is all"), "{printed}");
-    Project::shop().expect(1, &["explore", &flow("deadline"), "--budget", "20", "--strict"]);
+    project::shop().expect(1, &["explore", &flow("deadline"), "--budget", "20", "--strict"]).await;
 }
 
 /// The capture has no record of its request, which orders redoes only with the key that it derives itself.
-#[test]
-fn two_requests_that_lose_an_update_are_found_in_a_copy_of_an_unrecorded_one() {
-    let project = Project::shop();
+#[tokio::test]
+async fn two_requests_that_lose_an_update_are_found_in_a_copy_of_an_unrecorded_one() {
+    let project = project::shop();
     let count = "create table placed (n integer); insert into placed values (0);
                  create function count_order() returns trigger language plpgsql
                      as 'declare seen integer = (select n from placed); begin update placed set n = seen + 1; return new; end';
                  create trigger count_order before insert on orders for each row execute function count_order()";
-    let load = format!("orders={}", project.write("count.sql", count));
-    let report = project.json(1, &["explore", &flow("unknown_account"), "--races", "--load", &load]);
+    project.write("count.sql", count);
+    let load = format!("orders={}", project.path("count.sql"));
+    let report = project.json(1, &["explore", &flow("unknown_account"), "--races", "--load", &load]).await;
     let [race] = &report["races"]["failed"].as_array().unwrap()[..] else { unreachable!("{report:#}") };
     assert_eq!((&race["fault"], &report["cut_short"]), (&json!("lost_update"), &json!([])), "{report:#}");
     assert_eq!(each(&race["steps"], "name"), ["place-order", "place-order"]);

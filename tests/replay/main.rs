@@ -7,5 +7,3 @@ mod capturing;
 mod explore;
 mod project;
 mod safety;
-
-use project::{Project, SHOP, checkout, each, ended_with, finds, flow, lines};

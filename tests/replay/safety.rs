@@ -9,24 +9,21 @@ use std::time::Duration;
 use serde_json::Value;
 use testkit::wait;
 
-use crate::{Project, ended_with, flow, lines};
+use crate::project::{self, flow, lines};
 
 pub(crate) fn signal(signal: &str, pid: u32) {
     assert!(Command::new("sh").args(["-c", &format!("kill {signal} {pid}")]).status().unwrap().success());
 }
 
-#[test]
-fn a_replay_connects_to_no_address_from_the_environment_or_project() {
+#[tokio::test]
+async fn a_replay_connects_to_no_address_from_the_environment_or_project() {
     let outside = TcpListener::bind("127.0.0.1:0").unwrap();
     outside.set_nonblocking(true).unwrap();
-    let (project, address) = (Project::shop(), outside.local_addr().unwrap());
+    let (project, address) = (project::shop(), outside.local_addr().unwrap());
     let smtp = format!("NOTIFICATIONS_SMTP_URL = \"smtp://{address}\"\nNOTIFICATIONS_FROM");
-    project.write(
-        "mesh.toml",
-        &fs::read_to_string(project.path("mesh.toml")).unwrap().replace("NOTIFICATIONS_FROM", &smtp),
-    );
+    project.replace("mesh.toml", "NOTIFICATIONS_FROM", &smtp);
 
-    let mut replay = project.command(&["replay", &flow("out_of_stock")]);
+    let mut replay = project.meshctl(&["replay", &flow("out_of_stock")]);
     for (name, scheme) in [
         ("MESH_DATABASE_URL", "postgres"),
         ("MESH_MIGRATION_DATABASE_URL", "postgres"),
@@ -37,10 +34,10 @@ fn a_replay_connects_to_no_address_from_the_environment_or_project() {
     ] {
         replay.env(name, format!("{scheme}://{address}"));
     }
-    let (_, errors) = ended_with(0, &mut replay);
+    let errors = rig::expect(0, replay).await.err;
     assert!(errors.contains("notifications does not get NOTIFICATIONS_SMTP_URL in a sandbox"), "{errors}");
     let url = format!("nats://{address}");
-    assert!(project.expect(2, &["replay", &flow("out_of_stock"), "--nats-url", &url]).contains("takes no address"));
+    project.expect(2, &["replay", &flow("out_of_stock"), "--nats-url", &url]).await.assert_printed("takes no address");
     assert_eq!(outside.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
 }
 
@@ -57,14 +54,15 @@ fn descendants(pid: u32) -> Vec<u32> {
 
 #[tokio::test]
 async fn a_kept_sandbox_can_be_inspected_and_a_kill_leaves_nothing_behind() {
-    let (project, file) = (Project::loyalty(), flow("out_of_stock"));
-    let mut replay = project.command(&["replay", &file, "--keep", "--json"]).stdout(Stdio::piped()).spawn().unwrap();
+    let (project, file) = (project::loyalty(), flow("out_of_stock"));
+    let mut replay =
+        project.meshctl(&["replay", &file, "--keep", "--json"]).into_std().stdout(Stdio::piped()).spawn().unwrap();
     let mut printed = serde_json::Deserializer::from_reader(replay.stdout.take().unwrap()).into_iter::<Value>();
     let report = printed.next().unwrap().unwrap();
     let (sandbox, flow_id) = (&report["sandbox"], report["files"][0]["flows"][0]["flow_id"].as_str().unwrap());
     let state = sandbox["state_dir"].as_str().unwrap();
 
-    let timeline = project.command(&["flows", "show", flow_id, "--json", "--state-dir", state]).output().unwrap();
+    let timeline = project.run(&["flows", "show", flow_id, "--json", "--state-dir", state]).await;
     let database = sqlx::PgPool::connect(sandbox["services"]["loyalty"][0]["database_url"].as_str().unwrap()).await;
     let award =
         sqlx::query_as::<_, (i64, bool)>("select points, taken_back from award").fetch_all(&database.unwrap()).await;
@@ -74,7 +72,7 @@ async fn a_kept_sandbox_can_be_inspected_and_a_kill_leaves_nothing_behind() {
 
     assert_eq!(report["passed"], true, "{report}");
     assert_eq!(award.unwrap(), [(19, true)]);
-    let timeline: Value = serde_json::from_slice(&timeline.stdout).unwrap();
+    let timeline: Value = serde_json::from_str(&timeline.out).unwrap();
     assert_eq!(timeline["facts"][0]["id"], lines(&file, "event")[0]["headers"]["ce-id"]);
     assert!(processes.len() > 3, "{processes:?}");
     let lives = |pid: &&u32| fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| !line.is_empty());

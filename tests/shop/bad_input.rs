@@ -2,15 +2,17 @@
 
 use std::fs;
 
-use crate::project::{Project, flow};
+use rig::Project;
+
+use crate::project::{flow, of_services};
 
 /// A project whose one service would fail any replay that got as far as starting it.
 fn project() -> Project {
-    Project::new("events", "nats", "[services.orders]\ncommand = [\"false\"]\ndatabase = false\n")
+    of_services("events", "nats", "[services.orders]\ncommand = [\"false\"]\ndatabase = false\n")
 }
 
-#[test]
-fn an_invalid_file_exits_with_2_and_is_not_modified() {
+#[tokio::test]
+async fn an_invalid_file_exits_with_2_and_is_not_modified() {
     let (project, good) = (project(), fs::read_to_string(flow("confirmed")).unwrap());
     let last = good.lines().count();
     let confirmed = 1 + good.lines().position(|line| line.contains("evt.orders.order_confirmed")).unwrap();
@@ -36,25 +38,26 @@ fn an_invalid_file_exits_with_2_and_is_not_modified() {
     for (text, cause) in cases {
         project.write("bad.jsonl", &text);
         for flag in ["--dry", "--update"] {
-            let printed = project.expect(2, &["replay", "bad.jsonl", flag]);
+            let printed = project.expect(2, &["replay", "bad.jsonl", flag]).await.printed();
             assert!(printed.starts_with(&format!("error: bad.jsonl: {cause}")), "{printed}");
         }
-        assert_eq!(fs::read_to_string(project.path("bad.jsonl")).unwrap(), text);
+        assert_eq!(project.read("bad.jsonl"), text);
     }
-    assert!(project.expect(2, &["replay", "absent.jsonl"]).contains("absent.jsonl: cannot be read"));
-    assert!(project.expect(2, &["replay", &flow("confirmed"), "--service", "audit"]).contains("no service `audit`"));
+    project.expect(2, "replay absent.jsonl").await.assert_printed("absent.jsonl: cannot be read");
+    project.expect(2, &["replay", &flow("confirmed"), "--service", "audit"]).await.assert_printed("no service `audit`");
 }
 
-#[test]
-fn a_body_that_violates_the_current_schema_fails_a_dry_run() {
+#[tokio::test]
+async fn a_body_that_violates_the_current_schema_fails_a_dry_run() {
     let project = project();
     let text = fs::read_to_string(flow("confirmed")).unwrap().replacen("\"quantity\":1", "\"quantity\":\"one\"", 1);
-    let printed = project.expect(1, &["replay", &project.write("old.jsonl", &text), "--dry"]);
-    assert!(printed.contains("orders.order_created.v1: data.lines.0.quantity: \"one\" is not of type"), "{printed}");
+    project.write("old.jsonl", &text);
+    let ran = project.expect(1, "replay old.jsonl --dry").await;
+    ran.assert_printed("orders.order_created.v1: data.lines.0.quantity: \"one\" is not of type");
 }
 
-#[test]
-fn a_service_that_fails_to_start_gives_exit_code_3() {
-    let printed = project().expect(3, &["replay", &flow("confirmed")]);
-    assert!(printed.contains("the sandbox did not start: orders ended with exit status: 1"), "{printed}");
+#[tokio::test]
+async fn a_service_that_fails_to_start_gives_exit_code_3() {
+    let ran = project().expect(3, &["replay", &flow("confirmed")]).await;
+    ran.assert_printed("the sandbox did not start: orders ended with exit status: 1");
 }

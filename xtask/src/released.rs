@@ -7,9 +7,9 @@
 //! | `system_e2e upgrade::` | today's services start on the shop's stores, and today's `meshctl` reads the release's files and databases |
 //! | `billing upgrade::` | a saga that the release began goes on |
 //! | `system_marketplace upgrade::` | a half-finished join completes, and `explore.json` leads to the same endings |
-//! | `system_commands libraries::released::` | the release's libraries run beside today's sidecar, and its probes on today's libraries |
-//! | `system_commands incidents::released::` | rows that the release recorded as found are captured, and replay |
-//! | `commands sidecar::upgrade::` | `meshctl upgrade` makes the release's generated projects like new ones |
+//! | `system_libraries released::` | the release's libraries run beside today's sidecar, and its probes on today's libraries |
+//! | `system_libraries incidents::released::` | rows that the release recorded as found are captured, and replay |
+//! | `libraries upgrade::` | `meshctl upgrade` makes the release's generated projects like new ones |
 
 mod api;
 mod names;
@@ -26,7 +26,7 @@ use crate::tree;
 const PROGRAMS: [&str; 6] = ["shop-under-test", "meshctl", "subscriptions", "checkout", "sellers", "payouts"];
 /// The tests that run those programs, by test program and filter. They provide the load and the servers.
 const RECORDERS: [(&str, &str); 3] =
-    [("system_e2e", "upgrade::"), ("system_commands", "::released::"), ("commands", "sidecar::upgrade::")];
+    [("system_e2e", "upgrade::"), ("system_libraries", "released::"), ("libraries", "upgrade::")];
 
 /// Arguments of `cargo xtask released`.
 #[derive(Debug, clap::Args)]

@@ -21,10 +21,12 @@ use tiers::{SystemPrograms, Tier};
 const TEST: [&str; 4] = ["test", "--workspace", "--locked", "--no-fail-fast"];
 
 /// These programs start first, so that none of them runs alone at the end.
-const LONGEST: [&str; 8] = [
+const LONGEST: [&str; 10] = [
     "system_runtime",
-    "system_commands",
+    "system_libraries",
     "system_e2e",
+    "system_commands",
+    "system_observer",
     "system_dev",
     "system_replay",
     "system_charts",
@@ -33,7 +35,7 @@ const LONGEST: [&str; 8] = [
 ];
 
 /// Most tests of these programs run one service and wait for much of their time, so three run at once.
-const WAITING: [&str; 2] = ["system_runtime", "system_commands"];
+const WAITING: [&str; 4] = ["system_runtime", "system_libraries", "system_commands", "system_observer"];
 
 /// Runs the README's test command.
 pub(crate) fn quick() -> anyhow::Result<Report> {

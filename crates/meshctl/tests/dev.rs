@@ -1,113 +1,52 @@
 //! Starts, uses, stops and kills a whole mesh from the command line.
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
-mod browser;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::LazyLock;
-use std::time::Duration;
 
 use async_nats::{ConnectOptions, jetstream};
 use envelope::EventType;
 use events::OrderCancelled;
 use futures_util::StreamExt;
 use meshctl::target::DevRecord;
-use rustix::process::Signal;
+use rig::browser::{self, Browser, Entry};
+use rig::{Dev, PATIENCE, Project, Ran, checkout};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use testkit::wait;
 use uuid::Uuid;
-
-use browser::{Browser, Entry};
-
-/// The timeout of every wait; only a failing test reaches it.
-const PATIENCE: Duration = Duration::from_secs(120);
-
-/// A state directory to run `meshctl` on. Stops the run on drop, also when the test fails.
-struct Bench {
-    /// Inaccessible to other accounts, like a home directory.
-    _parent: tempfile::TempDir,
-    state: PathBuf,
-}
 
 /// The output of `meshctl demo`, which builds the services. The other tests reuse those binaries.
 static DEMONSTRATION: LazyLock<Output> =
     LazyLock::new(|| Command::new(env!("CARGO_BIN_EXE_meshctl")).args(["demo", "--json"]).output().unwrap());
 
-impl Bench {
-    fn new() -> Self {
-        LazyLock::force(&DEMONSTRATION);
-        let parent = tempfile::Builder::new().prefix("meshctl-dev-").tempdir().unwrap();
-        Self { state: parent.path().join("state"), _parent: parent }
-    }
-
-    fn path(&self) -> &Path {
-        &self.state
-    }
-
-    fn meshctl(&self, arguments: &[&str]) -> Output {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
-        command.args(arguments).arg("--state-dir").arg(self.path()).output().unwrap()
-    }
-
-    /// Runs a subcommand, asserts its exit code, and returns its standard output.
-    fn expect(&self, code: i32, arguments: &[&str]) -> String {
-        let output = self.meshctl(arguments);
-        let printed = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(code), "meshctl {}: {printed}", arguments.join(" "));
-        String::from_utf8(output.stdout).unwrap()
-    }
-
-    fn json(&self, arguments: &[&str]) -> Value {
-        let arguments: Vec<&str> = arguments.iter().copied().chain(["--json"]).collect();
-        serde_json::from_str(&self.expect(0, &arguments)).unwrap()
-    }
-
-    fn record(&self) -> DevRecord {
-        serde_json::from_str(&fs::read_to_string(self.path().join("dev.json")).unwrap()).unwrap()
-    }
-
-    /// The command lines of all processes that name the state directory, the services by their environment.
-    fn processes(&self) -> Vec<String> {
-        let marker = self.path().to_str().unwrap();
-        let entries = fs::read_dir("/proc").unwrap().flatten().map(|entry| entry.path());
-        let read = |path: &Path, file: &str| {
-            String::from_utf8_lossy(&fs::read(path.join(file)).unwrap_or_default()).replace('\0', " ")
-        };
-        entries
-            .filter(|path| read(path, "cmdline").contains(marker) || read(path, "environ").contains(marker))
-            .map(|path| read(&path, "cmdline"))
-            .collect()
-    }
-
-    async fn nothing_runs(&self) {
-        wait::until("no process of the run", PATIENCE, || async {
-            let left = self.processes();
-            if left.is_empty() { Ok(()) } else { Err(left.join("; ")) }
-        })
-        .await
-        .unwrap();
-    }
+/// A state directory for the shop, in which nothing runs yet.
+fn shop() -> Dev {
+    LazyLock::force(&DEMONSTRATION);
+    Dev::named_by_flag(&Project::at(checkout("")))
 }
 
-impl Drop for Bench {
-    fn drop(&mut self) {
-        let _ = self.meshctl(&["dev", "stop"]);
-        // Under root, PostgreSQL's data is linked from a directory that its own account can access.
-        if let Ok(elsewhere) = fs::read_link(self.path().join("postgres")) {
-            let _ = fs::remove_dir_all(elsewhere);
-        }
-    }
+/// The command lines of all processes that name the state directory, the services by their environment.
+fn processes(dev: &Dev) -> Vec<String> {
+    let marker = dev.state.to_str().unwrap();
+    let entries = fs::read_dir("/proc").unwrap().flatten().map(|entry| entry.path());
+    let read = |path: &Path, file: &str| {
+        String::from_utf8_lossy(&fs::read(path.join(file)).unwrap_or_default()).replace('\0', " ")
+    };
+    entries
+        .filter(|path| read(path, "cmdline").contains(marker) || read(path, "environ").contains(marker))
+        .map(|path| read(&path, "cmdline"))
+        .collect()
 }
 
-fn kill9(pid: u32) {
-    signal(pid, Signal::KILL);
-}
-
-fn signal(pid: u32, signal: Signal) {
-    let pid = rustix::process::Pid::from_raw(pid.try_into().unwrap()).unwrap();
-    rustix::process::kill_process(pid, signal).unwrap();
+async fn nothing_runs(dev: &Dev) {
+    let ended = wait::until("no process of the run", PATIENCE, || async {
+        let left = processes(dev);
+        if left.is_empty() { Ok(()) } else { Err(left.join("; ")) }
+    });
+    ended.await.unwrap();
 }
 
 /// Reads events with a plain NATS client and only the contents of `dev.json`.
@@ -123,29 +62,28 @@ async fn a_plain_client_reads_the_events(record: &DevRecord, order_id: &str) {
 }
 
 /// A suspended service is reported as the cause, by both `flows show` and `flows stuck`.
-async fn a_stuck_flow_names_the_suspended_service(bench: &Bench) {
-    let inventory = bench.record().services["inventory"][0].pid;
-    signal(inventory, Signal::STOP);
-    let order = bench.json(&["order"]);
+async fn a_stuck_flow_names_the_suspended_service(dev: &Dev) {
+    dev.signal("inventory", 0, Signal::STOP);
+    let order = dev.json(0, "order").await;
     let order_id = order["order_id"].as_str().unwrap();
     let (stuck, exit_code) = wait::until("the cause", PATIENCE, || async {
-        let output = bench.meshctl(&["flows", "stuck", "--open", "--json"]);
-        let printed: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let output = dev.run("flows stuck --open --json").await;
+        let printed: Value = serde_json::from_str(&output.out).unwrap();
         let down = |group: &&Value| group["service"] == "inventory" && group["cause"] == "subscriber_down";
         let found = printed["groups"].as_array().unwrap().iter().find(down).cloned();
-        found.map(|found| (found, output.status.code())).ok_or_else(|| printed.to_string())
+        found.map(|found| (found, output.code)).ok_or_else(|| printed.to_string())
     })
     .await
     .unwrap();
     assert_eq!(stuck["flow_ids"][0], order_id, "{stuck}");
     // The report names the missing event and the responsible service.
     assert_eq!((&stuck["service"], &stuck["expect"][0]), (&"inventory".into(), &"inventory.inventory_reserved".into()));
-    assert_eq!(exit_code, Some(1));
-    let flow = bench.json(&["flows", "show", order_id]);
+    assert_eq!(exit_code, 1);
+    let flow = dev.json(0, &["flows", "show", order_id]).await;
     assert_eq!((&flow["state"], &flow["why"][0]["cause"]), (&"running".into(), &"subscriber_down".into()), "{flow}");
-    signal(inventory, Signal::CONT);
+    dev.signal("inventory", 0, Signal::CONT);
     wait::until("the end of the flow", PATIENCE, || async {
-        let flow = bench.json(&["flows", "show", order_id]);
+        let flow = dev.json(0, &["flows", "show", order_id]).await;
         if flow["state"] == "completed" && flow["why"] == Value::Array(Vec::new()) {
             Ok(())
         } else {
@@ -157,9 +95,9 @@ async fn a_stuck_flow_names_the_suspended_service(bench: &Bench) {
 }
 
 /// `doctor --probe` sends an event from each publisher's outbox to a reader, outside any flow.
-fn doctor_probes_every_route(bench: &Bench) {
-    let passive = bench.json(&["doctor"]);
-    let found = bench.json(&["doctor", "--probe"]);
+async fn doctor_probes_every_route(dev: &Dev) {
+    let passive = dev.json(0, "doctor").await;
+    let found = dev.json(0, "doctor --probe").await;
     let routes = |found: &Value| -> Vec<(String, String)> {
         let checks = found["checks"].as_array().unwrap().iter();
         let text = |check: &Value, member: &str| check[member].as_str().unwrap().to_owned();
@@ -173,105 +111,97 @@ fn doctor_probes_every_route(bench: &Bench) {
 
 #[tokio::test]
 async fn a_detached_run_serves_orders_survives_a_crash_and_stops_cleanly() {
-    let bench = Bench::new();
-    bench.expect(0, &["dev", "--detach", "--no-build"]);
-    let record = bench.record();
+    let dev = shop();
+    dev.expect(0, "dev --detach --no-build").await;
+    let record = dev.record();
     assert_eq!(record.services.keys().collect::<Vec<_>>(), ["inventory", "notifications", "orders", "payments"]);
-    let database = sqlx::PgPool::connect(record.services["orders"][0].database_url.as_ref().unwrap()).await.unwrap();
+    let database = dev.database("orders").await;
     sqlx::raw_sql("create database shadow_of_an_orm").execute(&database).await.unwrap();
     database.close().await;
 
-    let order = bench.json(&["order", "--wait"]);
+    let order = dev.json(0, "order --wait").await;
     assert_eq!(order["status"], "confirmed");
     let order_id = order["order_id"].as_str().unwrap();
     // `--wait` reads the order's row, which is committed before the relay publishes its event.
-    wait::until("OrderConfirmed in the stream", PATIENCE, || async {
-        let timeline = bench.expect(0, &["flows", "show", order_id]);
-        if timeline.contains("finished with OrderConfirmed") { Ok(()) } else { Err(timeline) }
-    })
-    .await
-    .unwrap();
+    let is_finished = |ran: &Ran| {
+        assert_eq!(ran.code, 0, "{}", ran.err);
+        ran.out.contains("finished with OrderConfirmed")
+    };
+    dev.until(&format!("flows show {order_id}"), is_finished).await;
     a_plain_client_reads_the_events(&record, order_id).await;
-    let flow = bench.json(&["flows", "show", order_id]);
+    let flow = dev.json(0, &["flows", "show", order_id]).await;
     assert_eq!(flow["facts"].as_array().unwrap().len(), 4, "{flow}");
-    bench.expect(1, &["flows", "show", "0198c2f0-0000-7000-8000-000000000001"]);
-    bench.expect(1, &["order", "--sku", "poster", "--wait"]);
-    bench.expect(0, &["streams", "diff"]);
-    bench.expect(0, &["outbox", "status"]);
-    doctor_probes_every_route(&bench);
-    bench.expect(2, &["dev"]);
+    dev.expect(1, "flows show 0198c2f0-0000-7000-8000-000000000001").await;
+    dev.expect(1, "order --sku poster --wait").await;
+    dev.expect(0, "streams diff").await;
+    dev.expect(0, "outbox status").await;
+    doctor_probes_every_route(&dev).await;
+    dev.expect(2, "dev").await;
 
-    let printed = bench.json(&["flows", "list", "--since", "10m"]);
+    let printed = dev.json(0, "flows list --since 10m").await;
     let states: Vec<&str> =
         printed["flows"].as_array().unwrap().iter().map(|flow| flow["state"].as_str().unwrap()).collect();
     assert_eq!(states, ["cancelled", "completed"], "newest first: {printed}");
-    let one =
-        bench.json(&["flows", "list", "--state", "completed", "--type", "OrderConfirmed", "--service", "inventory"]);
+    let one = dev.json(0, "flows list --state completed --type OrderConfirmed --service inventory").await;
     assert_eq!(one["flows"][0]["flow_id"], order_id);
-    let page = bench.json(&["flows", "list", "--limit", "1"]);
+    let page = dev.json(0, "flows list --limit 1").await;
     let next = page["next"].to_string();
-    assert_eq!(bench.json(&["flows", "list", "--limit", "1", "--before", &next])["flows"][0]["flow_id"], order_id);
-    bench.expect(0, &["flows", "stuck"]);
-    let load = bench.json(&[
-        "load",
-        "--count",
-        "12",
-        "--rate",
-        "20",
-        "--customers",
-        "3",
-        "--mix",
-        "confirmed=3,declined=1,out_of_stock=1,cancelled=1",
-    ]);
+    assert_eq!(
+        dev.json(0, &["flows", "list", "--limit", "1", "--before", &next]).await["flows"][0]["flow_id"],
+        order_id
+    );
+    dev.expect(0, "flows stuck").await;
+    let load = dev
+        .json(0, "load --count 12 --rate 20 --customers 3 --mix confirmed=3,declined=1,out_of_stock=1,cancelled=1")
+        .await;
     assert_eq!((&load["sent"], &load["unfinished"], &load["refused"]), (&12.into(), &0.into(), &0.into()), "{load}");
     assert!(load["latency"]["p99_ms"].as_i64().unwrap() > 0);
-    bench.expect(2, &["load", "--rate", "0"]);
+    dev.expect(2, "load --rate 0").await;
 
-    a_stuck_flow_names_the_suspended_service(&bench).await;
+    a_stuck_flow_names_the_suspended_service(&dev).await;
 
     let before = record.services["payments"][0].pid;
-    kill9(before);
+    dev.signal("payments", 0, Signal::KILL);
     wait::until("another process of payments", PATIENCE, || async {
-        let now = bench.record().services["payments"][0].pid;
+        let now = dev.record().services["payments"][0].pid;
         if now == before { Err("the same") } else { Ok(()) }
     })
     .await
     .unwrap();
-    bench.expect(0, &["order", "--wait"]);
+    dev.expect(0, "order --wait").await;
 
-    bench.expect(0, &["dev", "stop"]);
-    assert_eq!(bench.processes(), [""; 0]);
-    assert!(!bench.path().join("dev.json").exists());
-    bench.expect(3, &["flows", "show", order_id]);
+    dev.expect(0, "dev stop").await;
+    assert_eq!(processes(&dev), [""; 0]);
+    assert!(!dev.state.join("dev.json").exists());
+    dev.expect(3, &["flows", "show", order_id]).await;
 
     // The data survives a restart.
-    bench.expect(0, &["dev", "--detach", "--no-build", "--replicas", "2"]);
-    assert_eq!(bench.record().services["orders"].len(), 2);
-    assert_eq!(bench.json(&["flows", "show", order_id])["facts"], flow["facts"]);
-    bench.expect(0, &["dev", "stop"]);
-    bench.nothing_runs().await;
+    dev.expect(0, "dev --detach --no-build --replicas 2").await;
+    assert_eq!(dev.record().services["orders"].len(), 2);
+    assert_eq!(dev.json(0, &["flows", "show", order_id]).await["facts"], flow["facts"]);
+    dev.expect(0, "dev stop").await;
+    nothing_runs(&dev).await;
 }
 
 #[tokio::test]
 async fn a_killed_run_leaves_no_process_and_can_be_started_again() {
-    let bench = Bench::new();
-    bench.expect(0, &["dev", "--detach", "--no-build", "--empty"]);
-    assert!(bench.processes().len() >= 5, "{:?}", bench.processes());
-    kill9(bench.record().pid);
-    bench.nothing_runs().await;
-    bench.expect(3, &["outbox", "status"]);
-    a_run_installs_a_teams_declarations_with_the_platforms(&bench);
-    bench.expect(0, &["dev", "stop"]);
+    let dev = shop();
+    dev.expect(0, "dev --detach --no-build --empty").await;
+    assert!(processes(&dev).len() >= 5, "{:?}", processes(&dev));
+    kill_process(Pid::from_raw(dev.record().pid.try_into().unwrap()).unwrap(), Signal::KILL).unwrap();
+    nothing_runs(&dev).await;
+    dev.expect(3, "outbox status").await;
+    a_run_installs_a_teams_declarations_with_the_platforms(&dev).await;
+    dev.expect(0, "dev stop").await;
 }
 
 /// A team that tries out its service in the run finds its consumer and its user's credentials there.
-fn a_run_installs_a_teams_declarations_with_the_platforms(bench: &Bench) {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let [platform, team] = ["nats", "examples/loyalty/nats"].map(|part| root.join(part).to_str().unwrap().to_owned());
+async fn a_run_installs_a_teams_declarations_with_the_platforms(dev: &Dev) {
+    let [platform, team] = ["nats", "examples/loyalty/nats"].map(|part| dev.path(part));
     let folders: [&str; 4] = ["--dir", &platform, "--dir", &team];
-    bench.expect(0, &[&["dev", "--detach", "--no-build", "--empty"][..], &folders].concat());
-    bench.expect(0, &[&["streams", "diff"][..], &folders].concat());
-    let creds = bench.record().nats.operator_creds.with_file_name("loyalty.creds");
+    dev.expect(0, &[&["dev", "--detach", "--no-build", "--empty"][..], &folders].concat()).await;
+    dev.expect(0, &[&["streams", "diff"][..], &folders].concat()).await;
+    let creds = dev.record().nats.operator_creds.with_file_name("loyalty.creds");
     assert!(creds.is_file(), "there is no {}", creds.display());
 }
 
@@ -294,10 +224,9 @@ async fn publish_cancelled(record: &DevRecord, order_id: Uuid, id: Uuid, body: V
 
 #[tokio::test]
 async fn an_operator_follows_and_repairs_flows_in_a_browser() {
-    let bench = Bench::new();
-    bench.expect(0, &["dev", "--detach", "--no-build"]);
-    let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let browser = Browser { project: "shop", folder: &checkout, state: bench.path(), environment: Vec::new() };
+    let dev = shop();
+    dev.expect(0, "dev --detach --no-build").await;
+    let browser = Browser { project: "shop", dev: &dev };
     browser.test(&["empty.spec"], &Value::Null).await;
     let price = json!({ "minor": 1999, "currency": "EUR", "scale": 2 });
     let lines = json!([{ "sku": "mug", "quantity": 1, "unit_price": price }]);
@@ -313,18 +242,18 @@ async fn an_operator_follows_and_repairs_flows_in_a_browser() {
 
 #[tokio::test]
 async fn dead_letters_are_listed_redriven_and_discarded_from_the_cli() {
-    let bench = Bench::new();
-    let run = bench.json(&["dev", "--detach", "--no-build", "--empty", "--without", "observer"]);
+    let dev = shop();
+    let run = dev.json(0, "dev --detach --no-build --empty --without observer").await;
     assert!(run["observer"].is_null() && run["services"]["orders"].is_array(), "{run}");
     let nothing = json!({ "letters": [], "more": [], "silent": [], "refused": {}, "jetstream_away": false });
-    assert_eq!(bench.json(&["dead", "list"]), nothing);
+    assert_eq!(dev.json(0, "dead list").await, nothing);
     let order_id = Uuid::from_u128(0x0d);
     let body = |reason: Value| json!({ "order_id": order_id, "reason": reason });
-    publish_cancelled(&bench.record(), order_id, Uuid::from_u128(1), body(json!(7))).await;
-    publish_cancelled(&bench.record(), order_id, Uuid::from_u128(2), body(json!("customer"))).await;
+    publish_cancelled(&dev.record(), order_id, Uuid::from_u128(1), body(json!(7))).await;
+    publish_cancelled(&dev.record(), order_id, Uuid::from_u128(2), body(json!("customer"))).await;
     let kept = wait::until("dead letters", PATIENCE, || async {
-        let page = bench.meshctl(&["dead", "list", "--service", "payments", "--json"]);
-        let page: Value = serde_json::from_slice(&page.stdout).unwrap_or_default();
+        let page = dev.run("dead list --service payments --json").await;
+        let page: Value = serde_json::from_str(&page.out).unwrap_or_default();
         match page["letters"].as_array().map(Vec::as_slice) {
             Some([behind, head]) => Ok([behind.clone(), head.clone()]),
             _ => Err(page),
@@ -333,49 +262,43 @@ async fn dead_letters_are_listed_redriven_and_discarded_from_the_cli() {
     let [behind, head] = kept.await.unwrap();
     assert_eq!((&head["reason"], &behind["reason"]), (&json!("bad_body"), &json!("behind")));
     let name = format!("payments/{}", head["id"]);
-    assert!(bench.expect(1, &["dead", "list"]).contains(&name));
-    let shown = bench.json(&["dead", "show", &name]);
+    assert!(dev.expect(1, "dead list").await.out.contains(&name));
+    let shown = dev.json(0, &["dead", "show", &name]).await;
     assert_eq!((&shown["payload_text"], &shown["behind_count"]), (&json!(body(json!(7)).to_string()), &json!(1)));
 
-    every_documented_command_runs(&bench, &name);
+    every_documented_command_runs(&dev, &name).await;
 
     // Usage errors: no terminal and no `--yes`, then no selection.
-    bench.expect(2, &["dead", "redrive", &name]);
-    bench.expect(2, &["dead", "redrive", "--yes"]);
-    let would = bench.json(&["dead", "redrive", &name, "--dry-run"]);
+    dev.expect(2, &["dead", "redrive", &name]).await;
+    dev.expect(2, "dead redrive --yes").await;
+    let would = dev.json(0, &["dead", "redrive", &name, "--dry-run"]).await;
     assert_eq!((&would[0]["eligible"], &would[0]["included"]), (&json!(2), &json!(1)));
     // The redrive fails, because no running build can decode the body.
-    let again = bench.meshctl(&["dead", "redrive", &name, "--yes", "--because", "try", "--who", "kim", "--json"]);
-    let stderr = String::from_utf8(again.stderr).unwrap();
-    assert_eq!(again.status.code(), Some(1), "{stderr}");
-    let again: Value = serde_json::from_slice(&again.stdout).unwrap();
+    let again = dev.expect(1, &["dead", "redrive", &name, "--yes", "--because", "try", "--who", "kim", "--json"]).await;
+    let stderr = again.err;
+    let again: Value = serde_json::from_str(&again.out).unwrap();
     assert_eq!(again[0]["outcomes"], json!({ "failed": 1, "waits": 1 }), "{again}");
     let operation = again[0]["operation_id"].as_str().unwrap();
     // The operation id is printed before the reply, which may be lost.
     assert!(stderr.contains(&format!("asking payments for operation {operation}")), "{stderr}");
-    assert_eq!(bench.json(&["dead", "operations", "payments"])[0]["requested_by"], "kim");
-    bench.expect(1, &["dead", "operation", "payments", operation]);
+    assert_eq!(dev.json(0, "dead operations payments").await[0]["requested_by"], "kim");
+    dev.expect(1, &["dead", "operation", "payments", operation]).await;
 
-    bench.expect(2, &["dead", "discard", &name, "--yes"]);
-    bench.expect(0, &["dead", "discard", &name, "--yes", "--because", "nobody placed it"]);
+    dev.expect(2, &["dead", "discard", &name, "--yes"]).await;
+    dev.expect(0, &["dead", "discard", &name, "--yes", "--because", "nobody placed it"]).await;
     // The delivery that was parked behind it is handled automatically.
-    wait::until("no dead letters", PATIENCE, || async {
-        let listed = bench.meshctl(&["dead", "list", "--service", "payments"]);
-        if listed.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&listed.stdout).into_owned()) }
-    })
-    .await
-    .unwrap();
-    let discarded = bench.json(&["dead", "list", "--service", "payments", "--state", "discarded"]);
+    dev.until("dead list --service payments", |listed| listed.code == 0).await;
+    let discarded = dev.json(0, "dead list --service payments --state discarded").await;
     assert_eq!(discarded["letters"][0]["discard_reason"], "nobody placed it");
-    bench.expect(1, &["outbox", "why", "--key", "nobody-knows-it"]);
-    bench.expect(2, &["outbox", "why"]);
-    bench.expect(0, &["outbox", "retry", "--all", "--yes"]);
-    bench.expect(0, &["dev", "stop"]);
+    dev.expect(1, "outbox why --key nobody-knows-it").await;
+    dev.expect(2, "outbox why").await;
+    dev.expect(0, "outbox retry --all --yes").await;
+    dev.expect(0, "dev stop").await;
 }
 
 /// Runs every `meshctl` command in the operator docs against a mesh; each must exit with 0 or 1.
-fn every_documented_command_runs(bench: &Bench, letter: &str) {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
+async fn every_documented_command_runs(dev: &Dev, letter: &str) {
+    let docs = checkout("docs");
     let mut pages: Vec<PathBuf> = ["install.md", "operate.md", "security.md"].map(|page| docs.join(page)).into();
     pages.extend(fs::read_dir(docs.join("runbooks")).unwrap().map(|page| page.unwrap().path()));
     let mut answered = 0;
@@ -384,10 +307,10 @@ fn every_documented_command_runs(bench: &Bench, letter: &str) {
         // `secrets` needs no mesh, and has its own tests.
         for mut command in commands.into_iter().filter(|command| command[0] == "meshctl" && command[1] != "secrets") {
             if let Some(flag) = command.iter().position(|word| word == "--output") {
-                command[flag + 1] = bench.path().join(&command[flag + 1]).to_str().unwrap().to_owned();
+                command[flag + 1] = dev.state.join(&command[flag + 1]).to_str().unwrap().to_owned();
             }
             match command.get(2).map(String::as_str) {
-                Some("keys") => command[3] = bench.path().join(&command[3]).to_str().unwrap().to_owned(),
+                Some("keys") => command[3] = dev.state.join(&command[3]).to_str().unwrap().to_owned(),
                 // The folder that a chart installs corresponds to `nats/` in the checkout.
                 Some("--dir") => command[3] = docs.join("../nats").to_str().unwrap().to_owned(),
                 // There is no terminal for the confirmation prompt.
@@ -397,10 +320,9 @@ fn every_documented_command_runs(bench: &Bench, letter: &str) {
             let known = |word: &String| if word == "payments/17" { letter.to_owned() } else { word.clone() };
             let arguments: Vec<String> = command[1..].iter().map(known).collect();
             let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-            let output = bench.meshctl(&arguments);
-            let printed = String::from_utf8_lossy(&output.stderr);
+            let output = dev.run(&arguments).await;
             let (page, command) = (page.display(), command.join(" "));
-            assert!(matches!(output.status.code(), Some(0 | 1)), "{page}: {command}: {printed}");
+            assert!(matches!(output.code, 0 | 1), "{page}: {command}: {}", output.err);
             answered += 1;
         }
     }
@@ -409,9 +331,9 @@ fn every_documented_command_runs(bench: &Bench, letter: &str) {
 
 #[tokio::test]
 async fn commands_report_when_no_dev_run_exists() {
-    let bench = Bench::new();
-    bench.expect(0, &["dev", "stop"]);
-    bench.expect(3, &["streams", "plan"]);
-    bench.expect(2, &["flows", "show"]);
-    bench.expect(3, &["flows", "show", "BK-1"]);
+    let dev = shop();
+    dev.expect(0, "dev stop").await;
+    dev.expect(3, "streams plan").await;
+    dev.expect(2, "flows show").await;
+    dev.expect(3, "flows show BK-1").await;
 }

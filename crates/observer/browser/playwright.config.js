@@ -1,4 +1,4 @@
-// `cargo xtask system` runs these tests: crates/meshctl/tests/browser/mod.rs starts a mesh, gets the browser and sets the variables.
+// `cargo xtask system` runs these tests: tests/rig/src/playwright.rs gets the browser and sets the variables.
 const { defineConfig } = require("@playwright/test");
 
 module.exports = defineConfig({

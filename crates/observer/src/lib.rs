@@ -43,7 +43,7 @@
 //! The templates, style sheet and script in `web/` are built into the program. A debug build reads them from
 //! `OBSERVER_WEB_DIR` instead, at every request. `cargo xtask scripts` lints them. The browser tests in `browser/` install
 //! Chromium and Node.js if need be. `cargo test --workspace --test system_dev browser` runs them on the shop, `--test scaffold`
-//! on a new project, and `--test system_commands repair` runs those of acts.
+//! on a new project, and `--test system_observer repair` runs those of acts.
 
 // The layers, top to bottom: each uses only those below it.
 mod server;

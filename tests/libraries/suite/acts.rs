@@ -1,11 +1,11 @@
 //! An operator's acts, whose events and states only the program can check.
 
+use rig::PATIENCE;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::orders;
 use super::probe::{Probe, Replica};
-use crate::any_project::sidecar::PATIENCE;
 
 /// Sends a request to a control endpoint. The error is the service's refusal.
 pub(crate) async fn ask(nats: &testkit::Nats, subject: &str, request: &Value) -> Result<Value, String> {

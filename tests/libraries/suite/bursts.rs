@@ -3,12 +3,12 @@
 use std::cell::Cell;
 
 use futures_util::future::join_all;
+use rig::PATIENCE;
 use serde_json::json;
 use testkit::wait;
 
 use super::probe::{Probe, Replica};
 use super::{DJANGO, loans, orders};
-use crate::any_project::sidecar::PATIENCE;
 
 const SIZE: usize = 10;
 

@@ -3,6 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
+use rig::{PATIENCE, SECRET, execute};
 use serde_json::Value;
 use sha2::Sha256;
 use sqlx::{Postgres, Transaction};
@@ -11,7 +12,6 @@ use testkit::wait;
 use super::probe::{Probe, Replica};
 use super::requests::{DONE_ONCE, work};
 use super::tap::Posted;
-use crate::any_project::sidecar::{PATIENCE, SECRET, execute};
 
 /// Stops a transaction at the step that ends its key, during a [`Pause`]. At `commit` and `request` it is inside its commit, which then
 /// succeeds unreported. Each statement commits alone, so that none holds two locks that the running sidecar needs.

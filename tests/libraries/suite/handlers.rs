@@ -1,8 +1,9 @@
 //! The checks of what a handler may do with its transaction, which every adapter has to pass.
 
+use rig::execute;
+
 use super::probe::{Probe, Replica};
 use super::requests::{DONE_ONCE, work};
-use crate::any_project::sidecar::execute;
 
 async fn until_dead(probe: &Probe, key: &str, expected: &str) {
     let letter = format!("select (state, reason, attempts) from mesh.dead_letter where partition_key = '{key}'");

@@ -3,8 +3,9 @@
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use crate::any_project::sidecar::{MESHCTL, Project};
-use crate::any_project::travel::{checkout, run};
+use rig::{Project, checkout, expect};
+
+use crate::MESHCTL;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Language {
@@ -36,7 +37,7 @@ impl Language {
         let script = r#"mkdir library && cp "$0"/../*.json . &&
                         tar -cC "$0" --exclude=node_modules --exclude=dist --exclude=.venv --exclude='.*_cache' . | tar -xC library"#;
         copy.args(["-c", script]).arg(checkout("libraries").join(self.name()));
-        assert_eq!(run(copy).await.code, 0);
+        expect(0, copy).await;
         match self {
             Self::TypeScript => symlink(project.home.path().join("node_modules"), folder.join("node_modules")).unwrap(),
             Self::Python => add_to_python_path(&mut project, folder.join("src")),
@@ -67,8 +68,15 @@ pub(crate) async fn empty_project() -> Project {
     // `cargo xtask oldest` names a folder with other versions.
     let pins = std::env::var("LIBRARY_PINS").unwrap_or_else(|_| "libraries".to_owned());
     let requirements = [format!("{pins}/python/requirements-dev.txt")];
-    let mut project = Project::with_packages(&format!("{pins}/typescript"), &requirements).await;
-    project.variables.push(("MESHCTL", MESHCTL.into()));
+    Project::with_packages(&format!("{pins}/typescript"), &requirements).await.env("MESHCTL", MESHCTL)
+}
+
+/// Like [`empty_project`], with a copy of the Python library in the folder `library` beside it.
+pub(crate) async fn python_project() -> Project {
+    let mut project = empty_project().await;
+    let home = project.home.path().to_owned();
+    succeeds(&project, &home, &format!("cp -r '{}' library", checkout("libraries/python/src").display())).await;
+    add_to_python_path(&mut project, home.join("library"));
     project
 }
 
@@ -81,7 +89,5 @@ pub(crate) fn add_to_python_path(project: &mut Project, folder: PathBuf) {
 pub(crate) async fn succeeds(project: &Project, folder: &Path, line: &str) -> String {
     let mut shell = project.command("sh");
     shell.args(["-c", line]).current_dir(folder).env_remove("MESH_WEBHOOK_SECRET");
-    let ran = run(shell).await;
-    assert_eq!(ran.code, 0, "{line}:\n{}{}", ran.out, ran.err);
-    ran.out
+    expect(0, shell).await.out
 }

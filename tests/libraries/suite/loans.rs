@@ -1,9 +1,9 @@
 //! The probe's loans, whose call records its result and whose steps run SQL.
 
+use rig::execute;
 use serde_json::json;
 
 use super::probe::{Answer, Probe, Replica};
-use crate::any_project::sidecar::execute;
 
 const OFFERED: &str = "loan offer score | loan_asked loan_scored";
 const GRANTED: &str = "loan offer score signed | loan_asked loan_scored loan_granted";

@@ -1,9 +1,9 @@
 //! The probe's saga `order`, a join of two parts with a deadline.
 
+use rig::execute;
 use serde_json::json;
 
 use super::probe::{Probe, Replica};
-use crate::any_project::sidecar::execute;
 
 pub(crate) const COMPLETED: &str = "| order_placed part_done part_done order_completed";
 pub(crate) const CANCELLED: &str = "| order_placed part_done order_expired order_cancelled part_undone";

@@ -1,5 +1,6 @@
 //! The outages of a database that take no waiting, which every adapter has to pass.
 
+use rig::PATIENCE;
 use serde_json::Value;
 use sqlx::{Connection, PgConnection, PgExecutor};
 use testkit::{Direction, wait};
@@ -8,7 +9,6 @@ use super::Adapter;
 use super::deliveries::{self, PAUSED, Pause};
 use super::probe::{Probe, Replica};
 use super::requests::{DONE_ONCE, work};
-use crate::any_project::sidecar::PATIENCE;
 
 /// The rows and events of a key whose imported event has had one effect.
 pub(crate) const IMPORTED_ONCE: &str = "work | batch_requested work_done";

@@ -5,16 +5,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use reqwest::header::HeaderMap;
+use rig::{PATIENCE, Project, until};
 use serde_json::{Value, json};
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{AssertSqlSafe, PgPool};
-use testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions, Program, Proxy, wait};
+use testkit::{ChildProcess, Nats, Postgres, Program, Proxy, wait};
 use tokio::net::{TcpSocket, TcpStream};
 
 use super::Adapter;
 use super::language::{Language, bundle_probe};
 use super::tap::Tap;
-use crate::any_project::sidecar::{PATIENCE, Project, until};
 
 pub(crate) struct Probe {
     pub(crate) project: Project,
@@ -83,14 +83,8 @@ impl Probe {
         project.write("mesh.toml", &manifest);
         project.expect(0, "sync").await;
 
-        let (nats, postgres) = tokio::try_join!(
-            Nats::start(NatsOptions::new().default_sync()),
-            Postgres::start(PostgresOptions::new().without_fsync())
-        )
-        .unwrap();
-        postgres.create_role_database("probe", "probe").await.unwrap();
+        let (nats, postgres) = project.start_servers("probe").await;
         let url = postgres.url_for("probe", "probe");
-        project.variables.extend([("MESH_NATS_URL", nats.url().into()), ("MESH_DATABASE_URL", (&url).into())]);
         project.expect(0, "streams apply").await;
         project.expect(0, "relay probe migrate").await;
 

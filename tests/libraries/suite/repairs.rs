@@ -1,9 +1,9 @@
 //! Rehearsal, redrive and rebuild, which every adapter has to pass because they end its transaction in their own ways.
 
+use rig::execute;
 use serde_json::json;
 
 use super::probe::{Probe, Replica};
-use crate::any_project::sidecar::execute;
 
 /// Continues with the dead letter of the key `reject`.
 pub(crate) async fn a_rehearsal_commits_nothing_and_a_redrive_once(probe: &Probe) {

@@ -1,11 +1,11 @@
 //! The checks of operations that every adapter has to pass.
 
 use futures_util::future::join_all;
+use rig::execute;
 use serde_json::{Value, json};
 
 use super::deliveries::Pause;
 use super::probe::{Probe, Replica};
-use crate::any_project::sidecar::execute;
 
 /// The rows and events of a key whose request and delivery have each had one effect.
 pub(super) const DONE_ONCE: &str = "request work | work_requested work_done";

@@ -1,10 +1,10 @@
 //! An operator repairs the probe's orders with `meshctl flows`. A test of replays goes on with those flows.
 
+use rig::json_in;
 use serde_json::{Value, json};
 
-use crate::any_project::sidecar::suite::orders::{CANCELLED, COMPLETED, begin, finish, phone};
-use crate::any_project::sidecar::suite::probe::{Probe, Replica};
-use crate::printed::json_in;
+use crate::suite::orders::{CANCELLED, COMPLETED, begin, finish, phone};
+use crate::suite::probe::{Probe, Replica};
 
 const SIGNED: &str = "--who ann --because INC-12 --yes";
 const RECORDS: &str = "select count(*) from mesh.outbox_sent where event_type = 'probe.mesh_operator_acted.v1'";

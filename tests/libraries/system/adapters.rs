@@ -1,24 +1,9 @@
-//! Tests the libraries for TypeScript and Python on real servers.
-//!
-//! One set of checks runs against every adapter: the ORMs here, and the plain drivers in the quick tests. What no adapter takes
-//! part in runs once, in one of the languages.
+//! Runs the adapters' suite on the ORMs, and puts the plain drivers through batches and outages.
 
-mod acts;
-mod failovers;
-mod generated;
-mod incidents;
-mod languages;
-mod lone;
-mod outages;
-mod packages;
-mod released;
-mod replays;
-mod sagas;
-mod tickets;
-
-use super::suite::bursts::{self, Burst};
-use super::suite::deliveries::the_handlers_of_a_batch_are_kept_apart;
-use super::suite::{self, Adapter, DJANGO, DRIZZLE, PG, PRISMA, PSYCOPG, SQLALCHEMY};
+use crate::outages;
+use crate::suite::bursts::{self, Burst};
+use crate::suite::deliveries::the_handlers_of_a_batch_are_kept_apart;
+use crate::suite::{self, Adapter, DJANGO, DRIZZLE, PG, PRISMA, PSYCOPG, SQLALCHEMY};
 
 async fn keeps_every_guarantee(adapter: Adapter) {
     let (probe, mut replica) = suite::outages::started_without_a_database(adapter).await;

@@ -1,12 +1,9 @@
 //! Tests a project without the other team's services: `dev publish`, demo steps with an event, and what `explore` then says.
 
+use rig::{Dev, Project, until};
 use serde_json::{Value, json};
-use sqlx::PgPool;
-use testkit::{ChildProcess, wait};
 
-use super::suite::language::{add_to_python_path, empty_project, succeeds};
-use super::{PATIENCE, Project, until};
-use crate::any_project::travel::checkout;
+use crate::suite::language::{python_project, succeeds};
 
 const EVENTS: &str = r#"
 from uuid import UUID
@@ -49,10 +46,7 @@ const BANK_DEMO: &str = "{ title = 'Order', event = 'shop.placed', body.euros = 
 
 /// The projects `shop` and `bank`, which have pulled each other's contracts. Commands run in the folder of `team`.
 async fn in_project_of(team: &str) -> Project {
-    let mut project = empty_project().await;
-    let home = project.home.path().to_owned();
-    succeeds(&project, &home, &format!("cp -r '{}' library", checkout("libraries/python/src").display())).await;
-    add_to_python_path(&mut project, home.join("library"));
+    let mut project = python_project().await;
     for (name, code, demo) in [("shop", SHOP, SHOP_DEMO), ("bank", BANK, BANK_DEMO)] {
         let file = format!(
             "project.name = '{name}'\ndemo.requests = [{demo}]\n[services.{name}]\ncommand = ['python3', 'main.py']\n\
@@ -72,23 +66,6 @@ async fn in_project_of(team: &str) -> Project {
     project
 }
 
-/// Starts `dev`, and returns it with the bank's database.
-async fn dev(project: &Project, options: &str) -> (ChildProcess, PgPool) {
-    let process = ChildProcess::spawn(project.program(&format!("dev --without observer {options}"))).unwrap();
-    let ready = wait::until("the run", PATIENCE, || async {
-        let log = process.log_tail(100);
-        assert!(process.is_running(), "{log}");
-        if log.contains("list the flows") { Ok(()) } else { Err(log) }
-    });
-    ready.await.unwrap();
-    let record: Value = project.read("../../state/dev.json").parse().unwrap();
-    (process, PgPool::connect(record["services"]["bank"][0]["database_url"].as_str().unwrap()).await.unwrap())
-}
-
-async fn report(project: &Project, code: i32, line: &str) -> Value {
-    project.expect(code, &format!("{line} --json")).await.out.parse().unwrap()
-}
-
 fn assert_checks_need(report: &Value, team: &str, state: &str) {
     for check in ["ends", "undos", "stalls"] {
         let entry = report["checklist"].as_array().unwrap().iter().find(|entry| entry["check"] == check).unwrap();
@@ -102,12 +79,10 @@ fn assert_checks_need(report: &Value, team: &str, state: &str) {
 
 #[tokio::test]
 async fn dev_publishes_a_checked_sample_and_runs_another_project_without_syncing_it() {
-    let mut bank = in_project_of("bank").await;
-    bank.variables.push(("MESH_STATE_DIR", bank.home.path().join("state").into()));
-    let (run, pool) = dev(&bank, "--dir nats --dir ../shop/nats").await;
-    let record: Value = bank.read("../../state/dev.json").parse().unwrap();
-    let address = record["nats"]["url"].as_str().unwrap();
-    bank.variables.push(("MESH_NATS_URL", address.into()));
+    let project = in_project_of("bank").await;
+    let mut bank = Dev::start(&project, "dev --without observer --dir nats --dir ../shop/nats").await;
+    let (pool, address) = (bank.database("bank").await, bank.record().nats.url);
+    bank.project.variables.push(("MESH_NATS_URL", (&address).into()));
     for (arguments, problem) in [
         ("shop.placed --set euro=5", "did you mean `euros`?"),
         ("shop.placed --set euros=five", "body/euros"),
@@ -119,27 +94,26 @@ async fn dev_publishes_a_checked_sample_and_runs_another_project_without_syncing
         let refusal = bank.expect(2, &format!("dev publish {arguments}")).await.err;
         assert!(refusal.contains(problem), "{arguments}: {refusal}");
     }
-    let published = report(&bank, 0, "dev publish shop.placed --set euros=5 --set zip=10115").await;
+    let published = bank.json(0, "dev publish shop.placed --set euros=5 --set zip=10115").await;
     assert_eq!(published["data"], json!({ "id": published["key"], "euros": 5, "zip": "10115" }));
     until(&pool, "select count(*) from mesh.outbox_sent", 1).await;
-    assert!(run.shutdown(PATIENCE).await.success());
+    bank.shutdown().await;
 
     // A sync of the shop would now rewrite a schema.
     bank.replace("../shop/main.py", "zip: str", "zip: str\n    note: str | None = None");
     let checksums = "find ../shop -type f -exec cksum {} + | sort";
     let before = succeeds(&bank, &bank.root, checksums).await;
-    let (run, _) = dev(&bank, "--with ../shop").await;
-    super::until_printed(&bank, &format!("flows show {}", published["key"].as_str().unwrap()), "finished with Done")
-        .await;
-    assert!(run.shutdown(PATIENCE).await.success());
+    bank.spawn("dev --without observer --with ../shop").await;
+    bank.until_printed(&format!("flows show {}", published["key"].as_str().unwrap()), "finished with Done").await;
+    bank.shutdown().await;
     assert_eq!(succeeds(&bank, &bank.root, checksums).await, before);
 }
 
 #[tokio::test]
 async fn a_project_that_only_subscribes_passes_unless_its_subscriber_fails() {
     let bank = in_project_of("bank").await;
-    assert_eq!(report(&bank, 0, "demo").await["requests"][0]["needs"], json!(["shop"]));
-    assert_checks_need(&report(&bank, 0, "explore --strict").await, "shop", "other_team");
+    assert_eq!(bank.json(0, "demo").await["requests"][0]["needs"], json!(["shop"]));
+    assert_checks_need(&bank.json(0, "explore --strict").await, "shop", "other_team");
 
     bank.replace("main.py", "assert event.euros == 5", "raise Reject('no account')");
     bank.replace("main.py", "import Event,", "import Event, Reject,");
@@ -151,7 +125,7 @@ async fn a_project_that_only_subscribes_passes_unless_its_subscriber_fails() {
 
 #[tokio::test]
 async fn explore_skips_the_checks_of_a_flow_with_another_teams_effect() {
-    let report = report(&in_project_of("shop").await, 1, "explore").await;
+    let report = in_project_of("shop").await.json(1, "explore").await;
     assert_checks_need(&report, "bank", "skipped");
     assert_eq!(report["flows"][0]["captured_state"], "finished with Done");
     assert_eq!(report["flows"][0]["failed_orders"], 0);

@@ -7,7 +7,7 @@ mod site;
 use std::cell::Cell;
 use std::time::Duration;
 
-use super::{execute, until};
+use rig::{execute, until};
 use site::{Code, Replica, Site};
 
 const ORDER_EVERY: Duration = Duration::from_secs(1);

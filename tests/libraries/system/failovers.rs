@@ -1,12 +1,12 @@
 //! A failover that loses commits, on each library.
 
+use rig::execute;
 use serde_json::json;
 
-use crate::any_project::sidecar::execute;
-use crate::any_project::sidecar::suite::bursts::Burst;
-use crate::any_project::sidecar::suite::orders::{CANCELLED, begin, expire, finish};
-use crate::any_project::sidecar::suite::probe::Probe;
-use crate::any_project::sidecar::suite::{Adapter, PG, PSYCOPG, acts, loans};
+use crate::suite::bursts::Burst;
+use crate::suite::orders::{CANCELLED, begin, expire, finish};
+use crate::suite::probe::Probe;
+use crate::suite::{Adapter, PG, PSYCOPG, acts, loans};
 
 /// The states, deadlines and rows of all keys but `drift`, whose redo publishes another event than its request did.
 const STORED: &str = "select ((select jsonb_object_agg(key, state) from mesh.saga_state where key <> 'drift'),

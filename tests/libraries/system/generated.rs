@@ -4,12 +4,11 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
+use rig::{Project, checkout};
 use testkit::install;
 
 use super::packages::node_tests_pass;
-use crate::any_project::sidecar::Project;
-use crate::any_project::sidecar::suite::language::{Language, add_to_python_path, empty_project, succeeds};
-use crate::any_project::travel::checkout;
+use crate::suite::language::{Language, add_to_python_path, empty_project, succeeds};
 
 const ADDITIONS: [&str; 4] = [
     "new event ReviewPosted --service hotels --key trip_id --no-sync",

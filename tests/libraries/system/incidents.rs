@@ -6,12 +6,12 @@ mod providers;
 mod released;
 mod rows;
 
+use rig::execute;
 use serde_json::Value;
 
-use crate::any_project::sidecar::execute;
-use crate::any_project::sidecar::suite::language::Language;
-use crate::any_project::sidecar::suite::probe::{Probe, Replica};
-use crate::any_project::sidecar::suite::{PG, PSYCOPG};
+use crate::suite::language::Language;
+use crate::suite::probe::{Probe, Replica};
+use crate::suite::{PG, PSYCOPG};
 
 /// A running service `probe`, whose program is one file in a library's `tests/probe`.
 struct Incident {

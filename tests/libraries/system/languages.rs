@@ -5,8 +5,9 @@
 use std::fs;
 use std::path::Path;
 
-use crate::any_project::sidecar::suite::language::{Language, succeeds};
-use crate::any_project::travel::checkout;
+use rig::checkout;
+
+use crate::suite::language::{Language, succeeds};
 
 /// The names in the column of a language.
 fn names(language: &str) -> Vec<String> {

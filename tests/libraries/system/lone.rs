@@ -4,12 +4,12 @@
 
 mod wire;
 
+use rig::PATIENCE;
 use serde_json::json;
 use testkit::{Pooler, wait};
 
-use crate::any_project::sidecar::PATIENCE;
-use crate::any_project::sidecar::suite::probe::{Probe, Replica};
-use crate::any_project::sidecar::suite::{Adapter, PG, PSYCOPG};
+use crate::suite::probe::{Probe, Replica};
+use crate::suite::{Adapter, PG, PSYCOPG};
 use wire::{RoundTrip, Wire};
 
 /// Its handler has one statement.

@@ -1,37 +1,27 @@
-//! Tests services in other languages behind `meshctl sidecar`: the example, services on a library, and a scripted program.
+//! The system tests of services in TypeScript and Python, and of their sidecar.
+//!
+//! The checks of `suite` run against every adapter. What no adapter takes part in runs once, in one of the languages.
+#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
+mod acts;
+mod adapters;
 mod alone;
-mod declared;
 mod edits;
-mod libraries;
-mod notes;
-mod programs;
-#[path = "../../commands/any_project/sidecar/project.rs"]
-mod project;
-mod protocol;
-mod reload;
-mod rollout;
-mod scripted;
-#[path = "../../commands/any_project/sidecar/suite/mod.rs"]
+mod failovers;
+mod generated;
+mod incidents;
+mod languages;
+mod lone;
+mod outages;
+mod packages;
+mod released;
+mod replays;
+mod sagas;
+mod sidecar;
+#[path = "../suite/mod.rs"]
 mod suite;
 mod teams;
+mod tickets;
 mod timing;
 
-use project::{MESHCTL, PATIENCE, Project, SECRET, execute, until};
-
-/// Repeats a `meshctl` command in the project until it prints `expected`.
-async fn until_printed(project: &Project, line: &str, expected: &str) -> (i32, String) {
-    let command = || {
-        let mut command = project.command(MESHCTL);
-        command.args(line.split(' '));
-        command
-    };
-    crate::printed::until_printed(command, expected).await
-}
-
-/// An empty folder, with the packages of the example from the cache.
-async fn with_example_packages() -> Project {
-    let credits =
-        ["requirements.txt", "requirements-dev.txt"].map(|file| format!("examples/polyglot/apps/credits/{file}"));
-    Project::with_packages("examples/polyglot/apps/members", &credits).await
-}
+const MESHCTL: &str = env!("CARGO_BIN_EXE_meshctl");

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use rig::{PATIENCE, execute};
 use serde_json::json;
 use sqlx::{Postgres, Transaction};
 use testkit::{Direction, Pooler, Proxy, wait};
 
-use crate::any_project::sidecar::suite::deliveries::PAUSED;
-use crate::any_project::sidecar::suite::outages::{IMPORTED_ONCE, assert_no_attempt_used, import, until_unable};
-use crate::any_project::sidecar::suite::probe::{Probe, Replica};
-use crate::any_project::sidecar::{PATIENCE, execute};
+use crate::suite::deliveries::PAUSED;
+use crate::suite::outages::{IMPORTED_ONCE, assert_no_attempt_used, import, until_unable};
+use crate::suite::probe::{Probe, Replica};
 
 const IMPORTED_TWICE: &str = "work work | batch_requested work_done batch_requested work_done";
 

@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
-use crate::any_project::sidecar::suite::language::{Language, succeeds};
-use crate::any_project::sidecar::{MESHCTL, Project};
-use crate::any_project::travel::checkout;
+use rig::{Project, checkout};
+
+use crate::MESHCTL;
+use crate::suite::language::{Language, succeeds};
 
 /// Runs the tests that a pattern selects. Unlike pytest, Node.js also succeeds when it has found none.
 pub(super) async fn node_tests_pass(project: &Project, folder: &Path, files: &str) {

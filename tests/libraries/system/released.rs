@@ -6,15 +6,12 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use rig::{Project, checkout};
 use serde_json::json;
 
-use crate::any_project::sidecar::Project;
-use crate::any_project::sidecar::suite::language::{
-    Language, add_to_python_path, bundle_probe, empty_project, succeeds,
-};
-use crate::any_project::sidecar::suite::probe::{Probe, Replica};
-use crate::any_project::sidecar::suite::{Adapter, PG, PSYCOPG, bursts, deliveries, orders, repairs, requests};
-use crate::any_project::travel::checkout;
+use crate::suite::language::{Language, add_to_python_path, bundle_probe, empty_project, succeeds};
+use crate::suite::probe::{Probe, Replica};
+use crate::suite::{Adapter, PG, PSYCOPG, bursts, deliveries, orders, repairs, requests};
 
 /// Names the built checkout of a release, whose archives are then written before all are checked.
 const RECORD: &str = "RECORD_RELEASE";

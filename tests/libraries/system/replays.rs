@@ -1,11 +1,11 @@
 //! Replays and explores flows of the probe, on its right code and with the two bugs that `PROBE_BUG` switches on.
 
+use rig::execute;
 use serde_json::json;
 
 use super::acts;
-use crate::any_project::sidecar::execute;
-use crate::any_project::sidecar::suite::probe::{Probe, Replica};
-use crate::any_project::sidecar::suite::{DJANGO, DRIZZLE, SQLALCHEMY, loans, orders};
+use crate::suite::probe::{Probe, Replica};
+use crate::suite::{DJANGO, DRIZZLE, SQLALCHEMY, loans, orders};
 
 /// Captures flows once all their events are in the stream, and checks that the unchanged code repeats them and ends well in every
 /// order. Returns the requests that did not run.

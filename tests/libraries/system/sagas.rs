@@ -1,15 +1,13 @@
 //! The probe's saga `order`, a join of two parts with a deadline, and its cron schedule.
 
+use rig::{PATIENCE, execute, json_in, observer};
 use serde_json::{Value, json};
 use testkit::wait;
 
-use super::{PG, PSYCOPG};
-use crate::any_project::sidecar::suite::bursts::Burst;
-use crate::any_project::sidecar::suite::orders::{CANCELLED, COMPLETED, begin, expire, finish, phone};
-use crate::any_project::sidecar::suite::probe::{Probe, Replica};
-use crate::any_project::sidecar::{PATIENCE, execute, until_printed};
-use crate::observer::rig;
-use crate::printed::json_in;
+use crate::suite::bursts::Burst;
+use crate::suite::orders::{CANCELLED, COMPLETED, begin, expire, finish, phone};
+use crate::suite::probe::{Probe, Replica};
+use crate::suite::{PG, PSYCOPG};
 
 /// Waits for three runs. The key of each is the second at which it was due.
 async fn each_cron_run_is_published_once(probe: &Probe) {
@@ -21,7 +19,7 @@ async fn each_cron_run_is_published_once(probe: &Probe) {
 }
 
 /// A new project keeps a key's order across subscribers, so the dead letter of `do-work` holds back `note-weight`.
-async fn the_tools_name_the_delivery_that_blocks_a_key(probe: &Probe, replica: &Replica, api: &rig::Api) {
+async fn the_tools_name_the_delivery_that_blocks_a_key(probe: &Probe, replica: &Replica, api: &observer::Api) {
     replica.expect(202, "/work", &[], json!({ "id": "held", "how": "reject" })).await;
     replica.expect(202, "/parcels/held/weight", &[], json!({ "grams": 1_000 })).await;
     probe.until("select count(*) from mesh.dead_letter where partition_key = 'held'", 2).await;
@@ -29,7 +27,7 @@ async fn the_tools_name_the_delivery_that_blocks_a_key(probe: &Probe, replica: &
     let (id, event) =
         (probe.value(&format!("select id {first}")).await, probe.value(&format!("select event_id {first}")).await);
     let named = format!("waits behind do-work on probe.work_requested.v1 {event} (probe/{id}), which is dead");
-    let (_, text) = until_printed(&probe.project, "flows show held", &named).await;
+    let (_, text) = probe.project.until_printed("flows show held", &named).await;
     assert!(text.contains("blocked deliveries:\n  probe/note-weight on "), "{text}");
     let flow = envelope::ids::flow("held");
     api.until(&format!("flows/{flow}"), |flow| flow["blocked"][0]["blocker"]["event_id"] == event).await;
@@ -40,11 +38,11 @@ async fn the_tools_name_the_delivery_that_blocks_a_key(probe: &Probe, replica: &
     let summary = api.until("summary", |summary| summary["services"].to_string().contains(r#""parked":1"#)).await;
     assert_eq!(summary["dead_letters"], 1, "the parked delivery is none");
     assert!(!api.text("/").await.contains("Nothing is overdue"));
-    until_printed(&probe.project, "flows list", ", 1 dead letter").await;
+    probe.project.until_printed("flows list", ", 1 dead letter").await;
 }
 
 /// Continues with the blocked key `held`.
-async fn an_act_is_queued_behind_the_dead_letter_until_its_redrive(probe: &Probe, api: &rig::Api) {
+async fn an_act_is_queued_behind_the_dead_letter_until_its_redrive(probe: &Probe, api: &observer::Api) {
     const WAITS: &str = "its effect in probe will wait behind do-work";
     let publish = r#"flows publish ParcelWeighed held --data {"grams":2000} --because INC-1 --yes"#;
     let printed = probe.project.expect(0, publish).await;
@@ -60,7 +58,7 @@ async fn an_act_is_queued_behind_the_dead_letter_until_its_redrive(probe: &Probe
 
     execute(&probe.pool, "insert into probe_row (kind, key, note) values ('fixed', 'held', 'yes')").await;
     probe.project.expect(0, "dead redrive --service probe --key held --who ann --because INC-2 --yes").await;
-    until_printed(&probe.project, "flows show held", "(INC-2): redriven; attempt 1 had failed").await;
+    probe.project.until_printed("flows show held", "(INC-2): redriven; attempt 1 had failed").await;
     api.until_text("/flows/held", &["by ann, because: INC-2", "after 1 failed attempt", "the probe refuses"]).await;
     let flow = api.viewer().until("flows/held", |flow| flow["redrives"][0]["subscriber"] == "do-work").await;
     assert!(flow["redrives"][0]["who"].is_null(), "{flow}");
@@ -70,15 +68,15 @@ async fn an_act_is_queued_behind_the_dead_letter_until_its_redrive(probe: &Probe
 #[tokio::test]
 async fn a_saga_shows_in_the_tools_meets_its_deadline_and_is_erased() {
     let probe = Probe::new(PG, &["PROBE_CRON"]).await;
-    let (replica, database) = tokio::join!(probe.start(), rig::database());
-    let (_observer, api) = rig::observe(&probe.nats.url(), None, &database, &rig::TOKENS).await;
+    let (replica, database) = tokio::join!(probe.start(), observer::database());
+    let (_observer, api) = observer::observe(&probe.nats.url(), None, &database, &observer::TOKENS).await;
     for id in ["late", "other"] {
         begin(&probe, &replica, id).await;
     }
     let join = json!({ "status": "open", "waiting": ["b"], "done": ["a"], "refused": [] });
-    let shown = json_in(&until_printed(&probe.project, "flows show late --json", r#""waiting""#).await.1);
+    let shown = json_in(&probe.project.until_printed("flows show late --json", r#""waiting""#).await.1);
     assert_eq!(shown["sagas"][0]["state"]["parts"], join, "{shown}");
-    let (code, text) = until_printed(&probe.project, "flows show late", "probe/order late, running: {").await;
+    let (code, text) = probe.project.until_printed("flows show late", "probe/order late, running: {").await;
     assert!(code == 0 && !text.contains(&phone("late")), "{text}");
     let page = format!("flows/{}", envelope::ids::flow("late"));
     let state =

@@ -5,23 +5,23 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::process::Command;
 
 use meshctl::declaration::{Permissions, User};
 use meshctl::dev::servers::nats_users;
 use meshctl::permissions::user;
+use rig::travel::OPERATOR;
+use rig::{Dev, Project, checkout};
 use serde_json::{Value, json};
 use testkit::{Nats, NatsOptions};
 
-use super::suite::language::{empty_project, succeeds};
-use super::{MESHCTL, Project};
-use crate::any_project::travel::{OPERATOR, checkout, run};
+use crate::MESHCTL;
+use crate::suite::language::{empty_project, succeeds};
 
-const BY_HAND: &str = "crates/meshctl/tests/system/any_project/sidecar/teams/by_hand.sh";
+const BY_HAND: &str = "tests/libraries/system/teams/by_hand.sh";
 const READ_ONLY: &str = "reports-read-only";
 const BUILD: &str = "1.4.0-rc.1";
 
-/// The folder with the repositories. Its `dev` run is stopped also when the test fails.
+/// The folder with the repositories.
 struct Laptop(Project);
 
 #[tokio::test]
@@ -29,6 +29,8 @@ async fn the_guide_for_several_teams_works_as_written() {
     let users = [user("operator", OPERATOR.map(String::from).into(), vec![">".into()]), read_only_user().await];
     let nats = Nats::start(NatsOptions::new().users(nats_users(&users))).await.unwrap();
     let laptop = Laptop::new(&nats).await;
+    // The page starts this run.
+    let _dev = Dev::new(&laptop.0);
 
     let page = fs::read_to_string(checkout("docs/guides/teams.md")).unwrap();
     let blocks = page.split("```").filter_map(|part| part.strip_prefix("console\n"));
@@ -51,7 +53,7 @@ async fn the_guide_for_several_teams_works_as_written() {
 
 /// The user that `secrets admit` issues for the project `reports`.
 async fn read_only_user() -> User {
-    let platform = Project::new();
+    let platform = Project::without_cargo();
     platform.write("mesh.toml", "[project]\nname = \"platform\"\n");
     platform.write("reports/mesh.toml", "[project]\nname = \"reports\"\n");
     platform.expect(0, "secrets create keys --namespace mesh").await;
@@ -80,30 +82,20 @@ impl Laptop {
     async fn enter(&self, line: &str) -> String {
         let mut by_hand = self.0.command("sh");
         by_hand.arg(checkout(BY_HAND)).arg(line);
-        let edited = run(by_hand).await;
-        assert_eq!(edited.code, 0, "before {line}:\n{}{}", edited.out, edited.err);
+        rig::expect(0, by_hand).await;
 
         let (folder, command) = line.split_once("$ ").unwrap();
         // The first sync would install the packages that the test already has.
         let command = command.replace("meshctl init", "meshctl init --no-sync");
         let mut shell = self.0.command("sh");
         shell.arg("-c").arg(command).current_dir(self.0.root.join(folder.trim_start_matches('~')));
-        let ran = run(shell).await;
-        let printed = ran.out + &ran.err;
-        assert_eq!(ran.code, i32::from(line.ends_with("# exits with 1")), "{line}:\n{printed}");
-        printed
+        rig::expect(line.ends_with("# exits with 1").into(), shell).await.printed()
     }
 
     async fn a_capture_names_the_build_of_the_program(&self) {
         self.enter("reports$ meshctl capture --since 1h --state-dir ../state --output ../flow.jsonl").await;
         let header: Value = self.0.read("flow.jsonl").lines().next().unwrap().parse().unwrap();
         assert_eq!(header["builds"]["reports"], json!(BUILD));
-    }
-}
-
-impl Drop for Laptop {
-    fn drop(&mut self) {
-        let _ = Command::new(MESHCTL).args(["dev", "stop", "--state-dir"]).arg(self.0.root.join("state")).output();
     }
 }
 

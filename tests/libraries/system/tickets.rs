@@ -2,116 +2,71 @@
 //!
 //! The example's code runs as it is. The faults are made from outside, with signals, commands and SQL.
 
-use std::fs;
-
-use meshctl::target::{DevRecord, ServiceRecord};
+use rig::{Dev, PATIENCE, checkout, execute, until};
+use rustix::process::Signal;
 use serde_json::{Value, json};
-use sqlx::PgPool;
-use testkit::{ChildProcess, wait};
+use testkit::wait;
 
-use crate::any_project::sidecar::suite::language::{add_to_python_path, empty_project, succeeds};
-use crate::any_project::sidecar::{MESHCTL, PATIENCE, Project, execute, until, until_printed};
-use crate::any_project::travel::{Ran, checkout, run};
+use crate::suite::language::{python_project, succeeds};
 
 const EXAMPLE: &str = "examples/tickets";
 const AWAITS_APPROVAL: &str = "rests at ApprovalRequested";
 const AWAITS_PAYMENT: &str = "rests at CheckoutOpened";
 
 struct Tickets {
-    dev: ChildProcess,
-    project: Project,
-    http: reqwest::Client,
+    dev: Dev,
 }
 
 impl Tickets {
     /// Starts a copy of the example, on the library's own dependencies, so that its build has nothing to install.
     async fn start() -> Self {
-        let mut project = empty_project().await;
-        let home = project.home.path().to_owned();
-        succeeds(&project, &home, &format!("cp -r '{}' library", checkout("libraries/python/src").display())).await;
-        add_to_python_path(&mut project, home.join("library"));
-        project.variables.push(("MESH_STATE_DIR", home.join("state").into()));
-        let copy = format!("tar -cC '{}' --exclude=.venv . | tar -x", checkout(EXAMPLE).display());
-        succeeds(&project, &project.root, &copy).await;
+        let project = python_project().await;
+        project.copy_from(EXAMPLE).await;
         project.write("build.sh", "");
         project.write(".venv/bin/python", "#!/bin/sh\nexec python3 \"$@\"\n");
         succeeds(&project, &project.root, "chmod +x .venv/bin/python").await;
-
-        let dev = ChildProcess::spawn(project.program("dev --without observer")).unwrap();
-        let ready = wait::until("the mesh", PATIENCE, || async {
-            let log = dev.log_tail(100);
-            assert!(dev.is_running(), "{log}");
-            if log.contains("list the flows") { Ok(()) } else { Err(log) }
-        });
-        ready.await.unwrap();
-        Self { dev, project, http: reqwest::Client::builder().no_proxy().build().unwrap() }
-    }
-
-    /// A service's program, and then its sidecar.
-    fn processes(&self, service: &str) -> Vec<ServiceRecord> {
-        let text = fs::read_to_string(self.project.home.path().join("state/dev.json")).unwrap();
-        let mut record: DevRecord = serde_json::from_str(&text).unwrap();
-        record.services.remove(service).unwrap()
-    }
-
-    async fn database(&self, service: &str) -> PgPool {
-        let url = self.processes(service).remove(0).database_url.unwrap();
-        PgPool::connect(&url).await.unwrap()
+        Self { dev: Dev::start(&project, "dev --without observer").await }
     }
 
     async fn sql(&self, service: &str, statement: &str) {
-        execute(&self.database(service).await, statement).await;
-    }
-
-    async fn post(&self, service: &str, path: &str, body: Value) -> String {
-        let mut request = self.http.post(format!("{}{path}", self.processes(service)[0].http_url));
-        if !body.is_null() {
-            request = request.json(&body);
-        }
-        request.send().await.unwrap().error_for_status().unwrap().text().await.unwrap()
+        execute(&self.dev.database(service).await, statement).await;
     }
 
     /// Places an order, and returns its id.
     async fn order(&self, concert: &str, seats: u8) -> String {
         let wish = json!({ "concert": concert, "seats": seats, "email": "ada@example.org" });
-        let reply: Value = self.post("orders", "/orders", wish).await.parse().unwrap();
+        let reply = self.dev.post("orders", "/orders", wish).await;
         reply["order_id"].as_str().unwrap().to_owned()
     }
 
     async fn approve(&self, order: &str) {
-        self.post("orders", &format!("/orders/{order}/approve"), Value::Null).await;
+        self.dev.post("orders", &format!("/orders/{order}/approve"), Value::Null).await;
     }
 
     async fn cancel(&self, order: &str) {
-        self.post("orders", &format!("/orders/{order}/cancel"), Value::Null).await;
+        self.dev.post("orders", &format!("/orders/{order}/cancel"), Value::Null).await;
     }
 
     async fn pay(&self, order: &str) {
-        self.post("payments", "/webhooks/paid", json!({ "order_id": order })).await;
-    }
-
-    async fn meshctl(&self, line: &str) -> Ran {
-        let mut command = self.project.command(MESHCTL);
-        command.args(line.split(' '));
-        run(command).await
+        self.dev.post("payments", "/webhooks/paid", json!({ "order_id": order })).await;
     }
 
     /// Waits until `flows show` prints `expected`, and returns its output. `flows stuck` has to end with 0 all the while.
     async fn healthy_until(&self, key: &str, expected: &str) -> String {
         let show = format!("flows show {key}");
         let shown = wait::until(expected, PATIENCE, || async {
-            let (shown, _) = tokio::join!(self.meshctl(&show), self.project.expect(0, "flows stuck"));
+            let (shown, _) = tokio::join!(self.dev.run(&show), self.dev.expect(0, "flows stuck"));
             if shown.out.contains(expected) { Ok(shown.out) } else { Err(shown.out) }
         });
         let shown = shown.await.unwrap();
-        self.project.expect(0, "flows stuck").await;
+        self.dev.expect(0, "flows stuck").await;
         shown
     }
 
     /// Waits until `flows stuck` reports these flows, for this one cause in this service. Returns the report's group.
     async fn until_stuck(&self, keys: &[&str], service: &str, cause: &str) -> Value {
         let found = wait::until(cause, PATIENCE, || async {
-            let ran = self.meshctl("flows stuck --json").await;
+            let ran = self.dev.run("flows stuck --json").await;
             let report: Value = ran.out.parse().unwrap();
             match report["groups"].as_array().unwrap().as_slice() {
                 [group] if group["cause"] == cause && group["keys"] == json!(keys) => Ok((ran.code, group.clone())),
@@ -126,8 +81,8 @@ impl Tickets {
 
     /// Waits until a repair has brought a flow to `expected`, after which nothing may be stuck.
     async fn until_repaired(&self, key: &str, expected: &str) {
-        until_printed(&self.project, &format!("flows show {key}"), expected).await;
-        self.project.expect(0, "flows stuck").await;
+        self.dev.until_printed(&format!("flows show {key}"), expected).await;
+        self.dev.expect(0, "flows stuck").await;
     }
 }
 
@@ -145,12 +100,12 @@ async fn flows_without_steps_are_stuck_only_at_a_fault_and_name_its_cause() {
     a_refund_is_a_dead_letter(&tickets, &order).await;
     a_wrong_state_leaves_orders_that_nothing_can_move(&tickets).await;
     an_undo_never_comes(&tickets).await;
-    assert!(tickets.dev.shutdown(PATIENCE).await.success());
+    tickets.dev.shutdown().await;
 }
 
 /// `dev` has synced the copy, so it differs from the checkout if that is out of date.
 async fn the_generated_files_are_current(tickets: &Tickets) {
-    let project = &tickets.project;
+    let project = &tickets.dev;
     for folder in ["contracts", "generated", "helm", "nats"] {
         let compare = format!("diff -r {folder} '{}'", checkout(EXAMPLE).join(folder).display());
         succeeds(project, &project.root, &compare).await;
@@ -181,11 +136,11 @@ async fn a_cancelled_order_starts_one_from_the_waiting_list(tickets: &Tickets) -
     tickets.healthy_until(&unpaid, AWAITS_PAYMENT).await;
     let sold_out = tickets.order("club", 2).await;
     tickets.healthy_until(&sold_out, "finished with OrderCancelled").await;
-    until(&tickets.database("orders").await, "select count(*) from waiting", 1).await;
+    until(&tickets.dev.database("orders").await, "select count(*) from waiting", 1).await;
 
-    tickets.project.expect(0, &format!("flows fire OrderExpired {unpaid} --because impatient --yes")).await;
+    tickets.dev.expect(0, &format!("flows fire OrderExpired {unpaid} --because impatient --yes")).await;
     tickets.healthy_until(&unpaid, "started").await;
-    let shown: Value = tickets.project.expect(0, &format!("flows show {unpaid} --json")).await.out.parse().unwrap();
+    let shown = tickets.dev.json(0, &format!("flows show {unpaid}")).await;
     let linked = shown["started"][0]["key"].as_str().unwrap().to_owned();
     let shown = tickets.healthy_until(&linked, AWAITS_PAYMENT).await;
     assert!(shown.contains(&unpaid), "{shown}");
@@ -199,37 +154,36 @@ async fn a_cancelled_order_starts_one_from_the_waiting_list(tickets: &Tickets) -
 }
 
 async fn a_cancelled_concert_refunds_orders_that_have_ended(tickets: &Tickets, orders: &[&str]) {
-    tickets.post("seats", "/concerts/club/cancel", Value::Null).await;
+    tickets.dev.post("seats", "/concerts/club/cancel", Value::Null).await;
     for order in orders {
         tickets.healthy_until(order, "PaymentRefunded").await;
     }
-    let anomalous = tickets.project.expect(0, "flows list --anomalous --json").await.out;
+    let anomalous = tickets.dev.expect(0, "flows list --anomalous --json").await.out;
     assert_eq!(anomalous.parse::<Value>().unwrap()["flows"], json!([]));
 }
 
 /// Returns an order that waits for its approval.
 async fn a_subscriber_is_paused(tickets: &Tickets) -> String {
-    tickets.project.expect(0, "subscribers pause seats hold-seats --because stocktaking").await;
+    tickets.dev.expect(0, "subscribers pause seats hold-seats --because stocktaking").await;
     let order = tickets.order("arena", 7).await;
     // In JSON, a paused delivery is a parked dead letter.
     let group = tickets.until_stuck(&[&order], "seats", "dead_letter").await;
     assert_eq!(group["reason"], "paused", "{group}");
     assert_eq!(group["subscriber"], "hold-seats", "{group}");
 
-    tickets.project.expect(0, "subscribers resume seats hold-seats").await;
+    tickets.dev.expect(0, "subscribers resume seats hold-seats").await;
     tickets.until_repaired(&order, AWAITS_APPROVAL).await;
     order
 }
 
 async fn a_service_is_down(tickets: &Tickets, order: &str) {
     // `dev` would replace the sidecar at once.
-    tickets.dev.stop();
-    let sidecar = tickets.processes("payments")[1].pid;
-    succeeds(&tickets.project, &tickets.project.root, &format!("kill -KILL {sidecar}")).await;
+    tickets.dev.supervisor().stop();
+    tickets.dev.signal("payments", 1, Signal::KILL);
     tickets.approve(order).await;
     tickets.until_stuck(&[order], "payments", "subscriber_down").await;
 
-    tickets.dev.cont();
+    tickets.dev.supervisor().cont();
     tickets.until_repaired(order, AWAITS_PAYMENT).await;
 }
 
@@ -237,14 +191,14 @@ async fn a_service_is_down(tickets: &Tickets, order: &str) {
 async fn a_refund_is_a_dead_letter(tickets: &Tickets, order: &str) {
     tickets.pay(order).await;
     let is_sold = format!("select is_sold from hold where order_id = '{order}'");
-    until(&tickets.database("seats").await, &is_sold, true).await;
+    until(&tickets.dev.database("seats").await, &is_sold, true).await;
     tickets.sql("payments", &format!("delete from checkout where order_id = '{order}'")).await;
-    tickets.post("seats", "/concerts/arena/cancel", Value::Null).await;
+    tickets.dev.post("seats", "/concerts/arena/cancel", Value::Null).await;
     let group = tickets.until_stuck(&["arena"], "payments", "dead_letter").await;
     assert!(group["error"].as_str().unwrap().contains("the order has no payment to refund"), "{group}");
 
     tickets.sql("payments", &format!("insert into checkout (order_id, state) values ('{order}', 'paid')")).await;
-    tickets.project.expect(0, "dead redrive payments/1 --yes").await;
+    tickets.dev.expect(0, "dead redrive payments/1 --yes").await;
     tickets.until_repaired("arena", "refund-tickets, because of").await;
 }
 
@@ -267,17 +221,17 @@ async fn a_wrong_state_leaves_orders_that_nothing_can_move(tickets: &Tickets) {
     let group = tickets.until_stuck(&[corrected, cancelled], "orders", "nothing_emitted").await;
     assert_eq!(group["subscriber"], "order-on-order-approved", "{group}");
 
-    let shown = tickets.meshctl(&format!("flows show {corrected} --json")).await.out;
+    let shown = tickets.dev.run(&format!("flows show {corrected} --json")).await.out;
     let revision = shown.parse::<Value>().unwrap()["sagas"][0]["revision"].take();
     let revision = revision.as_str().unwrap();
     let correct =
         format!("flows correct {corrected} --set stage=approving --revision {revision} --because INC-1 --yes");
-    tickets.project.expect(0, &correct).await;
+    tickets.dev.expect(0, &correct).await;
     tickets.approve(corrected).await;
-    until_printed(&tickets.project, &format!("flows show {corrected}"), AWAITS_PAYMENT).await;
+    tickets.dev.until_printed(&format!("flows show {corrected}"), AWAITS_PAYMENT).await;
     tickets.until_stuck(&[cancelled], "orders", "nothing_emitted").await;
 
-    tickets.project.expect(0, "flows publish CancellationRequested --state stuck --because INC-2 --yes").await;
+    tickets.dev.expect(0, "flows publish CancellationRequested --state stuck --because INC-2 --yes").await;
     tickets.until_repaired(cancelled, "finished with OrderCancelled").await;
     let shown = tickets.healthy_until(corrected, AWAITS_PAYMENT).await;
     assert!(shown.contains("INC-1") && !shown.contains("INC-2"), "{shown}");

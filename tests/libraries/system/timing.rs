@@ -1,7 +1,6 @@
 //! `explore` on a flow in which time matters: an early webhook, a late deadline, and demo requests on both sides of a timer.
 
-use super::suite::language::{add_to_python_path, empty_project, succeeds};
-use crate::any_project::travel::checkout;
+use crate::suite::language::python_project;
 
 const PROJECT: &str = "
 project.name = 'timing'
@@ -20,10 +19,7 @@ env.BUGS = 'none'
 
 #[tokio::test]
 async fn a_demo_passes_a_timer_and_explore_finds_a_lost_webhook_and_a_deadline_that_cancels_a_paid_order() {
-    let mut project = empty_project().await;
-    let home = project.home.path().to_owned();
-    succeeds(&project, &home, &format!("cp -r '{}' library", checkout("libraries/python/src").display())).await;
-    add_to_python_path(&mut project, home.join("library"));
+    let project = python_project().await;
     project.write("mesh.toml", PROJECT);
     project.write("shop.py", include_str!("timing/shop.py"));
     project.write("shop.sql", "create table if not exists orders (id text primary key, status text not null);");

@@ -1,81 +1,74 @@
 //! Runs the observer's browser tests, which are in `crates/observer/browser`, against a `dev` run.
 
-mod playwright;
-
-use std::ffi::OsString;
-use std::fs;
-use std::path::Path;
-use std::time::Duration;
-
 use async_nats::{ConnectOptions, HeaderMap, jetstream};
+use client::target::DevRecord;
 use envelope::{EventType, Metadata, Subject, Timestamp, ids};
-use meshctl::permissions::{OPERATOR, inbox_prefix};
-use meshctl::target::DevRecord;
+use project::permissions::{OPERATOR, inbox_prefix};
 use serde_json::{Value, json};
-use sqlx::Connection;
 use testkit::wait;
 use uuid::Uuid;
+
+use crate::{Dev, PATIENCE, playwright};
 
 const MARKUP: &str = "</pre><script>alert(1)</script><b>bold";
 /// A key has no spaces or quotation marks.
 const HOSTILE_KEY: &str = "<img/src=x/onerror=alert(2)>";
 
-/// A `dev` run, and what is needed to give it dead letters.
-pub(crate) struct Browser<'a> {
+/// A browser on the observer of a `dev` run.
+pub struct Browser<'a> {
     /// One of the projects in `mesh.js`.
-    pub(crate) project: &'a str,
-    pub(crate) folder: &'a Path,
-    pub(crate) state: &'a Path,
-    /// The variables that `meshctl` needs to find the project's programs.
-    pub(crate) environment: Vec<(&'a str, OsString)>,
+    pub project: &'a str,
+    /// The run.
+    pub dev: &'a Dev,
 }
 
 /// The first event of a flow.
-pub(crate) struct Entry<'a> {
-    pub(crate) event_type: &'a str,
-    /// A valid body; `key_field` has its key.
-    pub(crate) body: Value,
-    pub(crate) key_field: &'a str,
+pub struct Entry<'a> {
+    /// Its type, with the major version.
+    pub event_type: &'a str,
+    /// A valid body.
+    pub body: Value,
+    /// The field of the body that has the key.
+    pub key_field: &'a str,
     /// A field that must not be a string.
-    pub(crate) spoiled_field: &'a str,
+    pub spoiled_field: &'a str,
     /// A service with a database that subscribes to it.
-    pub(crate) reader: &'a str,
+    pub reader: &'a str,
 }
 
 impl Browser<'_> {
     /// Publishes two events that no subscriber can decode, and repairs the first one's dead letter, so that its redrive
     /// succeeds. Returns the ids and values that the browser tests need.
-    pub(crate) async fn seed(&self, entry: &Entry<'_>) -> Value {
-        let record: DevRecord = serde_json::from_slice(&fs::read(self.state.join("dev.json")).unwrap()).unwrap();
+    pub async fn seed(&self, entry: &Entry<'_>) -> Value {
+        let record = self.dev.record();
         let key = entry.body[entry.key_field].as_str().unwrap();
         let mut spoiled = entry.body.clone();
         spoiled[entry.spoiled_field] = MARKUP.into();
         for (id, key) in [(1, key), (2, HOSTILE_KEY)] {
             publish(&record, &entry.event_type.parse().unwrap(), key, Uuid::from_u128(id), &spoiled).await;
         }
-        let url = record.services[entry.reader][0].database_url.as_deref().unwrap();
-        wait::until("a dead letter to repair", Duration::from_secs(120), || async {
-            let mut database = sqlx::PgConnection::connect(url).await.unwrap();
+        let database = self.dev.database(entry.reader).await;
+        let repaired = wait::until("a dead letter to repair", PATIENCE, || async {
             let repair = sqlx::query("update mesh.dead_letter set payload = $1 where partition_key = $2");
-            let repaired = repair.bind(entry.body.to_string().into_bytes()).bind(key).execute(&mut database).await;
+            let repaired = repair.bind(entry.body.to_string().into_bytes()).bind(key).execute(&database).await;
             if repaired.unwrap().rows_affected() == 1 { Ok(()) } else { Err("none yet") }
-        })
-        .await
-        .unwrap();
+        });
+        repaired.await.unwrap();
+        database.close().await;
         json!({ "repaired": ids::flow(key), "hostile": ids::flow(HOSTILE_KEY), "key": HOSTILE_KEY, "markup": MARKUP })
     }
 
     /// Runs the tests that these Playwright arguments select. Fails if they select none.
-    pub(crate) async fn test(&self, selection: &[&str], seeded: &Value) {
-        let mut environment = self.environment.clone();
+    pub async fn test(&self, selection: &[&str], seeded: &Value) {
+        let mut environment = self.dev.variables.clone();
         environment.extend([("PROJECT", self.project.into()), ("SEEDED", seeded.to_string().into())]);
-        playwright::run(selection, self.folder, self.state, environment).await;
+        playwright::run(selection, &self.dev.root, &self.dev.state, environment).await;
     }
 }
 
 /// Publishes an event as its own service would, without validating its body.
 #[expect(clippy::disallowed_methods, reason = "the flow must be recent by the observer's clock")]
-pub(crate) async fn publish(record: &DevRecord, event_type: &EventType, key: &str, id: Uuid, body: &Value) {
+pub async fn publish(record: &DevRecord, event_type: &EventType, key: &str, id: Uuid, body: &Value) {
     let service = &event_type.domain;
     let metadata = Metadata {
         id,

@@ -7,21 +7,22 @@ use std::process::Command;
 
 use testkit::install;
 
-const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../observer");
+use crate::{checkout, meshctl_program};
 
 /// Runs the tests that these Playwright arguments select, in `folder`, on the mesh that the `dev.json` in `state` describes.
 /// Fails if they select none.
-pub(crate) async fn run(selection: &[&str], folder: &Path, state: &Path, environment: Vec<(&str, OsString)>) {
-    let read = |name: &str| fs::read_to_string(Path::new(PACKAGE).join(name)).unwrap();
+pub async fn run(selection: &[&str], folder: &Path, state: &Path, environment: Vec<(&str, OsString)>) {
+    let package = checkout("crates/observer");
+    let read = |name: &str| fs::read_to_string(package.join(name)).unwrap();
     let (manifest, lock) = (read("package.json"), read("package-lock.json"));
     let (chromium, node, packages) =
         tokio::try_join!(install::chromium(), install::node(), install::node_packages(&manifest, &lock)).unwrap();
     let results = tempfile::tempdir().unwrap();
     let mut playwright = Command::new(node);
     playwright.arg(packages.join("@playwright/test/cli.js")).arg("test").args(selection);
-    playwright.arg("--config").arg(Path::new(PACKAGE).join("browser")).arg("--output").arg(results.path());
+    playwright.arg("--config").arg(package.join("browser")).arg("--output").arg(results.path());
     playwright.env("NODE_PATH", packages).env("CHROMIUM", chromium).env("FORCE_COLOR", "0");
-    playwright.env("MESHCTL", env!("CARGO_BIN_EXE_meshctl")).env("MESH_STATE_DIR", state);
+    playwright.env("MESHCTL", meshctl_program()).env("MESH_STATE_DIR", state);
     playwright.envs(environment).current_dir(folder);
     let output = tokio::process::Command::from(playwright).output().await.unwrap();
     let report = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);

@@ -4,21 +4,23 @@
 //! When the hotel is full, the flight is cancelled and the trip fails.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 
 use async_nats::{HeaderMap, jetstream};
 use envelope::{EventType, Metadata, Subject, Timestamp, ids};
-use meshctl::declaration::User;
-use meshctl::dev::servers::nats_users;
+use project::nats::User;
+use sandbox::users::nats_users;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use testkit::{Nats, NatsOptions};
 use tokio::process::Command;
 use uuid::Uuid;
 
+use crate::command::{Ran, expect, meshctl_program};
+
 /// The subjects that the first release's operator may publish to.
-pub(crate) const OPERATOR: [&str; 6] = ["$JS.API.>", "$JS.ACK.>", "$JS.FC.>", "$JS.SNAPSHOT.>", "$SRV.>", "mesh.ctl.>"];
+pub const OPERATOR: [&str; 6] = ["$JS.API.>", "$JS.ACK.>", "$JS.FC.>", "$JS.SNAPSHOT.>", "$SRV.>", "mesh.ctl.>"];
 
 const EVENTS: [(&str, &str); 7] = [
     ("trips.trip_requested", "entry"),
@@ -43,21 +45,15 @@ const REACTIONS: [Reaction<'_>; 6] = [
 ];
 
 /// A server, and a folder with the projects `travel` and `mailer`, and a subfolder `elsewhere` that is not a project.
-pub(crate) struct World {
-    pub(crate) nats: Nats,
+pub struct World {
+    /// The server, whose only user is the operator.
+    pub nats: Nats,
     home: TempDir,
 }
 
-/// A command's exit code and output.
-#[derive(Debug)]
-pub(crate) struct Ran {
-    pub(crate) code: i32,
-    pub(crate) out: String,
-    pub(crate) err: String,
-}
-
 impl World {
-    pub(crate) async fn new(operator_may_publish: &[&str]) -> Self {
+    /// Starts the server, and writes both projects.
+    pub async fn new(operator_may_publish: &[&str]) -> Self {
         let permissions = json!({
             "publish": { "allow": operator_may_publish }, "subscribe": { "allow": [">"] }, "allow_responses": false
         });
@@ -77,17 +73,19 @@ impl World {
         world
     }
 
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
+    /// A file or folder beside the projects, or inside one.
+    pub fn path(&self, name: &str) -> PathBuf {
         self.home.path().join(name)
     }
 
     /// Every file is saved as on Windows: with a byte order mark and CRLF.
-    pub(crate) fn write(&self, name: &str, content: &Value) {
+    pub fn write(&self, name: &str, content: &Value) {
         fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
         fs::write(self.path(name), format!("\u{feff}{content:#}\n").replace('\n', "\r\n")).unwrap();
     }
 
-    pub(crate) fn edit(&self, name: &str, change: impl FnOnce(&mut Value)) {
+    /// Changes a file of JSON.
+    pub fn edit(&self, name: &str, change: impl FnOnce(&mut Value)) {
         let text = fs::read_to_string(self.path(name)).unwrap();
         let mut content = serde_json::from_str(text.trim_start_matches('\u{feff}')).unwrap();
         change(&mut content);
@@ -149,8 +147,8 @@ impl World {
     }
 
     /// A command that runs in a folder, with no mesh selected.
-    pub(crate) fn command(&self, folder: &str, line: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
+    pub fn command(&self, folder: &str, line: &str) -> Command {
+        let mut command = Command::new(meshctl_program());
         command.args(line.split(' ')).current_dir(self.path(folder)).stdin(Stdio::null());
         // Clear the environment, so that the developer's own `dev` run is not found.
         command.env_clear().env("HOME", self.home.path());
@@ -159,20 +157,19 @@ impl World {
     }
 
     /// Runs a command with the server in its variables, and checks its exit code.
-    pub(crate) async fn expect(&self, code: i32, folder: &str, line: &str) -> Ran {
+    pub async fn expect(&self, code: i32, folder: &str, line: &str) -> Ran {
         let mut command = self.command(folder, line);
         command.env("MESH_NATS_URL", self.nats.url()).env("MESH_NATS_CREDS", self.nats.creds_file("operator").unwrap());
-        let ran = run(command).await;
-        assert_eq!(ran.code, code, "`{line}` in {folder}:\n{}{}", ran.out, ran.err);
-        ran
+        expect(code, command).await
     }
 
-    pub(crate) async fn json(&self, code: i32, folder: &str, line: &str) -> Value {
+    /// Like [`World::expect`], with `--json`. Returns the report.
+    pub async fn json(&self, code: i32, folder: &str, line: &str) -> Value {
         serde_json::from_str(&self.expect(code, folder, &format!("{line} --json")).await.out).unwrap()
     }
 
     /// Publishes a flow in which each event causes the next. The first event's body also has `fields`.
-    pub(crate) async fn publish(&self, code: &str, events: &[&str], mut fields: Value) {
+    pub async fn publish(&self, code: &str, events: &[&str], mut fields: Value) {
         let body = || {
             fields["code"] = json!(code);
             fields.take().to_string()
@@ -181,13 +178,13 @@ impl World {
     }
 
     /// Like [`World::publish`], with the text of each body.
-    pub(crate) async fn publish_bodies(&self, code: &str, events: &[&str], body: impl FnMut() -> String) {
+    pub async fn publish_bodies(&self, code: &str, events: &[&str], body: impl FnMut() -> String) {
         self.publish_chain(None, code, events, body).await;
     }
 
     /// Like [`World::publish_bodies`]. `after` has the key and the name of an earlier event, which causes the first of
     /// these and gives them its flow.
-    pub(crate) async fn publish_chain(
+    pub async fn publish_chain(
         &self,
         after: Option<(&str, &str)>,
         code: &str,
@@ -226,22 +223,6 @@ impl World {
             stream.publish_with_headers(subject, headers, body().into()).await.unwrap().await.unwrap();
         }
     }
-}
-
-pub(crate) async fn run(mut command: Command) -> Ran {
-    let output = command.output().await.unwrap();
-    let text = |bytes| String::from_utf8(bytes).unwrap();
-    Ran { code: output.status.code().unwrap(), out: text(output.stdout), err: text(output.stderr) }
-}
-
-/// One field of each item of a list.
-pub(crate) fn each<'a>(list: &'a Value, field: &str) -> Vec<&'a str> {
-    list.as_array().unwrap().iter().map(|item| item[field].as_str().unwrap()).collect()
-}
-
-/// A file or folder of this repository.
-pub(crate) fn checkout(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(name)
 }
 
 fn domain(event: &str) -> &str {

@@ -16,8 +16,8 @@ use crate::tree;
 /// with a real sidecar, the libraries' own tests, and the sandbox of `explore`.
 const SELECTION: [(&str, &[&str]); 3] = [
     ("runtime", &["consumer::", "end_to_end::", "janitor::", "kv::", "reconcile::", "relay::", "sql::"]),
-    ("commands", &["keeps_every_guarantee", "a_signup_undoes"]),
-    ("system_commands", &["keeps_every_guarantee", "library_passes_its_own_tests"]),
+    ("libraries", &["keeps_every_guarantee", "a_signup_undoes"]),
+    ("system_libraries", &["keeps_every_guarantee", "library_passes_its_own_tests"]),
 ];
 
 /// Returns whether the tests passed.

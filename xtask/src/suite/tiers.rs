@@ -42,7 +42,8 @@ impl SystemPrograms {
             if name.starts_with(PREFIX) {
                 anyhow::ensure!(!is_quick, "the system program `{name}` needs `test = false` in its manifest");
                 let file = Path::new(target["src_path"].as_str().unwrap_or_default()).strip_prefix(root)?;
-                let twin = programs.insert(name.to_owned(), file.to_owned());
+                // Cargo leaves the `..` in the path of a program that lies outside its package.
+                let twin = programs.insert(name.to_owned(), tree::beside("", &file.to_string_lossy()).into());
                 anyhow::ensure!(twin.is_none(), "two packages have a system program `{name}`: rename one");
             } else {
                 anyhow::ensure!(
@@ -106,6 +107,13 @@ mod tests {
         for file in ["a/systematic/main.rs", "b/commands.rs"] {
             assert_eq!(programs.tier_of(file), Tier::Quick, "{file}");
         }
+    }
+
+    #[test]
+    fn a_system_program_may_lie_outside_its_package() {
+        let target = json!({ "kind": ["test"], "name": "system_a", "src_path": "/repository/a/../tests/a/main.rs" });
+        let metadata = json!({ "workspace_root": "/repository", "packages": [{ "targets": [target] }] });
+        assert_eq!(SystemPrograms::from_metadata(&metadata).unwrap().tier_of("tests/a/kills.rs"), Tier::System);
     }
 
     /// `cargo mesh dev` and the chaos suite must not get leases of an hour.

@@ -29,9 +29,9 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     ("services/notifications", &["envelope", "events", "mesh", "testkit"]),
     // The dependencies that a team in another repository would have.
     ("examples/loyalty", &["envelope", "events", "mesh", "testkit"]),
-    ("examples/billing", &["contracts", "mesh", "testkit"]),
-    ("examples/marketplace", &["contracts", "mesh", "testkit"]),
-    ("examples/rentals", &["contracts", "mesh", "testkit"]),
+    ("examples/billing", &["contracts", "mesh", "rig", "testkit"]),
+    ("examples/marketplace", &["contracts", "mesh", "rig", "testkit"]),
+    ("examples/rentals", &["contracts", "mesh", "rig", "testkit"]),
     // The parts of `meshctl`, from the bottom up.
     ("crates/cli-base", &["envelope", "terminal", "testkit"]),
     ("crates/project", &["cli-base", "contracts", "control", "envelope", "nats-rules", "replay", "testkit"]),
@@ -90,7 +90,7 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
             "testkit",
         ],
     ),
-    // `charts` only in tests, and the shop only there or with the feature `shop`.
+    // `charts` and `rig` only in tests, and the shop only there or with the feature `shop`.
     (
         "crates/meshctl",
         &[
@@ -114,6 +114,7 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
             "payments",
             "project",
             "replay",
+            "rig",
             "sandbox",
             "sidecar",
             "streams",
@@ -129,6 +130,7 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
             "events",
             "mesh",
             "meshctl",
+            "rig",
             "sandbox",
             "testkit",
             "loyalty",
@@ -163,6 +165,7 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
             "notifications",
         ],
     ),
+    ("tests/rig", &["client", "envelope", "project", "sandbox", "testkit"]),
     ("tests/chaos", &["acceptance", "testkit"]),
     // The benchmark program also serves as `meshctl` and as the sidecar.
     ("bench", &["envelope", "mesh", "meshctl", "testkit"]),

@@ -2,7 +2,7 @@
 
 use super::Finding;
 use super::metadata::{Graph, Package};
-use crate::tree::Tree;
+use crate::tree::{self, Tree};
 
 const ROOT: &str = "Cargo.toml";
 
@@ -34,8 +34,11 @@ fn check_member(tree: &Tree, member: &Package, shared: &[Shared]) -> Vec<Finding
     let folder = member.folder.as_deref().unwrap_or_default();
     let path = format!("{folder}/{ROOT}");
     let Some(manifest) = tree.files.get(&path) else { return Vec::new() };
-    let inside = format!("{folder}/");
-    let sources: Vec<&str> = tree.rust().filter(|(path, _)| path.starts_with(&inside)).map(|(_, text)| text).collect();
+    // A test program may lie outside the folder of its package.
+    let programs = manifest.lines().filter_map(|line| line.strip_prefix("path = \"")?.strip_suffix("/main.rs\""));
+    let folders = Vec::from_iter(programs.chain(["."]).map(|folder| tree::beside(&path, folder) + "/"));
+    let is_own = |file: &str| folders.iter().any(|folder| file.starts_with(folder));
+    let sources: Vec<&str> = tree.rust().filter(|(file, _)| is_own(file)).map(|(_, text)| text).collect();
     let mut findings = Vec::new();
     for (line, name, value) in dependencies(manifest) {
         let crate_name = name.replace('-', "_");

@@ -5,12 +5,11 @@ mod gate;
 mod owners;
 mod pull;
 mod repairs;
-mod sidecar;
 mod subscribers;
-mod travel;
 
+use rig::travel::{OPERATOR, World};
+use rig::{checkout, each, run};
 use serde_json::{Value, json};
-use travel::{OPERATOR, World, checkout, each, run};
 
 #[tokio::test]
 async fn commands_print_the_same_from_any_folder_as_in_the_project() {

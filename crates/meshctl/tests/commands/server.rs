@@ -2,18 +2,20 @@
 
 mod accounts;
 mod declarations;
+#[expect(dead_code, reason = "the system tests use the rest")]
+mod fixtures;
 mod misdirection;
 mod replies;
-#[expect(dead_code, reason = "the system tests use the rest")]
-mod rig;
 
 use async_nats::jetstream::consumer::PullConsumer;
+use fixtures::{
+    PATIENCE, applies, broker, client, declared, open_server, plan, publish_event, refuses, round_trip, server,
+};
 use futures_util::{FutureExt, StreamExt};
 use meshctl::broker::{Broker, RequestError};
 use meshctl::declaration::Declaration;
 use meshctl::permissions::OPERATOR;
 use meshctl::streams;
-use rig::{PATIENCE, applies, broker, client, declared, open_server, plan, publish_event, refuses, round_trip, server};
 use serde_json::{Value, json};
 use testkit::{Nats, NatsOptions, wait};
 

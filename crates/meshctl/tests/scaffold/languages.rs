@@ -2,9 +2,10 @@
 
 use std::fs;
 
+use rig::checkout;
 use serde_json::{Value, json};
 
-use super::{Project, checkout, expect_exit};
+use super::{Generated, expect_exit};
 
 /// Names that Python, Pydantic or a generated module uses, or that are no identifiers.
 const AWKWARD_NAMES: [&str; 12] =
@@ -14,8 +15,8 @@ const AWKWARD_NAMES: [&str; 12] =
 fn services_in_three_languages_consume_each_others_events() {
     let parent = tempfile::tempdir().unwrap();
     // The tests share a build directory, in which two projects of one name would overwrite each other's crates.
-    let project = Project::init(parent.path(), "journey", "--language typescript");
-    assert!(!project.0.join("Cargo.toml").exists());
+    let project = Generated::init(parent.path(), "journey", "--language typescript");
+    assert!(!project.root.join("Cargo.toml").exists());
     project.run(0, "meshctl new service audit --language python --on TripConfirmed");
     project.run(0, "meshctl new service notes --language python");
     project.run(0, "meshctl new subscriber count-notes --service trips --on audit.note_taken");
@@ -23,7 +24,7 @@ fn services_in_three_languages_consume_each_others_events() {
     let steps = "steps: [{ after: TripConfirmed, expect: [AuditNoteTaken] }]";
     let ends = "ends: [TripConfirmed, TripCancelled]";
     let flow = format!("mesh.flow({{ name: 'trip', entry: TripRequested, {ends}, {steps} }});");
-    project.replace("trips.ts", "if (isMain(", &format!("{flow}\nif (isMain("));
+    project.replace_first("trips.ts", "if (isMain(", &format!("{flow}\nif (isMain("));
     project.run(0, "meshctl sync");
     let demo = project.run(0, "meshctl demo");
     assert!(demo.contains("3 of 3 flows finished") && demo.contains("take-note, because of TripConfirmed"), "{demo}");
@@ -41,14 +42,14 @@ fn services_in_three_languages_consume_each_others_events() {
 }
 
 /// Reads a body with the types that are generated for Zod and for Pydantic, and writes it again.
-fn another_projects_event_keeps_its_field_names(project: &Project) {
+fn another_projects_event_keeps_its_field_names(project: &Generated) {
     let day = json!({ "description": "A */ \"\"\" day \\", "type": "string", "format": "date" });
     let mut fields: Value = AWKWARD_NAMES.iter().map(|name| (*name, day.clone())).collect();
     fields["lines"] = json!({ "type": "array", "items": { "type": "object", "properties": fields.clone() } });
-    let shop = checkout().join("events/schemas/orders.order_cancelled/v1/r1.schema.json");
+    let shop = checkout("events/schemas/orders.order_cancelled/v1/r1.schema.json");
     let mut schema: Value = fs::read_to_string(shop).unwrap().parse().unwrap();
     schema["properties"].as_object_mut().unwrap().append(fields.as_object_mut().unwrap());
-    let folder = project.0.join("../shop/schemas/orders.order_cancelled/v1");
+    let folder = project.root.join("../shop/schemas/orders.order_cancelled/v1");
     fs::create_dir_all(&folder).unwrap();
     fs::write(folder.join("r1.schema.json"), schema.to_string()).unwrap();
     project.run(0, "meshctl new subscriber forget --service trips --on OrderCancelled --from ../shop --no-sync");

@@ -1,48 +1,45 @@
 //! Walks through a team's first hour outside the checkout: `init`, `demo`, `new`, `cargo test`, `dev`, and a second repository.
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
-mod browser;
-#[path = "scaffold/languages.rs"]
 mod languages;
-#[path = "scaffold/tutorial.rs"]
 mod tutorial;
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 use std::fs;
+use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
-use meshctl::target::DevRecord;
+use rig::browser::{Browser, Entry};
+use rig::{Dev, Project, checkout};
 use serde_json::{Value, json};
-use testkit::wait;
-
-use browser::{Browser, Entry};
 
 const MESHCTL: &str = env!("CARGO_BIN_EXE_meshctl");
 
-/// A project that `init` made.
-struct Project(PathBuf);
+/// A project that `init` made. Its commands are checked for the compiler's warnings.
+struct Generated(Project);
 
-/// A `dev` run, stopped also when the test fails.
-struct Run<'a> {
-    project: &'a Project,
-    state: String,
+impl Deref for Generated {
+    type Target = Project;
+
+    fn deref(&self) -> &Project {
+        &self.0
+    }
 }
 
-fn checkout() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
-}
-
-impl Project {
+impl Generated {
     fn init(parent: &Path, name: &str, flags: &str) -> Self {
         let mut init = Command::new(MESHCTL);
-        let output = init.args(["init", name]).args(flags.split_whitespace()).arg("--mesh").arg(checkout());
+        let output = init.args(["init", name]).args(flags.split_whitespace()).arg("--mesh").arg(checkout(""));
         let output = output.current_dir(parent).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let project = Self(parent.join(name));
-        if project.0.join("Cargo.toml").exists() {
+        let project = Project::at(parent.join(name))
+            .env("CARGO_BUILD_BUILD_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap())
+            .env("CARGO_TARGET_DIR", parent.join(name).join("target"))
+            .env("CARGO_NET_OFFLINE", "true")
+            .env("MESHCTL", MESHCTL);
+        let project = Self(project);
+        if project.root.join("Cargo.toml").exists() {
             project.check_dependencies();
             project.share_dependencies();
         }
@@ -56,7 +53,7 @@ impl Project {
         let lock = self.read("Cargo.lock");
         let tree = self.run(0, "cargo tree --workspace --prefix none");
         let built = self.run(0, "cargo tree --workspace --prefix none --edges normal,build");
-        fs::write(self.0.join("Cargo.lock"), lock).unwrap();
+        self.write("Cargo.lock", &lock);
         let is_dependency = |line: &&str| !line.is_empty() && !line.contains("/services/");
         let packages: BTreeSet<_> = built.lines().filter(is_dependency).map(|line| line.split(" (").next()).collect();
         assert!(packages.len() < 244, "a service compiles itself and {} other packages", packages.len());
@@ -70,7 +67,7 @@ impl Project {
     /// union over a workspace. So this adds an empty member with all of our dependencies, and only the mesh and the project are
     /// compiled. The generated packages are unchanged, so a missing dependency still fails the build.
     fn share_dependencies(&self) {
-        let ours: toml::Table = fs::read_to_string(checkout().join("Cargo.toml")).unwrap().parse().unwrap();
+        let ours: toml::Table = fs::read_to_string(checkout("Cargo.toml")).unwrap().parse().unwrap();
         let mut manifest = "[package]\nname = \"same-features\"\nedition.workspace = true\n".to_owned();
         manifest.push_str("[lib]\npath = \"lib.rs\"\ntest = false\ndoctest = false\n[dependencies]\n");
         for (name, dependency) in ours["workspace"]["dependencies"].as_table().unwrap() {
@@ -78,31 +75,23 @@ impl Project {
                 manifest.push_str(&format!("{name} = {dependency}\n"));
             }
         }
-        manifest.push_str(&format!("shared-features.path = {:?}\n", checkout().join("crates/shared-features")));
+        manifest.push_str(&format!("shared-features.path = {:?}\n", checkout("crates/shared-features")));
         manifest.push_str("mesh = { workspace = true, features = [\"testing\"] }\n");
-        let package = self.0.join("services/same-features");
-        fs::create_dir(&package).unwrap();
-        fs::write(package.join("Cargo.toml"), manifest).unwrap();
-        fs::write(package.join("lib.rs"), "//! No code.\n").unwrap();
+        self.write("services/same-features/Cargo.toml", &manifest);
+        self.write("services/same-features/lib.rs", "//! No code.\n");
     }
 
-    fn read(&self, path: &str) -> String {
-        fs::read_to_string(self.0.join(path)).unwrap()
-    }
-
-    fn replace(&self, path: &str, old: &str, new: &str) {
+    fn replace_first(&self, path: &str, old: &str, new: &str) {
         let text = self.read(path);
         assert!(text.contains(old), "{path} has no `{old}`:\n{text}");
-        fs::write(self.0.join(path), text.replacen(old, new, 1)).unwrap();
+        self.write(path, &text.replacen(old, new, 1));
     }
 
-    fn environment(&self) -> Vec<(&'static str, OsString)> {
-        vec![
-            ("CARGO_BUILD_BUILD_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap().into()),
-            ("CARGO_TARGET_DIR", self.0.join("target").into()),
-            ("CARGO_NET_OFFLINE", "true".into()),
-            ("MESHCTL", MESHCTL.into()),
-        ]
+    /// Starts `meshctl dev` on the programs that are built already.
+    fn start(&self, state: PathBuf) -> Dev {
+        let dev = Dev::in_directory(self, state);
+        self.run(0, &format!("meshctl dev --detach --no-build --state-dir {}", dev.state.display()));
+        dev
     }
 
     fn run(&self, code: i32, line: &str) -> String {
@@ -112,14 +101,13 @@ impl Project {
     }
 
     fn command(&self, program: &str) -> Command {
-        let mut command = Command::new(program);
+        let mut command = self.0.command(program).into_std();
         // Build scripts would see this package's variables as a change, and rebuild.
         for (name, _) in
             std::env::vars().filter(|(name, _)| name.starts_with("CARGO_PKG") || name.starts_with("CARGO_MANIFEST"))
         {
             command.env_remove(name);
         }
-        command.envs(self.environment()).current_dir(&self.0);
         command
     }
 }
@@ -143,85 +131,57 @@ fn expect_exit(code: i32, command: &mut Command) -> String {
     if code == 0 { printed.into_owned() } else { format!("{printed}{stderr}") }
 }
 
-impl<'a> Run<'a> {
-    fn start(project: &'a Project, state: &Path) -> Self {
-        let run = Self { project, state: state.display().to_string() };
-        project.run(0, &format!("meshctl dev --detach --no-build --state-dir {}", run.state));
-        run
-    }
-
-    /// Requests a trip, and waits until its flow has `event`. Returns the trip's id.
-    async fn trip(&self, flight: &str, event: &str) -> String {
-        let record: DevRecord = serde_json::from_slice(&fs::read(format!("{}/dev.json", self.state)).unwrap()).unwrap();
-        let client = reqwest::Client::builder().no_proxy().build().unwrap();
-        let request = client.post(format!("{}/trips", record.services["trips"][0].http_url));
-        let reply = request.json(&json!({ "traveller": "Ada", "flight": flight, "seats": 1 })).send().await.unwrap();
-        let trip: Value = reply.error_for_status().unwrap().json().await.unwrap();
-        let id = trip["trip_id"].as_str().unwrap();
-        let show = ["flows", "show", id, "--json", "--state-dir", &self.state];
-        wait::until(event, Duration::from_secs(30), || async {
-            let shown = String::from_utf8(Command::new(MESHCTL).args(show).output().unwrap().stdout).unwrap();
-            // With its major version, the name matches an event that occurred, not one that is still expected.
-            if shown.contains(&format!("{event}.v1")) { Ok(()) } else { Err(shown) }
-        })
-        .await
-        .unwrap();
-        id.to_owned()
-    }
-}
-
-impl Drop for Run<'_> {
-    fn drop(&mut self) {
-        let _ = Command::new(MESHCTL).args(["dev", "stop", "--state-dir", &self.state]).output();
-        // Under root, PostgreSQL's data is linked from a directory that its own account can access.
-        if let Ok(elsewhere) = fs::read_link(Path::new(&self.state).join("postgres")) {
-            let _ = fs::remove_dir_all(elsewhere);
-        }
-    }
+/// Requests a trip, and waits until its flow has `event`. Returns the trip's id.
+async fn trip(dev: &Dev, flight: &str, event: &str) -> String {
+    let trip = dev.post("trips", "/trips", json!({ "traveller": "Ada", "flight": flight, "seats": 1 })).await;
+    let id = trip["trip_id"].as_str().unwrap();
+    // With its major version, the name matches an event that occurred, not one that is still expected.
+    dev.until(&format!("flows show {id} --json"), |shown| shown.out.contains(&format!("{event}.v1"))).await;
+    id.to_owned()
 }
 
 #[tokio::test]
 async fn a_new_project_runs_grows_and_is_joined_by_a_second_one() {
     let parent = tempfile::tempdir().unwrap();
-    let travel = Project::init(parent.path(), "travel", "");
+    let travel = Generated::init(parent.path(), "travel", "");
     if std::env::var_os("BLESS").is_some() {
         record(&travel, parent.path()).await;
     }
     the_example_works_unchanged(&travel);
     grow(&travel);
 
-    let run = Run::start(&travel, &parent.path().join("state"));
-    a_new_subscriber_receives_events(&run).await;
-    the_observer_shows_it_in_a_browser(&run).await;
-    a_second_repository_subscribes(parent.path(), &run);
-    drop(run);
+    let dev = travel.start(parent.path().join("state"));
+    a_new_subscriber_receives_events(&dev).await;
+    the_observer_shows_it_in_a_browser(&dev).await;
+    a_second_repository_subscribes(parent.path(), &travel, &dev);
+    drop(dev);
 
     errors_name_their_source_position(&travel);
 }
 
 /// With `BLESS=1`, regenerates two templates by running the example: its services' `describe` output, and a captured flow.
-async fn record(travel: &Project, parent: &Path) {
-    let templates = checkout().join("crates/authoring/templates/travel");
+async fn record(travel: &Generated, parent: &Path) {
+    let templates = checkout("crates/authoring/templates/travel");
     // `init` wrote these from the descriptions that are being replaced.
     for generated in ["contracts", "nats", "helm"] {
-        fs::remove_dir_all(travel.0.join(generated)).unwrap();
+        fs::remove_dir_all(travel.root.join(generated)).unwrap();
     }
     travel.run(0, "meshctl sync");
     let describe = |service: &str| -> Value {
-        let output = Command::new(travel.0.join("target/debug").join(service)).arg("describe").output().unwrap();
+        let output = Command::new(travel.root.join("target/debug").join(service)).arg("describe").output().unwrap();
         serde_json::from_slice(&output.stdout).unwrap()
     };
     let described = json!([describe("flights"), describe("hotels"), describe("trips")]);
     fs::write(templates.join("described.json"), format!("{described:#}\n")).unwrap();
 
-    let run = Run::start(travel, &parent.join("recorded"));
-    let trip = run.trip("XY200", "hotels.hotel_released").await;
-    travel.run(0, &format!("meshctl capture {trip} --output captured.jsonl --state-dir {}", run.state));
+    let dev = travel.start(parent.join("recorded"));
+    let trip = trip(&dev, "XY200", "hotels.hotel_released").await;
+    travel.run(0, &format!("meshctl capture {trip} --output captured.jsonl --state-dir {}", dev.state.display()));
     fs::create_dir_all(templates.join("flows")).unwrap();
     fs::write(templates.join("flows/sold_out.jsonl"), travel.read("captured.jsonl")).unwrap();
 }
 
-fn the_example_works_unchanged(travel: &Project) {
+fn the_example_works_unchanged(travel: &Generated) {
     let demo: Value = serde_json::from_str(&travel.run(0, "meshctl demo --json")).unwrap();
     let states: Vec<&Value> =
         demo["requests"].as_array().unwrap().iter().map(|sent| &sent["timeline"]["state"]).collect();
@@ -234,17 +194,17 @@ fn the_example_works_unchanged(travel: &Project) {
 }
 
 /// The README shows the saga of a new Python project.
-fn explore_says_what_the_readme_shows(travel: &Project) {
-    let readme = fs::read_to_string(checkout().join("README.md")).unwrap();
+fn explore_says_what_the_readme_shows(travel: &Generated) {
+    let readme = fs::read_to_string(checkout("README.md")).unwrap();
     let (saga, right) = ("services/trips.py", r#""hotel" in decision.undo"#);
     let wrong = format!("decision.failed and {right}");
     let shown = readme.split_once(&wrong).unwrap().1.split("```").nth(1).unwrap().strip_prefix("text\n").unwrap();
-    travel.replace(saga, right, &wrong);
+    travel.replace_first(saga, right, &wrong);
     let report = travel.run(1, "meshctl explore");
     for part in shown.split('…').map(str::trim) {
         assert!(report.contains(part), "the README shows\n{part}\nand the report is\n{report}");
     }
-    travel.replace(saga, &wrong, right);
+    travel.replace_first(saga, &wrong, right);
 }
 
 /// A second major version with an upcast, which needs `serde_json`.
@@ -275,7 +235,7 @@ pub fn trip() -> contracts::Flow {
 
 /// Adds one of everything that `new` generates, a GET route, an upcast and a step.
 /// `issue-ticket` publishes the new event.
-fn grow(travel: &Project) {
+fn grow(travel: &Generated) {
     travel.run(0, "meshctl new service mailer --no-database --no-sync");
     travel.run(0, "meshctl new subscriber send-apology --service mailer --on trips.trip_cancelled --no-sync");
     travel.run(0, "meshctl new event TicketIssued --service trips --no-sync");
@@ -284,20 +244,20 @@ fn grow(travel: &Project) {
     travel.run(0, &format!("meshctl new saga voucher --service hotels {events} --no-sync"));
     travel.run(0, "cargo fmt --check");
 
-    fs::write(travel.0.join("events/src/lib.rs"), travel.read("events/src/lib.rs") + UPCAST + FLOW).unwrap();
+    fs::write(travel.root.join("events/src/lib.rs"), travel.read("events/src/lib.rs") + UPCAST + FLOW).unwrap();
     let route = r#".routes(axum::Router::new().route("/seats", axum::routing::get(async || "2")))"#;
-    travel.replace("services/trips/src/main.rs", ".post(", &format!("{route}.flow(events::trip()).post("));
+    travel.replace_first("services/trips/src/main.rs", ".post(", &format!("{route}.flow(events::trip()).post("));
 
     let handler = "services/trips/src/issue_ticket.rs";
-    travel.replace(handler, "publishes![]", "publishes![events::TicketIssued]");
+    travel.replace_first(handler, "publishes![]", "publishes![events::TicketIssued]");
     let publish = "tx.publish(&events::TicketIssued { trip_id: received.event.trip_id })?;\nOk(Handled::Effect)";
-    travel.replace(handler, "Ok(Handled::Effect)", publish);
+    travel.replace_first(handler, "Ok(Handled::Effect)", publish);
     assert!(travel.run(1, "meshctl sync --check").contains("differs contracts/catalogue/trips.json"));
     travel.run(0, "meshctl sync --no-build");
     // The check passes although the new event has no subscriber.
     travel.run(0, "meshctl graph --check");
     // With the second saga and its deadline, the whole search takes over a minute.
-    travel.replace("services/trips/src/tests.rs", "explore(&[])", r#"explore(&["--budget", "100"])"#);
+    travel.replace_first("services/trips/src/tests.rs", "explore(&[])", r#"explore(&["--budget", "100"])"#);
     let tests = travel.run(0, "cargo test");
     for test in [
         "issue_ticket::tests::it_conforms",
@@ -310,14 +270,13 @@ fn grow(travel: &Project) {
     }
 }
 
-async fn a_new_subscriber_receives_events(run: &Run<'_>) {
-    run.trip("XY100", "trips.ticket_issued").await;
-    run.trip("XY100", "hotels.voucher_completed").await;
+async fn a_new_subscriber_receives_events(dev: &Dev) {
+    trip(dev, "XY100", "trips.ticket_issued").await;
+    trip(dev, "XY100", "hotels.voucher_completed").await;
 }
 
-async fn the_observer_shows_it_in_a_browser(run: &Run<'_>) {
-    let (folder, environment) = (&run.project.0, run.project.environment());
-    let browser = Browser { project: "travel", folder, state: Path::new(&run.state), environment };
+async fn the_observer_shows_it_in_a_browser(dev: &Dev) {
+    let browser = Browser { project: "travel", dev };
     let entry = Entry {
         event_type: "trips.trip_requested.v1",
         body: json!({ "trip_id": uuid::Uuid::from_u128(0x0d), "traveller": "Ada", "flight": "XY100", "seats": 1 }),
@@ -328,8 +287,8 @@ async fn the_observer_shows_it_in_a_browser(run: &Run<'_>) {
     browser.test(&["flows.spec", "--grep-invert", "@shop"], &browser.seed(&entry).await).await;
 }
 
-fn a_second_repository_subscribes(parent: &Path, run: &Run<'_>) {
-    let billing = Project::init(parent, "billing", "--service invoices");
+fn a_second_repository_subscribes(parent: &Path, travel: &Generated, dev: &Dev) {
+    let billing = Generated::init(parent, "billing", "--service invoices");
     // The name of this event is also that of a type which every subscriber imports.
     billing.run(0, "meshctl new subscriber NoteMail --service Invoices --on mail.received --key id --no-sync");
     billing.run(0, "meshctl new subscriber open-invoice --service invoices --on trips.trip_requested --from ../travel");
@@ -338,18 +297,18 @@ fn a_second_repository_subscribes(parent: &Path, run: &Run<'_>) {
         serde_json::from_str(&billing.read("contracts/needs/invoices/trips.trip_requested.v1.schema.json")).unwrap();
     assert_eq!(need["required"], json!(["flight", "seats", "traveller", "trip_id"]));
 
-    let diff = format!("meshctl streams diff --state-dir {}", run.state);
+    let diff = format!("meshctl streams diff --state-dir {}", dev.state.display());
     assert!(billing.run(1, &diff).contains("invoices"));
-    billing.run(0, &format!("meshctl streams apply --state-dir {}", run.state));
+    billing.run(0, &format!("meshctl streams apply --state-dir {}", dev.state.display()));
     billing.run(0, &diff);
-    run.project.run(0, &diff);
+    travel.run(0, &diff);
 }
 
-fn errors_name_their_source_position(travel: &Project) {
+fn errors_name_their_source_position(travel: &Generated) {
     let events = "events/src/lib.rs";
     let (line, text) =
         travel.read(events).lines().map(str::to_owned).enumerate().find(|(_, text)| text.contains("failure)")).unwrap();
-    travel.replace(events, "failure)", "failur)");
+    travel.replace_first(events, "failure)", "failur)");
     let refused = travel.run(1, "meshctl sync");
     let place = format!("{events}:{}:{}", line + 1, text.find("failure").unwrap() + 1);
     assert!(refused.contains("did you mean `failure`?") && refused.contains(&place), "{refused}");

@@ -10,15 +10,16 @@
 //! `diff`. Quoted code is only read.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
+use rig::{Dev, checkout};
 use serde_json::Value;
 use tempfile::TempDir;
 use testkit::wait;
 
-use super::{Project, Run, checkout, explore_says_what_the_readme_shows};
+use super::{Generated, explore_says_what_the_readme_shows};
 
 /// Only a failing test reaches it; a reload starts nine programs.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -33,9 +34,9 @@ struct Block<'a> {
 }
 
 struct Reader<'a> {
-    project: &'a Project,
+    project: &'a Generated,
     /// Set by `export MESH_STATE_DIR`.
-    run: Option<Run<'a>>,
+    run: Option<Dev>,
     trip_id: String,
     /// The file of the last `diff`, and its text before that.
     changed: Option<(PathBuf, String)>,
@@ -61,15 +62,15 @@ async fn the_readme_and_the_tutorial_in_python_work_as_written() {
 }
 
 /// Does what the page's first block says.
-fn init(language: &str) -> (TempDir, Project) {
+fn init(language: &str) -> (TempDir, Generated) {
     let parent = tempfile::tempdir().unwrap();
-    let project = Project::init(parent.path(), "holiday", &format!("--language {language}"));
+    let project = Generated::init(parent.path(), "holiday", &format!("--language {language}"));
     (parent, project)
 }
 
 /// Follows the rest of the page, as a reader of the language with this label.
-async fn follow(project: &Project, label: &str) {
-    let page = fs::read_to_string(checkout().join("docs/tutorial.md")).unwrap();
+async fn follow(project: &Generated, label: &str) {
+    let page = fs::read_to_string(checkout("docs/tutorial.md")).unwrap();
     let blocks = blocks(&page);
     assert_eq!(blocks[0].code, "meshctl init holiday --language python    # or typescript, or rust\ncd holiday\n");
 
@@ -118,12 +119,12 @@ impl Reader<'_> {
     }
 
     fn change(&mut self, file: &str, diff: &str) {
-        self.changed = Some((self.project.0.join(file), self.project.read(file)));
+        self.changed = Some((self.project.root.join(file), self.project.read(file)));
         for hunk in diff.split("@@\n") {
             let without = |sign: char| -> String {
                 hunk.split_inclusive('\n').filter(|line| !line.starts_with(sign)).map(|line| &line[1..]).collect()
             };
-            self.project.replace(file, &without('+'), &without('-'));
+            self.project.replace_first(file, &without('+'), &without('-'));
         }
     }
 
@@ -132,12 +133,12 @@ impl Reader<'_> {
         let text = self.project.read(file);
         let rest = &text[text.find(code.lines().next().unwrap()).unwrap()..];
         let old = rest.split_once("\nif ").map_or(rest, |(saga, _)| saga);
-        self.project.replace(file, old, code);
+        self.project.replace_first(file, old, code);
     }
 
     fn enter(&mut self, line: &str) {
         if let Some(state) = line.strip_prefix("export MESH_STATE_DIR=") {
-            self.run = Some(Run { project: self.project, state: self.project.0.join(state).display().to_string() });
+            self.run = Some(Dev::in_directory(self.project, self.project.root.join(state)));
             return;
         }
         let printed = super::expect_exit(0, &mut self.command(line));
@@ -150,15 +151,14 @@ impl Reader<'_> {
     /// A line of the page, with this run's trip and addresses in it. Another test may have the usual ports.
     fn command(&self, line: &str) -> Command {
         let mut line = line.replace("TRIP_ID", &self.trip_id);
-        let state = self.run.as_ref().map(|run| Path::new(&run.state));
         if line.contains("localhost") {
-            let record: Value = fs::read_to_string(state.unwrap().join("dev.json")).unwrap().parse().unwrap();
-            line = line.replace("http://localhost:8080", record["observer"]["http_url"].as_str().unwrap());
-            line = line.replace("localhost:8081", record["services"]["trips"][0]["http_url"].as_str().unwrap());
+            let run = self.run.as_ref().unwrap();
+            line = line.replace("http://localhost:8080", &run.observer().http_url);
+            line = line.replace("localhost:8081", &run.url("trips", ""));
         }
         let mut command = self.project.command("sh");
         command.arg("-c").arg(format!(r#"meshctl() {{ "$MESHCTL" "$@"; }}; {line}"#));
-        command.envs(state.map(|state| ("MESH_STATE_DIR", state))).env("no_proxy", "127.0.0.1");
+        command.envs(self.run.as_ref().map(|run| ("MESH_STATE_DIR", &run.state))).env("no_proxy", "127.0.0.1");
         command
     }
 }

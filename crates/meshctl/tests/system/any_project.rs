@@ -3,12 +3,10 @@
 mod kubernetes;
 mod lifecycle;
 mod pods;
-mod sidecar;
-#[path = "../commands/any_project/travel.rs"]
-mod travel;
 
+use rig::each;
+use rig::travel::World;
 use serde_json::json;
-use travel::{World, each};
 
 #[tokio::test]
 async fn without_permission_to_store_declarations_apply_fails_and_the_project_is_used() {

@@ -1,11 +1,11 @@
 //! Tests `meshctl streams` and the declared permissions on clusters and leaf nodes, over TLS, and as the charts configure them.
 
 mod accounts;
+#[path = "../commands/server/fixtures.rs"]
+mod fixtures;
 #[path = "../commands/server/misdirection.rs"]
 mod misdirection;
 mod rewind;
-#[path = "../commands/server/rig.rs"]
-mod rig;
 
 use std::path::Path;
 use std::process::Command;
@@ -13,6 +13,10 @@ use std::time::Duration;
 
 use async_nats::jetstream::consumer::PullConsumer;
 use charts::{Helm, Values};
+use fixtures::{
+    PATIENCE, applies, broker, client, connect, declared, open_server, pending, plan, publish_event, refuses,
+    round_trip, server, target,
+};
 use futures_util::StreamExt;
 use meshctl::broker::Broker;
 use meshctl::dev::servers::nats_users;
@@ -21,10 +25,6 @@ use meshctl::outcome::Failure;
 use meshctl::permissions::OPERATOR;
 use meshctl::streams;
 use meshctl::target::{NatsTls, Target};
-use rig::{
-    PATIENCE, applies, broker, client, connect, declared, open_server, pending, plan, publish_event, refuses,
-    round_trip, server, target,
-};
 use serde_json::{Value, json};
 use testkit::install::HelmMajor;
 use testkit::{Nats, NatsCluster, NatsOptions, wait};

@@ -1,7 +1,7 @@
 //! `meshctl explore --races` finds each kind of race in the sellers' transactions, and passes once it is fixed. Triggers add the
 //! statements with the bugs to the real handlers.
 
-use crate::explore::{Project, SELLERS};
+use crate::explore::{SELLERS, project_of};
 
 const TABLES: &str = "
     create table tally (name text primary key, n integer not null);
@@ -49,14 +49,15 @@ fn locks([first, second]: [&str; 2]) -> String {
     before("locks", "insert on balance", &format!("{}; {}", lock("a", first), lock("b", second)))
 }
 
-fn races(code: i32, sql: &[String]) -> String {
-    let project = Project::new(&[SELLERS], "").with("load.sql", &format!("{TABLES}{}", sql.concat()));
-    project.expect(code, "explore FLOWS/completed.jsonl --races --strict --load sellers=load.sql")
+async fn races(code: i32, sql: &[String]) -> String {
+    let project = project_of(&[SELLERS], "");
+    project.write("load.sql", &format!("{TABLES}{}", sql.concat()));
+    project.expect(code, "explore captured/completed.jsonl --races --strict --load sellers=load.sql").await.out
 }
 
-#[test]
-fn a_lost_update_and_a_limit_that_two_transactions_both_pass_are_found() {
-    let printed = races(1, &[fee(""), capacity("")]);
+#[tokio::test]
+async fn a_lost_update_and_a_limit_that_two_transactions_both_pass_are_found() {
+    let printed = races(1, &[fee(""), capacity("")]).await;
     let (_, lost) = printed.split_once("! a lost update in sellers\n").unwrap();
     assert!(lost.lines().take(2).all(|line| line.contains("credit-seller  gets PayoutSent[")), "{printed}");
     assert!(lost.contains(r#"tally {"n":5,"name":"fees"}"#) && lost.contains(r#"{"n":10,"name":"fees"}"#), "{printed}");
@@ -65,9 +66,9 @@ fn a_lost_update_and_a_limit_that_two_transactions_both_pass_are_found() {
     assert!(skew.contains("answer-offer") && skew.contains("publishes PartRefused"), "{printed}");
 }
 
-#[test]
-fn the_last_of_many_items_sold_twice_and_a_deadlock_are_found() {
-    let printed = races(1, &[stock(""), locks(["b", "a"])]);
+#[tokio::test]
+async fn the_last_of_many_items_sold_twice_and_a_deadlock_are_found() {
+    let printed = races(1, &[stock(""), locks(["b", "a"])]).await;
     assert!(
         printed.contains("! a check-then-act race in sellers, after 179 further copies")
             && printed.contains(r#"{"n":-1,"name":"stock"}"#),
@@ -79,8 +80,8 @@ fn the_last_of_many_items_sold_twice_and_a_deadlock_are_found() {
 }
 
 /// The journal has values that differ in every run. The loser of the race for a `member` fails, and is right at its second attempt.
-#[test]
-fn they_pass_with_their_locks_beside_times_random_ids_and_a_retry() {
+#[tokio::test]
+async fn they_pass_with_their_locks_beside_times_random_ids_and_a_retry() {
     let tables = "create table journal (id serial, at timestamptz default clock_timestamp(), token uuid default gen_random_uuid());
                   create table member (seller text primary key);";
     let journal = "insert into journal default values;
@@ -93,6 +94,6 @@ fn they_pass_with_their_locks_beside_times_random_ids_and_a_retry() {
         stock("for update"),
         locks(["a", "b"]),
     ];
-    let printed = races(0, &fixed);
+    let printed = races(0, &fixed).await;
     assert_eq!(printed.matches("which is all; failed: 0;").count(), 2, "{printed}");
 }

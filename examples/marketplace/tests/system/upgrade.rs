@@ -12,14 +12,14 @@ use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, PgPool};
 use testkit::{Postgres, PostgresOptions};
 
-use crate::explore::Project;
+use crate::explore::project_of;
 use crate::order::Order;
 
 const SERVICE: &str = "checkout";
 
 /// The archive of this name, of each release that has one.
 fn archives(name: &str) -> Vec<PathBuf> {
-    let releases = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released-data")).unwrap();
+    let releases = std::fs::read_dir(rig::checkout("tests/released-data")).unwrap();
     let archives = Vec::from_iter(releases.map(|it| it.unwrap().path().join(name)).filter(|it| it.exists()));
     assert!(!archives.is_empty(), "no release has a {name}");
     archives
@@ -58,13 +58,14 @@ async fn a_join_that_a_release_left_half_finished_completes_with_its_last_part()
     Ok(())
 }
 
-#[test]
-fn the_settings_of_a_release_lead_explore_to_the_same_endings() {
+#[tokio::test]
+async fn the_settings_of_a_release_lead_explore_to_the_same_endings() {
     for archive in archives("exploration.tar.gz") {
-        let project = Project::new(&[("payouts", env!("CARGO_BIN_EXE_payouts"))], "")
-            .with("explore.json", &read(&archive, "explore.json"))
-            .with("capture.jsonl", &read(&archive, "capture.jsonl"));
-        let reports = [project.expect(0, "explore capture.jsonl --strict --json"), read(&archive, "report.json")];
+        let project = project_of(&[("payouts", env!("CARGO_BIN_EXE_payouts"))], "");
+        project.write("explore.json", &read(&archive, "explore.json"));
+        project.write("capture.jsonl", &read(&archive, "capture.jsonl"));
+        let reports =
+            [project.expect(0, "explore capture.jsonl --strict --json").await.out, read(&archive, "report.json")];
         let [today, released] = reports.map(|report| serde_json::from_str::<Value>(&report).unwrap());
         assert_eq!(today["flows"][0]["endings"], released["flows"][0]["endings"], "{}", archive.display());
         // The capture has no decline.

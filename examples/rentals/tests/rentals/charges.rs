@@ -52,7 +52,7 @@ impl World {
         let (application, url) = (ChildProcess::spawn(program).unwrap(), format!("http://{address}"));
         let ready = wait::until("the application", PATIENCE, || async {
             let response =
-                http().get(format!("{url}/readyz")).send().await.and_then(reqwest::Response::error_for_status);
+                http::client().get(format!("{url}/readyz")).send().await.and_then(reqwest::Response::error_for_status);
             response.map_err(|error| format!("{error}: {}", application.log_tail(5)))
         });
         ready.await.unwrap();

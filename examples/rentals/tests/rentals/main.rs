@@ -5,36 +5,28 @@ mod charges;
 mod gateway;
 mod project;
 
-use std::time::Duration;
-
+use rig::{PATIENCE, http};
 use serde_json::json;
 use sqlx::PgPool;
 use testkit::wait;
 use uuid::Uuid;
-
-/// The timeout of every wait; only a failing test reaches it.
-const PATIENCE: Duration = Duration::from_secs(90);
 
 /// The client of the application `bookings`.
 struct Bookings(String);
 
 impl Bookings {
     async fn book(&self, booking_id: Uuid, cents: u32) {
-        let request = http().post(format!("{}/bookings", self.0));
+        let request = http::client().post(format!("{}/bookings", self.0));
         let response = request.json(&json!({ "booking_id": booking_id, "cents": cents })).send().await.unwrap();
         assert_eq!(response.status(), 201);
     }
 
     /// Cancels a booking. Returns false if it was no longer pending.
     async fn cancel(&self, booking_id: Uuid) -> bool {
-        let response = http().post(format!("{}/bookings/{booking_id}/cancel", self.0)).send().await.unwrap();
+        let response = http::client().post(format!("{}/bookings/{booking_id}/cancel", self.0)).send().await.unwrap();
         assert!([204, 409].contains(&response.status().as_u16()), "{response:?}");
         response.status() == 204
     }
-}
-
-fn http() -> reqwest::Client {
-    reqwest::Client::builder().no_proxy().build().unwrap()
 }
 
 async fn count(pool: &PgPool, sql: &str) -> i64 {

@@ -6,14 +6,14 @@ use std::os::unix::fs::PermissionsExt;
 
 use mesh::config::Config;
 use mesh::testing::Running;
+use rig::{PATIENCE, Project, execute};
 use sqlx::PgPool;
-use testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions, Program};
+use testkit::{ChildProcess, Nats, Postgres, Program};
 use tokio::net::TcpSocket;
 
 use super::ledger;
-use crate::any_project::sidecar::suite::language::Language;
-use crate::any_project::sidecar::suite::probe::reserve_port;
-use crate::any_project::sidecar::{PATIENCE, Project, execute};
+use crate::suite::language::Language;
+use crate::suite::probe::reserve_port;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Code {
@@ -37,14 +37,11 @@ pub(super) enum Replica {
 impl Site {
     pub(super) async fn new(code: Code) -> Self {
         let mut project = match code {
-            Code::Rust => Project::new(),
+            Code::Rust => Project::without_cargo(),
             Code::Python => Language::Python.library().await.0,
         };
-        let nats = Nats::start(NatsOptions::new().default_sync()).await.unwrap();
-        let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
-        postgres.create_role_database("ledger", "ledger").await.unwrap();
+        let (nats, postgres) = project.start_servers("ledger").await;
         let url = postgres.url_for("ledger", "ledger");
-        project.variables.extend([("MESH_NATS_URL", nats.url().into()), ("MESH_DATABASE_URL", (&url).into())]);
         project.expect(0, "relay ledger migrate").await;
         let pool = PgPool::connect(&url).await.unwrap();
         execute(&pool, "create table done (work text, id int); create table orders (id serial)").await;

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 
 use acceptance::shop::snapshot;
 use async_nats::jetstream::stream::Config;
+use rig::Project;
 use serde_json::Value;
 
-use super::super::released::recorded;
 use super::rows::SHOP;
 use super::{Incident, Language, PSYCOPG, Probe, assert_reports, execute};
-use crate::any_project::sidecar::Project;
-use crate::any_project::sidecar::suite::language::succeeds;
+use crate::released::recorded;
+use crate::suite::language::succeeds;
 
 const PROGRAM: &str = "tests/probe/oversell.py";
 const SCHEMA: &str = "library/tests/probe/incidents.sql";

@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use async_nats::jetstream::stream::Config;
 use futures_util::future::join_all;
+use rig::{PATIENCE, observer};
 use serde_json::{Value, json};
 use testkit::wait;
 
 use super::{Incident, Language, assert_reports};
-use crate::any_project::sidecar::PATIENCE;
-use crate::observer::rig;
 
 pub(super) const SHOP: &str = "
     create table if not exists stock (sku text primary key, items integer not null);
@@ -101,10 +100,10 @@ async fn renew(incident: &Incident) {
 #[tokio::test]
 async fn todays_failure_of_a_saga_that_has_outlived_the_stream_replays_with_and_without_an_observer() {
     let (incident, database) =
-        tokio::join!(Incident::start(Language::TypeScript, "renewals.ts", PLANS), rig::database());
+        tokio::join!(Incident::start(Language::TypeScript, "renewals.ts", PLANS), observer::database());
     let probe = &incident.probe;
     let project = &probe.project;
-    let (observer, api) = rig::observe(&probe.nats.url(), None, &database, &rig::TOKENS).await;
+    let (observer, api) = observer::observe(&probe.nats.url(), None, &database, &observer::TOKENS).await;
     incident.execute("insert into plan values ('basic', 500)").await;
     incident.post("/subscriptions", json!({ "id": "old" })).await;
     renew(&incident).await;

@@ -2,14 +2,14 @@
 
 use std::net::SocketAddr;
 
+use rig::{PATIENCE, execute, until};
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 use testkit::wait;
 use tokio::net::TcpSocket;
 
 use super::scripted::Scripted;
-use super::suite::acts;
-use super::{PATIENCE, execute, until};
+use crate::suite::acts;
 
 const REQUESTED: &str = "contracts/schemas/notes.note_requested/v1/r1.schema.json";
 const TAKEN: &str = "contracts/schemas/notes.note_taken/v1/r1.schema.json";
@@ -121,7 +121,7 @@ async fn an_undeclared_event_or_a_wrong_body_stops_in_its_own_service() {
 
 /// Waits until `/readyz` has this status, and `text` in its body.
 async fn until_readiness(sidecar: SocketAddr, status: u16, text: &str) {
-    let http = reqwest::Client::builder().no_proxy().build().unwrap();
+    let http = rig::http::client();
     let answered = wait::until("an answer of /readyz", PATIENCE, || async {
         let response = http.get(format!("http://{sidecar}/readyz")).send().await.map_err(|error| error.to_string())?;
         let (found, body) = (response.status(), response.text().await.unwrap());

@@ -1,8 +1,7 @@
 //! The hand-written files of `notes`, a service without a library.
 
+use rig::Project;
 use serde_json::json;
-
-use super::Project;
 
 const PROJECT: &str = r#"[project]
 name = "polyglot"

@@ -2,15 +2,11 @@
 
 use std::fs;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rig::{Dev, Project, SECRET, each, execute, http, run, until};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use sqlx::PgPool;
-use testkit::{ChildProcess, wait};
 use uuid::Uuid;
-
-use super::{PATIENCE, Project, SECRET, execute, until};
-use crate::any_project::each;
-use crate::any_project::travel::{checkout, run};
 
 /// Stops the delivery whose key ends in the numbers of a service and a step, for as long as the test holds an advisory lock. The steps of a claim are:
 /// before it, before the write, before the publish, and inside the commit, which then succeeds unreported. Those of a reply are:
@@ -39,18 +35,9 @@ const PAUSED: &str =
 /// Each service, the write of its subscriber, and the number of its steps.
 const SERVICES: [(&str, &str, u128); 2] = [("members", "update on member", 4), ("credits", "insert on credit", 6)];
 
-/// The example under `meshctl dev`.
-struct Dev {
-    process: ChildProcess,
-    project: Project,
-}
-
 async fn example() -> Project {
     let project = super::with_example_packages().await;
-    let mut copy = project.command("sh");
-    copy.args(["-c", r#"tar -cC "$0" --exclude=node_modules --exclude=.venv . | tar -x"#])
-        .arg(checkout("examples/polyglot"));
-    assert_eq!(run(copy).await.code, 0);
+    project.copy_from("examples/polyglot").await;
     project
 }
 
@@ -61,100 +48,52 @@ fn use_cached_packages(project: &Project) {
     project.replace("mesh.toml", ".venv/bin/python", "python3");
 }
 
-impl Dev {
-    async fn start() -> Self {
-        let mut project = example().await;
-        for line in ["sync --check", "contracts check", "graph --check"] {
-            project.expect(0, line).await;
-        }
-        use_cached_packages(&project);
-        // Programs and sidecars are in the middle of changing the secret.
-        project.variables.push(("MESH_WEBHOOK_SECRET", format!("whsec_{} {SECRET}", "A".repeat(32)).into()));
-        for (service, ..) in SERVICES {
-            project.replace(&format!("nats/consumers/{service}.json"), "30000000000", "10000000000");
-        }
-        project.variables.push(("MESH_STATE_DIR", project.home.path().join("state").into()));
-        let dev = Self { process: ChildProcess::spawn(project.program("dev")).unwrap(), project };
-        let started = wait::until("dev.json", PATIENCE, || async {
-            assert!(dev.process.is_running(), "{}", dev.process.log_tail(40));
-            fs::metadata(dev.project.home.path().join("state/dev.json"))
-        });
-        started.await.unwrap();
-        dev
+/// Starts the example under `meshctl dev`.
+async fn start() -> Dev {
+    let project = example().await;
+    for line in ["sync --check", "contracts check", "graph --check"] {
+        project.expect(0, line).await;
     }
-
-    fn recorded(&self, pointer: &str) -> String {
-        let record: Value =
-            serde_json::from_slice(&fs::read(self.project.home.path().join("state/dev.json")).unwrap()).unwrap();
-        record.pointer(pointer).unwrap().to_string().trim_matches('"').to_owned()
+    use_cached_packages(&project);
+    for (service, ..) in SERVICES {
+        project.replace(&format!("nats/consumers/{service}.json"), "30000000000", "10000000000");
     }
-
-    async fn post(&self, service: &str, path: &str, content_type: &str, body: Value) -> u16 {
-        let url = self.recorded(&format!("/services/{service}/0/http_url")) + path;
-        http()
-            .post(url)
-            .header("content-type", content_type)
-            .body(body.to_string())
-            .send()
-            .await
-            .unwrap()
-            .status()
-            .as_u16()
-    }
-
-    /// Kills both programs (0) or both sidecars (1), with one delivery at each step. `dev` restarts them.
-    async fn kill_at_every_step(&self, pools: &[PgPool], victim: u128) {
-        let mut locks = Vec::new();
-        for ((n, (.., steps)), pool) in (1..).zip(SERVICES).zip(pools) {
-            let mut lock = pool.begin().await.unwrap();
-            sqlx::query("select pg_advisory_xact_lock(42)").execute(&mut *lock).await.unwrap();
-            locks.push(lock);
-            for step in 1..=steps {
-                let member = json!({ "member_id": Uuid::from_u128(victim << 8 | n << 4 | step) });
-                assert_eq!(self.post("members", "/members", "application/json", member).await, 202);
-            }
-            until(pool, PAUSED, steps).await;
-        }
-        for (service, ..) in SERVICES {
-            let pid = self.recorded(&format!("/services/{service}/{victim}/pid")).parse().unwrap();
-            kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
-        }
-        for lock in locks {
-            lock.rollback().await.unwrap();
-        }
-    }
-
-    async fn until_json(&self, server: &str, path: &str, holds: impl Fn(&Value) -> bool) {
-        let url = self.recorded(server) + path;
-        let held = wait::until(path, PATIENCE, || async {
-            let found: Value = http().get(&url).send().await.unwrap().json().await.unwrap();
-            if holds(&found) { Ok(()) } else { Err(found) }
-        });
-        held.await.unwrap();
-    }
+    // Programs and sidecars are in the middle of changing the secret.
+    Dev::start(&project.env("MESH_WEBHOOK_SECRET", format!("whsec_{} {SECRET}", "A".repeat(32))), "dev").await
 }
 
-fn http() -> reqwest::Client {
-    reqwest::Client::builder().no_proxy().build().unwrap()
+/// Returns the status of the reply.
+async fn post(dev: &Dev, service: &str, path: &str, content_type: &str, body: Value) -> u16 {
+    let request = http::client().post(dev.url(service, path)).header("content-type", content_type);
+    request.body(body.to_string()).send().await.unwrap().status().as_u16()
 }
 
-/// Whether both consumers have had every event acknowledged, so that no duplicate is still to come.
-fn is_acknowledged(jsz: &Value) -> bool {
-    let below = |parents: Vec<Value>, list: &str| {
-        parents.iter().filter_map(|it| it[list].as_array().cloned()).flatten().collect()
-    };
-    let consumers = ["account_details", "stream_detail", "consumer_detail"].into_iter().fold(vec![jsz.clone()], below);
-    let is_idle = |name: &str| {
-        consumers.iter().any(|it| it["name"] == name && it["num_ack_pending"] == 0 && it["num_pending"] == 0)
-    };
-    is_idle("members") && is_idle("credits")
+/// Kills both programs (0) or both sidecars (1), with one delivery at each step. `dev` restarts them.
+async fn kill_at_every_step(dev: &Dev, pools: &[PgPool], victim: u8) {
+    let mut locks = Vec::new();
+    for ((n, (.., steps)), pool) in (1..).zip(SERVICES).zip(pools) {
+        let mut lock = pool.begin().await.unwrap();
+        sqlx::query("select pg_advisory_xact_lock(42)").execute(&mut *lock).await.unwrap();
+        locks.push(lock);
+        for step in 1..=steps {
+            let member = json!({ "member_id": Uuid::from_u128(u128::from(victim) << 8 | n << 4 | step) });
+            assert_eq!(post(dev, "members", "/members", "application/json", member).await, 202);
+        }
+        until(pool, PAUSED, steps).await;
+    }
+    for (service, ..) in SERVICES {
+        dev.signal(service, victim.into(), Signal::KILL);
+    }
+    for lock in locks {
+        lock.rollback().await.unwrap();
+    }
 }
 
 #[tokio::test]
 async fn each_event_has_one_effect_when_program_or_sidecar_is_killed_at_any_step() {
-    let (dev, mut pools) = (Dev::start().await, Vec::new());
+    let (dev, mut pools) = (start().await, Vec::new());
     for (n, (service, write, _)) in (1..).zip(SERVICES) {
-        let pool = PgPool::connect(&dev.recorded(&format!("/services/{service}/0/database_url"))).await.unwrap();
+        let pool = dev.database(service).await;
         // One statement a transaction, so that none holds two locks that the running sidecar needs.
         for statement in PAUSES.replace("{n}", &format!("{n}")).replace("{write}", write).split("create ").skip(1) {
             execute(&pool, &format!("create {statement}")).await;
@@ -162,10 +101,10 @@ async fn each_event_has_one_effect_when_program_or_sidecar_is_killed_at_any_step
         pools.push(pool);
     }
     for (victim, members) in [(0, 10), (1, 20)] {
-        dev.kill_at_every_step(&pools, victim).await;
+        kill_at_every_step(&dev, &pools, victim).await;
         until(&pools[1], "select count(*) from mesh.outbox_sent where event_type ~ 'voucher'", members).await;
     }
-    dev.until_json("/nats/monitor_url", "/jsz?consumers=true", is_acknowledged).await;
+    dev.until_acknowledged(&["members", "credits"]).await;
     for (pool, table) in pools.iter().zip(["member", "credit"]) {
         until(pool, &format!("select (count(*), min(cents), max(cents)) from {table}"), "(20,500,500)").await;
         until(pool, "select sum(version) from mesh.key_version", 2 * 20).await;
@@ -175,39 +114,34 @@ async fn each_event_has_one_effect_when_program_or_sidecar_is_killed_at_any_step
     }
     for (service, route) in [("members", "/events/activate-member"), ("credits", "/events/grant-credit")] {
         for content_type in ["application/cloudevents+json", "application/json"] {
-            assert_eq!(dev.post(service, route, content_type, json!({})).await, 401, "unsigned, to {service}");
+            assert_eq!(post(&dev, service, route, content_type, json!({})).await, 401, "unsigned, to {service}");
         }
     }
     the_tools_show_and_replay(dev, Uuid::from_u128(0x124)).await;
 }
 
 async fn the_tools_show_and_replay(dev: Dev, flow: Uuid) {
-    let shown: Value =
-        serde_json::from_str(&dev.project.expect(0, &format!("flows show {flow} --json")).await.out).unwrap();
+    let shown = dev.json(0, &format!("flows show {flow}")).await;
     assert_eq!(each(&shown["facts"], "speaker"), ["join", "grant-credit", "activate-member", "issue-voucher"]);
     assert_eq!((&shown["state"], &shown["anomalies"]), (&json!("completed"), &json!([])));
-    dev.until_json("/observer/http_url", &format!("/api/v1/flows/{flow}"), |flow| flow["flow"]["state"] == "completed")
-        .await;
-    dev.project.expect(0, &format!("capture {flow} --output flow.jsonl")).await;
-    assert!(dev.process.shutdown(PATIENCE).await.success());
+    let observed = format!("{}/api/v1/flows/{flow}", dev.observer().http_url);
+    http::until(&observed, |flow| flow["flow"]["state"] == "completed").await;
+    dev.expect(0, &format!("capture {flow} --output flow.jsonl")).await;
+    dev.shutdown().await;
 
-    let explored = dev.project.expect(0, "explore flow.jsonl --races --strict --no-build").await.out;
+    let explored = dev.expect(0, "explore flow.jsonl --races --strict --no-build").await.out;
     assert!(explored.contains("which is all; failed: 0;") && !explored.contains("left out"), "{explored}");
     // Each credit is raised by the sum of the earlier ones, which two transactions do not see of each other.
     let skew = "create function bonus() returns trigger language plpgsql
                     as 'begin new.cents = new.cents + (select coalesce(sum(cents), 0) from credit); return new; end';
                 create trigger bonus before insert on credit for each row execute function bonus()";
-    fs::write(dev.project.root.join("skew.sql"), skew).unwrap();
-    let raced = dev.project.expect(1, "explore flow.jsonl --races --load credits=skew.sql --no-build").await.out;
+    dev.write("skew.sql", skew);
+    let raced = dev.expect(1, "explore flow.jsonl --races --load credits=skew.sql --no-build").await.out;
     assert!(raced.contains("a write skew in credits") && raced.contains(r#""cents":1000"#), "{raced}");
 
     // The last step differs, so the replay has run all three subscribers.
-    dev.project.replace(
-        "apps/credits/main.py",
-        "VoucherIssued(member_id=event.data.member_id)",
-        r#"{"member_id": "nobody"}"#,
-    );
-    let replayed = dev.project.expect(1, "replay flow.jsonl --no-build").await.out;
+    dev.replace("apps/credits/main.py", "VoucherIssued(member_id=event.data.member_id)", r#"{"member_id": "nobody"}"#);
+    let replayed = dev.expect(1, "replay flow.jsonl --no-build").await.out;
     assert!(replayed.contains("nobody"), "{replayed}");
 }
 
@@ -249,7 +183,7 @@ async fn add_optional_fields(project: &Project) {
 
 #[tokio::test]
 async fn sync_follows_the_subscribers_file() {
-    let project = Project::new();
+    let project = Project::without_cargo();
     let read = |file: &str| project.read(file);
     super::notes::write(&project).await;
     for file in ["nats/consumers/notes.json", "contracts/catalogue/notes.json", "helm/values/notes.yaml"] {

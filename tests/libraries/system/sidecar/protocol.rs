@@ -2,13 +2,12 @@
 
 use std::sync::atomic::Ordering;
 
+use rig::{PATIENCE, run, until};
 use serde_json::Value;
 use sqlx::AssertSqlSafe;
 use testkit::{ChildProcess, install, wait};
 
 use super::scripted::Scripted;
-use super::{PATIENCE, until, until_printed};
-use crate::any_project::travel::run;
 
 const NOTES: &str = "select string_agg(key || n, ' ' order by key, position) from note";
 const DEAD_LETTERS: &str = "select string_agg(concat_ws(' ', partition_key, reason, attempts), ', ' order by partition_key, id) from mesh.dead_letter";
@@ -45,8 +44,7 @@ async fn until_served(sidecar: &ChildProcess, path: &str, expected: &str) {
         let started = log.lines().find(|line| line.contains("starting")).ok_or("not started")?;
         let port: String =
             started.split("127.0.0.1:").nth(1).unwrap().chars().take_while(char::is_ascii_digit).collect();
-        let request =
-            reqwest::Client::builder().no_proxy().build().unwrap().get(format!("http://127.0.0.1:{port}{path}"));
+        let request = rig::http::client().get(format!("http://127.0.0.1:{port}{path}"));
         let response = request.send().await.unwrap();
         let answer = format!("{} {}", response.status(), response.text().await.unwrap());
         if answer.contains(expected) { Ok(()) } else { Err(answer) }
@@ -87,7 +85,7 @@ async fn the_status_and_the_claim_decide_and_a_program_that_is_down_uses_no_atte
         ("undeclared", "not in `publishes`"),
     ];
     assert_details(&world, &details).await;
-    let (code, stuck) = until_printed(&world.project, "flows stuck", "no such note").await;
+    let (code, stuck) = world.project.until_printed("flows stuck", "no such note").await;
     assert!(code == 1 && stuck.contains("take-note"), "{code}: {stuck}");
 
     fix_and_redrive(&world).await;

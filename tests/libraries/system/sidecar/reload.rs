@@ -1,14 +1,11 @@
 //! Tests `dev` and `dev database` on a program that describes itself, written with Python's standard library.
 
-use std::fs;
 use std::process::Stdio;
 
+use rig::{Dev, PATIENCE, Project, execute, http, until};
 use serde_json::{Value, json};
 use sqlx::PgPool;
-use testkit::{ChildProcess, wait};
 use tokio::io::{AsyncBufReadExt, BufReader};
-
-use super::{PATIENCE, Project, execute, until};
 
 const PROJECT: &str = "[project]\nname = 'clock'\n[services.clock]\ncommand = ['python3', 'clock.py']\n\
                        describe = ['python3', 'clock.py']\nmigrate = ['python3', 'clock.py', 'migrate']\n\
@@ -38,58 +35,33 @@ http.server.ThreadingHTTPServer((host, int(port)), Handler).serve_forever()
 "#;
 
 fn clock() -> Project {
-    let project = Project::new();
+    let project = Project::without_cargo();
     project.write("mesh.toml", PROJECT);
     project.write("clock.py", PROGRAM);
     project
 }
 
-struct Dev {
-    process: ChildProcess,
-    project: Project,
-}
-
-impl Dev {
-    async fn until_logged(&self, text: &str, times: usize) {
-        let logged = wait::until(text, PATIENCE, || async {
-            let log = self.process.log_tail(500);
-            assert!(self.process.is_running(), "{log}");
-            if log.matches(text).count() >= times { Ok(()) } else { Err(log) }
-        });
-        logged.await.unwrap();
-    }
-
-    /// The program (0) or the sidecar (1), as `dev.json` has it.
-    fn recorded(&self, index: usize) -> Value {
-        let record = fs::read_to_string(self.project.home.path().join("state/dev.json")).unwrap();
-        record.parse::<Value>().unwrap()["services"]["clock"][index].take()
-    }
-
-    async fn answer(&self) -> String {
-        let http = reqwest::Client::builder().no_proxy().build().unwrap();
-        http.get(self.recorded(0)["http_url"].as_str().unwrap()).send().await.unwrap().text().await.unwrap()
-    }
+async fn answer(dev: &Dev) -> String {
+    http::client().get(dev.url("clock", "")).send().await.unwrap().text().await.unwrap()
 }
 
 #[tokio::test]
 async fn dev_reloads_changed_code_and_outlives_broken_code() {
-    let mut project = clock();
-    project.variables.push(("MESH_STATE_DIR", project.home.path().join("state").into()));
-    let dev = Dev { process: ChildProcess::spawn(project.program("dev --without observer")).unwrap(), project };
+    let dev = Dev::start(&clock(), "dev --without observer").await;
     dev.until_logged("list the flows", 1).await;
-    let sidecar = dev.recorded(1)["pid"].take();
+    let sidecar = dev.processes("clock")[1].pid;
 
-    dev.project.replace("clock.py", "\"first\"", "\"second");
+    dev.replace("clock.py", "\"first\"", "\"second");
     dev.until_logged("SyntaxError", 1).await;
-    assert_eq!(dev.answer().await, "first");
+    assert_eq!(answer(&dev).await, "first");
 
-    dev.project.replace("clock.py", "\"second", "\"second\"");
+    dev.replace("clock.py", "\"second", "\"second\"");
     dev.until_logged("reloaded clock", 1).await;
-    assert_eq!((&*dev.answer().await, &*dev.project.read("migrated.txt")), ("second", "second"));
-    assert_eq!(dev.recorded(1)["pid"], sidecar, "its declarations are the same");
-    assert!(!dev.process.log_tail(500).contains("starting it again"), "a reload is no crash");
+    assert_eq!((&*answer(&dev).await, &*dev.read("migrated.txt")), ("second", "second"));
+    assert_eq!(dev.processes("clock")[1].pid, sidecar, "its declarations are the same");
+    assert!(!dev.log().contains("starting it again"), "a reload is no crash");
 
-    dev.project.replace("clock.py", "host, port =", "sys.exit('no port')\nhost, port =");
+    dev.replace("clock.py", "host, port =", "sys.exit('no port')\nhost, port =");
     dev.until_logged("no port", 2).await;
 
     // The first event and the first subscriber of a service need a consumer, and permissions that it did not have.
@@ -99,25 +71,25 @@ async fn dev_reloads_changed_code_and_outlives_broken_code() {
         "subscribers": [{ "name": "listen", "event": "clock.ticked.v1", "mode": "reply" }],
         "publishers": { "tick": ["clock.ticked.v1"] },
     });
-    dev.project.write("clock.py", &PROGRAM.replace("DECLARED = {}", &format!("DECLARED = {declared}")));
+    dev.write("clock.py", &PROGRAM.replace("DECLARED = {}", &format!("DECLARED = {declared}")));
     dev.until_logged("reloaded clock", 2).await;
-    let pool = PgPool::connect(dev.recorded(0)["database_url"].as_str().unwrap()).await.unwrap();
+    let pool = dev.database("clock").await;
     execute(&pool, r#"select mesh.publish('clock.ticked.v1', 'a', '{"id": "a"}'::jsonb, emitter => 'tick')"#).await;
     until(&pool, "select count(*) from mesh.inbox", 1).await;
-    dev.project.expect(0, "sync --check").await;
-    dev.project.replace("clock.py", "\"listen\"", "\"renamed\"");
+    dev.expect(0, "sync --check").await;
+    dev.replace("clock.py", "\"listen\"", "\"renamed\"");
     dev.until_logged("clock/listen is retired", 1).await;
     dev.until_logged("`meshctl sync --replace clock/listen`", 1).await;
-    dev.project.expect(1, "sync --check").await;
-    assert!(dev.process.shutdown(PATIENCE).await.success());
+    dev.expect(1, "sync --check").await;
+    dev.shutdown().await;
 }
 
 #[tokio::test]
 async fn dev_database_is_migrated_and_ends_with_its_input() {
     let project = clock();
     assert!(project.expect(2, "dev database clocks").await.err.contains("its services are clock"));
-    let mut command = project.command(super::MESHCTL);
-    command.args(["dev", "database", "clock"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut command = project.meshctl("dev database clock");
+    command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = command.spawn().unwrap();
     let line = BufReader::new(child.stdout.take().unwrap()).lines().next_line().await.unwrap().unwrap();
     let url = line.parse::<Value>().unwrap()["url"].as_str().unwrap().to_owned();

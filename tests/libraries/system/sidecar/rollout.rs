@@ -3,13 +3,13 @@
 use async_nats::jetstream::consumer::PullConsumer;
 use axum::extract::{Path, State};
 use futures_util::StreamExt;
+use rig::{PATIENCE, execute, until};
 use serde_json::Value;
 use sqlx::PgPool;
 use testkit::ChildProcess;
 use tokio::net::TcpListener;
 
 use super::scripted::Scripted;
-use super::{PATIENCE, execute, until, until_printed};
 
 const FILE: &str = "apps/notes/subscribers.toml";
 const ADDED: &str = r#"
@@ -88,7 +88,7 @@ impl Rollout {
     }
 
     async fn printed(&self, line: &str, expected: &str) -> String {
-        until_printed(&self.world.project, line, expected).await.1
+        self.world.project.until_printed(line, expected).await.1
     }
 
     async fn consumer(&self) -> PullConsumer {

@@ -9,12 +9,11 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
+use rig::{Project, SECRET, execute};
 use serde_json::{Value, json};
 use sqlx::PgPool;
-use testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions};
+use testkit::{ChildProcess, Nats, Postgres};
 use tokio::net::TcpSocket;
-
-use super::{Project, SECRET, execute};
 
 pub(super) struct Scripted {
     pub(super) program: Arc<Script>,
@@ -37,17 +36,11 @@ pub(super) struct Script {
 impl Scripted {
     /// `settings` are added to the subscriber's table.
     pub(super) async fn new(settings: &str) -> Self {
-        let mut project = Project::new();
+        let mut project = Project::without_cargo();
         super::notes::write(&project).await;
         project.replace("apps/notes/subscribers.toml", "url =", &format!("backoff = '10ms'\n{settings}\nurl ="));
-        let (nats, postgres) = tokio::try_join!(
-            Nats::start(NatsOptions::new().default_sync()),
-            Postgres::start(PostgresOptions::new().without_fsync())
-        )
-        .unwrap();
-        postgres.create_role_database("notes", "notes").await.unwrap();
+        let (nats, postgres) = project.start_servers("notes").await;
         let url = postgres.url_for("notes", "notes");
-        project.variables.extend([("MESH_NATS_URL", nats.url().into()), ("MESH_DATABASE_URL", (&url).into())]);
         project.expect(0, "streams apply").await;
         project.expect(0, "relay notes migrate").await;
         let pool = PgPool::connect(&url).await.unwrap();

@@ -2,10 +2,9 @@
 
 use envelope::ids;
 use futures_util::StreamExt;
+use rig::each;
+use rig::travel::{OPERATOR, World};
 use serde_json::{Value, json};
-
-use crate::any_project::each;
-use crate::any_project::travel::{OPERATOR, World};
 
 const REQUESTED: &str = "trips.trip_requested";
 const BOOKED: [&str; 3] = [REQUESTED, "flights.flight_booked", "hotels.hotel_booked"];

@@ -9,9 +9,10 @@ use std::time::Duration;
 use envelope::Timestamp;
 use meshctl::declarations::{Record, Submission, store};
 use meshctl::project::Project;
+use rig::travel::{OPERATOR, World};
+use rig::{each, run};
 use serde_json::json;
 
-use crate::any_project::travel::{OPERATOR, World, each, run};
 use teams::{
     JOB, MAILER, NEED, SCHEMA, TRIPS, beside_replica, deployed, harm, has, operator, publish, read_version_2,
     with_release,

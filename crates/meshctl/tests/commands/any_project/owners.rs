@@ -2,11 +2,10 @@
 
 use std::fs;
 
+use rig::travel::{OPERATOR, World};
+use rig::{checkout, each, run};
 use serde_json::{Value, json};
 use testkit::{Nats, NatsOptions};
-
-use crate::any_project::each;
-use crate::any_project::travel::{OPERATOR, World, checkout, run};
 
 /// The shop's stream configuration with this size limit.
 fn limited(max_bytes: u64) -> Value {

@@ -5,9 +5,8 @@ mod types;
 use std::fs;
 use std::process::Command;
 
+use rig::travel::{OPERATOR, World};
 use serde_json::{Value, json};
-
-use crate::any_project::travel::{OPERATOR, World, run};
 
 const TRIPS: &str = "travel/contracts/catalogue/trips.json";
 const MAILER: &str = "mailer/contracts/catalogue/mailer.json";
@@ -20,9 +19,7 @@ async fn offline(world: &World, code: i32, folder: &str, line: &str) -> String {
     if line.contains("file://") {
         command.env("PATH", std::env::var_os("PATH").unwrap());
     }
-    let ran = run(command).await;
-    assert_eq!(ran.code, code, "{line}: {ran:?}");
-    ran.out + &ran.err
+    rig::expect(code, command).await.printed()
 }
 
 fn read(world: &World, name: &str) -> String {

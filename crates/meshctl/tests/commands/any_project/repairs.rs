@@ -1,10 +1,10 @@
 //! Tests the commands that change flows where they cannot do all that is asked, and have to say so.
 
 use envelope::ids;
+use rig::travel::{OPERATOR, World};
 use serde_json::json;
 
 use crate::any_project::flows::publish_after;
-use crate::any_project::travel::{OPERATOR, World};
 
 const REQUESTED: &str = "trips.trip_requested";
 

@@ -4,10 +4,9 @@ use std::fs;
 
 use futures_util::StreamExt;
 use nats_rules::DECLARATIONS_AGE_MAX;
+use rig::travel::{OPERATOR, World};
 use serde_json::{Value, json};
 use tokio::time::Instant;
-
-use crate::any_project::travel::{OPERATOR, World};
 
 const ENTRY: &str = "travel/contracts/catalogue/hotels.json";
 const CONSUMER: &str = "travel/nats/consumers/hotels.json";

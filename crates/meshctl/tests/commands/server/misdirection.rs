@@ -12,7 +12,7 @@ use meshctl::streams;
 use serde_json::{Value, json};
 use testkit::{Nats, NatsOptions, wait};
 
-use super::rig::{PATIENCE, broker, declared};
+use super::fixtures::{PATIENCE, broker, declared};
 
 const CONSUMED: &str = "evt.orders.order_created.v1.0";
 const OWN: &str = "evt.payments.payment_processed.v1.0";

@@ -10,11 +10,12 @@ use std::os::unix::fs::PermissionsExt;
 use charts::{Manifest, Object, Values};
 use meshctl::broker::Broker;
 use meshctl::target::{NatsTls, Target};
+use rig::travel::{OPERATOR, World};
+use rig::{checkout, run};
 use serde_json::{Value, json};
 use testkit::{ChildProcess, Nats, NatsOptions};
 
 use crate::any_project::pods::{Desk, ended, logged};
-use crate::any_project::travel::{checkout, run};
 
 const CREATE: &str = "create keys --project travel --namespace default";
 const RELOADED: &str = "Reloaded server configuration";
@@ -345,7 +346,7 @@ async fn doctor_fails_an_open_server_unless_it_is_the_dev_stack() {
 
 #[tokio::test]
 async fn a_capture_goes_to_standard_output_for_kubectl_exec() {
-    let world = crate::any_project::travel::World::new(&crate::any_project::travel::OPERATOR).await;
+    let world = World::new(&OPERATOR).await;
     world.expect(0, "travel", "streams apply").await;
     world.publish("BK-1", &["trips.trip_requested"], json!({ "traveller": "Ada Lovelace" })).await;
     let ran = world.expect(0, "elsewhere", "capture BK-1 --output -").await;

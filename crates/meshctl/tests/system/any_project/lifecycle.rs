@@ -3,16 +3,15 @@
 use std::fs;
 
 use charts::{Helm, Values};
+use rig::travel::{OPERATOR, World};
+use rig::{Dev, Project, checkout};
 use serde_json::{Value, json};
 use testkit::install::HelmMajor;
-
-use crate::any_project::travel::{OPERATOR, World, checkout, run};
 
 async fn init(world: &World, arguments: &str) {
     let mut init = world.command("elsewhere", &format!("init {arguments} --mesh"));
     init.arg(checkout(""));
-    let ran = run(init).await;
-    assert_eq!(ran.code, 0, "{ran:?}");
+    rig::expect(0, init).await;
 }
 
 fn read(world: &World, path: &str) -> String {
@@ -49,23 +48,13 @@ async fn a_name_is_accepted_in_any_spelling_that_new_accepts() {
 
 #[tokio::test]
 async fn dev_starts_services_whose_names_postgresql_reserves() {
-    let world = World::new(&OPERATOR).await;
+    let dev = Dev::new(&Project::new("reserved"));
     let names = ["public", "none", "pg_stats", "template0", "template1"];
     let table = |name: &str| format!("[services.{name}]\ncommand = [\"sleep\", \"600\"]\n");
     let file = format!("[project]\nname = \"reserved\"\n{}", names.map(table).concat());
-    fs::write(world.path("elsewhere/mesh.toml"), file).unwrap();
+    dev.write("mesh.toml", &file);
 
-    // The environment is inherited, so that the server binaries are found as in the other tests.
-    let mut dev = tokio::process::Command::new(env!("CARGO_BIN_EXE_meshctl"));
-    dev.args(["dev", "--seconds", "0", "--without", "observer", "--json"]).current_dir(world.path("elsewhere"));
-    dev.arg("--state-dir").arg(world.path("state"));
-    let ran = run(dev).await;
-    // Under root, PostgreSQL's data is linked from a directory that its own account can access.
-    if let Ok(elsewhere) = fs::read_link(world.path("state/postgres")) {
-        fs::remove_dir_all(elsewhere).unwrap();
-    }
-    assert_eq!(ran.code, 0, "{ran:?}");
-    let record: Value = serde_json::from_str(&ran.out).unwrap();
+    let record = dev.json(0, "dev --seconds 0 --without observer").await;
     for name in names {
         let url = record["services"][name][0]["database_url"].as_str().unwrap();
         assert!(url.ends_with(&format!("/service-{name}")), "{url}");

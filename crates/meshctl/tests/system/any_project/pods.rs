@@ -4,21 +4,18 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use charts::{Helm, Manifest, Object, Values};
+use rig::{PATIENCE, Ran, checkout};
 use serde_json::Value;
 use tempfile::TempDir;
 use testkit::install::{self, HelmMajor};
 use testkit::{ChildProcess, Program, wait};
 use tokio::process::Command;
 
-use crate::any_project::travel::{Ran, checkout, run};
-
 const MESHCTL: &str = env!("CARGO_BIN_EXE_meshctl");
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A folder with the project of `meshctl init`, and the ConfigMaps and Secrets that have been applied.
 pub(crate) struct Desk {
@@ -49,9 +46,7 @@ impl Desk {
     }
 
     pub(crate) async fn expect(&self, code: i32, line: &str) -> Ran {
-        let ran = run(self.command(line)).await;
-        assert_eq!(ran.code, code, "{line}: {ran:?}");
-        ran
+        rig::expect(code, self.command(line)).await
     }
 
     /// The flags to connect with this seed file.

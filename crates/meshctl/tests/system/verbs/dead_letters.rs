@@ -5,9 +5,9 @@ use mesh::clock::{Clock, System};
 use mesh::config::Config;
 use mesh::testing::{Running, message, migrate};
 use mesh::{Failure, Handled, PublishError, Received, Subscriber, Tx};
+use rig::until_printed;
 
 use super::*;
-use crate::printed::until_printed;
 
 /// A subscriber that fails like a delivery whose key is held.
 struct MeetHeldKey;

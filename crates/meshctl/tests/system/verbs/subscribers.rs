@@ -21,7 +21,7 @@ async fn clear(tx: &mut Tx) -> Result<(), Failure> {
 
 /// Runs a command until its output contains `expected`, and returns its exit code.
 async fn until_printed(caller: &Caller, line: &str, expected: &str) -> i32 {
-    crate::printed::until_printed(|| caller.command(&Vec::from_iter(line.split(' '))), expected).await.0
+    rig::until_printed(|| caller.command(&Vec::from_iter(line.split(' '))), expected).await.0
 }
 
 #[tokio::test]

@@ -2,10 +2,10 @@
 
 use futures_util::StreamExt;
 use meshctl::declarations::{of_mesh, store};
+use rig::travel::{OPERATOR, World};
 use serde_json::{Value, json};
 
 use super::teams::{TRIPS, deployed, has, operator, publish};
-use crate::any_project::travel::{OPERATOR, World};
 
 const DEPENDANT: &str = "REFUSED: mailer/send-ticket reads trips.trip_confirmed";
 

@@ -9,11 +9,10 @@ use meshctl::dev::servers::nats_users;
 use meshctl::permissions::user;
 use meshctl::project::contracts::files::ContractFiles;
 use meshctl::target::{NatsTls, Target};
+use rig::travel::{OPERATOR, World};
 use serde_json::{Value, json};
 use testkit::{Nats, NatsOptions};
 use tokio::time::{Duration, interval};
-
-use crate::any_project::travel::{OPERATOR, World};
 
 pub(super) const TRIPS: &str = "travel/contracts/catalogue/trips.json";
 pub(super) const MAILER: &str = "mailer/contracts/catalogue/mailer.json";

@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use rig::checkout;
+use rig::travel::{OPERATOR, World};
 use serde_json::json;
 
 use super::{CONFIRMED, UP_TO_DATE, offline, read, release};
-use crate::any_project::travel::{OPERATOR, World, checkout};
 
 const SUBSCRIBE: &str = "new subscriber --service bank --on trips.trip_confirmed --no-sync";
 const PULL: &str = "contracts pull ../travel --no-sync";

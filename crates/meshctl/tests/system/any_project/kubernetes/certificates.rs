@@ -5,12 +5,12 @@ use std::fs;
 use futures_util::StreamExt;
 use mesh::clock::{Clock, System};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use rig::{PATIENCE, run};
 use serde_json::Value;
 use testkit::{ChildProcess, Program, install, wait};
 use time::{Duration, OffsetDateTime};
 
-use crate::any_project::pods::{Desk, PATIENCE, logged};
-use crate::any_project::travel::run;
+use crate::any_project::pods::{Desk, logged};
 
 const CREATE: &str = "create keys --project travel --namespace default";
 /// The TLS settings of the chart's servers.

@@ -1,10 +1,10 @@
 //! Tests the read-only key that `secrets admit` gives a team.
 
 use meshctl::broker::Broker;
+use rig::checkout;
 use serde_json::{Value, json};
 
 use super::{Platform, job};
-use crate::any_project::travel::checkout;
 
 const USER: &str = "bank-read-only";
 const KEY: &str = "keys/bank-read-only.nk";

@@ -1,0 +1,31 @@
+//! Requests with JSON to the servers that a test has started.
+
+use serde_json::Value;
+use testkit::wait;
+
+use crate::PATIENCE;
+
+/// A client that ignores the machine's proxy.
+pub fn client() -> reqwest::Client {
+    reqwest::Client::builder().no_proxy().build().unwrap()
+}
+
+/// Gets a document that has to exist.
+pub async fn get(url: &str) -> Value {
+    client().get(url).send().await.unwrap().error_for_status().unwrap().json().await.unwrap()
+}
+
+/// Posts a request that has to succeed. Null stands for no body, both in the request and in the reply.
+pub async fn post(url: &str, body: Value) -> Value {
+    let request = if body.is_null() { client().post(url) } else { client().post(url).json(&body) };
+    request.send().await.unwrap().error_for_status().unwrap().json().await.unwrap_or_default()
+}
+
+/// Waits until `is_ready` accepts the reply to a GET.
+pub async fn until(url: &str, is_ready: impl Fn(&Value) -> bool) {
+    let ready = wait::until(url, PATIENCE, || async {
+        let found: Value = client().get(url).send().await.unwrap().json().await.unwrap();
+        if is_ready(&found) { Ok(()) } else { Err(found) }
+    });
+    ready.await.unwrap();
+}
