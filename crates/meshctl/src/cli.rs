@@ -188,9 +188,7 @@ impl Cli {
             Verb::Graph(draw) => Box::pin(async move { draw.run_for(&selection, format).await }),
             Verb::Contracts(Contracts::Pull(command)) => Box::pin(async move { command.run(&selection, format).await }),
             Verb::Contracts(Contracts::Read(command)) => {
-                Box::pin(
-                    async move { command.run_for(&selection, crate::shop::contracts::check_sources, format).await },
-                )
+                Box::pin(async move { command.run_for(&selection, shop::contracts::check_sources, format).await })
             }
             Verb::Streams(streams) => {
                 Box::pin(async move { streams.run(&selection.resolve()?, selection.project()?.as_ref(), format).await })

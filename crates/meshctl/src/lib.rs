@@ -11,9 +11,6 @@ use shared_features as _;
 
 pub mod cli;
 mod commands;
-#[cfg_attr(not(feature = "shop"), path = "no_shop.rs")]
-#[doc(hidden)]
-pub mod shop;
 
 // The public paths, which stay when a module moves to another folder or crate. Code in this crate uses the real paths.
 #[doc(hidden)]
@@ -45,13 +42,13 @@ pub mod contracts {
 
     /// Runs the subcommand on the `--dir` folders, or else on the project in the working directory.
     pub fn run(subcommand: Verb, format: Format) -> anyhow::Result<Outcome> {
-        subcommand.run_here(crate::shop::contracts::check_sources, format)
+        subcommand.run_here(crate::commands::shop::contracts::check_sources, format)
     }
 
     /// Checks whether contracts may be released.
     pub mod check {
         #[cfg(feature = "shop")]
-        pub use crate::shop::contracts::check as code;
+        pub use crate::commands::shop::contracts::check as code;
         pub use authoring::contracts::check::*;
     }
 }
@@ -66,8 +63,16 @@ pub mod project {
     pub mod shop {
         pub use ::project::shop::*;
 
-        pub use crate::shop::services;
+        pub use crate::commands::shop::services;
     }
+}
+
+/// The example shop's services, and a client of their routes.
+#[doc(hidden)]
+pub mod shop {
+    #[cfg(feature = "shop")]
+    pub use crate::commands::shop::http::*;
+    pub use crate::commands::shop::{demo_data, services};
 }
 
 /// `meshctl dev`: runs a whole mesh on this machine.
@@ -75,7 +80,7 @@ pub mod project {
 pub mod dev {
     pub use crate::commands::dev::*;
     #[cfg(feature = "shop")]
-    pub use crate::shop::demo_data;
+    pub use crate::commands::shop::demo_data;
     pub use client::state_dir as state;
 
     /// The services of the shop.

@@ -33,7 +33,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
             "base",
         ],
     ),
-    ("crates/meshctl/src/", &["cli", "commands", "shop", "no_shop"]),
+    ("crates/meshctl/src/", &["cli", "commands"]),
 ];
 
 const TYPESCRIPT: &str = "libraries/typescript/src/";

@@ -13,6 +13,7 @@ use cli_base::outcome::Outcome;
 use cli_base::output::{Format, say};
 use cli_base::signals::Signals;
 use client::broker::Broker;
+use client::target::Target;
 use client::with::With;
 use project::Project;
 use project::permissions::OPERATOR;
@@ -21,7 +22,7 @@ use streams::Folders;
 use uuid::Uuid;
 
 use crate::commands::capture::{self, Wanted};
-use crate::commands::demo_run::DemoRun;
+use crate::commands::demo_run::{DemoMesh, DemoRun};
 use crate::commands::dev::mesh::{DevMesh, Options};
 use crate::commands::replay::{self, Replay};
 use crate::commands::shop;
@@ -65,6 +66,20 @@ impl Demo {
             // Dropping the other future stops all of the demo's processes.
             () = signals.end() => Ok(Outcome::No),
         }
+    }
+}
+
+impl DemoMesh for DevMesh {
+    fn target(&self) -> Target {
+        DevMesh::target(self)
+    }
+
+    fn hold(&self, service: &str) -> impl Send {
+        DevMesh::hold(self, service)
+    }
+
+    fn mails(&self) -> anyhow::Result<usize> {
+        DevMesh::mails(self)
     }
 }
 

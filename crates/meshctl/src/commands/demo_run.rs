@@ -1,8 +1,18 @@
-//! The end and the result of a demo's requests, for the shop's demo and for any project's.
+//! What the shop's demo and any project's have in common: the mesh, the end of the requests, and their result.
 
 use client::broker::Broker;
+use client::target::Target;
 use client::{STREAM, consumers};
 use uuid::Uuid;
+
+/// What the shop's demo needs of a `DevMesh`. The shop cannot name that type, because `dev` imports the shop's demo data.
+#[cfg_attr(not(feature = "shop"), expect(dead_code, reason = "only the shop calls these methods"))]
+pub(crate) trait DemoMesh: Sync {
+    fn target(&self) -> Target;
+    /// Suspends a service until the value is dropped.
+    fn hold(&self, service: &str) -> impl Send;
+    fn mails(&self) -> anyhow::Result<usize>;
+}
 
 pub(crate) struct DemoRun<R> {
     pub(crate) report: R,

@@ -1,8 +1,14 @@
-//! The commands for the example shop, and its part of `demo`. Built with the feature `shop` only.
+//! Everything in `meshctl` that knows the example shop: its commands, its part of `demo`, its services, a client of their routes,
+//! and the check of its contracts. Built with the feature `shop` only.
 
+pub(crate) mod contracts;
 mod demo;
+pub mod demo_data;
+pub(crate) mod http;
 pub mod load;
 pub mod order;
+pub mod services;
+mod token;
 
 use clap::Subcommand;
 use cli_base::outcome::Outcome;

@@ -20,7 +20,7 @@ use streams::Folders;
 use testkit::{ChildProcess, Nats, Postgres};
 
 use super::home::Home;
-use crate::shop::demo_data;
+use crate::commands::shop::demo_data;
 
 /// How to run a mesh.
 #[derive(Debug, Clone)]

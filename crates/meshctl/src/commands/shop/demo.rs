@@ -13,11 +13,10 @@ use project::permissions::OPERATOR;
 use testkit::wait;
 use uuid::Uuid;
 
-use crate::commands::demo_run::{DemoRun, all_handled};
-use crate::commands::dev::mesh::DevMesh;
+use crate::commands::demo_run::{DemoMesh, DemoRun, all_handled};
 use crate::commands::flows;
-use crate::shop::demo_data::CURRENCY;
-use crate::shop::{NewLine, NewOrder, Order, Shop};
+use crate::commands::shop::demo_data::CURRENCY;
+use crate::commands::shop::http::{NewLine, NewOrder, Order, Shop};
 use report::{Ended, Moved, Report, facts};
 use scenario::{Scenario, UNIT_PRICE};
 
@@ -25,8 +24,8 @@ use scenario::{Scenario, UNIT_PRICE};
 const STEP_WITHIN: Duration = Duration::from_secs(30);
 
 /// The mesh and clients that the demo uses.
-struct Stage<'a> {
-    mesh: &'a DevMesh,
+struct Stage<'a, M> {
+    mesh: &'a M,
     shop: Shop,
     broker: Broker,
 }
@@ -40,7 +39,7 @@ struct Holdings {
 }
 
 /// Runs all scenarios.
-pub(crate) async fn run(mesh: &DevMesh) -> anyhow::Result<DemoRun<Report>> {
+pub(crate) async fn run(mesh: &impl DemoMesh) -> anyhow::Result<DemoRun<Report>> {
     let target = mesh.target();
     let broker = Broker::connect(&target, OPERATOR).await?;
     let stage = Stage { mesh, shop: Shop::of(target)?, broker };
@@ -52,7 +51,7 @@ pub(crate) async fn run(mesh: &DevMesh) -> anyhow::Result<DemoRun<Report>> {
     Ok(Report { orders }.into())
 }
 
-impl Stage<'_> {
+impl<M: DemoMesh> Stage<'_, M> {
     async fn play(&self, scenario: &Scenario) -> anyhow::Result<Ended> {
         let before = self.holdings(scenario).await?;
         let order_id = if scenario.cancelled_in_flight {

@@ -3,7 +3,7 @@
 use client::target::Target;
 use uuid::Uuid;
 
-use crate::shop::Shop;
+use crate::commands::shop::http::Shop;
 
 /// A customer who can pay.
 pub const RICH: Uuid = Uuid::from_u128(0x1111_1111_1111_4111_8111_1111_1111_1111);

@@ -23,7 +23,7 @@ use mix::Mix;
 use report::Report;
 use watch::Watched;
 
-use crate::shop::Shop;
+use crate::commands::shop::http::Shop;
 
 /// The maximum number of orders in one run, since each is held in memory until it ends.
 const ORDERS_MAX: u64 = 200_000;

@@ -9,8 +9,8 @@ use cli_base::output::{Format, say};
 use client::selection::Selection;
 use uuid::Uuid;
 
-use crate::shop::demo_data;
-use crate::shop::{NewLine, NewOrder, Shop};
+use crate::commands::shop::demo_data;
+use crate::commands::shop::http::{NewLine, NewOrder, Shop};
 
 /// The arguments of `order`. The defaults are the demo data of `dev`.
 #[derive(Debug, Clone, Args)]

@@ -9,8 +9,8 @@ use super::scenario::Scenario;
 use crate::commands::demo_run::DemoRun;
 use crate::commands::flows::phrase::money;
 use crate::commands::flows::timeline::Timeline;
-use crate::shop::Order;
-use crate::shop::demo_data::{CURRENCY, SCALE};
+use crate::commands::shop::demo_data::{CURRENCY, SCALE};
+use crate::commands::shop::http::Order;
 
 /// All four orders.
 #[derive(Debug, Serialize)]

@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use crate::shop::demo_data::{PLENTY, POOR, RICH, SOLD_OUT};
+use crate::commands::shop::demo_data::{PLENTY, POOR, RICH, SOLD_OUT};
 
 /// The price of one unit, in minor units: more than the poor customer has.
 pub(super) const UNIT_PRICE: i64 = 1_999;

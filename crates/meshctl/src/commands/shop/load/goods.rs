@@ -5,8 +5,8 @@ use cli_base::clock;
 use uuid::Uuid;
 
 use super::mix::Kind;
-use crate::shop::demo_data::CURRENCY;
-use crate::shop::{NewLine, NewOrder, Shop};
+use crate::commands::shop::demo_data::CURRENCY;
+use crate::commands::shop::http::{NewLine, NewOrder, Shop};
 
 /// The price of one unit, in minor units.
 const PRICE: i64 = 1_999;

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::goods::Goods;
 use super::mix::{Kind, Mix};
-use crate::shop::Shop;
+use crate::commands::shop::http::Shop;
 
 /// The number of orders, their interval, and the limit of requests in flight.
 #[derive(Debug, Clone, Copy)]
