@@ -38,9 +38,12 @@ impl Batch {
         mut progress: impl FnMut(usize),
     ) -> Result<(), S::Error> {
         let outlooks = Outlooks::new(kinds);
+        let service = self.wish.service();
+        let contract = self.wish.contract.as_deref();
         let mut done = 0;
         for acts in self.acts.chunks_mut(APPLIES_AT_ONCE) {
-            done += try_join_all(acts.iter_mut().map(|act| act.preview(services, &self.wish, &outlooks))).await?.len();
+            try_join_all(acts.iter_mut().map(|act| act.preview(services, service, contract, &outlooks))).await?;
+            done += acts.len();
             progress(done);
         }
         Ok(())

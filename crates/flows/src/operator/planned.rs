@@ -3,11 +3,12 @@
 use control::act::{Act, Action, Applied, ApplyRequest, Preview};
 use control::holdup::{Holdups, HoldupsRequest};
 use control::{Endpoint, Extension};
+use jsonschema::Validator;
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{Services, Target, Wish};
+use super::{Services, Target};
 use crate::acts;
 use crate::outlook::Outlooks;
 
@@ -90,12 +91,13 @@ impl PlannedAct {
     pub(super) async fn preview<S: Services>(
         &mut self,
         services: &S,
-        wish: &Wish,
+        service: &str,
+        contract: Option<&Validator>,
         outlooks: &Outlooks<'_>,
     ) -> Result<(), S::Error> {
         let earlier = std::mem::take(&mut self.earlier);
         let Some(request) = &mut self.request else { return Ok(()) };
-        let preview = match services.call(wish.service(), Extension::ActPreview.name(), &json!(request)).await {
+        let preview = match services.call(service, Extension::ActPreview.name(), &json!(request)).await {
             Ok(preview) => preview,
             Err(error) => {
                 let Some(why) = S::refusal(&error) else { return Err(error) };
@@ -103,7 +105,7 @@ impl PlannedAct {
                 return Ok(());
             }
         };
-        if let Some(why) = wish.violation(&preview) {
+        if let Some(why) = contract.and_then(|contract| violation(contract, &preview)) {
             self.refuse(why);
         } else {
             // A correction is bound to the state that the operator is shown.
@@ -151,6 +153,16 @@ impl PlannedAct {
         self.detail = Some(why);
         self.request = None;
     }
+}
+
+/// Why the contract refuses the previewed event. A service in Rust checks a body only by its type, which knows no ranges
+/// or patterns.
+fn violation(contract: &Validator, preview: &Preview) -> Option<String> {
+    let body: Value = serde_json::from_str(&preview.events.last()?.body).ok()?;
+    let error = contract.validate(&body).err()?;
+    let pointer = error.instance_path().to_string();
+    let place = if pointer.is_empty() { pointer } else { format!(" at {pointer}") };
+    Some(format!("its contract refuses the body{place}: {error}"))
 }
 
 async fn holdups<S: Services>(services: &S, service: String, request: HoldupsRequest) -> Option<Holdups> {

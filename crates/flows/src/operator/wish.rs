@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use contracts::Roles;
 use control::Extension;
-use control::act::{Action, Choices, Edit, ListRequest, Preview, Timer};
+use control::act::{Action, Choices, Edit, ListRequest, Timer};
 use jsonschema::Validator;
-use serde_json::{Value, json};
+use serde_json::json;
 use uuid::Uuid;
 
 use super::{PlannedAct, Services, Target};
@@ -22,7 +22,7 @@ pub struct Wish {
     key: Option<String>,
     /// The name under which the tool takes `key`, for the advice in a refusal.
     key_option: &'static str,
-    contract: Option<Arc<Validator>>,
+    pub(super) contract: Option<Arc<Validator>>,
 }
 
 /// The kinds of act. An event is named `<domain>.<event>`, and the other fields are those of an [`Action`].
@@ -107,16 +107,6 @@ impl Wish {
         };
         self.contract = jsonschema::options().should_validate_formats(true).build(&offer.schema).ok().map(Arc::new);
         Ok(())
-    }
-
-    /// Why the contract refuses the previewed event. A service in Rust checks a body only by its type, which knows no
-    /// ranges or patterns.
-    pub(super) fn violation(&self, preview: &Preview) -> Option<String> {
-        let body: Value = serde_json::from_str(&preview.events.last()?.body).ok()?;
-        let error = self.contract.as_ref()?.validate(&body).err()?;
-        let pointer = error.instance_path().to_string();
-        let place = if pointer.is_empty() { pointer } else { format!(" at {pointer}") };
-        Some(format!("its contract refuses the body{place}: {error}"))
     }
 
     /// The acts for one flow. There is at least one, which may be refused already.
