@@ -1,5 +1,5 @@
 # The database of orders as CloudNativePG makes it: three servers, the role `orders` that owns the tables, and the role
-# `orders_service` that reads and writes rows. `docs/install.md` makes those of the other services from it.
+# `orders_service` that reads and writes rows. `docs/install/shop.md` makes those of the other services from it.
 apiVersion: postgresql.cnpg.io/v1
 kind: Cluster
 metadata:
@@ -16,7 +16,7 @@ spec:
       memory: 2Gi
   postgresql:
     parameters:
-      # What values-service-production.yaml may open, a rollout included, and 20 for people: `docs/operate.md` has the sum.
+      # What values-service-keda.yaml may open, a rollout included, and 20 for people: `docs/operate.md` has the sum.
       max_connections: "220"
       shared_buffers: 512MB
     # A commit is on two servers before it is acknowledged.

@@ -1,4 +1,5 @@
-# The shop with its own NATS. The database Secrets are those of postgres-cluster.yaml; `meshctl secrets create` makes the others.
+# The shop in production, with the NATS servers of the chart `mesh`.
+# The database Secrets are those of postgres-cluster.yaml; `meshctl secrets create` makes the others.
 global:
   defaultSecrets: true
 mesh:

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/install.md` on a real single-node Kubernetes cluster.
+//! Runs the commands of `docs/install.md` and `docs/install/` on a real single-node Kubernetes cluster.
 //!
 //! This process prepares a release's files and two projects, then re-executes itself in new PID, mount and network namespaces. No
 //! network interface leads out of the namespaces, and everything in them ends with the inner process.
@@ -6,7 +6,8 @@
 //! The node runs Kubernetes 1.34 under the `restricted` standard. Orders arrive during the upgrade, the rollback and the
 //! replacement of a key and the certificates, and each must end once. The runbooks' `kubectl` commands run too, except those for
 //! Prometheus and the observer. Not covered are several nodes, the enforcement of network policies, operators, a registry, arm64,
-//! the projects' Dockerfiles, and the official NATS chart and images.
+//! the projects' Dockerfiles, and the official NATS chart and images. Nor are the commands that start from a checkout, create
+//! databases, or install the project `travel` in Rust; the Rust service `loyalty` is installed in the same way.
 
 mod evidence;
 mod given;

@@ -1,4 +1,4 @@
-//! Tests the installations of `docs/install.md`: production with its own NATS, a team's release, and another project's platform.
+//! Tests the installations of `docs/install/`: production with its own NATS, a team's release, and another project's platform.
 
 use charts::{Manifest, Object, Values, read};
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ fn refusal(set: &[&str]) -> String {
 
 #[test]
 fn production_takes_one_values_file_and_no_hand_made_secret() {
-    let page = read("docs/install.md").unwrap();
+    let page = read("docs/install/shop.md").unwrap();
     let section = page.split("\n## ").find(|section| section.starts_with("The shop in production\n")).unwrap();
     let commands = charts::blocks(section, "sh").concat().replace("\\\n", "");
     assert!(!commands.contains("create secret") && commands.matches("--values").count() == 1, "{commands}");

@@ -54,14 +54,14 @@ fn cases() -> Vec<(&'static str, &'static str, Values)> {
     vec![
         ("service", "least", Values::of_a_service()),
         ("service", "subscriber", example("values-subscriber.yaml").release("loyalty")),
-        ("service", "production", example("values-service-production.yaml").release("orders")),
+        ("service", "production", example("values-service-keda.yaml").release("orders")),
         ("service", "hook", example("values-service-hook.yaml").release("payments")),
         ("mesh", "least", Values::new().set("nats.url=nats://nats:4222")),
-        ("mesh", "production", example("values-mesh-production.yaml").release("mesh")),
+        ("mesh", "production", example("values-mesh-existing-nats.yaml").release("mesh")),
         ("mesh", "nack", nack::values()),
         ("mesh", "observer", observer::values(&observer::EVERYTHING)),
         ("shop", "trial", example("values-shop-trial.yaml")),
-        ("shop", "production", example("values-shop-production.yaml")),
+        ("shop", "production", example("values-shop-existing-nats.yaml")),
     ]
 }
 

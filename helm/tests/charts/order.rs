@@ -1,6 +1,6 @@
 //! Tests that the docs and the charts' notes explain the order of installation.
 
-use charts::{Values, read};
+use charts::{Values, read, read_install_pages};
 
 use super::helm;
 
@@ -22,15 +22,15 @@ fn mesh_notes_explain_what_services_wait_for() {
     let notes = |set: &str| helm().notes("mesh", &Values::new().set("nats.url=nats://nats:4222").set(set)).unwrap();
     assert!(notes("provisioning.mode=job").contains("The services come next"));
     assert!(notes("provisioning.mode=none").contains("Nothing was applied, and services wait until it is"));
-    let shop = Values::new().file("helm/examples/values-shop-production.yaml").set("mesh.enabled=false");
+    let shop = Values::new().file("helm/examples/values-shop-existing-nats.yaml").set("mesh.enabled=false");
     let shop = helm().notes("shop", &shop).unwrap();
     assert!(shop.contains("until a release of the chart mesh has created the stream and consumers"), "{shop}");
 }
 
 /// Each step uses only resources that an earlier step created.
 #[test]
-fn the_page_installs_in_the_order_that_works() {
-    let page = read("docs/install.md").unwrap();
+fn the_pages_install_in_the_order_that_works() {
+    let script = charts::blocks(&read_install_pages().unwrap(), "sh").concat();
     let steps = [
         "skopeo copy",
         "meshctl secrets create keys --project travel",
@@ -41,6 +41,6 @@ fn the_page_installs_in_the_order_that_works() {
         "meshctl secrets create keys --project source",
         "values-production.yaml",
     ];
-    let places: Vec<Option<usize>> = steps.iter().map(|step| page.find(step)).collect();
+    let places: Vec<Option<usize>> = steps.iter().map(|step| script.find(step)).collect();
     assert!(places.iter().all(Option::is_some) && places.is_sorted(), "{places:?}");
 }

@@ -73,7 +73,7 @@ fn a_chart_that_has_lost_the_declaration_is_refused() {
 #[test]
 fn updating_the_dependencies_changes_nothing() {
     let copy = copied();
-    let values = usual(Values::new().file("helm/examples/values-shop-production.yaml"));
+    let values = usual(Values::new().file("helm/examples/values-shop-existing-nats.yaml"));
     for helm in helms() {
         let before: Manifest = render_once(helm, "shop", &values).manifest;
         helm.run(&["dependency", "update", "helm/service"], copy.path()).unwrap();
@@ -99,7 +99,8 @@ fn charts_programs_and_images_have_one_version() {
         }
     }
     let page = read("docs/install.md").unwrap();
-    assert!(page.contains(&format!("\nversion={version}\n")), "docs/install.md names images of another version");
+    let named: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("version=")).collect();
+    assert_eq!(named, [version; 2], "docs/install.md sets the version for a release and for a checkout");
     // A team's images have their own versions.
     let ours = super::rendered().filter(|(title, _)| !["shop, trial", "service, subscriber"].contains(&title.as_str()));
     for (title, rendering) in ours {

@@ -107,7 +107,7 @@ fn the_size_of_the_stream_is_in_bytes() {
 /// A consumer declared in values equals one that a team declares in its own repository.
 #[test]
 fn a_teams_consumer_gets_the_default_fields() {
-    let values = Values::new().file("helm/examples/values-mesh-production.yaml");
+    let values = Values::new().file("helm/examples/values-mesh-existing-nats.yaml");
     let consumer = mounted(&helm().template("mesh", &values).unwrap()).remove("consumers/loyalty.json").unwrap();
     let path = root().join("examples/loyalty/nats/consumers/loyalty.json");
     let mut expected: Value = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
@@ -170,7 +170,7 @@ fn declarations_of_an_excluded_service_are_left_out() {
 /// Tools that query all services would report a consumer without a service as missing.
 #[test]
 fn the_shop_has_consumers_for_the_services_that_it_installs() {
-    for (example, mails) in [("values-shop-trial.yaml", false), ("values-shop-production.yaml", true)] {
+    for (example, mails) in [("values-shop-trial.yaml", false), ("values-shop-existing-nats.yaml", true)] {
         let values = Values::new().file(&format!("helm/examples/{example}"));
         let files = mounted(&helm().template("shop", &values).unwrap());
         assert_eq!(files.contains_key("consumers/notifications.json"), mails, "{example}");

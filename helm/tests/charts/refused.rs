@@ -109,7 +109,7 @@ fn a_service_whose_consumer_is_left_out_is_refused() {
     let trial = Values::new().file("helm/examples/values-shop-trial.yaml");
     let mails = error("shop", &trial.set("notifications.enabled=true"));
     assert!(mails.contains("take notifications from that list"), "{mails}");
-    let production = Values::new().file("helm/examples/values-shop-production.yaml");
+    let production = Values::new().file("helm/examples/values-shop-existing-nats.yaml");
     let orders = production.set("mesh.provisioning.without={orders}");
     assert!(error("shop", &orders).contains("take orders from that list"));
     // Allowed when another release creates the consumers.

@@ -31,8 +31,7 @@ fn the_hpa_scales_on_cpu() {
 /// A scaler error must not scale to the maximum, and KEDA needs numbers in `metadata` as strings.
 #[test]
 fn keda_scales_on_consumer_lag_and_has_a_fallback() {
-    let rendering =
-        helm().template("service", &Values::new().file("helm/examples/values-service-production.yaml")).unwrap();
+    let rendering = helm().template("service", &Values::new().file("helm/examples/values-service-keda.yaml")).unwrap();
     let scaled = rendering.manifest.of("ScaledObject")[0];
     assert_eq!(scaled.at("/spec/fallback/replicas"), 3);
     assert_eq!(scaled.at("/spec/fallback/failureThreshold"), 4);

@@ -175,7 +175,7 @@ fn a_database_ca_always_enables_verification() {
 
 #[test]
 fn deposits_and_stock_take_a_token_in_production() {
-    let values = charts::Values::new().file("helm/examples/values-shop-production.yaml");
+    let values = charts::Values::new().file("helm/examples/values-shop-existing-nats.yaml");
     let rendering = super::helm().template("shop", &values).unwrap();
     for service in ["payments", "inventory"] {
         let container = rendering.manifest.the("Deployment", &format!("shop-{service}")).container("serve");

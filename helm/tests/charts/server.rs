@@ -8,7 +8,7 @@ use super::{helm, rendered};
 
 const PRODUCTION: &str = "helm/examples/values-production.yaml";
 const TRIAL: &str = "helm/examples/values-shop-trial.yaml";
-const OWN_NATS: &str = "helm/examples/values-shop-production.yaml";
+const OWN_NATS: &str = "helm/examples/values-shop-existing-nats.yaml";
 
 fn server(set: &str) -> Values {
     Values::new().set("server.enabled=true,global.defaultSecrets=true").set(set)

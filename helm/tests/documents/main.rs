@@ -6,7 +6,7 @@ mod production;
 
 use std::fs;
 
-use charts::{read, root};
+use charts::{read, read_install_pages, root};
 use serde_json::Value;
 use testkit::install;
 
@@ -118,7 +118,7 @@ fn upgrading_covers_this_version_and_every_migration_mode() {
 
 #[test]
 fn documented_minimum_versions_match_the_supported_ones() {
-    let page = read("docs/install.md").unwrap();
+    let pages = read_install_pages().unwrap();
     let chart: Value = serde_saphyr::from_str(&read("helm/service/Chart.yaml").unwrap()).unwrap();
     let kubernetes = chart["kubeVersion"].as_str().unwrap().trim_start_matches(">=").trim_end_matches(".0-0");
     let oldest = [
@@ -127,17 +127,31 @@ fn documented_minimum_versions_match_the_supported_ones() {
         format!("PostgreSQL {} or newer", install::POSTGRES_OLDEST.major),
     ];
     for words in oldest {
-        assert!(page.contains(&words), "docs/install.md does not say {words:?}");
+        assert!(pages.contains(&words), "no page about installing says {words:?}");
     }
 }
 
 /// The examples that the tests install are the ones that the page shows.
 #[test]
 fn every_example_is_documented() {
-    let page = read("docs/install.md").unwrap();
+    let page = read("docs/install/own-servers.md").unwrap();
     for entry in fs::read_dir(root().join("helm/examples")).unwrap() {
-        let name = entry.unwrap().file_name().into_string().unwrap();
-        assert!(page.contains(&name), "docs/install.md does not mention {name}");
+        let path = entry.unwrap().path().canonicalize().unwrap();
+        let name = path.file_name().unwrap().to_str().unwrap();
+        assert!(page.contains(&format!("\n| `{name}` | ")), "docs/install/own-servers.md does not list {name}");
+    }
+}
+
+/// Released manuals pass these names to Helm, so scripts may do the same.
+#[test]
+fn renamed_examples_are_still_found_under_their_released_names() {
+    for (released, current) in [
+        ("mesh-production", "mesh-existing-nats"),
+        ("service-production", "service-keda"),
+        ("shop-production", "shop-existing-nats"),
+    ] {
+        let [released, current] = [released, current].map(|name| read(&format!("helm/examples/values-{name}.yaml")));
+        assert_eq!(released.unwrap(), current.unwrap());
     }
 }
 

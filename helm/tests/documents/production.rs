@@ -13,7 +13,7 @@ fn yaml(path: &str) -> Value {
 fn max_connections_covers_the_service_at_full_scale() {
     const PER_PROCESS: u64 = 21;
     const FOR_PEOPLE: u64 = 10;
-    let service = yaml("helm/examples/values-service-production.yaml");
+    let service = yaml("helm/examples/values-service-keda.yaml");
     let pods = service["autoscaling"]["maxReplicas"].as_u64().unwrap();
     let relays = yaml("helm/service/values.yaml")["relay"]["replicaCount"].as_u64().unwrap();
     let cluster = yaml("helm/examples/postgres-cluster.yaml");
@@ -31,14 +31,14 @@ fn the_database_has_the_roles_and_secrets_that_the_examples_name() {
     assert_eq!(cluster["spec"]["bootstrap"]["initdb"]["postInitApplicationSQL"], json!(expected));
 
     let name = cluster["metadata"]["name"].as_str().unwrap();
-    let service = yaml("helm/examples/values-service-production.yaml");
+    let service = yaml("helm/examples/values-service-keda.yaml");
     let database = &service["database"];
     let role = &cluster["spec"]["managed"]["roles"][0];
     assert_eq!(role["name"], "orders_service");
     assert_eq!(role["passwordSecret"]["name"], database["existingSecret"]);
     assert_eq!(database["migration"]["existingSecret"], format!("{name}-app"));
     assert_eq!(database["tls"]["caSecret"], format!("{name}-ca"));
-    let shop = yaml("helm/examples/values-shop-production.yaml");
+    let shop = yaml("helm/examples/values-shop-existing-nats.yaml");
     assert_eq!(shop["orders"]["database"], *database);
     assert_eq!(yaml("helm/examples/values-production.yaml")["orders"]["database"], *database);
 }
@@ -51,7 +51,7 @@ fn the_stream_is_full_before_the_disk_is() {
     let bytes = |size: &Value| size.as_str().unwrap().strip_suffix("Gi").unwrap().parse::<u64>().unwrap() << 30;
     let files = &nats["config"]["jetstream"]["fileStore"];
     let (store, disk) = (bytes(&files["maxSize"]), bytes(&files["pvc"]["size"]));
-    let [mesh, shop] = ["mesh", "shop"].map(|chart| yaml(&format!("helm/examples/values-{chart}-production.yaml")));
+    let [mesh, shop] = ["mesh", "shop"].map(|chart| yaml(&format!("helm/examples/values-{chart}-existing-nats.yaml")));
     for provisioning in [&mesh["provisioning"], &shop["mesh"]["provisioning"]] {
         let stream = provisioning["maxBytes"].as_u64().unwrap();
         assert!(stream < store && store < disk, "{stream} of {store} of {disk}");
@@ -80,8 +80,8 @@ fn the_servers_of_a_second_site_are_named_like_their_pods() {
 #[test]
 fn the_publishing_commands_name_the_current_chart_version() {
     let version = yaml("helm/shop/Chart.yaml")["version"].as_str().unwrap().to_owned();
-    let page = read("docs/install.md").unwrap();
+    let page = read("docs/install/own-servers.md").unwrap();
     for documented in [format!("\"$chart-{version}.tgz\""), format!("`--version {version}`")] {
-        assert!(page.contains(&documented), "docs/install.md does not say {documented}");
+        assert!(page.contains(&documented), "docs/install/own-servers.md does not say {documented}");
     }
 }

@@ -8,4 +8,4 @@ mod paths;
 pub use helm::{Helm, Rendering, Values};
 pub use markdown::{blocks, commands};
 pub use object::{Manifest, Object};
-pub use paths::{read, root, scratch};
+pub use paths::{INSTALL_PAGES, read, read_install_pages, root, scratch};

@@ -6,7 +6,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
-use charts::{commands, read, root};
+use charts::{INSTALL_PAGES, commands, read, root};
 use serde_json::json;
 use testkit::install::{self, HelmMajor};
 
@@ -16,8 +16,8 @@ const NO_SERVER: &str = "http://127.0.0.1:1";
 fn pages() -> Vec<String> {
     let runbooks = fs::read_dir(root().join("docs/runbooks")).unwrap();
     let runbooks = runbooks.map(|file| format!("docs/runbooks/{}", file.unwrap().file_name().to_str().unwrap()));
-    let pages = ["docs/install.md", "docs/operate.md", "docs/security.md", "helm/UPGRADING.md", "README.md"];
-    pages.map(str::to_owned).into_iter().chain(runbooks).collect()
+    let pages = ["docs/operate.md", "docs/security.md", "helm/UPGRADING.md", "README.md"];
+    INSTALL_PAGES.into_iter().chain(pages).map(str::to_owned).chain(runbooks).collect()
 }
 
 /// Sets up the working directory of a reader: a release's charts and sources, a checkout's folders, and the files that they have created.

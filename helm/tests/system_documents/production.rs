@@ -7,7 +7,7 @@ use testkit::install::HelmMajor;
 /// Renders the shop's production example.
 async fn shop() -> Manifest {
     let helm = Helm::find(HelmMajor::Four).await.unwrap();
-    helm.template("shop", &Values::new().file("helm/examples/values-shop-production.yaml")).unwrap().manifest
+    helm.template("shop", &Values::new().file("helm/examples/values-shop-existing-nats.yaml")).unwrap().manifest
 }
 
 #[tokio::test]
@@ -31,7 +31,7 @@ async fn network_policies_admit_only_the_documented_callers() {
 /// Without monitoring, failures go unnoticed; without egress to the mail server, customers get no mail.
 #[tokio::test]
 async fn the_shop_is_monitored_and_reaches_its_mail_server() {
-    let (shop, page) = (shop().await, read("docs/install.md").unwrap());
+    let (shop, page) = (shop().await, read("docs/install/shop.md").unwrap());
     let services = shop.of("Deployment");
     assert_eq!(services.len(), 4, "{services:?}");
     let monitored =
@@ -66,5 +66,8 @@ async fn trial_cleanup_selects_only_its_own_volumes() {
     let mut components = of("component");
     components.sort();
     let selector = format!("app.kubernetes.io/instance=shop,app.kubernetes.io/component in ({})", components.join(","));
-    assert!(read("docs/install.md").unwrap().contains(&selector), "docs/install.md does not select by {selector}");
+    assert!(
+        read("docs/install/shop.md").unwrap().contains(&selector),
+        "docs/install/shop.md does not select by {selector}"
+    );
 }

@@ -1,4 +1,4 @@
-//! Places the first order of `docs/install.md` with the page's own commands, as a shell expands them.
+//! Places the first order of `docs/install/shop.md` with the page's own commands, as a shell expands them.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::in_shared_shop;
 
-const PAGE: &str = include_str!("../../../docs/install.md");
+const PAGE: &str = include_str!("../../../docs/install/shop.md");
 
 /// Shell stubs that print their arguments instead of running: one word per line, and an empty line after each call.
 const CALLS: &str =

@@ -1,4 +1,4 @@
-//! Sets up the prerequisites of `docs/install.md`: namespaces, PostgreSQL with TLS, database Secrets, and a mail server.
+//! Sets up the prerequisites of `docs/install/`: namespaces, PostgreSQL with TLS, database Secrets, and a mail server.
 
 use std::fs;
 

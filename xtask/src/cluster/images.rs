@@ -13,14 +13,14 @@ use super::Tools;
 use super::shell::Shell;
 use crate::tree;
 
-/// The registry that the commands of `docs/install.md` use.
+/// The registry that the commands of `docs/install/` use.
 pub(super) const REGISTRY: &str = "registry.example.org";
 pub(super) const PAUSE: &str = "localhost/pause:1";
 pub(super) const POSTGRES: &str = "registry.example.org/postgres:18";
 const NATS: &str = "registry.example.org/nats:2.15.1";
 /// The tag that the chart `service` takes for a team's own image.
 pub(super) const TEAM_TAG: &str = "0.1.0";
-/// The tag that `docs/install.md` upgrades a team's image to.
+/// The tag that `docs/install/` upgrades a team's image to.
 pub(super) const TEAM_NEXT: &str = "0.2.0";
 
 /// The files of one image.
@@ -159,7 +159,7 @@ mod tests {
         let pulled = values.lines().filter_map(|line| line.trim().strip_prefix("image: "));
         let pulled: Vec<String> = pulled.map(|image| format!("{REGISTRY}/{image}")).collect();
         assert_eq!(pulled, [NATS, NATS, POSTGRES]);
-        let page = fs::read_to_string(tree::root().join(crate::cluster::page::PAGE)).unwrap();
-        assert!(page.contains(NATS) && page.contains(POSTGRES), "the page must say to copy them");
+        let page = crate::cluster::page::Page::read().unwrap();
+        assert!(page.unpack[0].contains(NATS) && page.trial[0].contains(POSTGRES), "the pages must say to copy them");
     }
 }

@@ -1,4 +1,4 @@
-//! Reads the command blocks of `docs/install.md`.
+//! Reads the command blocks of `docs/install.md` and the pages in `docs/install/`, as if they were one page.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,9 +8,18 @@ use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag};
 
 use crate::tree;
 
-pub(super) const PAGE: &str = "docs/install.md";
-/// The section whose commands need an operator.
-const NOT_RUN: &str = "Databases";
+/// The start of each page's path.
+const PAGES: &str = "docs/install";
+/// The sections whose commands no stage runs.
+const NOT_RUN: [&str; 4] = [
+    // It needs an image builder and a registry.
+    "From a checkout",
+    // `given` provides the databases, without an operator.
+    "Create the databases",
+    "Databases for production",
+    // The stage's project is in Python. The team `loyalty` installs a Rust service with the same command.
+    "Services in Rust",
+];
 /// The page operates the project `travel` and the team `reports`. These replacements, in order, give the commands for the shop
 /// and the team `loyalty`.
 const SHOP_NAMES: [(&str, &str); 10] = [
@@ -45,13 +54,16 @@ type Sections = BTreeMap<String, Vec<String>>;
 
 impl Page {
     pub(super) fn read() -> anyhow::Result<Self> {
-        Self::of(blocks(PAGE, "sh")?)
+        Self::of(install_blocks()?)
     }
 
     pub(super) fn read_for_shop() -> anyhow::Result<Self> {
-        let mut sections = blocks(PAGE, "sh")?;
+        let mut sections = install_blocks()?;
         for (written, replacement) in SHOP_NAMES {
-            ensure!(sections.values().flatten().any(|block| block.contains(written)), "{PAGE} has no `{written}`");
+            ensure!(
+                sections.values().flatten().any(|block| block.contains(written)),
+                "no page in {PAGES} has `{written}`"
+            );
             for block in sections.values_mut().flatten() {
                 *block = block.replace(written, replacement);
             }
@@ -61,26 +73,50 @@ impl Page {
 
     fn of(mut sections: Sections) -> anyhow::Result<Self> {
         let page = Self {
-            unpack: take(&mut sections, "Unpack the release")?,
-            trial: take(&mut sections, "Try the example shop")?,
-            production: take(&mut sections, "The shop in production")?,
-            meshctl: take(&mut sections, "Run meshctl")?,
-            team: take(&mut sections, "A team's service")?,
-            upgrade: take(&mut sections, "Upgrade and roll back")?,
-            rotation: take(&mut sections, "Replace a key")?,
-            renewal: take(&mut sections, "Renew the certificates")?,
-            uninstall: take(&mut sections, "Uninstall")?,
-            project: take(&mut sections, "Your own project")?,
+            unpack: take(&mut sections, &["From a release"])?,
+            trial: take(&mut sections, &["Install the trial", "Place an order", "Remove the trial"])?,
+            production: take(&mut sections, &["The shop in production"])?,
+            meshctl: take(&mut sections, &["Run meshctl"])?,
+            team: take(&mut sections, &["Add a team's service"])?,
+            upgrade: take(&mut sections, &["Upgrade the mesh", "Upgrade the services", "Roll back"])?,
+            rotation: take(&mut sections, &["Replace a key"])?,
+            renewal: take(&mut sections, &["Renew the certificates"])?,
+            uninstall: take(&mut sections, &["Uninstall"])?,
+            project: take(
+                &mut sections,
+                &["Build the images", "Install the mesh", "Services in Python or TypeScript"],
+            )?,
         };
-        sections.remove(NOT_RUN);
-        ensure!(sections.is_empty(), "no stage runs these sections of {PAGE}: {:?}", sections.keys());
+        take::<{ NOT_RUN.len() }>(&mut sections, &NOT_RUN)?;
+        ensure!(sections.is_empty(), "no stage runs these sections of {PAGES}: {:?}", sections.keys());
         Ok(page)
     }
 }
 
-fn take<const N: usize>(sections: &mut Sections, heading: &str) -> anyhow::Result<[String; N]> {
-    let blocks = sections.remove(heading).unwrap_or_default();
-    blocks.try_into().map_err(|blocks: Vec<_>| anyhow!("{PAGE} has {} blocks under `{heading}`, not {N}", blocks.len()))
+/// Removes the sections with these headings, and returns their blocks in that order.
+fn take<const N: usize>(sections: &mut Sections, headings: &[&str]) -> anyhow::Result<[String; N]> {
+    let mut blocks = Vec::new();
+    for heading in headings {
+        blocks.extend(sections.remove(*heading).with_context(|| format!("{PAGES} has no block under `{heading}`"))?);
+    }
+    blocks
+        .try_into()
+        .map_err(|blocks: Vec<_>| anyhow!("{PAGES} has {} blocks under {headings:?}, not {N}", blocks.len()))
+}
+
+pub(super) fn install_pages() -> anyhow::Result<Vec<String>> {
+    Ok(tree::paths()?.into_iter().filter(|path| path.starts_with(PAGES)).collect())
+}
+
+/// The shell blocks of all pages, by the heading above them.
+fn install_blocks() -> anyhow::Result<Sections> {
+    let mut sections = Sections::new();
+    for page in install_pages()? {
+        for (heading, found) in blocks(&page, "sh")? {
+            sections.entry(heading).or_default().extend(found);
+        }
+    }
+    Ok(sections)
 }
 
 /// A page's blocks in one language, by the heading above them.
@@ -103,7 +139,7 @@ pub(super) fn blocks(page: &str, language: &str) -> anyhow::Result<Sections> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_stages_run_every_block_of_the_page() {
+    fn the_stages_run_every_block_of_the_pages() {
         super::Page::read().unwrap();
         super::Page::read_for_shop().unwrap();
     }

@@ -189,7 +189,7 @@ async fn every_order_ends_once(shell: &Shell, load: Running, smtp: &Smtp) -> any
 async fn nats_is_not_removed(shell: &Shell) -> anyhow::Result<()> {
     let upgrade = "helm upgrade shop shop-$version.tgz --namespace shop";
     for values in [
-        "--values source/helm/examples/values-shop-production.yaml",
+        "--values source/helm/examples/values-shop-existing-nats.yaml",
         "--reset-then-reuse-values --set mesh.enabled=false",
     ] {
         let ended = shell.attempt(&format!("{upgrade} {values}")).await?;

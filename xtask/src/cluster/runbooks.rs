@@ -53,22 +53,25 @@ pub(super) async fn run(shell: &Shell, export: &str) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::page::PAGE;
+    use crate::cluster::page::install_pages;
 
     fn other_pages() -> Vec<String> {
         [runbooks().unwrap(), vec!["helm/UPGRADING.md".to_owned()]].concat()
     }
 
-    /// The stages run the commands of the installation page, so identical commands on other pages are covered too.
+    /// The stages run the commands of the installation pages, so identical commands on other pages are covered too.
     #[test]
-    fn helm_commands_on_other_pages_match_the_installation_page() {
-        let run = commands(PAGE).unwrap();
+    fn helm_commands_on_other_pages_match_the_installation_pages() {
+        let run: Vec<String> = install_pages().unwrap().iter().flat_map(|page| commands(page).unwrap()).collect();
         for page in other_pages() {
             for command in commands(&page).unwrap() {
                 let changes = ["install", "upgrade", "rollback"]
                     .iter()
                     .any(|subcommand| command.starts_with(&format!("helm {subcommand} ")));
-                assert!(!changes || run.contains(&command), "{page} has a command that {PAGE} has not: {command}");
+                assert!(
+                    !changes || run.contains(&command),
+                    "{page} has a command that no installation page has: {command}"
+                );
             }
         }
     }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// The working directory. It is outside the checkout, whose `mesh.toml` would be found otherwise. The namespaces have their own `/run`.
 pub(super) const DESK: &str = "/run/desk";
-/// Longer than any `--timeout` in `docs/install.md`.
+/// Longer than any `--timeout` in `docs/install/`.
 const COMMAND_MAX: Duration = Duration::from_secs(660);
 const WAIT_MAX: Duration = Duration::from_secs(120);
 /// The polling interval. Each poll starts a process, and the node needs the CPU.

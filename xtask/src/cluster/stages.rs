@@ -1,4 +1,4 @@
-//! Runs the parts of `docs/install.md` that start from an empty cluster, and checks their results.
+//! Runs the parts of `docs/install/` that start from an empty cluster, and checks their results.
 
 use super::evidence::{has_captured, is_green, nothing_has_failed};
 use super::page::Page;

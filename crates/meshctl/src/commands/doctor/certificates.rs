@@ -12,7 +12,7 @@ use super::{Check, State};
 const NAME: &str = "certificates";
 /// The same threshold as in the alert `MeshCertificateExpiring`.
 const WARN_AHEAD: Duration = Duration::days(30);
-const REMEDY: &str = "renew it; `meshctl secrets renew` replaces those of the servers (docs/install.md)";
+const REMEDY: &str = "renew it; `meshctl secrets renew` replaces those of the servers (docs/install/maintain.md)";
 
 /// Returns `None` without TLS. Only `varz`, the monitoring endpoint's reply, shows the certificate of the routes between servers.
 pub(super) async fn check(

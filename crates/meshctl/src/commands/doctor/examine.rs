@@ -64,7 +64,7 @@ pub(super) async fn all(
     let is_there = outage.is_none();
     found.extend(outage);
     if server.server_name == TRIAL_SERVER && !server.auth_required {
-        let (detail, remedy) = ("the server of a trial has no users", "see docs/install.md for production");
+        let (detail, remedy) = ("the server of a trial has no users", "see docs/install/shop.md for production");
         found.push(Check::bad(Finding::PermissionsUntried, State::Skipped, "permissions", detail, remedy));
     } else {
         found.push(permissions(&broker, declaration).await);

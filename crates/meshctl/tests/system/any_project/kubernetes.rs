@@ -20,7 +20,7 @@ use crate::any_project::pods::{Desk, ended, logged};
 const CREATE: &str = "create keys --project travel --namespace default";
 const RELOADED: &str = "Reloaded server configuration";
 
-/// The chart `mesh`, installed as in docs/install.md, on one small server.
+/// The chart `mesh`, installed as in docs/install/project.md, on one small server.
 struct Platform {
     desk: Desk,
     release: Manifest,

@@ -1,0 +1,24 @@
+# The platform on a NATS cluster of three, with a team's consumer beside those of the shop. It needs the Prometheus operator.
+nats:
+  url: nats://nats.nats.svc:4222
+  existingSecret: operator-nats
+provisioning:
+  streamReplicas: 3
+  # 16 of each server's 20 GiB in values-nats-official.yaml. Beyond that, events wait in their outboxes.
+  maxBytes: 17179869184
+  consumers:
+    loyalty:
+      description: What gives and takes points
+      metadata: { mesh.order: across_replicas, mesh.key_order: across_subscribers }
+      filter_subjects:
+        - evt.payments.payment_processed.v1.*
+        - evt.payments.refund_issued.v1.*
+dashboards:
+  enabled: true
+metrics:
+  prometheusRule:
+    enabled: true
+    labels:
+      release: prometheus
+    # The shop's, and that of the team.
+    servicesIn: [shop, loyalty]
