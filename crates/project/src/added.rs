@@ -20,7 +20,7 @@ impl Project {
                 continue;
             }
             let refusal =
-                |what: String| Failure::usage(format!("--with {}: this run already has {what}", folder.display()));
+                |what: String| Failure::usage(format!("cannot add {}: this run already has {what}", folder.display()));
             if let Some(name) = other.service_names().find(|name| self.service(name).is_ok()) {
                 return Err(refusal(format!("a service `{name}`")));
             }

@@ -68,10 +68,15 @@ pub async fn build(project: &Project) -> anyhow::Result<Vec<Launch>> {
     build_commands(&Vec::from_iter(&own.services)).await?;
     let mut launches = build_binaries(&own).await?;
     for other in &project.added {
-        run_build_commands(&Vec::from_iter(&other.services), LockFiles::Keep).await?;
-        launches.extend(run_cargo(other, LockFiles::Keep).await?);
+        launches.extend(build_added(other).await?);
     }
     Ok(launches)
+}
+
+/// Like [`build`], for another team's project, whose tracked files must stay as they are.
+pub async fn build_added(other: &Project) -> anyhow::Result<Vec<Launch>> {
+    run_build_commands(&Vec::from_iter(&other.services), LockFiles::Keep).await?;
+    run_cargo(other, LockFiles::Keep).await
 }
 
 /// Whether Cargo and npm may rewrite an existing lock file. In another team's project they may not.

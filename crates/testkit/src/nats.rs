@@ -54,6 +54,8 @@ pub use options::{NatsIdentity, NatsOptions, NatsUser};
 pub use store::StoreCopy;
 pub use tokens::Operator;
 
+/// The folder of the users' keys, in the server's directory.
+const KEYS: &str = "keys";
 /// How long a server may take to stop.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
 /// How long the server may take to admit a client.
@@ -80,8 +82,8 @@ impl Nats {
     pub async fn start(options: NatsOptions) -> Result<Nats> {
         let program = program(&options).await?;
         let home = Home::open(options.home.as_deref(), "nats", options.in_memory)?;
-        let keys = home.path().join("keys");
-        let signer = options.tokens.then(|| Operator::kept_in(&keys.join("signer"), &options)).transpose()?;
+        let keys = home.path().join(KEYS);
+        let signer = options.tokens.then(|| Operator::kept_in(&keys, &options)).transpose()?;
         let identities = keys::identities(&options.users, &keys, signer.as_ref())?;
         let options = match &signer {
             Some(signer) => signer.of(options)?,
@@ -219,6 +221,20 @@ impl Nats {
             if *now == before { Err(format!("read at {now}")) } else { Ok(()) }
         });
         reloaded.await.map_err(|timed_out| server.not_ready(timed_out))
+    }
+
+    /// Gives a server with [tokens](NatsOptions::tokens) the users and accounts of `options`, without a restart. A user that
+    /// it already has keeps its key.
+    ///
+    /// # Errors
+    /// As [`Nats::reconfigure`].
+    #[doc(hidden)]
+    pub async fn replace_users(&mut self, options: &NatsOptions) -> Result<()> {
+        let keys = self.launcher.home.path().join(KEYS);
+        let signer = Operator::kept_in(&keys, options)?;
+        self.launcher.identities = keys::identities(&options.users, &keys, Some(&signer))?;
+        let (name, accounts) = signer.revoking(&[])?;
+        self.reconfigure(name, accounts).await
     }
 
     /// Creates the stream of `directory/stream.json` and the consumers of `directory/consumers/*.json`. The files hold

@@ -1,6 +1,7 @@
 //! `dev`: runs a complete mesh on this machine, in the foreground or detached.
 
 mod absent;
+mod add;
 mod database;
 mod detach;
 mod home;
@@ -24,7 +25,6 @@ use client::selection::Selection;
 use client::state_dir::StateDir;
 use client::target::RunRecord;
 use client::with::With;
-use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
 use project::Project;
 pub use sandbox::users as servers;
@@ -77,6 +77,8 @@ pub struct Dev {
 enum Verb {
     /// Stop the run, and wait until all its processes have exited
     Stop,
+    /// Start another team's project in the run, with a database for each of its services, and restart nothing
+    Add(add::Add),
     /// Publish another team's event in the run, made from its sample and checked against its contract
     Publish(publish::Publish),
     /// Start a throwaway PostgreSQL with a service's tables, print {"url": ...}, and stop when standard input closes
@@ -125,6 +127,7 @@ impl Dev {
                 let project = Project::find(self.project_dir.as_deref())?.ok_or_else(sync::no_project)?;
                 publish.run(&project, &state()?, format).await
             }
+            Some(Verb::Add(add)) => add.run(&state()?, format).await,
             Some(Verb::Stop) => detach::stop(&state()?).await,
             None if self.detach => detach::start(&self, &state()?, state_dir.is_some(), format).await,
             None => self.supervise(&state()?, state_dir, format).await,
@@ -136,7 +139,7 @@ impl Dev {
             // `setsid` fails only for a process group leader, which is already detached enough.
             let _ = rustix::process::setsid();
         }
-        let (project, with_observer) = self.project()?;
+        let (mut project, with_observer) = self.project()?;
         let mut signals = Signals::new()?;
         let lock = state.lock().await?;
         if data.is_none() {
@@ -146,32 +149,41 @@ impl Dev {
         let options = self.options(data, state.logs());
         let own = project.alone();
         let start = async {
-            let reloader = Reloader::synced(&own, &project.added, &options).await?;
+            let reloader = Reloader::synced(&own, project.added.clone(), &options).await?;
             // The sync has built this project's services on a library.
             let mut rest = project.clone();
             rest.services.iter_mut().filter(|it| it.describe.is_some()).for_each(|it| it.build = None);
             anyhow::Ok((reloader, DevMesh::start_project(&rest, &options).await?))
         };
-        let (reloader, mesh) = tokio::select! {
+        let (mut reloader, mut mesh) = tokio::select! {
             started = start => started?,
             () = signals.end() => return Ok(Outcome::Yes),
         };
         let mut observer = if with_observer { Some(DevObserver::start(&mesh).await?) } else { None };
         let observer_record = observer.as_ref().map(|observer| observer.record.clone());
-        let record = || RunRecord { mesh: mesh.record(), observer: observer_record.clone() };
-        lock.publish_run(&record())?;
+        let record = |mesh: &DevMesh| RunRecord { mesh: mesh.record(), observer: observer_record.clone() };
+        let requests = add::Requests::open(state)?;
+        lock.publish_run(&record(&mesh))?;
         if !self.daemon {
-            format.print(&Table::new(record(), mesh.logs(), &project))?;
+            format.print(&Table::new(record(&mesh), mesh.logs(), &project))?;
         }
-        let end = match self.seconds {
-            Some(seconds) => tokio::time::sleep(Duration::from_secs(seconds)).left_future(),
-            None => std::future::pending().right_future(),
+        let serve = async {
+            loop {
+                let request = tokio::select! {
+                    request = requests.next() => request,
+                    kept = mesh.keep_alive(|| lock.publish_run(&record(&mesh))) => return kept,
+                    never = reloader.watch(&mesh, || lock.publish_run(&record(&mesh))) => match never {},
+                };
+                let added = request.carry_out(&mut project, &mut mesh, &options).await;
+                reloader.added.clone_from(&project.added);
+                lock.publish_run(&record(&mesh))?;
+                request.answer(added);
+            }
         };
         let ended = tokio::select! {
             () = signals.end() => Ok(()),
-            () = end => Ok(()),
-            kept = mesh.keep_alive(|| lock.publish_run(&record())) => kept,
-            never = reloader.watch(&mesh, || lock.publish_run(&record())) => match never {},
+            () = self.time_limit() => Ok(()),
+            served = serve => served,
             Some(error) = OptionFuture::from(observer.as_mut().map(|observer| observer.server.failed())) => Err(error),
         };
         say("stopping");
@@ -180,6 +192,14 @@ impl Dev {
             stopped = mesh.stop() => stopped.and(ended).map(|()| Outcome::Yes),
             // A second signal drops the mesh, which kills its processes.
             () = signals.end() => Ok(Outcome::No),
+        }
+    }
+
+    /// Returns when the time of `--seconds` is up, and without that flag never.
+    async fn time_limit(&self) {
+        match self.seconds {
+            Some(seconds) => tokio::time::sleep(Duration::from_secs(seconds)).await,
+            None => std::future::pending().await,
         }
     }
 

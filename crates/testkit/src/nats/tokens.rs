@@ -45,9 +45,9 @@ impl Operator {
         }
     }
 
-    /// Loads or creates the keys in `directory`. Streams belong to the account, so its key must persist as long as they do.
+    /// Loads or creates the keys below `directory`. Streams belong to the account, so its key must persist as long as they do.
     pub(super) fn kept_in(directory: &Path, options: &NatsOptions) -> Result<Operator> {
-        let key = |name: &str, make: fn() -> KeyPair| seed(&directory.join(name), make);
+        let key = |name: &str, make: fn() -> KeyPair| seed(&directory.join("signer").join(name), make);
         let account = key("account.nk", KeyPair::new_account)?;
         let section = options.settings.get(accounts::SECTION).unwrap_or(&Value::Null);
         let (mut exports, mut importers) = (Vec::new(), BTreeMap::new());

@@ -17,7 +17,7 @@ use sandbox::ports::Port;
 use sandbox::replica::{FOR_EVER, Plan, Replica, probes};
 use sandbox::users::{create_database, nats_users, postgres_name};
 use streams::Folders;
-use testkit::{ChildProcess, Nats, Postgres};
+use testkit::{ChildProcess, Nats, NatsOptions, Postgres};
 
 use super::home::Home;
 use crate::commands::shop::demo_data;
@@ -82,19 +82,8 @@ impl DevMesh {
         let home = Home::open(options.data.as_deref(), &options.logs)?;
         say("starting nats-server and PostgreSQL");
         let (nats_options, postgres_options) = home.server_options()?;
-        let mut users = submission.declaration.users.clone();
-        if users.iter().all(|user| user.name != OBSERVER) {
-            users.push(permissions::observer(submission.declaration.stream_name()));
-        }
-        users.push(super::publish::user());
-        // A reload cannot change permissions, and may bring a service its first event or subscriber.
-        for user in users.iter_mut().filter(|user| project.library_services().any(|it| it.name == user.name)) {
-            permissions::extend_to_every_role(user, submission.declaration.stream_name());
-        }
-        let (nats, postgres) = tokio::try_join!(
-            Nats::start(nats_options.users(nats_users(&users)).accounts(accounts::of_users(&users)).tokens()),
-            Postgres::start(postgres_options),
-        )?;
+        let nats_options = with_users(nats_options, project, &submission);
+        let (nats, postgres) = tokio::try_join!(Nats::start(nats_options), Postgres::start(postgres_options))?;
         let operator_creds = nats.creds_file(OPERATOR)?.to_owned();
         let mut mesh = Self { replicas: Vec::new(), nats, postgres, home, operator_creds };
         mesh.declare(&submission).await?;
@@ -103,6 +92,16 @@ impl DevMesh {
             demo_data::fill_running(mesh.target()).await.context("cannot fill in the demo data")?;
         }
         Ok(mesh)
+    }
+
+    /// Starts the services of `other`, which are built already, and leaves the running ones alone. `whole` is the run's
+    /// project with `other` added to it.
+    pub(super) async fn add(&mut self, whole: &Project, other: &Project, options: &Options) -> anyhow::Result<()> {
+        let submission = Submission::of_run(whole, &options.declaration.dir)?;
+        let launches = programs::find(other).await?;
+        self.nats.replace_users(&with_users(NatsOptions::new(), whole, &submission)).await?;
+        self.declare(&submission).await?;
+        self.start_services(launches, options.replicas).await
     }
 
     pub(super) async fn declare(&self, submission: &Submission) -> anyhow::Result<()> {
@@ -136,7 +135,7 @@ impl DevMesh {
                 starts.push(relay.start(Port::take(None)?, &http));
             }
         }
-        self.replicas = try_join_all(starts).await?;
+        self.replicas.extend(try_join_all(starts).await?);
         Ok(())
     }
 
@@ -255,4 +254,19 @@ impl DevMesh {
         }
         Ok(())
     }
+}
+
+/// Adds the users and accounts of a run: the declared ones, and those of its observer and of `dev publish`.
+fn with_users(options: NatsOptions, project: &Project, submission: &Submission) -> NatsOptions {
+    let stream = submission.declaration.stream_name();
+    let mut users = submission.declaration.users.clone();
+    if users.iter().all(|user| user.name != OBSERVER) {
+        users.push(permissions::observer(stream));
+    }
+    users.push(super::publish::user());
+    // A reload cannot change permissions, and may bring a service its first event or subscriber.
+    for user in users.iter_mut().filter(|user| project.library_services().any(|it| it.name == user.name)) {
+        permissions::extend_to_every_role(user, stream);
+    }
+    options.users(nats_users(&users)).accounts(accounts::of_users(&users)).tokens()
 }

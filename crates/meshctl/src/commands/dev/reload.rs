@@ -48,7 +48,7 @@ pub(super) struct Reloader<'a> {
     /// The project as the run began, without the services that it leaves out.
     project: &'a Project,
     /// The other teams' projects in the run, which are neither watched nor synced.
-    added: &'a [Project],
+    pub(super) added: Vec<Project>,
     options: &'a Options,
     sources: Sources,
     running: Versions,
@@ -61,7 +61,7 @@ impl<'a> Reloader<'a> {
     /// Syncs the services before their first start, because their code may have changed since the last run.
     pub(super) async fn synced(
         project: &'a Project,
-        added: &'a [Project],
+        added: Vec<Project>,
         options: &'a Options,
     ) -> anyhow::Result<Self> {
         let mut sources = Sources::default();
@@ -81,7 +81,7 @@ impl<'a> Reloader<'a> {
     }
 
     /// Reloads after each change, and calls `restarted` when there are new processes.
-    pub(super) async fn watch(mut self, mesh: &DevMesh, restarted: impl Fn() -> anyhow::Result<()>) -> Infallible {
+    pub(super) async fn watch(&mut self, mesh: &DevMesh, restarted: impl Fn() -> anyhow::Result<()>) -> Infallible {
         absent::retire(&mesh.target(), self.project).await;
         if self.running.is_empty() {
             return std::future::pending().await;
@@ -145,7 +145,7 @@ impl<'a> Reloader<'a> {
         }
         let kept = || "nothing was reloaded";
         let mut project = self.sync().await.with_context(kept)?;
-        project.added = self.added.to_vec();
+        project.added = self.added.clone();
         let changed = self.changed();
         if changed.is_empty() {
             return Ok(());
