@@ -1,7 +1,7 @@
 //! Reads the dead letters of a service, for the commands that count them.
 
-use ::control::Endpoint;
 use ::control::dead::{LIMIT_MAX, Page, Summary};
+use ::control::endpoint::Endpoint;
 use serde_json::{Value, json};
 
 use crate::broker::{Broker, RequestError};

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use ::control::Endpoint;
+use ::control::endpoint::Endpoint;
 use ::control::operation::ShowRequest;
 pub use ::control::operation::Trouble;
 use cli_base::outcome::Failure;

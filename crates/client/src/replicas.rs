@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ::control::Reply;
+use ::control::endpoint::Endpoint;
 use ::control::status::Report;
-use ::control::{Endpoint, Reply};
 use cli_base::outcome::Failure;
 use flows::Heartbeat;
 use futures_util::StreamExt;

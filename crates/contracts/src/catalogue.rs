@@ -26,6 +26,13 @@ pub struct ServiceEntry {
     pub needs: BTreeMap<String, String>,
 }
 
+impl ServiceEntry {
+    /// The events that it may publish.
+    pub fn events(&self) -> &[FactEntry] {
+        &self.facts
+    }
+}
+
 /// An event that a service may publish.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -2,102 +2,98 @@
 
 use uuid::Uuid;
 
-/// A control endpoint, which a service serves at `mesh.ctl.<service>.<name>`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Endpoint {
+/// Generates [`Endpoint`] from one table, so that no endpoint can be missing from [`Endpoint::ALL`].
+macro_rules! endpoints {
+    ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {
+        /// A control endpoint, which a service serves at `mesh.ctl.<service>.<name>`. A service of an older release lacks some.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum Endpoint {
+            $($(#[$doc])* $variant,)*
+        }
+
+        impl Endpoint {
+            /// Every endpoint.
+            pub const ALL: &[Self] = &[$(Self::$variant),*];
+
+            /// The end of the subject.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)*
+                }
+            }
+        }
+    };
+}
+
+endpoints! {
     /// The state of each process. Every replica replies; at the other endpoints any one does.
-    Status,
+    Status = "status",
     /// The state of the outbox.
-    Outbox,
+    Outbox = "outbox",
     /// The delivery state of some events.
-    Explain,
+    Explain = "explain",
     /// Compares the sent events with the stream.
-    Reconcile,
+    Reconcile = "reconcile",
     /// Commits an event that has no subscribers, to test the route to the stream.
-    RouteProbe,
+    RouteProbe = "route.probe",
     /// Why an event is not published yet.
-    OutboxWhy,
+    OutboxWhy = "outbox.why",
     /// Previews a retry.
-    OutboxPreview,
+    OutboxPreview = "outbox.preview",
     /// Starts a retry.
-    OutboxRetry,
+    OutboxRetry = "outbox.retry",
     /// Lists dead letters.
-    DeadList,
+    DeadList = "dead.list",
     /// Shows one dead letter.
-    DeadShow,
+    DeadShow = "dead.show",
     /// Previews a redrive or a discard.
-    DeadPreview,
+    DeadPreview = "dead.preview",
     /// Starts a redrive.
-    DeadRedrive,
+    DeadRedrive = "dead.redrive",
     /// Discards dead letters.
-    DeadDiscard,
+    DeadDiscard = "dead.discard",
     /// Lists operations.
-    OperationList,
+    OperationList = "operation.list",
     /// Shows the progress of an operation.
-    OperationShow,
+    OperationShow = "operation.show",
     /// Stops an operation.
-    OperationStop,
+    OperationStop = "operation.stop",
     /// The service's part in some flows. Its messages are in the crate `replay`.
-    Capture,
+    Capture = "capture",
     /// Takes one step of a replay, in a sandbox only. Its messages are in the crate `replay`.
-    Replay,
+    Replay = "replay",
+    /// Lists the subscribers with their pauses, rate limits and backlogs.
+    SubscriberList = "subscriber.list",
+    /// Pauses a subscriber.
+    SubscriberPause = "subscriber.pause",
+    /// Resumes a subscriber.
+    SubscriberResume = "subscriber.resume",
+    /// Previews a rebuild.
+    RebuildPreview = "rebuild.preview",
+    /// Starts a rebuild.
+    RebuildStart = "rebuild.start",
+    /// Shows the progress of a rebuild.
+    RebuildShow = "rebuild.show",
+    /// Runs a redrive and rolls it back.
+    DeadRehearse = "dead.rehearse",
+    /// Lists what an operator can do in a flow.
+    ActList = "act.list",
+    /// Tries an act, and changes nothing.
+    ActPreview = "act.preview",
+    /// Carries an act out.
+    ActApply = "act.apply",
 }
 
 impl Endpoint {
-    /// Every endpoint.
-    pub const ALL: [Self; 18] = [
-        Self::Status,
-        Self::Outbox,
-        Self::Explain,
-        Self::Reconcile,
-        Self::RouteProbe,
-        Self::OutboxWhy,
-        Self::OutboxPreview,
-        Self::OutboxRetry,
-        Self::DeadList,
-        Self::DeadShow,
-        Self::DeadPreview,
-        Self::DeadRedrive,
-        Self::DeadDiscard,
-        Self::OperationList,
-        Self::OperationShow,
-        Self::OperationStop,
-        Self::Capture,
-        Self::Replay,
-    ];
-
-    /// The end of the subject.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Status => "status",
-            Self::Outbox => "outbox",
-            Self::Explain => "explain",
-            Self::Reconcile => "reconcile",
-            Self::RouteProbe => "route.probe",
-            Self::OutboxWhy => "outbox.why",
-            Self::OutboxPreview => "outbox.preview",
-            Self::OutboxRetry => "outbox.retry",
-            Self::DeadList => "dead.list",
-            Self::DeadShow => "dead.show",
-            Self::DeadPreview => "dead.preview",
-            Self::DeadRedrive => "dead.redrive",
-            Self::DeadDiscard => "dead.discard",
-            Self::OperationList => "operation.list",
-            Self::OperationShow => "operation.show",
-            Self::OperationStop => "operation.stop",
-            Self::Capture => "capture",
-            Self::Replay => "replay",
-        }
-    }
-
     /// The subject at which `service` answers.
     #[must_use]
     pub fn subject(self, service: &str) -> String {
         format!("mesh.ctl.{service}.{}", self.name())
     }
 
-    /// Whether only a service with a database has it.
+    /// Whether only a service with a database serves it.
     #[must_use]
     pub const fn needs_outbox(self) -> bool {
         matches!(

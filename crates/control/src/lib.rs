@@ -1,6 +1,6 @@
 //! The control protocol: the requests, replies and reports between tools and running services, over NATS.
 //!
-//! Tools never read a service's database. They send JSON to an [`Endpoint`], and get one [`Reply`]. Work that takes long is an
+//! Tools never read a service's database. They send JSON to an [`endpoint`], and get one [`Reply`]. Work that takes long is an
 //! [`operation`]: the service records it, any replica runs it, and the tool polls its progress.
 //!
 //! A request with an unknown field is refused, so that a misspelt filter cannot select everything. A reply may have unknown
@@ -8,10 +8,11 @@
 //! histories, or ends its page early.
 
 pub mod act;
+#[doc(hidden)]
+mod compat;
 pub mod dead;
-mod endpoint;
+pub mod endpoint;
 pub mod explain;
-mod extension;
 pub mod heartbeat;
 pub mod holdup;
 pub mod operation;
@@ -22,8 +23,8 @@ pub mod saga;
 pub mod status;
 pub mod subscriber;
 
-pub use endpoint::Endpoint;
-pub use extension::Extension;
+#[doc(hidden)]
+pub use compat::{Endpoint, Extension};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

@@ -9,7 +9,7 @@ use serde::Serialize;
 use terminal::Escaped;
 use uuid::Uuid;
 
-use crate::cause::{Cause, Diagnosis};
+use crate::diagnosis::{Cause, Diagnosis};
 
 /// A parked delivery of a service, and the one that it waits for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -48,8 +48,8 @@ impl Blockers {
     /// Gives each diagnosis of a parked delivery its blocker. A service of an earlier release reports none.
     pub fn name(&self, found: &mut [Diagnosis]) {
         for diagnosis in found {
-            if let Cause::ParkedBehind { subscriber, behind } = &diagnosis.why.cause {
-                diagnosis.blocker = self.0.get(&(diagnosis.why.service.clone(), subscriber.clone(), *behind)).cloned();
+            if let Cause::ParkedBehind { subscriber, behind } = &diagnosis.cause {
+                diagnosis.blocker = self.0.get(&(diagnosis.service.clone(), subscriber.clone(), *behind)).cloned();
             }
         }
     }

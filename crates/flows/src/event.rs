@@ -85,11 +85,6 @@ impl RecordedEvent {
         self.metadata.event_type.qualified_name()
     }
 
-    #[doc(hidden)]
-    pub fn fact(&self) -> String {
-        self.qualified_name()
-    }
-
     /// The service that published it.
     pub fn service(&self) -> &str {
         let source = &self.metadata.source;
@@ -100,11 +95,6 @@ impl RecordedEvent {
     pub fn publisher(&self) -> &str {
         let name = self.metadata.emitter.split('@').next().unwrap_or_default();
         name.split_once('/').map_or(name, |(_service, publisher)| publisher)
-    }
-
-    #[doc(hidden)]
-    pub fn speaker(&self) -> &str {
-        self.publisher()
     }
 }
 

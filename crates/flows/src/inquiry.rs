@@ -28,20 +28,21 @@ impl<'a> Delivery<'a> {
         for entry in services {
             // A subscriber need not declare what it publishes, so only a service without events is sure to publish
             // none.
-            for reaction in entry.reactions.iter().filter(|it| !it.emits.is_empty() || !entry.facts.is_empty()) {
+            for reaction in entry.reactions.iter().filter(|it| !it.emits.is_empty() || !entry.events().is_empty()) {
                 subscribers.entry(&reaction.on).or_default().push((&entry.service, reaction));
             }
         }
-        let outcome =
-            |event: &'a TimelineEvent| Some((event.caused_by?, event.service.as_str(), event.speaker.as_str()));
-        let outcomes: HashSet<(Uuid, &str, &str)> = timeline.facts.iter().filter_map(outcome).collect();
+        let outcome = |event: &'a TimelineEvent| Some((event.caused_by?, event.service.as_str(), event.publisher()));
+        let outcomes: HashSet<(Uuid, &str, &str)> = timeline.events().iter().filter_map(outcome).collect();
         let mut found = Vec::new();
-        for (at, event) in timeline.facts.iter().enumerate() {
+        for (at, event) in timeline.events().iter().enumerate() {
             for &(service, reaction) in subscribers.get(event.qualified_name()).into_iter().flatten() {
                 let delivery = Self { service, reaction, event, at };
                 let subscriber = reaction.subscriber.as_str();
                 let has_outcome = delivery.ids().any(|id| outcomes.contains(&(id, service, subscriber)));
-                found.extend((!has_outcome && delivery.is_consumed()).then_some(delivery));
+                if !has_outcome && delivery.is_consumed() {
+                    found.push(delivery);
+                }
             }
         }
         found
@@ -49,13 +50,13 @@ impl<'a> Delivery<'a> {
 
     /// The ids by which an effect may name the event as its cause.
     pub(crate) fn ids(&self) -> impl Iterator<Item = Uuid> {
-        self.event.twins.iter().map(|version| version.id).chain([self.event.id, self.event.occurrence_id])
+        self.event.newer_versions().iter().map(|version| version.id).chain([self.event.id, self.event.occurrence_id])
     }
 
     /// Whether the subscriber reads one of the major versions in which the event was published.
     fn is_consumed(&self) -> bool {
-        let event = self.event;
-        self.reaction.types().any(|it| it == event.event_type || event.twins.iter().any(|twin| twin.event_type == it))
+        let newer = self.event.newer_versions();
+        self.reaction.types().any(|it| it == self.event.event_type || newer.iter().any(|newer| newer.event_type == it))
     }
 }
 
@@ -83,7 +84,7 @@ pub(crate) struct Place {
 
 impl<'a> Inquiry<'a> {
     pub(crate) fn new(timeline: &'a Timeline) -> Self {
-        let lineage = Lineage::new(timeline.flow_id, &timeline.facts);
+        let lineage = Lineage::new(timeline.flow_id, timeline.events());
         let open = |step: &'a Expected| {
             let matching = step.matching(&lineage, &timeline.ended_with);
             let positions = matching.open().enumerate().map(|(position, (number, _))| (number, position)).collect();

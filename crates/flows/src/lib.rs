@@ -23,9 +23,11 @@ pub mod acts;
 mod alike;
 mod anomaly;
 mod blocker;
-pub mod cause;
+#[doc(hidden)]
+mod compat;
 mod course;
 mod dead_letter;
+pub mod diagnosis;
 mod event;
 mod evidence;
 #[doc(hidden)]
@@ -60,9 +62,11 @@ mod waits;
 
 pub use alike::{fold_alike, fold_rounds};
 pub use blocker::{BlockedDelivery, Blockers};
-pub use cause::{Cause, Diagnoser, Diagnosis, Why};
+#[doc(hidden)]
+pub use compat::{Cause, Why, cause};
 pub use control::explain::{Blocked, Blocker, Delivered, Scheduled};
 pub use dead_letter::is_dead_letter;
+pub use diagnosis::{Diagnoser, Diagnosis};
 pub use event::{ROUTE_PROBED, RecordedEvent, display_name, raw_message};
 pub use evidence::{Evidence, Unpublished};
 pub use heartbeat::{Handler, Heartbeat, Retry};

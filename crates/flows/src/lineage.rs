@@ -42,7 +42,7 @@ impl<'a> Lineage<'a> {
             let key = *by_text.entry(&event.key).or_insert_with(new_key);
             lineage.causes.push(cause);
             lineage.keys.push(key);
-            by_id.extend(event.twins.iter().map(|version| version.id).chain([event.id]).map(|id| (id, at)));
+            by_id.extend(event.newer_versions().iter().map(|version| version.id).chain([event.id]).map(|id| (id, at)));
         }
         lineage
     }

@@ -89,14 +89,19 @@ impl Timeline {
         if let Some(kind) = timeline.kind_in(kinds) {
             timeline.follow(kind, &occurrences, &elsewhere, now);
         }
-        timeline.anomalies.extend(contradictions(&occurrences, &timeline.facts));
-        timeline.anomalies.extend(misnumbered(flow_id, &timeline.facts, &elsewhere));
+        timeline.anomalies.extend(contradictions(&occurrences, timeline.events()));
+        timeline.anomalies.extend(misnumbered(flow_id, timeline.events(), &elsewhere));
         Some(timeline)
+    }
+
+    /// Its events, in the order of the stream.
+    pub fn events(&self) -> &[TimelineEvent] {
+        &self.facts
     }
 
     /// The kind that its first entry event begins.
     pub(crate) fn kind_in<'k>(&self, kinds: &'k Kinds) -> Option<&'k Kind> {
-        self.facts.iter().find_map(|event| kinds.begun_by(event.qualified_name()))
+        self.events().iter().find_map(|event| kinds.begun_by(event.qualified_name()))
     }
 
     /// Sets all that depends on the flow's kind.
@@ -127,13 +132,13 @@ impl Timeline {
         if self.expected.is_empty() {
             return Vec::new();
         }
-        let lineage = Lineage::new(self.flow_id, &self.facts);
+        let lineage = Lineage::new(self.flow_id, self.events());
         self.expected.iter().filter_map(|step| Parts::of(step, &step.matching(&lineage, &self.ended_with))).collect()
     }
 
     /// Whether each occurrence of an effect has its undo, matched as the answers of a step are.
     pub fn is_undone(&self, effect: &str, undo: &str) -> bool {
-        let (lineage, expect) = (Lineage::new(self.flow_id, &self.facts), [undo.to_owned()]);
+        let (lineage, expect) = (Lineage::new(self.flow_id, self.events()), [undo.to_owned()]);
         let rule =
             Rule { after: effect, given: None, expect: &expect, owner: service_of(undo), ends: &self.ended_with };
         Matching::new(&lineage, rule).open().count() == 0
@@ -142,7 +147,7 @@ impl Timeline {
     /// Marks the timeline as partial: only the events about the flow's own key were read, and `unread` others were skipped.
     pub fn without_other_keys(mut self, unread: u64) -> Self {
         // A cause may be among the unread events.
-        let missing: BTreeSet<String> = self.facts.iter().filter_map(missing_cause).collect();
+        let missing: BTreeSet<String> = self.events().iter().filter_map(missing_cause).collect();
         self.anomalies.retain(|anomaly| !missing.contains(anomaly));
         Self { unread: Some(unread), ..self }
     }
@@ -150,8 +155,8 @@ impl Timeline {
     /// How long after `now` its state changes if no further event comes. `now` is the time that it was derived for.
     pub fn next_change_in_ms(&self, kinds: &Kinds, now: Timestamp) -> Option<i64> {
         let kind = self.kind_in(kinds).filter(|_| self.state.is_open())?;
-        let course = Course::of(kind, self.flow_id, &self.facts);
-        let deadline = state::deadline_in_ms(kind, &course, &self.facts, now).filter(|left| *left >= 0);
+        let course = Course::of(kind, self.flow_id, self.events());
+        let deadline = state::deadline_in_ms(kind, &course, self.events(), now).filter(|left| *left >= 0);
         let left = match self.state {
             FlowState::Running | FlowState::Compensating => {
                 self.expected.iter().map(|step| step.due_in_ms).chain(deadline).min()
@@ -164,13 +169,13 @@ impl Timeline {
 
     /// Its name for people: the key that it started from, else its id.
     pub fn name(&self) -> String {
-        let own = self.facts.iter().find(|event| ids::flow(&event.key) == self.flow_id);
+        let own = self.events().iter().find(|event| ids::flow(&event.key) == self.flow_id);
         own.map_or_else(|| self.flow_id.to_string(), |event| event.key.clone())
     }
 
     /// Whether an event of this name, `<domain>.<event>`, is in it.
     pub fn has(&self, event: &str) -> bool {
-        self.facts.iter().any(|known| known.qualified_name() == event)
+        self.events().iter().any(|known| known.qualified_name() == event)
     }
 }
 

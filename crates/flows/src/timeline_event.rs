@@ -59,34 +59,39 @@ impl TimelineEvent {
         self.event_type.rsplit_once(".v").map_or(self.event_type.as_str(), |(event, _major)| event)
     }
 
-    #[doc(hidden)]
-    pub fn fact(&self) -> &str {
-        self.qualified_name()
+    /// The subscriber, endpoint or timer that published it.
+    pub fn publisher(&self) -> &str {
+        &self.speaker
+    }
+
+    /// The newer major versions in which it was published as well.
+    pub fn newer_versions(&self) -> &[NewerVersion] {
+        &self.twins
     }
 
     /// Whether it is the record of an operator's act. A record stands in the timeline, and is no step of the flow.
     pub fn is_act(&self) -> bool {
-        self.speaker == act::EMITTER && self.qualified_name().split('.').nth(1) == Some(act::EVENT)
+        self.publisher() == act::EMITTER && self.qualified_name().split('.').nth(1) == Some(act::EVENT)
     }
 
     /// The stream sequence of its last version. A subscriber whose watermark has passed it has received the event.
     pub fn last_place(&self) -> u64 {
-        self.twins.iter().map(|version| version.stream_sequence).fold(self.stream_sequence, u64::max)
+        self.newer_versions().iter().map(|version| version.stream_sequence).fold(self.stream_sequence, u64::max)
     }
 
     /// The stream sequence of its newest major version, whose body is the one to show.
     pub fn newest_sequence(&self) -> u64 {
-        self.twins.last().map_or(self.stream_sequence, |version| version.stream_sequence)
+        self.newer_versions().last().map_or(self.stream_sequence, |version| version.stream_sequence)
     }
 
     /// The stream sequence of its first version, which is its position in the timeline.
     pub fn first_sequence(&self) -> u64 {
-        self.twins.iter().map(|version| version.stream_sequence).fold(self.stream_sequence, u64::min)
+        self.newer_versions().iter().map(|version| version.stream_sequence).fold(self.stream_sequence, u64::min)
     }
 
     /// The key sequence numbers of its major versions; none when they are not known.
     pub(crate) fn key_sequences(&self) -> impl Iterator<Item = u64> {
-        let newer_versions = self.twins.iter().map(|version| version.key_sequence);
+        let newer_versions = self.newer_versions().iter().map(|version| version.key_sequence);
         std::iter::once(self.key_sequence).chain(newer_versions).filter(|sequence| *sequence > 0)
     }
 }

@@ -13,7 +13,7 @@ mod wait;
 use control::explain::Scheduled;
 use serde::Serialize;
 
-use crate::cause::{Cause, Diagnosis};
+use crate::diagnosis::{Cause, Diagnosis};
 use crate::state::FlowState;
 
 pub use stalls::Stalls;

@@ -9,8 +9,8 @@ mod reader;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use control::Endpoint;
 use control::dead::LIMIT_MAX;
+use control::endpoint::Endpoint;
 use control::heartbeat::Handler;
 use envelope::Timestamp;
 use flows::Timeline;

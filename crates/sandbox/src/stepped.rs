@@ -12,7 +12,7 @@ use client::STREAM;
 use client::broker::{Broker, service_error};
 use client::jetstream::ConsumerInfo;
 use client::message::event_at;
-use control::Endpoint;
+use control::endpoint::Endpoint;
 use futures_util::future::try_join_all;
 use replay::protocol::{Description, Reply, Request};
 use replay::state::Sections;

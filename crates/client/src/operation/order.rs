@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ::control::Endpoint;
+use ::control::endpoint::Endpoint;
 use ::control::operation::{ShowRequest, StartRequest};
 use clap::Args;
 use cli_base::clock;

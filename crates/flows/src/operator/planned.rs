@@ -2,7 +2,7 @@
 
 use control::act::{Act, Action, Applied, ApplyRequest, Preview};
 use control::holdup::{Holdups, HoldupsRequest};
-use control::{Endpoint, Extension};
+use control::endpoint::Endpoint;
 use jsonschema::Validator;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -97,7 +97,7 @@ impl PlannedAct {
     ) -> Result<(), S::Error> {
         let earlier = std::mem::take(&mut self.earlier);
         let Some(request) = &mut self.request else { return Ok(()) };
-        let preview = match services.call(service, Extension::ActPreview.name(), &json!(request)).await {
+        let preview = match services.call(service, Endpoint::ActPreview.name(), &json!(request)).await {
             Ok(preview) => preview,
             Err(error) => {
                 let Some(why) = S::refusal(&error) else { return Err(error) };
@@ -128,7 +128,7 @@ impl PlannedAct {
             json!(ApplyRequest { act_id: self.act_id, who: who.to_owned(), because: because.to_owned(), act });
         // The act's id makes a second request safe, and another replica may take it.
         for _ in 0..2 {
-            let error = match services.call(service, Extension::ActApply.name(), &request).await {
+            let error = match services.call(service, Endpoint::ActApply.name(), &request).await {
                 Ok(reply) => return self.applied(reply),
                 Err(error) => error,
             };

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use contracts::Roles;
-use control::Extension;
+use control::endpoint::Endpoint;
 use control::act::{Action, Choices, Edit, ListRequest, Timer};
 use jsonschema::Validator;
 use serde_json::json;
@@ -95,7 +95,7 @@ impl Wish {
         let Subject::Publish { event, .. } = &self.subject else { return Ok(()) };
         let service = self.service();
         let request = json!(ListRequest { flow_id: Uuid::nil() });
-        let choices = services.call::<Choices>(service, Extension::ActList.name(), &request).await;
+        let choices = services.call::<Choices>(service, Endpoint::ActList.name(), &request).await;
         let offered = choices.map_err(OfferError::Unanswered)?.offered;
         let Some(offer) = offered.iter().find(|offer| offer.event == *event) else {
             let names = Vec::from_iter(offered.iter().map(|offer| display_name(&offer.event)));

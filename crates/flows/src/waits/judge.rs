@@ -9,8 +9,8 @@ use super::outside::Outside;
 use super::wait::{Silent, Wait};
 use super::{Verdict, Waits};
 use crate::blocker::Blockers;
-use crate::cause::{Cause, Diagnoser, Diagnosis, Examined};
 use crate::course::Course;
+use crate::diagnosis::{Cause, Diagnoser, Diagnosis, Examined};
 use crate::event::{any_of, service_of};
 use crate::evidence::Unpublished;
 use crate::kinds::{Kind, Kinds};
@@ -54,7 +54,7 @@ impl Judge<'_> {
             let waits = self.timers(&case.scheduled, |_| false);
             return Waits::new(Verdict::Closed, timeline.state, waits, case);
         };
-        let course = Course::of(kind, timeline.flow_id, &timeline.facts);
+        let course = Course::of(kind, timeline.flow_id, timeline.events());
         let (pending, silent) = self.diagnoser.examine(timeline);
         let silent = unexplained(without_outcome(silent, &case), &case, kind);
         let outside = Outside { kinds: self.kinds, kind, timeline, course: &course, silent: &silent };
@@ -91,8 +91,8 @@ impl Judge<'_> {
         let doubts = involved.filter_map(|entry| {
             Some(Diagnosis::new(&entry.service, Vec::new(), self.diagnoser.doubt(&entry.service)?))
         });
-        if let Some(doubt) = doubts.min_by_key(|doubt| doubt.why.cause.rank()) {
-            let verdict = if doubt.why.cause == Cause::SubscriberDown { Verdict::Blocked } else { Verdict::Unknown };
+        if let Some(doubt) = doubts.min_by_key(|doubt| doubt.cause.rank()) {
+            let verdict = if doubt.cause == Cause::SubscriberDown { Verdict::Blocked } else { Verdict::Unknown };
             return (verdict, vec![Wait::Delivery(doubt)]);
         }
         let has_no_lead = outside.silent.is_empty() && timeline.expected.iter().all(|it| it.is_deadline(outside.kind));
@@ -100,7 +100,7 @@ impl Judge<'_> {
         let at_dead_ends = at_dead_ends.map(|silent| without_outcome(silent, case));
         let silent = at_dead_ends.as_deref().unwrap_or(outside.silent);
         let diagnosis = self.diagnoser.idle(timeline, silent).into_iter().next().unwrap_or_else(|| {
-            let last = timeline.facts.iter().rfind(|event| !event.is_act());
+            let last = timeline.events().iter().rfind(|event| !event.is_act());
             let service = last.map(|event| event.service.as_str()).unwrap_or_default();
             Diagnosis::new(service, Vec::new(), Cause::NoSubscriber { actions: Vec::new() })
         });
@@ -154,8 +154,8 @@ impl Judge<'_> {
         if !outside.has_failed() {
             return Vec::new();
         }
-        let progress = Progress { kind, course, flow_id: timeline.flow_id, events: &timeline.facts, now: self.now };
-        let lineage = Lineage::new(timeline.flow_id, &timeline.facts);
+        let progress = Progress { kind, course, flow_id: timeline.flow_id, events: timeline.events(), now: self.now };
+        let lineage = Lineage::new(timeline.flow_id, timeline.events());
         let undo = |step: Expected| {
             let parts = Parts::of(&step, &step.matching(&lineage, &timeline.ended_with));
             let keys: BTreeSet<String> = parts.into_iter().flat_map(|parts| parts.open).map(|part| part.key).collect();
@@ -207,16 +207,16 @@ fn verdict_of(obstacles: &[Diagnosis], outside: &Outside<'_>, is_resting: bool) 
         expect.iter().any(|event| outside.kind.goes_on_with(event))
             || outside.timeline.expected.iter().any(|step| outside.kinds.graph.connects(expect, &step.expect))
     };
-    let blocks = |Diagnosis { why, blocker, .. }: &Diagnosis| {
-        let needs_a_person = why.cause.needs_a_person_behind(blocker.as_ref()) || why.cause == Cause::SubscriberDown;
-        needs_a_person && (why.cause.has_failed() || is_needed(&why.expect))
+    let blocks = |Diagnosis { expect, cause, blocker, .. }: &Diagnosis| {
+        let needs_a_person = cause.needs_a_person_behind(blocker.as_ref()) || *cause == Cause::SubscriberDown;
+        needs_a_person && (cause.has_failed() || is_needed(expect))
     };
-    let is_known = |it: &Diagnosis| !matches!(it.why.cause, Cause::Unknown { .. } | Cause::SubscriberDown);
+    let is_known = |it: &Diagnosis| !matches!(it.cause, Cause::Unknown { .. } | Cause::SubscriberDown);
     if obstacles.iter().any(blocks) {
         Verdict::Blocked
     } else if obstacles.iter().any(is_known) {
         Verdict::Moving
-    } else if !is_resting && obstacles.iter().all(|it| it.why.cause == Cause::SubscriberDown) {
+    } else if !is_resting && obstacles.iter().all(|it| it.cause == Cause::SubscriberDown) {
         Verdict::Blocked
     } else {
         Verdict::Unknown
@@ -226,8 +226,8 @@ fn verdict_of(obstacles: &[Diagnosis], outside: &Outside<'_>, is_resting: bool) 
 /// Whether a wait ends only with a redrive, a discard or a retry of the outbox. A pause or a restart is routine, so
 /// it makes a flow stuck only when its deadline passes.
 fn needs_repair(wait: &Wait) -> bool {
-    wait.diagnosis().is_some_and(|Diagnosis { why, blocker, .. }| {
-        why.cause.has_failed() || blocker.as_ref().is_some_and(|blocker| blocker.why == Blocker::DEAD)
+    wait.diagnosis().is_some_and(|Diagnosis { cause, blocker, .. }| {
+        cause.has_failed() || blocker.as_ref().is_some_and(|blocker| blocker.why == Blocker::DEAD)
     })
 }
 

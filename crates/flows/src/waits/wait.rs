@@ -4,7 +4,7 @@ use envelope::{Timestamp, ids};
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::cause::{Cause, Diagnosis, Examined};
+use crate::diagnosis::{Cause, Diagnosis, Examined};
 
 /// One thing that a flow waits for. In JSON each has a `cause`, which is its [code](Wait::code), and a `service`.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -138,7 +138,7 @@ impl Silent {
 impl Wait {
     /// Every value of [`Wait::code`].
     pub fn codes() -> Vec<&'static str> {
-        [Cause::codes(), vec!["scheduled", "join", "undo", "request", "linked"]].concat()
+        [Cause::CODES, &["scheduled", "join", "undo", "request", "linked"]].concat()
     }
 
     /// Its name in JSON, filters and metrics.
@@ -149,7 +149,7 @@ impl Wait {
             Self::Undo { .. } => "undo",
             Self::Request { .. } => "request",
             Self::Linked { .. } => "linked",
-            Self::Delivery(diagnosis) | Self::Stalled { diagnosis, .. } => diagnosis.why.cause.code(),
+            Self::Delivery(diagnosis) | Self::Stalled { diagnosis, .. } => diagnosis.cause.code(),
         }
     }
 
@@ -161,7 +161,7 @@ impl Wait {
             | Self::Undo { service, .. }
             | Self::Request { service, .. }
             | Self::Linked { service, .. } => service,
-            Self::Delivery(diagnosis) | Self::Stalled { diagnosis, .. } => &diagnosis.why.service,
+            Self::Delivery(diagnosis) | Self::Stalled { diagnosis, .. } => &diagnosis.service,
         }
     }
 
@@ -170,7 +170,7 @@ impl Wait {
         match self {
             Self::Scheduled { expect, .. } | Self::Undo { expect, .. } | Self::Request { expect, .. } => expect,
             Self::Join { .. } | Self::Linked { .. } => &[],
-            Self::Delivery(diagnosis) | Self::Stalled { diagnosis, .. } => &diagnosis.why.expect,
+            Self::Delivery(diagnosis) | Self::Stalled { diagnosis, .. } => &diagnosis.expect,
         }
     }
 
@@ -185,7 +185,7 @@ impl Wait {
     /// The text that the like waits of different flows share.
     pub fn signature(&self) -> String {
         match self {
-            Self::Delivery(diagnosis) | Self::Stalled { diagnosis, .. } => diagnosis.why.cause.signature(),
+            Self::Delivery(diagnosis) | Self::Stalled { diagnosis, .. } => diagnosis.cause.signature(),
             Self::Join { saga, .. } => format!("join {saga}"),
             Self::Request { rests_at, .. } => format!("request {}", rests_at.join(",")),
             _ => format!("{} {}", self.code(), self.expect().join(",")),

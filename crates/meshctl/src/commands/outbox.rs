@@ -5,7 +5,7 @@ mod why;
 
 use std::fmt;
 
-use ::control::Endpoint;
+use ::control::endpoint::Endpoint;
 use clap::{Args, Subcommand};
 use cli_base::outcome::Outcome;
 use cli_base::output::seconds;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use ::control::Endpoint;
+use ::control::endpoint::Endpoint;
 use ::control::outbox::ReconcileRequest;
 use clap::Args;
 use cli_base::outcome::{Failure, Outcome, first_of};

@@ -5,8 +5,9 @@ mod named;
 mod rebuild;
 mod retire;
 
+use ::control::Reply;
+use ::control::endpoint::Endpoint;
 use ::control::subscriber::{PauseRequest, Subscriber};
-use ::control::{Extension, Reply};
 use clap::Subcommand;
 use cli_base::outcome::Outcome;
 use cli_base::output::Format;
@@ -59,10 +60,10 @@ impl Verb {
             Self::Rebuild(rebuild) => return rebuild.run(&broker, format).await,
             Self::Retire(retire) => return retire.run(&broker, format).await,
             Self::Pause { named, because } => {
-                services::require_of_all_replicas(&broker, &named.service, Extension::SubscriberPause.name()).await?;
-                (named, Extension::SubscriberPause, because)
+                services::require_of_all_replicas(&broker, &named.service, Endpoint::SubscriberPause.name()).await?;
+                (named, Endpoint::SubscriberPause, because)
             }
-            Self::Resume(named) => (named, Extension::SubscriberResume, String::new()),
+            Self::Resume(named) => (named, Endpoint::SubscriberResume, String::new()),
         };
         let request = PauseRequest { subscriber: named.subscriber.clone(), who: named.who.clone(), reason };
         format.print(&named.ask::<Received<Reply<Subscriber>>>(&broker, endpoint, request).await?)?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use control::Endpoint;
+use control::endpoint::Endpoint;
 use control::explain::{ExplainReply, Redrive};
 use flows::{BlockedDelivery, Delivered, TimelineEvent};
 use futures_util::future::join_all;

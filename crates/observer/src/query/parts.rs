@@ -70,7 +70,7 @@ pub(super) fn expected_step(step: &Expected) -> ExpectedStep {
 }
 
 pub(super) fn step_parts(parts: &Parts, found: &[Diagnosis], mask: &Mask) -> StepParts {
-    let of_step = found.iter().enumerate().filter(|(_, it)| it.why.expect == parts.step.expect);
+    let of_step = found.iter().enumerate().filter(|(_, it)| it.expect == parts.step.expect);
     let causes: HashMap<_, usize> =
         of_step.flat_map(|(at, it)| it.parts.iter().map(move |part| (part.event_id, at))).collect();
     let open_part = |part: &flows::OpenPart| OpenPart {

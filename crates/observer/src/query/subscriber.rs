@@ -1,6 +1,6 @@
 //! Shows, pauses and resumes a subscriber through the control endpoints of its service.
 
-use control::Extension;
+use control::endpoint::Endpoint;
 use control::subscriber::{Subscriber, Subscribers};
 use serde_json::json;
 
@@ -15,7 +15,7 @@ impl Observer {
     /// # Errors
     /// When there is none of this name, or its service does not answer.
     pub async fn subscriber(&self, service: &str, name: &str) -> Result<SubscriberState, Error> {
-        let Subscribers { subscribers } = self.ask(service, Extension::SubscriberList.name(), &json!({})).await?;
+        let Subscribers { subscribers } = self.ask(service, Endpoint::SubscriberList.name(), &json!({})).await?;
         let found = subscribers.into_iter().find(|subscriber| subscriber.name == name);
         found
             .map(|found| state(service, found))
@@ -37,7 +37,7 @@ impl Observer {
         if request.paused && request.reason.trim().is_empty() {
             return Err(Error::invalid("reason", "say why, for the service's record"));
         }
-        let endpoint = if request.paused { Extension::SubscriberPause } else { Extension::SubscriberResume };
+        let endpoint = if request.paused { Endpoint::SubscriberPause } else { Endpoint::SubscriberResume };
         let order = json!({ "subscriber": name, "who": caller.name, "reason": request.reason });
         Ok(state(service, self.ask(service, endpoint.name(), &order).await?))
     }

@@ -23,14 +23,14 @@ pub(super) fn waits(waits: &Waits, mask: &Mask) -> Vec<Wait> {
     waits.waits.iter().map(shown).collect()
 }
 
-pub(super) fn why(Diagnosis { why, blocker, .. }: Diagnosis, mask: &Mask) -> Why {
+pub(super) fn why(Diagnosis { service, expect, cause, blocker, .. }: Diagnosis, mask: &Mask) -> Why {
     Why {
-        cause: why.cause.code().to_owned(),
-        text: mask.text(&why.cause.text_behind(&why.service, blocker.as_ref())),
-        subscriber: why.cause.subscriber().map(str::to_owned),
-        error: why.cause.error().map(|error| mask.text(error)),
-        needs_operator: why.cause.needs_a_person_behind(blocker.as_ref()),
-        service: why.service,
-        expect: why.expect,
+        cause: cause.code().to_owned(),
+        text: mask.text(&cause.text_behind(&service, blocker.as_ref())),
+        subscriber: cause.subscriber().map(str::to_owned),
+        error: cause.error().map(|error| mask.text(error)),
+        needs_operator: cause.needs_a_person_behind(blocker.as_ref()),
+        service,
+        expect,
     }
 }

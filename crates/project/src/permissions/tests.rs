@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use control::Extension;
+use control::endpoint::Endpoint;
 use serde_json::json;
 
 use super::*;
@@ -59,7 +59,7 @@ fn only_the_operator_and_the_observer_may_ask_for_an_act_and_neither_may_publish
         let may = |user: &&User| user.permissions.publish.allow.iter().any(|it| nats_rules::covers(it, subject));
         Vec::from_iter(users.iter().filter(may).map(|user| user.name.as_str()))
     };
-    for endpoint in [Extension::ActList, Extension::ActPreview, Extension::ActApply] {
+    for endpoint in [Endpoint::ActList, Endpoint::ActPreview, Endpoint::ActApply] {
         assert_eq!(allowed(&format!("mesh.ctl.orders.{}", endpoint.name())), [OPERATOR, OBSERVER], "{endpoint:?}");
     }
     assert_eq!(allowed("mesh.ctl.mesh-observer.index"), [OPERATOR, OBSERVER], "the index has every event");

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use control::Reply;
 use control::act::Choices;
 use control::dead::{self, Details, LIMIT_MAX, ListRequest, Page, Preview, PreviewRequest};
+use control::endpoint::Endpoint;
 use control::explain::{ASKED_MAX, ExplainReply, ExplainRequest};
 use control::holdup::HoldupsRequest;
 use control::operation::{self, Action, Operations, StopRequest};
 use control::rehearsal::RehearseRequest;
 use control::saga::SagasRequest;
 use control::status::{CheckReport, Status, StatusReply};
-use control::{Endpoint, Extension, Reply};
 use replay::protocol::{CaptureRequest, FLOWS_MAX};
 use serde::Serialize;
 
@@ -47,13 +48,16 @@ pub(crate) struct Control<S: DeadLetterStore> {
 impl<S: DeadLetterStore> Control<S> {
     pub(super) async fn answer(&self, endpoint: Endpoint, body: &[u8]) -> Result<Bytes, Refused> {
         let mesh = || self.mesh.as_ref().ok_or_else(|| Refused::NotFound("this service has no outbox".to_owned()));
+        let store = &*self.store;
+        let no_tables = || Refused::Bad("a service without a database has no tables to rebuild".to_owned());
+        let rebuilder = || self.rebuilder.as_deref().ok_or_else(no_tables);
         match endpoint {
             Endpoint::Status => self.reply(self.status()),
             Endpoint::Explain => match (read(body), read::<HoldupsRequest>(body)) {
                 (Ok(SagasRequest { sagas_of }), _) => {
                     self.reply(sagas::states(mesh()?.pool(), &self.replayer.state.sagas, sagas_of).await?)
                 }
-                (_, Ok(request)) => self.reply(holdups::find(&*self.store, request).await?),
+                (_, Ok(request)) => self.reply(holdups::find(store, request).await?),
                 _ => self.reply(self.explain(read(body)?).await?),
             },
             Endpoint::Outbox => self.reply(report::look(mesh()?.pool()).await?),
@@ -65,45 +69,37 @@ impl<S: DeadLetterStore> Control<S> {
             Endpoint::DeadList => self.reply(self.list(read(body)?).await?),
             Endpoint::DeadShow => self.reply(self.show(read(body)?).await?),
             Endpoint::DeadPreview => self.reply(self.preview(read(body)?).await?),
-            Endpoint::DeadRedrive => self.reply(self.store.redrive(&read(body)?).await?),
-            Endpoint::DeadDiscard => self.reply(self.store.discard(&read(body)?).await?),
+            Endpoint::DeadRedrive => self.reply(store.redrive(&read(body)?).await?),
+            Endpoint::DeadDiscard => self.reply(store.discard(&read(body)?).await?),
             Endpoint::OperationList => {
-                let operations = self.store.operations().await.map_err(|error| Refused::failed(&error))?;
+                let operations = store.operations().await.map_err(|error| Refused::failed(&error))?;
                 self.reply(Operations { operations })
             }
             Endpoint::OperationShow => {
                 let operation::ShowRequest { operation_id } = read(body)?;
-                self.reply(self.store.progress(operation_id).await?)
+                self.reply(store.progress(operation_id).await?)
             }
             Endpoint::OperationStop => {
                 let StopRequest { operation_id, who } = read(body)?;
-                self.reply(self.store.stop(operation_id, &who).await?)
+                self.reply(store.stop(operation_id, &who).await?)
             }
             Endpoint::Capture => self.capture(read(body)?).await,
             Endpoint::Replay if self.replayer.in_sandbox => encode(&self.replayer.step_and_publish(read(body)?).await),
             Endpoint::Replay => Err(Refused::NotFound("this process is not in a sandbox".to_owned())),
-        }
-    }
-
-    pub(super) async fn answer_extension(&self, extension: Extension, body: &[u8]) -> Result<Bytes, Refused> {
-        let store = &*self.store;
-        let no_tables = || Refused::Bad("a service without a database has no tables to rebuild".to_owned());
-        let rebuilder = || self.rebuilder.as_deref().ok_or_else(no_tables);
-        match extension {
-            Extension::SubscriberList => self.reply(subscribers::list(store).await?),
-            Extension::SubscriberPause => {
+            Endpoint::SubscriberList => self.reply(subscribers::list(store).await?),
+            Endpoint::SubscriberPause => {
                 self.reply(subscribers::pause(store, read(body)?, self.context.clock.now()).await?)
             }
-            Extension::SubscriberResume => self.reply(subscribers::resume(store, read(body)?).await?),
-            Extension::RebuildPreview => self.reply(rebuild::preview(rebuilder()?, read(body)?).await?),
-            Extension::RebuildStart => self.reply(rebuild::start(rebuilder()?, read(body)?).await?),
-            Extension::RebuildShow => self.reply(rebuild::show(rebuilder()?, read(body)?).await?),
-            Extension::DeadRehearse => self.reply(store.rehearse(&read::<RehearseRequest>(body)?.filter).await?),
-            Extension::ActList if self.mesh.is_none() => self.reply(Choices::default()),
-            Extension::ActList => self.reply(self.acts()?.list(read(body)?).await?),
-            Extension::ActPreview => self.reply(self.acts()?.preview(read(body)?).await?),
-            Extension::ActApply => self.reply(self.acts()?.apply(read(body)?).await?),
-            _ => Err(Refused::NotFound(format!("this service has no endpoint {}", extension.name()))),
+            Endpoint::SubscriberResume => self.reply(subscribers::resume(store, read(body)?).await?),
+            Endpoint::RebuildPreview => self.reply(rebuild::preview(rebuilder()?, read(body)?).await?),
+            Endpoint::RebuildStart => self.reply(rebuild::start(rebuilder()?, read(body)?).await?),
+            Endpoint::RebuildShow => self.reply(rebuild::show(rebuilder()?, read(body)?).await?),
+            Endpoint::DeadRehearse => self.reply(store.rehearse(&read::<RehearseRequest>(body)?.filter).await?),
+            Endpoint::ActList if self.mesh.is_none() => self.reply(Choices::default()),
+            Endpoint::ActList => self.reply(self.acts()?.list(read(body)?).await?),
+            Endpoint::ActPreview => self.reply(self.acts()?.preview(read(body)?).await?),
+            Endpoint::ActApply => self.reply(self.acts()?.apply(read(body)?).await?),
+            _ => Err(Refused::NotFound(format!("this service has no endpoint {}", endpoint.name()))),
         }
     }
 

@@ -20,7 +20,7 @@ use async_nats::service::endpoint::Endpoint as Requests;
 use async_nats::service::{Request, Service, ServiceExt, error};
 use bytes::Bytes;
 use control::act::APPLIES_AT_ONCE;
-use control::{Endpoint, Extension};
+use control::endpoint::Endpoint;
 use futures_util::StreamExt;
 pub(crate) use handler::Control;
 use request::{Refused, line};
@@ -31,13 +31,6 @@ use crate::store::DeadLetterStore;
 
 /// The pause before the endpoints are subscribed to again.
 const RESUBSCRIBE_AFTER: Duration = Duration::from_secs(2);
-
-/// An endpoint of either kind.
-#[derive(Debug, Clone, Copy)]
-enum Route {
-    Endpoint(Endpoint),
-    Extension(Extension),
-}
 
 /// Answers requests over the broker's current client, until the process stops.
 pub(crate) async fn run<S: DeadLetterStore>(control: Arc<Control<S>>, broker: Arc<Broker>) {
@@ -64,7 +57,7 @@ async fn serve<S: DeadLetterStore>(client: Client, control: Arc<Control<S>>) {
             return;
         }
     };
-    let answering = endpoints.into_iter().map(|(route, requests)| answer_all(route, requests, &control, &client));
+    let answering = endpoints.into_iter().map(|(endpoint, requests)| answer_all(endpoint, requests, &control, &client));
     futures_util::future::join_all(answering).await;
     if let Err(error) = service.stop().await {
         tracing::debug!(error, "the control endpoints could not be stopped; they end with the connection");
@@ -74,7 +67,7 @@ async fn serve<S: DeadLetterStore>(client: Client, control: Arc<Control<S>>) {
 async fn subscribe<S: DeadLetterStore>(
     client: &Client,
     control: &Control<S>,
-) -> Result<(Service, Vec<(Route, Requests)>), async_nats::Error> {
+) -> Result<(Service, Vec<(Endpoint, Requests)>), async_nats::Error> {
     let context = &control.context;
     let metadata = [("instance", context.instance.to_string()), ("build", context.build.to_owned())];
     let service = client
@@ -84,17 +77,12 @@ async fn subscribe<S: DeadLetterStore>(
         .start(context.name, semantic(context.build))
         .await?;
     let mut endpoints = Vec::new();
-    for endpoint in Endpoint::ALL {
+    for &endpoint in Endpoint::ALL {
         if control.mesh.is_some() || !endpoint.needs_outbox() {
             let builder = service.endpoint_builder().name(endpoint.service_api_name());
             let builder = builder.queue_group(endpoint.queue_group(context.instance));
-            endpoints.push((Route::Endpoint(endpoint), builder.add(endpoint.subject(context.name)).await?));
+            endpoints.push((endpoint, builder.add(endpoint.subject(context.name)).await?));
         }
-    }
-    for &extension in Extension::ALL {
-        let builder = service.endpoint_builder().name(extension.name().replace('.', "-")).queue_group("any");
-        let subject = format!("mesh.ctl.{}.{}", context.name, extension.name());
-        endpoints.push((Route::Extension(extension), builder.add(subject).await?));
     }
     Ok((service, endpoints))
 }
@@ -112,37 +100,32 @@ fn semantic(build: &str) -> String {
 /// Answers one endpoint's requests in turn, so that a flood of them delays no other endpoint. The steps of a replay run
 /// two at a time, which `meshctl explore --races` overlaps. Acts run several at a time, because each waits for the
 /// relay.
-async fn answer_all<S: DeadLetterStore>(route: Route, requests: Requests, control: &Arc<Control<S>>, client: &Client) {
+async fn answer_all<S: DeadLetterStore>(
+    endpoint: Endpoint,
+    requests: Requests,
+    control: &Arc<Control<S>>,
+    client: &Client,
+) {
     let lifecycle = &control.lifecycle;
-    let at_once = match route {
-        Route::Endpoint(Endpoint::Replay) => 2,
-        Route::Extension(Extension::ActApply) => APPLIES_AT_ONCE,
+    let at_once = match endpoint {
+        Endpoint::Replay => 2,
+        Endpoint::ActApply => APPLIES_AT_ONCE,
         _ => 1,
     };
     let answer = |request: Request| async move {
         let (control, body) = (Arc::clone(control), request.message.payload.clone());
         // This future is dropped with its client, and a transaction must not be dropped half-way.
-        let answering = async move {
-            let links = &control.context.links;
-            match route {
-                Route::Endpoint(endpoint) => links.bound(control.answer(endpoint, &body)).await,
-                Route::Extension(extension) => links.bound(control.answer_extension(extension, &body)).await,
-            }
-        };
+        let answering = async move { control.context.links.bound(control.answer(endpoint, &body)).await };
         let answered = lifecycle.spawn("control request", answering).await;
         let answer = answered.unwrap_or_else(|error| Err(Refused::failed(&error)));
-        respond(&request, answer.and_then(|answer| bounded(route, answer, client))).await;
+        respond(&request, answer.and_then(|answer| bounded(endpoint, answer, client))).await;
     };
     requests.take_until(lifecycle.soft().cancelled()).for_each_concurrent(at_once, answer).await;
 }
 
 /// Truncates a reply to fit `max_payload`. Replies about captures, replays and acts must be exact, so they fail.
-fn bounded(route: Route, answer: Bytes, client: &Client) -> Result<Bytes, Refused> {
-    let is_exact = matches!(
-        route,
-        Route::Endpoint(Endpoint::Capture | Endpoint::Replay)
-            | Route::Extension(Extension::ActList | Extension::ActPreview)
-    );
+fn bounded(endpoint: Endpoint, answer: Bytes, client: &Client) -> Result<Bytes, Refused> {
+    let is_exact = matches!(endpoint, Endpoint::Capture | Endpoint::Replay | Endpoint::ActList | Endpoint::ActPreview);
     if is_exact && answer.len() > client.max_payload() {
         return Err(Refused::too_large(client.max_payload()));
     }

@@ -5,8 +5,8 @@ use std::fmt;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use ::control::Endpoint;
 use ::control::dead::{Details, ShowRequest};
+use ::control::endpoint::Endpoint;
 use async_nats::jetstream::consumer::DeliverPolicy;
 use cli_base::outcome::Failure;
 use cli_base::output::say;

@@ -1,6 +1,6 @@
 //! `dead redrive` and `dead discard`: preview, confirm, start and poll.
 
-use ::control::Endpoint;
+use ::control::endpoint::Endpoint;
 use clap::Args;
 use cli_base::confirm::confirm;
 use cli_base::outcome::Outcome;

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use ::control::Endpoint;
 use ::control::dead::{Page, Summary};
+use ::control::endpoint::Endpoint;
 use clap::Args;
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::{Format, table};

@@ -1,6 +1,6 @@
 //! `dead operations` and `dead operation`: the audit trail of operations.
 
-use ::control::Endpoint;
+use ::control::endpoint::Endpoint;
 use ::control::operation::{Operations as List, Overview, ShowRequest, StopRequest};
 use clap::Args;
 use cli_base::outcome::Outcome;

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use ::control::Reply;
+use ::control::endpoint::Endpoint;
 use ::control::rehearsal::{Rehearsal, Rehearsed};
-use ::control::{Extension, Reply};
 use cli_base::outcome::Outcome;
 use cli_base::output::{Escaped, Format};
 use client::broker::Broker;
@@ -29,7 +30,7 @@ pub(super) async fn run(
     let mut asked = Asked::without(missing);
     for (service, filter) in filters {
         let answer =
-            control::ask_for(broker, &service, Extension::DeadRehearse.name(), &json!({ "filter": filter })).await;
+            control::ask_for(broker, &service, Endpoint::DeadRehearse.name(), &json!({ "filter": filter })).await;
         asked.take(service, answer);
     }
     let rehearsals = Rehearsals { services: asked.answered.into_values().collect() };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use ::control::Endpoint;
+use ::control::endpoint::Endpoint;
 use clap::Args;
 use cli_base::outcome::Failure;
 use client::broker::Broker;

@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use ::control::Reply;
 use ::control::dead::{Details, Payload, ShowRequest};
-use ::control::{Endpoint, Reply};
+use ::control::endpoint::Endpoint;
 use clap::Args;
 use cli_base::outcome::Outcome;
 use cli_base::output::{Escaped, Format};

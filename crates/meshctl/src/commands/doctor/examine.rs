@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ::control::Endpoint;
+use ::control::endpoint::Endpoint;
 use ::control::status::StatusReply;
 use async_nats::HeaderMap;
 use cli_base::outcome::Failure;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ::control::Endpoint;
+use ::control::endpoint::Endpoint;
 use ::control::outbox::Probed;
 use anyhow::Context;
 use client::broker::Broker;

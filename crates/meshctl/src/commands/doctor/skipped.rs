@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::ops::RangeInclusive;
 
-use ::control::Endpoint;
+use ::control::endpoint::Endpoint;
 use ::control::explain::{ExplainRequest, Explained};
 use async_nats::jetstream::consumer::DeliverPolicy;
 use cli_base::output::Escaped;

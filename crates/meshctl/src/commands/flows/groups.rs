@@ -5,7 +5,8 @@ use std::fmt;
 
 use cli_base::output::{Escaped, duration};
 use envelope::Timestamp;
-use flows::{Blocker, Cause, OpenPart, Tally, Wait, Waits, Why, display_name};
+use flows::diagnosis::Cause;
+use flows::{Blocker, OpenPart, Tally, Wait, Waits, display_name};
 use serde::{Serialize, Serializer};
 use uuid::Uuid;
 
@@ -38,8 +39,11 @@ pub(super) struct Finding {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(untagged)]
 enum Tagged {
-    Delivery(Cause),
-    Other { cause: &'static str },
+    /// The released enum, because this JSON has always given a pause the cause `dead_letter`.
+    Delivery(flows::Cause),
+    Other {
+        cause: &'static str,
+    },
 }
 
 impl Finding {
@@ -53,7 +57,7 @@ impl Finding {
     fn of_wait(wait: &Wait, details: &[&Wait]) -> Self {
         let diagnosis = wait.diagnosis();
         let mut lines = match diagnosis {
-            Some(it) => vec![it.why.cause.text_behind(&it.why.service, it.blocker.as_ref())],
+            Some(it) => vec![it.cause.text_behind(&it.service, it.blocker.as_ref())],
             None => vec![Escaped(wait).to_string()],
         };
         let keys = diagnosis.map(|it| &it.keys).filter(|keys| !keys.is_empty());
@@ -64,7 +68,8 @@ impl Finding {
         Self {
             service: wait.service().to_owned(),
             expect: wait.expect().to_vec(),
-            cause: diagnosis.map_or(Tagged::Other { cause: wait.code() }, |it| Tagged::Delivery(it.why.cause.clone())),
+            cause: diagnosis
+                .map_or(Tagged::Other { cause: wait.code() }, |it| Tagged::Delivery(it.cause.clone().into())),
             blocker: diagnosis.and_then(|it| it.blocker.clone()),
             waits: std::iter::once(wait).chain(details.iter().copied()).cloned().collect(),
             signature: wait.signature(),
@@ -73,17 +78,17 @@ impl Finding {
         }
     }
 
-    /// A cause that no wait has.
-    pub(super) fn of_why(Why { service, expect, cause }: Why) -> Self {
+    /// A cause that no wait has, and that names no step.
+    pub(super) fn of_cause(service: &str, cause: Cause) -> Self {
         Self {
-            service,
-            expect,
+            service: service.to_owned(),
+            expect: Vec::new(),
             blocker: None,
             waits: Vec::new(),
             signature: cause.signature(),
             lines: vec![cause.to_string()],
             parts: None,
-            cause: Tagged::Delivery(cause),
+            cause: Tagged::Delivery(cause.into()),
         }
     }
 }

@@ -12,8 +12,9 @@ use client::declarations::Declarations;
 use client::reader;
 use contracts::catalogue::ServiceEntry;
 use envelope::{Timestamp, ids};
+use flows::diagnosis::Cause;
 use flows::index::Filter;
-use flows::{Cause, FlowState, Kinds, Timeline, Verdict, Waits, Why, is_dead_letter};
+use flows::{FlowState, Kinds, Timeline, Verdict, Waits, is_dead_letter};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -171,7 +172,7 @@ impl Stuck {
         let mut dead = dead_letters(unhandled);
         for mut flow in flows_with_letters(unhandled, report.since) {
             let mut letters = dead.remove(&flow.flow_id).unwrap_or_default();
-            letters.retain(|why| self.wants(&why.service));
+            letters.retain(|letter| self.wants(&letter.service));
             if letters.is_empty() || reported.contains(&flow.flow_id) {
                 continue;
             }
@@ -204,12 +205,12 @@ impl Stuck {
         open: &[Timeline],
         waits: &[Waits],
         closed: &[Timeline],
-        mut dead: HashMap<Uuid, Vec<Why>>,
+        mut dead: HashMap<Uuid, Vec<Finding>>,
     ) {
         let open = open.iter().zip(waits.iter().map(Some));
         for (flow, waits) in open.chain(closed.iter().map(|flow| (flow, None))) {
             let mut letters = dead.remove(&flow.flow_id).unwrap_or_default();
-            letters.retain(|why| self.wants(&why.service));
+            letters.retain(|letter| self.wants(&letter.service));
             let is_held_up = !letters.is_empty() || waits.is_some_and(Waits::is_held_up);
             let is_unknown = waits.is_some_and(|waits| waits.verdict == Verdict::Unknown);
             if !(is_held_up || self.open || is_unknown) {
@@ -232,19 +233,19 @@ impl Stuck {
     }
 
     /// The causes among a flow's waits, and those of its dead letters that are of another sort.
-    fn findings(&self, waits: Option<&Waits>, letters: Vec<Why>) -> Vec<Finding> {
+    fn findings(&self, waits: Option<&Waits>, letters: Vec<Finding>) -> Vec<Finding> {
         let mut findings = waits.map(Finding::of_waits).unwrap_or_default();
         findings.retain(|finding| self.wants(&finding.service));
         let sort = |finding: &Finding| (finding.service.clone(), finding.signature.clone());
         let mut known: BTreeSet<_> = findings.iter().map(sort).collect();
-        findings.extend(letters.into_iter().map(Finding::of_why).filter(|finding| known.insert(sort(finding))));
+        findings.extend(letters.into_iter().filter(|finding| known.insert(sort(finding))));
         findings
     }
 }
 
-/// The dead letters by flow, as causes that name no step.
-fn dead_letters(unhandled: &Unhandled) -> HashMap<Uuid, Vec<Why>> {
-    let mut by_flow: HashMap<Uuid, Vec<Why>> = HashMap::new();
+/// The dead letters by flow, as findings.
+fn dead_letters(unhandled: &Unhandled) -> HashMap<Uuid, Vec<Finding>> {
+    let mut by_flow: HashMap<Uuid, Vec<Finding>> = HashMap::new();
     for (service, letters) in &unhandled.by_service {
         for letter in letters.iter().filter(|letter| is_dead_letter(&letter.state, &letter.reason)) {
             let Some(flow_id) = letter.flow_id else { continue };
@@ -255,7 +256,7 @@ fn dead_letters(unhandled: &Unhandled) -> HashMap<Uuid, Vec<Why>> {
                 reason: letter.reason.clone(),
                 error: letter.detail.clone(),
             };
-            by_flow.entry(flow_id).or_default().push(Why { service: service.clone(), expect: Vec::new(), cause });
+            by_flow.entry(flow_id).or_default().push(Finding::of_cause(service, cause));
         }
     }
     by_flow

@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use ::control::Reply;
+use ::control::endpoint::Endpoint;
 use ::control::outbox::{RetryFilter, RetryPreview};
-use ::control::{Endpoint, Reply};
 use clap::Args;
 use cli_base::confirm::confirm;
 use cli_base::outcome::{Failure, Outcome};

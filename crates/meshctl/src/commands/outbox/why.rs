@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use ::control::Reply;
+use ::control::endpoint::Endpoint;
 use ::control::outbox::{self, Cause, Event, Lease, WhyRequest};
-use ::control::{Endpoint, Reply};
 use clap::Args;
 use cli_base::outcome::Outcome;
 use cli_base::output::seconds;

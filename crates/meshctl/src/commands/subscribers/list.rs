@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use ::control::Reply;
+use ::control::endpoint::Endpoint;
 use ::control::subscriber::{Subscriber, Subscribers};
-use ::control::{Extension, Reply};
 use cli_base::outcome::Outcome;
 use cli_base::output::{Escaped, Format, say, table};
 use client::broker::Broker;
@@ -33,7 +34,7 @@ struct Absent {
 }
 
 pub(super) async fn run(broker: &Broker, service: Option<&str>, format: Format) -> anyhow::Result<Outcome> {
-    let asked = services::ask(broker, service, Extension::SubscriberList.name(), &json!({})).await?;
+    let asked = services::ask(broker, service, Endpoint::SubscriberList.name(), &json!({})).await?;
     let mut listed = Listed { services: asked.answered.into_values().collect(), absent: Vec::new() };
     if !asked.missing.jetstream_away {
         for found in join_all(listed.services.iter().map(|reply| absent(broker, reply))).await {

@@ -1,6 +1,6 @@
 //! The subscriber that a command acts on.
 
-use ::control::Extension;
+use ::control::endpoint::Endpoint;
 use clap::Args;
 use client::broker::Broker;
 use client::control;
@@ -27,7 +27,7 @@ impl Named {
     pub(super) async fn ask<A: DeserializeOwned>(
         &self,
         broker: &Broker,
-        endpoint: Extension,
+        endpoint: Endpoint,
         request: impl Serialize,
     ) -> anyhow::Result<A> {
         let answer = control::ask_for(broker, &self.service, endpoint.name(), &json!(request)).await;

@@ -3,8 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
+use ::control::Reply;
+use ::control::endpoint::Endpoint;
 use ::control::rebuild::{Gaps, Preview, PreviewWithGaps, Rebuild, ShowRequest, StartRequest, State};
-use ::control::{Extension, Reply};
 use clap::Args;
 use cli_base::confirm::confirm;
 use cli_base::outcome::{Failure, Outcome};
@@ -62,8 +63,8 @@ type Shown = Received<Reply<Rebuild>>;
 impl Arguments {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
         // An older replica would go on handling events into the tables that are being filled.
-        services::require_of_all_replicas(broker, &self.named.service, Extension::RebuildStart.name()).await?;
-        let preview: Previewed = self.named.ask(broker, Extension::RebuildPreview, self.request()).await?;
+        services::require_of_all_replicas(broker, &self.named.service, Endpoint::RebuildStart.name()).await?;
+        let preview: Previewed = self.named.ask(broker, Endpoint::RebuildPreview, self.request()).await?;
         if self.dry_run {
             format.print(&preview)?;
             return Ok(Outcome::Yes);
@@ -103,7 +104,7 @@ impl Arguments {
         let run = preview.latest.as_ref().map_or(1, |latest| latest.run + 1);
         let partial = self.partial || self.force;
         let request = StartRequest { subscriber, run, who, reason: self.because.clone(), partial };
-        self.named.ask::<Shown>(broker, Extension::RebuildStart, request).await.map(|_| true)
+        self.named.ask::<Shown>(broker, Endpoint::RebuildStart, request).await.map(|_| true)
     }
 
     /// Polls until the rebuild has ended or is paused. The service may restart meanwhile.
@@ -112,7 +113,7 @@ impl Arguments {
         let mut bar = Progress::new("rebuilding", STEPS);
         let (mut done, mut moved_at, mut reported) = (0, Instant::now(), None);
         while moved_at.elapsed() < STALLED_AFTER {
-            let trouble = match self.named.ask::<Shown>(broker, Extension::RebuildShow, self.request()).await {
+            let trouble = match self.named.ask::<Shown>(broker, Endpoint::RebuildShow, self.request()).await {
                 Ok(shown) if !shown.content.state.is_running() || shown.content.paused => return Ok(shown),
                 Ok(shown) => {
                     if std::mem::replace(&mut done, shown.content.done) != shown.content.done {

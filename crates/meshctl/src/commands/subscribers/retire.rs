@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use ::control::Endpoint;
 use ::control::dead::Preview;
+use ::control::endpoint::Endpoint;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;

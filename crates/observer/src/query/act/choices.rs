@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use control::Extension;
 use control::act::{Choices, ListRequest, Timer, revision};
+use control::endpoint::Endpoint;
 use envelope::ids;
 use flows::operator::Target;
 use futures_util::future::join_all;
@@ -68,7 +68,7 @@ impl Observer {
         let mut all = Choices::default();
         for header_flow in self.store.header_flows(target.flow_id).await? {
             let request = json!(ListRequest { flow_id: header_flow });
-            let listed: Choices = self.ask(service, Extension::ActList.name(), &request).await?;
+            let listed: Choices = self.ask(service, Endpoint::ActList.name(), &request).await?;
             let mut flows = Vec::from_iter(listed.scheduled.iter().map(|timer| ids::flow(&timer.key)));
             flows.push(header_flow);
             let links = self.store.starters(&flows).await?;

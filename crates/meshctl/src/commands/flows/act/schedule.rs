@@ -4,7 +4,7 @@ use clap::Args;
 use client::broker::Broker;
 use client::control::ask_for;
 use client::declarations::Declarations;
-use control::Extension;
+use control::endpoint::Endpoint;
 use control::act::{Choices, ListRequest};
 use envelope::ids;
 use flows::operator::{Subject, Wish};
@@ -46,7 +46,7 @@ async fn with_timers(broker: &Broker, service: &str, mut flow: Chosen) -> anyhow
     let target = &mut flow.target;
     for &flow_id in &flow.header_ids {
         let request = json!(ListRequest { flow_id });
-        let choices = ask_for::<Choices>(broker, service, Extension::ActList.name(), &request).await;
+        let choices = ask_for::<Choices>(broker, service, Endpoint::ActList.name(), &request).await;
         for timer in choices.map_err(|error| unanswered(service, error))?.scheduled {
             if ids::flow(&timer.key) == target.flow_id || target.has_event_about(&timer.key) {
                 target.timers.push(timer);

@@ -1,15 +1,11 @@
 //! Says what is known of the deliveries of an open flow.
 
-mod diagnosis;
+mod diagnoser;
 mod findings;
 mod lane;
 mod text;
 
-use std::borrow::Borrow;
-
-use contracts::catalogue::ServiceEntry;
-use control::explain::Delivered;
-use control::explain::FAILED_AFTER_CLAIM;
+use control::explain::{Delivered, FAILED_AFTER_CLAIM};
 use control::subscriber::PAUSED;
 use envelope::Timestamp;
 use serde::Serialize;
@@ -17,36 +13,17 @@ use uuid::Uuid;
 
 use super::evidence::Evidence;
 use super::heartbeat::Retry;
-use super::questions::questions;
 use super::summary::signature;
-use super::timeline::{Timeline, TimelineEvent};
+use super::timeline::TimelineEvent;
 
-pub use diagnosis::Diagnoser;
-pub(crate) use diagnosis::Examined;
+pub use diagnoser::Diagnoser;
+pub(crate) use diagnoser::Examined;
 pub use findings::Diagnosis;
-
-/// Why an event has not come, and in which service.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Why {
-    /// The service that has the delivery or the event, or that owes the step.
-    pub service: String,
-    /// The events that the step expects, `<domain>.<event>`; without a step, those that the subscriber may publish.
-    pub expect: Vec<String>,
-    /// The cause.
-    #[serde(flatten, serialize_with = "with_code")]
-    pub cause: Cause,
-}
-
-/// Tags a cause with its [code](Cause::code). A pause has no variant, because programs match on [`Cause`] exhaustively.
-fn with_code<S: serde::Serializer>(cause: &Cause, serializer: S) -> Result<S::Ok, S::Error> {
-    let mut fields = serde_json::to_value(cause).map_err(serde::ser::Error::custom)?;
-    fields["cause"] = cause.code().into();
-    fields.serialize(serializer)
-}
 
 /// The reason why a step is open.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(tag = "cause", rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum Cause {
     /// The handler ran, and its event waits in the outbox.
     NotPublished {
@@ -88,7 +65,7 @@ pub enum Cause {
         /// The earlier event.
         behind: Uuid,
     },
-    /// The delivery was dead-lettered, or is parked with the reason `paused` because its subscriber is.
+    /// The delivery was dead-lettered.
     DeadLetter {
         /// The subscriber.
         subscriber: String,
@@ -100,6 +77,16 @@ pub enum Cause {
         reason: String,
         /// The last error.
         error: String,
+    },
+    /// The delivery is parked because its subscriber is paused.
+    #[serde(serialize_with = "crate::compat::with_keys_of_dead_letter")]
+    Paused {
+        /// The subscriber.
+        subscriber: String,
+        /// The event that waits.
+        event_id: Uuid,
+        /// Who paused it and why, in words.
+        pause: String,
     },
     /// The subscriber handled it and published nothing.
     NothingEmitted {
@@ -118,24 +105,6 @@ pub enum Cause {
         /// The evidence that is missing.
         missing: String,
     },
-}
-
-/// Why a flow is open, as [`Diagnoser::diagnose`] finds it.
-pub fn of(timeline: &Timeline, services: &[ServiceEntry], evidence: impl Fn(&str) -> Evidence) -> Vec<Why> {
-    explain(timeline, services, evidence)
-}
-
-/// The same as [`of`], and the evidence may be borrowed.
-pub fn explain<E: Borrow<Evidence>>(
-    timeline: &Timeline,
-    services: &[ServiceEntry],
-    evidence: impl Fn(&str) -> E,
-) -> Vec<Why> {
-    let asked = questions(std::slice::from_ref(timeline), services).into_keys();
-    let reports: Vec<(E, String)> = asked.map(|service| (evidence(&service), service)).collect();
-    let none = Evidence::default();
-    let diagnoser = Diagnoser::new(services, reports.iter().map(|(it, service)| (service, it.borrow())), &none);
-    diagnoser.diagnose(timeline).into_iter().map(|diagnosis| diagnosis.why).collect()
 }
 
 /// The state of one delivery. The service's reply is exact; the heartbeat adds when and how often.
@@ -174,6 +143,9 @@ fn from_service(known: &Delivered, waits: Option<&Retry>) -> Cause {
             Cause::Retrying { subscriber, attempt, attempts_max: None, next_at: None, error }
         }
         ("parked", Some(behind)) => Cause::ParkedBehind { subscriber, behind },
+        ("parked", None) if known.reason.as_deref() == Some(PAUSED) => {
+            Cause::Paused { subscriber, event_id: known.event_id, pause: error }
+        }
         ("parked" | "dead" | "discarded", _) => Cause::DeadLetter {
             subscriber,
             event_id: known.event_id,
@@ -198,8 +170,8 @@ fn from_service(known: &Delivered, waits: Option<&Retry>) -> Cause {
 }
 
 impl Cause {
-    /// The code of each variant. [`Cause::codes`] also has that of a pause.
-    pub const CODES: [&str; 9] = [
+    /// Every value of [`Cause::code`].
+    pub const CODES: &[&str] = &[
         "not_published",
         "not_reached",
         "subscriber_down",
@@ -209,12 +181,8 @@ impl Cause {
         "nothing_emitted",
         "no_subscriber",
         "unknown",
+        PAUSED,
     ];
-
-    /// Every value of [`Cause::code`].
-    pub fn codes() -> Vec<&'static str> {
-        [&Self::CODES[..], &[PAUSED]].concat()
-    }
 
     /// Its name in JSON, filters and metrics.
     pub fn code(&self) -> &'static str {
@@ -224,8 +192,8 @@ impl Cause {
             Self::SubscriberDown => "subscriber_down",
             Self::Retrying { .. } => "retrying",
             Self::ParkedBehind { .. } => "parked_behind",
-            Self::DeadLetter { reason, .. } if reason == PAUSED => PAUSED,
             Self::DeadLetter { .. } => "dead_letter",
+            Self::Paused { .. } => PAUSED,
             Self::NothingEmitted { .. } => "nothing_emitted",
             Self::NoSubscriber { .. } => "no_subscriber",
             Self::Unknown { .. } => "unknown",
@@ -239,15 +207,17 @@ impl Cause {
             | Self::Retrying { subscriber, .. }
             | Self::ParkedBehind { subscriber, .. }
             | Self::DeadLetter { subscriber, .. }
+            | Self::Paused { subscriber, .. }
             | Self::NothingEmitted { subscriber, .. } => Some(subscriber),
             _ => None,
         }
     }
 
-    /// The last error of the handler or the relay.
+    /// The last error of the handler or the relay, or the words of a pause.
     pub fn error(&self) -> Option<&str> {
         match self {
             Self::Retrying { error, .. } | Self::DeadLetter { error, .. } => Some(error),
+            Self::Paused { pause, .. } => Some(pause),
             Self::NotPublished { error, .. } => error.as_deref(),
             _ => None,
         }
@@ -256,7 +226,7 @@ impl Cause {
     /// Orders causes, with the greatest obstacle lowest.
     pub fn rank(&self) -> u8 {
         match self {
-            Self::DeadLetter { .. } => 0,
+            Self::DeadLetter { .. } | Self::Paused { .. } => 0,
             Self::ParkedBehind { .. } => 1,
             Self::Retrying { .. } => 2,
             Self::NotPublished { .. } => 3,
@@ -279,6 +249,7 @@ impl Cause {
             }
             Self::Retrying { error, .. } => error.clone(),
             Self::DeadLetter { reason, error, .. } => format!("{reason} {error}"),
+            Self::Paused { pause, .. } => format!("{PAUSED} {pause}"),
             Self::NothingEmitted { reason, .. } => reason.clone().unwrap_or_default(),
             Self::NoSubscriber { actions } => actions.join(","),
             Self::Unknown { missing } => missing.clone(),
@@ -289,20 +260,19 @@ impl Cause {
 
     /// Whether it holds even when the evidence is incomplete. The other causes are inferred from what is absent.
     fn is_certain(&self) -> bool {
-        matches!(self, Self::DeadLetter { .. } | Self::ParkedBehind { .. } | Self::Retrying { .. })
+        matches!(
+            self,
+            Self::DeadLetter { .. } | Self::Paused { .. } | Self::ParkedBehind { .. } | Self::Retrying { .. }
+        )
     }
 
     /// Whether a delivery or an outbox row has failed for good.
     pub(crate) fn has_failed(&self) -> bool {
-        match self {
-            Self::DeadLetter { reason, .. } => reason != PAUSED,
-            Self::NotPublished { given_up, .. } => *given_up,
-            _ => false,
-        }
+        matches!(self, Self::DeadLetter { .. } | Self::NotPublished { given_up: true, .. })
     }
 
     /// Whether the flow stays blocked until an operator acts.
     pub fn needs_a_person(&self) -> bool {
-        matches!(self, Self::DeadLetter { .. } | Self::ParkedBehind { .. } | Self::NotPublished { given_up: true, .. })
+        self.has_failed() || matches!(self, Self::Paused { .. } | Self::ParkedBehind { .. })
     }
 }

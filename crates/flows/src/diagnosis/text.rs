@@ -3,17 +3,9 @@
 use std::fmt;
 
 use control::explain::FAILED_AFTER_CLAIM;
-use control::subscriber::PAUSED;
 use terminal::{Escaped, seconds};
 
-use super::{Cause, Why};
-use crate::event::any_of_service;
-
-impl fmt::Display for Why {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", any_of_service(&self.expect, &self.service), self.cause)
-    }
-}
+use super::Cause;
 
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -33,9 +25,7 @@ impl fmt::Display for Cause {
             Self::Retrying { subscriber, attempt: 0, attempts_max: None, error, .. } => {
                 write!(f, "postponed: {subscriber} handles it later: {}", Escaped(error))
             }
-            Self::DeadLetter { subscriber, reason, error, .. } if reason == PAUSED => {
-                write!(f, "paused: {subscriber} is {}", Escaped(error))
-            }
+            Self::Paused { subscriber, pause, .. } => write!(f, "paused: {subscriber} is {}", Escaped(pause)),
             Self::Retrying { subscriber, attempt, attempts_max, next_at, error } => {
                 write!(f, "retrying: {subscriber} failed {attempt} times")?;
                 attempts_max.iter().try_for_each(|most| write!(f, " of {most}"))?;

@@ -8,7 +8,8 @@ use envelope::ids;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::{Cause, Why};
+use super::Cause;
+use crate::compat;
 use crate::event::any_of_service;
 use crate::inquiry::{Inquiry, Place};
 use crate::parts::{NAMES_MAX, OpenPart, Tally, some_of};
@@ -17,9 +18,17 @@ use crate::parts::{NAMES_MAX, OpenPart, Tally, some_of};
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Diagnosis {
+    /// The service that has the delivery or the event, or that owes the step.
+    pub service: String,
+    /// The events that the step expects, `<domain>.<event>`; without a step, those that the subscriber may publish.
+    pub expect: Vec<String>,
     /// The cause, as found for the first of the parts. That of the others has the same [signature](Cause::signature).
     #[serde(flatten)]
-    pub why: Why,
+    pub cause: Cause,
+    /// A copy of the three fields above, as released.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub why: compat::Why,
     /// How far the step has come, if it has parts.
     #[serde(flatten)]
     pub tally: Option<Tally>,
@@ -36,34 +45,35 @@ pub struct Diagnosis {
 
 /// The state of one delivery, or of one event in an outbox.
 pub(super) struct Finding<'a> {
-    pub(super) why: Why,
+    pub(super) service: &'a str,
+    pub(super) expect: Vec<String>,
+    pub(super) cause: Cause,
     pub(super) key: &'a str,
     pub(super) place: Option<Place>,
 }
 
 impl Diagnosis {
     pub(crate) fn new(service: &str, expect: Vec<String>, cause: Cause) -> Self {
-        let why = Why { service: service.to_owned(), expect, cause };
-        Self { why, tally: None, parts: Vec::new(), keys: Vec::new(), blocker: None }
+        let service = service.to_owned();
+        let why = compat::Why { service: service.clone(), expect: expect.clone(), cause: cause.clone().into() };
+        Self { service, expect, cause, why, tally: None, parts: Vec::new(), keys: Vec::new(), blocker: None }
     }
 }
 
 /// One diagnosis for each sort of finding, the greatest obstacle first.
 pub(super) fn diagnoses(flow_id: Uuid, inquiry: &Inquiry<'_>, mut findings: Vec<Finding<'_>>) -> Vec<Diagnosis> {
-    findings.sort_by_key(|Finding { why, place, .. }| {
-        (why.cause.rank(), place.map_or(usize::MAX, |place| place.step), why.expect.is_empty())
-    });
+    findings.sort_by_key(|it| (it.cause.rank(), it.place.map_or(usize::MAX, |place| place.step), it.expect.is_empty()));
     // A service takes a key's events in turn, so those that merely have not been handled add nothing to the first
     // finding.
     let mut lanes = HashSet::new();
     findings.retain(|it| {
-        let is_first = lanes.insert((it.why.service.clone(), it.key, it.place.and_then(|place| place.part)));
-        is_first || it.why.cause.is_certain() || it.why.cause.needs_a_person()
+        let is_first = lanes.insert((it.service, it.key, it.place.and_then(|place| place.part)));
+        is_first || it.cause.is_certain() || it.cause.needs_a_person()
     });
     let mut groups: Vec<Vec<Finding<'_>>> = Vec::new();
     let mut positions = HashMap::new();
     for finding in findings {
-        let sort = (finding.why.service.clone(), finding.why.cause.signature(), finding.place.map(|place| place.step));
+        let sort = (finding.service, finding.cause.signature(), finding.place.map(|place| place.step));
         let position = *positions.entry(sort).or_insert(groups.len());
         match groups.get_mut(position) {
             Some(group) => group.push(finding),
@@ -74,10 +84,10 @@ pub(super) fn diagnoses(flow_id: Uuid, inquiry: &Inquiry<'_>, mut findings: Vec<
 }
 
 fn together(flow_id: Uuid, inquiry: &Inquiry<'_>, group: &[Finding<'_>]) -> Diagnosis {
-    let Finding { why, place, .. } = &group[0];
+    let Finding { service, expect, cause, place, .. } = &group[0];
     let open = place.map(|place| &inquiry.steps[place.step]);
-    let expect = open.map_or(&why.expect, |open| &open.step.expect);
-    let mut diagnosis = Diagnosis::new(&why.service, expect.clone(), why.cause.clone());
+    let expect = open.map_or(expect, |open| &open.step.expect);
+    let mut diagnosis = Diagnosis::new(service, expect.clone(), cause.clone());
     if let Some(parts) = open.and_then(|open| open.parts.as_ref()) {
         let positions: Option<BTreeSet<usize>> = group.iter().map(|finding| finding.place?.part).collect();
         diagnosis.tally = Some(parts.tally);
@@ -94,7 +104,7 @@ fn together(flow_id: Uuid, inquiry: &Inquiry<'_>, group: &[Finding<'_>]) -> Diag
 
 impl fmt::Display for Diagnosis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Why { service, expect, cause } = &self.why;
+        let Self { service, expect, cause, .. } = self;
         f.write_str(&any_of_service(expect, service))?;
         if let Some(tally) = self.tally {
             write!(f, " for {} ({tally})", OpenPart::names(&self.parts))?;

@@ -8,9 +8,9 @@ use contracts::catalogue::ServiceEntry;
 use control::explain::{Blocker, Delivered};
 use uuid::Uuid;
 
+use super::Cause;
 use super::findings::{Diagnosis, Finding, diagnoses};
 use super::lane::retry_ahead;
-use super::{Cause, Why};
 use crate::event::service_of;
 use crate::evidence::{Evidence, Unpublished};
 use crate::graph::Graph;
@@ -64,7 +64,7 @@ impl<'a> Diagnoser<'a> {
         if !timeline.state.is_open() {
             return Vec::new();
         }
-        let keys: BTreeSet<&str> = timeline.facts.iter().map(|event| event.key.as_str()).collect();
+        let keys: BTreeSet<&str> = timeline.events().iter().map(|event| event.key.as_str()).collect();
         let outbox = Vec::from_iter(keys.into_iter().filter_map(|key| self.unpublished.get(key)).flatten().copied());
         let (pending, silent) = self.examine(timeline);
         let obstacles = self.obstacles(timeline, &pending, &outbox);
@@ -90,7 +90,7 @@ impl<'a> Diagnoser<'a> {
     /// The settled deliveries of the events that have caused no other, latest first. Where the declarations point to
     /// no handler, the flow has stopped in one of these.
     pub(crate) fn at_dead_ends<'t>(&'t self, timeline: &'t Timeline) -> Vec<Examined<'t>> {
-        let causes: BTreeSet<Uuid> = timeline.facts.iter().filter_map(|event| event.caused_by).collect();
+        let causes: BTreeSet<Uuid> = timeline.events().iter().filter_map(|event| event.caused_by).collect();
         let mut deliveries = Delivery::without_outcome(timeline, self.services);
         deliveries.retain(|it| !it.ids().any(|id| causes.contains(&id)));
         deliveries.retain(|it| !it.reaction.emits.is_empty() || self.has_event_without_publisher(it.service));
@@ -104,7 +104,7 @@ impl<'a> Diagnoser<'a> {
             let of_subscribers = entry.reactions.iter().flat_map(|reaction| &reaction.emits);
             let of_requests = entry.actions.iter().flat_map(|action| &action.emits);
             let declared: BTreeSet<&String> = of_subscribers.chain(of_requests).collect();
-            entry.facts.iter().any(|event| !declared.contains(&event.event_type.qualified_name()))
+            entry.events().iter().any(|event| !declared.contains(&event.event_type.qualified_name()))
         })
     }
 
@@ -152,7 +152,7 @@ impl<'a> Diagnoser<'a> {
     /// Puts last the handlers whose silence has an explanation: their event has come from another delivery, no open
     /// step needs it, or it may be waiting for another of these handlers, as a join does.
     fn order(&self, timeline: &Timeline, silent: &mut [Examined<'_>], needed: &BTreeSet<&[String]>) {
-        let positions = timeline.facts.iter().enumerate();
+        let positions = timeline.events().iter().enumerate();
         let last: HashMap<_, _> = positions.map(|(at, event)| ((event.qualified_name(), &event.key), at)).collect();
         let is_answered = |Delivery { reaction, event, at, .. }: &Delivery<'_>| {
             reaction.emits.iter().any(|name| last.get(&(name.as_str(), &event.key)).is_some_and(|last| last > at))
@@ -182,7 +182,7 @@ impl<'a> Diagnoser<'a> {
         let findings = deliveries.chain(outbox.iter().map(|row| unpublished(row, &inquiry))).collect();
         let mut found = diagnoses(timeline.flow_id, &inquiry, findings);
         for diagnosis in &mut found {
-            diagnosis.blocker = self.retry_ahead(timeline, &diagnosis.why);
+            diagnosis.blocker = self.retry_ahead(timeline, diagnosis);
         }
         found
     }
@@ -206,7 +206,7 @@ impl<'a> Diagnoser<'a> {
         Diagnosis::new(&step.owner, step.expect.clone(), Cause::NoSubscriber { actions })
     }
 
-    fn retry_ahead(&self, timeline: &Timeline, Why { service, cause, .. }: &Why) -> Option<Blocker> {
+    fn retry_ahead(&self, timeline: &Timeline, Diagnosis { service, cause, .. }: &Diagnosis) -> Option<Blocker> {
         let Cause::NotReached { subscriber, .. } = cause else { return None };
         let entry = self.services.iter().find(|entry| entry.service == *service)?;
         retry_ahead(timeline, entry, subscriber, self.of(service))
@@ -220,8 +220,8 @@ impl<'a> Diagnoser<'a> {
 impl<'a> Examined<'a> {
     fn finding(&self, inquiry: &Inquiry<'_>) -> Finding<'a> {
         let Delivery { service, reaction, event, .. } = self.delivery;
-        let why = Why { service: service.to_owned(), expect: reaction.emits.clone(), cause: self.cause.clone() };
-        Finding { why, key: &event.key, place: inquiry.place_of(&self.delivery) }
+        let place = inquiry.place_of(&self.delivery);
+        Finding { service, expect: reaction.emits.clone(), cause: self.cause.clone(), key: &event.key, place }
     }
 }
 
@@ -233,6 +233,6 @@ fn unpublished<'a>(row: &'a Unpublished, inquiry: &Inquiry<'_>) -> Finding<'a> {
         error: row.error.clone(),
         given_up: row.dead,
     };
-    let why = Why { service: service_of(event).to_owned(), expect: vec![event.to_owned()], cause };
-    Finding { why, key: &row.key, place: inquiry.place_of_event(event, &row.key) }
+    let place = inquiry.place_of_event(event, &row.key);
+    Finding { service: service_of(event), expect: vec![event.to_owned()], cause, key: &row.key, place }
 }
