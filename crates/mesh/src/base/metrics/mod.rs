@@ -17,6 +17,8 @@
 #![expect(clippy::disallowed_macros, reason = "the one place where metric names meet the macros")]
 
 mod background;
+#[doc(hidden)]
+mod compat;
 mod exposition;
 mod name;
 mod usage;
@@ -28,8 +30,11 @@ use ::metrics::{counter, gauge, histogram};
 pub(crate) use background::{
     background_failing, janitor_deleted, janitor_dropped, janitor_failed, reconcile_failed, reconciled, rolled_back,
 };
+#[doc(hidden)]
+pub use compat::Metric;
 pub use exposition::{Exposition, InstallError, install};
-pub use name::{Definition, Kind, Metric, definitions};
+use name::Name;
+pub use name::{Definition, Kind, definitions};
 
 /// How the relay published an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,25 +70,25 @@ const JANITOR_FAILURES: [&str; 4] = ["database", "held", "retention", "stream"];
 
 /// Initializes the failure counters to 0. A series that starts with its first failure shows no increase, so no alert fires.
 fn failures_declared() {
-    let reasons: [(Metric, &[&str]); 2] =
-        [(Metric::RelayFailures, &RELAY_FAILURES), (Metric::JanitorFailures, &JANITOR_FAILURES)];
+    let reasons: [(Name, &[&str]); 2] =
+        [(Name::RelayFailures, &RELAY_FAILURES), (Name::JanitorFailures, &JANITOR_FAILURES)];
     for (metric, reasons) in reasons {
         for reason in reasons {
-            counter!(metric.definition().name, "reason" => *reason).increment(0);
+            counter!(metric, "reason" => *reason).increment(0);
         }
     }
 }
 
-fn add(metric: Metric, count: u64) {
-    counter!(metric.definition().name).increment(count);
+fn add(metric: Name, count: u64) {
+    counter!(metric).increment(count);
 }
 
-fn set(metric: Metric, value: f64) {
-    gauge!(metric.definition().name).set(value);
+fn set(metric: Name, value: f64) {
+    gauge!(metric).set(value);
 }
 
-fn observe(metric: Metric, elapsed: Duration) {
-    histogram!(metric.definition().name).record(elapsed.as_secs_f64());
+fn observe(metric: Name, elapsed: Duration) {
+    histogram!(metric).record(elapsed.as_secs_f64());
 }
 
 /// Converts a count to a gauge value. Exact below 2^53.
@@ -93,18 +98,18 @@ fn exact(count: u64) -> f64 {
 
 /// Sets the number of pending events in the outbox, and the age of the oldest.
 pub(crate) fn outbox_pending(count: u64, oldest: Duration) {
-    set(Metric::OutboxPending, exact(count));
-    set(Metric::OutboxOldestPending, oldest.as_secs_f64());
+    set(Name::OutboxPending, exact(count));
+    set(Name::OutboxOldestPending, oldest.as_secs_f64());
 }
 
 /// Sets the number of events whose publish retries are exhausted.
 pub(crate) fn outbox_failed(count: u64) {
-    set(Metric::OutboxFailed, exact(count));
+    set(Name::OutboxFailed, exact(count));
 }
 
 /// Records how long an event took from its insert to its acknowledgement.
 pub(crate) fn publish_latency(elapsed: Duration) {
-    observe(Metric::PublishLatency, elapsed);
+    observe(Name::PublishLatency, elapsed);
 }
 
 /// Counts acknowledged events.
@@ -113,214 +118,212 @@ pub(crate) fn relay_published(method: PublishMethod, events: u64) {
         PublishMethod::Batch => "batch",
         PublishMethod::Single => "single",
     };
-    counter!(Metric::RelayPublished.definition().name, "method" => method).increment(events);
+    counter!(Name::RelayPublished, "method" => method).increment(events);
 }
 
 /// Counts a publish that did not end in a recorded acknowledgement.
 pub(crate) fn relay_failed(reason: &'static str) {
     debug_assert!(RELAY_FAILURES.contains(&reason), "{reason} is not declared");
-    counter!(Metric::RelayFailures.definition().name, "reason" => reason).increment(1);
+    counter!(Name::RelayFailures, "reason" => reason).increment(1);
 }
 
 /// Counts operational events that could not be published.
 pub(crate) fn ops_events_dropped(events: u64) {
-    counter!(Metric::OpsEventsDropped.definition().name).increment(events);
+    add(Name::OpsEventsDropped, events);
 }
 
 /// Sets how many bucket groups this process publishes.
 pub(crate) fn relay_leases(count: u64) {
-    set(Metric::RelayLeases, exact(count));
+    set(Name::RelayLeases, exact(count));
 }
 
 /// Sets what the relay is doing.
 pub(crate) fn relay_state(current: RelayState) {
     for (state, label) in RelayState::ALL {
         let value = if state == current { 1.0 } else { 0.0 };
-        gauge!(Metric::RelayState.definition().name, "state" => label).set(value);
+        gauge!(Name::RelayState, "state" => label).set(value);
     }
 }
 
 /// Counts a business effect that was undone (`refund`, `release`, `cancel`).
 pub(crate) fn compensated(action: &'static str) {
-    counter!(Metric::Compensations.definition().name, "action" => action).increment(1);
+    counter!(Name::Compensations, "action" => action).increment(1);
 }
 
 /// Sets how many flows are past their deadline.
 pub fn stuck_flows(count: u64) {
-    set(Metric::StuckFlows, exact(count));
+    set(Name::StuckFlows, exact(count));
 }
 
 /// Initializes a subscriber's series before its first delivery.
 pub(crate) fn subscriber_declared(subscriber: &'static str, verdicts: &[&'static str]) {
-    counter!(Metric::Duplicates.definition().name, "subscriber" => subscriber).increment(0);
-    counter!(name::ID_CONFLICTS.name, "subscriber" => subscriber).increment(0);
-    counter!(Metric::SequenceGaps.definition().name, "subscriber" => subscriber).increment(0);
-    counter!(Metric::Redriven.definition().name, "subscriber" => subscriber).increment(0);
-    counter!(Metric::RedriveFailures.definition().name, "subscriber" => subscriber).increment(0);
-    drop(histogram!(Metric::InboxLag.definition().name, "subscriber" => subscriber));
+    counter!(Name::Duplicates, "subscriber" => subscriber).increment(0);
+    counter!(Name::IdConflicts, "subscriber" => subscriber).increment(0);
+    counter!(Name::SequenceGaps, "subscriber" => subscriber).increment(0);
+    counter!(Name::Redriven, "subscriber" => subscriber).increment(0);
+    counter!(Name::RedriveFailures, "subscriber" => subscriber).increment(0);
+    drop(histogram!(Name::InboxLag, "subscriber" => subscriber));
     for verdict in verdicts {
-        counter!(Metric::Verdicts.definition().name, "verdict" => *verdict, "subscriber" => subscriber).increment(0);
+        counter!(Name::Verdicts, "verdict" => *verdict, "subscriber" => subscriber).increment(0);
     }
 }
 
 /// Counts a delivery of an event that was already settled.
 pub(crate) fn duplicate(subscriber: &'static str) {
-    counter!(Metric::Duplicates.definition().name, "subscriber" => subscriber).increment(1);
+    counter!(Name::Duplicates, "subscriber" => subscriber).increment(1);
 }
 
 /// Counts a delivery whose id was settled before with other content.
 pub(crate) fn id_conflict(subscriber: &'static str) {
-    counter!(name::ID_CONFLICTS.name, "subscriber" => subscriber).increment(1);
+    counter!(Name::IdConflicts, "subscriber" => subscriber).increment(1);
 }
 
 /// Counts deliveries whose program failed after its claim. A count of 0 initializes the series.
 pub(crate) fn failed_after_claim(subscriber: &'static str, count: u64) {
-    counter!(name::FAILED_AFTER_CLAIM.name, "subscriber" => subscriber).increment(count);
+    counter!(Name::FailedAfterClaim, "subscriber" => subscriber).increment(count);
 }
 
 /// Records the time from an event's occurrence to its settlement.
 pub(crate) fn inbox_lag(subscriber: &'static str, lag: Duration) {
-    histogram!(Metric::InboxLag.definition().name, "subscriber" => subscriber).record(lag.as_secs_f64());
+    histogram!(Name::InboxLag, "subscriber" => subscriber).record(lag.as_secs_f64());
 }
 
 /// Counts a delivery by its verdict.
 pub fn verdict(verdict: &'static str, subscriber: &'static str) {
-    counter!(Metric::Verdicts.definition().name, "verdict" => verdict, "subscriber" => subscriber).increment(1);
+    counter!(Name::Verdicts, "verdict" => verdict, "subscriber" => subscriber).increment(1);
 }
 
 /// Counts an event that was settled after a later event of its key.
 pub(crate) fn sequence_gap(subscriber: &'static str) {
-    counter!(Metric::SequenceGaps.definition().name, "subscriber" => subscriber).increment(1);
+    counter!(Name::SequenceGaps, "subscriber" => subscriber).increment(1);
 }
 
 /// Sets how many events are pending in the stream for this service.
 pub(crate) fn consumer_pending(count: u64) {
-    set(Metric::ConsumerPending, exact(count));
+    set(Name::ConsumerPending, exact(count));
 }
 
 /// Sets how many deliveries are being handled.
 pub(crate) fn consumer_in_flight(count: u64) {
-    set(Metric::ConsumerInFlight, exact(count));
+    set(Name::ConsumerInFlight, exact(count));
 }
 
 /// Sets how many buckets this replica owns.
 pub(crate) fn consumer_buckets(count: u64) {
-    gauge!(name::CONSUMER_BUCKETS.name).set(exact(count));
+    set(Name::ConsumerBuckets, exact(count));
 }
 
 /// Counts a replacement of the pull consumer or its client.
 pub(crate) fn consumer_rebuilt(reason: &'static str) {
-    counter!(Metric::ConsumerRebuilds.definition().name, "reason" => reason).increment(1);
+    counter!(Name::ConsumerRebuilds, "reason" => reason).increment(1);
 }
 
 /// Sets the dead-letter counts: parked for an operator, parked for an automatic retry, and dead.
 pub(crate) fn dead_letters(parked: u64, going_on: u64, dead: u64) {
     for (state, needs, n) in [("parked", "person", parked), ("parked", "nobody", going_on), ("dead", "person", dead)] {
-        gauge!(Metric::DeadLetters.definition().name, "state" => state, "needs" => needs).set(exact(n));
+        gauge!(Name::DeadLetters, "state" => state, "needs" => needs).set(exact(n));
     }
 }
 
 /// Counts a dead letter that was redriven and settled.
 pub(crate) fn redriven(subscriber: &'static str) {
-    counter!(Metric::Redriven.definition().name, "subscriber" => subscriber).increment(1);
+    counter!(Name::Redriven, "subscriber" => subscriber).increment(1);
 }
 
 /// Counts an execution of a dead letter that failed again. Only subscribers of this build run, so the set is bounded.
 pub(crate) fn redrive_failed(subscriber: &'static str) {
-    counter!(Metric::RedriveFailures.definition().name, "subscriber" => subscriber).increment(1);
+    counter!(Name::RedriveFailures, "subscriber" => subscriber).increment(1);
 }
 
 /// Counts dead letters that an operator discarded.
 pub(crate) fn discarded(letters: u64) {
-    add(Metric::Discarded, letters);
+    add(Name::Discarded, letters);
 }
 
 /// Counts events that were returned to the outbox.
 pub(crate) fn outbox_retried(events: u64) {
-    add(Metric::OutboxRetried, events);
+    add(Name::OutboxRetried, events);
 }
 
 /// Counts events that the stream had lost and that were republished.
 pub(crate) fn republished(events: u64) {
-    add(Metric::Republished, events);
+    add(Name::Republished, events);
 }
 
 /// Sets whether a readiness check passes.
 pub(crate) fn check(name: &'static str, holds: bool) {
-    gauge!(Metric::ReadinessCheck.definition().name, "check" => name).set(f64::from(u8::from(holds)));
+    gauge!(Name::ReadinessCheck, "check" => name).set(f64::from(u8::from(holds)));
 }
 
 /// Sets whether the broker answers.
 pub(crate) fn broker_connected(connected: bool) {
-    set(Metric::BrokerConnected, f64::from(u8::from(connected)));
+    set(Name::BrokerConnected, f64::from(u8::from(connected)));
 }
 
 /// Sets when a certificate of the connection to NATS expires.
 pub(crate) fn certificate_expiry(certificate: &'static str, at: time::OffsetDateTime) {
     let seconds = (at - time::OffsetDateTime::UNIX_EPOCH).as_seconds_f64();
-    gauge!(name::CERTIFICATE_EXPIRY.name, "certificate" => certificate).set(seconds);
+    gauge!(Name::CertificateExpiry, "certificate" => certificate).set(seconds);
 }
 
 /// Sets the share of the stream's limit that is used.
 pub(crate) fn stream_used(ratio: f64) {
-    gauge!(name::STREAM_USED.name).set(ratio);
+    set(Name::StreamUsed, ratio);
 }
 
 /// Sets the forecast time until the stream is full.
 pub(crate) fn stream_full_in(seconds: f64) {
-    gauge!(name::STREAM_FULL_IN.name).set(seconds);
+    set(Name::StreamFullIn, seconds);
 }
 
 /// Sets how many of the stream's replicas are offline or behind.
 pub(crate) fn stream_replicas_behind(count: u64) {
-    gauge!(name::STREAM_REPLICAS_BEHIND.name).set(count as f64);
+    set(Name::StreamReplicasBehind, count as f64);
 }
 
 /// Counts a reconnection to the broker.
 pub(crate) fn broker_reconnected() {
-    add(Metric::BrokerReconnects, 1);
+    add(Name::BrokerReconnects, 1);
 }
 
 /// Records one HTTP exchange. `operation` is the method and the route's template, never a path with ids.
 pub(crate) fn http_request(operation: &str, status: u16, elapsed: Duration) {
     let labels = [("operation", operation.to_owned()), ("status", status.to_string())];
-    histogram!(Metric::HttpRequests.definition().name, &labels).record(elapsed.as_secs_f64());
+    histogram!(Name::HttpRequests, &labels).record(elapsed.as_secs_f64());
 }
 
 /// Counts a request with an `Idempotency-Key` by how the key was found.
 pub(crate) fn idempotent_request(operation: &'static str, outcome: &'static str) {
-    let name = Metric::IdempotentRequests.definition().name;
-    counter!(name, "operation" => operation, "outcome" => outcome).increment(1);
+    counter!(Name::IdempotentRequests, "operation" => operation, "outcome" => outcome).increment(1);
 }
 
 /// Records how long a transaction waited for its connection.
 pub(crate) fn pool_wait(elapsed: Duration) {
-    observe(Metric::PoolWait, elapsed);
+    observe(Name::PoolWait, elapsed);
 }
 
 /// Sets the size of the connection pool.
 pub(crate) fn pool_connections(size: u32, idle: u32) {
-    gauge!(Metric::PoolConnections.definition().name, "state" => "idle").set(f64::from(idle));
-    gauge!(Metric::PoolConnections.definition().name, "state" => "used").set(f64::from(size.saturating_sub(idle)));
+    gauge!(Name::PoolConnections, "state" => "idle").set(f64::from(idle));
+    gauge!(Name::PoolConnections, "state" => "used").set(f64::from(size.saturating_sub(idle)));
 }
 
 /// Sets how many dead rows the outbox has, and how old the oldest transaction is that may keep them.
 pub(crate) fn outbox_dead_tuples(count: u64, oldest_transaction: Duration) {
-    set(Metric::DeadTuples, exact(count));
-    set(Metric::OldestTransaction, oldest_transaction.as_secs_f64());
+    set(Name::DeadTuples, exact(count));
+    set(Name::OldestTransaction, oldest_transaction.as_secs_f64());
 }
 
 /// Sets the `build_info` labels.
 pub(crate) fn build_info(service: &'static str, build: &'static str, instance: String) {
-    let name = Metric::BuildInfo.definition().name;
-    gauge!(name, "service" => service, "build" => build, "instance" => instance).set(1.0);
+    gauge!(Name::BuildInfo, "service" => service, "build" => build, "instance" => instance).set(1.0);
 }
 
 /// Sets the resource usage of the process.
 fn process(usage: usage::Usage) {
-    counter!(Metric::ProcessCpu.definition().name).absolute(usage.cpu_seconds);
-    set(Metric::ProcessMemory, exact(usage.resident_bytes));
-    set(Metric::ProcessFiles, exact(usage.open_files));
+    counter!(Name::ProcessCpu).absolute(usage.cpu_seconds);
+    set(Name::ProcessMemory, exact(usage.resident_bytes));
+    set(Name::ProcessFiles, exact(usage.open_files));
 }
 
 #[cfg(test)]

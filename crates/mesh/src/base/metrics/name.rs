@@ -24,22 +24,19 @@ pub struct Definition {
     pub help: &'static str,
 }
 
-/// Generates [`Metric`] and its table, so that no variant can be without a definition.
+/// Generates [`Name`] and its table, so that no variant can be without a definition.
 macro_rules! metrics {
-    ($($(#[$doc:meta])* $variant:ident: $kind:ident $name:literal [$($label:literal),*] $help:literal;)*) => {
-        /// The metrics of release 0.1. [`definitions`] has all.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-        pub enum Metric {
-            $(#[doc = $help] $variant,)*
+    ($($variant:ident: $kind:ident $name:literal [$($label:literal),*] $help:literal;)*) => {
+        /// A metric of the mesh.
+        #[derive(Debug, Clone, Copy)]
+        pub(super) enum Name {
+            $($variant,)*
         }
 
-        impl Metric {
-            /// All of them, in the order of this file.
-            pub const ALL: &'static [Self] = &[$(Self::$variant),*];
+        impl Name {
+            const ALL: &'static [Self] = &[$(Self::$variant),*];
 
-            /// The name, kind, labels and help of this metric.
-            #[must_use]
-            pub const fn definition(self) -> Definition {
+            pub(super) const fn definition(self) -> Definition {
                 match self {
                     $(Self::$variant => Definition {
                         name: $name, kind: Kind::$kind, labels: &[$($label),*], help: $help,
@@ -137,92 +134,36 @@ metrics! {
         "Memory of the process that is in RAM, in bytes";
     ProcessFiles: Gauge "process_open_fds" []
         "Open file descriptors of the process";
+    IdConflicts: Counter "inbox_id_conflicts_total" ["subscriber"]
+        "Deliveries that were skipped because their event id had been settled with other content; not among the duplicates";
+    FailedAfterClaim: Counter "inbox_failed_after_claim_total" ["subscriber"]
+        "Deliveries whose program failed although its claim was committed. They are not retried, so their work may be incomplete";
+    BackgroundFailing: Gauge "background_task_failing" ["task"]
+        "1 while a background task or a timer has failed three times or more in a row, else 0";
+    RolledBack: Gauge "database_rolled_back" []
+        "1 from when the database is found to have gone back in time until an hour after its recovery, and while deliveries are held or it is incomplete";
+    RollbackHeld: Gauge "database_rollback_held_count" []
+        "Dead letters with the reason `diverged`, which a person has to settle";
+    CertificateExpiry: Gauge "nats_certificate_expiry_timestamp_seconds" ["certificate"]
+        "Unix time at which a certificate of the connection to NATS expires: server, authority or client. Absent without TLS";
+    ConsumerBuckets: Gauge "consumer_buckets" []
+        "Buckets of keys that this process owns, of 64, with order across replicas";
+    StreamUsed: Gauge "stream_used_ratio" []
+        "The stream's size as a share of its limit. Absent without a limit";
+    StreamFullIn: Gauge "stream_full_in_seconds" []
+        "Time until the stream is full at the present rate, allowing for what expires; infinite if it never is. Absent without a limit";
+    StreamReplicasBehind: Gauge "stream_replicas_behind" []
+        "Replicas of the stream that are offline, silent for ten seconds or over 1,000 operations behind";
 }
 
-// Programs may match on `Metric` exhaustively, so it cannot grow: later metrics are constants.
-
-pub(super) const ID_CONFLICTS: Definition = Definition {
-    name: "inbox_id_conflicts_total",
-    kind: Kind::Counter,
-    labels: &["subscriber"],
-    help: "Deliveries that were skipped because their event id had been settled with other content; not among the duplicates",
-};
-
-pub(super) const BACKGROUND_FAILING: Definition = Definition {
-    name: "background_task_failing",
-    kind: Kind::Gauge,
-    labels: &["task"],
-    help: "1 while a background task or a timer has failed three times or more in a row, else 0",
-};
-
-pub(super) const ROLLED_BACK: Definition = Definition {
-    name: "database_rolled_back",
-    kind: Kind::Gauge,
-    labels: &[],
-    help: "1 from when the database is found to have gone back in time until an hour after its recovery, and while deliveries are held or it is incomplete",
-};
-
-pub(super) const ROLLBACK_HELD: Definition = Definition {
-    name: "database_rollback_held_count",
-    kind: Kind::Gauge,
-    labels: &[],
-    help: "Dead letters with the reason `diverged`, which a person has to settle",
-};
-
-pub(super) const CERTIFICATE_EXPIRY: Definition = Definition {
-    name: "nats_certificate_expiry_timestamp_seconds",
-    kind: Kind::Gauge,
-    labels: &["certificate"],
-    help: "Unix time at which a certificate of the connection to NATS expires: server, authority or client. Absent without TLS",
-};
-
-pub(super) const CONSUMER_BUCKETS: Definition = Definition {
-    name: "consumer_buckets",
-    kind: Kind::Gauge,
-    labels: &[],
-    help: "Buckets of keys that this process owns, of 64, with order across replicas",
-};
-
-pub(super) const FAILED_AFTER_CLAIM: Definition = Definition {
-    name: "inbox_failed_after_claim_total",
-    kind: Kind::Counter,
-    labels: &["subscriber"],
-    help: "Deliveries whose program failed although its claim was committed. They are not retried, so their work may be incomplete",
-};
-
-pub(super) const STREAM_USED: Definition = Definition {
-    name: "stream_used_ratio",
-    kind: Kind::Gauge,
-    labels: &[],
-    help: "The stream's size as a share of its limit. Absent without a limit",
-};
-
-pub(super) const STREAM_FULL_IN: Definition = Definition {
-    name: "stream_full_in_seconds",
-    kind: Kind::Gauge,
-    labels: &[],
-    help: "Time until the stream is full at the present rate, allowing for what expires; infinite if it never is. Absent without a limit",
-};
-
-pub(super) const STREAM_REPLICAS_BEHIND: Definition = Definition {
-    name: "stream_replicas_behind",
-    kind: Kind::Gauge,
-    labels: &[],
-    help: "Replicas of the stream that are offline, silent for ten seconds or over 1,000 operations behind",
-};
+/// Lets the macros of the crate `metrics` take a [`Name`].
+impl From<Name> for ::metrics::SharedString {
+    fn from(metric: Name) -> Self {
+        metric.definition().name.into()
+    }
+}
 
 /// Every metric of the mesh.
 pub fn definitions() -> impl Iterator<Item = Definition> {
-    Metric::ALL.iter().map(|metric| metric.definition()).chain([
-        ID_CONFLICTS,
-        FAILED_AFTER_CLAIM,
-        BACKGROUND_FAILING,
-        ROLLED_BACK,
-        ROLLBACK_HELD,
-        CERTIFICATE_EXPIRY,
-        CONSUMER_BUCKETS,
-        STREAM_USED,
-        STREAM_FULL_IN,
-        STREAM_REPLICAS_BEHIND,
-    ])
+    Name::ALL.iter().map(|metric| metric.definition())
 }
