@@ -5,7 +5,7 @@ pub mod dead;
 pub mod demo;
 mod demo_run;
 pub(crate) mod dev;
-pub mod doctor;
+pub(crate) mod doctor;
 pub(crate) mod erase;
 pub mod flows;
 pub mod nats;

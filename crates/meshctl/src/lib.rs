@@ -28,7 +28,7 @@ pub use client::{broker, control, declarations, heartbeat as ops, operation, sel
 #[doc(hidden)]
 pub use commands::shop::{load, order};
 #[doc(hidden)]
-pub use commands::{capture, dead, demo, doctor, flows, nats, outbox, reconcile, replay};
+pub use commands::{capture, dead, demo, doctor::compat as doctor, flows, nats, outbox, reconcile, replay};
 #[doc(hidden)]
 pub use sidecar as relay;
 

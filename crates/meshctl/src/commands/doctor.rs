@@ -3,6 +3,8 @@
 mod accounts;
 mod certificates;
 mod checks;
+#[doc(hidden)]
+pub mod compat;
 mod contracts;
 mod dead_letters;
 mod examine;
@@ -26,7 +28,7 @@ use client::selection::Selection;
 use serde::Serialize;
 use streams::Folders;
 
-pub use finding::Finding;
+use finding::Finding;
 
 /// The arguments of `doctor`.
 #[derive(Debug, Clone, Args)]
@@ -43,28 +45,26 @@ pub struct Doctor {
 
 /// The result of all checks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Findings {
+struct Findings {
     /// Whether no check failed.
-    pub healthy: bool,
+    healthy: bool,
     /// The checks, in the order in which they ran.
-    pub checks: Vec<Check>,
+    checks: Vec<Check>,
 }
 
 /// One check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Check {
-    /// The name of the check.
-    pub name: String,
-    /// The result.
-    pub state: State,
+struct Check {
+    name: String,
+    state: State,
     /// The observed state.
-    pub detail: String,
-    /// The problem's name in `docs/errors.md`.
+    detail: String,
+    /// Every check that is not `ok` has one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub finding: Option<Finding>,
+    finding: Option<Finding>,
     /// The suggested fix.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub remedy: Option<String>,
+    remedy: Option<String>,
 }
 
 /// The result of a check.
@@ -92,6 +92,7 @@ impl Doctor {
         let target = selection.resolve()?;
         let of_run = target.dev.as_ref().map(|dev| dev.nats.monitor_url.clone());
         let checks = examine::all(&target, local, self.monitor_url.or(of_run).as_deref(), self.probe).await?;
+        debug_assert!(checks.iter().all(|check| check.finding.is_some() != (check.state == State::Ok)), "{checks:?}");
         let findings = Findings { healthy: checks.iter().all(|check| check.state != State::Failed), checks };
         format.print(&findings)?;
         Ok(Outcome::from_answer(findings.healthy))
@@ -103,19 +104,25 @@ impl Check {
         Self { name: name.into(), state: State::Ok, detail: detail.into(), finding: None, remedy: None }
     }
 
-    fn bad(
+    fn skipped(finding: Finding, name: impl Into<String>, detail: impl Into<String>) -> Self {
+        Self { state: State::Skipped, finding: Some(finding), ..Self::ok(name, detail) }
+    }
+
+    fn warning(
         finding: Finding,
-        state: State,
         name: impl Into<String>,
         detail: impl Into<String>,
         remedy: impl Into<String>,
     ) -> Self {
-        let (finding, remedy) = (Some(finding), Some(remedy.into()));
-        Self { name: name.into(), state, detail: detail.into(), finding, remedy }
+        Self { state: State::Warning, finding: Some(finding), ..Self::ok(name, detail) }.with_remedy(remedy)
     }
 
     fn failed(finding: Finding, name: impl Into<String>, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self::bad(finding, State::Failed, name, detail, remedy)
+        Self { state: State::Failed, ..Self::warning(finding, name, detail, remedy) }
+    }
+
+    fn with_remedy(self, remedy: impl Into<String>) -> Self {
+        Self { remedy: Some(remedy.into()), ..self }
     }
 }
 

@@ -6,7 +6,7 @@ use client::broker::Broker;
 use client::control;
 
 use super::replies::{PING, Pong};
-use super::{Check, State};
+use super::{Check, Finding};
 
 const NAME: &str = "accounts";
 
@@ -23,9 +23,7 @@ pub(super) async fn check(broker: &Broker) -> Option<Check> {
         return Some(Check::ok(NAME, "no service is in the account of the streams"));
     }
     let names = Vec::from_iter(sharing).join(", ");
-    Some(Check {
-        state: State::Warning,
-        remedy: Some("follow \"An account for each service\" in helm/UPGRADING.md".to_owned()),
-        ..Check::ok(NAME, format!("in the account of the streams, and able to delete them if compromised: {names}"))
-    })
+    let detail = format!("in the account of the streams, and able to delete them if compromised: {names}");
+    let remedy = "follow \"An account for each service\" in helm/UPGRADING.md";
+    Some(Check::warning(Finding::AccountShared, NAME, detail, remedy))
 }

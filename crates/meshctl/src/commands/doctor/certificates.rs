@@ -7,7 +7,7 @@ use serde_json::Value;
 use time::format_description::well_known::Rfc3339;
 use time::{Duration, OffsetDateTime};
 
-use super::{Check, State};
+use super::{Check, Finding};
 
 const NAME: &str = "certificates";
 /// The same threshold as in the alert `MeshCertificateExpiring`.
@@ -26,7 +26,7 @@ pub(super) async fn check(
         match tls.expiries(&target.nats_url, ANSWER_WITHIN).await {
             Ok(found) => expiries.extend(found),
             Err(error) => {
-                return Some(Check { state: State::Skipped, ..Check::ok(NAME, format!("cannot be read: {error}")) });
+                return Some(Check::skipped(Finding::CertificatesUnknown, NAME, format!("cannot be read: {error}")));
             }
         }
     }
@@ -45,6 +45,9 @@ fn judge(mut expiries: Vec<(&str, OffsetDateTime)>, now: OffsetDateTime) -> Opti
     let due = expiries.iter().filter(|(_, at)| *at - now < WARN_AHEAD).map(|(name, at)| {
         format!("the {name} certificate {} on {}", if *at < now { "expired" } else { "expires" }, at.date())
     });
-    let state = if first < now { State::Failed } else { State::Warning };
-    Some(Check { state, remedy: Some(REMEDY.to_owned()), ..Check::ok(NAME, due.collect::<Vec<_>>().join("; ")) })
+    let detail = due.collect::<Vec<_>>().join("; ");
+    Some(match first < now {
+        true => Check::failed(Finding::CertificateExpired, NAME, detail, REMEDY),
+        false => Check::warning(Finding::CertificateExpiring, NAME, detail, REMEDY),
+    })
 }

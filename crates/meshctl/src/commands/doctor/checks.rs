@@ -9,7 +9,7 @@ use client::jetstream::{ConsumerInfo, Peer, StreamInfo};
 use serde_json::Value;
 use streams::{Action, Plan, Verdict};
 
-use super::{Check, Finding, State};
+use super::{Check, Finding};
 use crate::commands::outbox::Outbox;
 
 /// The oldest server version with the features that the mesh uses: atomic batches with deduplication, and consumer reset.
@@ -53,9 +53,8 @@ pub(super) fn sync(varz: &Value) -> Check {
     if always {
         return Check::ok("disk sync", "every acknowledged event is on disk");
     }
-    Check::bad(
+    Check::warning(
         Finding::SyncLazy,
-        State::Warning,
         "disk sync",
         "the server acknowledges events before they are on disk",
         "set `jetstream { sync_interval: always }`: a power failure may lose what was acknowledged since the last sync",
@@ -90,7 +89,7 @@ pub(super) fn copies(stream: &str, info: &StreamInfo) -> Option<Check> {
         return Some(Check::ok(name, format!("all {} agree", others.len() + 1)));
     }
     let remedy = "start the nats-servers that are named, or look in their logs why they do not catch up";
-    Some(Check::bad(Finding::CopyBehind, State::Warning, name, behind.join("; "), remedy))
+    Some(Check::warning(Finding::CopyBehind, name, behind.join("; "), remedy))
 }
 
 /// Describes a stream replica's problem, if it has one.
@@ -116,14 +115,14 @@ pub(super) fn declared(plan: &Plan) -> Vec<Check> {
                     // The consumer is paused, or a declared value predates the rule that rejects it.
                     Some((field, Verdict::Note { text })) => {
                         let remedy = "look with `meshctl streams plan`";
-                        Check::bad(Finding::AssetDrifted, State::Warning, name, format!("{field}: {text}"), remedy)
+                        Check::warning(Finding::AssetDrifted, name, format!("{field}: {text}"), remedy)
                     }
                     _ => Check::ok(name, "as declared"),
                 },
                 Action::Create => Check::failed(Finding::AssetMissing, name, "missing", "run `meshctl streams apply`"),
                 Action::Update if asset.only_adopts() => {
                     let (detail, remedy) = ("does not declare its subscribers yet", "run `meshctl streams apply`");
-                    Check::bad(Finding::AssetDrifted, State::Warning, name, detail, remedy)
+                    Check::warning(Finding::AssetDrifted, name, detail, remedy)
                 }
                 Action::Update => {
                     let fields: Vec<&str> = asset.changes.iter().map(|change| change.field.as_str()).collect();
@@ -140,13 +139,7 @@ pub(super) fn declared(plan: &Plan) -> Vec<Check> {
         .collect();
     checks.extend(plan.unknown_consumers.iter().map(|name| {
         let remedy = "declare it in nats/consumers/, or delete it if its position is not needed";
-        Check::bad(
-            Finding::ConsumerUndeclared,
-            State::Warning,
-            format!("consumer {name}"),
-            "not declared in nats/",
-            remedy,
-        )
+        Check::warning(Finding::ConsumerUndeclared, format!("consumer {name}"), "not declared in nats/", remedy)
     }));
     checks
 }
@@ -156,7 +149,7 @@ pub(super) fn pulling(service: &str, seen: &[ConsumerInfo], max_ack_pending: Opt
     let name = format!("delivery to {service}");
     let Some(last) = seen.last() else {
         let detail = "its consumer's state cannot be read";
-        return Check::bad(Finding::DeliveryUnseen, State::Skipped, name, detail, "run `meshctl streams apply`");
+        return Check::skipped(Finding::DeliveryUnseen, name, detail).with_remedy("run `meshctl streams apply`");
     };
     let ConsumerInfo { num_pending, num_ack_pending, num_redelivered, .. } = last;
     let detail =
@@ -201,7 +194,7 @@ pub(super) fn replicas(service: &str, answers: &[Status]) -> Check {
         return Check::ok(name, detail);
     }
     let detail = format!("{detail}; {}", faults.join("; "));
-    Check::bad(Finding::ReplicasTroubled, State::Warning, name, detail, NAMED)
+    Check::warning(Finding::ReplicasTroubled, name, detail, NAMED)
 }
 
 pub(super) fn outbox(outbox: &Outbox) -> Check {

@@ -5,21 +5,21 @@ use client::broker::Broker;
 use client::declarations::{Installed, Override};
 use streams::gate::{Harm, Registry};
 
-use super::{Check, State};
+use super::{Check, Finding};
 
 const NAME: &str = "contracts";
 
 pub(super) async fn check(broker: &Broker, installed: &Installed) -> Vec<Check> {
     let registry = match Registry::read(broker, installed).await {
         Ok(registry) => registry,
-        Err(error) => return vec![Check { state: State::Skipped, ..Check::ok(NAME, format!("{error:#}")) }],
+        Err(error) => return vec![Check::skipped(Finding::ContractsUnknown, NAME, format!("{error:#}"))],
     };
     let mut found: Vec<Check> = registry.harms().iter().map(of_harm).collect();
     let unchecked = registry.unchecked();
     if !unchecked.is_empty() {
         let detail = format!("unchecked, for lack of schemas or needs: {}", unchecked.join(", "));
-        let remedy = "run `meshctl sync` in their projects, and deploy them".to_owned();
-        found.push(Check { state: State::Skipped, remedy: Some(remedy), ..Check::ok(NAME, detail) });
+        let remedy = "run `meshctl sync` in their projects, and deploy them";
+        found.push(Check::skipped(Finding::ContractsUnchecked, NAME, detail).with_remedy(remedy));
     }
     for record in &installed.0 {
         for Override { service, hash, at, harmed } in &record.history.overrides {
@@ -34,6 +34,8 @@ pub(super) async fn check(broker: &Broker, installed: &Installed) -> Vec<Check> 
 fn of_harm(harm: &Harm) -> Check {
     let (publisher, service) = (Escaped(harm.publisher()), Escaped(&harm.service));
     let remedy = format!("deploy a build of {publisher} that publishes it, or one of {service} that does not need it");
-    let state = if harm.is_awaited() { State::Warning } else { State::Failed };
-    Check { state, remedy: Some(remedy), ..Check::ok(NAME, harm.to_string()) }
+    match harm.is_awaited() {
+        true => Check::warning(Finding::EventAwaited, NAME, harm.to_string(), remedy),
+        false => Check::failed(Finding::ContractBroken, NAME, harm.to_string(), remedy),
+    }
 }

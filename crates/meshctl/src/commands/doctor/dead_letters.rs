@@ -6,17 +6,18 @@ use std::collections::BTreeMap;
 use client::broker::{Broker, RequestError};
 use client::dead_letters::{Waiting, waiting};
 
-use super::{Check, State};
+use super::{Check, Finding};
 
 const DIVERGED: &str = "diverged";
 
 pub(super) async fn check(broker: &Broker, service: &str) -> Check {
     let list = format!("`meshctl dead list --service {service}");
-    let (state, detail, remedy) = match read(broker, service).await {
-        Ok((all, _)) if all.letters.is_empty() => (State::Ok, "none".to_owned(), None),
+    let name = format!("dead letters of {service}");
+    match read(broker, service).await {
+        Ok((all, _)) if all.letters.is_empty() => Check::ok(name, "none"),
         Ok((all, 0)) => {
             let remedy = format!("look with {list}`, then redrive or discard those that are not retried automatically");
-            (State::Warning, by_reason(&all), Some(remedy))
+            Check::warning(Finding::DeadLettersWaiting, name, by_reason(&all), remedy)
         }
         Ok((_, diverged)) => {
             let detail = format!("{diverged} diverged after a rollback of the database, and wait for a person");
@@ -24,13 +25,13 @@ pub(super) async fn check(broker: &Broker, service: &str) -> Check {
                 "look with {list} --reason diverged`; restore what is missing and redrive them, or repair the rows and discard \
                  them (docs/failover.md)"
             );
-            (State::Failed, detail, Some(remedy))
+            Check::failed(Finding::DeadLettersDiverged, name, detail, remedy)
         }
         Err(error) => {
-            (State::Warning, format!("cannot be listed: {error}"), Some("look in its log, and at its store".to_owned()))
+            let remedy = "look in its log, and at its store";
+            Check::warning(Finding::DeadLettersUnknown, name, format!("cannot be listed: {error}"), remedy)
         }
-    };
-    Check { state, remedy, ..Check::ok(format!("dead letters of {service}"), detail) }
+    }
 }
 
 /// The dead letters, and how many of them diverged.

@@ -65,7 +65,7 @@ pub(super) async fn all(
     found.extend(outage);
     if server.server_name == TRIAL_SERVER && !server.auth_required {
         let (detail, remedy) = ("the server of a trial has no users", "see docs/install/shop.md for production");
-        found.push(Check::bad(Finding::PermissionsUntried, State::Skipped, "permissions", detail, remedy));
+        found.push(Check::skipped(Finding::PermissionsUntried, "permissions", detail).with_remedy(remedy));
     } else {
         found.push(permissions(&broker, declaration).await);
         let (replies, accounts) = tokio::join!(replies::check(&broker), accounts::check(&broker));
@@ -148,19 +148,14 @@ async fn examine_services(broker: &Broker, declaration: &Declaration, has_jetstr
 async fn sync(monitor_url: Option<&str>) -> Check {
     let remedy = "name the monitoring endpoint with --monitor-url";
     let Some(url) = monitor_url else {
-        return Check::bad(
-            Finding::SyncUnknown,
-            State::Skipped,
-            "disk sync",
-            "only the monitoring endpoint reports it",
-            remedy,
-        );
+        let detail = "only the monitoring endpoint reports it";
+        return Check::skipped(Finding::SyncUnknown, "disk sync", detail).with_remedy(remedy);
     };
     match varz(url).await {
         Ok(varz) => checks::sync(&varz),
         Err(error) => {
             let detail = format!("the monitoring endpoint does not answer: {:#}", anyhow::Error::new(error));
-            Check::bad(Finding::SyncUnknown, State::Skipped, "disk sync", detail, remedy)
+            Check::skipped(Finding::SyncUnknown, "disk sync", detail).with_remedy(remedy)
         }
     }
 }
@@ -182,7 +177,7 @@ async fn permissions(broker: &Broker, declaration: &Declaration) -> Check {
         Ok(_) => Check::failed(Finding::OperatorSpeaks, name, "the operator may publish events", remedy),
         Err(error) => {
             let detail = format!("cannot be tried: {error}");
-            Check::bad(Finding::PermissionsUntried, State::Skipped, name, detail, remedy)
+            Check::skipped(Finding::PermissionsUntried, name, detail).with_remedy(remedy)
         }
     }
 }

@@ -31,7 +31,7 @@ impl Local {
             Ok(installed) => installed,
             Err(error) => {
                 let remedy = "until they can be read, run `meshctl doctor` in the project's folder";
-                let check = Check::bad(Finding::StreamUnreadable, State::Skipped, NAME, format!("{error:#}"), remedy);
+                let check = Check::skipped(Finding::StreamUnreadable, NAME, format!("{error:#}")).with_remedy(remedy);
                 let submission = self.submission.unwrap_or_else(only_the_stream);
                 return Ok(Expected { submission, installed: Installed::default(), check: Some(check) });
             }
@@ -78,7 +78,7 @@ fn judge(project: Option<&Submission>, installed: &Installed) -> anyhow::Result<
     };
     let detail = format!("{detail}; those of {} {fault}", project.owner.as_deref().unwrap_or_default());
     let remedy = "if this is the project's mesh, run `meshctl streams apply`";
-    Ok(Some(Check::bad(finding, State::Warning, NAME, detail, remedy)))
+    Ok(Some(Check::warning(finding, NAME, detail, remedy)))
 }
 
 /// A fallback that declares only the stream. Assuming the shop would report its services as down.

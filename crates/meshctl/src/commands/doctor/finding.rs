@@ -5,7 +5,7 @@ use serde::Serialize;
 /// A problem, or a check that could not run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Finding {
+pub(super) enum Finding {
     /// No connection to NATS.
     BrokerUnreachable,
     /// The server lacks features that the mesh uses.
@@ -14,6 +14,12 @@ pub enum Finding {
     SyncLazy,
     /// The monitoring endpoint does not report the sync interval.
     SyncUnknown,
+    /// The certificates of the connection to NATS cannot be read.
+    CertificatesUnknown,
+    /// A NATS certificate expires within 30 days.
+    CertificateExpiring,
+    /// A NATS certificate has expired.
+    CertificateExpired,
     /// The server has no JetStream.
     JetstreamOff,
     /// JetStream is enabled, but unavailable.
@@ -24,6 +30,10 @@ pub enum Finding {
     OperatorSpeaks,
     /// The operator's permissions could not be tested.
     PermissionsUntried,
+    /// A service may reply to any subject, and so publish as another service.
+    RepliesUnconfined,
+    /// A service is in the NATS account of the streams, and could delete them.
+    AccountShared,
     /// The server's configuration cannot be compared with `nats/`.
     StreamUnreadable,
     /// A declared stream, bucket or consumer does not exist on the server.
@@ -32,6 +42,20 @@ pub enum Finding {
     AssetDrifted,
     /// A durable consumer exists on the server but is not declared.
     ConsumerUndeclared,
+    /// The deployed contracts cannot be read.
+    ContractsUnknown,
+    /// A deployed service has not declared its schemas or its needs.
+    ContractsUnchecked,
+    /// A subscriber consumes an event that no deployed service declares yet.
+    EventAwaited,
+    /// A deployed publisher does not publish what a subscriber needs.
+    ContractBroken,
+    /// The stream's size or its limit is not known.
+    SpaceUnknown,
+    /// The stream is over 90 % full, or will be full within a week.
+    StreamFilling,
+    /// The stream is full, so events wait in the outboxes.
+    StreamFull,
     /// The consumer's state cannot be read.
     DeliveryUnseen,
     /// Events are pending and no replica pulls them.
@@ -48,6 +72,28 @@ pub enum Finding {
     ReplicasNotReady,
     /// Every replica is ready, but a health check fails.
     ReplicasTroubled,
+    /// Several replicas can handle a key's events in any order, and their consumer does not say that this is intended.
+    ReplicasUnordered,
+    /// The version of a program's library is not known.
+    LibraryUnknown,
+    /// A program's library is older than its sidecar, or may be.
+    LibraryOutdated,
+    /// The replicas' subscribers cannot be listed.
+    SubscribersUnknown,
+    /// A replica has a subscriber that its consumer does not declare.
+    SubscriberUndeclared,
+    /// A subscriber is declared, and no running replica has it.
+    SubscriberAbsent,
+    /// The acknowledged events cannot be compared with the service's records.
+    SkippedEventsUnknown,
+    /// Events were acknowledged without being delivered to a declared subscriber.
+    EventsSkipped,
+    /// A service's dead letters cannot be listed.
+    DeadLettersUnknown,
+    /// A service has parked or dead deliveries.
+    DeadLettersWaiting,
+    /// Deliveries diverged after a rollback of the database, and wait for a person.
+    DeadLettersDiverged,
     /// The outbox status request failed.
     OutboxUnknown,
     /// Outbox events have exhausted their retries.

@@ -3,7 +3,7 @@
 use ::control::status::{LibraryVersion, StatusReply, Versions};
 use authoring::library_version::{REMEDY, concern};
 
-use super::{Check, State};
+use super::{Check, Finding};
 
 /// One check for each different answer among the replicas, and none for a service that is not on a library.
 pub(super) fn check(service: &str, replicas: &[StatusReply]) -> Vec<Check> {
@@ -15,8 +15,7 @@ pub(super) fn check(service: &str, replicas: &[StatusReply]) -> Vec<Check> {
 
 fn of_replica(service: &str, replica: &StatusReply) -> Option<Check> {
     let name = format!("library of {service}");
-    let unknown =
-        |why: &str| Check { state: State::Skipped, ..Check::ok(&name, format!("cannot tell its version: {why}")) };
+    let unknown = |why: &str| Check::skipped(Finding::LibraryUnknown, &name, format!("cannot tell its version: {why}"));
     let Some(Versions { sidecar, library }) = &replica.versions else {
         let is_sidecar = replica.status.readiness.checks.iter().any(|check| check.name == "program");
         return is_sidecar.then(|| unknown("a sidecar before 0.4.0 does not report it"));
@@ -31,7 +30,7 @@ fn of_replica(service: &str, replica: &StatusReply) -> Option<Check> {
         return Some(Check::ok(name, format!("{}, with the sidecar {sidecar}", version?)));
     };
     let remedy = format!("{REMEDY} in its project, and deploy a new image");
-    Some(Check { state: State::Warning, remedy: Some(remedy), ..Check::ok(name, concern) })
+    Some(Check::warning(Finding::LibraryOutdated, name, concern, remedy))
 }
 
 #[cfg(test)]
@@ -39,6 +38,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::commands::doctor::State;
 
     fn states(replicas: &[Value]) -> Vec<State> {
         let replicas: Vec<StatusReply> = serde_json::from_value(json!(replicas)).unwrap();

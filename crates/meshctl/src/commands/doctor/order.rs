@@ -4,7 +4,7 @@ use client::broker::Broker;
 use nats_rules::{ACROSS_REPLICAS, ORDER};
 use serde_json::Value;
 
-use super::{Check, State};
+use super::{Check, Finding};
 
 /// `None` for a service with one replica, or without a consumer.
 pub(super) async fn check(broker: &Broker, service: &str, replicas: usize) -> Option<Check> {
@@ -23,13 +23,13 @@ fn of_consumer(service: &str, replicas: usize, config: &Value) -> Check {
     if config["priority_policy"] == "pinned_client" {
         return Check::ok(name, "one pinned replica handles all keys");
     }
-    let unordered = Check::ok(name, format!("{replicas} replicas can handle a key's events in any order"));
+    let detail = format!("{replicas} replicas can handle a key's events in any order");
     // A team that has chosen this needs no warning.
     if config["metadata"][ORDER].is_string() {
-        return unordered;
+        return Check::ok(name, detail);
     }
     let remedy = format!("add \"{ORDER}\": \"{ACROSS_REPLICAS}\" to its consumer's metadata; see docs/replicas.md");
-    Check { state: State::Warning, remedy: Some(remedy), ..unordered }
+    Check::warning(Finding::ReplicasUnordered, name, detail, remedy)
 }
 
 #[cfg(test)]
@@ -40,13 +40,17 @@ mod tests {
 
     #[test]
     fn only_a_consumer_that_says_nothing_about_order_gets_a_warning() {
-        let warns = |config| of_consumer("mail", 2, &config).state == State::Warning;
+        let verdict = |config| {
+            let check = json!(of_consumer("mail", 2, &config));
+            json!([check["state"], check["finding"]])
+        };
         let configs = [
             json!({}),
             json!({ "metadata": { "mesh.order": "across_replicas" } }),
             json!({ "metadata": { "mesh.order": "within_replica" } }),
             json!({ "priority_policy": "pinned_client", "priority_groups": ["one"] }),
         ];
-        assert_eq!(configs.map(warns), [true, false, false, false]);
+        let ok = || json!(["ok", null]);
+        assert_eq!(configs.map(verdict), [json!(["warning", "replicas_unordered"]), ok(), ok(), ok()]);
     }
 }

@@ -9,7 +9,7 @@ use client::control;
 use futures_util::{FutureExt, StreamExt};
 use serde::Deserialize;
 
-use super::{Check, State};
+use super::{Check, Finding};
 
 const NAME: &str = "replies";
 pub(super) const PING: &str = "$SRV.PING";
@@ -37,11 +37,8 @@ pub(super) async fn check(broker: &Broker) -> Option<Check> {
     let names = Vec::from_iter(unconfined).join(", ");
     let remedy =
         "give the NATS users what `meshctl nats permissions` prints, without allow_responses (helm/UPGRADING.md)";
-    Some(Check {
-        state: State::Warning,
-        remedy: Some(remedy.to_owned()),
-        ..Check::ok(NAME, format!("{names} may reply to any subject, and so publish as another service"))
-    })
+    let detail = format!("{names} may reply to any subject, and so publish as another service");
+    Some(Check::warning(Finding::RepliesUnconfined, NAME, detail, remedy))
 }
 
 #[cfg(test)]
@@ -52,6 +49,7 @@ mod tests {
     use testkit::{Nats, NatsOptions, NatsUser, wait};
 
     use super::*;
+    use crate::commands::doctor::State;
     use client::target::{NatsTls, Target};
     use project::permissions::OPERATOR;
 

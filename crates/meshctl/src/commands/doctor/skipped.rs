@@ -20,7 +20,7 @@ use serde_json::json;
 use streams::rewind;
 use uuid::Uuid;
 
-use super::{Check, State};
+use super::{Check, Finding, State};
 
 /// How many of an added subscriber's first events are compared. They cover its rollout.
 const FIRST_EVENTS: usize = 5_000;
@@ -59,7 +59,7 @@ pub(super) async fn check(broker: &Broker, info: &ConsumerInfo, can_explain: imp
     match compare_all(broker, info, can_explain).await {
         Ok((detail, findings)) => [vec![Check::ok(name, detail)], findings].concat(),
         Err(error) => {
-            vec![Check { state: State::Skipped, ..Check::ok(name, format!("cannot be compared: {error:#}")) }]
+            vec![Check::skipped(Finding::SkippedEventsUnknown, name, format!("cannot be compared: {error:#}"))]
         }
     }
 }
@@ -192,7 +192,7 @@ impl Compared {
             "to deliver them, once no replica of an older release runs: `meshctl streams rewind {service} --to {}`",
             first.stored_at
         );
-        let check = Check::ok(format!("skipped events of {service}/{}", Escaped(name)), detail);
-        Some(Check { state, remedy: Some(remedy), ..check })
+        let name = format!("skipped events of {service}/{}", Escaped(name));
+        Some(Check { state, ..Check::warning(Finding::EventsSkipped, name, detail, remedy) })
     }
 }

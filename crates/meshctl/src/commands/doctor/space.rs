@@ -7,7 +7,7 @@ use client::broker::Broker;
 use nats_rules::{Forecast, Usage};
 use serde_json::{Value, json};
 
-use super::{Check, State};
+use super::{Check, Finding};
 
 /// The same thresholds as in the alert `MeshStreamFilling`.
 const WARN_AHEAD: Duration = Duration::from_secs(7 * 86_400);
@@ -19,7 +19,7 @@ pub(super) async fn check(broker: &Broker, stream: &str, varz: impl Future<Outpu
     let name = format!("space of {stream}");
     match measure(broker, stream, varz).await {
         Ok((usage, forecast)) => judge(name, &usage, forecast),
-        Err(error) => Check { state: State::Skipped, ..Check::ok(name, format!("cannot be forecast: {error:#}")) },
+        Err(error) => Check::skipped(Finding::SpaceUnknown, name, format!("cannot be forecast: {error:#}")),
     }
 }
 
@@ -54,7 +54,7 @@ fn judge(name: String, usage: &Usage, Forecast { bytes_per_day, full_in }: Forec
         let detail =
             format!("{stored}, with {rate} arriving a day; it has no max_bytes, and the server's limit is not known");
         let remedy = "set max_bytes below the size of the volume, or name the monitoring endpoint with --monitor-url";
-        return Check { state: State::Skipped, remedy: Some(remedy.to_owned()), ..Check::ok(name, detail) };
+        return Check::skipped(Finding::SpaceUnknown, name, detail).with_remedy(remedy);
     };
     let outlook = match full_in {
         _ if usage.is_full() => "it is full, so events wait in the outboxes".to_owned(),
@@ -64,14 +64,13 @@ fn judge(name: String, usage: &Usage, Forecast { bytes_per_day, full_in }: Forec
     };
     let percent = (used * 100.0).floor();
     let detail = format!("{stored} of {} ({percent} %), with {rate} arriving a day; {outlook}", size(capacity as f64));
-    let state = if usage.is_full() {
-        State::Failed
+    if usage.is_full() {
+        Check::failed(Finding::StreamFull, name, detail, REMEDY)
     } else if used > WARN_USED || full_in.is_some_and(|time| time < WARN_AHEAD) {
-        State::Warning
+        Check::warning(Finding::StreamFilling, name, detail, REMEDY)
     } else {
-        return Check::ok(name, detail);
-    };
-    Check { state, remedy: Some(REMEDY.to_owned()), ..Check::ok(name, detail) }
+        Check::ok(name, detail)
+    }
 }
 
 fn size(bytes: f64) -> String {

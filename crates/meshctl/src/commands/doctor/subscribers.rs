@@ -8,7 +8,7 @@ use client::replicas::Replicas;
 use client::{STREAM, dead_letters};
 use nats_rules::DeclaredSubscriber;
 
-use super::{Check, State, skipped};
+use super::{Check, Finding, skipped};
 
 /// Has nothing to say of a service without a consumer, or of one whose program consumes without the runtime.
 pub(super) async fn check(broker: &Broker, service: &str, has_database: bool) -> Vec<Check> {
@@ -17,7 +17,7 @@ pub(super) async fn check(broker: &Broker, service: &str, has_database: bool) ->
     let replicas = match Replicas::of(broker, service).await {
         Ok(replicas) if replicas.consuming() == 0 => return Vec::new(),
         Ok(replicas) => replicas,
-        Err(error) => return vec![Check { state: State::Skipped, ..Check::ok(name, format!("{error:#}")) }],
+        Err(error) => return vec![Check::skipped(Finding::SubscribersUnknown, name, format!("{error:#}"))],
     };
     let declared = info.subscribers();
     let mut found = vec![undeclared(name, &declared, &replicas)];
@@ -40,7 +40,7 @@ fn undeclared(name: String, declared: &BTreeMap<String, DeclaredSubscriber>, rep
     let detail =
         format!("its consumer does not declare {names}, so a replica of another build would skip their events");
     let remedy = "run `meshctl sync`, then `meshctl streams apply` in the project, or upgrade its Helm release";
-    Check { state: State::Warning, remedy: Some(remedy.to_owned()), ..Check::ok(name, detail) }
+    Check::warning(Finding::SubscriberUndeclared, name, detail, remedy)
 }
 
 async fn absent(broker: &Broker, service: &str, subscriber: &str) -> Check {
@@ -53,6 +53,5 @@ async fn absent(broker: &Broker, service: &str, subscriber: &str) -> Check {
         "deploy a build that has it, or discard its deliveries with `meshctl subscribers retire {service} {subscriber}`"
     );
     let detail = format!("it is declared, and no running replica has it; {waiting}");
-    let check = Check::ok(format!("subscriber {service}/{subscriber}"), detail);
-    Check { state: State::Warning, remedy: Some(remedy), ..check }
+    Check::warning(Finding::SubscriberAbsent, format!("subscriber {service}/{subscriber}"), detail, remedy)
 }
