@@ -21,6 +21,7 @@ use std::process::Command;
 use anyhow::Context;
 
 use crate::tree;
+pub(crate) use api::{CRATES, SNAPSHOTS};
 
 /// The programs of a release that write its data.
 const PROGRAMS: [&str; 6] = ["shop-under-test", "meshctl", "subscriptions", "checkout", "sellers", "payouts"];

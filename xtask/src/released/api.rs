@@ -1,4 +1,7 @@
 //! Writes the public API of a release as code that uses all of it, one line for each check.
+//!
+//! Rustdoc leaves out what is `#[doc(hidden)]`, so no internal is recorded. An item that was hidden after a release had recorded
+//! it stays guarded by that recording.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -15,9 +18,9 @@ use super::syntax::{Generics, Syntax, all, angled, tuple};
 use crate::tree;
 
 /// The folder with one subfolder per release and one module per crate.
-const SNAPSHOTS: &str = "tests/released-api/src";
+pub(crate) const SNAPSHOTS: &str = "tests/released-api/src";
 /// The libraries whose API is checked, if the release has them.
-const CRATES: [&str; 17] = [
+pub(crate) const CRATES: [&str; 17] = [
     "contracts",
     "control",
     "envelope",
