@@ -1,4 +1,5 @@
 //! The released enums of endpoints, each with a part of [`endpoint::Endpoint`].
+#![expect(clippy::disallowed_types, reason = "the released types are defined here")]
 
 use uuid::Uuid;
 

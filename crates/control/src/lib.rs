@@ -24,6 +24,7 @@ pub mod status;
 pub mod subscriber;
 
 #[doc(hidden)]
+#[expect(clippy::disallowed_types, reason = "their released paths")]
 pub use compat::{Endpoint, Extension};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

@@ -1,4 +1,5 @@
 //! The released types and names that [`diagnosis`] and the field's words have replaced.
+#![expect(clippy::disallowed_types, reason = "the released types are defined here")]
 
 use std::fmt;
 

@@ -63,6 +63,7 @@ mod waits;
 pub use alike::{fold_alike, fold_rounds};
 pub use blocker::{BlockedDelivery, Blockers};
 #[doc(hidden)]
+#[expect(clippy::disallowed_types, reason = "their released paths")]
 pub use compat::{Cause, Why, cause};
 pub use control::explain::{Blocked, Blocker, Delivered, Scheduled};
 pub use dead_letter::is_dead_letter;

@@ -39,7 +39,7 @@ pub(super) struct Finding {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(untagged)]
 enum Tagged {
-    /// The released enum, because this JSON has always given a pause the cause `dead_letter`.
+    #[expect(clippy::disallowed_types, reason = "in this released JSON, a pause has the cause `dead_letter`")]
     Delivery(flows::Cause),
     Other {
         cause: &'static str,

@@ -1,4 +1,5 @@
 //! Tests of each cause of a stuck flow, and of grouping by cause.
+#![expect(clippy::disallowed_types, reason = "the tests use the released API, and so cover its conversions")]
 
 use std::collections::BTreeMap;
 
