@@ -167,13 +167,13 @@ pub mod remote {
     #[cfg(feature = "cron")]
     pub use crate::handler::cron::check_schedule;
     pub use crate::handler::failure::Thrown;
+    pub use crate::handler::kind::{Kind, Mode};
+    pub use crate::handler::options::Options;
     pub use crate::handler::remote::health::{Condition, HealthCheck, ProgramHealth};
     #[cfg(feature = "cron")]
     pub use crate::handler::remote::library::RemoteCron;
-    pub use crate::handler::remote::library::{Answer, Library, Program, RemoteOperation, Role, RouteRequest};
-    pub use crate::handler::remote::{
-        ClosedConnection, Mode, Post, RemoteSubscriber, RepliedEvent, ReplyEvent, Transport,
-    };
+    pub use crate::handler::remote::library::{Answer, Library, Program, RemoteOperation, RouteRequest};
+    pub use crate::handler::remote::{ClosedConnection, Post, RemoteSubscriber, RepliedEvent, ReplyEvent, Transport};
 }
 
 /// Support for the code that the attributes generate. Not part of the API.

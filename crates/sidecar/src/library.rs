@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use mesh::Failure;
 use mesh::remote::{
-    Answer, Library, Mode, Post, Program, ProgramHealth, RemoteCron, RemoteOperation, RemoteSubscriber, Role,
+    Answer, Kind, Library, Mode, Post, Program, ProgramHealth, RemoteCron, RemoteOperation, RemoteSubscriber,
     RouteRequest,
 };
 use reqwest::header::CONTENT_TYPE;
@@ -67,29 +67,21 @@ impl Program for LibraryProgram {
     }
 }
 
-pub(crate) fn role(declared: &Subscribers, subscriber: &Subscriber) -> Role {
+/// The kind of a subscriber that the library serves.
+pub(crate) fn kind(declared: &Subscribers, subscriber: &Subscriber) -> Kind {
     match (&subscriber.step, subscriber.mode) {
-        (Some(Step { saga, key, has_transaction }), _) => Role::Step {
+        (Some(Step { saga, key, has_transaction }), _) => Kind::LibraryStep {
             saga: leak(saga),
             version: declared.sagas.iter().find(|it| it.name == *saga).map_or(1, |saga| saga.version),
             key: key.as_deref().map(leak),
             has_transaction: *has_transaction,
-            batch: subscriber.batch.into(),
         },
-        (None, Mode::Reply) => Role::Call { gives_up: subscriber.gives_up, give_up_after: subscriber.give_up_after },
-        (None, Mode::Claim) => Role::Claim {
-            batch: subscriber.batch.into(),
-            read_model: subscriber.read_model.as_deref().map(leak),
-            resets: subscriber.resets,
-        },
+        (None, Mode::Reply) => Kind::LibraryCall,
+        (None, Mode::Claim) => Kind::LibraryClaim,
     }
 }
 
-pub(crate) fn new(
-    declared: Subscribers,
-    program: LibraryProgram,
-    subscribers: Vec<(RemoteSubscriber, Role)>,
-) -> Library {
+pub(crate) fn new(declared: Subscribers, program: LibraryProgram, subscribers: Vec<RemoteSubscriber>) -> Library {
     let Subscribers { operations, crons, mut publishers, requests, .. } = declared;
     let operation = |Operation { name, only_publishes, .. }| RemoteOperation { name: name.leak(), only_publishes };
     let cron = |Cron { name, schedule, time_zone }| {

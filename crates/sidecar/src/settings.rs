@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use cli_base::outcome::Failure;
-use mesh::remote::{Library, Mode, ProgramHealth, RemoteOffer, RemoteSubscriber, Transport};
+use mesh::remote::{Kind, Library, Mode, ProgramHealth, RemoteOffer, RemoteSubscriber, Transport};
 use mesh::{Policy, Table};
 use reqwest::Url;
 use serde_json::Value;
@@ -68,9 +68,10 @@ pub(crate) fn read(service: &str, variable: impl Fn(&str) -> Option<String>) -> 
     let personal = declared.personal().map(|name| &*name.clone().leak()).collect();
     let (mut subscribers, mut of_library) = (Vec::new(), Vec::new());
     for subscriber in std::mem::take(&mut declared.subscribers) {
-        match declared.is_of_library(&subscriber).then(|| library::role(&declared, &subscriber)) {
-            Some(role) => of_library.push((sender.remote(subscriber)?, role)),
-            None => subscribers.push(sender.remote(subscriber)?),
+        if declared.is_of_library(&subscriber) {
+            of_library.push(sender.remote(library::kind(&declared, &subscriber), subscriber)?);
+        } else {
+            subscribers.push(sender.remote(Kind::Webhook(subscriber.mode), subscriber)?);
         }
     }
     let tables = std::mem::take(&mut declared.tables).into_iter().map(table).collect();
@@ -93,11 +94,11 @@ fn table(CapturedTable { name, keys, personal, as_found }: CapturedTable) -> Tab
 }
 
 impl Sender {
-    fn remote(&self, subscriber: Subscriber) -> anyhow::Result<RemoteSubscriber> {
-        let Subscriber { name, event, older_majors, address, publishes, mode, policy, .. } = subscriber;
+    fn remote(&self, kind: Kind, subscriber: Subscriber) -> anyhow::Result<RemoteSubscriber> {
+        let Subscriber { name, event, older_majors, address, publishes, mode, options, .. } = subscriber;
         // The events in any other subscriber's reply are not published, so they must not fail its delivery.
         let expects_events = mode == Mode::Reply && !publishes.is_empty();
-        let webhook = self.webhook(&name, address, policy, expects_events)?;
+        let webhook = self.webhook(&name, address, options.policy, expects_events)?;
         let (is_sandboxed, mut transport) = (webhook.is_own_program, Box::new(webhook) as Box<dyn Transport>);
         if expects_events {
             transport = Box::new(Checked { transport, schemas: self.schemas.clone() });
@@ -108,11 +109,8 @@ impl Sender {
             event: Box::leak(Box::new(event)),
             older_majors: older_majors.leak(),
             publishes,
-            mode,
-            policy,
-            concurrency: subscriber.concurrency.into(),
-            fairness: subscriber.fairness,
-            rate_limit: subscriber.rate_limit,
+            kind,
+            options,
             is_sandboxed,
             transport,
         })

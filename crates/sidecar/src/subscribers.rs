@@ -14,7 +14,7 @@ use cli_base::toml_file::{self, Located};
 use contracts::catalogue::Reaction;
 use contracts::{Flow, Roles};
 use envelope::EventType;
-use mesh::remote::Mode;
+use mesh::remote::{Mode, Options};
 use mesh::{Backoff, ContextKey, Fairness, Policy, Rate};
 use reqwest::Url;
 use serde::Deserialize;
@@ -86,26 +86,10 @@ pub struct Subscriber {
     pub at_most_per_key: Option<u32>,
     /// Whether the program or the sidecar commits a delivery.
     pub mode: Mode,
-    /// Its attempts, backoff and timeout.
-    pub policy: Policy,
-    /// Whether its call has a function for giving up.
-    pub gives_up: bool,
-    /// The time from the call's first attempt after which it gives up.
-    pub give_up_after: Option<Duration>,
-    /// The most requests in flight per replica, each for a different key.
-    pub concurrency: NonZeroU16,
-    /// The context value among whose values its deliveries are shared fairly.
-    pub fairness: Option<Fairness>,
-    /// The limit on the deliveries of all replicas together.
-    pub rate_limit: Option<Rate>,
+    /// The settings that the runtime reads.
+    pub options: Options,
     /// The personal fields of its call's result.
     pub(crate) personal: Vec<String>,
-    /// The most deliveries in one request.
-    pub batch: NonZeroU16,
-    /// The name under which it is rebuilt together with other subscribers.
-    pub read_model: Option<String>,
-    /// Whether it has a reset hook, for a rebuild.
-    pub resets: bool,
     /// Present if it is a step of a saga.
     pub step: Option<Step>,
 }
@@ -343,18 +327,26 @@ fn plain_subscriber(key: &Spanned<String>, table: &Table, service: &str) -> Resu
 }
 
 fn subscriber(name: String, address: Address, table: &Table, service: &str) -> Result<Subscriber, Located> {
-    let (event, default) = (event_type(&table.event)?, Policy::default());
-    let older_majors = older_majors(&table.older_majors, &event)?;
-    let first = duration(table.backoff.as_ref(), default.backoff.first)?;
-    let longest = duration(table.backoff_max.as_ref(), default.backoff.longest.max(first))?;
+    let event = event_type(&table.event)?;
     Ok(Subscriber {
         name,
+        older_majors: older_majors(&table.older_majors, &event)?,
         event,
-        older_majors,
         address,
         publishes: own_events(&table.publishes, service)?,
         at_most_per_key: table.at_most_per_key.or(table.recurring.then_some(Reaction::RECURRING)),
         mode: table.mode,
+        options: options(table)?,
+        personal: table.personal.clone(),
+        step: None,
+    })
+}
+
+fn options(table: &Table) -> Result<Options, Located> {
+    let default = Policy::default();
+    let first = duration(table.backoff.as_ref(), default.backoff.first)?;
+    let longest = duration(table.backoff_max.as_ref(), default.backoff.longest.max(first))?;
+    Ok(Options {
         policy: Policy {
             attempts_max: table.attempts.map_or(default.attempts_max, NonZeroU32::get),
             backoff: Backoff { first, longest },
@@ -362,14 +354,14 @@ fn subscriber(name: String, address: Address, table: &Table, service: &str) -> R
         },
         gives_up: table.give_up.as_ref().is_some_and(|give_up| *give_up.get_ref()),
         give_up_after: table.give_up_after.as_ref().map(parse_duration).transpose()?,
-        concurrency: table.concurrency.unwrap_or(NonZeroU16::MIN.saturating_add(15)),
+        concurrency: table.concurrency.unwrap_or(NonZeroU16::MIN.saturating_add(15)).into(),
         fairness: fairness(table)?,
         rate_limit: table.rate_limit.as_ref().map(rate).transpose()?,
-        personal: table.personal.clone(),
-        batch: table.batch.as_ref().map_or(NonZeroU16::MIN, |batch| *batch.get_ref()),
-        read_model: table.read_model.as_ref().map(self::name).transpose()?,
-        resets: table.reset.as_ref().is_some_and(|reset| *reset.get_ref()),
-        step: None,
+        batch: table.batch.as_ref().map_or(NonZeroU16::MIN, |batch| *batch.get_ref()).into(),
+        // The runtime's names live as long as the process.
+        read_model: table.read_model.as_ref().map(name).transpose()?.map(|name| &*name.leak()),
+        rebuilds: table.reset.as_ref().is_some_and(|reset| *reset.get_ref()),
+        ..Options::DEFAULT
     })
 }
 

@@ -1,7 +1,6 @@
 // Writes the description from which `meshctl sync` generates the contracts and the sidecar's configuration.
 
 import { describeEvents } from "./contract.ts";
-import { spell } from "./duration.ts";
 import type { Emitter } from "./effects.ts";
 import { consumedVersions, publishedVersions, qualifiedName, typeOf, type AnyEvent } from "./event.ts";
 import { describeFlow } from "./flow.ts";
@@ -11,7 +10,7 @@ import { describeRequests } from "./publisher.ts";
 import type { Registry } from "./registry.ts";
 import { describeRoles, ownEvents } from "./roles.ts";
 import { jsonSchema, personalFields } from "./schema.ts";
-import type { CycleOptions, Subscriber } from "./subscriber.ts";
+import { describeOptions, type CycleOptions, type Subscriber } from "./subscriber.ts";
 import { VERSION } from "./version.ts";
 
 const PROTOCOL = 1;
@@ -38,26 +37,10 @@ function describeConsumer(consumer: Emitter & { event: AnyEvent; options: CycleO
 }
 
 function describeSubscriber<Db>(subscriber: Subscriber<Db>) {
-  const { batch, attempts, concurrency, ...options } = subscriber.options;
-  const [backoff, backoff_max, timeout] = [options.backoff, options.backoffMax, options.timeout].map((duration) =>
-    duration === undefined ? undefined : spell(duration),
-  );
   return {
     ...describeConsumer(subscriber),
     mode: subscriber.mode,
-    batch,
-    read_model: options.readModel,
-    reset: options.reset && true,
-    attempts,
-    backoff,
-    backoff_max,
-    timeout,
-    concurrency,
-    give_up: options.giveUp && true,
-    give_up_after: options.giveUpAfter === undefined ? undefined : spell(options.giveUpAfter),
-    rate_limit: options.rateLimit,
-    fair_among: options.fairAmong,
-    rate_for_each: options.rateForEach,
+    ...describeOptions(subscriber),
     personal: subscriber.recorded && personalFields(subscriber.recorded.result),
   };
 }

@@ -14,7 +14,7 @@ import {
   type MeshCall,
   type Work,
 } from "./database.ts";
-import { milliseconds, type Duration } from "./duration.ts";
+import { milliseconds, spell, type Duration } from "./duration.ts";
 import { contextOf, recorder, type Effect, type Effects, type Emitter, type Envelope, type Tx } from "./effects.ts";
 import { Reject } from "./errors.ts";
 import { decode, type AnyEvent } from "./event.ts";
@@ -127,6 +127,26 @@ export interface Subscriber<Db> extends Emitter {
   readonly handle: (tx: never, data: never) => unknown;
   /** Present if it is a call that records its result. */
   readonly recorded?: { result: z.ZodType; record: (tx: never, data: never, result: never) => unknown };
+}
+
+/** The options under their keys in `subscribers.toml`. */
+export function describeOptions<Db>({ options }: Subscriber<Db>): Record<string, unknown> {
+  const spelled = (duration?: Duration) => (duration === undefined ? undefined : spell(duration));
+  return {
+    batch: options.batch,
+    read_model: options.readModel,
+    reset: options.reset && true,
+    attempts: options.attempts,
+    backoff: spelled(options.backoff),
+    backoff_max: spelled(options.backoffMax),
+    timeout: spelled(options.timeout),
+    concurrency: options.concurrency,
+    give_up: options.giveUp && true,
+    give_up_after: spelled(options.giveUpAfter),
+    rate_limit: options.rateLimit,
+    fair_among: options.fairAmong,
+    rate_for_each: options.rateForEach,
+  };
 }
 
 /** An event as the sidecar posts it. */

@@ -159,7 +159,7 @@ impl<Context> Pending<Context> {
 
     /// The number of unsettled subscribers that call another system.
     pub(super) fn open_calls(&self) -> usize {
-        self.open.iter().filter(|(subscriber, _)| subscriber.call_permits().is_some()).count()
+        self.open.iter().filter(|(subscriber, _)| subscriber.kind().makes_requests()).count()
     }
 
     /// Whether every unsettled subscriber has failed in this process. A timed-out handler that is still running does not count:

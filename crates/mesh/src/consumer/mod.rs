@@ -98,7 +98,7 @@ impl<I: Inbox> Consumer<I> {
         readiness: Readiness,
         concurrency: usize,
     ) -> Self {
-        let shares = I::SHARES && registry.iter().any(|subscriber| subscriber.shares_transactions());
+        let shares = I::SHARES && registry.iter().any(|subscriber| subscriber.options().shares_transactions);
         Self {
             name,
             declarations: Declarations::follow(name, Arc::clone(&broker), registry.clone(), delivery.clone()),

@@ -53,7 +53,7 @@ async fn work_on<I: Inbox>(
     let incoming = Arc::clone(&pending.incoming);
     let mut open = Vec::new();
     for (subscriber, mut next) in std::mem::take(&mut pending.open) {
-        if subscriber.call_permits().is_some() != calls {
+        if subscriber.kind().makes_requests() != calls {
             open.push((subscriber, next));
             continue;
         }

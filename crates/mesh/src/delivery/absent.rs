@@ -3,7 +3,7 @@
 //! During a rollout, and after a rollback, such a build receives that subscriber's events too. It parks them like those of a
 //! paused subscriber, and a replica that has the subscriber works them off.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -12,9 +12,11 @@ use futures_util::future::BoxFuture;
 use nats_rules::DeclaredSubscriber;
 
 use super::registry::Declaration;
-use super::{ErasedSubscriber, Incoming, Outage, Outcome, Prepared, Registry};
+use super::{ErasedSubscriber, Incoming, Outcome, Prepared, Registry};
 use crate::handler::failure::Failure;
-use crate::handler::subscriber::{Handled, Policy};
+use crate::handler::kind::Kind;
+use crate::handler::options::Options;
+use crate::handler::subscriber::Handled;
 
 /// The detail of an absent subscriber's parked delivery.
 const ABSENT: &str = "the replica that received it does not have this subscriber";
@@ -24,51 +26,39 @@ pub(super) fn outcome() -> Outcome {
     Outcome::Postponed(Duration::ZERO, ABSENT.to_owned())
 }
 
-#[derive(Debug, Clone, Copy)]
-struct Absent {
-    name: &'static str,
-    event: &'static EventType,
-}
+struct Absent(Declaration);
+
+/// A delivery to an absent subscriber.
+struct Unhandled;
 
 impl Absent {
     /// The runtime needs names that live as long as the process. Each is leaked once, however often it is declared.
     fn new(name: &str, declared: &DeclaredSubscriber) -> Option<Self> {
-        static LEAKED: Mutex<Vec<Absent>> = Mutex::new(Vec::new());
+        static LEAKED: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
         let (domain, event) = declared.event.split_once('.')?;
         let event = EventType::new(domain, event, *declared.majors.iter().max()?).ok()?;
         let mut leaked = LEAKED.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = leaked.iter().find(|known| known.name == name && *known.event == event) {
-            return Some(*known);
-        }
-        let absent = Self { name: name.to_owned().leak(), event: Box::leak(Box::new(event)) };
-        leaked.push(absent);
-        Some(absent)
+        let name = leaked.get(name).copied().unwrap_or_else(|| name.to_owned().leak());
+        leaked.insert(name);
+        Some(Self(Declaration::new(name, Kind::Absent, event, Vec::new())))
     }
 }
 
 impl<Context> ErasedSubscriber<Context> for Absent {
-    fn declaration(&self) -> Declaration {
-        Declaration::untyped(self.name, self.event, &[])
+    fn declaration(&self) -> &Declaration {
+        &self.0
     }
 
-    fn policy(&self) -> Policy {
-        Policy::default()
+    fn options(&self) -> Options {
+        Options::DEFAULT
     }
 
     fn prepare(self: Arc<Self>, _: &Incoming, _: u32) -> Result<Box<dyn Prepared<Context>>, DecodeError> {
-        Ok(Box::new(*self))
-    }
-
-    fn is_absent(&self) -> bool {
-        true
-    }
-
-    fn probe(&self) -> BoxFuture<'_, Result<(), Outage>> {
-        Box::pin(async { Ok(()) })
+        Ok(Box::new(Unhandled))
     }
 }
 
-impl<Context> Prepared<Context> for Absent {
+impl<Context> Prepared<Context> for Unhandled {
     /// A delivery is parked before it gets here. Any other caller gets an error, so that nothing is settled without a handler.
     fn run<'a>(self: Box<Self>, _: &'a mut Context) -> BoxFuture<'a, Result<Handled, Failure>> {
         Box::pin(async { Err(Failure::Retry(anyhow::anyhow!(ABSENT))) })

@@ -11,6 +11,7 @@ use super::absent;
 use super::execution::abort_late;
 use super::pacing::{Source, bounded};
 use super::{BatchError, Delivery, ErasedSubscriber, Inbox, Incoming, Next, Outage, Outcome, Unit, Verdict};
+use crate::handler::kind::Kind;
 use crate::handler::tx::limits::SHARED_MAX;
 
 impl<I: Inbox> Delivery<I> {
@@ -21,8 +22,8 @@ impl<I: Inbox> Delivery<I> {
         incoming: &Incoming,
         next: Next,
     ) -> bool {
-        subscriber.shares_transactions()
-            && subscriber.call_permits().is_none()
+        subscriber.options().shares_transactions
+            && !subscriber.kind().makes_requests()
             && self.is_plain(subscriber, incoming, next)
     }
 
@@ -50,7 +51,7 @@ impl<I: Inbox> Delivery<I> {
         let mut verdicts = vec![None; units.len()];
         let (mut to_run, mut to_park) = (Vec::new(), Vec::new());
         for (index, unit) in units.into_iter().enumerate() {
-            if unit.subscriber.is_absent() {
+            if unit.subscriber.kind() == Kind::Absent {
                 to_park.push((index, (unit, absent::outcome())));
                 continue;
             }

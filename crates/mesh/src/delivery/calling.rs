@@ -2,33 +2,28 @@
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::anyhow;
 use envelope::DecodeError;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
-use tokio::sync::Semaphore;
 
+use super::Incoming;
 use super::execution::panic_error;
 use super::give_up::Limits;
 use super::registry::{Declaration, ErasedSubscriber, Prepared, PreparedCall, Registry, received};
-use super::{Incoming, Outage};
 use crate::base::patience::HandlerTimeout;
 use crate::handler::call::{Call, CallSubscriber, GaveUp};
 use crate::handler::failure::{Failure, OrReject};
-use crate::handler::fairness::Fairness;
-use crate::handler::rate::Rate;
-use crate::handler::subscriber::{Handled, Policy, Received};
+use crate::handler::kind::Kind;
+use crate::handler::options::Options;
+use crate::handler::subscriber::{Handled, Received};
 use crate::handler::tx::Tx;
-
-/// The time allowed beyond the call itself, for counting it, storing its result, and the transaction that records it.
-pub(super) const RECORD_WITHIN: Duration = Duration::from_secs(30);
 
 struct Calling<S> {
     subscriber: S,
-    permits: Semaphore,
+    declaration: Declaration,
 }
 
 struct PendingCall<S: CallSubscriber> {
@@ -39,51 +34,27 @@ struct PendingCall<S: CallSubscriber> {
 }
 
 impl Registry {
-    pub(crate) fn add_call(&mut self, subscriber: impl CallSubscriber) {
-        let permits = Semaphore::new(subscriber.concurrency().get().min(Semaphore::MAX_PERMITS));
-        self.push(Arc::new(Calling { subscriber, permits }));
-    }
-}
-
-impl<S: CallSubscriber> Calling<S> {
-    fn limits(&self) -> Option<Limits> {
-        S::GIVES_UP.then(|| Limits { policy: self.subscriber.policy(), time: self.subscriber.give_up_after() })
+    pub(crate) fn add_call<S: CallSubscriber>(&mut self, subscriber: S) {
+        let declaration = Declaration::of::<S::Event>(S::NAME, Kind::Call, S::PUBLISHES);
+        self.push(Arc::new(Calling { declaration: declaration.with_permits(subscriber.concurrency()), subscriber }));
     }
 }
 
 impl<S: CallSubscriber> ErasedSubscriber for Calling<S> {
-    fn declaration(&self) -> Declaration {
-        Declaration::of::<S::Event>(S::NAME, S::PUBLISHES)
+    fn declaration(&self) -> &Declaration {
+        &self.declaration
     }
 
-    fn policy(&self) -> Policy {
-        let policy = self.subscriber.policy();
-        let attempts_max = self.limits().map_or(policy.attempts_max, Limits::delivery_attempts);
-        Policy { attempts_max, timeout: policy.timeout.saturating_add(RECORD_WITHIN), ..policy }
+    fn options(&self) -> Options {
+        Options::of_call(&self.subscriber)
     }
 
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared>, DecodeError> {
         Ok(Box::new(PendingCall { calling: self, received: received(incoming, attempt)?, result: None, gave_up: None }))
     }
 
-    fn rate_limit(&self) -> Option<Rate> {
-        self.subscriber.rate_limit()
-    }
-
-    fn fairness(&self) -> Option<Fairness> {
-        self.subscriber.fairness()
-    }
-
-    fn calls_max(&self) -> Option<usize> {
-        Some(self.subscriber.concurrency().get())
-    }
-
-    fn call_permits(&self) -> Option<&Semaphore> {
-        Some(&self.permits)
-    }
-
-    fn probe(&self) -> BoxFuture<'_, Result<(), Outage>> {
-        Box::pin(async { self.subscriber.probe().await.map_err(|error| Outage(format!("{}: {error:#}", S::NAME))) })
+    fn probe(&self) -> BoxFuture<'_, anyhow::Result<()>> {
+        Box::pin(self.subscriber.probe())
     }
 }
 
@@ -108,7 +79,7 @@ impl<S: CallSubscriber> PreparedCall for PendingCall<S> {
     }
 
     fn limits(&self) -> Option<Limits> {
-        self.calling.limits()
+        Limits::of(self.calling.options())
     }
 
     fn give_up(&mut self, gave_up: GaveUp) {

@@ -11,6 +11,7 @@ use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::base::patience::HandlerTimeout;
 use crate::handler::failure::Failure;
+use crate::handler::kind::{Kind, Mode};
 use crate::handler::saga::remote::StateChanged;
 
 /// The number of tries after a conflict over the same rows, before the attempt counts as failed.
@@ -34,7 +35,7 @@ pub(super) async fn execute<I: Inbox>(
         // A failure rolls the handler's own record of its rows back, and a program without a library makes none.
         let is_unrecorded = match ended {
             Ended::Failed(_) => true,
-            Ended::Settled(Verdict::Handled) => subscriber.claims_remotely(),
+            Ended::Settled(Verdict::Handled) => subscriber.kind() == Kind::Webhook(Mode::Claim),
             _ => false,
         };
         if let Some(found) = found.filter(|_| is_unrecorded) {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::handler::failure::Failure;
+use crate::handler::options::Options;
 use crate::handler::subscriber::Policy;
 
 /// Percent-encoded, an error of this length fits into an event's headers beside a full context.
@@ -28,6 +29,10 @@ pub(crate) enum AfterFailure {
 }
 
 impl Limits {
+    pub(super) fn of(options: Options) -> Option<Self> {
+        options.gives_up.then_some(Self { policy: options.policy, time: options.give_up_after })
+    }
+
     /// The attempts of the whole delivery. Those beyond the call's own are for its function, which could otherwise not be retried.
     pub(super) fn delivery_attempts(self) -> u32 {
         self.policy.attempts_max.saturating_add(Policy::DEFAULT.attempts_max)

@@ -22,7 +22,7 @@ impl<I: Inbox> Delivery<I> {
         next: &mut Next,
     ) -> Delivered {
         let may_join = |_: &_| !subscriber.is_rate_limited() && self.is_plain(subscriber, incoming, *next);
-        let Some(gathering) = subscriber.gathering().filter(may_join) else {
+        let Some(gathering) = subscriber.library().and_then(|it| it.gathering.as_ref()).filter(may_join) else {
             return self.deliver(subscriber, incoming, next).await;
         };
         let (verdict, in_list) = oneshot::channel();

@@ -38,6 +38,7 @@ use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
 use crate::base::errors::describe;
 use crate::handler::failure::{Failure, stack_of};
+use crate::handler::kind::Kind;
 use dead_letter::DeadLetter;
 use execution::execute;
 use order::KeyOrder;
@@ -111,7 +112,7 @@ impl<I: Inbox> Delivery<I> {
             Err(error) => return not_begun(self.unavailable(&error)),
         };
         let incoming = recorded.as_ref().unwrap_or(incoming);
-        if subscriber.is_absent() {
+        if subscriber.kind() == Kind::Absent {
             return not_begun(self.dead_letter(subscriber.name(), incoming, 0, &absent::outcome()).await);
         }
         if self.is_running(incoming, subscriber.name()) {

@@ -79,15 +79,12 @@ impl Limit {
     /// The tenant's comes first, so that a tenant over its limit uses up no start of the others.
     fn all<C>(subscriber: &dyn ErasedSubscriber<C>, incoming: &Incoming) -> impl Iterator<Item = Self> + use<C> {
         let budget = |tenant| Budget { subscriber: subscriber.name(), tenant };
-        let of_tenant = subscriber.fairness().and_then(|fairness| {
+        let options = subscriber.options();
+        let of_tenant = options.fairness.and_then(|fairness| {
             let rate = fairness.rate?;
             Some(Self { budget: budget(Some(subscriber.tenant(incoming)?)), rate, for_each: Some(fairness.name()) })
         });
-        of_tenant.into_iter().chain(subscriber.rate_limit().map(|rate| Self {
-            budget: budget(None),
-            rate,
-            for_each: None,
-        }))
+        of_tenant.into_iter().chain(options.rate_limit.map(|rate| Self { budget: budget(None), rate, for_each: None }))
     }
 
     fn exceeded(self) -> String {

@@ -1,23 +1,25 @@
 //! A service's type-erased subscribers, looked up by event type.
 
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
 use contracts::Publishes;
-use envelope::{DecodeError, Event, EventType, Lift, decode_peeked};
+use envelope::{DecodeError, Event, EventType, decode_peeked};
 use futures_util::future::BoxFuture;
 use sqlx::PgPool;
 use tokio::sync::{Semaphore, oneshot};
 use tracing::Span;
 use uuid::Uuid;
 
-use super::{Incoming, Outage, Verdict, give_up};
+use super::give_up::Limits;
+use super::{Incoming, Verdict};
 use crate::base::gathering::Gathering;
 use crate::base::metrics;
 use crate::handler::call::{Call, GaveUp};
 use crate::handler::failure::Failure;
-use crate::handler::fairness::Fairness;
-use crate::handler::rate::Rate;
+use crate::handler::kind::{Kind, Mode};
+use crate::handler::options::Options;
 use crate::handler::remote::RemoteSubscriber;
 use crate::handler::remote::library::Endpoint;
 use crate::handler::saga::remote::{Asked, ClaimedStep, Turn};
@@ -25,10 +27,16 @@ use crate::handler::saga::table::Row;
 use crate::handler::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber, no_reset_hook};
 use crate::handler::tx::Tx;
 
+/// The time allowed beyond a request itself, for counting it, storing its result, and the transaction that records it.
+const RECORD_WITHIN: Duration = Duration::from_secs(30);
+
 /// A subscriber with its event type erased. Its handler receives a `Context`.
 pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
-    fn declaration(&self) -> Declaration;
-    fn policy(&self) -> Policy;
+    fn declaration(&self) -> &Declaration;
+
+    /// The options are read anew each time, because a subscriber in Rust may change its policy or its rate while it runs.
+    fn options(&self) -> Options;
+
     /// Decodes the message; the result runs the handler.
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared<Context>>, DecodeError>;
 
@@ -38,124 +46,53 @@ pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
         None
     }
 
-    /// Whether this is a batch subscriber.
-    fn takes_batches(&self) -> bool {
-        false
-    }
-
-    /// Whether its deliveries may share a transaction with others.
-    fn shares_transactions(&self) -> bool {
-        true
-    }
-
-    /// The limit on concurrent calls, for a subscriber that calls another system.
-    fn call_permits(&self) -> Option<&Semaphore> {
-        None
-    }
-
-    /// The number of those permits.
-    fn calls_max(&self) -> Option<usize> {
-        None
-    }
-
-    /// Whether its requests may have an effect that no rollback undoes. Those to a library's claims and steps have none.
-    fn calls_outside(&self) -> bool {
-        self.call_permits().is_some()
-    }
-
-    /// The events that it may publish, if it declares them.
-    fn published_names(&self) -> Option<Vec<String>> {
-        self.declaration().publishes.names()
-    }
-
-    /// Present if a library claims its deliveries.
-    fn library_claims(&self) -> Option<LibraryClaims<'_>> {
-        None
-    }
-
-    /// Present if a library takes its deliveries in lists.
-    fn gathering(&self) -> Option<&Gathering<Listed>> {
-        None
-    }
-
-    /// Present if it is a library's pure step, whose answers the runtime commits.
-    fn library_steps(&self) -> Option<Arc<dyn LibrarySteps>> {
-        None
-    }
-
-    fn rate_limit(&self) -> Option<Rate> {
-        None
-    }
-
-    fn fairness(&self) -> Option<Fairness> {
-        None
-    }
-
-    /// Whether it has a reset hook.
-    fn rebuilds(&self) -> bool {
-        false
-    }
-
-    /// The read model that it fills together with others.
-    fn read_model(&self) -> Option<&'static str> {
-        None
-    }
-
     fn reset<'a>(&'a self, _: &'a mut Context) -> BoxFuture<'a, Result<(), Failure>> {
         Box::pin(async { Err(no_reset_hook()) })
     }
 
-    /// Whether a program without a library claims its deliveries.
-    fn claims_remotely(&self) -> bool {
-        false
-    }
-
-    /// Whether the handler is the program that this process is the sidecar of.
-    fn posts_to_own_program(&self) -> bool {
-        false
-    }
-
-    /// Whether it only [stands in](super::absent) for a declared subscriber that this build lacks.
-    fn is_absent(&self) -> bool {
-        false
-    }
-
     /// Checks that the handler's dependencies are available.
-    fn probe(&self) -> BoxFuture<'_, Result<(), Outage>>;
+    fn probe(&self) -> BoxFuture<'_, anyhow::Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
 }
 
-/// Where a library takes a subscriber's deliveries, and how many in one request.
-pub(crate) struct LibraryClaims<'a> {
-    pub(crate) endpoint: &'a Endpoint,
-    pub(crate) batch: usize,
-}
-
-/// The name and the events of a subscriber of any kind.
+/// All that is fixed when a subscriber is registered.
 pub(crate) struct Declaration {
     name: &'static str,
+    kind: Kind,
+    event: EventType,
+    older_majors: Vec<u16>,
     publishes: Publishes,
-    consumed: Consumed,
     body_schema: fn() -> Option<serde_json::Value>,
+    /// One for each request in flight, if the subscriber makes requests.
+    permits: Option<Semaphore>,
+    pub(super) library: Option<LibraryRoute>,
 }
 
-/// A subscriber's event, from a Rust type or from configuration.
-enum Consumed {
-    Typed(fn() -> EventType, &'static [(u16, Lift)]),
-    Untyped(&'static EventType, &'static [u16]),
+/// The way to a subscriber of a library.
+pub(crate) struct LibraryRoute {
+    pub(super) subscriber: Arc<RemoteSubscriber>,
+    pub(super) endpoint: Endpoint,
+    /// Present if it takes its deliveries in lists.
+    pub(crate) gathering: Option<Gathering<Listed>>,
+    /// Present if it is a pure step, whose answers the runtime commits.
+    pub(crate) steps: Option<Arc<dyn LibrarySteps>>,
 }
 
 impl Declaration {
-    pub(super) fn of<E: Event>(name: &'static str, publishes: Publishes) -> Self {
-        Self { name, publishes, consumed: Consumed::Typed(EventType::of::<E>, E::LIFTS), body_schema: E::body_schema }
+    /// The declaration of a subscriber whose event has no Rust type.
+    pub(super) fn new(name: &'static str, kind: Kind, event: EventType, older_majors: Vec<u16>) -> Self {
+        let publishes = Publishes::UNSTATED;
+        Self { name, kind, event, older_majors, publishes, body_schema: || None, permits: None, library: None }
     }
 
-    pub(super) fn untyped(name: &'static str, event: &'static EventType, older_majors: &'static [u16]) -> Self {
-        Self {
-            name,
-            publishes: Publishes::UNSTATED,
-            consumed: Consumed::Untyped(event, older_majors),
-            body_schema: || None,
-        }
+    pub(super) fn of<E: Event>(name: &'static str, kind: Kind, publishes: Publishes) -> Self {
+        let older_majors = E::LIFTS.iter().map(|(from, _)| *from).collect();
+        Self { publishes, body_schema: E::body_schema, ..Self::new(name, kind, EventType::of::<E>(), older_majors) }
+    }
+
+    pub(super) fn with_permits(self, concurrency: NonZeroUsize) -> Self {
+        Self { permits: Some(Semaphore::new(concurrency.get().min(Semaphore::MAX_PERMITS))), ..self }
     }
 }
 
@@ -164,45 +101,76 @@ impl<Context> dyn ErasedSubscriber<Context> + '_ {
         self.declaration().name
     }
 
+    pub(crate) fn kind(&self) -> Kind {
+        self.declaration().kind
+    }
+
     pub(crate) fn publishes(&self) -> Publishes {
         self.declaration().publishes
     }
 
-    pub(crate) fn event_type(&self) -> EventType {
-        match self.declaration().consumed {
-            Consumed::Typed(event_type, _) => event_type(),
-            Consumed::Untyped(event_type, _) => event_type.clone(),
-        }
+    /// The events that it may publish, if it declares them.
+    pub(crate) fn published_names(&self) -> Option<Vec<String>> {
+        let of_library = self.library().map(|it| it.subscriber.publishes.iter().map(ToString::to_string).collect());
+        of_library.or_else(|| self.publishes().names())
+    }
+
+    pub(crate) fn event_type(&self) -> &EventType {
+        &self.declaration().event
     }
 
     /// The major versions of the event that the subscriber reads, oldest first. Older ones are upcast.
     pub(crate) fn reads(&self) -> Vec<EventType> {
-        let current = self.event_type();
-        let mut majors = match self.declaration().consumed {
-            Consumed::Typed(_, upcasts) => upcasts.iter().map(|(from, _)| *from).collect(),
-            Consumed::Untyped(_, older) => older.to_vec(),
-        };
-        majors.push(current.major);
+        let Declaration { event, older_majors, .. } = self.declaration();
+        let mut majors = [older_majors.as_slice(), &[event.major]].concat();
         majors.sort_unstable();
-        majors.into_iter().map(|major| EventType { major, ..current.clone() }).collect()
-    }
-
-    /// Its rate limits: the one for all events, and the one for each tenant.
-    pub(crate) fn rates(&self) -> impl Iterator<Item = Rate> {
-        self.rate_limit().into_iter().chain(self.fairness().and_then(|fairness| fairness.rate))
-    }
-
-    pub(crate) fn is_rate_limited(&self) -> bool {
-        self.rates().next().is_some()
-    }
-
-    /// The event's tenant, if the subscriber is fair among tenants.
-    pub(crate) fn tenant(&self, incoming: &Incoming) -> Option<i64> {
-        Some(self.fairness()?.tenant(incoming.metadata().ok()?))
+        majors.into_iter().map(|major| EventType { major, ..event.clone() }).collect()
     }
 
     pub(crate) fn body_schema(&self) -> Option<serde_json::Value> {
         (self.declaration().body_schema)()
+    }
+
+    /// The policy of a whole delivery. The one in the options leaves out what follows a request.
+    pub(crate) fn policy(&self) -> Policy {
+        let (kind, options) = (self.kind(), self.options());
+        let mut policy = options.policy;
+        if kind.makes_requests() {
+            // The result of a library's call may be posted after the call.
+            let requests = if kind == Kind::LibraryCall { 2 } else { 1 };
+            policy.timeout = policy.timeout.saturating_mul(requests).saturating_add(RECORD_WITHIN);
+            policy.attempts_max = Limits::of(options).map_or(policy.attempts_max, Limits::delivery_attempts);
+        }
+        policy
+    }
+
+    pub(crate) fn is_rate_limited(&self) -> bool {
+        self.options().rates().next().is_some()
+    }
+
+    /// The event's tenant, if the subscriber is fair among tenants.
+    pub(crate) fn tenant(&self, incoming: &Incoming) -> Option<i64> {
+        Some(self.options().fairness?.tenant(incoming.metadata().ok()?))
+    }
+
+    /// The limit on concurrent requests, if it makes any.
+    pub(super) fn call_permits(&self) -> Option<&Semaphore> {
+        self.declaration().permits.as_ref()
+    }
+
+    /// The number of those permits.
+    pub(crate) fn calls_max(&self) -> Option<usize> {
+        self.call_permits().map(|_| self.options().concurrency.get())
+    }
+
+    pub(crate) fn library(&self) -> Option<&LibraryRoute> {
+        self.declaration().library.as_ref()
+    }
+
+    /// Where a library takes its deliveries, if the library also claims them.
+    pub(crate) fn library_claims(&self) -> Option<&Endpoint> {
+        let claims = matches!(self.kind(), Kind::LibraryClaim | Kind::LibraryStep { has_transaction: true, .. });
+        self.library().filter(|_| claims).map(|library| &library.endpoint)
     }
 }
 
@@ -282,11 +250,6 @@ pub(crate) trait RemoteClaim: Send + Sync {
     fn gave_up(&self) -> Option<&str> {
         None
     }
-
-    /// Whether a library owns the transaction, so that the claim cannot commit without the work.
-    fn is_of_library(&self) -> bool {
-        false
-    }
 }
 
 /// The circumstances of a [`RemoteClaim::post`].
@@ -308,7 +271,7 @@ pub(crate) trait PreparedCall: Send {
     fn answer(&mut self, result: String);
 
     /// Present if the call has a function for giving up.
-    fn limits(&self) -> Option<give_up::Limits> {
+    fn limits(&self) -> Option<Limits> {
         None
     }
 
@@ -326,114 +289,83 @@ pub(crate) trait PreparedBatch<Context = Tx>: Send {
     fn run<'a>(self: Box<Self>, context: &'a mut Context) -> BoxFuture<'a, Result<Vec<Handled>, Failure>>;
 }
 
-struct Typed<S>(S);
+struct Typed<S> {
+    subscriber: S,
+    declaration: Declaration,
+}
 
 struct Pending<S: Subscriber<Context>, Context: Send> {
-    subscriber: Arc<Typed<S>>,
+    typed: Arc<Typed<S>>,
     received: Received<S::Event>,
 }
 
 impl<S: Subscriber<Context>, Context: Send + 'static> ErasedSubscriber<Context> for Typed<S> {
-    fn declaration(&self) -> Declaration {
-        Declaration::of::<S::Event>(S::NAME, S::PUBLISHES)
+    fn declaration(&self) -> &Declaration {
+        &self.declaration
     }
 
-    fn policy(&self) -> Policy {
-        self.0.policy()
+    fn options(&self) -> Options {
+        Options::of(&self.subscriber)
     }
 
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared<Context>>, DecodeError> {
-        let received = received(incoming, attempt)?;
-        Ok(Box::new(Pending { subscriber: self, received }))
-    }
-
-    fn shares_transactions(&self) -> bool {
-        S::SHARES_TRANSACTIONS
-    }
-
-    fn rate_limit(&self) -> Option<Rate> {
-        self.0.rate_limit()
-    }
-
-    fn fairness(&self) -> Option<Fairness> {
-        self.0.fairness()
-    }
-
-    fn rebuilds(&self) -> bool {
-        S::REBUILDS
-    }
-
-    fn read_model(&self) -> Option<&'static str> {
-        S::READ_MODEL
+        Ok(Box::new(Pending { typed: self, received: received(incoming, attempt)? }))
     }
 
     fn reset<'a>(&'a self, context: &'a mut Context) -> BoxFuture<'a, Result<(), Failure>> {
-        Box::pin(self.0.reset(context))
+        Box::pin(self.subscriber.reset(context))
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<(), Outage>> {
-        Box::pin(async { self.0.probe().await.map_err(|error| Outage(format!("{}: {error:#}", S::NAME))) })
+    fn probe(&self) -> BoxFuture<'_, anyhow::Result<()>> {
+        Box::pin(self.subscriber.probe())
     }
 }
 
 impl<S: Subscriber<Context>, Context: Send> Prepared<Context> for Pending<S, Context> {
     fn run<'a>(self: Box<Self>, context: &'a mut Context) -> BoxFuture<'a, Result<Handled, Failure>> {
-        Box::pin(async move { self.subscriber.0.handle(context, self.received).await })
+        Box::pin(async move { self.typed.subscriber.handle(context, self.received).await })
     }
 }
 
-struct TypedBatch<S>(S);
+struct TypedBatch<S> {
+    subscriber: S,
+    declaration: Declaration,
+}
 
 struct PendingBatch<S: BatchSubscriber> {
-    subscriber: Arc<TypedBatch<S>>,
+    typed: Arc<TypedBatch<S>>,
     received: Vec<Received<S::Event>>,
 }
 
 impl<S: BatchSubscriber> ErasedSubscriber for TypedBatch<S> {
-    fn declaration(&self) -> Declaration {
-        Declaration::of::<S::Event>(S::NAME, S::PUBLISHES)
+    fn declaration(&self) -> &Declaration {
+        &self.declaration
     }
 
-    fn policy(&self) -> Policy {
-        self.0.policy()
+    fn options(&self) -> Options {
+        Options::of_batch(&self.subscriber)
     }
 
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared>, DecodeError> {
         let received = vec![received(incoming, attempt)?];
-        Ok(Box::new(PendingBatch { subscriber: self, received }))
+        Ok(Box::new(PendingBatch { typed: self, received }))
     }
 
     fn prepare_batch(self: Arc<Self>, incoming: &[&Incoming]) -> Option<(Box<dyn PreparedBatch>, Vec<bool>)> {
         let decoded: Vec<_> = incoming.iter().map(|incoming| received(incoming, 1).ok()).collect();
         let readable = decoded.iter().map(Option::is_some).collect();
         let received = decoded.into_iter().flatten().collect();
-        Some((Box::new(PendingBatch { subscriber: self, received }), readable))
-    }
-
-    fn rebuilds(&self) -> bool {
-        S::REBUILDS
-    }
-
-    fn read_model(&self) -> Option<&'static str> {
-        S::READ_MODEL
+        Some((Box::new(PendingBatch { typed: self, received }), readable))
     }
 
     fn reset<'a>(&'a self, tx: &'a mut Tx) -> BoxFuture<'a, Result<(), Failure>> {
-        Box::pin(self.0.reset(tx))
-    }
-
-    fn takes_batches(&self) -> bool {
-        true
-    }
-
-    fn probe(&self) -> BoxFuture<'_, Result<(), Outage>> {
-        Box::pin(async { Ok(()) })
+        Box::pin(self.subscriber.reset(tx))
     }
 }
 
 impl<S: BatchSubscriber> PendingBatch<S> {
     async fn handle(self, tx: &mut Tx) -> Result<Vec<Handled>, Failure> {
-        let handled = self.subscriber.0.handle(tx, &self.received).await?;
+        let handled = self.typed.subscriber.handle(tx, &self.received).await?;
         if handled.len() == self.received.len() {
             return Ok(handled);
         }
@@ -485,14 +417,16 @@ impl<Context> Default for Registry<Context> {
 }
 
 impl<Context: Send + 'static> Registry<Context> {
-    pub(crate) fn add(&mut self, subscriber: impl Subscriber<Context>) {
-        self.subscribers.push(Arc::new(Typed(subscriber)));
+    pub(crate) fn add<S: Subscriber<Context>>(&mut self, subscriber: S) {
+        let declaration = Declaration::of::<S::Event>(S::NAME, Kind::Plain, S::PUBLISHES);
+        self.push(Arc::new(Typed { subscriber, declaration }));
     }
 }
 
 impl Registry {
-    pub(crate) fn add_batch(&mut self, subscriber: impl BatchSubscriber) {
-        self.subscribers.push(Arc::new(TypedBatch(subscriber)));
+    pub(crate) fn add_batch<S: BatchSubscriber>(&mut self, subscriber: S) {
+        let declaration = Declaration::of::<S::Event>(S::NAME, Kind::Batch, S::PUBLISHES);
+        self.push(Arc::new(TypedBatch { subscriber, declaration }));
     }
 }
 
@@ -503,7 +437,7 @@ impl<Context> Registry<Context> {
 
     /// Whether any subscriber calls another system.
     pub(crate) fn makes_calls(&self) -> bool {
-        self.iter().any(|subscriber| subscriber.call_permits().is_some())
+        self.iter().any(|subscriber| subscriber.kind().makes_requests())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -522,7 +456,7 @@ impl<Context> Registry<Context> {
     pub(crate) fn declare_metrics(&self) {
         for subscriber in self.iter() {
             metrics::subscriber_declared(subscriber.name(), &Verdict::LABELS);
-            if subscriber.claims_remotely() {
+            if subscriber.kind() == Kind::Webhook(Mode::Claim) {
                 metrics::failed_after_claim(subscriber.name(), 0);
             }
         }

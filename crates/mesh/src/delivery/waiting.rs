@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{ErasedSubscriber, Incoming, Next, OrderSetting};
+use crate::handler::kind::Kind;
 
 /// One delivery of a backlog.
 #[derive(Debug, Clone)]
@@ -32,7 +33,8 @@ impl Waiting {
             Next::Counted(attempt) => Some(attempt.saturating_sub(1)),
         };
         let tenant = subscriber.tenant(&incoming).or(tenant);
-        let stays_apart = subscriber.is_rate_limited() || subscriber.is_absent() || order.excludes(subscriber.name());
+        let stays_apart =
+            subscriber.is_rate_limited() || subscriber.kind() == Kind::Absent || order.excludes(subscriber.name());
         Self { subscriber: subscriber.name(), incoming, attempts, tenant, is_queued: !stays_apart }
     }
 }

@@ -5,7 +5,6 @@ pub(crate) mod health;
 pub(crate) mod library;
 
 use std::collections::BTreeMap;
-use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use envelope::{EventType, TraceContext};
@@ -15,9 +14,8 @@ use serde_json::value::RawValue;
 use uuid::Uuid;
 
 use super::failure::Failure;
-use super::fairness::Fairness;
-use super::rate::Rate;
-use super::subscriber::Policy;
+use super::kind::Kind;
+use super::options::Options;
 use health::ProgramHealth;
 
 /// A subscriber that hands each event to another program.
@@ -30,31 +28,14 @@ pub struct RemoteSubscriber {
     pub older_majors: &'static [u16],
     /// The events that it may publish or schedule.
     pub publishes: Vec<EventType>,
-    /// Which side commits a delivery.
-    pub mode: Mode,
-    /// The retry policy. Its timeout applies to one request.
-    pub policy: Policy,
-    /// The maximum number of concurrent requests per process.
-    pub concurrency: NonZeroUsize,
-    /// See [`Subscriber::fairness`](crate::Subscriber::fairness).
-    pub fairness: Option<Fairness>,
-    /// See [`Subscriber::rate_limit`](crate::Subscriber::rate_limit).
-    pub rate_limit: Option<Rate>,
+    /// A webhook, or one of a library's kinds if it is among the subscribers of a [`Library`](library::Library).
+    pub kind: Kind,
+    /// The settings that its author has chosen.
+    pub options: Options,
     /// Whether a replay starts a copy of the program. If not, a replay sends it nothing.
     pub is_sandboxed: bool,
     /// The way to the program.
     pub transport: Box<dyn Transport>,
-}
-
-/// Which side commits a delivery.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Mode {
-    /// The program, which calls `mesh.claim` in its own transaction.
-    #[default]
-    Claim,
-    /// The runtime, together with the events of the program's reply.
-    Reply,
 }
 
 /// Sends events to a program.

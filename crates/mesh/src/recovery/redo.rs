@@ -22,6 +22,7 @@ use crate::base::context::ServiceContext;
 use crate::delivery::execution::isolated;
 use crate::delivery::{Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming, Next, Prepared, Verdict};
 use crate::handler::failure::Failure;
+use crate::handler::kind::Kind;
 use crate::handler::remote::library::Program;
 use crate::handler::replayable::{ErasedReplay, Redo};
 use crate::handler::saga::remote::Turn;
@@ -62,7 +63,7 @@ impl Work for Redoer<'_> {
         }
         let events = self.events(&step.sequences).await?;
         let ended = match self.restored_cause(step, &events).await? {
-            Some(cause) if cause.subscriber.is_absent() => {
+            Some(cause) if cause.subscriber.kind() == Kind::Absent => {
                 Ended::Failed(Failure::Reject(Unrepeatable("this build does not have its subscriber").into()))
             }
             Some(cause) => self.handle(cause, events).await,
@@ -220,7 +221,7 @@ impl Redoer<'_> {
             if let Err(ended) = inbox.call_outside(&execution, &mut *handler).await {
                 return ended;
             }
-            let Some(remote) = handler.remote_claim().filter(|remote| remote.is_of_library()) else {
+            let Some(remote) = handler.remote_claim().filter(|remote| remote.subscriber().kind.is_of_library()) else {
                 return inbox.run(execution, Box::new(Compared { handler, events, fence })).await;
             };
             match inbox.redo_in_library(execution, handler, &*remote, &events).await {

@@ -7,6 +7,7 @@ use nats_rules::{DeclaredSubscriber, KeyOrder};
 use ordering::recovery::{Handler, Missed, Standing};
 
 use crate::delivery::{ErasedSubscriber, Incoming, Registry};
+use crate::handler::kind::Kind;
 use crate::handler::saga::outline::SagaOutline;
 use crate::nats::stream::{Stream, StreamError};
 
@@ -57,8 +58,8 @@ impl<'a> Subscribers<'a> {
             let standing = standing(name).filter(|_| message.stream_sequence() >= since)?;
             Some(Missed {
                 turn,
-                open_call: (subscriber.calls_outside() && standing == Standing::Open).then(|| message.id()),
-                keeps_key_order: !subscriber.is_absent() && self.key_order.includes(name),
+                open_call: (subscriber.kind().calls_outside() && standing == Standing::Open).then(|| message.id()),
+                keeps_key_order: subscriber.kind() != Kind::Absent && self.key_order.includes(name),
                 handler: self.handler(&**subscriber, message),
                 ..delivery(message, name, standing)
             })
@@ -67,15 +68,13 @@ impl<'a> Subscribers<'a> {
     }
 
     fn handler(&self, subscriber: &dyn ErasedSubscriber, message: &Incoming) -> Handler {
-        if subscriber.is_absent() {
+        if subscriber.kind() == Kind::Absent {
             return Handler::Absent;
         }
         self.state_of(subscriber.name(), message.raw()).map_or(Handler::Plain, |(saga, key)| Handler::Step {
             // An ordering key has no space.
             state: format!("{saga} {key}"),
-            // A pure step in Rust is a batch subscriber, and a library claims only a step that runs SQL.
-            is_pure: subscriber.takes_batches()
-                || subscriber.posts_to_own_program() && subscriber.library_claims().is_none(),
+            is_pure: matches!(subscriber.kind(), Kind::Batch | Kind::LibraryStep { has_transaction: false, .. }),
         })
     }
 }

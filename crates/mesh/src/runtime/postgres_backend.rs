@@ -82,7 +82,7 @@ impl Backend for Service {
         if let Some(name) = self.duplicate_saga() {
             return Err(Refused(format!("two sagas are named {name}: rename one")).into());
         }
-        let mut transactional = self.registry.iter().filter(|subscriber| subscriber.call_permits().is_none());
+        let mut transactional = self.registry.iter().filter(|subscriber| !subscriber.kind().makes_requests());
         let slow = transactional.find(|subscriber| subscriber.policy().timeout > IDLE_IN_TRANSACTION);
         slow.map_or(Ok(()), |slow| {
             Err(DefinitionError::OutlastsTransaction { name: slow.name(), timeout: slow.policy().timeout }.into())

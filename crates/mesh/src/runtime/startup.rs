@@ -236,10 +236,10 @@ pub(super) async fn connect<B: Backend>(
         return Err(DefinitionError::DuplicateSubscriber(name).into());
     }
     for subscriber in service.registry().iter() {
-        if subscriber.rates().any(Rate::is_zero) {
+        if subscriber.options().rates().any(Rate::is_zero) {
             return Err(DefinitionError::ZeroRate(subscriber.name()).into());
         }
-        if subscriber.fairness().is_some() && !InboxOf::<B>::QUEUES {
+        if subscriber.options().fairness.is_some() && !InboxOf::<B>::QUEUES {
             return Err(DefinitionError::FairnessWithoutDatabase(subscriber.name()).into());
         }
     }

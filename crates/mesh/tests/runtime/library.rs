@@ -1,10 +1,9 @@
 //! Plays a program on a library, for races that the suite of the real libraries cannot arrange.
 
-use std::num::NonZeroUsize;
 use std::sync::OnceLock;
 
 use mesh::Verdict;
-use mesh::remote::Role;
+use mesh::remote::Kind;
 use mesh::testing::TestBed;
 use serde_json::{Value, json};
 use sqlx::PgPool;
@@ -30,9 +29,8 @@ async fn a_step_is_asked_again_without_an_attempt_until_the_state_that_it_got_is
     };
     let database = database().await;
     let pool = POOL.get_or_init(|| database.pool().clone());
-    let role =
-        Role::Step { saga: "tally", version: 1, key: Some("n"), has_transaction: false, batch: NonZeroUsize::MIN };
-    let bed = TestBed::new(on_library::<Opened, _>(role, step), pool.clone());
+    let kind = Kind::LibraryStep { saga: "tally", version: 1, key: Some("n"), has_transaction: false };
+    let bed = TestBed::new(on_library::<Opened, _>(kind, step), pool.clone());
 
     let verdicts = bed.deliver(&Opened { id: Uuid::from_u128(1), n: 42 }).await.unwrap();
 
@@ -59,11 +57,9 @@ async fn a_state_and_its_deadlines_are_found_under_a_uuid_in_either_case() {
         Ok(json!({ "state": seen.unwrap_or_default() + 1, "ended": seen == Some(2), "effects": effects }))
     };
     let database = database().await;
-    let (pool, role) = (
-        database.pool(),
-        Role::Step { saga: "tally", version: 1, key: None, has_transaction: false, batch: NonZeroUsize::MIN },
-    );
-    let bed = TestBed::new(on_library::<Opened, _>(role, step), pool.clone());
+    let (pool, kind) =
+        (database.pool(), Kind::LibraryStep { saga: "tally", version: 1, key: None, has_transaction: false });
+    let bed = TestBed::new(on_library::<Opened, _>(kind, step), pool.clone());
     let scheduled = "select count(*) from mesh.scheduled";
     bed.deliver(&Opened { id, n: 1 }).await.unwrap();
     execute(pool, "update mesh.saga_state set key = upper(key)").await;

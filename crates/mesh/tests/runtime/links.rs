@@ -1,11 +1,10 @@
 //! A handler starts a flow of its own and a request continues one, alike in Rust, in a library's step and in `mesh.apply`.
 
-use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use envelope::{HOPS_MAX, Metadata, RawMessage, headers, ids};
 use mesh::prelude::*;
-use mesh::remote::Role;
+use mesh::remote::Kind;
 use mesh::testing::{SagaTest, TestBed, message};
 use mesh::{ParkReason, PublishError, Verdict};
 use serde_json::{Value, json};
@@ -98,9 +97,9 @@ async fn a_started_flow_has_the_same_headers_from_rust_a_librarys_step_and_mesh_
     let database = database().await;
     let pool = database.pool();
     let in_rust = TestBed::new(service().subscribe(StartAnother), pool.clone());
-    let role = Role::Step { saga: "waitlist", version: 1, key: None, has_transaction: false, batch: NonZeroUsize::MIN };
+    let kind = Kind::LibraryStep { saga: "waitlist", version: 1, key: None, has_transaction: false };
     let step = |_| async { Ok(json!({ "state": 1, "effects": [effect(STARTED, true)] })) };
-    let in_library = TestBed::new(on_library::<Opened, _>(role, step), pool.clone());
+    let in_library = TestBed::new(on_library::<Opened, _>(kind, step), pool.clone());
 
     in_rust.deliver_message(cause(3), false).await;
     let expected = take_published(&in_rust).await;

@@ -143,7 +143,7 @@ pub(super) fn check_give_up(file: &File, table: &Table, subscriber: &Subscriber)
         (Some(give_up), _) if !is_of_library || subscriber.mode != Mode::Reply => {
             Err((give_up.span(), "only an outside call of a library can give up: remove this".to_owned()))
         }
-        (_, Some(limit)) if !subscriber.gives_up => {
+        (_, Some(limit)) if !subscriber.options.gives_up => {
             Err((limit.span(), "`give_up_after` needs a call that has `give_up`".to_owned()))
         }
         _ => Ok(()),

@@ -12,9 +12,9 @@ fn a_file_reads_the_same_however_it_was_saved() {
     let texts = [FILE.to_owned(), format!("\u{feff}{FILE}"), FILE.replace('\n', "\r\n"), FILE.replace('\n', "\r")];
     for saved in texts.map(String::into_bytes).into_iter().chain([utf_16]) {
         let Subscribers { subscribers, text, .. } = parse(saved).unwrap();
-        let Subscriber { name, address, mode, policy, .. } = &subscribers[0];
+        let Subscriber { name, address, mode, options, .. } = &subscribers[0];
         assert_eq!((&**name, address, &*text), ("grant-credit", &Address::Path("/grant".to_owned()), FILE));
-        assert_eq!((*mode, *policy), (Mode::Claim, Policy::default()));
+        assert_eq!((*mode, options.policy), (Mode::Claim, Policy::default()));
     }
 }
 

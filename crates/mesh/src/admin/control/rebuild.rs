@@ -23,7 +23,7 @@ pub(super) struct Previewed {
 /// Finds a read model by its own name, or by that of a subscriber.
 fn model(rebuilder: &Rebuilder, name: &str) -> Result<ReadModel, Refused> {
     let registry = &rebuilder.registry;
-    let of_model = |unknown| registry.iter().find(|subscriber| subscriber.read_model() == Some(name)).ok_or(unknown);
+    let of_model = |unknown| registry.iter().find(|it| it.options().read_model == Some(name)).ok_or(unknown);
     Ok(ReadModel::of(registry, named(registry, name).or_else(of_model)?))
 }
 

@@ -41,9 +41,9 @@ pub(super) async fn list(store: &impl DeadLetterStore) -> Result<Subscribers, Re
 }
 
 async fn show(store: &impl DeadLetterStore, name: &str) -> Result<Subscriber, Refused> {
-    let subscriber = named(store.registry(), name)?;
-    let for_each = subscriber.fairness().and_then(|it| Some(format!("{} for each {}", it.rate?, it.name())));
-    let limits = Vec::from_iter(subscriber.rate_limit().map(|rate| rate.to_string()).into_iter().chain(for_each));
+    let options = named(store.registry(), name)?.options();
+    let for_each = options.fairness.and_then(|it| Some(format!("{} for each {}", it.rate?, it.name())));
+    let limits = Vec::from_iter(options.rate_limit.map(|rate| rate.to_string()).into_iter().chain(for_each));
     let rate_limit = (!limits.is_empty()).then(|| limits.join(", "));
     let pause = store.records().pause(name).await.map_err(|error| Refused::failed(&error))?;
     Ok(Subscriber { name: name.to_owned(), pause, rate_limit, parked: store.records().parked(name).await? })

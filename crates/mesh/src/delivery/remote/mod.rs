@@ -1,4 +1,6 @@
-//! A [`RemoteSubscriber`] as the delivery path sees it. With [`Mode::Reply`] it is an outside call whose result is published.
+//! A [`RemoteSubscriber`] as the delivery path sees it.
+//!
+//! Every program gets the same event, under the same options. Only the requests differ, which [`library`] and [`webhook`] make.
 
 pub(crate) mod cloud_event;
 mod event;
@@ -6,202 +8,57 @@ mod library;
 pub(crate) mod readiness;
 mod reply;
 mod steps;
+mod webhook;
 
-use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::Duration;
+use std::sync::Arc;
 
-use envelope::{DecodeError, FlowContext};
+use envelope::DecodeError;
 use futures_util::future::BoxFuture;
-use tokio::sync::Semaphore;
-use tokio::time::Instant;
-use uuid::Uuid;
 
-use super::calling::RECORD_WITHIN;
-use super::registry::{Declaration, ErasedSubscriber, Prepared, PreparedCall, Registry, RemoteClaim, Sending};
-use super::{Incoming, Outage};
-use crate::handler::call::Call;
-use crate::handler::failure::Failure;
-use crate::handler::fairness::Fairness;
-use crate::handler::rate::Rate;
-use crate::handler::remote::health::{ProgramHealth, TimedOut};
-use crate::handler::remote::{ClosedConnection, Mode, Post, RemoteSubscriber, ReplyEvent};
-use crate::handler::subscriber::{Handled, Policy};
-use crate::handler::tx::Tx;
-use crate::handler::tx::untyped::UntypedEvent;
-use event::{Claiming, RemoteEvent};
-use reply::StoredEvent;
+use super::Incoming;
+use super::registry::{Declaration, ErasedSubscriber, LibraryRoute, Prepared, Registry};
+use crate::handler::options::Options;
+use crate::handler::remote::RemoteSubscriber;
+use event::RemoteEvent;
 
 pub(crate) use event::ProgramCommits;
 
-/// The most different warnings about one subscriber's replies. They quote names that the program chooses.
-const WARNINGS_MAX: usize = 32;
-
 struct Remote {
-    subscriber: RemoteSubscriber,
-    permits: Semaphore,
-    /// The warnings about its replies that have been logged.
-    warned: Mutex<BTreeSet<String>>,
-}
-
-/// One attempt at a delivery.
-struct Request {
-    remote: Arc<Remote>,
-    event: RemoteEvent,
-    /// The end of the timeout, which a resend shares with the first request.
-    deadline: OnceLock<Instant>,
-}
-
-struct Replying {
-    request: Request,
-    result: Option<String>,
+    subscriber: Arc<RemoteSubscriber>,
+    declaration: Declaration,
+    /// Makes one attempt at a delivery, in the protocol that the program speaks.
+    attempt: Box<dyn Fn(RemoteEvent) -> Box<dyn Prepared> + Send + Sync>,
 }
 
 impl Registry {
-    pub(crate) fn add_remote(&mut self, subscriber: RemoteSubscriber) {
-        let permits = Semaphore::new(subscriber.concurrency.get().min(Semaphore::MAX_PERMITS));
-        self.push(Arc::new(Remote { subscriber, permits, warned: Mutex::default() }));
+    fn push_remote(
+        &mut self,
+        subscriber: Arc<RemoteSubscriber>,
+        library: Option<LibraryRoute>,
+        attempt: impl Fn(RemoteEvent) -> Box<dyn Prepared> + Send + Sync + 'static,
+    ) {
+        let RemoteSubscriber { name, kind, event, older_majors, options, .. } = *subscriber;
+        let mut declaration =
+            Declaration::new(name, kind, event.clone(), older_majors.to_vec()).with_permits(options.concurrency);
+        declaration.library = library;
+        self.push(Arc::new(Remote { subscriber, declaration, attempt: Box::new(attempt) }));
     }
 }
 
 impl ErasedSubscriber for Remote {
-    fn declaration(&self) -> Declaration {
-        Declaration::untyped(self.subscriber.name, self.subscriber.event, self.subscriber.older_majors)
+    fn declaration(&self) -> &Declaration {
+        &self.declaration
     }
 
-    fn policy(&self) -> Policy {
-        let policy = self.subscriber.policy;
-        Policy { timeout: policy.timeout.saturating_add(RECORD_WITHIN), ..policy }
+    fn options(&self) -> Options {
+        self.subscriber.options
     }
 
     fn prepare(self: Arc<Self>, incoming: &Incoming, attempt: u32) -> Result<Box<dyn Prepared>, DecodeError> {
-        let (event, mode) = (RemoteEvent::read(&self.subscriber, incoming, attempt)?, self.subscriber.mode);
-        let request = Request { remote: self, event, deadline: OnceLock::new() };
-        Ok(match mode {
-            Mode::Claim => Box::new(Claiming(Arc::new(request))),
-            Mode::Reply => Box::new(Replying { request, result: None }),
-        })
+        RemoteEvent::read(&self.subscriber, incoming, attempt).map(&self.attempt)
     }
 
-    fn rate_limit(&self) -> Option<Rate> {
-        self.subscriber.rate_limit
-    }
-
-    fn fairness(&self) -> Option<Fairness> {
-        self.subscriber.fairness
-    }
-
-    fn calls_max(&self) -> Option<usize> {
-        Some(self.subscriber.concurrency.get())
-    }
-
-    fn call_permits(&self) -> Option<&Semaphore> {
-        Some(&self.permits)
-    }
-
-    fn claims_remotely(&self) -> bool {
-        self.subscriber.mode == Mode::Claim
-    }
-
-    fn posts_to_own_program(&self) -> bool {
-        self.subscriber.is_sandboxed
-    }
-
-    fn probe(&self) -> BoxFuture<'_, Result<(), Outage>> {
-        let RemoteSubscriber { name, transport, .. } = &self.subscriber;
-        Box::pin(async move { transport.probe().await.map_err(|error| Outage(format!("{name}: {error:#}"))) })
-    }
-}
-
-impl Remote {
-    /// The part of a reply that is published. The log names the rest.
-    fn published(&self, replied: Vec<ReplyEvent>) -> Vec<StoredEvent> {
-        if !replied.is_empty() && (self.subscriber.mode == Mode::Claim || self.subscriber.publishes.is_empty()) {
-            self.warn_once("its events, which need `mode = \"reply\"` and `publishes`");
-            return Vec::new();
-        }
-        for name in replied.iter().flat_map(reply::unpublished) {
-            self.warn_once(&format!("the attribute `{:.40}`", name.escape_debug().to_string()));
-        }
-        replied.into_iter().map(StoredEvent::from).collect()
-    }
-
-    fn warn_once(&self, part: &str) {
-        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
-        if warned.len() < WARNINGS_MAX && warned.insert(part.to_owned()) {
-            tracing::warn!(subscriber = self.subscriber.name, part, "a part of the program's reply is not published");
-        }
-    }
-}
-
-impl Request {
-    async fn send(&self, key: Uuid, ticket: Option<&str>, is_resend: bool) -> Result<Vec<StoredEvent>, Failure> {
-        let RemoteSubscriber { transport, policy: Policy { timeout, .. }, .. } = self.subscriber();
-        let (event, trace) = (self.event.encode(ticket)?, self.event.trace());
-        let request = async {
-            let deadline = *self.deadline.get_or_init(|| Instant::now() + *timeout);
-            let posted = transport.post(Post { key, event, trace, is_resend });
-            tokio::time::timeout_at(deadline, posted).await.map_err(|_| TimedOut(*timeout))?
-        };
-        let replied = ProgramHealth::guard(transport.health().map(Arc::as_ref), &[key], request).await?;
-        Ok(self.remote.published(replied))
-    }
-
-    fn validated(&self, replied: &[StoredEvent]) -> Result<Vec<(UntypedEvent, FlowContext)>, Failure> {
-        reply::validated(replied, &self.event.metadata, &self.subscriber().publishes)
-    }
-}
-
-impl RemoteClaim for Request {
-    fn subscriber(&self) -> &RemoteSubscriber {
-        &self.remote.subscriber
-    }
-
-    fn post<'a>(&'a self, key: Uuid, ticket: &'a str, sending: Sending) -> BoxFuture<'a, Result<Duration, Failure>> {
-        Box::pin(async move { self.send(key, Some(ticket), sending == Sending::Resend).await.map(|_| Duration::ZERO) })
-    }
-
-    fn cloud_event(&self, ticket: &str) -> serde_json::Result<String> {
-        self.event.encode(Some(ticket))
-    }
-}
-
-impl PreparedCall for Replying {
-    fn call(&mut self, call: Call) -> BoxFuture<'_, Result<String, Failure>> {
-        Box::pin(async move {
-            let mut replied = self.request.send(call.key, None, false).await;
-            if ClosedConnection::ended(&replied) {
-                replied = self.request.send(call.key, None, true).await;
-            }
-            let replied = replied?;
-            // A stored reply is final, so an invalid one would outlive the program's fix.
-            self.request.validated(&replied)?;
-            Ok(serde_json::to_string(&replied)?)
-        })
-    }
-
-    fn answer(&mut self, result: String) {
-        self.result = Some(result);
-    }
-
-    fn is_sandboxed(&self) -> bool {
-        self.request.subscriber().is_sandboxed
-    }
-}
-
-impl Prepared for Replying {
-    fn run<'a>(self: Box<Self>, tx: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {
-        Box::pin(async move {
-            let replied: Vec<StoredEvent> = super::calling::stored_result(self.result)?;
-            for (event, context) in self.request.validated(&replied)? {
-                tx.replace_context(context);
-                tx.publish_untyped(event)?;
-            }
-            Ok(Handled::Effect)
-        })
-    }
-
-    fn outside_call(&mut self) -> Option<&mut dyn PreparedCall> {
-        Some(self)
+    fn probe(&self) -> BoxFuture<'_, anyhow::Result<()>> {
+        self.subscriber.transport.probe()
     }
 }

@@ -1,6 +1,5 @@
 //! A program that speaks the libraries' protocol, which `docs/library-protocol.md` describes.
 
-use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,7 +38,7 @@ pub struct Library {
     /// The way to the program.
     pub program: Arc<dyn Program>,
     /// Its subscribers and the steps of its sagas.
-    pub subscribers: Vec<(RemoteSubscriber, Role)>,
+    pub subscribers: Vec<RemoteSubscriber>,
     /// Its HTTP operations.
     pub operations: Vec<RemoteOperation>,
     /// The named publishers that record the requests to the application's own routes.
@@ -47,40 +46,6 @@ pub struct Library {
     /// Its cron schedules.
     #[cfg(feature = "cron")]
     pub crons: Vec<RemoteCron>,
-}
-
-/// The way in which a library handles a subscriber's events.
-#[derive(Debug, Clone, Copy)]
-pub enum Role {
-    /// It claims them in its own transaction.
-    Claim {
-        /// The most deliveries in one request.
-        batch: NonZeroUsize,
-        /// See [`Subscriber::READ_MODEL`](crate::Subscriber::READ_MODEL).
-        read_model: Option<&'static str>,
-        /// Whether it has a reset hook.
-        resets: bool,
-    },
-    /// It calls another system, and answers with effects, or with a result that it then records in its own transaction.
-    Call {
-        /// See [`CallSubscriber::GIVES_UP`](crate::CallSubscriber::GIVES_UP).
-        gives_up: bool,
-        /// See [`CallSubscriber::give_up_after`](crate::CallSubscriber::give_up_after).
-        give_up_after: Option<Duration>,
-    },
-    /// It is a step of a saga.
-    Step {
-        /// The saga's name.
-        saga: &'static str,
-        /// The version of the state that the program writes, unless its answer names another.
-        version: u16,
-        /// The field of the body that holds the saga's key, if that is not the event's.
-        key: Option<&'static str>,
-        /// Whether it locks and stores the state in its own transaction. If not, it answers with the next state and its effects.
-        has_transaction: bool,
-        /// The most deliveries in one request.
-        batch: NonZeroUsize,
-    },
 }
 
 /// An operation that the program serves itself.

@@ -126,7 +126,7 @@ impl Inbox for SqlInbox {
                 return Ok(vec![None; units.len()]);
             }
         }
-        if units.iter().any(|unit| unit.subscriber.gathering().is_some()) {
+        if units.iter().any(|unit| unit.subscriber.library().is_some_and(|it| it.gathering.is_some())) {
             return super::remote::list::run(&self, units).await;
         }
         Ok(self.context.links.bound(batch::transaction(&self, &units)).await?)

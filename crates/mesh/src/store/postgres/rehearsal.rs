@@ -27,6 +27,7 @@ use crate::delivery::dead_letter::plan::Plan;
 use crate::delivery::remote::ProgramCommits;
 use crate::delivery::{Ended, ErasedSubscriber, Execution, Prepared, Registry};
 use crate::handler::failure::Failure;
+use crate::handler::kind::Kind;
 use crate::handler::remote::library::EVENT;
 use crate::handler::tx::limits::SHARED_MAX;
 use crate::handler::tx::{Origin, Tx};
@@ -53,7 +54,7 @@ impl SqlInbox {
     pub(crate) async fn rehearse(&self, registry: &Registry, filter: &Filter) -> sqlx::Result<Rehearsal> {
         let subscribers = registry.iter().map(|subscriber| subscriber.name()).collect();
         let plan = Plan::of(Action::Redrive, &preview::known(&self.pool, filter).await?, &subscribers);
-        let letters = if registry.iter().any(|it| it.call_permits().is_some() && !it.calls_outside()) {
+        let letters = if registry.iter().any(|it| matches!(it.kind(), Kind::LibraryClaim | Kind::LibraryStep { .. })) {
             self.rehearse_each(registry, &plan.members).await
         } else {
             let mut tx = Tx::begin_shared(&self.database, &self.context).await?;
@@ -120,11 +121,11 @@ impl SqlInbox {
         let ran = self.rehearse_one(&mut tx, id, loaded, subscriber, Some(prepared)).await;
         tx.rollback().await?;
         let is_open = ran.as_ref().is_err_and(|failure| failure.error().is::<ProgramCommits>());
-        let Some((remote, library)) = remote.zip(subscriber.library_claims()).filter(|_| is_open) else { return ran };
+        let Some((remote, endpoint)) = remote.zip(subscriber.library_claims()).filter(|_| is_open) else { return ran };
         let execution = Execution { name: subscriber.name(), incoming, attempt, letter: Some(Letter::alone(id)) };
         let server = ticket::server(self).await?;
         let ticket = ticket::encode(self, &execution, &*remote, &server, Some(&Purpose::Rehearsal(())))?;
-        let posting = library.endpoint.post(EVENT, self.context.clock.draw_id(), remote.cloud_event(&ticket)?, None);
+        let posting = endpoint.post(EVENT, self.context.clock.draw_id(), remote.cloud_event(&ticket)?, None);
         let Answer { events } = within_limit(posting).await??.json()?;
         Ok(("handled", String::new(), events))
     }
@@ -138,7 +139,7 @@ impl SqlInbox {
         prepared: Option<Box<dyn Prepared>>,
     ) -> Result<Ran, Failure> {
         let waits = |event: Uuid| ("waits", format!("{event} of the same key is still dead-lettered"), Vec::new());
-        if subscriber.calls_outside() {
+        if subscriber.kind().calls_outside() {
             return Ok(("refused", "it calls another system, which cannot be rolled back".to_owned(), Vec::new()));
         }
         if let Some(event) = held_order::waits_for(&mut **tx, id).await? {

@@ -53,7 +53,7 @@ impl<G> Trial<G> {
 
     /// Whether the subscriber's deliveries ever share a transaction.
     pub(super) fn may_share(&self) -> bool {
-        self.subscriber.call_permits().is_none()
+        !self.subscriber.kind().makes_requests()
     }
 
     /// Delivers messages in one transaction. As in a service, those that it leaves, such as slow ones, then run alone.

@@ -18,6 +18,7 @@ use crate::base::failpoints;
 use crate::base::patience::HandlerTimeout;
 use crate::delivery::{BatchError, Unit, Verdict};
 use crate::handler::failure::Failure;
+use crate::handler::kind::Kind;
 use crate::handler::subscriber::Handled;
 use crate::handler::tx::limits::MayHaveWaited;
 use crate::handler::tx::{Origin, Tx};
@@ -207,7 +208,7 @@ pub(crate) async fn run(tx: &mut Tx, part: Part, units: &[Unit], undo: Undo) -> 
         Handler::Many(_) => Origin::Batch,
     };
     tx.begin_handler(name, origin).instrument(first.span.clone()).await?;
-    if first.subscriber.takes_batches() {
+    if first.subscriber.kind() == Kind::Batch {
         tx.extend_lock_timeout().await?;
     }
     let handled = async {
@@ -223,7 +224,7 @@ pub(crate) async fn run(tx: &mut Tx, part: Part, units: &[Unit], undo: Undo) -> 
         return Err(Broken::TimedOut(timeout));
     };
     // A library's pure steps have run already. The runtime only stores their answers, and catches no error.
-    let is_users_code = first.subscriber.library_steps().is_none();
+    let is_users_code = !first.subscriber.kind().is_of_library();
     let handled = match handled {
         Ok(handled) => accept_part(tx, undo, is_users_code).await?.map(|()| handled),
         failed => failed,

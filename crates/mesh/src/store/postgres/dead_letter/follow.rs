@@ -82,7 +82,7 @@ impl Redriver {
     }
 
     fn makes_calls(&self, delivery: &First) -> bool {
-        self.engine.registry.named(&delivery.subscriber).is_some_and(|subscriber| subscriber.calls_outside())
+        self.engine.registry.named(&delivery.subscriber).is_some_and(|subscriber| subscriber.kind().calls_outside())
     }
 
     /// A follower's first attempt is not counted before it begins, like that of a delivery from the broker, which halves the
@@ -101,7 +101,7 @@ impl Redriver {
         }
         let letter = Letter::alone(first.id);
         let is_plain =
-            first.begun == 0 && !subscriber.calls_outside() && delivery.context.history.held().keys.is_empty();
+            first.begun == 0 && !subscriber.kind().calls_outside() && delivery.context.history.held().keys.is_empty();
         if let Some(loaded) = loaded.filter(|_| is_plain) {
             return self.run_loaded(letter, &loaded).await;
         }

@@ -17,6 +17,7 @@ use super::run::Run;
 use crate::delivery::execution::isolated;
 use crate::delivery::{DeadReason, Ended, ErasedSubscriber, Incoming, Outage, Outcome, ParkReason, Unit, Verdict};
 use crate::handler::failure::{Failure, OrReject};
+use crate::handler::kind::Kind;
 use crate::handler::remote::library::Endpoint;
 use crate::handler::tx::Tx;
 use crate::store::postgres::batch::parts::parts;
@@ -58,7 +59,7 @@ impl Applier {
     /// Applies events with one commit, in their order within each key. Returns false if that failed and they ran one by one. An
     /// event that fails alone becomes a dead letter, and gets its retries after the rebuild.
     pub(crate) async fn apply(&self, events: &[Feed]) -> Result<bool, Outage> {
-        let is_shared = events.iter().all(|(subscriber, _)| subscriber.shares_transactions());
+        let is_shared = events.iter().all(|(subscriber, _)| subscriber.options().shares_transactions);
         if is_shared && self.commit(Work::Apply(events.to_vec())).await?.is_ok() {
             return Ok(true);
         }
@@ -90,8 +91,8 @@ impl Applier {
 
     async fn run_work(&self, work: Work) -> Result<(), Failure> {
         match (work, self.model.subscribers.iter().find_map(|subscriber| subscriber.library_claims())) {
-            (Work::Reset(created, sequences), Some(library)) => {
-                let hooks = Endpoint::new(&library.endpoint.program, "resets", self.model.name, TIMEOUT);
+            (Work::Reset(created, sequences), Some(endpoint)) => {
+                let hooks = Endpoint::new(&endpoint.program, "resets", self.model.name, TIMEOUT);
                 remote::reset(&self.inbox, (&self.model, &self.run), &hooks, created, sequences).await
             }
             (Work::Apply(events), Some(_)) => self.post_unblocked(events).await,
@@ -153,7 +154,7 @@ impl Applier {
             sequences.end().cast_signed(),
         );
         if begin_feeding.execute(&mut **tx).await?.rows_affected() > 0 {
-            for subscriber in self.model.subscribers.iter().filter(|subscriber| subscriber.rebuilds()) {
+            for subscriber in self.model.subscribers.iter().filter(|subscriber| subscriber.options().rebuilds) {
                 subscriber.reset(tx).await?;
             }
         }
@@ -271,9 +272,9 @@ async fn split_blocked(db: impl PgExecutor<'_>, events: Vec<Feed>) -> sqlx::Resu
 fn rounds(events: &[Feed]) -> Vec<Vec<Unit>> {
     let (mut rounds, mut seen) = (Vec::<Vec<Unit>>::new(), HashMap::<String, usize>::new());
     for (subscriber, incoming) in events.iter().cloned() {
-        let round = match subscriber.takes_batches() {
-            true => *seen.entry(incoming.key().to_owned()).and_modify(|round| *round += 1).or_default(),
-            false => 0,
+        let round = match subscriber.kind() {
+            Kind::Batch => *seen.entry(incoming.key().to_owned()).and_modify(|round| *round += 1).or_default(),
+            _ => 0,
         };
         rounds.resize_with(rounds.len().max(round + 1), Vec::new);
         rounds[round].push(Unit { subscriber, incoming, span: Span::none() });

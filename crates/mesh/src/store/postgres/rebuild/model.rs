@@ -20,13 +20,13 @@ pub(crate) struct ReadModel {
 impl ReadModel {
     /// The read model that `subscriber` fills.
     pub(crate) fn of(registry: &Registry, subscriber: &Arc<dyn ErasedSubscriber>) -> Self {
-        let subscribers = match subscriber.read_model() {
-            Some(name) => registry.iter().filter(|other| other.read_model() == Some(name)).cloned().collect(),
+        let subscribers = match subscriber.options().read_model {
+            Some(name) => registry.iter().filter(|other| other.options().read_model == Some(name)).cloned().collect(),
             None => vec![Arc::clone(subscriber)],
         };
         let mut names = Vec::from_iter(subscribers.iter().map(|subscriber| subscriber.name().to_owned()));
         names.sort_unstable();
-        Self { name: subscriber.read_model().unwrap_or(subscriber.name()), subscribers, names }
+        Self { name: subscriber.options().read_model.unwrap_or(subscriber.name()), subscribers, names }
     }
 
     /// Every read model of a service, once.
@@ -56,11 +56,11 @@ impl ReadModel {
 
     /// Why it cannot be rebuilt, if it cannot.
     pub(crate) fn refusal(&self) -> Option<String> {
-        let has_hook = self.subscribers.iter().any(|subscriber| subscriber.rebuilds());
+        let has_hook = self.subscribers.iter().any(|subscriber| subscriber.options().rebuilds);
         self.subscribers.iter().find_map(|subscriber| {
             let it = if subscriber.name() == self.name { "it" } else { subscriber.name() };
             Some(match subscriber.published_names() {
-                _ if subscriber.calls_outside() => format!("{it} calls another system, and would do so again"),
+                _ if subscriber.kind().calls_outside() => format!("{it} calls another system, and would do so again"),
                 Some(events) if !events.is_empty() => {
                     format!("{it} publishes {}, and would do so again", events.join(", "))
                 }

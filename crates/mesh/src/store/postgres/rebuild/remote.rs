@@ -12,7 +12,6 @@ use time::format_description::well_known::Rfc3339;
 use uuid::Uuid;
 
 use super::run::Run;
-use crate::delivery::registry::LibraryClaims;
 use crate::delivery::{ErasedSubscriber, Execution, Incoming};
 use crate::handler::failure::{Failure, OrReject};
 use crate::handler::remote::library::{EVENT, EVENTS, Endpoint, JSON};
@@ -56,7 +55,8 @@ pub(super) async fn apply(
     subscriber: &Arc<dyn ErasedSubscriber>,
     mut events: &[&Arc<Incoming>],
 ) -> Result<(), Failure> {
-    let LibraryClaims { endpoint, batch } = subscriber.library_claims().context("the subscriber has no library")?;
+    let endpoint = subscriber.library_claims().context("the subscriber has no library")?;
+    let batch = subscriber.options().batch.get();
     let (name, server, purpose) = (subscriber.name(), ticket::server(inbox).await?, Purpose::Rebuild(run.number));
     let cloud_event = |incoming: &&Arc<Incoming>| -> Result<String, Failure> {
         let prepared = Arc::clone(subscriber).prepare(incoming, 1).or_reject()?;

@@ -29,10 +29,10 @@ struct Claim {
 
 pub(in crate::store::postgres) async fn run(inbox: &SqlInbox, units: Vec<Unit>) -> Result<Verdicts, BatchError> {
     let Some(subscriber) = units.first().map(|unit| Arc::clone(&unit.subscriber)) else { return Ok(Vec::new()) };
-    if let Some(claims) = subscriber.library_claims() {
-        return claimed_by_program(inbox, &units, claims.endpoint).await.map_err(|Outage(why)| BatchError::Outage(why));
+    if let Some(endpoint) = subscriber.library_claims() {
+        return claimed_by_program(inbox, &units, endpoint).await.map_err(|Outage(why)| BatchError::Outage(why));
     }
-    match subscriber.library_steps() {
+    match subscriber.library().and_then(|it| it.steps.clone()) {
         Some(steps) => committed_here(inbox, units, steps).await,
         None => Ok(vec![None; units.len()]),
     }

@@ -107,7 +107,8 @@ async fn conclude(
     Ok(match (after.state, posted) {
         (State::Settled, posted) => {
             // After an outage the program has not had this request, so the claim is that of another.
-            let may_be_partial = |failure: &Failure| !remote.is_of_library() && !matches!(failure, Failure::Outage(_));
+            let may_be_partial =
+                |failure: &Failure| !remote.subscriber().kind.is_of_library() && !matches!(failure, Failure::Outage(_));
             if let Some(failure) = posted.err().filter(may_be_partial) {
                 report_failure_after_claim(inbox, execution, &failure).await?;
             }

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::ticket::Purpose;
-use crate::handler::remote::{Mode, RemoteSubscriber};
+use crate::handler::remote::RemoteSubscriber;
 use crate::store::postgres::SqlInbox;
 
 /// The subscribers that have reported a handler's time. If their last request has, the value is the server of its ticket.
@@ -22,7 +22,7 @@ impl Shortcuts {
 
 /// Lets the subscriber's next deliveries take the shortcut. An outside call is made before its claim, so it never does.
 pub(super) fn open(inbox: &SqlInbox, subscriber: &RemoteSubscriber, server: &str) {
-    if subscriber.mode == Mode::Claim && !inbox.is_replaying && inbox.context.history.is_verified() {
+    if !subscriber.kind.calls_outside() && !inbox.is_replaying && inbox.context.history.is_verified() {
         inbox.shortcuts.lock().insert(subscriber.name, Some(server.to_owned()));
     }
 }

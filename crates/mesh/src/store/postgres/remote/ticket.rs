@@ -123,7 +123,7 @@ pub(in crate::store::postgres) fn encode(
         subscriber: name,
         emitter: format!("{name}@{}", inbox.context.build),
         publishes: subscriber.publishes.iter().map(ToString::to_string).collect(),
-        timeout_ms: patience::limit(subscriber.policy.timeout).as_millis(),
+        timeout_ms: patience::limit(subscriber.options.policy.timeout).as_millis(),
         server,
         attempt: *attempt,
         letter: *letter,

@@ -1,11 +1,10 @@
 //! Tests rollback recovery for a program behind the sidecar that claims its deliveries. The test plays that program.
 
-use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex};
 
 use envelope::EventType;
 use futures_util::future::BoxFuture;
-use mesh::remote::{Mode, RemoteSubscriber, RepliedEvent, Role, Transport};
+use mesh::remote::{Kind, Mode, Options, RemoteSubscriber, RepliedEvent, Transport};
 use mesh::{Failure, OrReject, Policy};
 use serde_json::{Value, json};
 use sqlx::PgPool;
@@ -54,11 +53,8 @@ async fn a_lost_claim_is_posted_again_and_commits_only_with_the_events_that_it_p
         event: Box::leak(Box::new(EventType::of::<Billed>())),
         older_majors: &[],
         publishes: vec![EventType::of::<Answered>()],
-        mode: Mode::Claim,
-        policy: Policy::default(),
-        concurrency: NonZeroUsize::MIN,
-        fairness: None,
-        rate_limit: None,
+        kind: Kind::Webhook(Mode::Claim),
+        options: Options::DEFAULT,
         is_sandboxed: false,
         transport: Box::new(program.clone()),
     };
@@ -114,10 +110,9 @@ async fn handle_in_library(program: Program, event: Value) -> sqlx::Result<Value
 
 #[tokio::test]
 async fn the_lost_claims_of_a_library_are_redone_without_republishing_and_a_diverging_one_is_held() {
-    let (program, role) =
-        (Program::default(), Role::Claim { batch: NonZeroUsize::MIN, read_model: None, resets: false });
+    let (program, kind) = (Program::default(), Kind::LibraryClaim);
     let played = program.clone();
-    let service = on_library::<Billed, _>(role, move |event| handle_in_library(played.clone(), event));
+    let service = on_library::<Billed, _>(kind, move |event| handle_in_library(played.clone(), event));
     let (bed, running) = Bed::with(service, |_| {}).await;
     let (world, replica) = (&bed.world, bed.lagging().await);
     let notes = |body| *program.0.lock().unwrap() = State { pool: Some(world.pool().clone()), body: Some(body) };
