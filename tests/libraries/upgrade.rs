@@ -76,8 +76,7 @@ fn essentials(root: &Path) -> BTreeMap<String, String> {
             lines.join("\n")
         } else if ends_with(&["mails.py", "mails.ts", "mails/src/main.rs", "Cargo.toml"]) {
             let code = text.lines().filter_map(|line| line.split("# ").next()?.split("// ").next());
-            // An upgraded service shares transactions, which a new one leaves for later.
-            String::from_iter(code).replace([' ', ','], "").replace("batch=256", "").replace("batch:256", "")
+            String::from_iter(code).replace([' ', ','], "")
         } else if ends_with(&[".py", ".ts", ".rs", ".sql", ".jsonl", ".md", ".lock"]) {
             String::new()
         } else {

@@ -27,7 +27,7 @@ class NewOrder(BaseModel):
     lines: tuple[Line]
 
 
-# The variant with saga state stays closest to a new project, whose requests share no transaction.
+# The variant with saga state measures a new project's defaults, under which requests share no transaction.
 @mesh.operation("POST /orders", batch=None if HAS_STEPS else 128)
 def place(tx: Tx[ev.OrderPlaced], order: NewOrder) -> Reply:
     (line,) = order.lines

@@ -179,7 +179,7 @@ impl Choreography {
         for (name, value) in &service.env {
             program = program.env(name, value);
         }
-        // Match the orchestrators' log level, except in the system that stays closest to a new project.
+        // Match the orchestrators' log level, except in the system that measures a new project's defaults.
         if self.system != Kind::PythonSteps && std::env::var_os("MESH_LOG").is_none() {
             program = program.env("MESH_LOG", "warn");
         }

@@ -19,7 +19,7 @@ pub(crate) enum Kind {
     Restate,
     /// The three services on the TypeScript library, each with its sidecar
     Typescript,
-    /// The Python services with the steps of sagas in place of subscribers, and a new project's defaults apart from the services' `batch`
+    /// The Python services with the steps of sagas in place of subscribers, and a new project's defaults
     PythonSteps,
     /// A Python application with the DBOS library
     DbosPython,

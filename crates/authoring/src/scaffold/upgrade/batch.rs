@@ -1,28 +1,20 @@
 //! Adds the option `batch` to the call that constructs a service in Python or TypeScript.
 
 use project::language::Language;
-use semver::Version;
 
 use super::draft::Draft;
 use super::packages::Installed;
 use crate::library_version::CURRENT;
 use crate::scaffold::library::{Code, Package};
 
-/// The first release in which a service has the option. A later service without it was written that way.
-const OPTION_SINCE: Version = Version::new(0, 3, 0);
-
 pub(super) fn add(draft: &mut Draft<'_>) -> anyhow::Result<()> {
     let project = draft.project;
     for service in project.library_services() {
         let Some(language) = Language::of_service(service) else { continue };
-        let package = Package { language, directory: &service.directory };
-        if Installed::find(&draft.original(), package)?.version.is_some_and(|version| version >= OPTION_SINCE) {
-            continue;
-        }
         let file = Code::of(project, &service.name).ok().flatten().map(|code| code.file);
         let text = file.as_ref().map(|file| draft.text(file)).transpose()?.flatten().unwrap_or_default();
         let path = file.as_ref().unwrap_or(&service.directory);
-        let has_option = Installed::find(draft, package)?.is_current();
+        let has_option = Installed::find(draft, Package { language, directory: &service.directory })?.is_current();
         let declared = service.subscribers.as_ref().map(|file| draft.text(file)).transpose()?.flatten();
         match with_batch(language, &service.name, &text) {
             Some(edited) if has_option || edited == text => draft.set_text(path, &edited)?,

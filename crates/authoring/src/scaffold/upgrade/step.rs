@@ -24,7 +24,7 @@ pub(super) enum Step {
     Order,
     /// Order per key across subscribers
     KeyOrder,
-    /// Shared transactions in Python and TypeScript, for a library older than 0.3.0
+    /// Shared transactions in Python and TypeScript
     Batch,
     /// The strict checks of `explore`
     Thorough,
