@@ -295,7 +295,7 @@ pub use contracts_derive::operation;
 /// #[derive(serde::Serialize, serde::Deserialize)]
 /// struct Trip { parts: Join }
 ///
-/// #[saga("trip", default = Self(Join::of(["flight", "hotel"])), ends_when = self.parts.has_ended())]
+/// #[saga("trip", default = Self { parts: Join::of(["flight", "hotel"]) }, ends_when = self.parts.has_ended())]
 /// impl Trip {
 ///     #[step(FlightBooked => self.parts.done("flight"), publishes![TripConfirmed])]
 ///     #[step(HotelBooked => self.parts.done("hotel"), publishes![TripConfirmed, HotelUnneeded])]
