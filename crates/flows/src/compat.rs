@@ -1,4 +1,4 @@
-//! The released types and names that [`diagnosis`] and the field's words have replaced.
+//! The released types and names that [`causes`] and the field's words have replaced.
 #![expect(clippy::disallowed_types, reason = "the released types are defined here")]
 
 use std::fmt;
@@ -9,8 +9,9 @@ use envelope::Timestamp;
 use serde::{Serialize, Serializer};
 use uuid::Uuid;
 
+use crate::causes::{self, PARKED};
 use crate::event::any_of_service;
-use crate::{RecordedEvent, TimelineEvent, diagnosis};
+use crate::{RecordedEvent, TimelineEvent};
 
 /// Declares [`Cause`] and its conversions, from the variants that it shares with the complete enum.
 macro_rules! causes {
@@ -22,24 +23,24 @@ macro_rules! causes {
             $($variant $({ $($field: $type),* })?,)*
         }
 
-        impl From<diagnosis::Cause> for Cause {
-            fn from(cause: diagnosis::Cause) -> Self {
+        impl From<causes::Cause> for Cause {
+            fn from(cause: causes::Cause) -> Self {
                 match cause {
-                    diagnosis::Cause::Paused { subscriber, event_id, pause: error } => {
+                    causes::Cause::Paused { subscriber, event_id, pause: error } => {
                         Self::DeadLetter { subscriber, event_id, state: PARKED.into(), reason: PAUSED.into(), error }
                     }
-                    $(diagnosis::Cause::$variant $({ $($field),* })? => Self::$variant $({ $($field),* })?,)*
+                    $(causes::Cause::$variant $({ $($field),* })? => Self::$variant $({ $($field),* })?,)*
                 }
             }
         }
 
         impl Cause {
-            fn complete(&self) -> diagnosis::Cause {
+            fn complete(&self) -> causes::Cause {
                 match self.clone() {
                     Self::DeadLetter { subscriber, event_id, reason, error, .. } if reason == PAUSED => {
-                        diagnosis::Cause::Paused { subscriber, event_id, pause: error }
+                        causes::Cause::Paused { subscriber, event_id, pause: error }
                     }
-                    $(Self::$variant $({ $($field),* })? => diagnosis::Cause::$variant $({ $($field),* })?,)*
+                    $(Self::$variant $({ $($field),* })? => causes::Cause::$variant $({ $($field),* })?,)*
                 }
             }
         }
@@ -58,24 +59,11 @@ causes! {
     Unknown { missing: String },
 }
 
-const PARKED: &str = "parked";
-
-/// Serializes a pause with the keys that it has in released JSON.
-pub(crate) fn with_keys_of_dead_letter<S: Serializer>(
-    subscriber: &str,
-    event_id: &Uuid,
-    pause: &str,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    serde_json::json!({ "subscriber": subscriber, "event_id": event_id, "state": PARKED, "reason": PAUSED, "error": pause })
-        .serialize(serializer)
-}
-
 impl Cause {
-    pub const CODES: [&str; 9] = *diagnosis::Cause::CODES.first_chunk().expect("the released codes come first");
+    pub const CODES: [&str; 9] = *causes::Cause::CODES.first_chunk().expect("the released codes come first");
 
     pub fn codes() -> Vec<&'static str> {
-        diagnosis::Cause::CODES.to_vec()
+        causes::Cause::CODES.to_vec()
     }
 
     pub fn code(&self) -> &'static str {
@@ -146,34 +134,6 @@ impl fmt::Display for Why {
     }
 }
 
-pub mod cause {
-    use std::borrow::Borrow;
-
-    use contracts::catalogue::ServiceEntry;
-
-    pub use super::{Cause, Why};
-    pub use crate::{Diagnoser, Diagnosis};
-    use crate::{Evidence, Timeline, questions};
-
-    /// Why a flow is open, as [`Diagnoser::diagnose`] finds it.
-    pub fn of(timeline: &Timeline, services: &[ServiceEntry], evidence: impl Fn(&str) -> Evidence) -> Vec<Why> {
-        explain(timeline, services, evidence)
-    }
-
-    /// The same as [`of`], and the evidence may be borrowed.
-    pub fn explain<E: Borrow<Evidence>>(
-        timeline: &Timeline,
-        services: &[ServiceEntry],
-        evidence: impl Fn(&str) -> E,
-    ) -> Vec<Why> {
-        let asked = questions(std::slice::from_ref(timeline), services).into_keys();
-        let reports: Vec<(E, String)> = asked.map(|service| (evidence(&service), service)).collect();
-        let none = Evidence::default();
-        let diagnoser = Diagnoser::new(services, reports.iter().map(|(it, service)| (service, it.borrow())), &none);
-        diagnoser.diagnose(timeline).into_iter().map(|diagnosis| diagnosis.why).collect()
-    }
-}
-
 impl RecordedEvent {
     #[doc(hidden)]
     pub fn fact(&self) -> String {
@@ -202,7 +162,7 @@ mod tests {
     #[test]
     fn a_pause_keeps_its_released_variant_and_json() {
         let (subscriber, event_id, pause) = ("ship".to_owned(), Uuid::nil(), "paused by ann".to_owned());
-        let found = crate::Diagnosis::new("shop", Vec::new(), diagnosis::Cause::Paused { subscriber, event_id, pause });
+        let found = crate::Diagnosis::new("shop", Vec::new(), causes::Cause::Paused { subscriber, event_id, pause });
         let released = json!({
             "service": "shop", "expect": [], "cause": "paused", "subscriber": "ship", "event_id": event_id,
             "state": "parked", "reason": "paused", "error": "paused by ann",

@@ -23,6 +23,7 @@ pub mod acts;
 mod alike;
 mod anomaly;
 mod blocker;
+mod causes;
 #[doc(hidden)]
 mod compat;
 mod course;
@@ -64,9 +65,11 @@ pub use alike::{fold_alike, fold_rounds};
 pub use blocker::{BlockedDelivery, Blockers};
 #[doc(hidden)]
 #[expect(clippy::disallowed_types, reason = "their released paths")]
-pub use compat::{Cause, Why, cause};
+pub use compat::{Cause, Why};
 pub use control::explain::{Blocked, Blocker, Delivered, Scheduled};
 pub use dead_letter::is_dead_letter;
+#[doc(hidden)]
+pub use diagnosis::compat as cause;
 pub use diagnosis::{Diagnoser, Diagnosis};
 pub use event::{ROUTE_PROBED, RecordedEvent, display_name, raw_message};
 pub use evidence::{Evidence, Unpublished};

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use contracts::Roles;
-use control::endpoint::Endpoint;
 use control::act::{Action, Choices, Edit, ListRequest, Timer};
+use control::endpoint::Endpoint;
 use jsonschema::Validator;
 use serde_json::json;
 use uuid::Uuid;
