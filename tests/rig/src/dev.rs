@@ -69,7 +69,7 @@ impl Dev {
         self.supervisor.as_ref().unwrap()
     }
 
-    /// What the supervisor has printed.
+    /// The supervisor's output.
     pub fn log(&self) -> String {
         self.supervisor().log_tail(500)
     }

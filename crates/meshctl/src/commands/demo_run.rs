@@ -1,11 +1,11 @@
-//! What the shop's demo and any project's have in common: the mesh, the end of the requests, and their result.
+//! The parts that the shop's demo shares with that of any project: the mesh, the end of the requests, and their result.
 
 use client::broker::Broker;
 use client::target::Target;
 use client::{STREAM, consumers};
 use uuid::Uuid;
 
-/// What the shop's demo needs of a `DevMesh`. The shop cannot name that type, because `dev` imports the shop's demo data.
+/// The methods of a `DevMesh` that the shop's demo needs. The shop cannot name that type, because `dev` imports the shop's demo data.
 #[cfg_attr(not(feature = "shop"), expect(dead_code, reason = "only the shop calls these methods"))]
 pub(crate) trait DemoMesh: Sync {
     fn target(&self) -> Target;
