@@ -87,9 +87,12 @@ impl Doctor {
     /// # Errors
     /// When no mesh is selected, or `nats/` cannot be read. An unreachable mesh is reported as a finding.
     pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
-        let submission = Submission::local(&self.folders.dir, selection.project()?.as_ref())?;
-        let local = expected::Local { submission, is_chosen: !self.folders.dir.is_empty() };
+        let project = selection.project()?;
+        let submission = Submission::local(&self.folders.dir, project.as_ref())?;
         let target = selection.resolve()?;
+        let mut running = target.dev.iter().flat_map(|dev| dev.services.keys());
+        let is_one_of_several = project.is_some_and(|project| running.any(|name| project.service(name).is_err()));
+        let local = expected::Local { submission, is_chosen: !self.folders.dir.is_empty(), is_one_of_several };
         let of_run = target.dev.as_ref().map(|dev| dev.nats.monitor_url.clone());
         let checks = examine::all(&target, local, self.monitor_url.or(of_run).as_deref(), self.probe).await?;
         debug_assert!(checks.iter().all(|check| check.finding.is_some() != (check.state == State::Ok)), "{checks:?}");

@@ -15,6 +15,8 @@ pub(super) struct Local {
     pub(super) submission: Option<Submission>,
     /// Whether `--dir` selected them, in which case they take precedence over the installed ones.
     pub(super) is_chosen: bool,
+    /// Whether the mesh is a `dev` run with other projects too. It has installed all their declarations as one.
+    pub(super) is_one_of_several: bool,
 }
 
 /// The expected state of the mesh.
@@ -36,7 +38,7 @@ impl Local {
                 return Ok(Expected { submission, installed: Installed::default(), check: Some(check) });
             }
         };
-        let check = judge(self.submission.as_ref().filter(|_| !self.is_chosen), &installed)?;
+        let check = judge(self.submission.as_ref().filter(|_| !self.is_chosen && !self.is_one_of_several), &installed)?;
         let submission = match self.submission.filter(|_| self.is_chosen || installed.is_empty()) {
             Some(submission) => submission,
             None => Submission::installed_or_shop(&installed)?,
