@@ -92,7 +92,7 @@ enum Task {
     Packages(release::packages::Packages),
     /// Build the manual as a site, with search and the API reference of the three languages, in target/site; needs mdBook, npm and pip
     Site(site::Site),
-    /// Run the slow checks that the tests leave out: image, archive, packages, tutorial, a chaos sample, query metadata, `promises`, `cross`
+    /// Run the slow checks that the tests leave out: image, archive, packages, tutorial, tour, a chaos sample, query metadata, `promises`, `cross`
     ///
     /// xtask/src/pre_release.rs lists each check, its command, and the paths that select it in CI. No change selects `promises`, which needs
     /// an idle machine, or `cross`, which compiles every dependency twice more.

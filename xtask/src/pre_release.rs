@@ -10,7 +10,7 @@ use crate::tree;
 const NEWEST_WITHIN: u64 = 3 * 3_600;
 
 /// The test programs that these checks run, and neither tier of tests.
-pub(crate) const TEST_PROGRAMS: [&str; 2] = ["scaffold", "sample"];
+pub(crate) const TEST_PROGRAMS: [&str; 3] = ["scaffold", "tour", "sample"];
 
 struct Check {
     step: Step,
@@ -18,7 +18,7 @@ struct Check {
     inputs: &'static [&'static str],
 }
 
-const CHECKS: [Check; 10] = [
+const CHECKS: [Check; 11] = [
     Check {
         step: ("query metadata", || own(&["sqlx-prepare", "--check"])),
         inputs: &[
@@ -77,6 +77,10 @@ const CHECKS: [Check; 10] = [
             "crates/meshctl/tests/scaffold",
             "docs/tutorial",
         ],
+    },
+    Check {
+        step: ("the tour and the README", || test("tour")),
+        inputs: &["README.md", "crates/meshctl/tests/tour.rs", "docs/tour.md", "events/src/", "services/"],
     },
     Check { step: ("a sample of the chaos suite", || test("sample")), inputs: &["tests/chaos/"] },
     // No change selects it, since it needs a machine that does nothing else.

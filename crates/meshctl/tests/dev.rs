@@ -12,6 +12,7 @@ use events::OrderCancelled;
 use futures_util::StreamExt;
 use meshctl::target::DevRecord;
 use rig::browser::{self, Browser, Entry};
+use rig::tour::Reader;
 use rig::{Dev, PATIENCE, Project, Ran, checkout};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -203,6 +204,36 @@ async fn a_run_installs_a_teams_declarations_with_the_platforms(dev: &Dev) {
     dev.expect(0, &[&["streams", "diff"][..], &folders].concat()).await;
     let creds = dev.record().nats.operator_creds.with_file_name("loyalty.creds");
     assert!(creds.is_file(), "there is no {}", creds.display());
+}
+
+/// The program `tour` goes on from the first edit, which has to be compiled.
+#[tokio::test]
+async fn the_tour_works_as_written_up_to_its_first_edit() {
+    LazyLock::force(&DEMONSTRATION);
+    let page = fs::read_to_string(checkout("docs/tour.md")).unwrap();
+    let blocks = rig::page::blocks(&page);
+    let first_with = |text| blocks.iter().position(|block| block.code.contains(text)).unwrap();
+    let (addition, capture) = (first_with("dev add"), first_with("mesh capture"));
+    let edit = blocks.iter().position(|block| block.language == "diff").unwrap();
+
+    let mut reader = Reader::in_the_checkout();
+    reader.follow(&blocks[..addition]).await;
+    let payments = reader.dev.processes("payments")[0].pid;
+    reader.follow(&blocks[addition..capture]).await;
+    assert_eq!(reader.dev.processes("payments")[0].pid, payments, "adding a service restarts no other");
+    // The poster's 19.99 euros have earned 19 points.
+    rig::until(&reader.dev.database("loyalty").await, "select points from award where taken_back", 19).await;
+    only_a_project_with_new_services_is_added(&reader.dev).await;
+    reader.follow(&blocks[capture..edit]).await;
+    reader.dev.expect(3, "dev add examples/loyalty").await.assert_printed("start one with `meshctl dev --detach`");
+}
+
+async fn only_a_project_with_new_services_is_added(dev: &Dev) {
+    dev.expect(0, "dev add examples/loyalty --no-build").await;
+    assert_eq!(dev.processes("loyalty").len(), 1);
+    let rival = Project::new("rival");
+    rival.write("mesh.toml", "project.name = 'rival'\nservices.payments.command = ['true']\n");
+    dev.expect(2, &["dev", "add", &rival.path("")]).await.assert_printed("already has a service `payments`");
 }
 
 #[tokio::test]

@@ -11,9 +11,11 @@ mod command;
 mod dev;
 pub mod http;
 pub mod observer;
+pub mod page;
 pub mod playwright;
 mod project;
 mod sql;
+pub mod tour;
 pub mod travel;
 
 use std::path::{Path, PathBuf};

@@ -193,20 +193,6 @@ fn the_example_works_unchanged(travel: &Generated) {
     assert_eq!(explored.matches("which is all; failed: 0;").count(), 3, "{explored}");
 }
 
-/// The README shows the saga of a new Python project.
-fn explore_says_what_the_readme_shows(travel: &Generated) {
-    let readme = fs::read_to_string(checkout("README.md")).unwrap();
-    let (saga, right) = ("services/trips.py", r#""hotel" in decision.undo"#);
-    let wrong = format!("decision.failed and {right}");
-    let shown = readme.split_once(&wrong).unwrap().1.split("```").nth(1).unwrap().strip_prefix("text\n").unwrap();
-    travel.replace_first(saga, right, &wrong);
-    let report = travel.run(1, "meshctl explore");
-    for part in shown.split('…').map(str::trim) {
-        assert!(report.contains(part), "the README shows\n{part}\nand the report is\n{report}");
-    }
-    travel.replace_first(saga, &wrong, right);
-}
-
 /// A second major version with an upcast, which needs `serde_json`.
 const UPCAST: &str = r#"
 /// A trip has another date.

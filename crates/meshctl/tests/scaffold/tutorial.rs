@@ -14,24 +14,16 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
+use rig::page::{Block, blocks, has_lines};
 use rig::{Dev, checkout};
 use serde_json::Value;
 use tempfile::TempDir;
 use testkit::wait;
 
-use super::{Generated, explore_says_what_the_readme_shows};
+use super::Generated;
 
 /// Only a failing test reaches it; a reload starts nine programs.
 const TIMEOUT: Duration = Duration::from_secs(120);
-
-struct Block<'a> {
-    /// The last code span before the block: a file or an address.
-    subject: &'a str,
-    /// The text since the previous block.
-    prose: &'a str,
-    language: &'a str,
-    code: &'a str,
-}
 
 struct Reader<'a> {
     project: &'a Generated,
@@ -55,9 +47,8 @@ async fn the_tutorial_in_typescript_works_as_written() {
 }
 
 #[tokio::test]
-async fn the_readme_and_the_tutorial_in_python_work_as_written() {
+async fn the_tutorial_in_python_works_as_written() {
     let (_parent, project) = init("python");
-    explore_says_what_the_readme_shows(&project);
     follow(&project, "**Python**").await;
 }
 
@@ -77,31 +68,21 @@ async fn follow(project: &Generated, label: &str) {
     let mut reader = Reader { project, run: None, trip_id: String::new(), changed: None };
     // The second block is a diagram.
     for block in &blocks[2..] {
-        if block.prose.contains("Undo your change") {
+        if block.follows_an_undo() {
             let (path, text) = reader.changed.take().unwrap();
             fs::write(path, text).unwrap();
         }
-        let paragraph = block.prose.trim_end().rsplit("\n\n").next().unwrap();
-        let is_quote = paragraph.starts_with("<!-- from:");
+        let paragraph = block.introduction();
         let is_for_others = paragraph.starts_with("**") && !paragraph.contains(label);
-        if !is_quote && !is_for_others {
+        if !block.is_quote() && !is_for_others {
             reader.follow(block).await;
         }
     }
 }
 
-fn blocks(page: &str) -> Vec<Block<'_>> {
-    let parts: Vec<&str> = page.split("```").collect();
-    let blocks = parts.chunks_exact(2).map(|pair| {
-        let (language, code) = pair[1].split_once('\n').unwrap();
-        let subject = pair[0].rsplit('`').nth(1).unwrap_or_default();
-        Block { subject, prose: pair[0], language, code }
-    });
-    blocks.collect()
-}
-
 impl Reader<'_> {
-    async fn follow(&mut self, &Block { subject, language, code, .. }: &Block<'_>) {
+    async fn follow(&mut self, block: &Block<'_>) {
+        let &Block { subject, language, code, .. } = block;
         match language {
             "sh" => code.lines().for_each(|line| self.enter(line)),
             "console" => {
@@ -113,19 +94,15 @@ impl Reader<'_> {
                 let load = || String::from_utf8(self.command(&format!("curl {subject}")).output().unwrap().stdout);
                 wait::until(subject, TIMEOUT, || async { has_lines(&load().unwrap(), code) }).await.unwrap();
             }
-            "diff" => self.change(subject, code),
+            "diff" => self.change(block),
             _ => self.replace_saga(subject, code),
         }
     }
 
-    fn change(&mut self, file: &str, diff: &str) {
-        self.changed = Some((self.project.root.join(file), self.project.read(file)));
-        for hunk in diff.split("@@\n") {
-            let without = |sign: char| -> String {
-                hunk.split_inclusive('\n').filter(|line| !line.starts_with(sign)).map(|line| &line[1..]).collect()
-            };
-            self.project.replace_first(file, &without('+'), &without('-'));
-        }
+    fn change(&mut self, diff: &Block<'_>) {
+        let text = self.project.read(diff.subject);
+        self.project.write(diff.subject, &diff.patch(&text));
+        self.changed = Some((self.project.root.join(diff.subject), text));
     }
 
     /// The old saga begins with the same line as the new one. It ends with the file, or at the `if` that runs the program.
@@ -161,15 +138,4 @@ impl Reader<'_> {
         command.envs(self.run.as_ref().map(|run| ("MESH_STATE_DIR", &run.state))).env("no_proxy", "127.0.0.1");
         command
     }
-}
-
-/// Checks that `output` has the expected text, in order. `…` and a line break match anything, and spaces are not counted.
-fn has_lines(output: &str, expected: &str) -> Result<(), String> {
-    let squeezed = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let all = squeezed(output);
-    let mut rest = all.as_str();
-    for part in expected.split(['…', '\n']).map(squeezed) {
-        rest = rest.split_once(&part).ok_or_else(|| format!("no `{part}` in:\n{output}"))?.1;
-    }
-    Ok(())
 }
