@@ -1,7 +1,6 @@
 // Owns transactions on any adapter, and tells an outage from a failure.
 
-import { takesFrames } from "./connection/hooks.ts";
-import { sessionOf, type Frame, type Session } from "./connection/session.ts";
+import { sessionOf, type Session } from "./connection/session.ts";
 import { limit, within } from "./deadline.ts";
 import { spell } from "./duration.ts";
 import { messageOf, Reject, RetryAfter } from "./errors.ts";
@@ -58,22 +57,14 @@ function classify(cause: unknown): unknown {
   return interpret(cause);
 }
 
-/** A function of the schema `mesh` with its arguments. Each takes text and returns JSON as text. */
-export type MeshCall = readonly [name: string, ...values: string[]];
-
-function statementOf([name, ...values]: MeshCall): { text: string; values: string[] } {
-  const text = `select mesh.${name}(${values.map((_, index) => `$${index + 1}::text`).join(", ")}) as result`;
-  return { text, values };
-}
-
-/** Calls a function of the schema `mesh`. */
+/** Calls a function of the schema `mesh`. Each takes text and returns JSON as text. */
 export async function call<Db, Result>(
   database: Database<Db>,
   db: Db,
   name: string,
   ...values: string[]
 ): Promise<Result> {
-  const { text } = statementOf([name, ...values]);
+  const text = `select mesh.${name}(${values.map((_, index) => `$${index + 1}::text`).join(", ")}) as result`;
   let rows;
   try {
     rows = await database.query(db, text, values);
@@ -92,63 +83,25 @@ export class Rollback<Result> {
   }
 }
 
-/** Ends a transaction with calls that share the round trip of its commit, and with a result. */
-export class Commit<Result> {
-  readonly result: Result;
-  readonly closing: readonly MeshCall[];
+/** The work of a transaction. */
+export type Work<Db, Result> = (db: Db) => Promise<Result | Rollback<Result>>;
 
-  constructor(result: Result, closing: readonly MeshCall[]) {
-    this.result = result;
-    this.closing = closing;
-  }
-}
-
-/** The work of a transaction. If that has opening calls, the work begins by awaiting their results from `opened`. */
-export type Work<Db, Result> = (
-  db: Db,
-  opened: () => Promise<unknown[]>,
-) => Promise<Result | Commit<Result> | Rollback<Result>>;
-
-/** The library's own adapters take a third argument. */
-interface Framing<Db> {
-  transaction<Result>(work: (db: Db) => Promise<Result>, timeoutMs: number, frame: Frame): Promise<Result>;
-}
-
-async function callInTurn<Db>(database: Database<Db>, db: Db, calls: readonly MeshCall[]): Promise<unknown[]> {
-  const results = [];
-  for (const one of calls) results.push(await call(database, db, ...one));
-  return results;
-}
-
-async function resultsOf(values: NonNullable<Frame["opened"]>): Promise<unknown[]> {
-  const texts = await values.catch((error: unknown) => Promise.reject(classify(error)));
-  return texts.map((text): unknown => JSON.parse(String(text)));
-}
-
-/**
- * Runs `work` in a transaction, whose begin shares its round trip with `opening`. An error that is due to the database
- * or the connection becomes an `Outage`.
- */
+/** Runs `work` in a transaction. An error that is due to the database or the connection becomes an `Outage`. */
 export async function transact<Db, Result>(
   database: Database<Db>,
   timeoutMs: number,
   work: Work<Db, Result>,
-  opening: readonly MeshCall[] = [],
 ): Promise<Result> {
-  const frame: Frame = { opening: opening.map(statementOf), closing: [] };
   // An ORM whose rollback fails throws that error in place of ours, so ours is kept here.
   let ended: { by: unknown } | undefined;
   let phase = "begin" as "begin" | "work" | "commit";
   const attempt = async (db: Db): Promise<Result> => {
     phase = "work";
     try {
-      const end = await work(db, () => (frame.opened ? resultsOf(frame.opened) : callInTurn(database, db, opening)));
+      const end = await work(db);
       if (!(end instanceof Rollback)) {
-        const { result, closing } = end instanceof Commit ? end : new Commit(end, []);
-        if (frame.opened) frame.closing = closing.map(statementOf);
-        else await callInTurn(database, db, closing);
         phase = "commit";
-        return result;
+        return end;
       }
       ended = { by: end };
     } catch (error) {
@@ -157,14 +110,13 @@ export async function transact<Db, Result>(
     throw new Error("rolled back");
   };
   try {
-    if (takesFrames(database)) return await (database as Framing<Db>).transaction(attempt, timeoutMs, frame);
     return await database.transaction(attempt, timeoutMs);
   } catch (error) {
     if (ended?.by instanceof Rollback) return ended.by.result as Result;
     const isDecided = error instanceof RetryAfter || error instanceof Interruption;
     if (phase === "commit") {
       const failure = isDecided ? error : classify(error);
-      throw failure instanceof Outage && !frame.isRefused ? new LostCommit(failure.cause) : failure;
+      throw failure instanceof Outage ? new LostCommit(failure.cause) : failure;
     }
     if (isDecided) throw error;
     if (ended) throw ended.by;
@@ -180,18 +132,17 @@ export async function transactInTime<Db, Result>(
   database: Database<Db>,
   timeoutMs: number,
   work: Work<Db, Result>,
-  opening: readonly MeshCall[] = [],
 ): Promise<Result> {
   let begun: { session: Session<Db> | undefined } | undefined;
   let isSentBack = false;
   const expire = () => begun?.session?.abort(new Interruption(`the handler took longer than ${spell(timeoutMs)}`));
   const timer = setTimeout(expire, limit(timeoutMs));
-  const workInTime: Work<Db, Result> = (db, opened) => {
+  const workInTime: Work<Db, Result> = (db) => {
     if (isSentBack) throw new Busy();
     begun = { session: sessionOf(db) };
-    return work(db, opened);
+    return work(db);
   };
-  const running = transact(database, timeoutMs, workInTime, opening);
+  const running = transact(database, timeoutMs, workInTime);
   try {
     await within(timeoutMs * BEGIN_WITHIN, running);
     isSentBack = !begun;

@@ -36,8 +36,10 @@ async function inspect<Db>(database: Database<Db>, service: string): Promise<voi
   if (database.inspect) return database.inspect((query) => check(service, query));
   if (waiting.has(database)) return;
   waiting.add(database);
+  const run = () => database.transaction((db) => check(service, (text) => database.query(db, text, [])), 10_000);
   try {
-    await database.transaction((db) => check(service, (text) => database.query(db, text, [])), 10_000);
+    // The first failure may be that of a connection which was reset while it was idle.
+    await run().catch(run);
   } finally {
     waiting.delete(database);
   }

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import type { z } from "zod";
 
-import { Commit, Rollback, TIMEOUT_MS, transact, transactInTime, type Database, type Work } from "./database.ts";
+import { call, Rollback, TIMEOUT_MS, transact, transactInTime, type Database, type Work } from "./database.ts";
 import type { Context, Effect, Emitter } from "./effects.ts";
 import type { AnyEvent } from "./event.ts";
 import { LostCommit, serverError } from "./failure.ts";
@@ -120,10 +120,7 @@ export async function handleRequest<Db>(
   { operation, context, input, claim: submitted }: Accepted<Db>,
 ): Promise<{ effects: Effect[]; reply: ReplyData; flow: string | undefined }> {
   const [{ handle }, { body, path }] = [operation, input()];
-  const run = () =>
-    runHandler(claim, operation, context, (tx) =>
-      handle(tx as never, body as never, path as never),
-    );
+  const run = () => runHandler(claim, operation, context, (tx) => handle(tx as never, body as never, path as never));
   const { result, effects, flow } = await recordingRows(claim, operation, () => recordedInput(submitted), run);
   return { effects, reply: toReply(result), flow };
 }
@@ -138,18 +135,19 @@ function recordedInput(submitted: string): string | undefined {
 export async function execute<Db>(request: Accepted<Db>): Promise<Executed> {
   const { database } = request;
   let hasEffects = false;
-  const run: Work<Db, Executed> = async (db, opened) => {
-    const [claim] = (await opened()) as [{ seed: string } | Executed];
+  const run: Work<Db, Executed> = async (db) => {
+    const claim: { seed: string } | Executed = await call(database, db, "claim_request", request.claim);
     if ("reply" in claim) return new Rollback(claim);
     const startedAt = performance.now();
     const { effects, reply } = await handleRequest({ database, db, seed: claim.seed }, request);
     const handlerMs = performance.now() - startedAt;
     hasEffects = effects.length > 0;
-    return new Commit({ reply, handlerMs }, [["apply", JSON.stringify({ effects: [effects], reply })]]);
+    await call(database, db, "apply", JSON.stringify({ effects: [effects], reply }));
+    return { reply, handlerMs };
   };
   for (let runs = 1; ; runs++) {
     try {
-      const executed = await transact(database, TIMEOUT_MS, run, [["claim_request", request.claim]]);
+      const executed = await transact(database, TIMEOUT_MS, run);
       if (hasEffects) request.hint.send();
       return executed;
     } catch (error) {

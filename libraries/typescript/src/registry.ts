@@ -23,6 +23,8 @@ export interface ServiceOptions<Db> {
    *
    * - If a connection breaks, or the server is read-only or out of resources, the library reports an outage. An outage
    *   uses no attempt.
+   * - If a begin fails on a connection that was idle, or has no answer there for about two seconds while the server
+   *   answers others, it is repeated on a new connection.
    * - If a statement has no answer for three seconds, the library asks the server on a new connection. It goes on
    *   waiting if the statement is running or a pooler is busy.
    * - Otherwise the connection is silent. The library replaces it and the idle connections, reports an outage, and ends

@@ -28,6 +28,16 @@ export function* tokens(text: string): Generator<string, undefined> {
   }
 }
 
+/** The tokens of each statement of a text. */
+export function statements(text: string): string[][] {
+  const all: string[][] = [[]];
+  for (const token of tokens(text)) {
+    if (token === ";") all.push([]);
+    else all.at(-1)?.push(token);
+  }
+  return all;
+}
+
 /** The position after a block comment whose inside begins at `position`. Such comments nest. */
 function afterComment(text: string, position: number): number {
   for (let depth = 1; depth > 0;) {

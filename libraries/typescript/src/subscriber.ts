@@ -2,18 +2,9 @@
 
 import type { z } from "zod";
 
-import { runBatch, type Batch, type Locked, type Outcome } from "./batch/run.ts";
+import { runBatch, type Batch, type Locked } from "./batch/run.ts";
 import { refuseHooks } from "./connection/hooks.ts";
-import {
-  call,
-  Commit,
-  Rollback,
-  TIMEOUT_MS,
-  transactInTime,
-  type Database,
-  type MeshCall,
-  type Work,
-} from "./database.ts";
+import { call, Rollback, TIMEOUT_MS, transactInTime, type Database } from "./database.ts";
 import { milliseconds, spell, type Duration } from "./duration.ts";
 import { contextOf, recorder, type Effect, type Effects, type Emitter, type Envelope, type Tx } from "./effects.ts";
 import { Reject } from "./errors.ts";
@@ -181,27 +172,22 @@ export function deliverAlone<Db>(
   handle: Batch<Db>["handle"],
   { isStep = false } = {},
 ): Promise<unknown> {
-  const opening: MeshCall[] = [["claim_all", JSON.stringify([ticket])]];
-  if (isStep) opening.push(["lock_saga"]);
-  const work: Work<Db, unknown> = async (db, opened) => {
-    const [[claim], locked] = (await opened()) as [({ seed: string } | null)[], Locked?];
+  return transactInTime(database, timeoutMs, async (db) => {
+    const [claim]: ({ seed: string } | null)[] = await call(database, db, "claim_all", JSON.stringify([ticket]));
     if (!claim) return timesOf([0]);
+    const locked: Locked | undefined = isStep ? await call(database, db, "lock_saga") : undefined;
     const startedAt = performance.now();
     const { effects, saga } = await handle({ database, db, seed: claim.seed }, 0, locked);
     const answer = timesOf([performance.now() - startedAt]);
     // This also fails if a handler has swallowed an error, which a commit would turn into a silent rollback.
-    const apply: MeshCall = ["apply", JSON.stringify({ effects: [effects] })];
-    if ("rehearsal" in readTicket(ticket)) {
-      const rehearsed: { answer: unknown } = await call(database, db, ...apply);
-      return new Rollback(rehearsed.answer);
+    const applied: { answer?: unknown } = await call(database, db, "apply", JSON.stringify({ effects: [effects] }));
+    if ("rehearsal" in readTicket(ticket)) return new Rollback(applied.answer);
+    if (saga) {
+      const { key, state, version, ended } = saga;
+      await call(database, db, "save_saga", key, JSON.stringify(state), String(version), String(ended));
     }
-    return new Commit(answer, saga ? [apply, saving(saga)] : [apply]);
-  };
-  return transactInTime(database, timeoutMs, work, opening);
-}
-
-function saving({ key, state, version, ended }: NonNullable<Outcome["saga"]>): MeshCall {
-  return ["save_saga", key, JSON.stringify(state), String(version), String(ended)];
+    return answer;
+  });
 }
 
 /** Runs a list of deliveries in one transaction. The answer leaves out those for which there was no time or room. */

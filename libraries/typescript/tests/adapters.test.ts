@@ -7,15 +7,18 @@ import { once } from "node:events";
 import { cpSync, readFileSync, symlinkSync } from "node:fs";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
+import { Readable } from "node:stream";
+import { pipeline } from "node:stream/promises";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import express from "express";
 import pg from "pg";
+import copyStreams from "pg-copy-streams";
+import Cursor from "pg-cursor";
 import { z } from "zod";
 
 import { poolOptions, postgres } from "../src/adapters/pg.ts";
-import { Rollback, transact, type Work } from "../src/database.ts";
 import { event, Reject, Reply, service, type Database, type Delivery } from "../src/index.ts";
 import { withTicket } from "../src/testing/ticket.ts";
 import { posted, postgresError, send, stopClock } from "./harness.ts";
@@ -64,7 +67,8 @@ async function bench(name: string, connect: (options: pg.PoolConfig) => Orm<unkn
   };
 }
 
-const benches = await Promise.all(Object.entries(ORMS).map(([name, connect]) => bench(name, connect)));
+const pipelined = (options: pg.PoolConfig) => ORMS.pg({ ...options, pipeline: true });
+const benches = await Promise.all(Object.entries({ ...ORMS, pipelined }).map(([name, open]) => bench(name, open)));
 
 function each(title: string, check: (bench: (typeof benches)[number]) => Promise<unknown>) {
   return test(title, { concurrency: true, timeout: 300_000 }, async (t) => {
@@ -131,7 +135,7 @@ await each("an outcome's db ends with it, and a publisher's stays the applicatio
 });
 
 await each("no write commits after a failed branch, or after the handler's own rollback", async (bench) => {
-  const { write, statement, deliver, committed } = bench;
+  const { name, write, statement, deliver, committed } = bench;
   let branch: Promise<unknown> = Promise.resolve();
   const failed = await deliver(({ db }) => {
     branch = (async () => {
@@ -141,9 +145,31 @@ await each("no write commits after a failed branch, or after the handler's own r
   });
   assert.deepEqual([failed.status, failed.body], [500, "no sofa"]);
   await assertRefused(() => branch);
-  const strayed = await deliver(({ db }) => Promise.all([statement(db, "rollback"), write(db, "queued")]));
-  assert.match(`${strayed.status} ${strayed.body}`, /^500 the handler has ended its transaction/);
+  const strays: Handler[] = [
+    ({ db }) => Promise.all([statement(db, "rollback"), write(db, "queued")]),
+    ({ db }) => Promise.all([statement(db, "/* done */ COMMIT").then(Boolean, Boolean), write(db, "queued")]),
+    ({ db }) => statement(db, `abort; insert into note values ('${name}/joined')`),
+  ];
+  for (const stray of strays) {
+    const { status, body } = await deliver(stray);
+    assert.match(`${status} ${body}`, /^500 the handler has ended its transaction/);
+  }
   assert.deepEqual(await committed(), { rows: [], events: [] });
+});
+
+await test("a handler reads through a cursor and writes with COPY, alone and in a batch", async (t) => {
+  const { name, deliverTo, committed } = benches[0] as (typeof benches)[number];
+  const copy: Handler = async (tx) => {
+    const db = tx.db as pg.ClientBase;
+    const cursor = db.query(new Cursor<{ n: number }>("select generate_series(1, 9) as n"));
+    const lines = (await cursor.read(2)).map(({ n }) => `${name}/${n}\n`);
+    await cursor.close();
+    await pipeline(Readable.from(lines), db.query(copyStreams.from("copy note from stdin")));
+  };
+  t.after(stopClock());
+  assert.equal((await deliverTo("hurry", copy)).status, 200);
+  assert.equal((await deliverTo("hurry", copy, copy)).body.handler_ms.length, 2);
+  assert.deepEqual((await committed()).rows, ["1", "1", "1", "2", "2", "2"]);
 });
 
 await each("events follow their savepoint, in a handler and in a publisher", async (bench) => {
@@ -304,12 +330,67 @@ await each("silent connections are replaced, and their locks released", async (b
     await statement(outer, "select 1");
   });
   await assert.rejects(application);
-  for (const { status, body } of await Promise.all(answers))
-    assert.match(`${status} ${body}`, /^503 .* fallen silent$/);
+  const [interrupted, repeated] = await Promise.all(answers);
+  assert.match(`${interrupted?.status} ${interrupted?.body}`, /^503 .* fallen silent$/);
+  assert.equal(repeated?.status, 200, "it had only sent its begin");
   await until(isFree(`${name} silent`));
   // The fourth connection was idle, and is gone too.
   assert.equal((await deliver(({ db }) => write(db, "next"))).status, 200);
   assert.deepEqual(await committed(), { rows: ["next"], events: [] });
+});
+
+for (const loss of ["silence", "reset"] as const) {
+  await each(`the first work after a ${loss} of the idle connections succeeds, and runs once`, async (bench) => {
+    const { mesh, way, write, deliver, committed } = bench;
+    const isHealthy = async () => (await send(mesh, "POST /mesh/health/program", {})).status === 204;
+    let runs = 0;
+    const work = ({ db }: { db: unknown }) => (runs++, write(db, loss).then(() => undefined));
+    mesh.operation(`POST /${loss}`, z.undefined(), {}, work);
+    await Promise.all([isHealthy(), ...[1, 2, 3, 4].map(() => deliver(() => undefined))]);
+    way[loss]();
+    const answers = await Promise.all([deliver(work), send(mesh, `POST /${loss}`, undefined)]);
+    assert.deepEqual([...answers.map(({ status }) => status), runs], [200, 204, 2]);
+    assert.deepEqual((await committed()).rows, [loss, loss]);
+    assert.ok(await isHealthy());
+  });
+}
+
+await test("a begin that waits in a pooler's queue keeps its connection", { timeout: 300_000 }, async (t) => {
+  const way = await link(server.url);
+  const pool = new pg.Pool({ connectionString: way.url, idleTimeoutMillis: 0 });
+  t.after(() => pool.end().finally(way.close));
+  const mesh = service("shop", { db: postgres(pool) });
+  mesh.operation("POST /queued", z.undefined(), {}, () => undefined);
+  const post = () => send(mesh, "POST /queued", undefined);
+  const check = () => send(mesh, "POST /mesh/health/program", {});
+  await Promise.all([check(), post(), post(), post()]);
+  let changes = 0;
+  for (const name of ["connect", "remove"] as const) pool.on(name, () => changes++);
+
+  const serve = way.queue();
+  const posting = post();
+  // Each check waits for two seconds or more, in which the library also asks about the begin.
+  const checks = [await check(), await check()];
+  serve();
+  const statuses = [...checks, await posting, await check()].map(({ status }) => status);
+  assert.deepEqual([statuses, changes], [[204, 204, 204, 204], 0]);
+});
+
+await test("a connection that was reset fails no health check on an adapter of the application", async (t) => {
+  const way = await link(server.url);
+  const pool = new pg.Pool({ connectionString: way.url });
+  t.after(() => pool.end().finally(way.close));
+  const db: Database<pg.ClientBase> = {
+    async transaction(work) {
+      const client = (await pool.connect()).on("error", Boolean);
+      return work(client).finally(() => client.release());
+    },
+    query: async (client, text) => (await client.query(text)).rows,
+    close: async () => undefined,
+  };
+  assert.equal(await health("shop", db), "204 ");
+  way.reset();
+  assert.equal(await health("shop", db), "204 ");
 });
 
 await each("a slow statement and a lock wait are no silence, and a busy pool is healthy", async (bench) => {
@@ -333,7 +414,7 @@ async function health(name: string, db: Database<pg.ClientBase> | undefined) {
   return `${status} ${body}`;
 }
 
-await test("a pipeline keeps its values exact, and tells a failed apply from a lost commit", async () => {
+await test("values stay exact, and a failed apply is told from a lost commit", async () => {
   await direct.query(`
     create function die() returns trigger language plpgsql as
     'begin perform pg_terminate_backend(pg_backend_pid()), pg_sleep(60); return new; end';
@@ -342,7 +423,6 @@ await test("a pipeline keeps its values exact, and tells a failed apply from a l
     create constraint trigger in_commit after insert on mesh.outbox initially deferred
     for each row when (new.partition_key = 'commit') execute function die()`);
   const text = `'); commit; -- \\' $1 $$ %s "é😀`;
-  // With its own option `pipeline`, node-postgres refuses the library's.
   for (const options of [{}, { pipeline: true }]) {
     const db = postgres(new pg.Pool({ connectionString: server.url, ...options }));
     const mesh = service("shop", { db, log: () => undefined });
@@ -357,18 +437,6 @@ await test("a pipeline keeps its values exact, and tells a failed apply from a l
     await db.close();
   }
   await direct.query("drop function die cascade");
-});
-
-await test("a transaction has begun while its claim waits for a lock", { timeout: 300_000 }, async () => {
-  const [database, holder] = [postgres(server.url), await direct.connect()];
-  await holder.query("begin; lock mesh.service");
-  const work: Work<unknown, unknown[]> = async (_, opened) => {
-    await holder.query("commit").finally(() => holder.release());
-    return new Rollback(await opened());
-  };
-  const [claim] = await transact(database, 300_000, work, [["claim_request", '{"operation":"import"}']]);
-  assert.ok("seed" in Object(claim));
-  await database.close();
 });
 
 await test("the health check says why the program cannot work, also on an adapter of the application", async () => {
@@ -390,14 +458,11 @@ await test("the health check says why the program cannot work, also on an adapte
   assert.equal(await health("shop", undefined), "204 ");
 });
 
-await test("a running service's pool keeps two connections, unless the application has chosen otherwise", async () => {
-  const kept = [];
-  for (const chosen of [{}, { min: 1 }, { idleTimeoutMillis: 500 }]) {
-    const pool = new pg.Pool({ connectionString: server.url, ...chosen });
-    await health("shop", postgres(pool));
-    kept.push(pool.options.min);
-  }
-  assert.deepEqual(kept, [2, 1, 0]);
+await test("the application's pool closes its idle connections as before, so that no firewall forgets them", async () => {
+  const pool = new pg.Pool({ connectionString: server.url });
+  const options = { ...pool.options };
+  await health("shop", postgres(pool));
+  assert.deepEqual({ ...pool.options }, options);
 });
 
 await test("TLS is set up as libpq's parameters say", async (t) => {

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { splitTls } from "../src/adapters/tls.ts";
+import { endsTransaction } from "../src/connection/endings.ts";
 import { allowPatience, limit } from "../src/deadline.ts";
 import { serverError } from "../src/failure.ts";
 
@@ -39,6 +40,20 @@ await test("a SQLSTATE is found in the errors of Prisma's Rust engine, and not i
   for (const own of [{ code: "23505" }, { code: "P2002" }, { code: "53", severity: "high" }]) {
     assert.equal(serverError(own), undefined);
   }
+});
+
+await test("a statement that ends a transaction is told from one that only has such a word", () => {
+  const routine = "create function one() returns int begin atomic select case when true then 1 end; end";
+  const endings = [
+    ...["commit", "END work", "abort;", "rollback", "rollback transaction and chain", "prepare transaction 'a'"],
+    ...["select 1; -- now\n commit", "/* a /* b */ */ rollback", `${routine}; end`],
+    "create procedure nothing() begin atomic end; commit",
+  ];
+  const others = [
+    ...["rollback to a", "ROLLBACK WORK TO SAVEPOINT a", "prepare transaction as select 1", "select 1 as commit"],
+    ...["select '; commit'", "select 1 -- ; commit", "do $$ begin perform 1; end $$", routine],
+  ];
+  assert.deepEqual([...endings, ...others].filter(endsTransaction), endings);
 });
 
 await test("only the test kit lets a variable lengthen the time limits", (t) => {

@@ -1,7 +1,8 @@
-// A TCP proxy between a test and its PostgreSQL, whose connections can fall silent.
+// A TCP proxy between a test and its PostgreSQL, whose connections can fall silent, be reset or wait.
 
 import { once } from "node:events";
 import { connect, createServer, type AddressInfo, type Socket } from "node:net";
+import { Transform } from "node:stream";
 import { TLSSocket, type TLSSocketOptions } from "node:tls";
 
 /**
@@ -12,10 +13,16 @@ export async function link(target: string, tls?: TLSSocketOptions) {
   const url = new URL(target);
   const [host, port] = [url.hostname, Number(url.port)];
   const [pairs, presented] = [[] as [Socket, Socket][], [] as boolean[]];
+  let served = Promise.resolve();
   const forward = (client: Socket) => {
+    // A statement begins with Query or Parse. A pooler answers a login without its queue.
+    const queue = new Transform({
+      transform: (chunk: Buffer, _, done) =>
+        /^[QP]/.test(chunk.toString("latin1", 0, 1)) ? void served.then(() => done(null, chunk)) : done(null, chunk),
+    });
     const server = connect(port, host).on("error", () => client.destroy());
     client.on("error", () => server.destroy());
-    client.setNoDelay().pipe(server.setNoDelay()).pipe(client);
+    client.setNoDelay().pipe(queue).pipe(server.setNoDelay()).pipe(client);
     pairs.push([client, server]);
   };
   const secure = (client: Socket) =>
@@ -29,6 +36,9 @@ export async function link(target: string, tls?: TLSSocketOptions) {
         forward(inner);
       });
     });
+  const silence = () => {
+    for (const socket of pairs.flat()) socket.unpipe().removeAllListeners("error").on("error", Boolean);
+  };
   const listener = createServer(tls ? secure : forward).listen(0, "127.0.0.1");
   await once(listener, "listening");
   url.host = `127.0.0.1:${(listener.address() as AddressInfo).port}`;
@@ -36,8 +46,17 @@ export async function link(target: string, tls?: TLSSocketOptions) {
     url: url.href,
     presented,
     /** The open connections pass on nothing from now on, not even their end. New ones work. */
-    silence() {
-      for (const socket of pairs.flat()) socket.unpipe().removeAllListeners("error").on("error", Boolean);
+    silence,
+    /** As `silence`, but whoever sends on them gets a reset. */
+    reset() {
+      silence();
+      for (const [client] of pairs) client.once("data", () => client.resetAndDestroy()).resume();
+    },
+    /** Statements wait, as behind a busy pooler, until the function that this returns is called. */
+    queue() {
+      let serve = () => {};
+      served = new Promise((resolve) => (serve = resolve));
+      return serve;
     },
     close() {
       listener.close();

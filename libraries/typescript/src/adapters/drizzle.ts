@@ -5,7 +5,7 @@ import { EventEmitter } from "node:events";
 import { sql, type SQL } from "drizzle-orm";
 
 import type { Client as Connection, Pool } from "../connection/driver.ts";
-import { isOverridden, ownAdapter } from "../connection/hooks.ts";
+import { isOverridden } from "../connection/hooks.ts";
 import { allowLoans, borrow } from "../connection/loan.ts";
 import { applicationClients } from "../connection/savepoints.ts";
 import type { Database } from "../database.ts";
@@ -32,7 +32,7 @@ export function drizzle<Db extends Transaction>(client: Client<Db>): Database<Db
   }
   const pool = client.$client as unknown as Pool;
   allowLoans(pool);
-  return ownAdapter<Database<Db>>({
+  return {
     ...onPool<Db>(
       pool,
       (connection, work) =>
@@ -48,5 +48,5 @@ export function drizzle<Db extends Transaction>(client: Client<Db>): Database<Db
       return ((await db.execute(query)) as { rows: Record<string, unknown>[] }).rows;
     },
     close: () => client.$client.end(),
-  });
+  };
 }

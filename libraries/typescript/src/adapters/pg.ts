@@ -3,11 +3,17 @@
 import pg from "pg";
 
 import type { Client, Pool } from "../connection/driver.ts";
-import { ownAdapter } from "../connection/hooks.ts";
 import { applicationClients } from "../connection/savepoints.ts";
 import type { Database } from "../database.ts";
 import { onPool } from "./pool.ts";
 import { clientWith, splitTls } from "./tls.ts";
+
+/**
+ * The first transaction on a new connection costs the server ten times as much as a later one, so the library's own pool
+ * keeps two. A pool of the application stays as it is: the library cannot repeat the application's statements if a
+ * firewall has forgotten their connection.
+ */
+const WARM = { min: 2, allowExitOnIdle: true };
 
 /**
  * The options for a pool of 16 connections with the sidecar's TLS settings. Those come from the URL and the `PGSSL`
@@ -26,13 +32,13 @@ export function poolOptions(url: string): pg.PoolConfig {
 
 /** Takes a pool, or a URL for which it makes one with `poolOptions`. `tx.db` is a client in a transaction. */
 export function postgres(source: pg.Pool | string): Database<pg.ClientBase> {
-  const pool = typeof source === "string" ? new pg.Pool(poolOptions(source)) : source;
-  return ownAdapter<Database<pg.ClientBase>>({
+  const pool = typeof source === "string" ? new pg.Pool({ ...poolOptions(source), ...WARM }) : source;
+  return {
     ...onPool<pg.ClientBase>(pool as unknown as Pool, (client, work) => work(client as unknown as pg.ClientBase)),
     async query(db, text, values) {
       applicationClients.set(db, db as unknown as Client);
       return (await db.query(text, values)).rows;
     },
     close: () => pool.end(),
-  });
+  };
 }

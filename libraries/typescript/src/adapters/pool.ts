@@ -2,7 +2,7 @@
 
 import type { Pool } from "../connection/driver.ts";
 import { hasCheckoutHooks, hookChecks } from "../connection/hooks.ts";
-import { Session, type Frame, type Wrap } from "../connection/session.ts";
+import { Session, type Wrap } from "../connection/session.ts";
 import { Watch } from "../connection/watch.ts";
 import { TIMEOUT_MS, type Database } from "../database.ts";
 
@@ -12,7 +12,7 @@ export type Pooled<Db> = Required<Pick<Database<Db>, "transaction" | "inspect">>
 export function onPool<Db>(pool: Pool, wrap: Wrap<Db>, hasOrmHooks = () => false): Pooled<Db> {
   const watch = Watch.of(pool);
   const pooled: Pooled<Db> = {
-    transaction: (work, timeoutMs = TIMEOUT_MS, frame?: Frame) => Session.run(watch, wrap, work, timeoutMs, frame),
+    transaction: (work, timeoutMs = TIMEOUT_MS) => Session.run(watch, wrap, work, timeoutMs),
     inspect: (check) => watch.inspect((client) => check(async (text) => (await client.query(text)).rows)),
   };
   hookChecks.set(pooled.transaction, () => hasOrmHooks() || hasCheckoutHooks(pool));

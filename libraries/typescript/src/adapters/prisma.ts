@@ -3,7 +3,7 @@
 import { EventEmitter } from "node:events";
 
 import type { Client as Connection, Pool } from "../connection/driver.ts";
-import { hasHooks, hookChecks, isOverridden, ownAdapter, ownListener } from "../connection/hooks.ts";
+import { hasHooks, hookChecks, isOverridden, ownListener } from "../connection/hooks.ts";
 import { allowLoans, borrow, type Loan } from "../connection/loan.ts";
 import { applicationClients } from "../connection/savepoints.ts";
 import { sessionOf } from "../connection/session.ts";
@@ -106,7 +106,7 @@ export function prisma<PrismaClient extends Client>(client: PrismaClient): Datab
   const transaction: Database<Db>["transaction"] = async (...args) => (await current()).transaction(...args);
   // Until the first transaction or health check has found the pool, its hooks are unknown.
   hookChecks.set(transaction, () => !pooled || hasHooks(pooled));
-  return ownAdapter<Database<Db>>({
+  return {
     ...plain,
     transaction,
     inspect: async (check) => (await current()).inspect(check),
@@ -117,5 +117,5 @@ export function prisma<PrismaClient extends Client>(client: PrismaClient): Datab
       applicationClients.set(db as object, claimant(rows[0]?.result));
       return rows;
     },
-  });
+  };
 }

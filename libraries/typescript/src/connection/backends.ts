@@ -25,8 +25,8 @@ const NAME = transactionName("pid", "xact_start");
 export interface Suspect {
   readonly client: Client;
   readonly seconds: number;
-  /** Present if the library has the client, and not the application. `name` is missing until `begin` is answered. */
-  readonly own: { name?: string } | undefined;
+  /** Present if the library has the client, and not the application. It has `wasIdle` until `begin` is answered. */
+  readonly own: { name?: string; wasIdle?: boolean } | undefined;
 }
 
 /** Runs a statement on a new connection. It gives undefined if the statement stays in a pooler's queue. */
@@ -56,7 +56,9 @@ export async function unattended<Item extends Suspect>(pool: Pool, suspects: Ite
   try {
     answer = await ask(pool, text, (client) => [String(client.processID), ...suspects.map(pidOf)]);
   } catch (error) {
-    return isFull(error) || isForbidden(error) ? [] : suspects.filter(({ own }) => own);
+    // A refusal says nothing about running statements. But it is an answer, which a `begin` should have had too.
+    if (isForbidden(error)) return suspects.filter(({ own }) => own && !own.name);
+    return isFull(error) ? [] : suspects.filter(({ own }) => own);
   }
   if (!answer) return suspects.filter(({ own, seconds }) => own && seconds >= QUEUE_MAX_SECONDS);
   const backends = new Map(answer.rows.map((row) => [row.pid, row]));

@@ -8,14 +8,9 @@ export interface Answer {
   readonly rows: Record<string, unknown>[];
 }
 
-/** Emits the server's messages, and sends those of the extended query protocol. */
+/** Emits the server's messages. The library only listens to it. */
 export interface Connection extends EventEmitter {
   readonly stream: Socket;
-  parse(message: { text: string }): void;
-  bind(message: { values?: readonly string[] }): void;
-  execute(message: object): void;
-  flush(): void;
-  sync(): void;
 }
 
 export interface Client extends EventEmitter {
@@ -30,7 +25,6 @@ export interface Client extends EventEmitter {
   readonly readyForQuery?: boolean;
   /** The native bindings have none. */
   readonly connection?: Connection;
-  readonly pipeline?: boolean;
   readonly _activeQuery?: { text?: string } | null;
   /** The former name of `_activeQuery`. */
   readonly activeQuery?: { text?: string } | null;
@@ -39,12 +33,7 @@ export interface Client extends EventEmitter {
 export interface Pool extends EventEmitter {
   connect(...args: unknown[]): Promise<Client>;
   readonly Client: new (options: object) => Client;
-  readonly options: {
-    connectionTimeoutMillis?: number;
-    idleTimeoutMillis?: number;
-    min?: number;
-    allowExitOnIdle?: boolean;
-  };
+  readonly options: { readonly connectionTimeoutMillis?: number };
   readonly idleCount: number;
   readonly totalCount: number;
   readonly ending: boolean;

@@ -8,9 +8,6 @@ import type { Pool } from "./driver.ts";
 /** Maps an adapter's `transaction` to a check for hooks on its pool or its ORM. */
 export const hookChecks = processWide("hookChecks", new WeakMap<object, () => boolean>());
 
-/** The functions `query` of the library's adapters. Any other has to see each of the library's statements. */
-const ownQueries = processWide("ownQueries", new WeakSet<object>());
-
 /** Maps each method that the library has put on a pool to the method that it wraps. */
 export const wrappedMethods = new WeakMap<object, object>();
 
@@ -19,17 +16,6 @@ const ownListeners = new WeakSet<object>();
 /** A function `transaction` that the application has written is itself a hook. */
 export function hasHooks(database: { transaction: object }): boolean {
   return hookChecks.get(database.transaction)?.() ?? true;
-}
-
-/** Marks an adapter as the library's own. */
-export function ownAdapter<Adapter extends { query: object }>(adapter: Adapter): Adapter {
-  ownQueries.add(adapter.query);
-  return adapter;
-}
-
-/** Whether the library's statements may go with the begin and the commit, where no hook sees or surrounds them. */
-export function takesFrames(database: { transaction: object; query: object }): boolean {
-  return ownQueries.has(database.query) && !hasHooks(database);
 }
 
 /** Fails a batch before it takes a connection, so that no hook runs for it. */

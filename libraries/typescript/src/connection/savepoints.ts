@@ -4,7 +4,7 @@
 // only once it is known to concern a savepoint, and no statement is added.
 
 import { processWide } from "../copies.ts";
-import { tokens } from "../sql.ts";
+import { statements } from "../sql.ts";
 import type { Client } from "./driver.ts";
 import { sessionOf } from "./session.ts";
 
@@ -18,12 +18,7 @@ const REPORTED = new Set(COMMANDS.values());
 
 /** The statements of a text that concern savepoints, each as its command and the savepoint's name. */
 export function savepointStatements(text: string): { command: string; name: string }[] {
-  const statements: string[][] = [[]];
-  for (const token of tokens(text)) {
-    if (token === ";") statements.push([]);
-    else statements.at(-1)?.push(token);
-  }
-  return statements.flatMap((words) => {
+  return statements(text).flatMap((words) => {
     const command = COMMANDS.get(words[0] ?? "");
     const last = words.at(-1) ?? "";
     return command ? [{ command, name: last.startsWith('"') ? last.slice(1, -1).replaceAll('""', '"') : last }] : [];

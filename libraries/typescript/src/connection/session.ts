@@ -7,8 +7,8 @@ import { processWide } from "../copies.ts";
 import { limit, within } from "../deadline.ts";
 import { Interruption, isUnavailable, Outage, type ServerError } from "../failure.ts";
 import { transactionName } from "./backends.ts";
-import { overlay, type Client } from "./driver.ts";
-import { Pipeline, type Completion, type Statement } from "./pipeline.ts";
+import { overlay, type Answer, type Client } from "./driver.ts";
+import { endsTransaction } from "./endings.ts";
 import type { Watch } from "./watch.ts";
 
 /** A rollback waits behind a statement that is still running. After this time the connection is given up instead. */
@@ -16,6 +16,7 @@ const ROLLBACK_WITHIN_MS = 2000;
 
 const ENDED =
   "the handler has ended, so its `db` cannot be used any more: an `await` is missing, or another branch has failed";
+const STRAYED = "the handler has ended its transaction: leave commit and rollback to the library";
 
 /** Runs `work` with an ORM's transaction on `client`, which is in a transaction already. */
 export type Wrap<Db> = <Result>(client: Client, work: (db: Db) => Promise<Result>) => Promise<Result>;
@@ -27,25 +28,17 @@ export function sessionOf<Db>(db: Db): Session<Db> | undefined {
   return sessions.get(db as object) as Session<Db> | undefined;
 }
 
-/** The library's own statements that share a round trip with a transaction's begin and with its commit. */
-export interface Frame {
-  readonly opening: readonly Statement[];
-  /** The values of `opening`. The session sets this before the work starts. */
-  opened?: Promise<(string | undefined)[]>;
-  /** The work sets these. */
-  closing: readonly Statement[];
-  /** PostgreSQL has refused one of `closing`, so the commit has surely not run. */
-  isRefused?: boolean;
-}
-
 /**
- * Selects the transaction's name. A process that hangs or is cut off would hold its locks for ever, so this also has the
- * server limit the idle time.
+ * Begins, and selects the transaction's name. A process that hangs or is cut off would hold its locks for ever, so this
+ * also has the server limit the idle time.
  */
-function setUp(idleMs: number): string {
+async function begin(client: Client, idleMs: number): Promise<string> {
   const [setting, value] = ["'idle_in_transaction_session_timeout'", `'${Math.round(limit(idleMs))}'`];
-  return `select ${transactionName("pg_backend_pid()", "now()")} as name,
-                 case current_setting(${setting}) when '0' then set_config(${setting}, ${value}, true) end`;
+  const text = `begin isolation level read committed;
+                select ${transactionName("pg_backend_pid()", "now()")} as name,
+                       case current_setting(${setting}) when '0' then set_config(${setting}, ${value}, true) end`;
+  const [, selected] = (await client.query(text)) as unknown as Answer[];
+  return String(selected?.rows[0]?.name);
 }
 
 /** Fails a call of `query` in the way that its form expects. */
@@ -57,11 +50,10 @@ function refuse(error: Error, args: unknown[]): unknown {
   return Promise.reject(error);
 }
 
-/** The text that a call of `query` sends. A cursor, a stream or a COPY writes to the connection as it likes. */
-function textOf([query]: unknown[]): string | undefined {
-  if (typeof query === "string") return query;
-  const { text, submit } = Object(query) as { text?: unknown; submit?: unknown };
-  return typeof text === "string" && !submit ? text : undefined;
+/** The text of a call of `query`. A custom query, such as a cursor or a COPY, writes to the connection as it likes. */
+function readQuery([query]: unknown[]): { text: string | undefined; isCustom: boolean } {
+  const { text, submit } = (typeof query === "string" ? { text: query } : Object(query)) as Record<string, unknown>;
+  return { text: typeof text === "string" ? text : undefined, isCustom: Boolean(submit) };
 }
 
 export class Session<Db> {
@@ -73,9 +65,8 @@ export class Session<Db> {
   readonly #reported = new Set<string>();
   readonly #aborted: Promise<never>;
   #reject: (cause: Error) => void = () => undefined;
-  #isOpen = false;
+  #isOpen = true;
   #isAbandoned = false;
-  #closing: Pipeline | undefined;
   /** Why it was aborted. */
   #cause: Error | undefined;
   /** The server has reported that it is unavailable. A handler may recover from that in a savepoint. */
@@ -85,22 +76,15 @@ export class Session<Db> {
    * Commits unless `work` rejects. If the connection is at fault it throws an `Outage`, whatever `work` has made of
    * that.
    */
-  static async run<Db, Result>(
-    watch: Watch,
-    wrap: Wrap<Db>,
-    work: (db: Db) => Promise<Result>,
-    idleMs: number,
-    frame: Frame = { opening: [], closing: [] },
-  ) {
-    const client = await watch.acquire();
-    const session = new Session(client, wrap);
-    const unlisten = session.#listen();
+  static async run<Db, Result>(watch: Watch, wrap: Wrap<Db>, work: (db: Db) => Promise<Result>, idleMs: number) {
+    const { client, session, unlisten } = await watch.begin(async (client) => {
+      const session = new Session(client, wrap);
+      return { client, session, unlisten: session.#listen(), name: await begin(client, idleMs) };
+    });
     let hasEnded = true;
     try {
-      watch.begun(client, await session.#begin(idleMs, frame));
-      session.#isOpen = true;
       const result = await session.#race(session.lend(work));
-      await session.#commit(frame);
+      await session.#commit();
       return result;
     } catch (error) {
       session.#isOpen = false;
@@ -129,8 +113,10 @@ export class Session<Db> {
   lend<Result>(work: (db: Db) => Promise<Result>): Promise<Result> {
     let isLent = true;
     const query = (...args: unknown[]) => {
-      if (!isLent || !this.#isOpen || this.#closing) return refuse(this.#cause ?? new Error(ENDED), args);
-      this.onStatement?.(textOf(args));
+      const { text, isCustom } = readQuery(args);
+      if (isLent && this.#isOpen && text && endsTransaction(text)) this.abort(new Interruption(STRAYED));
+      if (!isLent || !this.#isOpen) return refuse(this.#cause ?? new Error(ENDED), args);
+      this.onStatement?.(isCustom ? undefined : text);
       return this.client.query(...args);
     };
     const lent = overlay(this.client, { query, release: () => undefined }, () => this.onStatement?.(undefined));
@@ -163,31 +149,11 @@ export class Session<Db> {
     return !this.client.connection || this.#reported.has(code);
   }
 
-  /** Returns the transaction's name, without waiting for the frame's statements: a claim may wait for a lock. */
-  #begin(idleMs: number, frame: Frame): Promise<string> {
-    const named = new Promise<string>((resolve, reject) => {
-      const onCompleted = ({ value }: Completion) => resolve(String(value));
-      const own = [{ text: "begin isolation level read committed" }, { text: setUp(idleMs), onCompleted }];
-      const opening = new Pipeline([...own, ...frame.opening]);
-      const values = () => opening.completions.slice(own.length).map(({ value }) => value);
-      frame.opened = opening.run(this.client).then(values);
-      frame.opened.catch(reject);
-    });
-    return this.#race(named);
-  }
-
-  async #commit(frame: Frame): Promise<void> {
-    const closing = new Pipeline([...frame.closing, { text: "commit" }]);
-    this.#closing = closing;
-    try {
-      await this.#race(closing.run(this.client));
-    } catch (error) {
-      // A pooler's error names no routine, and may stand in for answers that were lost.
-      frame.isRefused = closing.completions.length < frame.closing.length && Boolean(Object(error).routine);
-      throw error;
-    }
+  async #commit(): Promise<void> {
+    this.#isOpen = false;
+    const { command } = await this.#race(this.client.query("commit"));
     // PostgreSQL answers the commit of a failed transaction with a rollback, and no error.
-    if (closing.completions.at(-1)?.command === "COMMIT") return;
+    if (command === "COMMIT") return;
     throw Object.assign(new Error("the transaction had failed"), { severity: "ERROR", code: "25P02" });
   }
 
@@ -210,13 +176,7 @@ export class Session<Db> {
       // A panic takes the whole server down, whatever its code.
       if (isUnavailable(error.code) || error.severity === "PANIC") this.#outage ??= new Outage(error);
     };
-    const onReady = ({ status }: { status: string }) => {
-      if (!this.#isOpen || this.#closing?.isSent || status !== "I") return;
-      this.abort(new Interruption("the handler has ended its transaction: leave commit and rollback to the library"));
-      // The client is about to send its next statement, which would commit alone.
-      client.connection?.stream.destroy();
-    };
-    client.on("error", onBreak).connection?.on("errorMessage", onError).prependListener("readyForQuery", onReady);
-    return () => client.off("error", onBreak).connection?.off("errorMessage", onError).off("readyForQuery", onReady);
+    client.on("error", onBreak).connection?.on("errorMessage", onError);
+    return () => client.off("error", onBreak).connection?.off("errorMessage", onError);
   }
 }

@@ -8,7 +8,7 @@ import { Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { limit, within } from "../deadline.ts";
-import { Busy } from "../failure.ts";
+import { Busy, Outage } from "../failure.ts";
 import { terminate, unattended, type Suspect } from "./backends.ts";
 import type { Client, Pool } from "./driver.ts";
 import { ownListener } from "./hooks.ts";
@@ -16,6 +16,10 @@ import { hangUp, isFull, logIn } from "./outside.ts";
 
 /** The server is asked after so long without a byte of the answer, and then again at this interval. */
 const SUSPECT_AFTER_MS = 3000;
+/** The same for a begin on a connection that was idle. A mistake costs only a new connection there. */
+const SUSPECT_BEGIN_AFTER_MS = 1000;
+/** In place of a new connection, the pool may hand out one that the application has just given back. */
+const BEGINS_MAX = 3;
 /** An answer that the server has sent arrives within this time. */
 const IN_FLIGHT_MS = 1000;
 const CONNECT_WITHIN_MS = 10_000;
@@ -23,9 +27,6 @@ const CONNECT_WITHIN_MS = 10_000;
 const SPARE_KEPT_MS = 10_000;
 /** Both together stay below the time in which a health check is answered. */
 const [SPARE_WITHIN_MS, RENEWAL_WITHIN_MS] = [700, 2000];
-/** The default of node-postgres. */
-const IDLE_TIMEOUT_MS = 10_000;
-const WARM_CONNECTIONS = 2;
 
 /** Time is counted in ticks, so that a blocked event loop does not count as silence. */
 interface Wait {
@@ -40,6 +41,8 @@ export class Watch {
   readonly #pool: Pool;
   readonly #waits = new WeakMap<Client, Wait>();
   readonly #own = new WeakMap<Client, NonNullable<Suspect["own"]>>();
+  /** The connections that have never been given back to the pool. */
+  readonly #unused = new WeakSet<Client>();
   readonly #abandoned = new Set<string>();
   #spare: { client: Client; until: number } | undefined;
   #isAsking = false;
@@ -53,29 +56,45 @@ export class Watch {
   private constructor(pool: Pool) {
     this.#pool = pool;
     releaseOnError(pool);
+    const onRelease = (_: unknown, client: Client) => this.#unused.delete(client);
+    pool.on("connect", (client: Client) => this.#unused.add(client)).on("release", ownListener(onRelease));
     const timer = setInterval(() => {
       this.#tick();
       if (pool.ended) clearInterval(timer);
     }, 1000).unref();
   }
 
-  /** Takes a connection for a transaction of the library. End with `release`. */
-  async acquire(): Promise<Client> {
+  /**
+   * Takes a connection for a transaction of the library, which `start` begins and names. End with `release`.
+   *
+   * An idle connection may have been reset or forgotten, which shows only now. Nothing has run on it yet, so the begin is
+   * repeated on a new one.
+   */
+  async begin<Begun extends { name: string }>(start: (client: Client) => Promise<Begun>): Promise<Begun> {
+    for (let tries = 1; ; tries++) {
+      const client = await this.#acquire();
+      const wasIdle = !this.#unused.has(client);
+      this.#own.set(client, { wasIdle });
+      try {
+        const begun = await start(client);
+        this.#own.set(client, { name: begun.name });
+        return begun;
+      } catch (error) {
+        this.release(client, { hasEnded: true, isFit: false });
+        if (!wasIdle || isFull(error) || tries === BEGINS_MAX) throw new Outage(error);
+        this.#discardIdle();
+      }
+    }
+  }
+
+  async #acquire(): Promise<Client> {
     const connecting = this.#pool.connect();
     const client = await (this.#pool.options.connectionTimeoutMillis
       ? connecting
       : within(CONNECT_WITHIN_MS, connecting));
-    if (client) {
-      this.#own.set(client, {});
-      return client;
-    }
+    if (client) return client;
     connecting.then((late) => late.release()).catch(() => undefined);
     throw new Busy();
-  }
-
-  /** Notes the name of the transaction that has begun on a client. */
-  begun(client: Client, name: string): void {
-    this.#own.set(client, { name });
   }
 
   /**
@@ -94,25 +113,26 @@ export class Watch {
    * passes.
    */
   async inspect(check: (client: Client) => Promise<unknown>): Promise<void> {
-    keepWarm(this.#pool);
     const passes = (client: Client) => check(client).then(() => true);
-    let spare = this.#spare;
+    const spare = this.#spare;
     this.#spare = undefined;
+    let isSpareWaiting = Boolean(spare);
     if (spare) {
-      const outcome = await within(SPARE_WITHIN_MS, passes(spare.client)).catch(() => false);
-      if (outcome) return this.#keep(spare);
-      hangUp(spare.client);
-      if (outcome === undefined) this.#discardIdle();
+      const asking = passes(spare.client).finally(() => (isSpareWaiting = false));
+      if (await within(SPARE_WITHIN_MS, asking).catch(() => false)) return this.#keep(spare);
     }
     let client;
     try {
       client = await logIn(this.#pool, RENEWAL_WITHIN_MS);
-      spare = { client, until: performance.now() + SPARE_KEPT_MS };
-      if (await within(RENEWAL_WITHIN_MS, passes(client))) return this.#keep(spare);
-      hangUp(client);
+      if (!(await within(RENEWAL_WITHIN_MS, passes(client)))) return hangUp(client);
+      this.#keep({ client, until: performance.now() + SPARE_KEPT_MS });
+      // A pooler serves its queue in order, so a connection that a new one has overtaken is silent.
+      if (isSpareWaiting) this.#discardIdle();
     } catch (error) {
       if (client) hangUp(client);
       if (!isFull(error) || this.#pool.totalCount === 0) throw error;
+    } finally {
+      if (spare) hangUp(spare.client);
     }
   }
 
@@ -126,12 +146,13 @@ export class Watch {
     if (this.#spare && (this.#pool.ending || performance.now() > this.#spare.until)) this.#keep(undefined);
     const suspects = [];
     for (const client of this.#pool._clients) {
-      const wait = this.#countWait(client);
+      const [wait, own] = [this.#countWait(client), this.#own.get(client)];
+      const patienceMs = own?.wasIdle ? SUSPECT_BEGIN_AFTER_MS : SUSPECT_AFTER_MS;
       if (wait && client.readyForQuery === undefined) {
         // A login has no limit in a pool without `connectionTimeoutMillis`, and would hold its place for ever.
         if (wait.seconds * 1000 >= limit(CONNECT_WITHIN_MS)) cut(client);
-      } else if (wait && (wait.seconds - wait.askedAt) * 1000 >= limit(SUSPECT_AFTER_MS)) {
-        suspects.push({ client, wait, seconds: wait.seconds, own: this.#own.get(client) });
+      } else if (wait && (wait.seconds - wait.askedAt) * 1000 >= limit(patienceMs)) {
+        suspects.push({ client, wait, seconds: wait.seconds, own });
       }
     }
     if (this.#isAsking || suspects.length + this.#abandoned.size === 0) return;
@@ -170,16 +191,6 @@ export class Watch {
   #discardIdle(): void {
     for (let idle = this.#pool.idleCount; idle > 0; idle--) this.#pool.connect().then(discard, () => undefined);
   }
-}
-
-/**
- * Keeps a few connections of a running service open, unless the application has chosen otherwise. The first transaction
- * on a new connection costs the server ten times as much as a later one.
- */
-function keepWarm({ options }: Pool): void {
-  if (options.min || options.idleTimeoutMillis !== IDLE_TIMEOUT_MS) return;
-  options.min = WARM_CONNECTIONS;
-  options.allowExitOnIdle = true;
 }
 
 /** Fails the connection's statements, as a reset by the network would. */
