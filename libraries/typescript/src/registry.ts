@@ -50,7 +50,7 @@ export interface ServiceOptions<Db> {
    * and the maximum 256. Requests share a transaction only if their operation sets `OperationOptions.batch`.
    */
   batch?: number;
-  /** Reports a failed handler or request; by default on the standard error. */
+  /** Reports a failed handler or request, and why a part cannot use its `batch`; by default on the standard error. */
   log?: (message: string, error: unknown) => void;
 }
 

@@ -133,7 +133,7 @@ export class Service<Db> {
     const name = options.name ?? (route.toLowerCase().match(/[a-z0-9]+/g) ?? []).join("-");
     const emitter = registry.emitter("operation", name, options, handle);
     const lanes = [Promise.resolve(), Promise.resolve()];
-    const runBatched = batchRequests<Db>(registry.batchOf(route, { batch: options.batch ?? 1 }));
+    const runBatched = batchRequests(registry, registry.batchOf(route, { batch: options.batch ?? 1 }));
     const operation = { ...emitter, route, pattern, body, options, handle, lanes, runBatched };
     registry.operations.set(name, operation);
     return redoable({}, operation, registry.redos);

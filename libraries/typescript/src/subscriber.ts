@@ -2,8 +2,8 @@
 
 import type { z } from "zod";
 
+import { hookRefusal } from "./batch/alone.ts";
 import { runBatch, type Batch, type Locked } from "./batch/run.ts";
-import { refuseHooks } from "./connection/hooks.ts";
 import { call, Rollback, TIMEOUT_MS, transactInTime, type Database } from "./database.ts";
 import { milliseconds, spell, type Duration } from "./duration.ts";
 import { contextOf, recorder, type Effect, type Effects, type Emitter, type Envelope, type Tx } from "./effects.ts";
@@ -90,10 +90,10 @@ export interface SubscriberOptions<Db, Declared extends AnyEvent = never> extend
    * is then delivered alone, and the batch has used no attempt. "Share transactions under load" in the guide to
    * services lists what still differs, such as `now()`.
    *
-   * Deliveries always run alone where your code could notice a batch. `NODE_DEBUG=sagamesh` logs the reason:
+   * Deliveries always run alone where your code could notice a batch. The service's log says why, once:
    *
    * - You have written the adapter's `transaction`, or replaced that of the ORM or the pool's `connect`.
-   * - Something listens to the pool's `acquire` or `release`, as some instrumentation does.
+   * - A listener of the pool's `acquire` or `release` has a parameter, and so may act on the connection.
    * - Middleware puts an object into an `AsyncLocalStorage`. Mount `{ only: "sidecar" }` before it.
    *
    * After a handler that may have changed its session, the library restores the settings that the connection had before
@@ -197,7 +197,8 @@ export function deliverTogether<Db>(
   events: Posted[],
   { part, handle }: Pick<Batch<Db>, "part" | "handle">,
 ): Promise<unknown> {
-  refuseHooks(database);
+  const refusal = hookRefusal(database);
+  if (refusal) throw refusal;
   const claim = ["claim_all", JSON.stringify(events.map(({ delivery }) => delivery))] as const;
   return transactInTime(database, timeoutMs, async (db) => {
     const members = await runBatch({ database, db }, { part, claim, handle });

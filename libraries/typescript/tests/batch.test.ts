@@ -11,7 +11,7 @@ import pg from "pg";
 import { z } from "zod";
 
 import { Batcher } from "../src/batch/batcher.ts";
-import { hookChecks } from "../src/connection/hooks.ts";
+import { hookFinders } from "../src/connection/hooks.ts";
 import { describe } from "../src/describe.ts";
 import type { Emitter } from "../src/effects.ts";
 import { Outage } from "../src/failure.ts";
@@ -51,12 +51,13 @@ async function transactions(ids: string[]) {
 
 /** A service whose parts write a row and publish, and then run the handler that `special` has for the id. */
 function bench({ database, statement }: Orm<unknown>, changes: Partial<Database<unknown>> = {}) {
-  const [calls, special] = [[] as string[], new Map<string, Handler>()];
+  const [calls, logged, special] = [[] as string[], [] as string[], new Map<string, Handler>()];
   const query: Database<unknown>["query"] = (db, text, values) => {
     calls.push(`${/mesh\.(\w+)/.exec(text)?.[1]}${text.includes("begin_batch") ? ` ${values[0]}` : ""}`);
     return database.query(db, text, values);
   };
-  const mesh = service("shop", { db: { ...database, query, ...changes }, batch: 256, log: () => undefined });
+  const log = (message: string, error: unknown) => logged.push(`${message} ${error}`);
+  const mesh = service("shop", { db: { ...database, query, ...changes }, batch: 256, log });
   const handle = async (tx: Tx<unknown, typeof Done>, { id }: { id: string }) => {
     await statement(tx.db, `insert into note values ('${id}')`);
     tx.publish(Done, { id });
@@ -85,7 +86,7 @@ function bench({ database, statement }: Orm<unknown>, changes: Partial<Database<
     const [first, ...others] = [post(randomUUID()), ...start()];
     return (await Promise.all([first, Promise.all(others as Promise<Result>[])]))[1];
   };
-  return { mesh, saga, calls, special, post, deliver, together };
+  return { mesh, saga, calls, logged, special, post, deliver, together };
 }
 
 for (const [name, orm] of Object.entries(orms)) {
@@ -137,6 +138,42 @@ await test("the session is reset after whatever the library cannot see", async (
   assert.equal(await resets(bench(orms.pg)).finally(() => direct.query("drop function one")), 2);
 });
 
+await test("a listener of the pool ends batches if it can get the connection", async (t) => {
+  const pool = new pg.Pool({ connectionString: server.url });
+  t.after(() => pool.end());
+  const { deliver } = bench(ORMS.pg(pool));
+  const hook = (client: unknown) => client;
+  const gauges = [() => pool.idleCount, new Function("return this.idleCount")];
+  const hooks = [hook, hook.bind(null), (...args: unknown[]) => args, (client = {}) => client];
+  const shared = [];
+  for (const listener of [...gauges, ...hooks, new Function("return arguments[0]")] as (() => void)[]) {
+    pool.on("acquire", listener);
+    shared.push((await deliver("work", ids(2))).body.handler_ms.length);
+    pool.off("acquire", listener);
+  }
+  assert.deepEqual(shared, [2, 2, 0, 0, 0, 0, 0]);
+});
+
+await test("the log has each lasting reason to run alone once for each part, and no passing one", async (t) => {
+  const pool = new pg.Pool({ connectionString: server.url });
+  t.after(() => pool.end());
+  const [{ logged, special, post, deliver }, failing] = [bench(ORMS.pg(pool)), ids(2)];
+  special.set(failing[0] as string, () => Promise.reject(new Error("not yet")));
+  await deliver("work", failing);
+  const ofMiddleware = new AsyncLocalStorage<object>();
+  for (const _ of [1, 2]) await ofMiddleware.run({}, () => deliver("work", ids(2)));
+  pool.on("release", (_, client) => client);
+  for (const id of ids(2)) await Promise.all([deliver("work", ids(2)), post(id), post(`${id}-1`, undefined, "alone")]);
+  assert.deepEqual(
+    logged.map((line) => /^shop: (\S+) runs alone.*(AsyncLocalStorage|release)/.exec(line)?.slice(1)).sort(),
+    [
+      ["post-shared", "release"],
+      ["work", "AsyncLocalStorage"],
+      ["work", "release"],
+    ],
+  );
+});
+
 await test("a batch ends before it has more subtransactions than PostgreSQL caches", async () => {
   const insert = (id: string) => `insert into note values ('${id}')`;
   const block = (id: string) => `begin ${insert(id)}; exception when others then null; end;`;
@@ -182,7 +219,7 @@ await test("after a commit without an answer, only a request with a key runs aga
     if (calls.at(-1) === "apply_batch") throw new Outage(new Error("the connection was reset"));
     return result;
   };
-  hookChecks.set(transaction, () => false);
+  hookFinders.set(transaction, () => undefined);
   const [{ calls, post, together }, [a = "", b = ""]] = [bench(orms.pg, { transaction }), ids(2)];
   const [keyed, bare] = await together(() => [post(a, a), post(b)]);
   assert.deepEqual([keyed?.status, keyed?.headers["idempotency-replayed"], bare?.status], [200, "true", 503]);

@@ -135,7 +135,12 @@ async function play(plan: Plan, batch: number) {
     ids,
   ]);
   return {
-    left: { answers, stored: await stored(ids), logged: declared.logged, hookCalls },
+    left: {
+      answers,
+      stored: await stored(ids),
+      logged: declared.logged.filter((line) => !line.includes("runs alone")),
+      hookCalls,
+    },
     hasShared: shared.rowCount !== 0,
   };
 }
@@ -177,7 +182,7 @@ const HOOKS: Record<string, (orm: Orm<unknown>, pool: pg.Pool, calls: string[]) 
       return connect();
     }),
   "the pool's events"(_, pool, calls) {
-    const listener = () => calls.push("acquire");
+    const listener = (client: pg.PoolClient) => calls.push(`acquire ${typeof client}`);
     pool.on("acquire", listener);
     return () => pool.off("acquire", listener);
   },

@@ -59,7 +59,7 @@ async function note(tx: Tx<ClientBase, typeof Undone | typeof Noted>): Promise<v
 }
 
 const ofUser = ({ raw }: { raw: unknown }) => (raw as { user: { context: { tenant: string } } }).user.context;
-mesh.operation("POST /notes", z.undefined(), { publishes: [Undone, Noted], context: ofUser }, (tx) => {
+mesh.operation("POST /notes", z.undefined(), { publishes: [Undone, Noted], context: ofUser, batch: 8 }, (tx) => {
   tx.continueFlow("loan");
   return note(tx);
 });

@@ -1,7 +1,7 @@
 // The half of an adapter that is the same for everything on a pool of node-postgres.
 
 import type { Pool } from "../connection/driver.ts";
-import { hasCheckoutHooks, hookChecks } from "../connection/hooks.ts";
+import { findCheckoutHook, hookFinders } from "../connection/hooks.ts";
 import { Session, type Wrap } from "../connection/session.ts";
 import { Watch } from "../connection/watch.ts";
 import { TIMEOUT_MS, type Database } from "../database.ts";
@@ -15,6 +15,7 @@ export function onPool<Db>(pool: Pool, wrap: Wrap<Db>, hasOrmHooks = () => false
     transaction: (work, timeoutMs = TIMEOUT_MS) => Session.run(watch, wrap, work, timeoutMs),
     inspect: (check) => watch.inspect((client) => check(async (text) => (await client.query(text)).rows)),
   };
-  hookChecks.set(pooled.transaction, () => hasOrmHooks() || hasCheckoutHooks(pool));
+  const findHook = () => (hasOrmHooks() ? "the ORM's method for transactions is replaced" : findCheckoutHook(pool));
+  hookFinders.set(pooled.transaction, findHook);
   return pooled;
 }

@@ -3,7 +3,7 @@
 import { EventEmitter } from "node:events";
 
 import type { Client as Connection, Pool } from "../connection/driver.ts";
-import { hasHooks, hookChecks, isOverridden, ownListener } from "../connection/hooks.ts";
+import { findHook, hookFinders, isOverridden, ownListener } from "../connection/hooks.ts";
 import { allowLoans, borrow, type Loan } from "../connection/loan.ts";
 import { applicationClients } from "../connection/savepoints.ts";
 import { sessionOf } from "../connection/session.ts";
@@ -105,7 +105,7 @@ export function prisma<PrismaClient extends Client>(client: PrismaClient): Datab
   };
   const transaction: Database<Db>["transaction"] = async (...args) => (await current()).transaction(...args);
   // Until the first transaction or health check has found the pool, its hooks are unknown.
-  hookChecks.set(transaction, () => !pooled || hasHooks(pooled));
+  hookFinders.set(transaction, () => (pooled ? findHook(pooled) : null));
   return {
     ...plain,
     transaction,

@@ -2,17 +2,25 @@
 
 import { Busy, Outage } from "../failure.ts";
 import { json, type Response } from "../http/message.ts";
+import type { Registry } from "../registry.ts";
+import { noteAlone, Unshareable } from "./alone.ts";
 import { hasMutableStore } from "./context.ts";
-import { noteAlone } from "./run.ts";
+
+const SHARED_STORE =
+  'its handlers could share an object in an AsyncLocalStorage: mount { only: "sidecar" } before the middleware that sets it';
 
 /** Gives the response of `run`, or one after which the sidecar posts each member alone and counts no attempt. */
-export async function answerList(name: string, run: () => Promise<Response>): Promise<Response> {
+export async function answerList<Db>(
+  registry: Registry<Db>,
+  name: string,
+  run: () => Promise<Response>,
+): Promise<Response> {
   try {
     if (!hasMutableStore()) return await run();
-    noteAlone(name, "the handlers would share an object in an AsyncLocalStorage");
+    noteAlone(registry, name, new Unshareable(SHARED_STORE));
   } catch (error) {
     if (error instanceof Outage || error instanceof Busy) throw error;
-    noteAlone(name, error);
+    noteAlone(registry, name, error);
   }
   return json(200, { handler_ms: [] });
 }

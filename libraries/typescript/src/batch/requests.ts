@@ -2,15 +2,16 @@
 
 import { AsyncResource } from "node:async_hooks";
 
-import { hasHooks, refuseHooks } from "../connection/hooks.ts";
 import { Rollback, TIMEOUT_MS, transact } from "../database.ts";
 import { limit } from "../deadline.ts";
 import { Busy, LostCommit, Outage } from "../failure.ts";
 import { execute, handleRequest, type Accepted, type Executed, type Operation } from "../operation.ts";
+import type { Registry } from "../registry.ts";
 import type { ReplyData } from "../reply.ts";
+import { hookRefusal, noteAlone } from "./alone.ts";
 import { Batcher } from "./batcher.ts";
 import { inOwnContext } from "./context.ts";
-import { noteAlone, runBatch, type Batch, type Handled } from "./run.ts";
+import { runBatch, type Batch, type Handled } from "./run.ts";
 import type { Sample } from "./sharing.ts";
 
 const MEMBERS_MAX = 128;
@@ -25,19 +26,25 @@ interface Member<Db> {
   readonly answer: (executed: Executed | Promise<Executed>) => void;
 }
 
-export function batchRequests<Db>(batch = 1): Operation<Db>["runBatched"] {
+export function batchRequests<Db>(registry: Registry<Db>, batch = 1): Operation<Db>["runBatched"] {
   if (batch === 1) return undefined;
   const batcher = new Batcher<Member<Db>>(Math.min(batch, MEMBERS_MAX), (members) =>
-    members.length === 1 ? runAlone(members[0]) : runTogether(members),
+    members.length === 1 ? runAlone(members[0]) : runTogether(registry, members),
   );
-  return (request) =>
-    new Promise((answer) => batcher.add({ request, scope: new AsyncResource("sagamesh.request"), answer }));
+  return (request) => {
+    const refusal = hookRefusal(request.database);
+    if (refusal) {
+      noteAlone(registry, request.operation.name, refusal);
+      return execute(request);
+    }
+    return new Promise((answer) => batcher.add({ request, scope: new AsyncResource("sagamesh.request"), answer }));
+  };
 }
 
 /** Runs a client's request, whose body has `bytes` bytes. */
 export function submit<Db>(request: Accepted<Db>, bytes: number): Promise<Executed> {
   const { runBatched } = request.operation;
-  return runBatched && bytes <= BODY_BYTES_MAX && !hasHooks(request.database) ? runBatched(request) : execute(request);
+  return runBatched && bytes <= BODY_BYTES_MAX ? runBatched(request) : execute(request);
 }
 
 function runAlone<Db>({ request, scope, answer }: Member<Db>): Promise<Sample> {
@@ -49,7 +56,7 @@ function runAlone<Db>({ request, scope, answer }: Member<Db>): Promise<Sample> {
   );
 }
 
-async function runTogether<Db>(members: [Member<Db>, ...Member<Db>[]]): Promise<Sample> {
+async function runTogether<Db>(registry: Registry<Db>, members: [Member<Db>, ...Member<Db>[]]): Promise<Sample> {
   const { database, operation, hint } = members[0].request;
   const batch: Batch<Db> = {
     part: operation,
@@ -63,13 +70,14 @@ async function runTogether<Db>(members: [Member<Db>, ...Member<Db>[]]): Promise<
   };
   let handled: (Handled | undefined)[] = [];
   try {
-    refuseHooks(database);
+    const refusal = hookRefusal(database);
+    if (refusal) throw refusal;
     await transact(database, TIMEOUT_MS, async (db) => {
       handled = await runBatch({ database, db }, batch);
       return handled.some(Boolean) ? undefined : new Rollback(undefined);
     });
   } catch (error) {
-    noteAlone(operation.name, error);
+    noteAlone(registry, operation.name, error);
     for (const [index, member] of members.entries()) {
       // Without a key, another run could not find out whether the commit has succeeded.
       const isInDoubt = error instanceof LostCommit && handled[index] && !member.request.hasKey;

@@ -1,12 +1,9 @@
 // Runs the handlers of several deliveries or requests in one transaction, each as if that were its own.
 
-import { debuglog } from "node:util";
-
 import { sessionOf, type Session } from "../connection/session.ts";
 import { call } from "../database.ts";
 import { within } from "../deadline.ts";
 import type { Effect, Emitter } from "../effects.ts";
-import { reasonOf } from "../failure.ts";
 import type { ReplyData } from "../reply.ts";
 import type { Claim, Open } from "../tx.ts";
 import { inOwnContext } from "./context.ts";
@@ -20,8 +17,6 @@ import { Room } from "./room.ts";
 const LOCK_TIMEOUT_MS = 100;
 /** A handler that takes this long ends its batch, so that the other members need not wait for it. */
 const SLOW_MS = 1000;
-
-const debug = debuglog("sagamesh");
 
 /** A saga's state, which is locked until the commit. */
 export interface Locked {
@@ -72,11 +67,6 @@ interface Observed {
  * one after a batch without a reset. If that proves wrong, it asks for ever.
  */
 const surveys = new WeakMap<Emitter, "never" | "always">();
-
-/** Says why the members of a batch run alone. That is no error, so it shows only with `NODE_DEBUG=sagamesh`. */
-export function noteAlone(name: string, cause: unknown): void {
-  debug("the members of a batch of %s run alone: %s", name, reasonOf(cause));
-}
 
 /**
  * Claims the members, runs their handlers and applies the outcomes. The result has an entry for each member that was

@@ -5,22 +5,21 @@
 import { processWide } from "../copies.ts";
 import type { Pool } from "./driver.ts";
 
-/** Maps an adapter's `transaction` to a check for hooks on its pool or its ORM. */
-export const hookChecks = processWide("hookChecks", new WeakMap<object, () => boolean>());
+/** Names a hook, for the log. It is null while the hooks cannot be known yet, and undefined if there is none. */
+export type Hook = string | null | undefined;
+
+/** Maps an adapter's `transaction` to a search for hooks on its pool or its ORM. */
+export const hookFinders = processWide("hookFinders", new WeakMap<object, () => Hook>());
 
 /** Maps each method that the library has put on a pool to the method that it wraps. */
 export const wrappedMethods = new WeakMap<object, object>();
 
-const ownListeners = new WeakSet<object>();
+const ownListeners = processWide("ownListeners", new WeakSet<object>());
 
 /** A function `transaction` that the application has written is itself a hook. */
-export function hasHooks(database: { transaction: object }): boolean {
-  return hookChecks.get(database.transaction)?.() ?? true;
-}
-
-/** Fails a batch before it takes a connection, so that no hook runs for it. */
-export function refuseHooks(database: { transaction: object }): void {
-  if (hasHooks(database)) throw new Error("the adapter, its ORM or its pool may have a hook on transactions");
+export function findHook(database: { transaction: object }): Hook {
+  const find = hookFinders.get(database.transaction);
+  return find ? find() : "the library does not begin the adapter's transactions itself";
 }
 
 /** Marks a listener of a pool as the library's own. */
@@ -29,10 +28,21 @@ export function ownListener<Listener extends object>(listener: Listener): Listen
   return listener;
 }
 
-/** Whether the application's code runs when a connection is taken from the pool or given back. */
-export function hasCheckoutHooks(pool: Pool): boolean {
-  const listeners = [...pool.listeners("acquire"), ...pool.listeners("release")];
-  return listeners.some((listener) => !ownListeners.has(listener)) || isOverridden(pool, "connect");
+/** Finds code of the application that gets a connection when it is taken from the pool or given back. */
+export function findCheckoutHook(pool: Pool): Hook {
+  if (isOverridden(pool, "connect")) return "the pool's `connect` is replaced";
+  const isHook = (listener: object) => !ownListeners.has(listener) && takesArguments(listener);
+  const event = ["acquire", "release"].find((name) => pool.listeners(name).some(isHook));
+  return event && `a listener of the pool's \`${event}\` takes the connection`;
+}
+
+/**
+ * A listener without arguments, such as a gauge of the pool, cannot act on the connection. Only its source shows that:
+ * `length` is also 0 for a rest parameter, a default value and `arguments`.
+ */
+function takesArguments(listener: object): boolean {
+  const source = Function.prototype.toString.call(listener);
+  return !/^[\w$\s]*\(\s*\)/.test(source) || /\barguments\b|\[native code\]/.test(source);
 }
 
 /** Whether a subclass, an assignment or a proxy has replaced the method that the object's base class defines. */

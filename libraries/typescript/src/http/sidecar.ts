@@ -125,7 +125,7 @@ export async function serveSidecar<Db>(
   }
   try {
     const run = () => dispatch(registry, kind, name, body, request);
-    return await (isList(body) ? answerList(name, run) : run());
+    return await (isList(body) ? answerList(registry, name, run) : run());
   } catch (error) {
     if (error instanceof Reject) return text(422, error.message, stackHeader(error));
     if (error instanceof Outage) registry.log(`${name} waits:`, error.message);

@@ -141,8 +141,9 @@ export class TestBed<Db> {
     const [method = "", url = ""] = line.split(" ");
     const [committed, errors] = [{ effects: [] } as Committed, [] as unknown[]];
     const [database, operations] = [this.#observed(committed), new Map(this.#registry.operations)];
-    for (const [name, operation] of context ? operations : []) {
-      operations.set(name, { ...operation, options: { ...operation.options, context: () => ({ ...context }) } });
+    for (const [name, operation] of operations) {
+      const options = context ? { ...operation.options, context: () => ({ ...context }) } : operation.options;
+      operations.set(name, { ...operation, options, runBatched: undefined });
     }
     const registry = Object.assign(Object.create(this.#registry) as Registry<Db>, {
       operations,
@@ -200,10 +201,7 @@ export class TestBed<Db> {
     return recordResult(database, consumer, { event, ...answer });
   }
 
-  /**
-   * The database, noting what the functions of `mesh` are given in each transaction that commits. As on any adapter
-   * that is not the library's, requests run alone on it.
-   */
+  /** The database, noting what the functions of `mesh` are given in each transaction that commits. */
   #observed(committed: Committed): Database<Db> {
     const database = this.#database;
     let open: Committed = { effects: [] };

@@ -1,0 +1,32 @@
+// Says why work that may share transactions runs alone.
+
+import { debuglog } from "node:util";
+
+import { findHook } from "../connection/hooks.ts";
+import { reasonOf } from "../failure.ts";
+import type { Registry } from "../registry.ts";
+
+const debug = debuglog("sagamesh");
+
+/** Refuses a batch for a reason that lasts until the program is changed. */
+export class Unshareable extends Error {}
+
+/** The parts and reasons that each service has logged. */
+const logged = new WeakMap<object, Set<string>>();
+
+/** Why no batch may begin on an adapter. Ask before a connection is taken, so that no hook runs for the batch. */
+export function hookRefusal(database: { transaction: object }): Error | undefined {
+  const hook = findHook(database);
+  if (hook === null) return new Error("the hooks of the adapter's pool are not known yet");
+  return hook ? new Unshareable(hook) : undefined;
+}
+
+/** Logs a lasting reason once. Any other is no fault of the program, so it shows only with `NODE_DEBUG=sagamesh`. */
+export function noteAlone<Db>(registry: Registry<Db>, name: string, cause: unknown): void {
+  debug("the members of a batch of %s run alone: %s", name, reasonOf(cause));
+  if (!(cause instanceof Unshareable)) return;
+  const [known, entry] = [logged.get(registry) ?? new Set<string>(), `${name} ${cause.message}`];
+  if (known.has(entry)) return;
+  logged.set(registry, known.add(entry));
+  registry.log(`${name} runs alone, in spite of its \`batch\`:`, cause.message);
+}
