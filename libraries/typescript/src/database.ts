@@ -5,6 +5,7 @@ import { limit, within } from "./deadline.ts";
 import { spell } from "./duration.ts";
 import { messageOf, Reject, RetryAfter } from "./errors.ts";
 import { Busy, Interruption, isUnavailable, LostCommit, Outage, serverError } from "./failure.ts";
+import { checkSandbox, OutsideSandbox } from "./sandbox.ts";
 
 /** Runs one statement without parameters, and returns its rows. */
 export type Query = (text: string) => Promise<Record<string, unknown>[]>;
@@ -98,6 +99,7 @@ export async function transact<Db, Result>(
   const attempt = async (db: Db): Promise<Result> => {
     phase = "work";
     try {
+      await checkSandbox((text) => database.query(db, text, []));
       const end = await work(db);
       if (!(end instanceof Rollback)) {
         phase = "commit";
@@ -122,6 +124,11 @@ export async function transact<Db, Result>(
     if (ended) throw ended.by;
     throw EXHAUSTED.test(messageOf(error)) ? new Busy() : new Outage(error);
   }
+}
+
+/** Begins a transaction and rolls it back, so it throws whatever keeps any transaction from beginning. */
+export function tryTransaction<Db>(database: Database<Db>): Promise<void> {
+  return transact(database, TIMEOUT_MS, async () => new Rollback(undefined));
 }
 
 /**
@@ -159,7 +166,7 @@ export async function transactInTime<Db, Result>(
 async function blame<Db>(database: Database<Db>, db: Db, thrown: unknown): Promise<unknown> {
   const isUnproven = thrown instanceof Outage && !serverError(thrown);
   const error = isUnproven ? thrown.cause : thrown;
-  if (error instanceof Reject || error instanceof RetryAfter) return error;
+  if (error instanceof Reject || error instanceof RetryAfter || error instanceof OutsideSandbox) return error;
   // A session knows what its connection has reported, and throws an `Outage` itself if that breaks.
   const [session, reported] = [sessionOf(db), serverError(error)];
   if (session) return reported && session.hasReported(reported) ? interpret(error) : error;

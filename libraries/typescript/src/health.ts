@@ -4,6 +4,7 @@ import type { Database, Query } from "./database.ts";
 import { within } from "./deadline.ts";
 import { reasonOf, serverError } from "./failure.ts";
 import type { Registry } from "./registry.ts";
+import { checkSandbox, OutsideSandbox } from "./sandbox.ts";
 
 const ANSWER_WITHIN_MS = 2800;
 
@@ -14,6 +15,7 @@ const STATE = `select pg_is_in_recovery()::text as is_standby, current_setting('
 class Unfit extends Error {}
 
 async function check(service: string, query: Query): Promise<void> {
+  await checkSandbox(query);
   const address = "give the program the same database as its sidecar, in MESH_DATABASE_URL";
   const unmigrated = `the database has no schema mesh: ${address}, or run \`meshctl sidecar ${service} migrate\``;
   const [state] = await query(STATE).catch((error: unknown) => {
@@ -54,7 +56,7 @@ export async function whyUnready<Db>(registry: Registry<Db>): Promise<string | u
     await within(ANSWER_WITHIN_MS, inspect(registry.database(), registry.service));
     return undefined;
   } catch (error) {
-    if (error instanceof Unfit) return error.message;
+    if (error instanceof Unfit || error instanceof OutsideSandbox) return error.message;
     const reason = reasonOf(error);
     const remedy = /certificate|SSL|TLS|encryption/.test(reason)
       ? "give the program its sidecar's TLS settings, and make a pool of your own with `poolOptions` of sagamesh/pg"

@@ -7,18 +7,21 @@ import { createServer, type IncomingMessage, type ServerResponse } from "node:ht
 import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";
 
-import { transact } from "./database.ts";
+import { transact, tryTransaction } from "./database.ts";
 import { within } from "./deadline.ts";
 import { describe } from "./describe.ts";
-import { reasonOf } from "./failure.ts";
+import { Outage, reasonOf } from "./failure.ts";
 import { followRequests } from "./http/drain.ts";
 import { json } from "./http/message.ts";
 import { requestOf, route, send } from "./http/node.ts";
 import { secrets } from "./http/signature.ts";
 import type { Registry } from "./registry.ts";
 import { Problem } from "./reply.ts";
+import { OutsideSandbox, SANDBOX_REMEDY, sandboxDatabase } from "./sandbox.ts";
 
 const MIGRATION_TIMEOUT_MS = 600_000;
+/** An adapter of the application may wait for a connection for ever. */
+const CONNECT_WITHIN_MS = 15_000;
 /** An application may keep a connection of its pool for ever, as for `listen`, and the pool would wait for that. */
 const CLOSE_WITHIN_MS = 5000;
 const SIGNALS = ["SIGTERM", "SIGINT"] as const;
@@ -61,6 +64,25 @@ export async function migrate<Db>(registry: Registry<Db>): Promise<void> {
   });
 }
 
+/**
+ * Exits unless the program reaches its sandbox's database. The sandbox asks for a description before it runs the
+ * project's `migrate` command, which may be an ORM's and would not ask the library.
+ */
+async function exitOutsideSandbox<Db>(registry: Registry<Db>): Promise<void> {
+  if (!sandboxDatabase() || !registry.options.db) return;
+  try {
+    const trying = tryTransaction(registry.database()).then(() => true);
+    if (!(await within(CONNECT_WITHIN_MS, trying))) throw new Error("the server is silent");
+  } catch (error) {
+    const reason = reasonOf(error instanceof Outage ? error.cause : error);
+    const unreached = `this is a sandbox, but the program cannot connect to its database (${reason}): ${SANDBOX_REMEDY}`;
+    await new Promise((resolve) =>
+      process.stderr.write(`${error instanceof OutsideSandbox ? reason : unreached}\n`, resolve),
+    );
+    process.exit(1);
+  }
+}
+
 /** Serves until SIGTERM or SIGINT, and then finishes the requests in flight. */
 async function serve<Db>(registry: Registry<Db>, { host, port }: Address): Promise<void> {
   const answer = async (request: IncomingMessage, response: ServerResponse) => {
@@ -97,6 +119,7 @@ function drainAtSignal<Db>(registry: Registry<Db>): void {
 export async function main<Db>(registry: Registry<Db>, listen?: (address: Address) => unknown): Promise<void> {
   const [command, file] = [process.argv[2], process.env.MESH_DESCRIPTION];
   if (file || command === "describe") {
+    await exitOutsideSandbox(registry);
     const text = `${JSON.stringify(describe(registry), null, 2)}\n`;
     await (file ? writeFile(file, text) : new Promise((resolve) => process.stdout.write(text, resolve)));
   } else if (command === "migrate") {

@@ -1,6 +1,6 @@
 // Publishes in a transaction that the application has opened itself.
 
-import { call } from "./database.ts";
+import { call, tryTransaction } from "./database.ts";
 import type { Context, Effect, RequestTx } from "./effects.ts";
 import type { AnyEvent } from "./event.ts";
 import { recordingRows } from "./found-rows.ts";
@@ -8,6 +8,7 @@ import { Incoming } from "./http/incoming.ts";
 import type { PublisherOptions } from "./http/record.ts";
 import { redoable, type Redoable } from "./redo.ts";
 import type { Registry } from "./registry.ts";
+import { checkSandbox, rerunChecks, sandboxDatabase } from "./sandbox.ts";
 import { traced } from "./trace.ts";
 import { runPublisher } from "./tx.ts";
 
@@ -34,6 +35,7 @@ export function declarePublisher<Db, Declared extends AnyEvent>(
       const { rerun, context = given } = own?.rerun ?? {};
       let hasPublished = false;
       try {
+        await checkSandbox((text) => database.query(db, text, []));
         const request = JSON.stringify({ operation: name, recorded: false, context, traceparent, rerun });
         const { seed } = await call<Db, { seed: string }>(database, db, "claim_request", request);
         const claim = { database, db, seed };
@@ -55,6 +57,7 @@ export function declarePublisher<Db, Declared extends AnyEvent>(
   registry.checkDatabase(`the publisher ${name}`);
   const emitter = registry.emitter("publisher", name, { publishes }, within);
   registry.publishers.push({ ...emitter, options });
+  if (options.recorded && sandboxDatabase()) rerunChecks.set(name, async () => tryTransaction(registry.database()));
   return redoable({ within } as Publisher<Db, Declared>, emitter, registry.redos);
 }
 

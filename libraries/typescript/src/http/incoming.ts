@@ -1,10 +1,12 @@
 // Keeps the request that the application is serving, so that a named publisher can record it or join its replay.
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import type { IncomingMessage } from "node:http";
+import type { IncomingMessage, ServerResponse } from "node:http";
 
 import { processWide } from "../copies.ts";
 import type { Context } from "../effects.ts";
+import { reasonOf } from "../failure.ts";
+import { rerunChecks } from "../sandbox.ts";
 import { BODY_BYTES_MAX, encodeRecord, type PublisherOptions } from "./record.ts";
 import { isDirect } from "./signature.ts";
 
@@ -38,13 +40,13 @@ export class Incoming {
   readonly rerun: Rerun | undefined;
   readonly caller: Caller;
   readonly #message: Message;
-  readonly #response: { readonly writableEnded: boolean };
+  readonly #response: ServerResponse;
   readonly #routed: { readonly params?: unknown };
   /** Undefined if the body is too large, or was read before the middleware. */
   #chunks: Buffer[] | undefined;
   #isTaken = false;
 
-  constructor(message: Message, response: { readonly writableEnded: boolean }, routed: object) {
+  constructor(message: Message, response: ServerResponse, routed: object) {
     this.#message = message;
     this.#response = response;
     this.#routed = routed;
@@ -64,9 +66,14 @@ export class Incoming {
     return serving.getStore();
   }
 
-  /** Runs the rest of the request. */
+  /** Runs the rest of the request. A route may write before it reaches its publisher, so a rerun is checked first. */
   serve(next: () => void): void {
-    serving.run(this, next);
+    const check = this.rerun && rerunChecks.get(this.rerun.publisher);
+    if (!check) return serving.run(this, next);
+    void check().then(
+      () => serving.run(this, next),
+      (error: unknown) => this.#response.writeHead(500, { "content-type": "text/plain" }).end(reasonOf(error)),
+    );
   }
 
   /** Whether a block of this publisher stands for the request. Only one does, since a replay must send it only once. */
