@@ -22,7 +22,10 @@ export class BadKey extends Reject {
 }
 brand(BadKey, "BadKey");
 
-/** Has the delivery repeated after `delay`, without using an attempt, as when another system asks for a pause. */
+/**
+ * Has the delivery repeated after `delay`, without using an attempt, as when another system asks for a pause. Write the
+ * delay like `"30s"` or `"1h"`. A number is milliseconds.
+ */
 export class RetryAfter extends Error {
   override readonly name = "RetryAfter";
   /** The delay, rounded up. */

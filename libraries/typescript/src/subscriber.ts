@@ -24,7 +24,10 @@ export interface Call<Declared extends AnyEvent = never> extends Omit<Effects<De
   /** The same at every attempt. Pass it to the other system. */
   readonly idempotencyKey: string;
   readonly envelope: Envelope;
-  /** Aborts when the subscriber's `timeout` is over. Pass it to `fetch`. */
+  /**
+   * Aborts when the attempt's `timeout` is over, or the sidecar has hung up. Pass it to `fetch`, so that the attempt does
+   * not go on beside the next one. A request that has reached the other system may still take effect there.
+   */
   readonly signal: AbortSignal;
 }
 
@@ -249,13 +252,16 @@ export async function callOut<Db>(
   subscriber: Subscriber<Db>,
   posted: Posted,
   idempotencyKey: string,
+  controller = new AbortController(),
 ): Promise<{ effects: Effect[] } | { result: unknown }> {
   const { name, event, service, handle, recorded } = subscriber;
   const { data, ...envelope } = posted;
   const body = decode(event, envelope.type, data, service);
   const { effects, finish } = recorder(subscriber, envelope.id, contextOf(envelope), envelope.subject);
-  const signal = AbortSignal.timeout(timeoutOf(subscriber));
-  const attempt: Call<AnyEvent> = { ...effects, idempotencyKey, envelope, signal };
+  // With `AbortSignal.any`, Node.js 20 may collect the timeout before it fires.
+  const timeout = AbortSignal.timeout(timeoutOf(subscriber));
+  timeout.addEventListener("abort", () => controller.abort(timeout.reason));
+  const attempt: Call<AnyEvent> = { ...effects, idempotencyKey, envelope, signal: controller.signal };
   const returned = await traced("delivery", name, envelope, () => handle(attempt as never, body as never));
   const published = finish();
   if (!recorded) return { effects: published };

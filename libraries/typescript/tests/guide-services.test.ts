@@ -13,7 +13,8 @@ import { postgres } from "../src/adapters/pg.ts";
 import { event, Problem, Reply, service, type RequestHead } from "../src/index.ts";
 import { TestBed } from "../src/testing/index.ts";
 
-const TABLE = "create table payment (trip_id uuid primary key, tenant text, charge_id text, is_paid boolean default false)";
+const TABLE =
+  "create table payment (trip_id uuid primary key, tenant text, charge_id text, is_paid boolean default false)";
 
 const trip = z.object({ trip_id: z.uuid() });
 const PaymentRequested = event("payment_requested", trip.extend({ cents: z.int() }), { key: "trip_id" });
@@ -53,7 +54,10 @@ mesh.operation("POST /webhooks/paid", Notice, { publishes: [PaymentReceived] }, 
 
 /** Stands in for the client of a payment provider. */
 const provider = {
-  charge: async (cents: number, idempotencyKey: string) => ({ id: idempotencyKey, declined: cents > 100_000 }),
+  async charge(cents: number, idempotencyKey: string, { signal }: { signal: AbortSignal }) {
+    signal.throwIfAborted();
+    return { id: idempotencyKey, declined: cents > 100_000 };
+  },
 };
 
 mesh.call(
@@ -66,7 +70,7 @@ mesh.call(
     giveUp: (tx, { trip_id }, gaveUp) => tx.publish(ChargeAbandoned, { trip_id, charge_key: gaveUp.idempotencyKey }),
     giveUpAfter: "10m",
   },
-  (call, payment) => provider.charge(payment.cents, call.idempotencyKey),
+  (call, payment) => provider.charge(payment.cents, call.idempotencyKey, { signal: call.signal }),
   async (tx, { trip_id }, charge) => {
     await tx.db.query("update payment set charge_id = $1 where trip_id = $2", [charge.id, trip_id]);
     if (charge.declined) tx.publish(CardDeclined, { trip_id });
@@ -94,7 +98,8 @@ writeFileSync(
   '[project]\nname = "tests"\n\n[services.cashier]\ncommand = ["node"]\nrelay = true\n',
 );
 const bed = await TestBed.start(mesh, { project });
-const rows = async (text: string, values: string[] = []) => (await bed.transaction((db) => db.query(text, values))).rows;
+const rows = async (text: string, values: string[] = []) =>
+  (await bed.transaction((db) => db.query(text, values))).rows;
 await rows(TABLE);
 
 async function openPayment(): Promise<string> {
@@ -132,7 +137,10 @@ await test("the guides' service", async (t) => {
     const trip_id = await openPayment();
     const requested = await bed.deliver(PaymentRequested, { trip_id, cents: 100_001 });
     assert.deepEqual(requested.published(CardDeclined), [{ trip_id }]);
-    assert.equal((await rows("select 1 from payment where trip_id = $1 and charge_id is not null", [trip_id])).length, 1);
+    assert.equal(
+      (await rows("select 1 from payment where trip_id = $1 and charge_id is not null", [trip_id])).length,
+      1,
+    );
   });
 
   await t.test("lets a tenant wait for its payment, which ends the deadline", async () => {

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { createHmac } from "node:crypto";
-import { once } from "node:events";
+import { EventEmitter, once } from "node:events";
+import { request as post } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 
@@ -10,11 +11,12 @@ import { z } from "zod";
 
 import { milliseconds, spell } from "../src/duration.ts";
 import { refusal } from "../src/http/signature.ts";
+import { event, RetryAfter } from "../src/index.ts";
 import { address } from "../src/main.ts";
 import { middleware } from "../src/mounts/express.ts";
 import { plugin } from "../src/mounts/fastify.ts";
 import { waitSeconds } from "../src/operation.ts";
-import { random, recorded } from "./harness.ts";
+import { posted, random, recorded } from "./harness.ts";
 
 const KEY = Buffer.from("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", "base64");
 
@@ -134,4 +136,31 @@ await test("an address has a host and a port", () => {
     ],
   );
   for (const bad of ["3000", "localhost", "::1:80", "a:65536"]) assert.throws(() => address(bad), /write HOST:PORT/);
+});
+
+await test("a call's signal aborts when the sidecar hangs up", { timeout: 120_000 }, async (t) => {
+  const [{ mesh }, calls] = [recorded(), new EventEmitter()];
+  const Asked = event("asked", z.object({ id: z.string() }), { key: "id" });
+  mesh.call("charge", Asked, { timeout: "1h" }, ({ signal }) => (calls.emit("begun", signal), once(signal, "abort")));
+  const [server, app] = [express().use(middleware(mesh)).listen(0, "127.0.0.1"), fastify().register(plugin(mesh))];
+  t.after(() => Promise.all([server.close(), app.close()]));
+  await Promise.all([once(server, "listening"), app.listen({ host: "127.0.0.1", port: 0 })]);
+  for (const listening of [server, app.server]) {
+    const { port } = listening.address() as AddressInfo;
+    const sidecar = post({ host: "127.0.0.1", port, method: "POST", path: "/mesh/subscribers/charge" });
+    sidecar.on("error", Boolean).setHeader("content-type", "application/cloudevents+json");
+    sidecar.end(JSON.stringify(posted("shop.asked.v1", { id: "k" })));
+    const [signal] = (await once(calls, "begun")) as [AbortSignal];
+    assert.ok(!signal.aborted);
+    sidecar.destroy();
+    await once(signal, "abort");
+  }
+});
+
+await test("RetryAfter takes a duration, and says how to write one", () => {
+  const seconds = (["1h", "1.5m", "1ms", 2500, 0] as const).map((delay) => new RetryAfter(delay).seconds);
+  assert.deepEqual(seconds, [3600, 90, 1, 3, 1]);
+  for (const bad of ["30", "1 hour", -1, NaN, undefined, null, new Date()]) {
+    assert.throws(() => new RetryAfter(bad as never), /^RangeError: .* is no duration: write "250ms", /);
+  }
 });

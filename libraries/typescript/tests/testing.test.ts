@@ -1,6 +1,7 @@
 // The test kit: the end of a saga in memory, and the bed on a real PostgreSQL.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -72,6 +73,12 @@ const waitlist = mesh.saga("waitlist", order).on(Freed, { publishes: [Held] }, (
 });
 mesh.subscriber("pass-on", Freed, { publishes: [Held] }, (tx) => tx.startFlow(Held, { id: "next" }));
 
+const Stalled = named("stalled");
+mesh.call("stall", Stalled, { timeout: "10ms" }, async ({ signal }) => {
+  await once(signal, "abort");
+  signal.throwIfAborted();
+});
+
 const project = mkdtempSync(join(tmpdir(), "bed-"));
 writeFileSync(
   join(project, "mesh.toml"),
@@ -121,6 +128,10 @@ await test("the test kit", async (t) => {
     assert.deepEqual((await bed.deliver(Asked, { id: "granted" })).published(Scored), [{ id: "granted" }]);
     await assert.rejects(bed.deliver(Asked, { id: "refused" }), /no score/);
     assert.deepEqual(await rows("select id from item where count = 7"), [["granted"]]);
+  });
+
+  await t.test("aborts a call's signal at its timeout", async () => {
+    await assert.rejects(bed.deliver(Stalled, { id: "k" }), { name: "TimeoutError" });
   });
 
   await t.test("gives a request its context, and shows only the events that were committed", async () => {

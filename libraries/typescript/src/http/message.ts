@@ -1,11 +1,12 @@
 // Requests and responses, whatever the web framework.
 
 import type { IncomingMessage } from "node:http";
+import type { Socket } from "node:net";
 
 import { Problem } from "../reply.ts";
 
 export interface Request {
-  readonly message: Pick<IncomingMessage, "headers"> & { socket: { remoteAddress?: string } };
+  readonly message: Pick<IncomingMessage, "headers"> & { socket: Partial<Socket> };
   /** The web framework's own request. */
   readonly raw: unknown;
   /** The body's bytes, as they arrive. */
@@ -20,6 +21,22 @@ export interface Response {
 
 export function header({ message }: Request, name: string): string | undefined {
   return message.headers[name]?.toString();
+}
+
+/** Runs `work` with a controller that aborts if the sender of the request hangs up meanwhile. */
+export async function whileConnected<Result>(
+  { message: { socket } }: Request,
+  work: (controller: AbortController) => Promise<Result>,
+): Promise<Result> {
+  const controller = new AbortController();
+  const abort = () => controller.abort(new DOMException("nobody waits for the answer any more", "AbortError"));
+  if (socket.destroyed) abort();
+  socket.once?.("close", abort);
+  try {
+    return await work(controller);
+  } finally {
+    socket.off?.("close", abort);
+  }
 }
 
 export async function readBody({ body }: Request, limit: number): Promise<Buffer> {

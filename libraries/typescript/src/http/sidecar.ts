@@ -15,7 +15,7 @@ import { deliverStep, runStep, type Step, type StepRequest } from "../step.ts";
 import { callOut, deliver, giveUp, recordResult, reset, type Posted } from "../subscriber.ts";
 import { traced } from "../trace.ts";
 import { VERSION } from "../version.ts";
-import { header, json, parseJson, readBody, type Request, type Response } from "./message.ts";
+import { header, json, parseJson, readBody, whileConnected, type Request, type Response } from "./message.ts";
 import { accept, render, renderFailure } from "./operations.ts";
 import { refusal, secrets } from "./signature.ts";
 import { stackHeader } from "./stack.ts";
@@ -59,7 +59,8 @@ async function dispatch<Db>(registry: Registry<Db>, kind: string, name: string, 
   const subscriber = kind === "subscribers" && registry.subscribers.get(name);
   if (subscriber && subscriber.mode === "reply") {
     const posted = body as Posted;
-    return json(200, await callOut(subscriber, posted, header(request, "webhook-id") ?? posted.id));
+    const key = header(request, "webhook-id") ?? posted.id;
+    return json(200, await whileConnected(request, (controller) => callOut(subscriber, posted, key, controller)));
   }
   if (subscriber) return json(200, await deliver(registry.database(), subscriber, [body].flat() as Posted[]));
 
