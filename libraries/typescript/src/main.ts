@@ -75,10 +75,9 @@ async function exitOutsideSandbox<Db>(registry: Registry<Db>): Promise<void> {
     if (!(await within(CONNECT_WITHIN_MS, trying))) throw new Error("the server is silent");
   } catch (error) {
     const reason = reasonOf(error instanceof Outage ? error.cause : error);
-    const unreached = `this is a sandbox, but the program cannot connect to its database (${reason}): ${SANDBOX_REMEDY}`;
-    await new Promise((resolve) =>
-      process.stderr.write(`${error instanceof OutsideSandbox ? reason : unreached}\n`, resolve),
-    );
+    const unreached = `this is a sandbox, but the program cannot connect to its database (${reason})`;
+    const message = error instanceof OutsideSandbox ? reason : `${unreached}: ${SANDBOX_REMEDY}`;
+    await new Promise((resolve) => process.stderr.write(`${message}\n`, resolve));
     process.exit(1);
   }
 }

@@ -7,7 +7,7 @@ import type { Query } from "./database.ts";
 
 export const SANDBOX_REMEDY = "let it take its database's address from MESH_DATABASE_URL when that is set";
 
-/** By the name of a recorded publisher, a check of its database that has to pass before a replayed request is served. */
+/** By a recorded publisher's name, the check of its database that comes before a replayed request. */
 export const rerunChecks = processWide("rerunChecks", new Map<string, () => Promise<unknown>>());
 
 /** The program is in a sandbox, and its database is not. */

@@ -25,8 +25,8 @@ export interface Call<Declared extends AnyEvent = never> extends Omit<Effects<De
   readonly idempotencyKey: string;
   readonly envelope: Envelope;
   /**
-   * Aborts when the attempt's `timeout` is over, or the sidecar has hung up. Pass it to `fetch`, so that the attempt does
-   * not go on beside the next one. A request that has reached the other system may still take effect there.
+   * Aborts when the attempt's `timeout` is over, or the sidecar has hung up. Pass it to `fetch`, so that the attempt
+   * does not go on beside the next one. A request that has reached the other system may still take effect there.
    */
   readonly signal: AbortSignal;
 }

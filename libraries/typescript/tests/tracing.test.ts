@@ -61,7 +61,7 @@ function declare({ database, statement, savepoint }: Orm<unknown>) {
   return { mesh, logged, handle, publisher: mesh.publisher("import", [Done]) };
 }
 
-/** Checks that each id has one row and one event. Gives the number of their transactions, and one of their statements. */
+/** Checks that each id has one row and one event. Gives the number of their transactions, and one statement. */
 async function committed(all: string[]): Promise<{ transactions: number; sent: string }> {
   const text = `select count(*)::int as rows, count(distinct xid)::int as transactions, min(sent) as sent,
                        (select count(*)::int from mesh.outbox where partition_key = any ($1)) as events

@@ -9,9 +9,9 @@ import { onPool } from "./pool.ts";
 import { clientWith, splitTls } from "./tls.ts";
 
 /**
- * The first transaction on a new connection costs the server ten times as much as a later one, so the library's own pool
- * keeps two. A pool of the application stays as it is: the library cannot repeat the application's statements if a
- * firewall has forgotten their connection.
+ * The first transaction on a new connection costs the server ten times as much as a later one, so the library's own
+ * pool keeps two. A pool of the application stays as it is: the library cannot repeat the application's statements if
+ * a firewall has forgotten their connection.
  */
 const WARM = { min: 2, allowExitOnIdle: true };
 

@@ -7,7 +7,8 @@ import { noteAlone, Unshareable } from "./alone.ts";
 import { hasMutableStore } from "./context.ts";
 
 const SHARED_STORE =
-  'its handlers could share an object in an AsyncLocalStorage: mount { only: "sidecar" } before the middleware that sets it';
+  "its handlers could share an object in an AsyncLocalStorage: " +
+  'mount { only: "sidecar" } before the middleware that sets it';
 
 /** Gives the response of `run`, or one after which the sidecar posts each member alone and counts no attempt. */
 export async function answerList<Db>(

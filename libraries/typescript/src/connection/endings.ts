@@ -9,6 +9,8 @@ import { statements } from "../sql.ts";
 const SUSPECT = /\b(?:commit|end|abort|rollback|prepare)\b/i;
 const ENDING =
   /^(?:(?:commit|end|abort)(?: |$)|rollback(?! (?:work |transaction )?to )(?: |$)|prepare transaction (?!as |\())/;
+/** The body of a routine in standard SQL has semicolons, and closes with `end`. */
+const OPEN_ROUTINE = /^create (?:or replace )?(?:function|procedure) .* begin atomic(?! end$)(?: |$)/s;
 
 /** Whether a statement of the text commits the transaction, rolls it back or prepares it. */
 export function endsTransaction(text: string): boolean {
@@ -16,11 +18,9 @@ export function endsTransaction(text: string): boolean {
   let isInRoutine = false;
   for (const words of statements(text)) {
     const statement = words.join(" ");
-    // The body of a routine in standard SQL has semicolons, and closes with `end`.
     if (isInRoutine) isInRoutine = statement !== "end";
     else if (ENDING.test(statement)) return true;
-    else
-      isInRoutine = /^create (?:or replace )?(?:function|procedure) .* begin atomic(?! end$)(?: |$)/s.test(statement);
+    else isInRoutine = OPEN_ROUTINE.test(statement);
   }
   return false;
 }

@@ -67,8 +67,8 @@ export class Watch {
   /**
    * Takes a connection for a transaction of the library, which `start` begins and names. End with `release`.
    *
-   * An idle connection may have been reset or forgotten, which shows only now. Nothing has run on it yet, so the begin is
-   * repeated on a new one.
+   * An idle connection may have been reset or forgotten, which shows only now. Nothing has run on it yet, so the begin
+   * is repeated on a new one.
    */
   async begin<Begun extends { name: string }>(start: (client: Client) => Promise<Begun>): Promise<Begun> {
     for (let tries = 1; ; tries++) {
