@@ -149,6 +149,17 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
         within: Duration,
     ) -> impl Future<Output = Result<Option<Duration>, Outage>> + Send;
 
+    /// For how long the delivery may still make its call, which gives up `limit` after its first attempt. It is zero once the call
+    /// has a result, and `None` if no limit is running.
+    fn call_time_left(
+        &self,
+        _event_id: Uuid,
+        _subscriber: &str,
+        _limit: Duration,
+    ) -> impl Future<Output = Result<Option<Duration>, Outage>> + Send {
+        async { Ok(None) }
+    }
+
     /// Checks that the store is available.
     fn probe(&self) -> impl Future<Output = Result<(), Outage>> + Send;
 }

@@ -16,6 +16,7 @@ mod lists;
 mod order;
 mod outcome;
 pub(crate) mod pacing;
+mod permits;
 mod poison;
 pub(crate) mod queue;
 pub(crate) mod registry;
@@ -31,7 +32,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use envelope::{DecodeError, HOPS_MAX, Metadata};
-use tokio::sync::SemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 use crate::base::clock::jittered;
@@ -123,7 +123,10 @@ impl<I: Inbox> Delivery<I> {
             return not_begun(verdict);
         }
         // Take the permit before counting the attempt, so that a crash costs queued deliveries no attempt.
-        let Some(_permit) = self.call_permit(&**subscriber).await else { return not_begun(self.running_already()) };
+        let retried = (*next != Next::First).then_some(&**incoming);
+        let Some(_permit) = self.call_permit(&**subscriber, retried).await else {
+            return not_begun(self.running_already());
+        };
         let past = match self.past(subscriber.name(), incoming, *next).await {
             Ok(past) => past,
             Err(error) => return not_begun(self.unavailable(&error)),
@@ -184,17 +187,8 @@ impl<I: Inbox> Delivery<I> {
         if let Err(ended) = self.pace(&**subscriber, incoming, Source::Parked).await {
             return ended;
         }
-        let Some(_permit) = self.call_permit(&**subscriber).await else { return Ended::Elsewhere };
+        let Some(_permit) = self.call_permit(&**subscriber, Some(incoming)).await else { return Ended::Elsewhere };
         execute(self, subscriber, incoming, attempt, Some(letter)).await
-    }
-
-    /// Waits for a call permit, if the subscriber makes calls. Returns `None` if the process stops first.
-    async fn call_permit<'a>(
-        &self,
-        subscriber: &'a dyn ErasedSubscriber<I::Context>,
-    ) -> Option<Option<SemaphorePermit<'a>>> {
-        let Some(permits) = subscriber.call_permits() else { return Some(None) };
-        self.soft.run_until_cancelled(permits.acquire()).await.map(Result::ok)
     }
 
     async fn attempt(

@@ -158,6 +158,11 @@ impl<Context> dyn ErasedSubscriber<Context> + '_ {
         self.declaration().permits.as_ref()
     }
 
+    /// The time after which its call gives up, if it does.
+    pub(crate) fn time_limit(&self) -> Option<Duration> {
+        Limits::of(self.options())?.time
+    }
+
     /// The number of those permits.
     pub(crate) fn calls_max(&self) -> Option<usize> {
         self.call_permits().map(|_| self.options().concurrency.get())

@@ -5,11 +5,12 @@ use std::time::Duration;
 use anyhow::anyhow;
 use mesh::testing::{TestBed, message};
 use mesh::{Failure, Verdict};
+use testkit::wait;
 use uuid::Uuid;
 
-use crate::fixtures::outage::Charge;
+use crate::fixtures::outage::{CONCURRENCY, Charge};
 use crate::probe::{Answered, opened, service};
-use crate::world::{World, database, execute};
+use crate::world::{PATIENCE, World, database, execute};
 
 #[tokio::test]
 async fn after_the_last_attempt_only_the_function_is_retried_and_commits_once() {
@@ -58,4 +59,41 @@ async fn the_time_limit_cuts_a_back_off_short_and_survives_a_restart() {
     world.until_count("select count(*) from mesh.dead_letter", 0).await;
     charge.assert_ran(1, 1);
     running.stop().await.unwrap();
+}
+
+async fn until_calls(charge: &Charge, calls: usize) {
+    let made = || async { Some(charge.calls.lock().unwrap().len()).filter(|made| *made != calls).map_or(Ok(()), Err) };
+    wait::until("the calls", PATIENCE, made).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn parked_calls_run_at_their_concurrency_and_give_up_while_others_hang() {
+    const PARKED: &str = "select count(*) from mesh.dead_letter where state = 'parked'";
+    let world = World::start().await;
+    let (backoff, limit) = (Duration::from_mins(30), Some(Duration::from_hours(1)));
+    let charge = Charge { backoff, limit, hangs: true, ..Charge::default() };
+    let running = world.run(service().subscribe_call(charge.clone())).await;
+    running.publish(&Vec::from_iter((1..=8).map(|key| opened(key, 0)))).await.unwrap();
+    world.until_count(PARKED, 8).await;
+
+    execute(world.pool(), "update mesh.dead_letter set retry_at = now()").await;
+    until_calls(&charge, 8 + CONCURRENCY).await;
+
+    // Every permit and every place of the backlog is now taken by a call that hangs.
+    execute(world.pool(), "update mesh.call set first_called_at = first_called_at - interval '1 hour'").await;
+    world.until_count(PARKED, 3).await;
+    assert_eq!(charge.give_ups.lock().unwrap().len(), 8 - CONCURRENCY);
+    until_calls(&charge, 8 + CONCURRENCY).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retry_that_waits_for_a_permit_gives_up_at_its_time_limit() {
+    let world = World::start().await;
+    let (backoff, limit) = (Duration::from_secs(2), Some(Duration::from_secs(3)));
+    let charge = Charge { backoff, limit, hangs: true, ..Charge::default() };
+    let running = world.run(service().subscribe_call(charge.clone())).await;
+    // The calls that hang are waiting for their permits long before the first call is due again.
+    running.publish(&Vec::from_iter((1..=9).map(|key| opened(key, (key > 1).into())))).await.unwrap();
+    world.until_count("select count(*) from mesh.inbox", 1).await;
+    assert_eq!(charge.give_ups.lock().unwrap().len(), 1);
 }

@@ -24,21 +24,21 @@ pub(super) struct Attempt<'a> {
 
 /// How far a call has come towards its limits.
 struct Progress {
-    limits: Limits,
     elapsed: Duration,
     last_error: String,
+    has_result: bool,
 }
 
 impl Attempt<'_> {
     /// The result to store instead of calling again, if a limit has passed since the previous attempt.
     pub(super) async fn overdue_result(&self) -> sqlx::Result<Option<String>> {
-        let overdue = self.progress().await?.filter(|it| it.limits.forbid(self.number, it.elapsed));
-        Ok(overdue.map(|progress| self.give_up(&progress.last_error)))
+        let overdue = self.progress().await?.filter(|(limits, it)| limits.forbid(self.number, it.elapsed));
+        Ok(overdue.map(|(_, progress)| self.give_up(&progress.last_error)))
     }
 
     /// The result to store if this failure makes the call give up, and otherwise the failure of the delivery.
     pub(super) async fn failed(&self, failure: Failure) -> Result<String, Failure> {
-        let Some(Progress { limits, elapsed, .. }) = self.progress().await? else { return Err(failure) };
+        let Some((limits, Progress { elapsed, .. })) = self.progress().await? else { return Err(failure) };
         match limits.after_failure(self.number, elapsed, &failure) {
             AfterFailure::Retry => Err(failure),
             AfterFailure::AwaitLimit(left) => Err(Failure::retry_after(left, failure)),
@@ -51,24 +51,42 @@ impl Attempt<'_> {
         give_up::result(error)
     }
 
-    /// None if the call cannot give up. One with held events cannot: the stream shows that it had a result before a failover.
-    async fn progress(&self) -> sqlx::Result<Option<Progress>> {
+    /// None if the call cannot give up.
+    async fn progress(&self) -> sqlx::Result<Option<(Limits, Progress)>> {
         let Some(limits) = self.limits else { return Ok(None) };
-        let select = sqlx::query!(
-            r#"
-            select extract(epoch from now() - first_called_at)::float8 as seconds, coalesce(last_error, '') as "last_error!"
-            from mesh.call
-            where event_id = $1 and subscriber = $2
-              and not exists (select from mesh.held_event where letter_event_id = $1 and subscriber = $2)
-            "#,
-            self.event_id,
-            self.subscriber,
-        );
-        Ok(select.fetch_optional(self.pool).await?.map(|row| {
-            let elapsed = Duration::try_from_secs_f64(row.seconds.unwrap_or_default()).unwrap_or_default();
-            Progress { limits, elapsed, last_error: row.last_error }
-        }))
+        Ok(progress(self.pool, self.event_id, self.subscriber).await?.map(|progress| (limits, progress)))
     }
+}
+
+/// None before the first attempt. A call with held events has none either, because it must not give up: the stream shows that it
+/// had a result before a failover.
+async fn progress(pool: &PgPool, event_id: Uuid, subscriber: &str) -> sqlx::Result<Option<Progress>> {
+    let select = sqlx::query!(
+        r#"
+        select extract(epoch from now() - first_called_at)::float8 as seconds, coalesce(last_error, '') as "last_error!",
+               result is not null as "has_result!"
+        from mesh.call
+        where event_id = $1 and subscriber = $2
+          and not exists (select from mesh.held_event where letter_event_id = $1 and subscriber = $2)
+        "#,
+        event_id,
+        subscriber,
+    );
+    Ok(select.fetch_optional(pool).await?.map(|row| {
+        let elapsed = Duration::try_from_secs_f64(row.seconds.unwrap_or_default()).unwrap_or_default();
+        Progress { elapsed, last_error: row.last_error, has_result: row.has_result }
+    }))
+}
+
+/// Implements [`Inbox::call_time_left`](crate::delivery::Inbox::call_time_left).
+pub(super) async fn time_left(
+    pool: &PgPool,
+    event_id: Uuid,
+    subscriber: &str,
+    limit: Duration,
+) -> sqlx::Result<Option<Duration>> {
+    let left = |it: Progress| if it.has_result { Duration::ZERO } else { limit.saturating_sub(it.elapsed) };
+    Ok(progress(pool, event_id, subscriber).await?.map(left))
 }
 
 /// Stores that a call gave up, whatever its limits say.

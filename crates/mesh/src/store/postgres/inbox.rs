@@ -158,6 +158,15 @@ impl Inbox for SqlInbox {
         self.ask(pacing::reserve_start(&self.pool, name, rate, within)).await
     }
 
+    async fn call_time_left(
+        &self,
+        event_id: Uuid,
+        subscriber: &str,
+        limit: Duration,
+    ) -> Result<Option<Duration>, Outage> {
+        self.ask(super::give_up::time_left(&self.pool, event_id, subscriber, limit)).await
+    }
+
     async fn probe(&self) -> Result<(), Outage> {
         self.ask(sqlx::query_scalar!("select 1 as one").fetch_one(&self.pool)).await?;
         Ok(())

@@ -3,6 +3,8 @@
 //! A delivery with a retry time is found by that time. One that only waits for its predecessor has none: it runs right after
 //! that one. In case the predecessor was resolved another way, each poll also visits some of the keys that have such deliveries.
 
+use std::time::Duration;
+
 use sqlx::{PgConnection, PgPool};
 
 /// The name of the backlog of [queued](crate::delivery::queue) deliveries. Each other backlog has the name of its subscriber.
@@ -14,6 +16,9 @@ const KEYS_MAX: i64 = 100;
 /// The most tenants that one poll visits, and the most deliveries that it finds for each.
 const TENANTS_MAX: i64 = 32;
 const OF_TENANT_MAX: i64 = 16;
+
+/// A century. A much longer time limit would reach back before the first date that PostgreSQL has.
+const LIMIT_MAX: Duration = Duration::from_hours(100 * 365 * 24);
 
 /// Each statement has one right plan, along its index. The planner's statistics may be those of a table that was empty a moment
 /// ago, and it would then read and sort a whole backlog. A disabled plan that it has to use costs enough to trigger JIT.
@@ -33,6 +38,18 @@ pub(super) struct First {
     pub(super) ended: i32,
     /// Whether its key's queue waits for it.
     pub(super) holds_key: bool,
+    /// Whether it is a call whose time limit has passed.
+    pub(super) is_overdue: bool,
+}
+
+/// The subscribers of this build.
+#[derive(Debug)]
+pub(super) struct Subscribers {
+    pub(super) names: Vec<String>,
+    /// A bound on the back-off of each, in seconds.
+    pub(super) longest_wait: f64,
+    /// The calls that give up after a time.
+    pub(super) time_limits: Vec<(&'static str, Duration)>,
 }
 
 /// Where the next poll of a backlog continues its visits.
@@ -62,27 +79,28 @@ pub(super) async fn backlogs(pool: &PgPool, subscribers: &[String]) -> sqlx::Res
 }
 
 /// Returns deliveries of the backlog that may run, the longest overdue first. One that fails thus moves behind the others; in
-/// stream order it would keep them waiting until its retries are exhausted. Tenants take turns.
-///
-/// `subscribers` are those of this build. `longest_wait` bounds the back-off of each, in seconds.
+/// stream order it would keep them waiting until its retries are exhausted. Tenants take turns. Calls that are due to give up come
+/// before all others.
 pub(super) async fn poll(
     pool: &PgPool,
     backlog: &str,
     cursor: &mut Cursor,
-    subscribers: &[String],
-    longest_wait: f64,
+    subscribers: &Subscribers,
 ) -> sqlx::Result<Vec<First>> {
     let mut tx = pool.begin_with(BEGIN).await?;
-    after_clock_change(&mut tx, longest_wait).await?;
+    after_clock_change(&mut tx, subscribers.longest_wait).await?;
     let mut ids = of_tenants(&mut tx, backlog, &mut cursor.tenant).await?;
     // The oldest are mostly those of one tenant.
     let most = if ids.is_empty() { KEYS_MAX } else { OF_TENANT_MAX };
     ids.extend(untimed(&mut tx, backlog, &mut cursor.key).await?);
     ids.extend(timed(&mut tx, backlog, most).await?);
+    let overdue = overdue(&mut tx, backlog, &subscribers.time_limits).await?;
+    ids.splice(..0, overdue.iter().copied());
     let mut seen = std::collections::HashSet::new();
     ids.retain(|id| seen.insert(*id));
-    let free = if ids.is_empty() { Vec::new() } else { free(&mut tx, backlog, &ids, subscribers).await? };
+    let mut free = if ids.is_empty() { Vec::new() } else { free(&mut tx, backlog, &ids, &subscribers.names).await? };
     tx.commit().await?;
+    free.iter_mut().for_each(|first| first.is_overdue = overdue.contains(&first.id));
     Ok(free)
 }
 
@@ -102,6 +120,29 @@ async fn after_clock_change(connection: &mut PgConnection, longest_wait: f64) ->
         longest_wait,
     );
     update.execute(connection).await.map(drop)
+}
+
+/// The due deliveries whose calls have passed their time limits.
+async fn overdue(connection: &mut PgConnection, backlog: &str, limits: &[(&str, Duration)]) -> sqlx::Result<Vec<i64>> {
+    let mut ids = Vec::new();
+    for (subscriber, limit) in limits.iter().filter(|(subscriber, _)| [QUEUE, subscriber].contains(&backlog)) {
+        let select = sqlx::query_scalar!(
+            r#"
+            select d.id as "id!" from mesh.call c
+            cross join lateral (select id from mesh.dead_letter
+                                where event_id = c.event_id and subscriber = c.subscriber and state = 'parked'
+                                  and is_queued = ($1 = '') and retry_at <= now() offset 0) d
+            where c.subscriber = $2 and c.result is null and c.first_called_at <= now() - make_interval(secs => $3)
+            order by c.first_called_at limit $4
+            "#,
+            backlog,
+            subscriber,
+            limit.min(&LIMIT_MAX).as_secs_f64(),
+            KEYS_MAX,
+        );
+        ids.extend(select.fetch_all(&mut *connection).await?);
+    }
+    Ok(ids)
 }
 
 async fn timed(connection: &mut PgConnection, backlog: &str, most: i64) -> sqlx::Result<Vec<i64>> {
@@ -232,7 +273,8 @@ async fn free(
                                   for update skip locked))
         )
         select id as "id!", subscriber as "subscriber!", key as "key!", tenant, attempts as "begun!",
-               coalesce((history -> -1 ->> 'attempt')::integer, 0) as "ended!", holds_key as "holds_key!"
+               coalesce((history -> -1 ->> 'attempt')::integer, 0) as "ended!", holds_key as "holds_key!",
+               false as "is_overdue!"
         from due where is_free order by position
         "#,
         backlog,

@@ -71,7 +71,7 @@ impl Redriver {
                 due::make_due(&self.pool, follower.first.id).await?;
                 return Ok(true);
             }
-            if backlog != QUEUE && backlog != follower.first.subscriber && self.makes_calls(&follower.first) {
+            if backlog != QUEUE && backlog != follower.first.subscriber && self.calls_outside(&follower.first) {
                 // Only the replica that has a backlog's lease makes its calls, so that none is made twice at a time.
                 due::make_due(&self.pool, follower.first.id).await?;
                 self.engine.wake_retries();
@@ -81,7 +81,7 @@ impl Redriver {
         }
     }
 
-    fn makes_calls(&self, delivery: &First) -> bool {
+    pub(super) fn calls_outside(&self, delivery: &First) -> bool {
         self.engine.registry.named(&delivery.subscriber).is_some_and(|subscriber| subscriber.kind().calls_outside())
     }
 
@@ -165,6 +165,7 @@ async fn followers(pool: &PgPool, backlog: &str, key: &str) -> sqlx::Result<Vec<
             begun: row.attempts,
             ended: row.ended,
             holds_key: row.holds_key,
+            is_overdue: false,
         },
         is_free: row.is_free,
         loaded: LoadedLetter {

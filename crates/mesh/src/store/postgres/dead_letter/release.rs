@@ -3,11 +3,12 @@
 //! Each event has its own transaction. A backlog uses a quarter of the connections, or the `concurrency` of an outside call.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::due::{self, First, QUEUE};
+use super::due::{self, First, QUEUE, Subscribers};
 use super::redrive::Redriver;
 use crate::store::postgres::lease;
 use crate::store::redrive::POLL;
@@ -49,10 +50,9 @@ impl Redriver {
             let stale_at = Instant::now() + POLL;
             let mut has_moved = false;
             for first in letters {
-                while keys.len() >= self.concurrency(&first) {
-                    has_moved |= keys.join_one().await == Some(true);
-                }
-                if stop.is_cancelled() {
+                if !until_room(&mut keys, self.concurrency(&first), stale_at, &mut has_moved).await
+                    || stop.is_cancelled()
+                {
                     break;
                 }
                 let (redriver, backlog, stop) = (Arc::clone(self), backlog.to_owned(), stop.clone());
@@ -75,15 +75,28 @@ impl Redriver {
     fn concurrency(&self, first: &First) -> usize {
         let calls = self.engine.registry.named(&first.subscriber).and_then(|subscriber| subscriber.calls_max());
         let connections = (self.pool.options().get_max_connections() as usize / POOL_SHARE).max(1);
-        // A delivery that has failed may hang again, so those take one connection at a time.
-        if first.ended == 0 { calls.unwrap_or(connections) } else { 1 }
+        match calls {
+            // Giving up makes no call, and so must not wait for calls that hang.
+            Some(calls) if first.is_overdue => calls.saturating_add(connections),
+            // A call holds no connection while it waits for the other system.
+            Some(calls) if first.ended == 0 || self.calls_outside(first) => calls,
+            // A delivery that has failed may hang again, so those take one connection at a time.
+            _ if first.ended > 0 => 1,
+            _ => connections,
+        }
     }
 
     async fn poll(&self, backlog: &str) -> sqlx::Result<Vec<First>> {
         let mut cursor = self.local().cursors.remove(backlog).unwrap_or_default();
-        let letters = due::poll(&self.pool, backlog, &mut cursor, &self.names(), self.longest_wait()).await?;
+        let subscribers =
+            Subscribers { names: self.names(), longest_wait: self.longest_wait(), time_limits: self.time_limits() };
+        let letters = due::poll(&self.pool, backlog, &mut cursor, &subscribers).await?;
         self.local().cursors.insert(backlog.to_owned(), cursor);
         Ok(letters)
+    }
+
+    fn time_limits(&self) -> Vec<(&'static str, Duration)> {
+        self.engine.registry.iter().filter_map(|it| Some((it.name(), it.time_limit()?))).collect()
     }
 
     /// An upper bound on the retry delay of every subscriber of this build, in seconds.
@@ -92,6 +105,15 @@ impl Redriver {
         // Twice, so that a clock that was corrected by a little changes nothing.
         2.0 * waits.max().unwrap_or_default().as_secs_f64()
     }
+}
+
+/// Waits until fewer than `most` keys run. Returns false at `stale_at`, since a new poll may find calls that are due to give up.
+async fn until_room(keys: &mut Tasks<bool>, most: usize, stale_at: Instant, has_moved: &mut bool) -> bool {
+    while keys.len() >= most {
+        let Ok(ended) = timeout_at(stale_at, keys.join_one()).await else { return false };
+        *has_moved |= ended == Some(true);
+    }
+    true
 }
 
 /// Waits until a poll may find more. Returns false if every key has ended without moving.

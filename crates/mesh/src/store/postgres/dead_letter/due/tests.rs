@@ -14,7 +14,8 @@ async fn park(pool: &PgPool, rows: &'static str) {
 }
 
 async fn due_keys(pool: &PgPool, cursor: &mut Cursor) -> Vec<String> {
-    poll(pool, "s", cursor, &["s".to_owned()], 60.0).await.unwrap().into_iter().map(|first| first.key).collect()
+    let subscribers = Subscribers { names: vec!["s".to_owned()], longest_wait: 60.0, time_limits: Vec::new() };
+    poll(pool, "s", cursor, &subscribers).await.unwrap().into_iter().map(|first| first.key).collect()
 }
 
 #[tokio::test]
