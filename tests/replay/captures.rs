@@ -3,8 +3,10 @@
 use std::fs;
 
 use mesh::testing::TestBed;
-use rig::{checkout, each};
+use rig::{checkout, each, until};
 use serde_json::{Value, json};
+use sqlx::PgPool;
+use testkit::{Postgres, PostgresOptions};
 
 use crate::project::{self, SHOP, flow, lines};
 
@@ -118,6 +120,21 @@ async fn a_plain_log_reports_missing_state_and_passes_with_load() {
     );
     project.write("inventory.sql", "insert into stock (sku, on_hand) values ('poster', 0);");
     project.expect(0, "replay log.json --load payments=payments.sql --load inventory=inventory.sql").await;
+}
+
+#[tokio::test]
+async fn a_program_with_its_own_database_address_is_refused_before_it_writes() {
+    let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
+    postgres.create_role_database("payments", "payments").await.unwrap();
+    let real = postgres.url_for("payments", "payments");
+    let on_real = format!(r#""env", "MESH_DATABASE_URL={real}", {SHOP:?}, "payments""#);
+    for migrate in [&on_real, &format!(r#"{SHOP:?}, "payments""#)] {
+        let payments = format!("[services.payments]\ncommand = [{on_real}]\nmigrate = [{migrate}, \"migrate\"]\n");
+        let ran = project::with_payments(&payments).run(&["replay", &flow("unknown_account")]).await;
+        let refusal = "this is a sandbox, but the program is connected to the database payments";
+        assert!(ran.code != 0 && ran.printed().contains(refusal), "{}", ran.printed());
+    }
+    until(&PgPool::connect(&real).await.unwrap(), "select to_regnamespace('mesh') is null", true).await;
 }
 
 #[tokio::test]

@@ -12,6 +12,10 @@ use tokio::process::Command;
 
 use crate::{FILE, Program, Project, Service};
 
+/// The file that a library writes its description to, since the application may print anything.
+#[doc(hidden)]
+pub const DESCRIPTION_VARIABLE: &str = "MESH_DESCRIPTION";
+
 /// How to run one service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Context;
 use cli_base::output::say;
 use client::target::ServiceRecord;
-use project::programs::{CommandLine, Launch};
+use project::programs::{CommandLine, DESCRIPTION_VARIABLE, Launch};
 use sidecar::subscribers::{FILE_VARIABLE, PROGRAM_VARIABLE};
 use testkit::{ChildProcess, Program, wait};
 use tokio::sync::MutexGuard;
@@ -94,19 +94,49 @@ impl Plan {
     /// # Errors
     /// When a migration fails; the error includes the end of its log.
     pub async fn migrate(&self) -> anyhow::Result<()> {
-        if let Some(relay) = self.relay("migrate")? {
-            relay.migrate_own().await?;
-        }
+        self.migrate_relay().await?;
         self.migrate_own().await
+    }
+
+    pub(crate) async fn migrate_relay(&self) -> anyhow::Result<()> {
+        let Some(relay) = self.relay("migrate")? else { return Ok(()) };
+        relay.migrate_own().await
+    }
+
+    /// Fails if the program's library finds itself on another database than the sandbox's. A migration tool cannot be asked, but
+    /// it usually takes its address from the same settings. The library's own `migrate` makes this check itself.
+    pub(crate) async fn check_sandbox_database(&self) -> anyhow::Result<()> {
+        let service = &self.launch.service;
+        let (Some(describe), Some(migrate)) = (&service.describe, &self.launch.migrate) else { return Ok(()) };
+        let describe = CommandLine::of(service, describe);
+        let script = |command: &CommandLine, last: &str| {
+            let before = command.arguments.strip_suffix(&[last.to_owned()])?;
+            Some((command.program.clone(), before.to_vec()))
+        };
+        if script(&describe, "describe").is_some_and(|it| Some(it) == script(migrate, "migrate")) {
+            return Ok(());
+        }
+        let description = self.logs.join(format!("{}-description.json", service.name));
+        self.complete("describe", &describe, |program| program.env(DESCRIPTION_VARIABLE, description)).await
     }
 
     /// Runs the program's own migration, if it has one, but not that of its sidecar.
     pub async fn migrate_own(&self) -> anyhow::Result<()> {
         let Some(migrate) = &self.launch.migrate else { return Ok(()) };
+        self.complete("migrate", migrate, |program| program).await
+    }
+
+    /// Runs a command of the service until it ends.
+    async fn complete(
+        &self,
+        what: &str,
+        command: &CommandLine,
+        with: impl FnOnce(Program) -> Program,
+    ) -> anyhow::Result<()> {
         let service = &self.launch.service.name;
-        let child = ChildProcess::spawn(self.program(&format!("{service}-migrate"), migrate))?;
+        let child = ChildProcess::spawn(with(self.program(&format!("{service}-{what}"), command)))?;
         let status = child.wait_exit(READY_WITHIN).await?;
-        anyhow::ensure!(status.success(), "{service} migrate ended with {status}:\n{}", child.log_tail(SHOWN_LINES));
+        anyhow::ensure!(status.success(), "{service} {what} ended with {status}:\n{}", child.log_tail(SHOWN_LINES));
         Ok(())
     }
 

@@ -15,6 +15,7 @@ use project::Project;
 use project::nats::Declaration;
 use project::permissions::OPERATOR;
 use project::programs::{self, Launch};
+use replay::protocol::SANDBOX_DATABASE_VARIABLE;
 use serde::Serialize;
 use tempfile::TempDir;
 use testkit::{Nats, NatsOptions, NatsUser, Postgres, PostgresOptions};
@@ -44,6 +45,8 @@ pub struct Servers {
     /// Logs, and the files of the services.
     directory: TempDir,
     runs: u64,
+    /// A random part of each database's name, by which a service tells that database from a real one.
+    mark: u32,
 }
 
 /// A sandbox that stays up.
@@ -113,6 +116,7 @@ impl Servers {
             loads: loads.to_vec(),
             directory: testkit::scratch::dir("replay")?,
             runs: 0,
+            mark: cli_base::clock::draw_id().as_u128() as u32,
         })
     }
 
@@ -142,7 +146,7 @@ impl Servers {
             for load in &self.loads {
                 load.run(
                     postgres,
-                    &postgres.url_for(&postgres_name(&load.service), &database(&load.service, self.runs)),
+                    &postgres.url_for(&postgres_name(&load.service), &self.database(&load.service, self.runs)),
                 )
                 .await?;
             }
@@ -164,7 +168,7 @@ impl Servers {
     /// The superuser's address of a service's database in the current mesh.
     pub fn superuser_url(&self, service: &str) -> Option<String> {
         let has_database = self.launches.iter().any(|it| it.service.name == service && it.service.database);
-        self.postgres.as_ref().filter(|_| has_database).map(|postgres| postgres.url(&database(service, self.runs)))
+        self.postgres.as_ref().filter(|_| has_database).map(|postgres| postgres.url(&self.database(service, self.runs)))
     }
 
     /// Starts the process that consumes a service's events, and its companion if it has one.
@@ -183,12 +187,16 @@ impl Servers {
             logs: files,
         };
         if let Some(postgres) = self.postgres.as_ref().filter(|_| launch.service.database) {
-            postgres
-                .execute(&format!("drop database if exists {} with (force)", database(name, self.runs - 1)))
-                .await?;
-            postgres.create_role_database(&postgres_name(name), &database(name, self.runs)).await?;
-            plan.database_url = Some(postgres.url_for(&postgres_name(name), &database(name, self.runs)));
-            plan.migrate().await?;
+            let (previous, database) = (self.database(name, self.runs - 1), self.database(name, self.runs));
+            postgres.execute(&format!("drop database if exists {previous} with (force)")).await?;
+            postgres.create_role_database(&postgres_name(name), &database).await?;
+            plan.database_url = Some(postgres.url_for(&postgres_name(name), &database));
+            plan.env.push((SANDBOX_DATABASE_VARIABLE.into(), database.into()));
+            plan.migrate_relay().await?;
+            if self.runs == 1 {
+                plan.check_sandbox_database().await?;
+            }
+            plan.migrate_own().await?;
         }
         let port = Port::take(None)?;
         if let Some(sidecar) = plan.sidecar(&port)? {
@@ -199,6 +207,11 @@ impl Servers {
         Ok((plan.begin(port)?, relay))
     }
 
+    fn database(&self, service: &str, run: u64) -> String {
+        // PostgreSQL would cut a name of more than 63 bytes.
+        format!("{service:.44}_{run}_{:08x}", self.mark)
+    }
+
     /// Makes the mesh discoverable by other commands, like a `dev` run, until the returned lock is dropped.
     pub async fn announce(&self, mesh: &SteppedMesh) -> anyhow::Result<(RunningSandbox, RunLock)> {
         let (state_dir, record) = (self.directory.path().to_owned(), record(&mesh.nats, &mesh.replicas)?);
@@ -206,10 +219,6 @@ impl Servers {
         lock.publish(&record)?;
         Ok((RunningSandbox { state_dir, record }, lock))
     }
-}
-
-fn database(service: &str, run: u64) -> String {
-    format!("{service}_{run}")
 }
 
 fn record(nats: &Nats, replicas: &[Replica]) -> anyhow::Result<DevRecord> {

@@ -28,8 +28,6 @@ use crate::library_version::{self, CURRENT, REMEDY};
 pub(super) use description::Described;
 use problems::Earlier;
 
-/// The file that a library writes its description to, since the application may print anything.
-const FILE_VARIABLE: &str = "MESH_DESCRIPTION";
 /// A program that takes longer may have started serving instead, and would never end.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 
@@ -144,7 +142,7 @@ async fn run(service: &Service) -> anyhow::Result<Vec<u8>> {
     let file = data.path().join("description.json");
     let mut command = Command::new(&program);
     command.args(arguments).current_dir(&service.directory).stdin(Stdio::null()).kill_on_drop(true);
-    command.env_clear().envs(service.dev_environment(data.path())?).env(FILE_VARIABLE, &file);
+    command.env_clear().envs(service.dev_environment(data.path())?).env(programs::DESCRIPTION_VARIABLE, &file);
     // Python takes a module for unchanged if it has the same size and was written in the same second.
     command.env("PYTHONDONTWRITEBYTECODE", "1");
     let output = tokio::time::timeout(ANSWER_WITHIN, command.output()).await;

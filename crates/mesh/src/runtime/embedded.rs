@@ -25,7 +25,7 @@ use crate::handler::remote::library::Library;
 use crate::handler::tx::publisher::Publisher;
 use crate::http;
 use crate::postgres::declaring::DeclaredEvents;
-use crate::postgres::schema;
+use crate::postgres::{sandboxed, schema};
 
 /// The subcommands that `meshctl` and the chart run, other than `serve`.
 const SUBCOMMANDS: [&str; 4] = ["describe", "migrate", "check", "relay"];
@@ -109,6 +109,7 @@ impl Service {
             let exposition = metrics::install().ok();
             let (pools, broker) = startup::connect(&self, &config, &process).await?;
             let mut theirs = pool.acquire().await.context("reach the database of the application's pool")?;
+            sandboxed::check(&mut theirs).await?;
             if schema::owner(&mut theirs).await? != schema::owner(&mut *pools.work.acquire().await?).await? {
                 return Err(DefinitionError::OtherDatabase.into());
             }

@@ -127,7 +127,6 @@ impl Backend for Service {
         let database = Database { sessions, handover, worker: Worker::Runtime };
         let mesh = Mesh::new(database.clone(), Arc::clone(context), lifecycle.clone()).recording(self.records_requests);
         let soft = lifecycle.soft();
-        lifecycle.spawn_essential("sessions", database.sessions.clone().keep(soft.clone()));
         if relays(*role, config) {
             let mut relay =
                 Relay::new(pools.relay.clone(), Arc::clone(context), Arc::clone(broker), handed, soft.clone());
@@ -138,7 +137,7 @@ impl Backend for Service {
         }
         lifecycle.spawn_essential("wake", wake::run(Arc::clone(broker), Arc::clone(context), soft.clone()));
         if *role != Role::Sandbox {
-            spawn_maintenance(config, &mesh, broker);
+            spawn_maintenance(config, &mesh, &database.sessions, broker);
             lifecycle
                 .spawn_essential("schedule", scheduler::run(pools.work.clone(), Arc::clone(context), soft.clone()));
             let recovery = Recovery::new(&mesh, broker, config, self.registry.clone(), self.replay.clone())
@@ -197,16 +196,17 @@ fn relays(role: Role, config: &Config) -> bool {
 
 /// Starts the reconciler and the janitor, which one replica runs for all, the shared poll, and the watchers for blocked vacuum
 /// and for transactions stranded by a clock step.
-fn spawn_maintenance(config: &Config, mesh: &Mesh, broker: &Arc<Broker>) {
+fn spawn_maintenance(config: &Config, mesh: &Mesh, sessions: &Sessions, broker: &Arc<Broker>) {
     let (lifecycle, retention) = (mesh.lifecycle(), config.retention);
     let parts = || (mesh.pool().clone(), Arc::clone(mesh.context()), Arc::clone(broker), lifecycle.soft().clone());
-    let (pool, context, connection, soft) = parts();
+    let (_, context, connection, soft) = parts();
     let settings = reconcile::Settings { every: retention.reconcile_every, kept: retention.outbox_sent };
-    lifecycle.spawn_essential("reconcile", Reconciler::new(pool, context, connection, soft, settings).run());
+    lifecycle
+        .spawn_essential("reconcile", Reconciler::new(sessions.clone(), context, connection, soft, settings).run());
     let (pool, context, connection, soft) = parts();
     lifecycle.spawn_essential("janitor", Janitor::new(pool, context, connection, soft, retention).run());
-    let (pool, context, _, soft) = parts();
-    lifecycle.spawn_essential("poll", poll::run(pool, context, soft));
+    let (_, context, _, soft) = parts();
+    lifecycle.spawn_essential("poll", poll::run(sessions.clone(), context, soft));
     let (pool, context, _, soft) = parts();
     lifecycle.spawn_essential("vacuum", vacuum::watch(pool, context, soft));
     let (pool, context, _, soft) = parts();

@@ -31,4 +31,14 @@ async fn a_call_gives_up_in_time_and_explore_warns_of_one_that_cannot() {
     project.expect(0, "sync").await;
     let explored = project.expect(0, "explore up.jsonl --strict").await.out;
     assert!(explored.contains(WARNING), "{explored}");
+
+    // The program takes the real database from its own settings, and so would its migration tool.
+    let real = format!("replay_env = {{ OWN_URL = {:?} }}", incident.probe.database());
+    let describe = r#"describe = ["sh", "-c", 'MESH_DATABASE_URL=$OWN_URL exec "$@"', "sh", "#;
+    project.replace("mesh.toml", "describe = [", describe);
+    project.replace("mesh.toml", "migrate = [", r#"migrate = ["touch", "migrated"] # "#);
+    project.write("mesh.toml", &(project.read("mesh.toml") + &real));
+    let refused = project.run("replay up.jsonl").await.printed();
+    assert!(refused.contains("this is a sandbox, but the program is connected to the database probe:"), "{refused}");
+    assert!(!project.root.join("library/migrated").exists());
 }

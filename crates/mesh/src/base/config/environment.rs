@@ -6,9 +6,10 @@ use super::ConfigError;
 
 const PREFIX: &str = "MESH_";
 
-/// Variables of `meshctl`, which may also be set in a shell that starts a service, and the one that it sets in a sandbox.
-const MESHCTL_VARIABLES: [&str; 8] = [
+/// Variables of `meshctl`, which may also be set in a shell that starts a service, and those that it sets in a sandbox.
+const MESHCTL_VARIABLES: [&str; 9] = [
     replay::protocol::SANDBOX_VARIABLE,
+    replay::protocol::SANDBOX_DATABASE_VARIABLE,
     "MESH_STATE_DIR",
     "MESH_NATS_MONITOR_URL",
     "MESH_ORDERS_URL",

@@ -13,6 +13,7 @@ use crate::base::context::ServiceContext;
 use crate::base::telemetry::trace;
 use crate::outbox::schedule::{self, Due};
 use crate::outbox::{self, PublishError};
+use crate::postgres::sandboxed;
 
 /// Publishes and schedules events inside the application's own [`sqlx::Transaction`]. Get one from
 /// [`Embedded::publisher`](crate::Embedded::publisher); clones are cheap.
@@ -81,6 +82,7 @@ impl Publisher {
         let (id, staged) = Tx::versions(event, &newest)?;
         admit_request(&self.context).await?;
         repeat::refuse_held(&self.context, &staged)?;
+        sandboxed::check(tx).await?;
         outbox::insert(tx, &staged).await?;
         Ok(id)
     }
@@ -97,6 +99,7 @@ impl Publisher {
     ) -> Result<Uuid, OutboxError> {
         let due = due.into();
         let (id, waiting) = self.as_root(Some(due), |lineage| scheduling::stage(&self.context, event, lineage))?;
+        sandboxed::check(tx).await?;
         schedule::insert(tx, &waiting, due).await?;
         Ok(id)
     }
@@ -106,6 +109,7 @@ impl Publisher {
     /// # Errors
     /// When the database fails.
     pub async fn cancel_scheduled<E: Event>(&self, tx: &mut Transaction<'_, Postgres>, key: &str) -> sqlx::Result<u64> {
+        sandboxed::check(tx).await?;
         schedule::cancel(tx, &EventType::of::<E>().qualified_name(), key).await
     }
 

@@ -8,6 +8,7 @@ use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
 use crate::base::errors::Refused;
+use crate::postgres::sandboxed;
 
 /// Identifies a service's tables by their migration history.
 #[derive(Debug, Clone)]
@@ -35,8 +36,10 @@ impl Tables {
         Self { service, history: migrator.table_name.to_string(), first: first.map(|first| first.checksum.to_vec()) }
     }
 
-    /// Refuses the database of another service, and a `search_path` that misses or hides the service's tables.
+    /// Refuses a database outside the sandbox, that of another service, and a `search_path` that misses or hides the service's
+    /// tables.
     pub(crate) async fn check(&self, connection: &mut PgConnection) -> anyhow::Result<()> {
+        sandboxed::check(connection).await?;
         if let Some((owner, _)) = owner(connection).await?.filter(|(owner, _)| owner != self.service) {
             return refuse(format!(
                 "this database belongs to the service `{owner}`: give `{}` a database of its own",
