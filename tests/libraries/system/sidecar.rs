@@ -1,6 +1,7 @@
 //! Tests the sidecar beside programs that use no library: the example `polyglot`, and scripted ones.
 
 mod declared;
+mod migrations;
 mod notes;
 mod programs;
 mod protocol;

@@ -6,6 +6,7 @@
 
 pub(crate) mod declared;
 mod owner;
+mod waits;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -13,7 +14,7 @@ use std::time::Duration;
 
 use sqlx::migrate::{Migrate, MigrateError, Migration, Migrator};
 use sqlx::postgres::PgConnectOptions;
-use sqlx::{Connection, PgConnection};
+use sqlx::{AssertSqlSafe, Connection, PgConnection, SqlSafeStr};
 
 pub(crate) use owner::{Tables, owner};
 
@@ -100,26 +101,47 @@ pub(crate) async fn migrate(options: &PgConnectOptions, service: &Migrator) -> R
     // The library's own lock belongs to a session, and a pooler in transaction mode hands that session to others. So
     // the lock is one of a transaction, held open on a connection that does nothing else.
     let mut holder = PgConnection::connect_with(options).await?;
-    while !try_lock(&mut holder).await? {
-        tokio::time::sleep(AGAIN).await;
-    }
-    drop_unfinished_indexes(&mut connection).await?;
-    // Backslashes in the runtime's migrations are literal. The service's own are written for the database's setting.
-    let strings = ["set standard_conforming_strings = on", "reset standard_conforming_strings"];
-    for (migrator, strings) in [&*MESH, service].into_iter().zip(strings) {
-        // Even with nothing to apply, the library would create a history in the first schema of the path.
-        if pending(&mut connection, migrator).await?.is_empty() {
-            continue;
-        }
-        sqlx::query(strings).execute(&mut connection).await?;
-        for migration in migrator.iter() {
-            apply(&mut connection, migrator, migration).await?;
+    if !try_lock(&mut holder).await? {
+        tracing::info!("another process is migrating this database; waiting until it has finished");
+        while !try_lock(&mut holder).await? {
+            tokio::time::sleep(AGAIN).await;
         }
     }
+    let pid = sqlx::query_scalar!(r#"select pg_backend_pid() as "pid!""#).fetch_one(&mut connection).await?;
+    waits::reported(options, pid, Box::pin(apply_all(&mut connection, service))).await?;
     connection.close().await?;
     sqlx::raw_sql("commit").execute(&mut holder).await?;
     holder.close().await?;
     Ok(())
+}
+
+/// Applies the pending migrations of the runtime, and then those of the service.
+async fn apply_all(connection: &mut PgConnection, service: &Migrator) -> Result<(), SchemaError> {
+    drop_unfinished_indexes(connection).await?;
+    let mut mesh = lenient(&MESH);
+    if applied(connection, &MESH).await?.is_empty() {
+        mesh.migrations.to_mut().iter_mut().for_each(build_index_at_once);
+    }
+    // Backslashes in the runtime's migrations are literal. The service's own are written for the database's setting.
+    let strings = ["set standard_conforming_strings = on", "reset standard_conforming_strings"];
+    for (migrator, strings) in [&mesh, service].into_iter().zip(strings) {
+        // Even with nothing to apply, the library would create a history in the first schema of the path.
+        if pending(connection, migrator).await?.is_empty() {
+            continue;
+        }
+        sqlx::query(strings).execute(&mut *connection).await?;
+        for migration in migrator.iter() {
+            apply(connection, migrator, migration).await?;
+        }
+    }
+    Ok(())
+}
+
+/// A concurrent index waits for every older transaction of the database, even for one that reads other tables. Nobody uses the
+/// tables of a first migration yet, so there the index is built the ordinary way. The checksum stays that of the file.
+fn build_index_at_once(migration: &mut Migration) {
+    let ordinary = migration.sql.as_str().replace("create index concurrently", "create index");
+    migration.sql = AssertSqlSafe(ordinary).into_sql_str();
 }
 
 /// Drops the invalid index that an interrupted `create index concurrently` of the runtime leaves, so that it is built again.
@@ -132,19 +154,20 @@ async fn drop_unfinished_indexes(connection: &mut PgConnection) -> sqlx::Result<
         "#
     );
     for statement in select.fetch_all(&mut *connection).await? {
-        sqlx::raw_sql(sqlx::AssertSqlSafe(statement)).execute(&mut *connection).await?;
+        sqlx::raw_sql(AssertSqlSafe(statement)).execute(&mut *connection).await?;
     }
     Ok(())
 }
 
 /// Tries to take the migration lock, in a transaction that stays open. It never waits for the lock in a transaction: `create
-/// index concurrently` waits for every transaction with a snapshot, and would deadlock if its session held the lock.
+/// index concurrently` waits for every transaction with a snapshot, and would deadlock if its session held the lock. For the
+/// same reason this transaction is read committed, whatever the database's default is: it then keeps no snapshot.
 ///
 /// TCP keepalives detect a lost holder within seconds. Without them, a machine that fails mid-migration would hold the lock for
 /// hours.
 async fn try_lock(holder: &mut PgConnection) -> sqlx::Result<bool> {
-    const BEGIN: &str = "begin; set local idle_in_transaction_session_timeout = 0; set local tcp_keepalives_idle = 10;
-                         set local tcp_keepalives_interval = 5; set local tcp_keepalives_count = 4";
+    const BEGIN: &str = "begin isolation level read committed; set local idle_in_transaction_session_timeout = 0;
+                         set local tcp_keepalives_idle = 10; set local tcp_keepalives_interval = 5; set local tcp_keepalives_count = 4";
     sqlx::raw_sql(BEGIN).execute(&mut *holder).await?;
     let locked = sqlx::query_scalar!(r#"select pg_try_advisory_xact_lock(hashtextextended($1, 0)) as "locked!""#, LOCK)
         .fetch_one(&mut *holder)

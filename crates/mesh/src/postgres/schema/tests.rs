@@ -179,6 +179,26 @@ async fn parallel_migrations_can_create_an_index_concurrently() {
 }
 
 #[tokio::test]
+async fn a_first_migration_does_not_wait_for_a_report_on_other_tables() {
+    let (database, options) = empty().await;
+    let report = database.pool().begin_with("begin isolation level repeatable read; select 1").await.unwrap();
+    let migrated = tokio::time::timeout(Duration::from_secs(60), migrate(&options, &service(1))).await;
+    migrated.expect("it waits for the report").unwrap();
+    report.rollback().await.unwrap();
+    check_as(&options, &service(1)).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_upgrade_does_not_wait_for_its_own_lock_under_repeatable_read() {
+    let (_database, options) = empty().await;
+    let mut connection = PgConnection::connect_with(&options).await.unwrap();
+    lenient(&MESH).run_direct(Some(44), &mut connection, false).await.unwrap();
+    let options = options.options([("default_transaction_isolation", r"repeatable\ read")]);
+    let migrated = tokio::time::timeout(Duration::from_secs(60), migrate(&options, &Migrator::DEFAULT)).await;
+    migrated.expect("it waits for itself").unwrap();
+}
+
+#[tokio::test]
 async fn every_table_and_partition_has_a_replica_identity_after_the_upgrade() {
     let (database, options) = empty().await;
     let mut connection = PgConnection::connect_with(&options).await.unwrap();
