@@ -43,6 +43,8 @@ pub const CE_SCHEDULED: &str = "ce-scheduled";
 pub const CE_DUETIME: &str = "ce-duetime";
 /// On an event that starts a flow of its own, the id of its cause's flow. It is not inherited. Readers see it as an extension.
 pub const CE_STARTEDBY: &str = "ce-startedby";
+/// On the events that a call publishes when it gives up, its last error. It is not inherited. Readers see it as an extension.
+pub const CE_GAVEUP: &str = "ce-gaveup";
 /// Precedes the name of each value of a [`FlowContext`](crate::FlowContext). Readers see those as extensions.
 pub const CE_CONTEXT_PREFIX: &str = "ce-ctx";
 /// The id that another producer gave to an event, when that is not a UUID. Readers add it, as an extension.
@@ -57,6 +59,9 @@ pub const CE_ORIGINALSEQUENCE: &str = "ce-originalsequence";
 pub const MESH_ID_FINAL: &str = "mesh-id-final";
 /// Depth of the causation chain: 0 on entry events, and 1 again on an event that was scheduled for later.
 pub const MESH_HOPS: &str = "mesh-hops";
+/// The event's position in its service's outbox. It follows the order of commits across keys more closely than the stream does,
+/// which helps a recovery. Added by the relay since 0.5.0.
+pub const MESH_POSITION: &str = "mesh-position";
 /// Run id of a replay; absent on live traffic.
 pub const MESH_REPLAY: &str = "mesh-replay";
 /// Deduplication id for the server, equal to [`CE_ID`]. Added by the relay.

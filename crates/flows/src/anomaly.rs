@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use envelope::headers;
 use uuid::Uuid;
 
 use crate::event::{RecordedEvent, display_name};
@@ -27,6 +28,12 @@ pub(crate) fn conflict(event: &str, first: u64, other: u64) -> String {
 
 pub(crate) fn missing_cause(event: &str, cause: Uuid) -> String {
     format!("the cause of {}, {cause}, is not in the stream", display_name(event))
+}
+
+/// The events of a call that has given up look like any others, and their flow may well end as completed.
+pub(crate) fn gave_up(event: &RecordedEvent) -> Option<String> {
+    let error = event.metadata.extension(headers::CE_GAVEUP)?;
+    Some(format!("the call {} of {} gave up: {error}", event.publisher(), event.service()))
 }
 
 pub(crate) fn repeated_number(service: &str, number: u64) -> String {

@@ -71,6 +71,9 @@ impl Outline {
             self.add_number(message);
             if occurrences.insert(occurrence(message)) {
                 self.add_event(message);
+                if let Some(gave_up) = anomaly::gave_up(message).filter(|it| !self.contradictions.contains(it)) {
+                    self.note(gave_up);
+                }
                 let cause = message.metadata.causation_id;
                 let missing = cause.filter(|cause| !seen.contains(cause) && !message.may_lack_cause());
                 if let Some(cause) = missing.filter(|_| self.missing_causes.len() < ANOMALIES_MAX) {

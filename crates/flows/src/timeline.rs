@@ -89,6 +89,7 @@ impl Timeline {
         if let Some(kind) = timeline.kind_in(kinds) {
             timeline.follow(kind, &occurrences, &elsewhere, now);
         }
+        timeline.anomalies.extend(BTreeSet::from_iter(occurrences.iter().filter_map(|it| anomaly::gave_up(&it.event))));
         timeline.anomalies.extend(contradictions(&occurrences, timeline.events()));
         timeline.anomalies.extend(misnumbered(flow_id, timeline.events(), &elsewhere));
         Some(timeline)

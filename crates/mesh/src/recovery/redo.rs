@@ -28,7 +28,7 @@ use crate::handler::replayable::{ErasedReplay, Redo};
 use crate::handler::saga::remote::Turn;
 use crate::handler::saga::table::{self, Row};
 use crate::handler::subscriber::Handled;
-use crate::handler::tx::{Database, GAVE_UP_HEADER, ROUTE_PROBED, Tx};
+use crate::handler::tx::{Database, ROUTE_PROBED, Tx};
 use crate::nats::stream::{Stream, StreamError};
 use crate::outbox::held::Diverged;
 use crate::outbox::schedule;
@@ -179,7 +179,7 @@ impl Redoer<'_> {
     /// nor a later redrive calls.
     async fn restored_cause(&self, step: &Step, events: &[StoredEvent]) -> Result<Option<Cause>, RecoveryError> {
         let cause = self.cause(step, events).await?;
-        let last_error = events.first().and_then(|event| event.metadata().extension(GAVE_UP_HEADER));
+        let last_error = events.first().and_then(|event| event.metadata().extension(envelope::headers::CE_GAVEUP));
         if let Some((cause, error)) = cause.as_ref().zip(last_error) {
             give_up::store(self.database.pool(), cause.incoming.id(), cause.subscriber.name(), error).await?;
         }

@@ -122,7 +122,8 @@ impl Observer {
             events,
             expected,
             ended_with: timeline.ended_with.clone(),
-            anomalies: timeline.anomalies.clone(),
+            // The error of a call that gave up may quote a personal value.
+            anomalies: timeline.anomalies.iter().map(|anomaly| mask.text(anomaly)).collect(),
             truncated: page.previous.or(page.next).is_some(),
             masked: mask.is_active(),
         };

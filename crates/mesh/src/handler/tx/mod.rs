@@ -40,7 +40,7 @@ pub(crate) use begin::{BEGIN, Database, Worker, admit_request};
 pub(crate) use found_rows::FoundRows;
 pub use origin::Cause;
 pub(crate) use origin::Origin;
-pub(crate) use repeat::{GAVE_UP_HEADER, REQUEST_DIGEST, StoredReply};
+pub(crate) use repeat::{REQUEST_DIGEST, StoredReply};
 
 /// A transaction on a service's database that can also publish events. The runtime commits it when the handler succeeds;
 /// dropping it uncommitted rolls everything back.
@@ -199,7 +199,9 @@ impl Tx {
     fn stage_as<E: Event>(&self, event: &E, mut newest: Metadata) -> Result<(Uuid, Vec<StagedEvent>), PublishError> {
         let request = self.repeat.request_digest.as_ref().filter(|_| newest.causation_id.is_none());
         newest.extensions.extend(request.map(|digest| (REQUEST_DIGEST.to_owned(), digest.clone())));
-        newest.extensions.extend(self.repeat.gave_up.clone().map(|error| (GAVE_UP_HEADER.to_owned(), error)));
+        newest
+            .extensions
+            .extend(self.repeat.gave_up.clone().map(|error| (envelope::headers::CE_GAVEUP.to_owned(), error)));
         let (id, staged) = Self::versions(event, &newest)?;
         if !self.repeat.is_compared {
             repeat::refuse_held(&self.context, &staged)?;

@@ -15,9 +15,6 @@ use crate::outbox::{PublishError, StagedEvent};
 /// The header of a request's first event from which its `Idempotency-Key` can be restored.
 pub(crate) const REQUEST_DIGEST: &str = "ce-requestdigest";
 
-/// The header with the last error, on the events that a call publishes when it gives up. It is not inherited.
-pub(crate) const GAVE_UP_HEADER: &str = "ce-gaveup";
-
 /// A reply as it is stored with an idempotency key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StoredReply {
@@ -31,7 +28,7 @@ pub(crate) struct StoredReply {
 pub(crate) struct Repeat {
     /// The value of [`REQUEST_DIGEST`] for the current request.
     pub(crate) request_digest: Option<String>,
-    /// The value of [`GAVE_UP_HEADER`], if the handler is that of a call that gave up.
+    /// The value of [`CE_GAVEUP`](envelope::headers::CE_GAVEUP), if the handler is that of a call that gave up.
     pub(crate) gave_up: Option<String>,
     /// The records of requests that are not stored yet, each with its first event.
     pub(crate) records: Vec<(Uuid, String)>,

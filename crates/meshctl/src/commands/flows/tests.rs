@@ -245,6 +245,19 @@ not looked for:
 }
 
 #[test]
+fn a_call_that_gave_up_is_an_anomaly_with_its_error() {
+    let mut abandoned = processed().stored(2, 50);
+    abandoned.metadata.extensions.push(("ce-gaveup".to_owned(), "503 from the bank".to_owned()));
+    let events = vec![created().stored(1, 0), abandoned.without_body()];
+    let expected = ["the call charge-customer of payments gave up: 503 from the bank"];
+    assert_eq!(timeline_at(events.clone(), 400).anomalies, expected);
+    let mut outline = flows::Outline::default();
+    outline.add(&[], &events);
+    let kinds = flows::Kinds::new(&[], &events::flow::all(), [].into());
+    assert_eq!(outline.timeline(ORDER, events, &kinds, at(400)).unwrap().anomalies, expected);
+}
+
+#[test]
 fn each_key_has_its_own_sequence_and_may_span_many_flows() {
     let numbered = |id, key_sequence, key: &str| {
         let mut event = SampleEvent { id, key_sequence, ..processed() }.stored(10 + key_sequence, 50);
