@@ -82,7 +82,7 @@ pub(crate) struct StagedEvent {
     pub(crate) payload: Vec<u8>,
 }
 
-/// Bytes that the relay adds on the wire: the two headers from columns, id, expected stream, span, and the marks of an
+/// Bytes that the relay adds on the wire: the three headers from columns, id, expected stream, span, and the marks of an
 /// atomic batch (names, values and separators, rounded up).
 const RELAY_HEADERS_BYTES: usize = 512;
 

@@ -83,6 +83,7 @@ use crate::handler::tx::{Database, Worker};
 use crate::nats::Broker;
 use crate::nats::stream::{Consumption, Stream, StreamError};
 use crate::outbox::held;
+use crate::postgres::sessions::Sessions;
 use crate::postgres::task_lease::{self, Task};
 use crate::store::postgres::SqlInbox;
 use acts::LostActs;
@@ -119,6 +120,7 @@ enum RecoveryError {
 /// The recovery task of one process.
 pub(crate) struct Recovery {
     pool: PgPool,
+    sessions: Sessions,
     context: Arc<ServiceContext>,
     lifecycle: Lifecycle,
     stream: Stream,
@@ -146,6 +148,7 @@ impl Recovery {
         let consumption = if registry.is_empty() { Consumption::Nobody } else { Consumption::Subscribers };
         Self {
             pool: mesh.pool().clone(),
+            sessions: mesh.database.sessions.clone(),
             stream: Stream::new(Arc::clone(broker), context.name, consumption),
             context,
             lifecycle: mesh.lifecycle().clone(),
@@ -238,7 +241,7 @@ impl Recovery {
 
     /// Loads the record, unless the database is still being restored.
     async fn load(&self) -> Result<Record, RecoveryError> {
-        let loaded = self.context.run_warm(&self.pool, async |db| record::load(db).await).await;
+        let loaded = self.sessions.run(async |db| record::load(db).await).await;
         if let Ok(record) = &loaded {
             self.context.saw_database(&record.incarnation);
         }
@@ -280,7 +283,7 @@ impl Recovery {
             let write = async |db: &mut sqlx::PgConnection| {
                 record::write_checkpoint(db, &record.incarnation, &checkpoint).await
             };
-            self.context.run_warm(&self.pool, write).await?;
+            self.sessions.run(write).await?;
         }
         sleep(if is_first_missing { FAILED.longest } else { CHECKPOINT_EVERY }).await;
         Ok(())

@@ -238,8 +238,10 @@ pub(super) fn shows_loss(missed: &Missed, checkpoint: &Checkpoint) -> bool {
 }
 
 fn as_lost(event: &StoredEvent) -> Lost {
+    let position = event.raw().headers.iter().find(|(name, _)| name == envelope::headers::MESH_POSITION);
     Lost {
         sequence: event.sequence(),
+        position: position.and_then(|(_, position)| position.parse().ok()),
         id: event.id(),
         occurrence: event.occurrence(),
         // A scheduled event is a transaction of its own, and no part of the one that scheduled it.

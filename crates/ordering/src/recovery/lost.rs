@@ -10,6 +10,8 @@ pub(super) type Place = (u64, usize);
 pub struct Lost {
     /// Its stream sequence.
     pub sequence: u64,
+    /// Its position in the outbox, unless an earlier release has published it.
+    pub position: Option<i64>,
     /// Its id.
     pub id: Uuid,
     /// The id that its major versions share.

@@ -1,8 +1,9 @@
 //! Groups lost events into their transactions, and sorts those.
 //!
-//! The relay keeps the order of one key's events only, so the stream shows the order of commits roughly. The keys correct it.
+//! The relay keeps the order of one key's events only. In a burst, an event may reach the stream thousands of places from its
+//! commit. The events' positions in the outbox show the order of commits much better, though not exactly. The keys correct it.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use uuid::Uuid;
 
@@ -14,7 +15,7 @@ const COMPARED_MAX: usize = 32;
 /// One lost transaction that published, or a quiet delivery that a rehearsal has placed among those.
 #[derive(Debug, Clone)]
 pub struct Step {
-    /// The stream sequences of its events, in order.
+    /// The stream sequences of its events, beginning with the first that it published.
     pub sequences: Vec<u64>,
     /// `None` for a request, a timer tick, and a delivery that was not found.
     pub cause: Option<Missed>,
@@ -51,7 +52,7 @@ pub(super) fn group(lost: Vec<Lost>, missed: Vec<Missed>) -> (Vec<Step>, Vec<Mis
     }
     let mut missed: Vec<Option<Missed>> = missed.into_iter().map(Some).collect();
     let (mut steps, mut by_cause) = (Vec::<Step>::new(), HashMap::new());
-    for event in lost {
+    for event in in_outbox_order(lost) {
         let index = *by_cause
             .entry((event.causation_id.unwrap_or(event.occurrence), event.emitter.clone()))
             .or_insert(steps.len());
@@ -74,6 +75,16 @@ pub(super) fn group(lost: Vec<Lost>, missed: Vec<Missed>) -> (Vec<Step>, Vec<Mis
     let delayed = pairs_by_causes(&steps, |one, next| one.0 < next.0 + COMPARED_MAX && one.1.precedes(next.1));
     let order = sort(&steps, delayed);
     (arrange(steps, &order), missed.into_iter().flatten().collect())
+}
+
+/// Keeps the order of the stream unless every event has a position of its own. Positions repeat if the events were lost in two
+/// failovers, because a promoted database uses them again.
+fn in_outbox_order(mut lost: Vec<Lost>) -> Vec<Lost> {
+    let positions: HashSet<i64> = lost.iter().filter_map(|event| event.position).collect();
+    if positions.len() == lost.len() {
+        lost.sort_by_key(|event| event.position);
+    }
+    lost
 }
 
 /// Splits off the open calls that no step of their key follows, and the later deliveries of their keys.

@@ -77,7 +77,10 @@ impl Promoted<'_> {
                 && !(1..).zip(&history.stream).any(|(at, it)| it.id == cause && is_concluded((at, subscriber)))
             {
                 let (causation_id, emitter) = (Some(cause), subscriber.to_owned());
-                lost.push(Lost { sequence, id, occurrence: id, causation_id, emitter, key: key() });
+                // Half of the histories are those of a release whose events have no positions.
+                let position =
+                    (0..).zip(&history.committed).find(|(_, it)| **it == id && history.seed % 2 == 1).map(|it| it.0);
+                lost.push(Lost { sequence, position, id, occurrence: id, causation_id, emitter, key: key() });
             }
             let subscribers = event.subscribers().iter().copied().enumerate();
             missed.extend(subscribers.filter(|(_, it)| !is_concluded((sequence, it))).map(|(turn, subscriber)| {

@@ -25,6 +25,8 @@ pub(crate) struct History {
     /// The deliveries that fail until a tick.
     troubles: BTreeMap<Delivery, u32>,
     outbox: Vec<Event>,
+    /// The ids of the service's events, in the order of their commits.
+    pub(crate) committed: Vec<Uuid>,
     /// The events that other services have yet to publish.
     owed: Vec<Event>,
     last_id: u128,
@@ -50,6 +52,7 @@ impl History {
             has_parked: false,
             troubles: BTreeMap::new(),
             outbox: Vec::new(),
+            committed: Vec::new(),
             owed: Vec::new(),
             last_id: 0,
             tick: 0,
@@ -223,6 +226,7 @@ impl History {
     fn commit(&mut self, delivery: Delivery) {
         let published = self.primary.commit(delivery, &self.stream[delivery.0 as usize - 1]);
         self.trace(format_args!("    {delivery:?} commits {:?}", Vec::from_iter(published.iter().map(|it| it.kind))));
+        self.committed.extend(published.iter().map(|event| event.id));
         self.outbox.extend(published);
     }
 }

@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::outbox::Reconciliation;
-use sqlx::PgPool;
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -29,6 +28,7 @@ use crate::base::ops::OpsEvent;
 use crate::nats::Broker;
 use crate::nats::stream::{Consumption, Stream, StreamError, StreamState};
 use crate::postgres::errors::is_outage;
+use crate::postgres::sessions::Sessions;
 use crate::postgres::task_lease::{self, Task, TaskLease};
 use cause::{Cause, Moment, Rollback};
 use comparison::{Comparison, ComparisonError};
@@ -50,7 +50,7 @@ const AGAIN: Backoff = Backoff { first: Duration::from_secs(10), longest: Durati
 /// Runs comparisons on behalf of all replicas, while this replica holds the task's lease.
 #[derive(Debug)]
 pub(crate) struct Reconciler {
-    pool: PgPool,
+    sessions: Sessions,
     context: Arc<ServiceContext>,
     broker: Arc<Broker>,
     stream: Stream,
@@ -89,7 +89,7 @@ enum TickError {
 
 impl Reconciler {
     pub(crate) fn new(
-        pool: PgPool,
+        sessions: Sessions,
         context: Arc<ServiceContext>,
         broker: Arc<Broker>,
         soft: CancellationToken,
@@ -99,7 +99,7 @@ impl Reconciler {
         let stream = Stream::new(Arc::clone(&broker), context.name, Consumption::Nobody);
         let (begun, compared_under, reported) = (Instant::now(), None, None);
         Self {
-            pool,
+            sessions,
             context,
             broker,
             stream,
@@ -131,7 +131,7 @@ impl Reconciler {
         }
         // Skip resigning if the database has just been unreachable: it would only delay the shutdown.
         let owner = self.context.instance;
-        if is_reachable && let Err(error) = task_lease::resign(&self.pool, Task::Reconcile, owner).await {
+        if is_reachable && let Err(error) = task_lease::resign(self.sessions.pool(), Task::Reconcile, owner).await {
             tracing::warn!(%error, "the reconcile lease could not be released; it will expire");
         }
     }
@@ -158,8 +158,8 @@ impl Reconciler {
     /// Compares, if this replica holds the lease and a comparison is due.
     async fn tick(&mut self) -> Result<(), TickError> {
         let (state, lease, has_sent) = self
-            .context
-            .run_warm(&self.pool, async |db| {
+            .sessions
+            .run(async |db| {
                 let state = state::load(&mut *db).await?;
                 let verified_ago = state.verified_seconds_ago.unwrap_or_else(|| self.begun.elapsed().as_secs_f64());
                 metrics::reconciled(state.checked.unsigned_abs(), verified_ago);
@@ -195,7 +195,7 @@ impl Reconciler {
                 compared?;
             }
             None if self.failures == 0 && state.last_sequence != Some(stream_state.last_sequence.cast_signed()) => {
-                self.context.run_warm(&self.pool, async |db| state::saw(db, stream_state).await).await?;
+                self.sessions.run(async |db| state::saw(db, stream_state).await).await?;
             }
             None => {}
         }
@@ -226,8 +226,8 @@ impl Reconciler {
         let is_recent = age.is_some_and(|age| !age.is_negative() && age < self.settings.every);
         if state.requested_at.is_some() || !is_recent {
             let cause = if state.requested_at.is_some() { Cause::Request } else { Cause::Schedule };
-            let now = state::begin(&self.pool, cause).await?;
-            state::finish(&self.pool, Progress::default(), None, now).await?;
+            let now = state::begin(self.sessions.pool(), cause).await?;
+            state::finish(self.sessions.pool(), Progress::default(), None, now).await?;
         }
         Ok(())
     }
@@ -249,12 +249,12 @@ impl Reconciler {
         stream_state: StreamState,
         lease: TaskLease,
     ) -> Result<(), TickError> {
-        let now = state::begin(&self.pool, cause).await?;
+        let now = state::begin(self.sessions.pool(), cause).await?;
         let kept = stream_state.max_age.map_or(self.settings.kept, |age| age.min(self.settings.kept));
         let expired = now.checked_sub(kept.try_into().unwrap_or(time::Duration::MAX));
         let expired = expired.unwrap_or(OffsetDateTime::UNIX_EPOCH);
         let mut comparison = Comparison {
-            pool: &self.pool,
+            pool: self.sessions.pool(),
             context: &self.context,
             stream: &self.stream,
             soft: &self.soft,
@@ -280,14 +280,16 @@ impl Reconciler {
                 self.failures = 0;
                 self.repeats = if progress.republished > 0 { self.repeats.saturating_add(1) } else { 0 };
                 log(cause, progress);
-                state::finish(&self.pool, progress, Some(stream_state), now).await?;
+                state::finish(self.sessions.pool(), progress, Some(stream_state), now).await?;
             }
             // Nothing can be recorded during an outage; the next tick starts over.
             Err(ComparisonError::Database(error)) if is_outage(&error) => {
                 metrics::reconcile_failed();
                 return Err(error.into());
             }
-            Err(ComparisonError::Stopping) => state::fail(&self.pool, progress, "the process was stopping").await?,
+            Err(ComparisonError::Stopping) => {
+                state::fail(self.sessions.pool(), progress, "the process was stopping").await?;
+            }
             Err(error) => self.failed(cause, progress, &error).await?,
         }
         Ok(())
@@ -304,7 +306,7 @@ impl Reconciler {
             republished = progress.republished,
             "the outbox could not be compared with the stream"
         );
-        Ok(state::fail(&self.pool, progress, &error.to_string()).await?)
+        Ok(state::fail(self.sessions.pool(), progress, &error.to_string()).await?)
     }
 }
 

@@ -74,10 +74,9 @@ pub(super) async fn keep(pool: PgPool, context: Arc<ServiceContext>, shared: Arc
     let owner = context.instance;
     let label = format!("{}@{} pid {}", context.name, context.build, std::process::id());
     let mut is_reachable = true;
-    let mut session = Session::of(pool.clone());
+    let mut session = Session::of(pool.clone(), &context.links);
     while !stop.is_cancelled() {
         let mut pause = RENEWAL;
-        session.follow(&context.links);
         let renewal = async {
             let mut connection = session.take().await?;
             let renewal = leases::renew(&mut connection, &context, &label, |group| shared.has_left(group)).await?;

@@ -121,7 +121,7 @@ impl Relay {
         let settler = Settler::new(pool.clone(), Arc::clone(&context), soft.clone());
         Self {
             generation: context.links.generation(),
-            reader: Reader::new(pool.clone()),
+            reader: Reader::new(pool.clone(), &context.links),
             publisher: Publisher::new(Arc::clone(&broker), Arc::clone(&context)),
             shared: Arc::default(),
             pool,
@@ -239,7 +239,7 @@ impl Relay {
         let generation = self.context.links.generation();
         // Finish the moves first, or acknowledged rows would be republished.
         self.settler.finish(0).await;
-        self.reader = Reader::new(self.pool.clone());
+        self.reader = Reader::new(self.pool.clone(), &self.context.links);
         self.ahead = Ahead::default();
         self.handed.clear();
         while self.handover.try_recv().is_ok() {}

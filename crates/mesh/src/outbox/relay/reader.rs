@@ -15,6 +15,7 @@ use super::outcome::Outcome;
 use super::recent::RecentKeys;
 use super::row::Row;
 use super::session::Session;
+use crate::base::links::Links;
 use crate::nats::method::BATCH_MAX;
 use crate::outbox::handover::Committed;
 
@@ -62,10 +63,10 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn new(pool: PgPool) -> Self {
+    pub(super) fn new(pool: PgPool, links: &Links) -> Self {
         let now = Instant::now();
         Self {
-            session: Session::of(pool),
+            session: Session::of(pool, links),
             groups: Vec::new(),
             blocked: BlockedKeys::default(),
             in_flight: HashMap::new(),

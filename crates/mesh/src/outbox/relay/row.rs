@@ -68,7 +68,7 @@ impl Row {
         }
     }
 
-    /// The headers on the wire: those stored, the two from columns, the id for the duplicate window, and the stream that
+    /// The headers on the wire: those stored, the three from columns, the id for the duplicate window, and the stream that
     /// must answer.
     ///
     /// Built with fallible conversions only: the client panics on a line break.
@@ -87,6 +87,7 @@ impl Row {
         }
         set(headers::CE_TIME, &Timestamp::from_offset(self.occurred_at).to_string())?;
         set(headers::CE_SEQUENCE, &format!("{:020}", self.key_version))?;
+        set(headers::MESH_POSITION, &self.seq.to_string())?;
         set(headers::NATS_MSG_ID, &self.event_id.to_string())?;
         set(headers::NATS_EXPECTED_STREAM, STREAM)?;
         if let Some(Pair(_, parent)) = stored.iter().find(|Pair(name, _)| name == headers::CE_TRACEPARENT) {

@@ -5,10 +5,9 @@ use std::collections::HashSet;
 use sqlx::pool::PoolConnection;
 use sqlx::{PgPool, Postgres};
 use time::OffsetDateTime;
-use tokio::time::Instant;
 
 use crate::base::links::Links;
-use crate::base::warm::KEPT_FOR;
+use crate::postgres::kept::{Keeper, Place};
 
 /// The number of remembered backends: many more than the pool has at a time.
 const KNOWN_MAX: usize = 64;
@@ -16,29 +15,31 @@ const KNOWN_MAX: usize = 64;
 /// A PostgreSQL backend, identified by the server's start time and its process id.
 type Backend = (OffsetDateTime, i32);
 
-/// Holds one connection at a time. The pool tests every returned connection with a round trip, which takes as long as most of
-/// the relay's statements.
+/// [Keeps](crate::postgres::kept) one connection at a time, and notices when its backend is a new one.
 #[derive(Debug)]
 pub(super) struct Session {
-    pool: PgPool,
-    kept: Option<PoolConnection<Postgres>>,
-    since: Instant,
+    keeper: Keeper<PoolConnection<Postgres>>,
+    /// The place of the connection that is in use.
+    place: Option<Place>,
     known: HashSet<Backend>,
     has_new_backend: bool,
 }
 
 impl Session {
-    pub(super) fn of(pool: PgPool) -> Self {
-        Self { pool, kept: None, since: Instant::now(), known: HashSet::new(), has_new_backend: false }
+    pub(super) fn of(pool: PgPool, links: &Links) -> Self {
+        let keeper = Keeper::new(pool, links.clone(), 1);
+        Self { keeper, place: None, known: HashSet::new(), has_new_backend: false }
     }
 
     /// Takes the connection. Pass it to [`Session::keep`] once its statements have succeeded. If it is dropped after a failure,
     /// it returns to the pool, which tests it.
     pub(super) async fn take(&mut self) -> sqlx::Result<PoolConnection<Postgres>> {
-        if let Some(connection) = self.kept.take() {
+        self.place = None;
+        if let Some((connection, place)) = self.keeper.take() {
+            self.place = Some(place);
             return Ok(connection);
         }
-        let mut connection = self.pool.acquire().await?;
+        let (mut connection, place) = self.keeper.admit(self.keeper.pool().acquire()).await?;
         let backend = backend(&mut connection).await?;
         if !self.known.contains(&backend) {
             self.has_new_backend = true;
@@ -47,13 +48,8 @@ impl Session {
             }
             self.known.insert(backend);
         }
-        self.since = Instant::now();
+        self.place = place;
         Ok(connection)
-    }
-
-    /// Drops the held connection if it is no longer trusted.
-    pub(super) fn follow(&mut self, links: &Links) {
-        self.kept.take_if(|_| !links.trusts(self.since.elapsed()));
     }
 
     /// Returns true once after connecting to an unknown backend. That is the only sign of a crash recovery, which loses
@@ -63,8 +59,8 @@ impl Session {
     }
 
     pub(super) fn keep(&mut self, connection: PoolConnection<Postgres>) {
-        if self.since.elapsed() < KEPT_FOR {
-            self.kept = Some(connection);
+        if let Some(place) = self.place.take().filter(|place| self.keeper.may_keep(place)) {
+            self.keeper.keep(connection, place);
         }
     }
 }

@@ -109,7 +109,7 @@ impl Settler {
         let (sender, more) = mpsc::unbounded_channel();
         self.gathering = gathers.then_some((identity, sender));
         let sequences = rows.iter().map(|row| row.seq).collect();
-        let mut session = self.sessions.pop().unwrap_or_else(|| Session::of(self.pool.clone()));
+        let mut session = self.sessions.pop().unwrap_or_else(|| Session::of(self.pool.clone(), &self.context.links));
         let (context, stop) = (Arc::clone(&self.context), self.stop.clone());
         let task = tokio::spawn(async move {
             let rows = gather(rows, more, gap).await;
@@ -196,7 +196,6 @@ async fn move_rows(
     let mut failures = 0;
     loop {
         failpoints::hit("relay.after_ack_before_mark");
-        session.follow(&context.links);
         match context.links.bound(move_once(session, context.instance, identity, rows)).await {
             Ok(ended) => {
                 failpoints::hit("relay.after_mark");

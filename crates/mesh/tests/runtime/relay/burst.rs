@@ -84,6 +84,7 @@ async fn a_message_on_the_wire_has_the_headers_of_the_contract() {
         ("ce-type", "probe.answered.v1"),
         ("content-type", "application/json"),
         ("mesh-hops", "1"),
+        ("mesh-position", "2"),
     ];
     expected.sort_unstable();
     let mut seen: Vec<(&str, &str)> = answer

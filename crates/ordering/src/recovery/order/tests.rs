@@ -56,7 +56,7 @@ fn id(sequence: u64) -> Uuid {
 
 fn lost((sequence, cause, key): (u64, Option<u64>, &str)) -> Lost {
     let (id, causation_id) = (id(sequence), cause.map(id));
-    Lost { sequence, id, occurrence: id, causation_id, emitter: "s".to_owned(), key: key.to_owned() }
+    Lost { sequence, position: None, id, occurrence: id, causation_id, emitter: "s".to_owned(), key: key.to_owned() }
 }
 
 /// Runs events (sequence, cause, key) and deliveries (sequence, key). Returns the work done, held and remaining.
@@ -99,6 +99,25 @@ fn steps_run_in_stream_order_and_quiet_deliveries_by_their_causes() {
     let deliveries = [(1, "a"), (2, "a"), (3, "b"), (4, "d"), (6, "c"), (7, "d")];
     // 2 waits for the step of its key, and 7 for the end.
     assert_eq!(outcome(&events, &deliveries, |_, _| true), (vec![10, 11, 2, 4, 12], vec![], vec![7]));
+}
+
+#[test]
+fn a_burst_is_redone_in_the_order_of_the_outbox() {
+    // Two relays have each published every other event of 2,000 that count down one row.
+    let commits = Vec::from_iter((0..2_000).step_by(2).chain((1..2_000).step_by(2)));
+    let event = |(sequence, position): (u64, &i64)| Lost {
+        position: Some(*position),
+        ..lost((sequence, None, &sequence.to_string()))
+    };
+    let events = Vec::from_iter((0..).zip(&commits).map(event));
+    let is_next = |sequence: u64, done: &[u64]| sequence % 1_000 * 2 + sequence / 1_000 == done.len() as u64;
+    let held = |events: Vec<Lost>| {
+        let work = Scripted { succeeds: is_next, done: Mutex::default(), held: Mutex::default() };
+        redo(events, Vec::new(), true, &work).now_or_never().unwrap().unwrap();
+        work.held.into_inner().unwrap().len()
+    };
+    assert_eq!(held(events.clone()), 0);
+    assert_ne!(held(events.into_iter().map(|event| Lost { position: None, ..event }).collect()), 0);
 }
 
 #[test]

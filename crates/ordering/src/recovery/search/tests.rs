@@ -71,7 +71,7 @@ fn recover(parts: u64, retried: &[u64], undo_key: fn(u64) -> String) -> (Vec<u64
     let undo = |&part: &u64| {
         let (sequence, causation_id) = (parts + 1 + part, Some(id(parts + 1)));
         let (id, emitter) = (id(sequence), "s".to_owned());
-        Lost { sequence, id, occurrence: id, causation_id, emitter, key: undo_key(part) }
+        Lost { sequence, position: None, id, occurrence: id, causation_id, emitter, key: undo_key(part) }
     };
     let work = Failing { undone: (1..=parts).filter(|part| !retried.contains(part)).collect(), ..Failing::default() };
     let (lost, missed) = (work.undone.iter().map(undo).collect(), (1..=parts + 1).map(delivery).collect());

@@ -17,7 +17,7 @@ async fn reader() -> (TestDatabase, Reader) {
 }
 
 fn reader_of(pool: &PgPool) -> Reader {
-    let mut reader = Reader::new(pool.clone());
+    let mut reader = Reader::new(pool.clone(), &Links::default());
     reader.set_leases(&[Lease { bucket_group: 0, epoch: 1 }]);
     reader
 }
