@@ -94,6 +94,13 @@ async fn samples_that_change_nothing_are_not_enough() {
 }
 
 #[tokio::test]
+async fn a_handler_that_always_fails_in_a_batch_is_caught() {
+    let (rule, text) = broken(|_| Fault::OnlyAlone).await;
+    assert_eq!(rule, Some(Rule::Shared), "{text}");
+    assert!(text.contains("shares_transactions = false"), "{text}");
+}
+
+#[tokio::test]
 async fn ids_shared_across_a_batch_are_caught() {
     let error = check(CountOpened::NAME, |service, _| service.subscribe_batch(CountOpened { derives: false }));
     let error = error.await.unwrap_err();

@@ -126,6 +126,7 @@ type Outcome<T = ()> = Result<T, ConformanceError>;
 /// | [`Rule::OneTransaction`] | the handler commits |
 /// | [`Rule::Whole`] | the handler uses a second connection, or swallows an error |
 /// | [`Rule::Derived`], [`Rule::Shared`] | the handler uses a random id, or a counter in memory |
+/// | [`Rule::Shared`] | the handler only works in a transaction of its own |
 ///
 /// # Errors
 /// The first broken rule, or the reason why the suite cannot continue.

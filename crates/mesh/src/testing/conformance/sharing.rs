@@ -7,14 +7,31 @@ use envelope::RawMessage;
 use super::repeats::Handling;
 use super::trial::Trial;
 use super::{Outcome, Rule};
+use crate::delivery::Verdict;
+
+/// A busy machine can make any handler too slow for a shared transaction, so one try proves nothing.
+const TRIES_MAX: u32 = 5;
 
 pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage], handled: &Handling) -> Outcome {
     if !trial.may_share() {
         return Ok(());
     }
-    let mut verdicts = Vec::new();
+    let (mut verdicts, mut has_shared) = (Vec::new(), false);
     for group in groups(trial, messages) {
-        verdicts.extend(trial.deliver_batch(&group).await);
+        let shared = share(trial, &group).await;
+        has_shared |= shared.iter().any(Option::is_some);
+        // As in a service, the deliveries that the batch has left run alone.
+        for (message, verdict) in group.iter().zip(shared) {
+            verdicts.push(match verdict {
+                Some(verdict) => verdict,
+                None => trial.deliver(message, false).await,
+            });
+        }
+    }
+    if !has_shared {
+        let seen = "every sample fails or is too slow there, and would run twice under load: mend the handler, or let it opt out \
+                    with `shares_transactions = false`";
+        return trial.broken(Rule::Shared, seen);
     }
     for ((shared, alone), n) in verdicts.iter().zip(&handled.verdicts).zip(1..) {
         if shared != alone {
@@ -25,6 +42,17 @@ pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage], handled:
         Some(difference) => trial.broken(Rule::Shared, difference),
         None => Ok(()),
     }
+}
+
+/// Delivers a group in one transaction, and tries again if that settles none of it.
+async fn share<G>(trial: &Trial<G>, group: &[&RawMessage]) -> Vec<Option<Verdict>> {
+    for _ in 0..TRIES_MAX {
+        let verdicts = trial.deliver_batch(group).await;
+        if verdicts.iter().any(Option::is_some) {
+            return verdicts;
+        }
+    }
+    vec![None; group.len()]
 }
 
 /// In order, and no key twice in one group, as the consumer does it.

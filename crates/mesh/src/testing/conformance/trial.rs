@@ -53,25 +53,18 @@ impl<G> Trial<G> {
 
     /// Whether the subscriber's deliveries ever share a transaction.
     pub(super) fn may_share(&self) -> bool {
-        !self.subscriber.kind().makes_requests()
+        let subscriber = &self.subscriber;
+        subscriber.options().shares_transactions && !subscriber.kind().makes_requests() && !subscriber.is_rate_limited()
     }
 
-    /// Delivers messages in one transaction. As in a service, those that it leaves, such as slow ones, then run alone.
-    pub(super) async fn deliver_batch(&self, raws: &[&RawMessage]) -> Vec<Verdict> {
+    /// Delivers messages in one transaction. Returns `None` for those that it leaves.
+    pub(super) async fn deliver_batch(&self, raws: &[&RawMessage]) -> Vec<Option<Verdict>> {
         let unit = |raw: &&RawMessage| Unit {
             subscriber: Arc::clone(&self.subscriber),
             incoming: self.incoming(raw, false),
             span: tracing::Span::current(),
         };
-        let shared = self.delivery.deliver_batch(raws.iter().map(unit).collect()).await;
-        let mut verdicts = Vec::new();
-        for (raw, verdict) in raws.iter().zip(shared) {
-            verdicts.push(match verdict {
-                Some(verdict) => verdict,
-                None => self.deliver(raw, false).await,
-            });
-        }
-        verdicts
+        self.delivery.deliver_batch(raws.iter().map(unit).collect()).await
     }
 
     pub(super) fn incoming(&self, raw: &RawMessage, redelivered: bool) -> Arc<Incoming> {

@@ -24,6 +24,8 @@ pub(crate) enum Fault {
     SwallowedError,
     /// Every error is turned into a rejection.
     RejectedError,
+    /// It fails under the lock timeout of a shared transaction.
+    OnlyAlone,
     /// Nothing is done.
     Idle,
 }
@@ -66,6 +68,12 @@ impl Subscriber for Broken {
                 let _ = insert(tx, event_id, id, count).await;
             }
             Fault::RejectedError => insert(tx, event_id, id, count).await.or_reject()?,
+            Fault::OnlyAlone => {
+                sqlx::query("select 1 / (current_setting('lock_timeout') <> '100ms')::integer")
+                    .execute(&mut **tx)
+                    .await?;
+                insert(tx, event_id, id, count).await?;
+            }
             Fault::Idle => return Ok(Handled::NoEffect("idle")),
         }
         tx.publish(&Answered { id, n })?;
