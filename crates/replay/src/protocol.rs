@@ -11,6 +11,9 @@ use crate::{Delivery, StoredEvent, state};
 pub const CAPTURE: &str = "capture";
 /// Set to `replay` for the services of a sandbox.
 pub const SANDBOX_VARIABLE: &str = "MESH_SANDBOX";
+/// Holds the name of a service's database in a sandbox. The service refuses to work on any other.
+#[doc(hidden)]
+pub const SANDBOX_DATABASE_VARIABLE: &str = "MESH_SANDBOX_DATABASE";
 /// Flows in one [`CaptureRequest`].
 pub const FLOWS_MAX: usize = 200;
 /// How a [`Reply::Failed`] begins when an operation has refused its request, with a status of 400 to 499.

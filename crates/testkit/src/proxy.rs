@@ -123,6 +123,13 @@ impl Proxy {
         self.links.forgotten.send_replace(self.accepted());
     }
 
+    /// Like [`forget`](Proxy::forget), for each connection once it has carried nothing for this long, as a firewall does.
+    pub fn forget_idle(&self, after: Duration) {
+        for direction in Direction::BOTH {
+            self.lane(direction).change(|faults| faults.idle_max = Some(after));
+        }
+    }
+
     /// Limits the throughput of each connection.
     pub fn throttle(&self, direction: Direction, bytes_per_second: u64) {
         self.lane(direction).change(|faults| faults.bytes_per_second = Some(bytes_per_second));

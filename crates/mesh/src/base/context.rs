@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use sqlx::{PgConnection, PgPool};
 use tokio::sync::Notify;
 use uuid::Uuid;
 
@@ -15,7 +14,6 @@ use super::links::Links;
 use super::ops::Ops;
 use super::pending::{LatestPoll, Pending};
 use super::recorded_tables::RecordedTables;
-use super::warm::Warm;
 
 /// The grace period for operations on connections to a server that is gone or was replaced.
 pub(crate) const GRACE: Duration = Duration::from_secs(10);
@@ -39,7 +37,6 @@ pub struct ServiceContext {
     pub(crate) database_suspect: Notify,
     /// The connections to the database.
     pub(crate) links: Links,
-    pub(crate) warm: Warm,
     pub(crate) latest_poll: LatestPoll,
     /// Whether the database agrees with the stream.
     pub(crate) history: History,
@@ -64,22 +61,12 @@ impl ServiceContext {
             ops: Ops::default(),
             database_suspect: Notify::new(),
             links: Links::default(),
-            warm: Warm::default(),
             latest_poll: LatestPoll::default(),
             history: History::default(),
             background: Background::default(),
             simulated_time: SimulatedTime::default(),
             recorded_tables: OnceLock::new(),
         })
-    }
-
-    /// Runs `work` on the [warm connection](super::warm). `pool` is the one for requests and deliveries.
-    pub(crate) async fn run_warm<T>(
-        &self,
-        pool: &PgPool,
-        work: impl AsyncFnOnce(&mut PgConnection) -> sqlx::Result<T>,
-    ) -> sqlx::Result<T> {
-        self.warm.run(pool, &self.links, work).await
     }
 
     /// Sleeps for `pause`, and then until the task may have work. A task that has failed runs anyway, to show that it works again.

@@ -2,6 +2,8 @@
 //!
 //! A statement may legitimately take long, so operations have no timeout of their own. Instead, each belongs to a generation of
 //! connections. When the sentinel finds a generation lost, its operations fail and the pools close its connections.
+//!
+//! A firewall may also forget only the idle connections, which the sentinel's never is. Their first use reveals that.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,12 +13,17 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::patience;
+
 /// The interval between the sentinel's probes.
 pub(crate) const SENTINEL_EVERY: Duration = Duration::from_secs(1);
 
 /// Connections opened this soon after a cancellation are closed too: a cancelled operation may have just acquired one and left
 /// it in a transaction.
 const CANCELLATION_MARGIN: Duration = Duration::from_millis(100);
+
+/// How long a connection that has been idle may take to answer, while the sentinel gets its answers.
+const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// The database connections of one process. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -38,6 +45,17 @@ struct Current {
     answered_at: Option<Instant>,
 }
 
+impl Current {
+    /// Stops trusting the connections that exist now.
+    fn distrust(&mut self) {
+        self.trusted_from = self.trusted_from.max(Some(Instant::now()));
+    }
+}
+
+fn silence() -> sqlx::Error {
+    sqlx::Error::Io(io::Error::new(io::ErrorKind::TimedOut, "the connection has fallen silent"))
+}
+
 impl Links {
     /// Runs `wait`, and fails with an outage if the current connections are abandoned before it ends.
     ///
@@ -53,11 +71,35 @@ impl Links {
         async move {
             tokio::select! {
                 biased;
-                () = ended.cancelled() => {
-                    let why = io::Error::new(io::ErrorKind::TimedOut, "the connection has fallen silent");
-                    Err(sqlx::Error::Io(why).into())
-                }
+                () = ended.cancelled() => Err(silence().into()),
                 outcome = wait => outcome,
+            }
+        }
+    }
+
+    /// Runs the first statement on a connection that has been idle, which must be one that waits for no lock. It fails if the
+    /// database answers the sentinel but not this statement. While the sentinel waits too, a pooler may merely be busy.
+    ///
+    /// Connections are forgotten together, and each would stall its next user. So after that failure, all are replaced when they
+    /// are next used. Unlike [`Links::give_up`], this cancels no other operation.
+    pub(crate) fn unless_forgotten<T, F>(&self, first: F) -> impl Future<Output = sqlx::Result<T>> + use<T, F>
+    where
+        F: Future<Output = sqlx::Result<T>>,
+    {
+        let links = self.clone();
+        async move {
+            let overdue = async {
+                tokio::time::sleep(patience::limit(FIRST_ANSWER_WITHIN)).await;
+                while !links.has_recent_answer() {
+                    tokio::time::sleep(SENTINEL_EVERY).await;
+                }
+                tracing::info!("an idle connection to the database does not answer; the connections are replaced");
+                links.lock().distrust();
+            };
+            tokio::select! {
+                biased;
+                answer = first => answer,
+                () = overdue => Err(silence()),
             }
         }
     }
@@ -67,7 +109,7 @@ impl Links {
         let ended = {
             let mut current = self.lock();
             current.generation += 1;
-            current.trusted_from = current.trusted_from.max(Some(Instant::now()));
+            current.distrust();
             std::mem::take(&mut current.ended)
         };
         let links = self.clone();
@@ -98,6 +140,11 @@ impl Links {
     /// Whether a sentinel probe succeeded within `time`.
     pub(crate) fn has_answered_within(&self, time: Duration) -> bool {
         self.lock().answered_at.is_some_and(|at| at.elapsed() < time)
+    }
+
+    /// Whether the sentinel's latest probe has succeeded, and the next is not overdue.
+    pub(crate) fn has_recent_answer(&self) -> bool {
+        self.has_answered_within(SENTINEL_EVERY.mul_f32(1.25))
     }
 
     /// Records whether neither old nor new connections reach the database.
@@ -138,5 +185,18 @@ mod tests {
         assert!(!links.trusts(Duration::from_secs(60)));
         answer.send(()).unwrap();
         assert!(new.await.unwrap());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_counts_as_forgotten_only_while_the_sentinel_gets_answers() {
+        let links = Links::default();
+        let mut first = Box::pin(links.unless_forgotten(pending::<sqlx::Result<()>>()));
+        let long = 2 * patience::limit(FIRST_ANSWER_WITHIN);
+        assert!(tokio::time::timeout(long, &mut first).await.is_err(), "a pooler may be busy");
+        assert!(links.trusts(long));
+        links.answered(true);
+        assert!(matches!(first.await, Err(sqlx::Error::Io(_))));
+        assert!(!links.trusts(long));
+        assert_eq!(links.generation(), 0, "no operation is cancelled");
     }
 }

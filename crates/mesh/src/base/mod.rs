@@ -22,4 +22,3 @@ pub(crate) mod shared_cases;
 pub(crate) mod sharing;
 pub mod telemetry;
 pub(crate) mod text_file;
-pub(crate) mod warm;

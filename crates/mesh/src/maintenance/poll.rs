@@ -4,13 +4,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sqlx::PgPool;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::base::context::ServiceContext;
 use crate::base::pending::Pending;
 use crate::postgres::errors::is_outage;
+use crate::postgres::sessions::Sessions;
 
 /// The pause between polls, and so the longest wait of an event that nothing announces.
 const EVERY: Duration = Duration::from_millis(400);
@@ -22,16 +22,14 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(200);
 const QUIET_AFTER: Duration = Duration::from_secs(8);
 
 /// Polls until `soft` is cancelled.
-pub(crate) async fn run(pool: PgPool, context: Arc<ServiceContext>, soft: CancellationToken) {
-    context.warm.set_enabled(true).await;
-    soft.run_until_cancelled(follow(&pool, &context)).await;
-    context.warm.set_enabled(false).await;
+pub(crate) async fn run(sessions: Sessions, context: Arc<ServiceContext>, soft: CancellationToken) {
+    soft.run_until_cancelled(follow(&sessions, &context)).await;
 }
 
-async fn follow(pool: &PgPool, context: &ServiceContext) {
+async fn follow(sessions: &Sessions, context: &ServiceContext) {
     let mut last_change = None;
     loop {
-        let mut polling = pin!(context.links.bound(poll(pool, context, &mut last_change)));
+        let mut polling = pin!(context.links.bound(poll(sessions, &mut last_change)));
         let polled = match timeout(ANSWER_WITHIN, &mut polling).await {
             Ok(polled) => polled,
             Err(_) => {
@@ -51,11 +49,7 @@ async fn follow(pool: &PgPool, context: &ServiceContext) {
 }
 
 /// `last_change` is the outbox's latest sequence, with the time at which it was first seen.
-async fn poll(
-    pool: &PgPool,
-    context: &ServiceContext,
-    last_change: &mut Option<(i64, Instant)>,
-) -> sqlx::Result<Pending> {
+async fn poll(sessions: &Sessions, last_change: &mut Option<(i64, Instant)>) -> sqlx::Result<Pending> {
     // The statement has no parameters, so it is planned only once.
     let select = sqlx::query!(
         r#"
@@ -73,7 +67,7 @@ async fn poll(
         from mesh.cron where next_at > now() + interval '1 second'
         "#
     );
-    let row = context.run_warm(pool, async |db| select.fetch_one(db).await).await?;
+    let row = sessions.run(async |db| select.fetch_one(db).await).await?;
     last_change.take_if(|(sequence, _)| *sequence != row.outbox_sequence);
     let (_, changed_at) = last_change.get_or_insert((row.outbox_sequence, Instant::now()));
     Ok(Pending {

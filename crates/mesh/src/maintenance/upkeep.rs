@@ -65,6 +65,9 @@ pub(crate) async fn run(mesh: Mesh, broker: Arc<Broker>, tables: Tables) {
             let are_zero =
                 matches!(gauges, Some(Gauges { pending: 0, failed: 0, parked: 0, going_on: 0, dead: 0, .. }));
             all_zero_at = are_zero.then(Instant::now);
+        } else {
+            // The shared poll has just had its answer.
+            lifecycle.readiness().holds(Check::Database);
         }
         if Instant::now() >= tables_due {
             tables_due = Instant::now() + TABLES_EVERY;

@@ -2,10 +2,12 @@
 
 pub(crate) mod declaring;
 pub(crate) mod errors;
+pub(crate) mod kept;
 mod outage;
 pub(crate) mod pooler;
 pub(crate) mod pools;
 pub(crate) mod privileges;
+pub(crate) mod sandboxed;
 pub(crate) mod schema;
 mod sentinel;
 pub(crate) mod sessions;

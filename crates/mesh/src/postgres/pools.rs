@@ -20,7 +20,6 @@ use crate::base::config::{Config, DatabaseUrl};
 use crate::base::context::ServiceContext;
 use crate::base::errors::{Refused, describe};
 use crate::base::lifecycle::{Check, Lifecycle};
-use crate::base::links::SENTINEL_EVERY;
 use crate::base::patience;
 
 /// Connections of the relay: one reads, two move, one keeps the leases.
@@ -218,7 +217,8 @@ fn test_idle(
             return Ok(false);
         }
         if idle_for >= TESTED_AFTER {
-            context.links.bound(connection.ping()).await.inspect_err(|_| context.database_suspect.notify_one())?;
+            let tested = context.links.bound(context.links.unless_forgotten(connection.ping())).await;
+            tested.inspect_err(|_| context.database_suspect.notify_one())?;
         }
         Ok(true)
     })
@@ -233,9 +233,7 @@ fn test_returned(
 ) -> BoxFuture<'_, sqlx::Result<bool>> {
     Box::pin(async move {
         let links = &context.links;
-        Ok(links.trusts(age)
-            && (links.has_answered_within(SENTINEL_EVERY.mul_f32(1.25))
-                || links.bound(connection.ping()).await.is_ok()))
+        Ok(links.trusts(age) && (links.has_recent_answer() || links.bound(connection.ping()).await.is_ok()))
     })
 }
 

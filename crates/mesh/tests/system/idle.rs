@@ -1,4 +1,5 @@
-//! An idle service runs few statements, and still finds work that nothing announces.
+//! An idle service runs few statements, stays ready, and still finds work that nothing announces. It also works at once after a
+//! firewall has forgotten its idle connections.
 
 use std::io;
 use std::net::SocketAddr;
@@ -6,9 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use mesh::testing::Running;
 use serde_json::json;
 use sqlx::postgres::PgConnectOptions;
+use testkit::Proxy;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -19,12 +22,16 @@ use crate::fixtures::rebuild::List;
 use crate::fixtures::sagas::Tally;
 use crate::fixtures::schedules::{AnswerLater, HOUR, SENT, WAITING, striking};
 use crate::probe::opened;
-use crate::world::{World, durable, execute, stream};
+use crate::world::{PATIENCE, World, durable, execute, stream};
 
 /// Of the eight statements a second that a service may run, a library's health check takes one every two seconds.
 const PER_SECOND_MAX: f64 = 7.5;
 
 const IDLE_AFTER: Duration = Duration::from_secs(10);
+/// Longer than it takes a quiet service to skip its gauges, and a passed check of the database to expire after that.
+const READY_FOR: Duration = Duration::from_secs(46);
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(8);
+const BURST: u128 = 8;
 const COUNTED_FOR: Duration = Duration::from_secs(5);
 
 /// Starts a proxy that counts statements. The server's log would not show the pool's pings.
@@ -76,13 +83,20 @@ async fn an_idle_service_runs_few_statements_and_still_finds_its_work() {
     let server = format!("{}:{}", options.get_host(), options.get_port());
     let statements = Arc::new(AtomicU32::new(0));
     let proxy = counting_proxy(server.clone(), Arc::clone(&statements)).await;
-    let url = world.database_url.split('?').next().unwrap().replace(&server, &proxy.to_string());
+    let firewall = Proxy::start(proxy).await.unwrap();
+    firewall.forget_idle(FORGOTTEN_AFTER);
+    let url = world.database_url.split('?').next().unwrap().replace(&server, &firewall.address().to_string());
     let mut config = world.config();
     config.database_url = format!("{url}?sslmode=disable").parse().unwrap();
     let service = striking("0 0 29 2 *").subscribe(AnswerLater).subscribe(List).saga::<Tally>();
     let running = Running::start(service, config).await.unwrap();
     running.publish(&[opened(1, HOUR)]).await.unwrap();
     world.until_count(WAITING, 1).await;
+    // Several transactions at once leave connections that a quiet service does not use.
+    let burst = Vec::from_iter((2..=BURST).map(|key| [opened(key, HOUR)]));
+    try_join_all(burst.iter().map(|event| running.publish(event))).await.unwrap();
+    world.until_count(WAITING, BURST as i64).await;
+    let quiet_since = Instant::now();
     elapse(IDLE_AFTER).await;
 
     // The limit is for the average. Rare work, or a poll that a busy machine has delayed, may fall into a short count.
@@ -97,7 +111,16 @@ async fn an_idle_service_runs_few_statements_and_still_finds_its_work() {
     println!("statements a second: {rates:?}");
     assert_ne!(statements.load(Ordering::Relaxed), 0, "the service goes through the proxy");
 
+    while quiet_since.elapsed() < READY_FOR {
+        let answer = reqwest::get(format!("http://{}/readyz", running.address())).await.unwrap();
+        assert_eq!(answer.status(), 200, "after {:?}: {:?}", quiet_since.elapsed(), answer.text().await);
+        elapse(Duration::from_millis(250)).await;
+    }
+
     execute(world.pool(), "update mesh.scheduled set due_at = now()").await;
-    world.until_count(SENT, 2).await;
+    let burst = Vec::from_iter((2..=BURST).map(|key| [opened(BURST + key, HOUR)]));
+    let publishing = try_join_all(burst.iter().map(|event| running.publish(event)));
+    tokio::time::timeout(PATIENCE, publishing).await.expect("a forgotten connection hangs").unwrap();
+    world.until_count(SENT, 3 * BURST as i64 - 1).await;
     running.stop().await.unwrap();
 }

@@ -25,6 +25,7 @@ impl Direction {
 pub(super) struct Faults {
     pub(super) delay: Duration,
     pub(super) silent: bool,
+    pub(super) idle_max: Option<Duration>,
     pub(super) bytes_per_second: Option<u64>,
 }
 

@@ -1,6 +1,7 @@
 //! One connection through a proxy: two pumps, each of which obeys the faults of its direction.
 
 use std::io;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -26,21 +27,31 @@ pub(super) async fn carry(client: &mut TcpStream, server: &mut TcpStream, lanes:
     let [to_server, to_client] = lanes;
     let (from_client, into_client) = client.split();
     let (from_server, into_server) = server.split();
-    let there = pump(from_client, into_server, to_server);
-    let back = pump(from_server, into_client, to_client);
+    let used_at = Mutex::new(Instant::now());
+    let there = pump(from_client, into_server, to_server, &used_at);
+    let back = pump(from_server, into_client, to_client, &used_at);
     tokio::try_join!(there, back).map(drop)
 }
 
-async fn pump(from: ReadHalf<'_>, into: WriteHalf<'_>, lane: &Lane) -> io::Result<()> {
+async fn pump(from: ReadHalf<'_>, into: WriteHalf<'_>, lane: &Lane, used_at: &Mutex<Instant>) -> io::Result<()> {
     let (queue, waiting) = mpsc::channel(CHUNKS_WAITING);
-    tokio::try_join!(read_all(from, queue, lane), write_all(into, waiting, lane)).map(drop)
+    tokio::try_join!(read_all(from, queue, lane, used_at), write_all(into, waiting, lane)).map(drop)
 }
 
 /// Reads ahead, and stamps each chunk with the time at which it may pass: a delay does not lower the throughput.
-async fn read_all(mut from: ReadHalf<'_>, queue: mpsc::Sender<(Instant, Vec<u8>)>, lane: &Lane) -> io::Result<()> {
+async fn read_all(
+    mut from: ReadHalf<'_>,
+    queue: mpsc::Sender<(Instant, Vec<u8>)>,
+    lane: &Lane,
+    used_at: &Mutex<Instant>,
+) -> io::Result<()> {
     loop {
         let mut chunk = Vec::with_capacity(CHUNK_BYTES);
-        match from.read_buf(&mut chunk).await {
+        let read = from.read_buf(&mut chunk).await;
+        if is_forgotten(lane, used_at) {
+            return std::future::pending().await;
+        }
+        match read {
             Ok(0) => return Ok(()),
             Ok(_) => {}
             Err(error) => {
@@ -54,6 +65,16 @@ async fn read_all(mut from: ReadHalf<'_>, queue: mpsc::Sender<(Instant, Vec<u8>)
             return Ok(());
         }
     }
+}
+
+/// Whether the connection has been idle for too long. Otherwise it counts as used now.
+fn is_forgotten(lane: &Lane, used_at: &Mutex<Instant>) -> bool {
+    let mut used_at = used_at.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_forgotten = lane.faults.borrow().idle_max.is_some_and(|most| used_at.elapsed() > most);
+    if !is_forgotten {
+        *used_at = Instant::now();
+    }
+    is_forgotten
 }
 
 async fn write_all(

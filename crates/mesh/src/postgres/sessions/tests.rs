@@ -11,9 +11,9 @@ const BEGIN: Begin = Begin { general: "begin", without_timeout: "begin; set loca
 
 /// A pool of four, of which one connection is kept.
 async fn keeping(database: &TestDatabase) -> Sessions {
-    let sessions = Sessions::of(PgPoolOptions::new().max_connections(4).connect(database.url()).await.unwrap());
+    let pool = PgPoolOptions::new().max_connections(4).connect(database.url()).await.unwrap();
+    let sessions = Sessions::over(pool, Links::default());
     sqlx::raw_sql("create table note (text text primary key)").execute(sessions.pool()).await.unwrap();
-    sessions.slots.add_permits(1);
     sessions
 }
 
@@ -28,8 +28,9 @@ async fn notes(database: &TestDatabase) -> Vec<String> {
 /// A session in its second transaction.
 async fn reused(sessions: &Sessions) -> Session {
     sessions.commit_after(sessions.begin(BEGIN).await.unwrap(), &[CHECK]).await.unwrap();
-    assert_eq!(sessions.idle().len(), 1);
-    sessions.begin(BEGIN).await.unwrap()
+    let session = sessions.begin(BEGIN).await.unwrap();
+    assert!(session.has_timeout.is_some(), "its connection was kept");
+    session
 }
 
 #[tokio::test]
@@ -101,7 +102,6 @@ async fn an_idle_connection_goes_back_to_a_pool_that_needs_it() {
     let database = schema::migrated().await;
     let sessions = keeping(&database).await;
     sessions.commit_after(reused(&sessions).await, &[]).await.unwrap();
-    tokio::spawn(sessions.clone().keep(CancellationToken::new()));
     futures_util::future::try_join_all((0..4).map(|_| sessions.pool().acquire())).await.unwrap();
-    assert!(sessions.idle().is_empty());
+    assert!(sessions.transactions.take().is_none());
 }

@@ -74,7 +74,7 @@ async fn confirm(inbox: &SqlInbox, included: &[&str]) -> sqlx::Result<()> {
         "#,
         included as &[&str],
     );
-    inbox.context.run_warm(&inbox.pool, async |db| upsert.execute(db).await).await?;
+    inbox.database.sessions.run(async |db| upsert.execute(db).await).await?;
     Ok(())
 }
 
@@ -93,6 +93,6 @@ async fn take_out(inbox: &SqlInbox, order: &KeyOrder, lapses_after: Option<Durat
         &except as &[&str],
         lapses_after.map(|after| after.as_secs_f64()),
     );
-    inbox.context.run_warm(&inbox.pool, async |db| update.execute(db).await).await?;
+    inbox.database.sessions.run(async |db| update.execute(db).await).await?;
     Ok(())
 }

@@ -24,7 +24,7 @@ pub(super) async fn pause(inbox: &SqlInbox, subscriber: &str) -> sqlx::Result<Op
         "#,
         subscriber,
     );
-    let row = inbox.context.run_warm(&inbox.pool, async |db| select.fetch_optional(db).await).await?;
+    let row = inbox.database.sessions.run(async |db| select.fetch_optional(db).await).await?;
     Ok(row.map(|row| Pause {
         who: row.who,
         reason: row.reason,

@@ -104,7 +104,7 @@ pub(super) async fn find_all(inbox: &SqlInbox, deliveries: &[(&Incoming, &str)])
         &subscribers as &[&str],
         &keys as &[&str],
     );
-    let rows = inbox.context.run_warm(&inbox.pool, async |db| select.fetch_all(db).await);
+    let rows = inbox.database.sessions.run(async |db| select.fetch_all(db).await);
     let rows = inbox.ask(rows).await?;
     // Connecting reveals a rollback of the database, so this check follows the query.
     inbox.require_verified()?;

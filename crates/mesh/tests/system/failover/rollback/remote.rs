@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use envelope::EventType;
 use futures_util::future::BoxFuture;
 use mesh::remote::{Kind, Mode, Options, RemoteSubscriber, RepliedEvent, Transport};
-use mesh::{Failure, OrReject, Policy};
+use mesh::{Failure, OrReject};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 use uuid::Uuid;

@@ -1,0 +1,22 @@
+//! Keeps a process in a sandbox away from every database but the sandbox's.
+
+use std::sync::LazyLock;
+
+use replay::protocol::SANDBOX_DATABASE_VARIABLE;
+use sqlx::PgConnection;
+
+static OWN: LazyLock<Option<String>> = LazyLock::new(|| std::env::var(SANDBOX_DATABASE_VARIABLE).ok());
+
+/// Fails if this process is in a sandbox, and `connection` leads to another database. Outside a sandbox it asks nothing.
+pub(crate) async fn check(connection: &mut PgConnection) -> sqlx::Result<()> {
+    let Some(own) = OWN.as_deref() else { return Ok(()) };
+    let found = sqlx::query_scalar!(r#"select current_database()::text as "name!""#).fetch_one(connection).await?;
+    if found == own {
+        return Ok(());
+    }
+    let why = format!(
+        "this is a sandbox, but the program is connected to the database {found}: let it take its database's address from \
+         MESH_DATABASE_URL when that is set"
+    );
+    Err(sqlx::Error::Configuration(why.into()))
+}
