@@ -18,7 +18,7 @@ struct Check {
     inputs: &'static [&'static str],
 }
 
-const CHECKS: [Check; 11] = [
+const CHECKS: [Check; 12] = [
     Check {
         step: ("query metadata", || own(&["sqlx-prepare", "--check"])),
         inputs: &[
@@ -68,7 +68,7 @@ const CHECKS: [Check; 11] = [
     },
     Check { step: ("lints of the orchestrators in Rust", orchestrators), inputs: &["bench/orchestrators/rust/"] },
     Check {
-        step: ("a new project and the tutorial", || test("scaffold")),
+        step: ("a new project and the tutorial", || test("scaffold", &["--test-threads=2", "--skip", "production::"])),
         inputs: &[
             "crates/contracts-derive/",
             "crates/authoring/src/scaffold",
@@ -79,10 +79,23 @@ const CHECKS: [Check; 11] = [
         ],
     },
     Check {
-        step: ("the tour and the README", || test("tour")),
+        // Its three tests mostly wait.
+        step: ("a new project in production", || test("scaffold", &["--test-threads=3", "production::"])),
+        inputs: &[
+            "crates/mesh/src/postgres/",
+            "crates/meshctl/tests/scaffold/production",
+            "libraries/python/src/",
+            "libraries/typescript/src/",
+        ],
+    },
+    Check {
+        step: ("the tour and the README", || test("tour", &[])),
         inputs: &["README.md", "crates/meshctl/tests/tour.rs", "docs/tour.md", "events/src/", "services/"],
     },
-    Check { step: ("a sample of the chaos suite", || test("sample")), inputs: &["tests/chaos/"] },
+    Check {
+        step: ("a sample of the chaos suite", || test("sample", &["--test-threads=2"])),
+        inputs: &["tests/chaos/"],
+    },
     // No change selects it, since it needs a machine that does nothing else.
     Check { step: ("the promised times", promises), inputs: &[] },
     // No change selects it, since it compiles every dependency twice more with a toolchain of its own.
@@ -136,9 +149,9 @@ pub(crate) fn promises() -> anyhow::Result<()> {
     tree::run(&mut tree::cargo(&["test", "--workspace", "--locked", "--bench", "promises"]))
 }
 
-/// Runs a test program that has `test = false` in its manifest. Its tests keep both cores busy.
-fn test(program: &str) -> anyhow::Result<()> {
-    tree::run(&mut tree::cargo(&["test", "--workspace", "--locked", "--test", program, "--", "--test-threads=2"]))
+/// Runs a test program that has `test = false` in its manifest.
+fn test(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
+    tree::run(tree::cargo(&["test", "--workspace", "--locked", "--test", program, "--"]).args(arguments))
 }
 
 fn orchestrators() -> anyhow::Result<()> {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use reqwest::header::HeaderMap;
+use rig::http::reserve_port;
 use rig::{PATIENCE, Project, until};
 use serde_json::{Value, json};
 use sqlx::postgres::PgPoolOptions;
@@ -158,13 +159,6 @@ impl Probe {
     pub(crate) async fn assert_stored(&self, key: &str, expected: &str) {
         assert_eq!(self.value(&stored(key)).await, expected, "{key}");
     }
-}
-
-pub(crate) fn reserve_port() -> TcpSocket {
-    let port = TcpSocket::new_v4().unwrap();
-    port.set_reuseaddr(true).unwrap();
-    port.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    port
 }
 
 fn stored(key: &str) -> String {

@@ -16,12 +16,12 @@ use wire::{RoundTrip, Wire};
 const SUBSCRIBER: &str = "note-weight";
 
 #[tokio::test]
-async fn a_lone_delivery_takes_three_round_trips_on_node_postgres() {
+async fn a_lone_delivery_takes_five_round_trips_on_node_postgres() {
     check(PG).await;
 }
 
 #[tokio::test]
-async fn a_lone_delivery_takes_three_round_trips_on_psycopg() {
+async fn a_lone_delivery_takes_five_round_trips_on_psycopg() {
     check(PSYCOPG).await;
 }
 
@@ -40,7 +40,7 @@ async fn check(adapter: Adapter) {
     weigh(&probe, "counted").await;
     until_answered(&wire, "counted").await;
     let trips = of_transaction(&wire.round_trips()[earlier..]);
-    assert_eq!(trips.len(), 3, "{trips:#?}");
+    assert_eq!(trips.len(), 5, "begin, claim, handler, apply and commit: {trips:#?}");
 
     a_dead_letter_of_another_subscriber_blocks_its_key(&probe, &replica).await;
     weigh(&probe, "reopened").await;

@@ -2,8 +2,17 @@
 
 use serde_json::Value;
 use testkit::wait;
+use tokio::net::TcpSocket;
 
 use crate::PATIENCE;
+
+/// Binds a port and does not listen, so that the port is kept for a program that the test starts.
+pub fn reserve_port() -> TcpSocket {
+    let port = TcpSocket::new_v4().unwrap();
+    port.set_reuseaddr(true).unwrap();
+    port.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    port
+}
 
 /// A client that ignores the machine's proxy.
 pub fn client() -> reqwest::Client {

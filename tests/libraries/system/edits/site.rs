@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use mesh::config::Config;
 use mesh::testing::Running;
+use rig::http::reserve_port;
 use rig::{PATIENCE, Project, execute};
 use sqlx::PgPool;
 use testkit::{ChildProcess, Nats, Postgres, Program};
@@ -13,7 +14,6 @@ use tokio::net::TcpSocket;
 
 use super::ledger;
 use crate::suite::language::Language;
-use crate::suite::probe::reserve_port;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Code {
