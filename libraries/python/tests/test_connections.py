@@ -176,15 +176,6 @@ def test_a_busy_pool_is_no_outage(start_reused_bed: StartBed) -> None:
             assert program.deliver("ink") == 429
 
 
-def test_the_default_pool_hands_out_the_connection_that_was_used_last(mesh_database: Callable[[str], str]) -> None:
-    with Psycopg(mesh_database("shop")).pool as pool:
-        with pool.connection() as last, pool.connection():
-            pass
-        for _ in range(2):
-            with pool.connection() as taken:
-                assert taken is last
-
-
 def test_a_service_that_needs_no_database_is_healthy_without_one() -> None:
     mesh = Service("shop", Psycopg())
 

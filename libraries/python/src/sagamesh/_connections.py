@@ -18,6 +18,8 @@ from ._watch import current_watch
 
 _FOLLOWERS = "_sagamesh_savepoints"
 _OBSERVER = "_sagamesh_statements"
+# It has an entry for each block of `transaction()` that is open.
+_BLOCKS = "_sagamesh_blocks"
 # It is set from the moment that a cursor has reported its statement until the driver sends that.
 _REPORTED = "_sagamesh_reported"
 # With these generators, the driver begins and ends the savepoint of `transaction()`.
@@ -59,7 +61,7 @@ def observing(db: Any, statements: Statements) -> Iterator[None]:
 def prepare(db: Any) -> list[Savepoints]:
     """Makes `db`, and the cursors that it opens from here on, report their savepoints to the returned list."""
     if _FOLLOWERS not in vars(db):
-        vars(db)[_FOLLOWERS] = []
+        vars(db).update({_FOLLOWERS: [], _BLOCKS: []})
         db.__class__ = _reporting(db.__class__)
     followers: list[Savepoints] = vars(db)[_FOLLOWERS]
     return followers
@@ -71,11 +73,11 @@ async def lending(db: Any, lease: Lease) -> AsyncIterator[Any]:
     prepare(db)
     view: Any = object.__new__(_lent(db.__class__))
     view.__dict__, view._lease, view._watch = vars(db), lease, current_watch.get()
-    blocks = db._num_transactions
+    blocks = len(vars(db)[_BLOCKS])
 
     def take_back() -> bool:
         view.__dict__ = {}
-        if is_in_use := bool(db.pgconn.pipeline_status or db._num_transactions != blocks):
+        if is_in_use := bool(db.pgconn.pipeline_status or len(vars(db)[_BLOCKS]) != blocks):
             # The driver cannot end a transaction around a block that is still open.
             db.pgconn.finish()
         return is_in_use
@@ -139,14 +141,15 @@ def _reporting(base: Any) -> Any:
 
     @contextmanager
     def transaction(db: Any, *arguments: Any, **named: Any) -> Iterator[Any]:
-        with base.transaction(db, *arguments, **named) as block, _savepoint(db, block):
+        with _counted(db), base.transaction(db, *arguments, **named) as block, _savepoint(db, block):
             yield block
 
     @asynccontextmanager
     async def transaction_async(db: Any, *arguments: Any, **named: Any) -> AsyncIterator[Any]:
-        async with base.transaction(db, *arguments, **named) as block:
-            with _savepoint(db, block):
-                yield block
+        with _counted(db):
+            async with base.transaction(db, *arguments, **named) as block:
+                with _savepoint(db, block):
+                    yield block
 
     def wait(db: Any, generator: Any, *arguments: Any, **named: Any) -> Any:
         statements, is_reported = vars(db).get(_OBSERVER), vars(db).pop(_REPORTED, False)
@@ -210,6 +213,16 @@ class _Statement:
         if failure is None:
             for it in self._followers:
                 it.succeeded(self._text)
+
+
+@contextmanager
+def _counted(db: Any) -> Iterator[None]:
+    blocks = getattr(db, _BLOCKS)
+    blocks.append(None)
+    try:
+        yield
+    finally:
+        blocks.pop()
 
 
 @contextmanager

@@ -9,15 +9,8 @@ import inspect
 import json
 import types
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterator, Sequence
-from contextlib import (
-    AbstractAsyncContextManager,
-    AbstractContextManager,
-    asynccontextmanager,
-    contextmanager,
-    nullcontext,
-)
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Coroutine, Generator
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from typing import Any, ClassVar, Generic, TypeVar
 
 from ._failures import sqlstate, transaction_ended
@@ -31,21 +24,6 @@ from ._watch import current_watch
 Db = TypeVar("Db")
 T = TypeVar("T")
 InThread = Callable[[Callable[[], Any]], Awaitable[Any]]
-MeshCall = tuple[str, ...]
-"""The name of a function of the schema `mesh`, and its arguments."""
-
-
-@dataclass
-class Frame:
-    """The calls with which a transaction begins and ends. An adapter may send them with its begin and its commit."""
-
-    opening: Sequence[MeshCall]
-    opened: Sequence[Any] = ()
-    """The results of `opening`."""
-    closing: Sequence[MeshCall] = ()
-    """The transaction's block sets these."""
-    is_committing: bool = False
-    """Whether the server may have got as far as the commit."""
 
 
 class Database(ABC, Generic[Db]):
@@ -71,16 +49,6 @@ class Database(ABC, Generic[Db]):
     @abstractmethod
     async def close(self) -> None:
         """Closes the adapter's connections, at the end of `main` or of a test."""
-
-    @asynccontextmanager
-    async def _framed(self, frame: Frame) -> AsyncIterator[Db]:
-        """A `transaction` that makes the calls of `frame` before and after its block."""
-        async with self.transaction() as db:
-            frame.opened = [await call(self, db, *it) for it in frame.opening]
-            yield db
-            for it in frame.closing:
-                await call(self, db, *it)
-            frame.is_committing = True
 
     def _lend(self, db: Db, lease: Lease) -> AbstractAsyncContextManager[Db]:
         """A handler's `tx.db`, which works until `lease` ends. The block's end waits for a call that is under way."""
@@ -120,15 +88,9 @@ class Rollback(Exception):
 
 
 async def call(database: Database[Db], db: Db, function: str, *arguments: str) -> Any:
-    with calling(function):
-        return json.loads(await database.select(db, function, *arguments))
-
-
-@contextmanager
-def calling(function: str) -> Iterator[None]:
-    """The block that waits for `mesh.<function>`. It tells the transaction's watch of an error."""
+    """Calls `mesh.<function>`, and tells the transaction's watch of an error."""
     try:
-        yield
+        return json.loads(await database.select(db, function, *arguments))
     except Exception as error:
         if watch := current_watch.get():
             watch.saw(error)

@@ -13,7 +13,7 @@ from pydantic import ValidationError
 
 from ._answers import entered, event_of, left
 from ._batch import Batch, Member, Work
-from ._database import Database, Frame, Rollback, call, invoke
+from ._database import Database, Rollback, call, invoke
 from ._effects import Envelope, GaveUp
 from ._errors import Reject, summary
 from ._found_rows import find_rows, record_rows
@@ -80,23 +80,21 @@ async def redo(database: Database[Any], redo: Redo, cloud_event: dict[str, Any])
 
 async def _transact(database: Database[Any], ticket: str, work: Work, *, is_step: bool = False) -> Response:
     """The transaction of one delivery. A step's state is locked from the claim to the commit."""
-    claiming = ("claim_all", json.dumps([ticket]))
-    frame = Frame([claiming, ("lock_saga",)] if is_step else [claiming])
     try:
-        async with transaction(database, _seconds([ticket]), frame) as db:
-            [claim] = frame.opened[0]
+        async with transaction(database, _seconds([ticket])) as db:
+            [claim] = await call(database, db, "claim_all", json.dumps([ticket]))
             if not claim:
                 return _timed([0])
+            locked = await call(database, db, "lock_saga") if is_step else None
             began = time.perf_counter()
-            result = await work(db, UUID(claim["seed"]), frame.opened[1] if is_step else None)
+            result = await work(db, UUID(claim["seed"]), locked)
             seconds = time.perf_counter() - began
-            applying = ("apply", json.dumps({"effects": [result["effects"]]}))
-            if "rehearsal" in json.loads(ticket):
-                raise Rollback((await call(database, db, *applying))["answer"])
-            frame.closing = [applying]
+            applied = await call(database, db, "apply", json.dumps({"effects": [result["effects"]]}))
+            if not applied["commit"]:
+                raise Rollback(applied["answer"])
             if saga := result.get("saga"):
                 values = (json.dumps(saga[name]) for name in ("state", "version", "ended"))
-                frame.closing = [applying, ("save_saga", saga["key"], *values)]
+                await call(database, db, "save_saga", saga["key"], *values)
     except Rollback as rehearsal:
         return Response.json(rehearsal.result)
     return _timed([seconds])

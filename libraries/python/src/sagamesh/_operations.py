@@ -19,7 +19,7 @@ from pydantic_core import from_json
 
 from ._batch import Member
 from ._batcher import Batcher
-from ._database import Frame, InThread, Rollback, in_context, invoke, run
+from ._database import InThread, Rollback, call, in_context, invoke, run
 from ._effects import Tx
 from ._errors import Reject, RetryAfter, faults, summary
 from ._events import BadKey
@@ -193,20 +193,19 @@ class Invocation:
     async def _commit(self, arguments: dict[str, Any], body: str) -> Any:
         database, self._is_committing = self.service.database, False
         await self._take_context()
-        frame = Frame([("claim_request", self._claim(body))])
+        request = self._claim(body)
         try:
-            async with transaction(database, frame=frame) as db:
-                [claim] = frame.opened
+            async with transaction(database) as db:
+                claim = await call(database, db, "claim_request", request)
                 if "reply" in claim:
                     raise Rollback(claim)
                 began = time.perf_counter()
                 tx, reply = await self._handle(arguments, body, db, UUID(claim["seed"]), is_alone=True)
                 self._handler_seconds = time.perf_counter() - began
-                frame.closing = [("apply", json.dumps({"effects": [tx._end()], "reply": reply}))]
+                await call(database, db, "apply", json.dumps({"effects": [tx._end()], "reply": reply}))
+                self._is_committing = True
         except Rollback as rollback:
             return rollback.result
-        finally:
-            self._is_committing = frame.is_committing
         self.committed = tx
         if tx._effects:
             self.service._hint.send()

@@ -3,7 +3,6 @@
 A pool has no public way to change its callbacks after its construction, so this module uses private attributes.
 """
 
-from collections import deque
 from collections.abc import Callable
 from functools import cache
 from threading import Lock
@@ -60,18 +59,6 @@ def refuse_callbacks(pool: Any) -> None:
     refuse_overrides(pool.connection_class, "transaction", "commit", "rollback")
     if not pool.min_size:
         refuse_hooks("`configure` of a pool that keeps no connection", [pool._configure])
-
-
-class _LastInFirstOut(deque[Any]):
-    """The idle connections of a pool, which returns one with `append` and takes one with `popleft`."""
-
-    def append(self, connection: Any) -> None:
-        self.appendleft(connection)
-
-
-def reuse_last_connection(pool: Any) -> None:
-    """Makes a new pool hand out the connection that was used last, whose backend has its plans made and cached."""
-    pool._pool = _LastInFirstOut()
 
 
 async def connect_apart(pool: Any) -> Any:

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from typing import Any
 from uuid import UUID
 
-from ._database import Database, Db, Frame, call
+from ._database import Database, Db, call
 from ._effects import Emitter, Envelope, Tx
 from ._failures import Fault, blame, fault_of, resembles_outage
 from ._handlers import Handler
@@ -15,13 +15,11 @@ from ._watch import time_limit
 
 
 @asynccontextmanager
-async def transaction(
-    database: Database[Db], seconds: float | None = None, frame: Frame | None = None
-) -> AsyncIterator[Db]:
+async def transaction(database: Database[Db], seconds: float | None = None) -> AsyncIterator[Db]:
     """A transaction that may take `seconds`. `fault_of` has the verdict on its error."""
     token = time_limit.set(seconds)
     try:
-        async with database._framed(frame) if frame else database.transaction() as db:
+        async with database.transaction() as db:
             yield db
     except Exception as error:
         if fault_of(error) is None:

@@ -5,17 +5,26 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager, asyn
 from functools import partial
 from typing import Any, TypeAlias
 
-from psycopg import AsyncConnection, Connection, IsolationLevel, capabilities
+from psycopg import (
+    AsyncClientCursor,
+    AsyncConnection,
+    AsyncCursor,
+    AsyncRawCursor,
+    ClientCursor,
+    Connection,
+    Cursor,
+    IsolationLevel,
+    RawCursor,
+)
 from psycopg.rows import tuple_row
 from psycopg_pool import AsyncConnectionPool, ConnectionPool
 
-from . import _connections, _effects, _pipeline, _pools
+from . import _connections, _effects, _pools
 from ._adapter import Adapter
 from ._address import CONNECT_SECONDS, database_url
-from ._database import Db, Frame, drive, invoke
+from ._database import Db, drive, invoke
 from ._drivers import is_quiet
 from ._effects import Publishes
-from ._hooks import MustRunAlone, refuse_hooks
 from ._lease import Lease
 from ._patience import limit
 from ._savepoints import Savepoints
@@ -58,9 +67,7 @@ class _OnPool(Adapter[Db]):
                 await invoke(kind.check_connection, db)
 
         options["check"] = check if self.is_async else lambda db: drive(check(db))
-        pool = kind(url, configure=_read_committed, **options)
-        _pools.reuse_last_connection(pool)
-        return pool
+        return kind(url, configure=_read_committed, **options)
 
     @asynccontextmanager
     async def _checked_out(self) -> AsyncIterator[tuple[Any, Watch]]:
@@ -83,24 +90,6 @@ class _OnPool(Adapter[Db]):
                 await invoke(pool.putconn, db)
                 if watch.is_down and not watch.is_overdue:
                     await _pools.replace_connections(pool)
-
-    @asynccontextmanager
-    async def _framed(self, frame: Frame) -> AsyncIterator[Db]:
-        if not self._may_pipeline():
-            async with super()._framed(frame) as db:
-                yield db
-            return
-        async with self._checked_out() as (db, watch), _pipeline.framed(db, frame, watch, partial(self._begin, watch)):
-            yield db
-
-    def _may_pipeline(self) -> bool:
-        """A pipeline would go around the application's hooks."""
-        try:
-            self._refuse_hooks()
-            refuse_hooks("the adapter's `select`", [self.select])
-        except MustRunAlone:
-            return False
-        return capabilities.has_pipeline()
 
     def _begin(self, watch: Watch) -> None:
         self._sentinel.answered(watch.connection)
@@ -151,8 +140,9 @@ class Psycopg(_OnPool[Connection[Any]]):
                 watch.is_committing = True
 
     async def select(self, db: Connection[Any], function: str, *arguments: str) -> str:
-        with db.cursor(row_factory=tuple_row) as cursor:
-            return str(cursor.execute(_statement(function, arguments), arguments).fetchall()[0][0])
+        with _cursor(db) as cursor:
+            cursor.execute(_statement(function, arguments), arguments, prepare=False)
+            return str(cursor.fetchall()[0][0])
 
 
 class AsyncPsycopg(_OnPool[AsyncConnection[Any]]):
@@ -172,8 +162,8 @@ class AsyncPsycopg(_OnPool[AsyncConnection[Any]]):
             watch.is_committing = True
 
     async def select(self, db: AsyncConnection[Any], function: str, *arguments: str) -> str:
-        async with db.cursor(row_factory=tuple_row) as cursor:
-            await cursor.execute(_statement(function, arguments), arguments)
+        async with _cursor(db) as cursor:
+            await cursor.execute(_statement(function, arguments), arguments, prepare=False)
             return str((await cursor.fetchall())[0][0])
 
 
@@ -186,5 +176,14 @@ def _read_committed(db: Any) -> Any:
     return db.set_isolation_level(IsolationLevel.READ_COMMITTED)
 
 
-def _statement(function: str, arguments: tuple[str, ...]) -> bytes:
-    return selection(function, ["%s"] * len(arguments)).encode()
+def _cursor(db: Any) -> Any:
+    """A cursor that binds `%s` at the server. It is of the connection's own kind if possible, which may be traced."""
+    if issubclass(db.cursor_factory, ClientCursor | AsyncClientCursor | RawCursor | AsyncRawCursor):
+        kind: Any = AsyncCursor if isinstance(db, AsyncConnection) else Cursor
+        return kind(db, row_factory=tuple_row)
+    return db.cursor(row_factory=tuple_row)
+
+
+def _statement(function: str, arguments: tuple[str, ...]) -> str:
+    """Send it unprepared, because some poolers lose prepared statements."""
+    return selection(function, ["%s"] * len(arguments))

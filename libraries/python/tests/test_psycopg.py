@@ -1,0 +1,102 @@
+"""The statements that psycopg's adapters send for the library, and a handler's use of the driver beside them."""
+
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import psycopg
+import pytest
+from psycopg_pool import AsyncConnectionPool, ConnectionPool
+
+from adapters import Adapter, styled
+from sagamesh import Service, Tx
+from sagamesh._database import invoke
+from sagamesh.psycopg import AsyncPsycopg, Psycopg
+from sagamesh.testing import StartBed
+from shop import Ordered, Stocked, committed, delivery, post, until
+
+pytestmark = pytest.mark.parametrize("adapter", [Psycopg, AsyncPsycopg])
+
+TEXT = "'); commit; -- \\' $1 $$ %s \"é😀"
+DYING = """
+    create function die() returns trigger language plpgsql as
+    'begin perform pg_terminate_backend(pg_backend_pid()), pg_sleep(60); return new; end';
+    create trigger in_apply after insert on mesh.outbox
+    for each row when (new.partition_key = 'apply') execute function die();
+    create constraint trigger in_commit after insert on mesh.outbox initially deferred
+    for each row when (new.partition_key = 'commit') execute function die()
+"""
+
+
+def shop(adapter: Adapter) -> Service[Any]:
+    async def order(tx: Tx[Any, Stocked], body: Ordered) -> dict[str, str]:
+        tx.publish(Stocked(name=body.name))
+        return {"text": TEXT}
+
+    mesh = Service("shop", adapter())
+    mesh.operation("POST /orders")(styled(mesh, order))
+    return mesh
+
+
+def test_values_stay_exact_and_a_failed_apply_is_no_lost_commit(start_bed: StartBed, adapter: Adapter) -> None:
+    mesh = shop(adapter)
+    bed = start_bed(mesh)
+    with psycopg.connect(bed.url) as db:
+        db.execute(DYING)
+    assert "does not answer" in post(mesh, "/orders", {"name": "apply"}, bed).text
+    assert "may have been done" in post(mesh, "/orders", {"name": "commit"}, bed).text
+    for replayed in (None, "true"):
+        answer = post(mesh, "/orders", {"name": "fine"}, bed, headers={"idempotency-key": "a"})
+        assert (answer.json, answer.headers.get("idempotency-replayed")) == ({"text": TEXT}, replayed)
+
+
+@pytest.mark.parametrize("kind", ["Cursor", "ClientCursor", "RawCursor"])
+def test_the_library_binds_its_values_and_prepares_nothing(start_reused_bed: StartBed, adapter: Any, kind: str) -> None:
+    async def stock(tx: Tx[Any], event: Ordered) -> None:
+        seen.extend(bed.sql("select query from pg_stat_activity where pid = %s", [tx.db.info.backend_pid]))
+        prepared = await invoke(tx.db.execute, "select from pg_prepared_statements", prepare=False)
+        assert prepared.rowcount == 0
+
+    mesh, seen = Service("shop", adapter()), list[Any]()
+    mesh.subscriber()(styled(mesh, stock))
+    bed = start_reused_bed(mesh)
+    pool: Any = AsyncConnectionPool if adapter.is_async else ConnectionPool
+    options = {"cursor_factory": getattr(psycopg, "Async" * adapter.is_async + kind), "prepare_threshold": 0}
+    mesh.database = adapter(pool(bed.url, min_size=1, open=False, kwargs=options))
+    assert post(mesh, "/mesh/subscribers/stock", delivery(bed, "stock", "pen"), bed).status == 200
+    assert seen == [("select mesh.claim_all($1)",)]
+
+
+def test_a_handler_can_copy_and_read_through_a_cursor_on_the_server(start_reused_bed: StartBed, adapter: Any) -> None:
+    copying, reading = "copy item (name) from stdin", "select name from item order by name desc limit 1"
+
+    def blocking(tx: Tx[Any, Stocked], event: Ordered) -> None:
+        with tx.db.cursor().copy(copying) as copy:
+            copy.write_row([event.name])
+        with tx.db.cursor("names") as cursor:
+            tx.publish(Stocked(name=cursor.execute(reading).fetchone()[0]))
+
+    async def awaiting(tx: Tx[Any, Stocked], event: Ordered) -> None:
+        async with tx.db.cursor().copy(copying) as copy:
+            await copy.write_row([event.name])
+        async with tx.db.cursor("names") as cursor:
+            await cursor.execute(reading)
+            tx.publish(Stocked(name=(await cursor.fetchone())[0]))
+
+    mesh = Service("shop", adapter())
+    mesh.subscriber("stock")(awaiting if adapter.is_async else blocking)
+    bed = start_reused_bed(mesh)
+    for names in ("a", "bc"):
+        post(mesh, "/mesh/subscribers/stock", [delivery(bed, "stock", it) for it in names], bed)
+    assert committed(bed) == (3, 3, 3)
+    assert bed.sql("select partition_key from mesh.outbox order by 1") == [("a",), ("b",), ("c",)]
+
+
+def test_a_transaction_has_begun_while_its_claim_waits_for_a_lock(start_reused_bed: StartBed, adapter: Adapter) -> None:
+    mesh = shop(adapter)
+    bed = start_reused_bed(mesh)
+    database: Any = mesh.database
+    with ThreadPoolExecutor(1) as threads, psycopg.connect(bed.url) as holder:
+        holder.execute("lock mesh.idempotency")
+        answer = threads.submit(post, mesh, "/orders", {"name": "pen"}, bed, headers={"idempotency-key": "waiting"})
+        until(lambda: any(it.has_begun for it in list(database._sentinel._watches)))
+    assert answer.result().status == 200
