@@ -45,7 +45,7 @@ def start_reused_bed(_reused_url: str) -> Iterator[StartBed]:
     """Like `start_bed`, on one database that is emptied, which costs less than a copy."""
     tables = ("item", "mesh.inbox", "mesh.outbox", "mesh.scheduled", "mesh.saga_state", "mesh.rebuild")
     with psycopg.connect(_reused_url) as db:
-        db.execute("".join(f"delete from {table};" for table in tables).encode())
+        db.execute("".join(f"delete from {table};" for table in tables))
     with ExitStack() as beds:
         yield lambda service: beds.enter_context(Bed(service, _reused_url))
 

@@ -1,6 +1,7 @@
 """Deliveries, steps and requests share transactions, and each handler runs as if it had its own."""
 
 import asyncio
+import logging
 import socket
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
@@ -11,6 +12,7 @@ from uuid import uuid4
 
 import psycopg
 import pytest
+from django.test import Client, override_settings
 from sqlalchemy import text
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
@@ -22,7 +24,7 @@ from sagamesh._failures import Fault, blame
 from sagamesh._sharing import Sharing
 from sagamesh._tx import transaction
 from sagamesh.asgi import application
-from sagamesh.django import Django
+from sagamesh.django import Django, urls
 from sagamesh.psycopg import AsyncPsycopg, Psycopg
 from sagamesh.sqlalchemy import AsyncSQLAlchemy, SQLAlchemy
 from sagamesh.testing import Bed, StartBed
@@ -180,10 +182,23 @@ def test_a_key_counts_once_and_a_failure_is_only_its_own_request_s(shop: Shop) -
 
 @on(Own)
 @pytest.mark.usefixtures("in_threes")
-def test_work_on_an_application_s_own_adapter_runs_alone(shop: Shop) -> None:
-    assert (shop.deliver("a", "b").json, shop.runs) == ({"handler_ms": []}, [])
+def test_work_on_an_application_s_own_adapter_runs_alone_and_the_log_says_so_once(
+    shop: Shop, caplog: pytest.LogCaptureFixture
+) -> None:
+    for _ in range(2):
+        assert (shop.deliver("a", "b").json, shop.runs) == ({"handler_ms": []}, [])
     assert [it.status for it in shop.together(*map(shop.request, "cde"))] == [200] * 3
     assert (shop.together(shop.request("waits-for-no-other"))[0].status, shop.transactions()) == (200, 4)
+    why = "shares no transactions, despite its `batch`: the application's own adapter makes its transactions"
+    assert caplog.record_tuples == [("sagamesh", logging.WARNING, f"{name} {why}") for name in ("stock", "order")]
+
+
+@on(Django)
+def test_the_log_says_once_that_django_s_requests_run_alone(shop: Shop, caplog: pytest.LogCaptureFixture) -> None:
+    with override_settings(ROOT_URLCONF=tuple(urls(shop.mesh))):
+        for route in ("items/a", "items/b", "alone/c"):
+            assert Client().post(f"/{route}", b"", "application/json", headers={"host": "127.0.0.1"}).status_code == 200
+    assert [it.partition(",")[0] for it in caplog.messages] == ["order shares no transactions"]
 
 
 @on(Psycopg)

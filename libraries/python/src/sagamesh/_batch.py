@@ -69,8 +69,9 @@ class Batch:
             self._database._refuse_hooks()
             async with transaction(self._database, timeout_seconds) as db:
                 await self._run_in(db, claim, claimed, within_seconds)
-        except MustRunAlone:
+        except MustRunAlone as error:
             self._handler.habits.runs_alone = True
+            log_running_alone(self._handler, str(error))
             raise
 
     async def _run_in(self, db: Any, claim: str, claimed: str, within_seconds: float) -> None:
@@ -141,6 +142,13 @@ def _variables_of(member: Member, watch: Watch) -> Context:
     copy = copy_context() if member.variables is None else member.variables.copy()
     copy.run(current_watch.set, watch)
     return copy
+
+
+def log_running_alone(handler: Batchable, why: str) -> None:
+    """Logs a lasting reason, once for each handler."""
+    if why not in handler.habits.logged_reasons:
+        handler.habits.logged_reasons.add(why)
+        log.warning("%s shares no transactions, despite its `batch`: %s", handler.name, why)
 
 
 def log_failed_batch(name: str, error: Exception) -> None:

@@ -38,10 +38,12 @@ def _migrate(schema: Path | None) -> None:
 
     try:
         statements = schema.read_text(encoding="utf-8-sig")
-        with psycopg.connect(for_libpq(os.environ.get("MESH_MIGRATION_DATABASE_URL", "")) or database_url()) as db:
+        url = for_libpq(os.environ.get("MESH_MIGRATION_DATABASE_URL", "")) or database_url()
+        # A tracer replaces the connection's cursors, and its own can fail on a file that holds only a comment.
+        with psycopg.connect(url, client_encoding="utf8") as db, psycopg.Cursor(db) as cursor:
             # Replicas start together.
-            db.execute("select pg_advisory_xact_lock(hashtext('sagamesh migrate'))")
-            db.execute(statements.encode())
+            cursor.execute("select pg_advisory_xact_lock(hashtext('sagamesh migrate'))")
+            cursor.execute(statements)
     except (OSError, UnicodeError, psycopg.Error) as error:
         sys.exit(f"{schema}: {error}")
 

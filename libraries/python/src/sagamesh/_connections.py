@@ -6,11 +6,12 @@ All that is done by subclasses of the connection's own class, so that it stays w
 import sys
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
-from functools import cache
+from functools import cache, lru_cache
 from typing import Any
 
 from psycopg import AsyncConnection, AsyncCursor, Cursor, Error, sql
 
+from ._hooks import package_of
 from ._lease import Lease
 from ._savepoints import Savepoints
 from ._statements import Statements
@@ -176,10 +177,13 @@ def _pgconn(db: Any) -> Any:
         raise AttributeError("pgconn") from None
 
 
-@cache
+# OpenTelemetry makes a class of cursors for each connection, so this cache needs a limit.
+@lru_cache(256)
 def _reporting_cursor(base: Any) -> Any:
     # Another `execute`, such as that of a cursor on the server, does not send the text that it is given.
-    is_ordinary = base.execute in (Cursor.execute, AsyncCursor.execute)
+    # OpenTelemetry's only adds a comment.
+    owners = (it for it in base.__mro__ if "execute" in vars(it) and package_of(it) != "opentelemetry")
+    is_ordinary = next(owners, None) in (Cursor, AsyncCursor)
 
     def execute(cursor: Any, query: Any, *arguments: Any, **named: Any) -> Any:
         with _Statement(cursor.connection, query, is_ordinary):

@@ -66,6 +66,8 @@ class Habits:
 
     runs_alone: bool = False
     """Its code could tell a shared transaction from its own."""
+    logged_reasons: set[str] = field(default_factory=set)
+    """The reasons for running alone that the log has given."""
     has_always_reset: bool = True
     has_missed_survey: bool = False
 

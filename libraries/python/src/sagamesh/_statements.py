@@ -13,6 +13,8 @@ _SUSPECT = re.compile(
     r"|u&|_to_xml|;(?!\s*\Z)",
     re.ASCII,
 )
+# The comment that a tracer appends. It may name the route `/mesh/`, and its characters cannot spell a statement.
+_TRACE_COMMENT = re.compile(r" /\*\w+='[\w%./~-]*'(?:,\w+='[\w%./~-]*')*\*/(?=;?\Z)", re.ASCII)
 # A longer text usually holds its values, and does not come again.
 _CACHED_LENGTH_MAX = 4096
 
@@ -31,6 +33,7 @@ class Statements:
         self._has_savepoint = False
 
     def note(self, text: str) -> None:
+        text = _TRACE_COMMENT.sub("", text)
         self._has_any = True
         self._has_savepoint |= "savepoint" in text.lower()
         self._has_suspect |= not (_is_plain_cached if len(text) <= _CACHED_LENGTH_MAX else is_plain)(text)

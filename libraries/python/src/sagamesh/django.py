@@ -20,6 +20,7 @@ from psycopg.conninfo import conninfo_to_dict
 from . import _effects, _pools, _sidecar
 from ._adapter import Adapter
 from ._address import database_url, for_libpq, with_defaults
+from ._batch import log_running_alone
 from ._connections import observing, text_of
 from ._database import drive
 from ._django_recording import record_requests
@@ -262,9 +263,10 @@ def _view(service: Registry[Any], operations: dict[str, Operation]) -> Any:
     async def view(request: HttpRequest, /, **parameters: str) -> HttpResponse:
         if request.method not in operations:
             return _not_allowed(list(operations))
-        return _send(
-            await Invocation(service, operations[request.method], parameters, _receive(request), _HOST).respond()
-        )
+        operation = operations[request.method]
+        if (operation.batch or 1) > 1:
+            log_running_alone(operation, "under Django's URLs, each request has its own thread and connection")
+        return _send(await Invocation(service, operation, parameters, _receive(request), _HOST).respond())
 
     return view
 

@@ -25,7 +25,7 @@ def clear(db: Connection[Any], kind: str) -> None:
 
 
 def execute(db: Connection[Any], statement: str, values: tuple[Any, ...]) -> None:
-    db.execute(statement.encode(), values)
+    db.execute(statement, values)
 
 
 def savepoint(db: Connection[Any]) -> AbstractContextManager[object]:

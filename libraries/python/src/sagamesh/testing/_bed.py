@@ -117,8 +117,8 @@ class Bed:
         """Commits a statement with psycopg's placeholders, and returns its rows."""
         import psycopg
 
-        with psycopg.connect(self.url) as db:
-            cursor = db.execute(statement.encode(), parameters)
+        with psycopg.connect(self.url, client_encoding="utf8") as db:
+            cursor = db.execute(statement, parameters)
             return cursor.fetchall() if cursor.description is not None else []
 
     def close(self) -> None:
