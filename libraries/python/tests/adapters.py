@@ -27,19 +27,19 @@ every_adapter = pytest.mark.parametrize("adapter", ADAPTERS)
 
 
 @contextmanager
-def own_pool(mesh: Service[Any], url: str) -> Iterator[None]:
-    """Gives `mesh` a pool of one connection, with its library's defaults. Its bed closes that pool."""
+def own_pool(mesh: Service[Any], url: str, size: int = 1) -> Iterator[None]:
+    """Gives `mesh` a pool of `size` connections, with its library's defaults. Its bed closes that pool."""
     kind: Any = type(mesh.database)
     if kind in (Psycopg, AsyncPsycopg):
         pool: Any = AsyncConnectionPool if kind.is_async else ConnectionPool
         options = {"kwargs": {"row_factory": dict_row}, "check": pool.check_connection if kind.is_async else None}
-        mesh.database = kind(pool(url, min_size=1, open=False, **options))
+        mesh.database = kind(pool(url, min_size=size, open=False, **options))
     elif kind is not Django:
         create: Any = create_async_engine if kind.is_async else create_engine
         spelled = make_url(url).set(drivername="postgresql+psycopg")
-        mesh.database = kind(create(spelled, pool_size=1, max_overflow=0, pool_pre_ping=kind.is_async))
+        mesh.database = kind(create(spelled, pool_size=size, max_overflow=0, pool_pre_ping=kind.is_async))
     else:
-        connections.settings["default"].update(database_settings(url), OPTIONS={"pool": {"min_size": 1}})
+        connections.settings["default"].update(database_settings(url), OPTIONS={"pool": {"min_size": size}})
     try:
         yield
     finally:

@@ -1,94 +1,29 @@
 """The program's connections: their address, their silence, and the health that the sidecar is told."""
 
 import asyncio
-import select
 import socket
 import ssl
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack
 from pathlib import Path
-from threading import Thread
 from typing import Any
-from urllib.parse import urlsplit
 
 import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from adapters import ADAPTERS, Adapter, every_adapter, execute, open_transactions, own_pool, styled
-from sagamesh import Call, Service, Tx, database_url
+from adapters import ADAPTERS, Adapter, every_adapter, open_transactions, own_pool
+from proxied import Program, listening
+from sagamesh import Call, Service, database_url
 from sagamesh._probe import SILENCE_SECONDS
+from sagamesh._sentinel import _FIRST_ANSWER_SECONDS
 from sagamesh.psycopg import Psycopg
 from sagamesh.testing import Bed, StartBed
-from shop import Answer, Ordered, delivery, post, until
-
-
-@contextmanager
-def listening(serve: Callable[[socket.socket], None]) -> Iterator[int]:
-    """The port of a server on loopback, which has a thread for each connection."""
-
-    def guarded(client: socket.socket) -> None:
-        with suppress(OSError), client:
-            serve(client)
-
-    def accept() -> None:
-        with suppress(OSError):
-            while True:
-                Thread(target=guarded, args=[listener.accept()[0]], daemon=True).start()
-
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        Thread(target=accept, daemon=True).start()
-        yield listener.getsockname()[1]
-        listener.shutdown(socket.SHUT_RDWR)
-
-
-class Program:
-    """A service behind a proxy. Its subscriber writes a row, and then waits for a lock that a test may hold."""
-
-    def __init__(self, adapter: Adapter, start_bed: StartBed, stack: ExitStack) -> None:
-        async def stock(tx: Tx[Any], event: Ordered) -> None:
-            await execute(tx.db, f"insert into item (name) values ('{event.name}')")
-            await execute(tx.db, "select pg_advisory_xact_lock(1)")
-
-        self.mesh = Service("shop", adapter())
-        self.mesh.subscriber()(styled(self.mesh, stock))
-        self.bed, self._stack = start_bed(self.mesh), stack
-        self.server = urlsplit(self.bed.url)
-        self.links: list[socket.socket] = []
-        """The proxy's connections to the server. One that is taken out falls silent, and stays open."""
-        port = stack.enter_context(listening(self._forward))
-        stack.enter_context(own_pool(self.mesh, self.bed.url.replace(f":{self.server.port}/", f":{port}/")))
-
-    def deliver(self, name: str) -> int:
-        return post(self.mesh, "/mesh/subscribers/stock", delivery(self.bed, "stock", name), self.bed).status
-
-    def health(self) -> Answer:
-        return post(self.mesh, "/mesh/health/program", {}, self.bed)
-
-    def is_waiting(self) -> bool:
-        return bool(
-            self.bed.sql(
-                "select 1 from pg_stat_activity where datname = current_database() and wait_event = 'advisory'"
-            )
-        )
-
-    def _forward(self, client: socket.socket) -> None:
-        server = self._stack.enter_context(socket.create_connection((self.server.hostname, self.server.port)))
-        self.links.append(server)
-        with suppress(ValueError):
-            while True:
-                source = select.select([client, server], [], [])[0][0]
-                data = source.recv(65536)
-                if server not in self.links:
-                    self._stack.enter_context(client.dup())
-                    return
-                if not data:
-                    return server.close()
-                (server if source is client else client).sendall(data)
+from shop import Ordered, post, until
 
 
 def test_silent_connections_are_replaced_and_a_long_wait_is_no_silence(start_bed: StartBed) -> None:
@@ -110,9 +45,12 @@ def test_silent_connections_are_replaced_and_a_long_wait_is_no_silence(start_bed
             for it in programs:
                 assert it.health().status == 204
                 it.links.clear()
+                it.is_dark = True
             assert {it.text.partition(":")[0] for it in threads.map(Program.health, programs)} == {
                 "the database does not answer"
             }
+            for it in programs:
+                it.is_dark = False
 
         assert statuses("patient", lambda: time.sleep(SILENCE_SECONDS + 2)) == [200] * 5
         assert statuses("cut off", fall_silent) == [503] * 5
@@ -120,16 +58,63 @@ def test_silent_connections_are_replaced_and_a_long_wait_is_no_silence(start_bed
             until(lambda bed=it.bed: open_transactions(bed) == 0)
             assert (it.deliver("cut off"), it.health().status) == (200, 204)
 
-        # A firewall forgets the pool's idle connection, and not the sentinel's busy one.
-        time.sleep(1)
+
+def test_a_begin_on_a_forgotten_connection_is_repeated_and_the_program_stays_healthy(start_bed: StartBed) -> None:
+    def after_a_quiet_spell(program: Program) -> list[Any]:
+        # Several connections are idle, so that the next one in the pool is lost too.
+        program.fill_pool()
+        until(lambda: program.has_rested())
+        program.forget(with_sentinel=False)
+        statuses = [program.deliver("pool")]
+        until(lambda: program.has_rested())
+        program.forget(with_sentinel=True)
+        with ThreadPoolExecutor(1) as thread:
+            health = thread.submit(lambda: program.health().status)
+            statuses += [program.deliver("all"), health.result(), program.health().status]
+        return [statuses, program.runs.count("pool"), program.runs.count("all")]
+
+    with ThreadPoolExecutor(5) as threads, ExitStack() as stack:
+        programs = [Program(adapter, start_bed, stack, connections=3) for adapter in ADAPTERS]
+        assert list(threads.map(after_a_quiet_spell, programs, timeout=120)) == [[[200, 200, 204, 204], 1, 1]] * 5
+
+
+@every_adapter
+def test_a_begin_on_a_connection_that_the_server_has_closed_is_repeated(
+    start_reused_bed: StartBed, adapter: Adapter
+) -> None:
+    with ExitStack() as stack:
+        program = Program(adapter, start_reused_bed, stack, connections=3)
+        program.fill_pool()
+        for name in ("pen", "ink"):
+            assert program.health().status == 204
+            program.end_sessions()
+            assert (program.health().status, program.deliver(name), program.runs.count(name)) == (204, 200, 1)
+
+
+def test_a_begin_that_waits_in_a_pooler_s_queue_keeps_its_connection(start_bed: StartBed) -> None:
+    with ThreadPoolExecutor(5) as threads, ExitStack() as stack:
+        programs = [Program(adapter, start_bed, stack, is_pooled=True) for adapter in ADAPTERS]
+        assert [(it.deliver("pen"), it.health().status) for it in programs] == [(200, 204)] * 5
+        until(lambda: all(it.has_rested() for it in programs))
+        logins = [it.logins for it in programs]
         for it in programs:
-            ports = it.bed.sql("select client_port from pg_stat_activity where strpos(query, 'pg_is_in_recovery') > 0")
-            it.links[:] = [link for link in it.links if link.fileno() >= 0 and link.getsockname()[1:] in ports]
-        firsts = list(threads.map(lambda it: it.deliver("idle"), programs, timeout=120))
-        assert [first if first == 200 else it.deliver("idle") for it, first in zip(programs, firsts, strict=True)] == [
-            200
-        ] * 5
-        assert set(firsts) <= {200, 503}
+            it.has_room.clear()
+        running = [threads.submit(it.deliver, "queued") for it in programs]
+        time.sleep(_FIRST_ANSWER_SECONDS + 2)
+        for it in programs:
+            it.has_room.set()
+        assert [it.result(120) for it in running] == [200] * 5
+        assert all(it.logins <= before + 1 for it, before in zip(programs, logins, strict=True)), "only a second probe"
+
+
+def test_behind_a_pooler_the_statement_of_an_overdue_transaction_is_stopped(start_bed: StartBed) -> None:
+    with ThreadPoolExecutor(5) as threads, ExitStack() as stack:
+        programs = [Program(adapter, start_bed, stack, is_pooled=True) for adapter in ADAPTERS]
+        for it in programs:
+            assert (it.deliver("pen"), it.health().status) == (200, 204)
+            stack.enter_context(psycopg.connect(it.bed.url)).execute("select pg_advisory_xact_lock(1)")
+        assert list(threads.map(lambda it: it.deliver("slow", timeout_ms=1000), programs)) == [500] * 5
+        until(lambda: not any(it.is_waiting() for it in programs))
 
 
 @every_adapter

@@ -14,8 +14,9 @@ from urllib.parse import unquote
 import psycopg
 import pytest
 
+from sagamesh._failures import is_busy
 from sagamesh._flows import describe_flow
-from sagamesh._probe import Probe, _is_busy
+from sagamesh._probe import Probe
 from sagamesh._record import Received, Recording, encode_record
 from sagamesh._samples import choices, variants
 from sagamesh._savepoints import _split
@@ -149,7 +150,7 @@ def without_standby(shop_project: Path) -> Iterator[str]:
 def test_the_errors_of_a_busy_server(case: Case, without_standby: str) -> None:
     with psycopg.connect(without_standby) as db, pytest.raises(psycopg.Error) as raised:
         db.execute(f"do $$ begin raise '{case['message']}' using errcode = '{case['code']}'; end $$".encode())
-    assert _is_busy(raised.value) == case["is_busy"]
+    assert is_busy(raised.value) == case["is_busy"]
 
 
 @each_case("silence-cases.json", "sessions")

@@ -13,6 +13,8 @@ _SERVER_IN_TROUBLE = ("53000", "531", "532", "533", "57P", "25P03", "25P04", "25
 # By name, because each driver is optional.
 _POOL_TIMEOUTS = {"psycopg_pool.PoolTimeout", "psycopg_pool.TooManyRequests", "sqlalchemy.exc.TimeoutError"}
 _NO_CONNECTION = {"psycopg.OperationalError", "psycopg2.OperationalError", *_POOL_TIMEOUTS}
+# PgBouncer gives all its errors one code, and a refused login has none in libpq.
+_BUSY = ("query_wait_timeout", "no more connections allowed", "too many c", "remaining connection slots")
 _VERDICT = "_sagamesh_fault"
 
 
@@ -60,6 +62,12 @@ def reason(error: BaseException) -> str:
 
 def is_pool_timeout(error: BaseException) -> bool:
     return _is_among(error, _POOL_TIMEOUTS)
+
+
+def is_busy(error: BaseException) -> bool:
+    """Whether a server, a pooler or a pool only has no room, which says nothing against other connections."""
+    is_refused = any(words in reason(error) for words in _BUSY)
+    return is_refused or is_pool_timeout(error) or sqlstate(error) in ("53300", "55P03")
 
 
 def reports_trouble(error: BaseException) -> bool:

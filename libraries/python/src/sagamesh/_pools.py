@@ -3,6 +3,7 @@
 A pool has no public way to change its callbacks after its construction, so this module uses private attributes.
 """
 
+import time
 from collections.abc import Callable
 from functools import cache
 from threading import Lock
@@ -12,12 +13,14 @@ from psycopg.conninfo import conninfo_to_dict
 
 from ._address import CONNECT_SECONDS, for_libpq, with_defaults
 from ._database import drive, invoke
+from ._drivers import cut
 from ._hooks import refuse_hooks, refuse_overrides
 from ._patience import limit
 from ._sentinel import Sentinel
-from ._watch import current_watch
+from ._watch import Watch, current_watch
 
 _OWN_CHECK = "_sagamesh_own_check"
+_REPLACED_AT = "_sagamesh_replaced_at"
 
 _resizing = Lock()
 
@@ -35,8 +38,12 @@ def adopt(pool: Any, sentinel: Sentinel, *, is_async: bool) -> None:
             if check:
                 await invoke(check, connection)
         except Exception:
+            watch = current_watch.get()
+            # A begin fails on a broken connection and is repeated at once, where the pool would back off first.
+            if connection.broken and watch and watch.connection is connection:
+                return
             if connection.broken:
-                await replace_connections(pool)
+                await _drain(pool)
             raise
 
     def getconn_in_time(timeout: float | None = None) -> Any:
@@ -68,9 +75,26 @@ async def connect_apart(pool: Any) -> Any:
     return connection
 
 
-async def replace_connections(pool: Any) -> None:
-    """When one connection is lost, the others usually are too, and the pool would back off between them."""
-    await invoke(getattr(pool, "drain", pool.check))
+async def replace_connections(pool: Any, watch: Watch) -> None:
+    """When one connection is lost, the others usually are too. Those that were lost together replace them once."""
+    if (
+        watch.is_down
+        and not (watch.is_overdue or watch.is_refused)
+        and watch.taken_at > vars(pool).get(_REPLACED_AT, 0)
+    ):
+        await _drain(pool)
+
+
+async def _drain(pool: Any) -> None:
+    vars(pool)[_REPLACED_AT] = time.monotonic()
+    if hasattr(pool, "drain"):
+        await invoke(pool.drain)
+        return
+    # Django may use a pool from before 3.3, whose `check` would wait for a silent connection.
+    with pool._lock:
+        for connection in pool._pool:
+            cut(connection)
+    pool.check()
 
 
 def make_room(pool: Any) -> Callable[[], None]:

@@ -15,7 +15,7 @@ from typing import Any
 from ._address import CONNECT_SECONDS
 from ._database import invoke
 from ._drivers import backend_pid, cut, driver_of
-from ._failures import is_pool_timeout, reason, sqlstate
+from ._failures import is_busy, reason, sqlstate
 from ._patience import limit
 
 Connect = Callable[[], Coroutine[Any, Any, Any]]
@@ -26,8 +26,6 @@ Run = Callable[[Coroutine[Any, Any, Any]], Awaitable[Any]]
 SILENCE_SECONDS = 8
 # A pooler whose server connections have all fallen silent looks busy too.
 _QUEUE_SECONDS = 120
-# PgBouncer gives all its errors one code, and a refused login has none in libpq.
-_BUSY = ("query_wait_timeout", "no more connections allowed", "too many c", "remaining connection slots")
 _EXAMINE = """select json_build_array(
     pg_is_in_recovery(), current_setting('transaction_read_only')::boolean, (select name from mesh.service))::text"""
 
@@ -105,11 +103,16 @@ class Probe:
         return (self._was_pooled if self._line.is_pooled is None else self._line.is_pooled) is False
 
     @property
+    def is_connected(self) -> bool:
+        return self._line.connection is not None
+
+    @property
     def may_be_queued(self) -> bool:
-        return not self.is_direct and (self._line.connection is not None or bool(self._was_pooled))
+        return not self.is_direct and (self.is_connected or bool(self._was_pooled))
 
     async def examine(self) -> Finding | None:
         """Returns `None` if the database is too busy to answer, and may raise `Silence`."""
+        was_connected = self.is_connected
         try:
             is_standby, is_read_only, owner = json.loads(await self.ask(_EXAMINE))
         except Silence:
@@ -117,7 +120,10 @@ class Probe:
         except Exception as error:
             if sqlstate(error) != "55P03":
                 await self.hang_up()
-            return None if _is_busy(error) else Finding(_trouble(error))
+            if is_busy(error):
+                return None
+            # A server, a pooler or a firewall may have closed only this connection.
+            return await self.examine() if was_connected else Finding(_trouble(error))
         if not (is_standby or is_read_only):
             return Finding(owner=owner)
         # A session stays read-only for its lifetime, and the address may lead to a primary by now.
@@ -129,7 +135,7 @@ class Probe:
         answer = self._line.ask(statement)
         if await _within(limit(SILENCE_SECONDS), answer) or (not self.is_direct and await self._outwait_queue(answer)):
             return answer.result()
-        had_connected = self._line.connection is not None
+        had_connected = self.is_connected
         await self.hang_up()
         raise Silence if had_connected else TimeoutError("the login takes too long")
 
@@ -160,7 +166,7 @@ class Probe:
         second = line.ask("select 1")
         try:
             for _ in range(_QUEUE_SECONDS):
-                if second.done() and (error := second.exception()) and _is_busy(error):
+                if second.done() and (error := second.exception()) and is_busy(error):
                     await line.close()
                     line = Line(self._connect, self._run)
                     second = line.ask("select 1")
@@ -180,11 +186,6 @@ async def _within(seconds: int, future: "asyncio.Future[Any]") -> bool:
         if future.done():
             return True
     return False
-
-
-def _is_busy(error: BaseException) -> bool:
-    is_refused = any(words in reason(error) for words in _BUSY)
-    return is_refused or is_pool_timeout(error) or sqlstate(error) in ("53300", "55P03")
 
 
 def _trouble(error: Exception) -> str:

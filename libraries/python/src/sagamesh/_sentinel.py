@@ -4,11 +4,15 @@ After a failover, or behind a firewall that has lost its state, connections may 
 sentinel probes the database every second. When its connection falls silent it cuts the others, and ends their sessions
 at the server. It also cuts a transaction that has outlived its handler's timeout.
 
+A connection can also fall silent alone, as when a firewall forgets an idle one. A begin waits for no lock, and a pooler
+serves its queue in order. So the sentinel cuts a begin that a later probe has overtaken, and the adapter repeats it.
+
 It runs on the event loop of an async adapter, whose connections belong to that loop, and otherwise in a thread.
 """
 
 import asyncio
 import logging
+import math
 import time
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import Future
@@ -19,7 +23,8 @@ from threading import Lock, Thread
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
-from ._drivers import backend_pid, cut
+from ._database import invoke
+from ._drivers import backend_pid, cancel, cut, is_quiet
 from ._failures import FailedAfterCommit, Fault, blame, is_pool_timeout, reason
 from ._patience import limit
 from ._probe import NO_ANSWER, SILENCE_SECONDS, Connect, Finding, Probe, Run, Silence
@@ -28,7 +33,11 @@ from ._watch import Watch, current_watch, time_limit
 # `drop database` waits five seconds for other sessions, so an application's tests can still drop theirs.
 _LINGER_SECONDS = 3
 _LINGER_SECONDS_AFTER_HEALTH = 30
-_FIRST_ANSWER_SECONDS = 5
+_FIRST_ANSWER_SECONDS = 2
+# A begin is repeated only once, so a false alarm would now fail its transaction.
+_REPEATED_ANSWER_SECONDS = 5
+_CANCEL_SECONDS = 1
+_TICK_SECONDS = 0.25
 _HEALTH_SECONDS = 2.5
 # The sidecar's health checks come more often, and are the only probes of an idle program.
 _IDLE_PROBE_SECONDS = 3
@@ -51,6 +60,8 @@ class Sentinel:
         self._probe = Probe(connect, run)
         self._finding = Finding()
         self._is_suspect = False
+        # When the latest probe with a finding was sent, and when a begin was last cut.
+        self._probed_at = self._begin_cut_at = 0.0
         self._lock = Lock()
         self._connections: WeakKeyDictionary[Any, _Seen] = WeakKeyDictionary()
         self._adopted: WeakSet[object] = WeakSet()
@@ -93,17 +104,23 @@ class Sentinel:
             if connection not in self._connections:
                 self._connections[connection] = _Seen(backend_pid(connection), now, 0.0)
             if watch and watch in self._watches and not watch.has_begun:
-                watch.connection, watch.asked_at = connection, now
+                watch.connection, watch.taken_at, watch.asked_at = connection, now, now
 
-    def has_rested(self, connection: Any, seconds: int = 1) -> bool:
-        """Whether `connection` may have fallen silent before the sentinel started, and so needs a ping."""
+    def has_rested(self, connection: Any, seconds: int) -> bool:
+        """Whether `connection` is not known to have answered within `seconds`."""
         with self._lock:
             seen = self._connections.get(connection)
         return seen is None or seen.answered_at < time.monotonic() - seconds
 
+    def needs_ping(self, connection: Any) -> bool:
+        """An ORM sends its begin only with the claim, which may wait for a lock. So a ping stands in for it."""
+        return self.has_rested(connection, 1) or not is_quiet(connection)
+
     def answered(self, connection: Any) -> None:
         with self._lock:
             self._connections[connection].answered_at = time.monotonic()
+            if (watch := current_watch.get()) and watch.connection is connection:
+                watch.asked_at = None
 
     def adopts(self, pool: object) -> bool:
         """True the first time that it is asked about a pool or an engine."""
@@ -154,14 +171,9 @@ class Sentinel:
                     if not self._watches and time.monotonic() > self._needed_until:
                         self._shift = None
                         return
-                    questions, self._questions = self._questions, []
-                began = time.monotonic()
-                is_busy = not await self._look(probe, began)
-                for question in filter(Future.set_running_or_notify_cancel, questions):
-                    question.set_result(self._finding)
-                await self._pause(woken, _IDLE_PROBE_SECONDS if questions else 1)
-                if not is_busy:
-                    self._cut_unbegun(began - limit(_FIRST_ANSWER_SECONDS))
+                    is_asked = bool(self._questions)
+                await self._look(probe)
+                await self._pause(woken, _IDLE_PROBE_SECONDS if is_asked else 1)
         finally:
             timekeeper.cancel()
             await probe.hang_up()
@@ -176,15 +188,37 @@ class Sentinel:
                 return
 
     async def _keep_time(self, woken: asyncio.Event) -> None:
-        while True:
-            await asyncio.sleep(0.5)
-            with self._lock:
-                watches = list(self._watches)
-            for watch in filter(Watch.expire, watches):
-                self._abandon(watch.connection)
-                woken.set()
+        async with asyncio.TaskGroup() as ending:
+            while True:
+                # An answer that has come before the probe's gets this pause to be read.
+                probed_at = self._probed_at
+                await asyncio.sleep(_TICK_SECONDS)
+                self._cut_unbegun(probed_at)
+                with self._lock:
+                    watches = list(self._watches)
+                for watch in filter(Watch.expire, watches):
+                    ending.create_task(self._end_overdue(watch, woken))
 
-    async def _look(self, probe: Probe, began: float) -> Finding | None:
+    async def _end_overdue(self, watch: Watch, woken: asyncio.Event) -> None:
+        """Behind a pooler a session cannot be ended, and a statement would run on with its locks after the cut.
+
+        So the statement is cancelled first, while the pooler still knows its client. A commit is spared, because it may
+        wait for a standby.
+        """
+        is_cancelled = watch.is_working and not self._probe.is_direct
+        if is_cancelled and not self._is_async:
+            cancelling = invoke(cancel, watch.connection, _CANCEL_SECONDS)
+            await asyncio.wait([asyncio.ensure_future(self._run(cancelling))], timeout=_CANCEL_SECONDS)
+        watch.abandon_handler()
+        if is_cancelled and self._is_async:
+            # Each async driver cancels the statement of a task that is cancelled.
+            await asyncio.sleep(_CANCEL_SECONDS)
+        self._abandon(watch.connection)
+        woken.set()
+
+    async def _look(self, probe: Probe) -> None:
+        began, questions = time.monotonic(), self._questions.copy()
+        stand_in = asyncio.create_task(self._stand_in(probe))
         try:
             finding = await probe.examine()
             if finding and not finding.trouble and self._is_suspect:
@@ -192,14 +226,49 @@ class Sentinel:
                 self._is_suspect = False
                 await probe.hang_up()
                 finding = await probe.examine()
+            self._note(finding, began, questions)
             if finding and not finding.trouble:
                 await self._end_sessions(probe)
         except Silence:
             log.warning("the connections to the database have fallen silent; they are replaced")
-            finding = Finding(NO_ANSWER)
-            self._cut_unanswered(began + SILENCE_SECONDS / 2)
-        self._finding = finding or self._finding
-        return finding
+            # The connections that are made after a begin was cut are the replacements.
+            replaced_at = self._begin_cut_at if self._begin_cut_at > began else math.inf
+            self._cut_unanswered(min(began + SILENCE_SECONDS / 2, replaced_at))
+            if self._probed_at < began:
+                self._note(Finding(NO_ANSWER), began, questions)
+        finally:
+            stand_in.cancel()
+            await asyncio.wait([stand_in])
+
+    async def _stand_in(self, late: Probe) -> None:
+        """Probes on a new connection while `late` gets no answer, and a begin or a health check waits for that.
+
+        Only good news counts. To give `late` up takes longer, because that cuts transactions which may only be delayed.
+        """
+        probe = Probe(self._connect, self._run)
+        try:
+            await asyncio.sleep(limit(1))
+            while True:
+                with self._lock:
+                    is_awaited = bool(self._questions) or any(it.asked_at for it in self._watches)
+                if is_awaited and late.is_connected:
+                    began, questions = time.monotonic(), self._questions.copy()
+                    with suppress(Silence):
+                        if (finding := await probe.examine()) and not finding.trouble:
+                            self._note(finding, began, questions)
+                await asyncio.sleep(_TICK_SECONDS * 2)
+        finally:
+            await probe.hang_up()
+
+    def _note(self, finding: Finding | None, began: float, questions: list[Future[Finding]]) -> None:
+        """Takes the result of a probe, and answers the health checks that were waiting when it `began`."""
+        with self._lock:
+            if finding:
+                self._finding, self._probed_at = finding, max(self._probed_at, began)
+            unanswered = [it for it in self._questions if it in questions]
+            self._questions = [it for it in self._questions if it not in questions]
+        for question in filter(Future.set_running_or_notify_cancel, unanswered):
+            question.set_result(self._finding)
 
     def _cut_unanswered(self, since: float) -> None:
         with self._lock:
@@ -207,11 +276,18 @@ class Sentinel:
         for connection in old:
             self._abandon(connection)
 
-    def _cut_unbegun(self, asked_before: float) -> None:
-        """A connection can fall silent alone, as when a firewall forgets an idle one. No queue explains its delay."""
+    def _cut_unbegun(self, probed_at: float) -> None:
+        now = time.monotonic()
+
+        def is_lost(watch: Watch) -> bool:
+            seconds = limit(_REPEATED_ANSWER_SECONDS if watch.is_repeated else _FIRST_ANSWER_SECONDS)
+            return (watch.asked_at or math.inf) < min(probed_at, now - seconds)
+
         with self._lock:
-            late = [it.connection for it in self._watches if (it.asked_at or asked_before) < asked_before]
-        for connection in late:
+            lost = [it.connection for it in self._watches if is_lost(it)]
+        for connection in lost:
+            log.warning("a connection to the database does not answer; it is replaced")
+            self._begin_cut_at = now
             self._abandon(connection)
 
     def _abandon(self, connection: Any) -> None:

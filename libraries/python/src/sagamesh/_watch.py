@@ -9,8 +9,8 @@ from contextvars import ContextVar
 from threading import Lock
 from typing import Any
 
-from ._drivers import cut, takes_writes
-from ._failures import Fault, blame, reports_trouble, sqlstate
+from ._drivers import takes_writes
+from ._failures import Fault, blame, is_busy, reports_trouble, sqlstate
 from ._patience import limit
 from ._threads import current_job
 
@@ -29,11 +29,19 @@ class Watch:
         self.seconds, self._is_direct = seconds, is_direct
         self.connection: Any = None
         """The driver's connection."""
+        self.taken_at = 0.0
+        """When the connection has left its pool."""
         self.asked_at: float | None = None
         """Since when the connection owes its first answer, which waits for no lock."""
         self.give_back: Callable[[], Callable[[], None] | None] = lambda: None
         """Frees the connection's place in the pool while the handler still runs. Its result undoes that."""
         self.has_begun = self.is_committing = self.is_down = self.is_overdue = False
+        self.is_refused = False
+        """Whether a busy pooler has closed the connection, so that new ones would only add to its load."""
+        self.is_repeated = False
+        """Whether the begin has lost a connection, and is on its second."""
+        self.is_working = True
+        """False once the commit may be under way."""
         self._deadline = math.inf if seconds is None else time.monotonic() + seconds
         self._member_deadline = math.inf
         self._job = current_job()
@@ -48,10 +56,26 @@ class Watch:
 
     def begin(self) -> None:
         """The connection has answered. From here on, an error is the work's unless `saw` finds otherwise."""
-        self.has_begun, self.is_down, self.asked_at = True, False, None
+        self.has_begun, self.is_down, self.is_refused, self.asked_at = True, False, False, None
+
+    def start_over(self) -> bool:
+        """Prepares a second begin if the first has lost its connection, and returns whether it has."""
+        with self._lock:
+            if self.has_begun or self.is_repeated or not self.is_down:
+                return False
+            self.is_repeated, self._is_released, self.connection, self.asked_at = True, False, None, None
+        return True
+
+    def end_work(self) -> None:
+        """Call it before the commit, which a transaction that has expired must not begin."""
+        with self._lock:
+            if self.is_overdue:
+                raise self.overdue()
+            self.is_working = False
 
     def saw(self, error: BaseException | None = None) -> None:
         """Notes an error of this transaction's own connection, and whether that connection is broken."""
+        self.is_refused |= bool(error and not self.has_begun and is_busy(error))
         if getattr(self.connection, "broken", False):
             self.is_down = True
         elif error and reports_trouble(error):
@@ -71,18 +95,23 @@ class Watch:
             raise self.overdue()
 
     def expire(self) -> bool:
-        """Cuts the connection and abandons a blocking handler if the time is up, and returns whether it has."""
+        """Makes the transaction overdue if its time is up, and returns whether it has. Its connection is not reused."""
         with self._lock:
             is_late = time.monotonic() > min(self._deadline, self._member_deadline)
             if not (is_late and self.has_begun) or self.is_overdue or self._is_released:
                 return False
             self.is_overdue = True
+        return True
+
+    def abandon_handler(self) -> None:
+        """Cancels an async handler, or goes on without a blocking one."""
+        with self._lock:
+            if self._is_released:
+                return
             self._undo = self.give_back()
-            cut(self.connection)
         if self._job:
             with suppress(InvalidStateError):
                 self._job.set_exception(self.overdue())
-        return True
 
     def overdue(self) -> TimeoutError:
         """The error of a transaction that has expired."""

@@ -85,32 +85,34 @@ class Django(Adapter[BaseDatabaseWrapper]):
         self.using = using
 
     @asynccontextmanager
-    async def transaction(self) -> AsyncIterator[BaseDatabaseWrapper]:
+    async def _watched_transaction(self, watch: Watch) -> AsyncIterator[BaseDatabaseWrapper]:
         db = connections[self.using]
         is_outermost, committed = not db.in_atomic_block, list[bool]()
-        async with self._sentinel.watch() as watch:
-            try:
-                self._connect(db, watch)
-                # Inside `atomic`, Django refuses a handler's `commit()` and `rollback()`.
-                with db.execute_wrapper(partial(_note_error, watch)), transaction.atomic(self.using):
-                    if is_outermost:
-                        db.on_commit(partial(committed.append, True))
-                    try:
-                        yield db
-                    except Exception:
-                        watch.saw()
-                        _drop_if_lost(db, watch)
-                        raise
-                    watch.is_committing = True
-            except Exception as error:
-                if committed:
-                    raise FailedAfterCommit(error) from error
-                raise
-            finally:
-                watch.release()
-                # As at the end of a request: one that waits for an outcome returns its connection between the reads.
+        try:
+            self._connect(db, watch)
+            # Inside `atomic`, Django refuses a handler's `commit()` and `rollback()`.
+            with db.execute_wrapper(partial(_note_error, watch)), transaction.atomic(self.using):
                 if is_outermost:
-                    db.close_if_unusable_or_obsolete()
+                    db.on_commit(partial(committed.append, True))
+                try:
+                    yield db
+                except Exception:
+                    watch.saw()
+                    _drop_if_lost(db, watch)
+                    raise
+                watch.is_committing = True
+        except Exception as error:
+            if committed:
+                raise FailedAfterCommit(error) from error
+            if not watch.has_begun:
+                watch.saw(error)
+            raise
+        finally:
+            watch.release()
+            # As at the end of a request: one that waits for an outcome returns its connection between the reads.
+            if is_outermost:
+                _drop_if_lost(db, watch)
+                db.close_if_unusable_or_obsolete()
 
     async def select(self, db: BaseDatabaseWrapper, function: str, *arguments: str) -> str:
         if db.needs_rollback:
@@ -149,13 +151,9 @@ class Django(Adapter[BaseDatabaseWrapper]):
         is_new = db.connection is None and not db.pool
         db.ensure_connection()
         self._sentinel.hold(db.connection)
-        # The driver would send BEGIN only with the claim, which may wait for a lock.
-        if not (is_new or db.in_atomic_block) and self._sentinel.has_rested(db.connection):
-            if db.is_usable():
-                self._sentinel.answered(db.connection)
-            else:
-                watch.is_down = True
-                _drop_if_lost(db, watch)
+        if not (is_new or db.in_atomic_block) and self._sentinel.needs_ping(db.connection):
+            db.connection.cursor().execute("select 1")
+            self._sentinel.answered(db.connection)
         db.close_if_health_check_failed()
         db.ensure_connection()
         self._sentinel.hold(db.connection)
@@ -226,8 +224,8 @@ def _drop_if_lost(db: Any, watch: Watch) -> None:
     if (watch.is_down or watch.is_overdue) and db.connection is not None:
         db.connection.pgconn.finish()
         db.close()
-        if db.pool and not watch.is_overdue:
-            drive(_pools.replace_connections(db.pool))
+        if db.pool:
+            drive(_pools.replace_connections(db.pool, watch))
 
 
 def urls(service: Registry[Any], *, decorators: Sequence[Callable[[Any], Any]] = ()) -> list[URLPattern]:

@@ -29,14 +29,14 @@ from ._lease import Lease
 from ._patience import limit
 from ._savepoints import Savepoints
 from ._statements import Statements
-from ._watch import Watch, selection
+from ._watch import Watch, current_watch, selection
 
 __all__ = ["AsyncPsycopg", "AsyncTx", "Psycopg", "Tx"]
 
 Tx: TypeAlias = _effects.Tx[Connection[Any], Publishes]
 AsyncTx: TypeAlias = _effects.Tx[AsyncConnection[Any], Publishes]
 
-# A firewall forgets an idle connection only after minutes. The sentinel cuts one that has fallen silent earlier.
+# A firewall forgets an idle connection only after minutes.
 _PING_AFTER_SECONDS = 120
 
 
@@ -62,34 +62,34 @@ class _OnPool(Adapter[Db]):
         options |= {"min_size": 1, "max_size": 16, "timeout": limit(CONNECT_SECONDS), "open": False}
 
         async def check(db: Any) -> None:
-            # A connection that has answered lately, and that the server has not closed since, needs no round trip.
-            if self._sentinel.has_rested(db, _PING_AFTER_SECONDS) or not is_quiet(db):
+            # This serves the application's own use of the pool. The library repeats a begin instead.
+            if not current_watch.get() and (self._sentinel.has_rested(db, _PING_AFTER_SECONDS) or not is_quiet(db)):
                 await invoke(kind.check_connection, db)
 
         options["check"] = check if self.is_async else lambda db: drive(check(db))
         return kind(url, configure=_read_committed, **options)
 
     @asynccontextmanager
-    async def _checked_out(self) -> AsyncIterator[tuple[Any, Watch]]:
+    async def _checked_out(self, watch: Watch) -> AsyncIterator[Any]:
         pool = self.pool
         _pools.adopt(pool, self._sentinel, is_async=self.is_async)
-        async with self._sentinel.watch() as watch:
-            await invoke(pool.open)
-            db = await invoke(pool.getconn)
-            self._sentinel.hold(db)
-            if not self.is_async:
-                watch.give_back = partial(_pools.make_room, pool)
-            try:
-                yield db, watch
-            finally:
-                watch.release()
-                if watch.is_committing or not watch.has_begun:
-                    watch.saw()
-                if watch.is_down or watch.is_overdue:
-                    db.pgconn.finish()
-                await invoke(pool.putconn, db)
-                if watch.is_down and not watch.is_overdue:
-                    await _pools.replace_connections(pool)
+        await invoke(pool.open)
+        db = await invoke(pool.getconn)
+        self._sentinel.hold(db)
+        if not self.is_async:
+            watch.give_back = partial(_pools.make_room, pool)
+        try:
+            yield db
+        except Exception as error:
+            if watch.is_committing or not watch.has_begun:
+                watch.saw(error)
+            raise
+        finally:
+            watch.release()
+            if watch.is_down or watch.is_overdue:
+                db.pgconn.finish()
+            await invoke(pool.putconn, db)
+            await _pools.replace_connections(pool, watch)
 
     def _begin(self, watch: Watch) -> None:
         self._sentinel.answered(watch.connection)
@@ -131,8 +131,8 @@ class Psycopg(_OnPool[Connection[Any]]):
         super().__init__(source)
 
     @asynccontextmanager
-    async def transaction(self) -> AsyncIterator[Connection[Any]]:
-        async with self._checked_out() as (db, watch):
+    async def _watched_transaction(self, watch: Watch) -> AsyncIterator[Connection[Any]]:
+        async with self._checked_out(watch) as db:
             # Inside `transaction()`, psycopg refuses a handler's `commit()` and `rollback()`.
             with db.transaction():
                 self._begin(watch)
@@ -155,8 +155,8 @@ class AsyncPsycopg(_OnPool[AsyncConnection[Any]]):
         super().__init__(source)
 
     @asynccontextmanager
-    async def transaction(self) -> AsyncIterator[AsyncConnection[Any]]:
-        async with self._checked_out() as (db, watch), db.transaction():
+    async def _watched_transaction(self, watch: Watch) -> AsyncIterator[AsyncConnection[Any]]:
+        async with self._checked_out(watch) as db, db.transaction():
             self._begin(watch)
             yield db
             watch.is_committing = True

@@ -51,19 +51,18 @@ class _OnEngine(Adapter[Db]):
     sessions: Any
 
     @asynccontextmanager
-    async def transaction(self) -> AsyncIterator[Db]:
+    async def _watched_transaction(self, watch: Watch) -> AsyncIterator[Db]:
         self._adopt()
-        async with self._sentinel.watch() as watch:
-            bound = await invoke(self.sessions.kw["bind"].connect)
-            connection = bound.sync_connection if self.is_async else bound
-            db = self.sessions(bind=bound, join_transaction_mode="control_fully")
-            owned = Owned(db, _session(db), connection, watch)
-            try:
-                await self._blocking(self._begin, owned, connection, watch)
-                yield db
-                await self._blocking(owned.commit)
-            finally:
-                await self._blocking(owned.close)
+        bound = await invoke(self.sessions.kw["bind"].connect)
+        connection = bound.sync_connection if self.is_async else bound
+        db = self.sessions(bind=bound, join_transaction_mode="control_fully")
+        owned = Owned(db, _session(db), connection, watch)
+        try:
+            await self._blocking(self._begin, owned, connection, watch)
+            yield db
+            await self._blocking(owned.commit)
+        finally:
+            await self._blocking(owned.close)
 
     async def select(self, db: Db, function: str, *arguments: str) -> str:
         return str(await self._blocking(_select, _session(db), function, arguments))
@@ -121,10 +120,14 @@ class _OnEngine(Adapter[Db]):
     def _begin(self, owned: Owned, connection: Connection, watch: Watch) -> None:
         if not self.is_async:
             watch.give_back = connection.connection.detach
-        # The driver would send BEGIN only with the claim, which may wait for a lock.
-        if self._sentinel.has_rested(watch.connection):
-            connection.exec_driver_sql("select 1")
-            connection.rollback()
+        if self._sentinel.needs_ping(watch.connection):
+            try:
+                connection.exec_driver_sql("select 1")
+                connection.rollback()
+            except Exception:
+                # After a disconnect, SQLAlchemy replaces all connections of its pool.
+                watch.is_down = True
+                raise
             self._sentinel.answered(watch.connection)
         watch.begin()
         owned.begin()
