@@ -1,5 +1,6 @@
 """The command line of a service."""
 
+import asyncio
 import json
 import logging
 import os
@@ -9,8 +10,11 @@ from types import FrameType
 from typing import Any
 
 from ._address import database_url, for_libpq
+from ._database import drive
+from ._health import sandbox_trouble
 from ._main_module import refuse_lost_handlers
 from ._registry import Registry
+from ._sandbox import OutsideSandbox, refuse_other_database, sandbox_database
 from ._signature import secrets
 from .asgi import application
 
@@ -18,17 +22,31 @@ from .asgi import application
 def main(service: Registry[Any], schema: Path | None, app: Any) -> None:
     refuse_lost_handlers(service)
     if file := os.environ.get("MESH_DESCRIPTION"):
-        Path(file).write_text(json.dumps(service.describe()), encoding="utf-8")
+        Path(file).write_text(json.dumps(_describe(service)), encoding="utf-8")
         return
     match sys.argv[1:]:
         case ["describe"]:
-            print(json.dumps(service.describe(), indent=2))
+            print(json.dumps(_describe(service), indent=2))
         case ["migrate"]:
             _migrate(schema)
         case [] | ["serve"]:
             _serve(service, app or application(service))
         case arguments:
             sys.exit(f"{service.name}: {' '.join(arguments)!r} is none of `serve`, `migrate` and `describe`")
+
+
+def _describe(service: Registry[Any]) -> dict[str, Any]:
+    """A sandbox asks for this before it runs the project's `migrate`, which may be a command of another tool."""
+
+    async def examine() -> str | None:
+        try:
+            return await sandbox_trouble(service.database)
+        finally:
+            await service.database.close()
+
+    if sandbox_database() and (why := asyncio.run(examine())):
+        sys.exit(why)
+    return service.describe()
 
 
 def _migrate(schema: Path | None) -> None:
@@ -41,9 +59,12 @@ def _migrate(schema: Path | None) -> None:
         url = for_libpq(os.environ.get("MESH_MIGRATION_DATABASE_URL", "")) or database_url()
         # A tracer replaces the connection's cursors, and its own can fail on a file that holds only a comment.
         with psycopg.connect(url, client_encoding="utf8") as db, psycopg.Cursor(db) as cursor:
+            drive(refuse_other_database(db))
             # Replicas start together.
             cursor.execute("select pg_advisory_xact_lock(hashtext('sagamesh migrate'))")
             cursor.execute(statements)
+    except OutsideSandbox as error:
+        sys.exit(str(error))
     except (OSError, UnicodeError, psycopg.Error) as error:
         sys.exit(f"{schema}: {error}")
 

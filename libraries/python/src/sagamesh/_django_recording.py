@@ -4,7 +4,7 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
 
-from asgiref.sync import iscoroutinefunction, sync_to_async
+from asgiref.sync import async_to_sync, iscoroutinefunction, sync_to_async
 from django.apps import apps
 from django.conf import settings
 from django.contrib.auth import get_user_model
@@ -29,6 +29,8 @@ def record_requests(get_response: Any) -> Any:
         with incoming.serving():
             if not incoming.rerun:
                 return get_response(request)
+            if why := async_to_sync(incoming.rerun.refusal)():
+                return _refused(why)
             _admit(request, incoming.caller.id)
             return _without_login_page(get_response(request))
 
@@ -37,6 +39,8 @@ def record_requests(get_response: Any) -> Any:
         with incoming.serving():
             if not incoming.rerun:
                 return await get_response(request)
+            if why := await incoming.rerun.refusal():
+                return _refused(why)
             await sync_to_async(_admit)(request, incoming.caller.id)
             return _without_login_page(await get_response(request))
 
@@ -73,6 +77,10 @@ def _body(request: HttpRequest) -> bytes | None:
         if length <= BODY_BYTES_MAX and "transfer-encoding" not in request.headers:
             return request.body
     return None
+
+
+def _refused(why: str) -> HttpResponse:
+    return HttpResponse(why, "text/plain; charset=utf-8", status=503)
 
 
 def _admit(request: HttpRequest, user_id: str | None) -> None:

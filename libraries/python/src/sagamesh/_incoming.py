@@ -6,11 +6,18 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from typing import Any
 from urllib.parse import unquote
+from weakref import WeakValueDictionary
 
+from ._database import Database
+from ._health import sandbox_trouble
 from ._http import Request
 from ._record import Received, Recording, encode_record
 from ._signature import is_direct
+
+recorded_publishers: WeakValueDictionary[str, Database[Any]] = WeakValueDictionary()
+"""The adapter of each, for the middleware, which is given no service."""
 
 
 @dataclass
@@ -32,6 +39,11 @@ class Rerun:
     publisher: str
     id: str
     caller: Caller
+
+    async def refusal(self) -> str | None:
+        """The reason not to run the route, which may commit on the real database before it reaches its publisher."""
+        database = recorded_publishers.get(self.publisher)
+        return await sandbox_trouble(database) if database else None
 
 
 class Incoming:

@@ -30,6 +30,7 @@ from ._http import BODY_BYTES_MAX, Problem, Request, Response, encode_reply
 from ._patience import limit
 from ._registry import Registry
 from ._requests import REQUESTS_MAX, SHARED_BODY_BYTES_MAX, Joined, share
+from ._sandbox import OutsideSandbox
 from ._threads import spares, workers
 from ._tracing import continued, log_failure, traceparent
 from ._tx import handling, transaction
@@ -264,7 +265,7 @@ class Invocation:
             log.warning("%s: the database is unavailable: %s", self.operation.name, reason(error))
             is_unknown = self._is_committing and "idempotency-key" not in self.request.headers
             return Problem(503, _MAY_BE_DONE if is_unknown else "the database does not answer")
-        if isinstance(error, RetryAfter):
+        if isinstance(error, RetryAfter | OutsideSandbox):
             return Problem(503, str(error))
         code = sqlstate(error)
         if code == "57014":

@@ -17,6 +17,7 @@ from ._database import invoke
 from ._drivers import backend_pid, cut, driver_of
 from ._failures import is_busy, reason, sqlstate
 from ._patience import limit
+from ._sandbox import CURRENT_DATABASE, refusal_of, sandbox_database
 
 Connect = Callable[[], Coroutine[Any, Any, Any]]
 """Opens a connection in autocommit, as the adapter's pool would."""
@@ -114,6 +115,8 @@ class Probe:
         """Returns `None` if the database is too busy to answer, and may raise `Silence`."""
         was_connected = self.is_connected
         try:
+            if sandbox_database() and (why := refusal_of(await self.ask(CURRENT_DATABASE))):
+                return Finding(why)
             is_standby, is_read_only, owner = json.loads(await self.ask(_EXAMINE))
         except Silence:
             raise

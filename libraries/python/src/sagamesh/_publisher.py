@@ -12,6 +12,7 @@ from ._found_rows import find_rows, record_rows
 from ._incoming import current
 from ._record import Recording
 from ._registry import Registry
+from ._sandbox import refuse_other_database
 from ._tracing import traceparent
 from ._tx import handling
 
@@ -63,6 +64,7 @@ async def publishing(
     context: Mapping[str, str] | None,
     recording: Recording | None = None,
 ) -> AsyncIterator[Tx[Db, Any]]:
+    await refuse_other_database(db)
     database, incoming = service.database, current.get()
     own = incoming if incoming and recording and incoming.take(emitter.name) else None
     rerun = own.rerun if own else None

@@ -29,6 +29,7 @@ from ._handlers import (
     signature,
 )
 from ._http import Request
+from ._incoming import recorded_publishers
 from ._publisher import Publisher
 from ._record import Recording
 from ._registry import Registry
@@ -319,6 +320,7 @@ class Service(Registry[Db]):
             self._routes[name] = route
         if recorded:
             self._recordings[name] = Recording(personal, secret)
+            recorded_publishers[name] = self.database
         return Publisher(self, emitter, self._recordings.get(name))
 
     def capture(
@@ -368,6 +370,8 @@ class Service(Registry[Db]):
 
     def main(self, app: Any = None) -> None:
         """Describes the service for `meshctl sync`, runs `schema` for the argument `migrate`, or serves on MESH_LISTEN.
+
+        In the sandbox of a replay, each of these refuses any other database than the sandbox's.
 
         Args:
             app: An ASGI application into which the service is mounted, to be served in place of the service alone.

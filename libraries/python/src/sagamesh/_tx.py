@@ -10,6 +10,7 @@ from ._effects import Emitter, Envelope, Tx
 from ._failures import Fault, blame, fault_of, resembles_outage
 from ._handlers import Handler
 from ._lease import Lease, current_lease
+from ._sandbox import refuse_other_database
 from ._savepoints import Savepoints
 from ._watch import time_limit
 
@@ -20,6 +21,7 @@ async def transaction(database: Database[Db], seconds: float | None = None) -> A
     token = time_limit.set(seconds)
     try:
         async with database.transaction() as db:
+            await refuse_other_database(db)
             yield db
     except Exception as error:
         if fault_of(error) is None:

@@ -34,10 +34,7 @@ def application(service: Registry[Any]) -> Callable[[Message, Receive, Send], Aw
                 response = await _respond(service, scope, receive)
             except Problem as problem:
                 response = Response.of_problem(problem)
-            length = {} if response.status == 204 else {"content-length": str(len(response.body))}
-            headers = [(name.encode(), value.encode()) for name, value in (response.headers | length).items()]
-            await send({"type": "http.response.start", "status": response.status, "headers": headers})
-            await send({"type": "http.response.body", "body": response.body})
+            await _send(response, send)
 
     return app
 
@@ -69,11 +66,20 @@ class RecordRequests:
             held.append(message)
 
         incoming = Incoming(head, received)
+        if incoming.rerun and (why := await incoming.rerun.refusal()):
+            return await _send(Response.text(503, why), send)
         with incoming.serving():
             # A replay goes on at the response, and a dependency of FastAPI commits after it.
             await self._app(scope, copy, hold if incoming.rerun else send)
         for message in held:
             await send(message)
+
+
+async def _send(response: Response, send: Send) -> None:
+    length = {} if response.status == 204 else {"content-length": str(len(response.body))}
+    headers = [(name.encode(), value.encode()) for name, value in (response.headers | length).items()]
+    await send({"type": "http.response.start", "status": response.status, "headers": headers})
+    await send({"type": "http.response.body", "body": response.body})
 
 
 def _path(scope: Message) -> str:
