@@ -98,12 +98,16 @@ class FakeProvider:
     """Stands in for the client of a payment provider."""
 
     def __init__(self) -> None:
-        self.voided: list[str] = []
+        self.charged: set[str] = set()
+        self._seen: set[str] = set()
 
-    def void(self, idempotency_key: str) -> None:
-        self.voided.append(idempotency_key)
+    def void(self, charge_key: str, idempotency_key: str) -> None:
+        if idempotency_key not in self._seen:
+            self._seen.add(idempotency_key)
+            self.charged.discard(charge_key)
 
-    def charge(self, cents: int, idempotency_key: str) -> Charge:
+    def charge(self, cents: int, idempotency_key: str, timeout: float) -> Charge:
+        self.charged.add(idempotency_key)
         return Charge(id=idempotency_key, declined=cents > 100_000)
 
 
@@ -111,12 +115,14 @@ provider = FakeProvider()
 
 
 def abandon(tx: Tx[ChargeAbandoned], payment: PaymentRequested, gave_up: GaveUp) -> None:
-    tx.publish(ChargeAbandoned(trip_id=payment.trip_id, charge_key=gave_up.idempotency_key))
+    abandoned = ChargeAbandoned(trip_id=payment.trip_id, charge_key=gave_up.idempotency_key)
+    tx.publish(abandoned)
+    tx.schedule(abandoned, "1h")  # A second void, for a charge that lands after the first.
 
 
 @mesh.call(attempts=1000)
 def void_charge(call: Call, abandoned: ChargeAbandoned) -> None:
-    provider.void(abandoned.charge_key)
+    provider.void(abandoned.charge_key, call.idempotency_key)
 
 
 def record_charge(tx: Tx[CardDeclined], payment: PaymentRequested, charge: Charge) -> None:
@@ -127,7 +133,7 @@ def record_charge(tx: Tx[CardDeclined], payment: PaymentRequested, charge: Charg
 
 @mesh.call(record=record_charge, attempts=70, give_up=abandon, give_up_after="10m")
 def charge_card(call: Call, payment: PaymentRequested) -> Charge:
-    return provider.charge(payment.cents, call.idempotency_key)
+    return provider.charge(payment.cents, call.idempotency_key, timeout=call.seconds_left())
 
 
 @mesh.subscriber()
@@ -174,10 +180,13 @@ def test_an_unpaid_trip_misses_its_deadline(bed: Bed) -> None:
     assert bed.deliver(due).published == [PaymentMissed(trip_id=TRIP)]
 
 
-def test_an_abandoned_charge_is_voided(bed: Bed) -> None:
-    [abandoned] = bed.give_up(PaymentRequested(trip_id=TRIP, cents=900), "down").published_of(ChargeAbandoned)
+def test_an_abandoned_charge_is_voided_even_if_it_lands_after_the_first_void(bed: Bed) -> None:
+    gave_up = bed.give_up(PaymentRequested(trip_id=TRIP, cents=900), "down")
+    [abandoned], [(again, delay)] = gave_up.published_of(ChargeAbandoned), gave_up.scheduled
     bed.deliver(abandoned)
-    assert provider.voided == [abandoned.charge_key]
+    provider.charge(900, abandoned.charge_key, timeout=30)
+    bed.deliver(again)
+    assert (abandoned.charge_key in provider.charged, delay) == (False, timedelta(hours=1))
     with pytest.raises(ValueError, match="has no call that gives up"):
         bed.give_up(abandoned, "down")
 

@@ -1,24 +1,27 @@
 """A call that hangs holds up no other work, and a program without free threads is not live."""
 
 import asyncio
+import json
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from datetime import timedelta
-from random import Random
 from typing import Any
 from uuid import uuid4
 
 import pytest
 from django.core.asgi import get_asgi_application
 from django.test import Client, override_settings
+from fastapi import FastAPI
 
-from sagamesh import Call, Service
-from sagamesh._durations import seconds_of
+from sagamesh import Call, Request, Service, _sidecar
+from sagamesh._operations import Host
 from sagamesh._threads import Threads
 from sagamesh.asgi import application
 from sagamesh.django import urls
+from sagamesh.fastapi import mount
 from sagamesh.psycopg import Psycopg
-from shop import Answer, Ordered, cloud_event, send
+from shop import Answer, Ordered, cloud_event, send, until
 
 mesh = Service("shop", Psycopg())
 provider = threading.Event()
@@ -43,9 +46,26 @@ def quick(call: Call, event: Ordered) -> None:
     pass
 
 
+running: list[Call] = []
+
+
+@mesh.call(timeout="1h")
+def patient(call: Call, event: Ordered) -> None:
+    running.append(call)
+    provider.wait()
+
+
+@mesh.call(timeout="1h")
+async def patient_awaiting(call: Call, event: Ordered) -> None:
+    running.append(call)
+    await awaiting(call, event)
+
+
 @pytest.fixture(autouse=True)
 def _silent_provider() -> Iterator[None]:
     provider.clear()
+    cancelled.clear()
+    running.clear()
     yield
     provider.set()
 
@@ -59,6 +79,46 @@ async def call(name: str, app: Any = None) -> Answer:
 def test_an_async_call_is_cancelled_at_its_timeout() -> None:
     answer = asyncio.run(call("awaiting"))
     assert (answer.status, answer.text, cancelled) == (500, "TimeoutError: awaiting took more than 0.05 s", ["pen"])
+
+
+@pytest.mark.parametrize("framework", ["none", "fastapi", "django"])
+@pytest.mark.parametrize("name", ["patient", "patient-awaiting"])
+def test_an_attempt_ends_when_the_sidecar_hangs_up(framework: str, name: str) -> None:
+    async def scenario() -> None:
+        body = [json.dumps(cloud_event("pen")).encode()]
+
+        async def receive() -> dict[str, Any]:
+            if body:
+                return {"type": "http.request", "body": body.pop()}
+            await asyncio.to_thread(until, lambda: bool(running))
+            assert 3000 < running[0].seconds_left() <= 3600
+            return {"type": "http.disconnect"}
+
+        await asyncio.wait_for(call(name, lambda scope, _, respond: app(scope, receive, respond)), 120)
+
+    app: Any = {"none": application(mesh), "fastapi": FastAPI(), "django": get_asgi_application()}[framework]
+    if framework == "fastapi":
+        mount(app, mesh)
+    # Django sends no response to a client that has left.
+    with override_settings(ROOT_URLCONF=tuple(urls(mesh))), suppress(IndexError):
+        asyncio.run(scenario())
+    assert cancelled == ["pen"] * (name == "patient-awaiting")
+    with pytest.raises(TimeoutError):
+        running[0].seconds_left()
+
+
+def test_an_attempt_whose_thread_comes_too_late_never_starts() -> None:
+    async def without_a_thread(function: Callable[[], Any]) -> None:
+        waiting.append(function)
+        await asyncio.Event().wait()
+
+    waiting: list[Callable[[], Any]] = []
+    request, host = Request({"webhook-id": str(uuid4())}, b""), Host(in_spare_thread=without_a_thread)
+    with pytest.raises(TimeoutError):
+        asyncio.run(_sidecar.dispatch(mesh, "subscribers", "blocking", cloud_event("pen"), request, host))
+    provider.set()
+    with pytest.raises(TimeoutError, match="blocking took more than"):
+        waiting[0]()
 
 
 def test_django_answers_without_a_hung_call_under_asgi_and_wsgi() -> None:
@@ -94,13 +154,3 @@ def test_an_abandoned_job_leaves_its_place_to_the_next(monkeypatch: pytest.Monke
     assert threads.is_exhausted()
     hung.set_exception(TimeoutError())
     assert (waiting.result(120), threads.is_exhausted()) == ("done", False)
-
-
-def test_a_duration_is_the_sum_of_its_parts() -> None:
-    spellings = {0.001: "ms msec millis", 1: "s sec seconds", 60: "m min minutes", 3600: "h hr hours", 86_400: "d day"}
-    random = Random(1)
-    for _ in range(200):
-        counts = {size: random.randrange(1, 200) / 2 for size in random.sample(list(spellings), random.randint(1, 3))}
-        gap = random.choice(["", " "])
-        text = gap.join(f"{count:g}{gap}{random.choice(spellings[size].split())}" for size, count in counts.items())
-        assert seconds_of(text) == pytest.approx(sum(size * count for size, count in counts.items())), text

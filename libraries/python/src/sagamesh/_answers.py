@@ -5,6 +5,7 @@ from datetime import datetime
 from typing import Any
 from uuid import NAMESPACE_URL, UUID, uuid5
 
+from ._attempt import Attempt
 from ._database import invoke
 from ._effects import Call, Effects, Envelope
 from ._errors import Reject
@@ -17,10 +18,13 @@ from ._stored import to_stored
 from ._tracing import continued
 
 
-async def call(subscriber: Subscriber, cloud_event: dict[str, Any], idempotency_key: str) -> Response:
+async def call(subscriber: Subscriber, cloud_event: dict[str, Any], idempotency_key: str, attempt: Attempt) -> Response:
     outside: Call[Any] = Call(subscriber, UUID(idempotency_key), Envelope(cloud_event))
+    outside._attempt, event = attempt, event_of(subscriber, cloud_event)
+    # An attempt that has ended while it waited for its thread must not start: the call may have given up by now.
+    attempt.seconds_left()
     with continued(cloud_event):
-        returned = await invoke(subscriber.function, outside, event_of(subscriber, cloud_event))
+        returned = await invoke(subscriber.function, outside, event)
     effects, record = outside._end(), subscriber.record
     if record is None:
         return Response.json({"effects": effects})

@@ -9,6 +9,8 @@ from uuid import UUID, uuid5
 
 from typing_extensions import TypeVar
 
+from ._attempt import Attempt
+from ._durations import EXPECTED, duration_of
 from ._errors import Reject
 from ._events import Event, encode, info, key_of, older_versions
 
@@ -116,17 +118,15 @@ class Effects(Generic[Publishes]):
         """Publishes `event` as the first of a flow of its own, which has its key. The tools link the two flows."""
         self._add(Effect({"do": "publish", **self._encode(event), "starts_flow": True}, event))
 
-    def schedule(self, event: Publishes, due: timedelta | datetime) -> None:
-        """Publishes `event` after a delay, or at a time that has a time zone."""
+    def schedule(self, event: Publishes, due: timedelta | str | datetime) -> None:
+        """Publishes `event` after a delay, such as `"15m"`, or at a time that has a time zone."""
         when: dict[str, Any]
-        if isinstance(due, timedelta):
-            when = {"delay_ms": max(0, -(-due // timedelta(milliseconds=1)))}
+        if (delay := duration_of(due)) is not None:
+            due, when = delay, {"delay_ms": max(0, -(-delay // timedelta(milliseconds=1)))}
         elif isinstance(due, datetime) and due.utcoffset() is not None:
             when = {"due_at": due.isoformat()}
         else:
-            raise Reject(
-                f"{self._emitter.name} scheduled for {due!r}: pass a timedelta, or a datetime with a time zone"
-            )
+            raise Reject(f"{self._emitter.name} scheduled for {due!r}: pass a datetime with a time zone, {EXPECTED}")
         self._add(Effect({"do": "schedule", **self._encode(event), **when}, event, due))
 
     def cancel_scheduled(self, event: type[Event], key: str | int | UUID) -> None:
@@ -215,10 +215,20 @@ class Tx(Effects[Publishes], Generic[Db, Publishes]):
 class Call(Effects[Publishes]):
     """An outside call, which has no transaction. `Call[A | B]` declares that it may publish A and B."""
 
+    _attempt = Attempt("the call")
+
     @property
     def idempotency_key(self) -> str:
         """The same at every attempt. Send it to the other system, because a call can repeat."""
         return str(self._seed)
+
+    def seconds_left(self) -> float:
+        """The time until this attempt's `timeout`. Pass it as the timeout of each request to the other system.
+
+        Nothing can stop a blocking function, so one that has timed out would go on, even after the call has given up.
+        This raises `TimeoutError` once the time is up or the sidecar has hung up, so that no further request begins.
+        """
+        return self._attempt.seconds_left()
 
 
 @dataclass(frozen=True)

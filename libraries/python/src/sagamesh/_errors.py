@@ -5,6 +5,8 @@ from datetime import timedelta
 
 from pydantic import ValidationError
 
+from ._durations import required_duration
+
 
 class DeclarationError(TypeError):
     """An event, a handler or a service is declared wrongly. It is raised when its module is imported."""
@@ -15,11 +17,11 @@ class Reject(Exception):
 
 
 class RetryAfter(Exception):
-    """The delivery rolls back and comes again after `delay`, without using an attempt."""
+    """The delivery rolls back and comes again after `delay`, such as `"1h"`, without using an attempt."""
 
-    def __init__(self, delay: timedelta, reason: str = "the handler asked for a later delivery") -> None:
+    def __init__(self, delay: timedelta | str, reason: str = "the handler asked for a later delivery") -> None:
         super().__init__(reason)
-        self.seconds = max(1, math.ceil(delay.total_seconds()))
+        self.seconds = max(1, math.ceil(required_duration(delay, "the delay of RetryAfter").total_seconds()))
 
 
 def faults(error: ValidationError) -> list[tuple[str, str]]:

@@ -12,6 +12,7 @@ from typing import Any, TypedDict, get_args, get_origin
 from pydantic import TypeAdapter
 
 from ._annotations import members, parameters
+from ._durations import required_duration
 from ._effects import Effects, Emitter, GaveUp, Tx
 from ._errors import DeclarationError
 from ._events import Event, info
@@ -39,7 +40,8 @@ class Options(TypedDict, total=False):
 
     After that the transaction is rolled back, and the pool gets a new connection. An async handler is cancelled, and a
     blocking handler fails at its next statement. A blocking call keeps its thread until it returns, while other work
-    gets new threads. With 512 such threads the program is no longer live, so give your HTTP client a timeout too.
+    gets new threads. With 512 such threads the program is no longer live, so give your HTTP client a timeout too:
+    `call.seconds_left()`.
     """
     concurrency: int
     """The most deliveries in flight on each replica, each for a different key. The default is 16."""
@@ -99,6 +101,13 @@ class Consumer(Batchable):
             known = ", ".join(Options.__annotations__)
             hint = "the annotation of its first parameter declares its events" if "publishes" in unknown else known
             raise DeclarationError(f"{self.function.__qualname__}: there is no option `{unknown[0]}` ({hint})")
+        for name in ("backoff", "backoff_max", "timeout"):
+            self._check_duration(name, self.options.get(name))
+
+    def _check_duration(self, name: str, value: object) -> None:
+        """`meshctl sync` judges a text, since it also knows the limits."""
+        if not isinstance(value, str | None):
+            required_duration(value, f"{self.function.__qualname__}: `{name}`", DeclarationError)
 
 
 @dataclass(frozen=True)
@@ -124,6 +133,10 @@ class Subscriber(Consumer):
     record: Record | None = None
     give_up: Callable[..., Any] | None = None
     give_up_after: timedelta | str | None = None
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._check_duration("give_up_after", self.give_up_after)
 
 
 @dataclass(frozen=True)

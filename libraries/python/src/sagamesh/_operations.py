@@ -17,6 +17,7 @@ from uuid import UUID, uuid4
 from pydantic import ValidationError
 from pydantic_core import from_json
 
+from ._attempt import HangUp
 from ._batch import Member
 from ._batcher import Batcher
 from ._database import InThread, Rollback, call, in_context, invoke, run
@@ -63,6 +64,8 @@ class Host:
     """The errors that it has a response for, such as `HTTPException`. They pass after the rollback."""
     can_share: bool = True
     """Whether a request may run in a transaction, and in a thread, that it shares with others."""
+    hang_up: HangUp | None = None
+    """Django needs none, because under ASGI it cancels the view of a client that has left."""
 
 
 @dataclass

@@ -58,6 +58,7 @@ class Service(Registry[Db]):
       and the delivery uses no attempt.
     - If connections fall silent, the library cuts the pool's old connections after about nine seconds, also those that
       your other code holds. It ends their sessions, unless they belong to a pooler.
+    - A begin on an idle connection that was closed, or that is silent for two seconds, is repeated on a new one.
     - A statement that waits for a lock, or in a pooler's queue, may wait until the handler's `timeout`.
     - If the pool has no free connection, the delivery is postponed after at most 15 seconds. Give your own SQLAlchemy
       engine a `pool_timeout` that is shorter than the `timeout`.
@@ -142,7 +143,8 @@ class Service(Registry[Db]):
     ) -> Callable[[Callable[[Call[P], E], Result]], Callable[[Call[P], E], Result]]:
         """Declares an outside call `(call: Call[...], event: SomeEvent)`. It may repeat; its events commit once.
 
-        A call has no transaction, so it can be `def` or `async def` with any adapter.
+        A call has no transaction, so it can be `def` or `async def` with any adapter. An async call is cancelled at its
+        `timeout`, and when the sidecar hangs up. A blocking one runs on, so pass `call.seconds_left()` to its client.
 
         Args:
             name: Its stored name. The default is the function's, with dashes.
@@ -344,7 +346,7 @@ class Service(Registry[Db]):
         *,
         entry: type[Event],
         ends: Sequence[type[Event]],
-        within: timedelta | None = None,
+        within: timedelta | str | None = None,
         steps: Sequence[Step] = (),
     ) -> None:
         """Gives a flow a name and deadlines. `meshctl flows` and the observer follow it without this too.

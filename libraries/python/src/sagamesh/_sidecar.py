@@ -1,18 +1,16 @@
 """Routes the sidecar's requests below `/mesh/`, and gives their errors a status."""
 
-import asyncio
-import inspect
 import json
-from collections.abc import Coroutine
 from datetime import timedelta
 from typing import Any
 
 from pydantic import ValidationError
 
 from . import _acts, _answers, _deliveries, _threads
+from ._attempt import Attempt
 from ._batch import log_failed_batch
 from ._database import run
-from ._durations import seconds_of
+from ._durations import duration_of
 from ._effects import Emitter
 from ._errors import Reject, RetryAfter, summary
 from ._events import consumed_versions, info
@@ -21,7 +19,6 @@ from ._handlers import Cron, Handler, Operation, Record, Redo, Subscriber
 from ._health import health, stay_silent
 from ._http import Request, Response
 from ._operations import Host, Invocation, log
-from ._patience import limit
 from ._registry import VERSION, Registry
 from ._saga import SagaStep
 from ._signature import refusal
@@ -71,10 +68,12 @@ async def dispatch(service: Registry[Any], kind: str, name: str, body: Any, requ
         case "states", _ if saga := _acts.find_saga(service, name):
             return _acts.check_state(saga, body)
         case "crons", Cron() as cron:
-            return await _run_within(_TIMEOUT, cron, _answers.cron(cron, body), host)
+            attempt = Attempt(name, _TIMEOUT.total_seconds())
+            return await attempt.run(cron.function, _answers.cron(cron, body), host.in_spare_thread, host.hang_up)
         case "subscribers", Subscriber(is_call=True) as it:
-            work = _answers.call(it, body, request.headers["webhook-id"])
-            return await _run_within(it.options.get("timeout", _TIMEOUT), it, work, host)
+            attempt = Attempt(name, (duration_of(it.options.get("timeout")) or _TIMEOUT).total_seconds())
+            work = _answers.call(it, body, request.headers["webhook-id"], attempt)
+            return await attempt.run(it.function, work, host.in_spare_thread, host.hang_up)
         case "subscribers", (Subscriber() | SagaStep(has_transaction=True)) as consumer:
             work = _deliveries.deliver(service, consumer, body if isinstance(body, list) else [body])
         case "results", Subscriber(record=Record() as record) as it:
@@ -89,21 +88,6 @@ async def dispatch(service: Registry[Any], kind: str, name: str, body: Any, requ
             return Response.text(404, f"{service.name} has no {kind}/{name}: run `meshctl sync`, and deploy both")
     in_thread = host.in_spare_thread if _is_batch(body) else host.in_thread
     return await run(work, is_async=database.is_async, in_thread=in_thread)
-
-
-async def _run_within(
-    duration: timedelta | str, handler: Handler, work: Coroutine[Any, Any, Response], host: Host
-) -> Response:
-    """Runs a handler without a transaction. After `duration`, it is cancelled if it is async, and else abandoned."""
-    seconds = seconds_of(duration)
-    is_async = inspect.iscoroutinefunction(handler.function)
-    try:
-        async with asyncio.timeout(seconds and limit(seconds)) as timeout:
-            return await run(work, is_async=is_async, in_thread=host.in_spare_thread)
-    except TimeoutError as error:
-        if timeout.expired():
-            raise TimeoutError(f"{handler.name} took more than {seconds:g} s") from error
-        raise
 
 
 def _is_batch(body: Any) -> bool:

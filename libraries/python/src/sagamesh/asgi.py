@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Awaitable, Callable, Iterable, MutableMapping
+from functools import partial
 from typing import Any
 from urllib.parse import quote, unquote
 
@@ -92,7 +93,7 @@ async def _respond(service: Registry[Any], scope: Message, receive: Receive) -> 
     path = _path(scope)
     if scope["method"] == "POST" and (names := re.fullmatch(r"/mesh/([^/]+)/([^/]+)", path)):
         request = await read(scope, receive, _sidecar.BATCH_BYTES_MAX, scope)
-        return await _sidecar.answer(service, names[1], names[2], request, Host())
+        return await _sidecar.answer(service, names[1], names[2], request, Host(hang_up=partial(_hang_up, receive)))
     found = matching(service, path)
     for operation, parameters in found:
         if operation.method == scope["method"]:
@@ -125,6 +126,11 @@ async def read(scope: Message, receive: Receive, bytes_max: int, native: Any) ->
         if len(body) > bytes_max:
             raise Problem(413, f"the body has more than {bytes_max} bytes")
     return Request(_headers(scope["headers"]), bytes(body), (scope.get("client") or [None])[0], native)
+
+
+async def _hang_up(receive: Receive) -> bool:
+    """Waits for the message that follows a request's body, and returns whether the client has left."""
+    return bool((await receive())["type"] == "http.disconnect")
 
 
 def _headers(lines: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:

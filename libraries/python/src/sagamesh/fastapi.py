@@ -1,6 +1,8 @@
 """Mounts a service into a FastAPI application."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from fastapi import FastAPI, Request, Response, params
@@ -9,7 +11,7 @@ from . import _http, _sidecar
 from ._handlers import Operation
 from ._operations import Host, Invocation
 from ._registry import Registry
-from .asgi import read
+from .asgi import _hang_up, read
 
 __all__ = ["mount"]
 
@@ -33,7 +35,8 @@ def mount(
     async def sidecar(request: Request) -> Response:
         async def answer(received: _http.Request) -> _http.Response:
             kind, name = request.path_params["kind"], request.path_params["name"]
-            return await _sidecar.answer(service, kind, name, received, _host(app))
+            host = replace(_host(app), hang_up=partial(_hang_up, request.receive))
+            return await _sidecar.answer(service, kind, name, received, host)
 
         return await _serve(request, _sidecar.BATCH_BYTES_MAX, answer)
 

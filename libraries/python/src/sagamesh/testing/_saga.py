@@ -9,6 +9,7 @@ from itertools import permutations
 from typing import Any, Generic
 from uuid import UUID, uuid5
 
+from .._durations import required_duration
 from .._effects import Effect, Effects, Envelope
 from .._events import Event, info
 from .._saga import S, SagaStep, steps_of
@@ -65,9 +66,9 @@ class SagaTest(Published, Generic[S]):
             if not self._propagate(event, context or {}):
                 raise ValueError(f"{self._saga.__name__} has no step for {info(type(event)).type}")
 
-    def advance(self, by: timedelta) -> None:
+    def advance(self, by: timedelta | str) -> None:
         """Moves the clock, delivers the scheduled events as they fall due, and forgets ended states in time."""
-        until, undelayed = self.now + by, 0
+        until, undelayed = self.now + required_duration(by, "the argument of `advance`"), 0
         while self._scheduled and self._scheduled[0][0] <= until:
             due, _, event, context = self._scheduled[0]
             undelayed = 0 if due > self.now else undelayed + 1
