@@ -17,7 +17,7 @@ from sagamesh.testing import StartBed
 from shop import Answer, Ordered, delivery, post, until
 
 _KEY_DATA = b"K\0\0\0\x0c"
-_CANCEL_REQUEST = (80877102).to_bytes(4)
+_OF_NAME = {"slow": "select pg_sleep(3600)", "setting": "set local work_mem = 777"}
 _OTHERS = "pg_stat_activity where (datname, usename) = (current_database(), user) and pid <> pg_backend_pid()"
 _IS_SENTINEL = "strpos(query, 'pg_is_in_recovery') > 0"
 
@@ -42,9 +42,9 @@ def listening(serve: Callable[[socket.socket], None]) -> Iterator[int]:
 
 
 class Program:
-    """Its subscriber writes a row, and then waits for a lock that a test may hold.
+    """Its subscriber writes a row, and then waits for a lock that a test may hold, or acts on the item's name.
 
-    With `is_pooled` the proxy, like PgBouncer, hides the process ids, and cancels only for clients that are connected.
+    With `is_pooled` the proxy, like PgBouncer, hides the process ids. So no request to cancel has an effect.
     """
 
     def __init__(
@@ -53,7 +53,7 @@ class Program:
         async def stock(tx: Tx[Any], event: Ordered) -> None:
             self.runs.append(event.name)
             await execute(tx.db, f"insert into item (name) values ('{event.name}')")
-            await execute(tx.db, "select pg_advisory_xact_lock(1)")
+            await execute(tx.db, _OF_NAME.get(event.name, "select pg_advisory_xact_lock(1)"))
 
         self.mesh = Service("shop", adapter())
         self.mesh.subscriber()(styled(self.mesh, stock))
@@ -69,7 +69,6 @@ class Program:
         """While it is clear, the statements of clients that have logged in wait, as in a pooler's queue."""
         self.has_room.set()
         self.logins = 0
-        self._clients: dict[bytes, socket.socket] = {}
         port = stack.enter_context(listening(self._forward))
         url = self.bed.url.replace(f":{self.server.port}/", f":{port}/")
         stack.enter_context(own_pool(self.mesh, url, connections))
@@ -127,19 +126,10 @@ class Program:
                     return
                 if source is client and has_logged_in:
                     self.has_room.wait()
-                elif source is client and self._is_pooled and data[4:8] == _CANCEL_REQUEST:
-                    is_connected = self._clients[data[8:12]].fileno() >= 0
-                    data = _with_other_pid(data, 8) if is_connected else b""
                 elif source is server and not has_logged_in and _KEY_DATA in data:
                     has_logged_in, at = True, data.index(_KEY_DATA) + len(_KEY_DATA)
-                    data = _with_other_pid(data, at) if self._is_pooled else data
-                    self._clients[data[at : at + 4]] = client
+                    data = data[:at] + bytes([data[at] ^ 0x40]) + data[at + 1 :] if self._is_pooled else data
                     self.logins += 1
                 if not data:
                     return server.close()
                 (server if source is client else client).sendall(data)
-
-
-def _with_other_pid(data: bytes, at: int) -> bytes:
-    """Changes the process id at this position, or changes it back."""
-    return data[:at] + bytes([data[at] ^ 0x40]) + data[at + 1 :]

@@ -23,7 +23,7 @@ from sagamesh._probe import SILENCE_SECONDS
 from sagamesh._sentinel import _FIRST_ANSWER_SECONDS
 from sagamesh.psycopg import Psycopg
 from sagamesh.testing import Bed, StartBed
-from shop import Ordered, post, until
+from shop import Ordered, delivery, post, until
 
 
 def test_silent_connections_are_replaced_and_a_long_wait_is_no_silence(start_bed: StartBed) -> None:
@@ -107,14 +107,27 @@ def test_a_begin_that_waits_in_a_pooler_s_queue_keeps_its_connection(start_bed: 
         assert all(it.logins <= before + 1 for it, before in zip(programs, logins, strict=True)), "only a second probe"
 
 
-def test_behind_a_pooler_the_statement_of_an_overdue_transaction_is_stopped(start_bed: StartBed) -> None:
+def test_behind_a_pooler_a_slow_statement_ends_with_its_transaction(
+    start_bed: StartBed, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def work(program: Program) -> list[Any]:
+        statuses = [program.health().status]
+        for names in (["pen", "slow"], ["setting", "slow"]):
+            events = [delivery(program.bed, "stock", it) for it in names]
+            assert post(program.mesh, "/mesh/subscribers/stock", events, program.bed).json == {"handler_ms": []}
+            # It waits for the batch's claim.
+            statuses.append(post(program.mesh, "/mesh/subscribers/stock", events[0], program.bed).status)
+        statuses.append(program.deliver("slow", timeout_ms=1000))
+        sleeping = "select 1 from pg_stat_activity where datname = current_database() and wait_event = 'PgSleep'"
+        until(lambda: not program.bed.sql(sleeping))
+        return statuses
+
+    monkeypatch.setattr("sagamesh._batch._MEMBER_SECONDS_MAX", 0.5)
+    # Async psycopg also asks to cancel. Before libpq 17 that blocks the whole process, and with it the proxy.
+    adapters = ADAPTERS if psycopg.capabilities.has_cancel_safe() else [it for it in ADAPTERS if not it().is_async]
     with ThreadPoolExecutor(5) as threads, ExitStack() as stack:
-        programs = [Program(adapter, start_bed, stack, is_pooled=True) for adapter in ADAPTERS]
-        for it in programs:
-            assert (it.deliver("pen"), it.health().status) == (200, 204)
-            stack.enter_context(psycopg.connect(it.bed.url)).execute("select pg_advisory_xact_lock(1)")
-        assert list(threads.map(lambda it: it.deliver("slow", timeout_ms=1000), programs)) == [500] * 5
-        until(lambda: not any(it.is_waiting() for it in programs))
+        programs = [Program(adapter, start_bed, stack, is_pooled=True) for adapter in adapters]
+        assert list(threads.map(work, programs, timeout=120)) == [[204, 200, 200, 500]] * len(adapters)
 
 
 @every_adapter

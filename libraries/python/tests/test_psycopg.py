@@ -63,7 +63,7 @@ def test_the_library_binds_its_values_and_prepares_nothing(start_reused_bed: Sta
     options = {"cursor_factory": getattr(psycopg, "Async" * adapter.is_async + kind), "prepare_threshold": 0}
     mesh.database = adapter(pool(bed.url, min_size=1, open=False, kwargs=options))
     assert post(mesh, "/mesh/subscribers/stock", delivery(bed, "stock", "pen"), bed).status == 200
-    assert seen == [("select mesh.claim_all($1)",)]
+    assert seen[0][0].startswith("select mesh.claim_all($1)")
 
 
 def test_a_handler_can_copy_and_read_through_a_cursor_on_the_server(start_reused_bed: StartBed, adapter: Any) -> None:

@@ -33,7 +33,6 @@ class Adapter(Database[Db]):
                     raise
                 db = await stack.enter_async_context(self._watched_transaction(watch))
             yield db
-            watch.end_work()
 
     @abstractmethod
     def _watched_transaction(self, watch: Watch) -> AbstractAsyncContextManager[Db]:

@@ -76,7 +76,9 @@ class Batch:
 
     async def _run_in(self, db: Any, claim: str, claimed: str, within_seconds: float) -> None:
         database, habits = self._database, self._handler.habits
-        began = time.perf_counter()
+        began, watch = time.perf_counter(), current_watch.get()
+        assert watch, "only the library's adapters share, and they watch each transaction"
+        watch.is_shared = True
         with database._share(db) as renew:
             claims = await call(database, db, claim, claimed)
             if not any(claims):
@@ -85,7 +87,7 @@ class Batch:
             begun = await call(database, db, "begin_batch", json.dumps(habits.wants_survey))
             deadline = began + (within_seconds if begun["within_ms"] is None else begun["within_ms"] / 1000)
             with database._observe(db, self._statements):
-                await self._handle_all(db, claims, begun, deadline, renew)
+                await self._handle_all(db, watch, claims, begun, deadline, renew)
             habits.has_always_reset &= self._has_reset
             results = [it.result if it else {"effects": []} for it in self.handled]
             await call(database, db, "apply_batch", json.dumps(results))
@@ -93,10 +95,14 @@ class Batch:
         self.is_committing = True
 
     async def _handle_all(
-        self, db: Any, claims: list[Any], begun: dict[str, Any], deadline: float, renew: Callable[[], None]
+        self,
+        db: Any,
+        watch: Watch,
+        claims: list[Any],
+        begun: dict[str, Any],
+        deadline: float,
+        renew: Callable[[], None],
     ) -> None:
-        watch = current_watch.get()
-        assert watch, "only the library's adapters share, and they watch each transaction"
         for member, claim, state in zip(self._members, claims, begun["states"] or [None] * len(claims), strict=True):
             if claim is None:
                 self.handled.append(None)

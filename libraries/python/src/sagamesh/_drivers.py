@@ -1,4 +1,4 @@
-"""Looks at or stops a connection of psycopg, psycopg2 or asyncpg without sending a statement, from any thread."""
+"""Looks at a connection of psycopg, psycopg2 or asyncpg without sending anything, from any thread."""
 
 import select
 import socket
@@ -33,15 +33,6 @@ def is_quiet(connection: Any) -> bool:
     with suppress(Exception):
         return not select.select([_socket_number(connection)], [], [], 0)[0]
     return False
-
-
-def cancel(connection: Any, seconds: float) -> None:
-    """Asks the server to stop the statement of a blocking connection. The request has a connection of its own."""
-    with suppress(Exception):
-        if hasattr(connection, "cancel_safe"):
-            connection.cancel_safe(timeout=seconds)
-        else:
-            connection.cancel()
 
 
 def cut(connection: Any) -> None:

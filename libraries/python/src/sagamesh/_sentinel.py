@@ -23,8 +23,7 @@ from threading import Lock, Thread
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
-from ._database import invoke
-from ._drivers import backend_pid, cancel, cut, is_quiet
+from ._drivers import backend_pid, cut, is_quiet
 from ._failures import FailedAfterCommit, Fault, blame, is_pool_timeout, reason
 from ._patience import limit
 from ._probe import NO_ANSWER, SILENCE_SECONDS, Connect, Finding, Probe, Run, Silence
@@ -36,7 +35,6 @@ _LINGER_SECONDS_AFTER_HEALTH = 30
 _FIRST_ANSWER_SECONDS = 2
 # A begin is repeated only once, so a false alarm would now fail its transaction.
 _REPEATED_ANSWER_SECONDS = 5
-_CANCEL_SECONDS = 1
 _TICK_SECONDS = 0.25
 _HEALTH_SECONDS = 2.5
 # The sidecar's health checks come more often, and are the only probes of an idle program.
@@ -188,33 +186,16 @@ class Sentinel:
                 return
 
     async def _keep_time(self, woken: asyncio.Event) -> None:
-        async with asyncio.TaskGroup() as ending:
-            while True:
-                # An answer that has come before the probe's gets this pause to be read.
-                probed_at = self._probed_at
-                await asyncio.sleep(_TICK_SECONDS)
-                self._cut_unbegun(probed_at)
-                with self._lock:
-                    watches = list(self._watches)
-                for watch in filter(Watch.expire, watches):
-                    ending.create_task(self._end_overdue(watch, woken))
-
-    async def _end_overdue(self, watch: Watch, woken: asyncio.Event) -> None:
-        """Behind a pooler a session cannot be ended, and a statement would run on with its locks after the cut.
-
-        So the statement is cancelled first, while the pooler still knows its client. A commit is spared, because it may
-        wait for a standby.
-        """
-        is_cancelled = watch.is_working and not self._probe.is_direct
-        if is_cancelled and not self._is_async:
-            cancelling = invoke(cancel, watch.connection, _CANCEL_SECONDS)
-            await asyncio.wait([asyncio.ensure_future(self._run(cancelling))], timeout=_CANCEL_SECONDS)
-        watch.abandon_handler()
-        if is_cancelled and self._is_async:
-            # Each async driver cancels the statement of a task that is cancelled.
-            await asyncio.sleep(_CANCEL_SECONDS)
-        self._abandon(watch.connection)
-        woken.set()
+        while True:
+            # An answer that has come before the probe's gets this pause to be read.
+            probed_at = self._probed_at
+            await asyncio.sleep(_TICK_SECONDS)
+            self._cut_unbegun(probed_at)
+            with self._lock:
+                watches = list(self._watches)
+            for watch in filter(Watch.expire, watches):
+                self._abandon(watch.connection)
+                woken.set()
 
     async def _look(self, probe: Probe) -> None:
         began, questions = time.monotonic(), self._questions.copy()

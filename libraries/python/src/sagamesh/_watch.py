@@ -9,7 +9,7 @@ from contextvars import ContextVar
 from threading import Lock
 from typing import Any
 
-from ._drivers import takes_writes
+from ._drivers import cut, takes_writes
 from ._failures import Fault, blame, is_busy, reports_trouble, sqlstate
 from ._patience import limit
 from ._threads import current_job
@@ -40,8 +40,8 @@ class Watch:
         """Whether a busy pooler has closed the connection, so that new ones would only add to its load."""
         self.is_repeated = False
         """Whether the begin has lost a connection, and is on its second."""
-        self.is_working = True
-        """False once the commit may be under way."""
+        self.is_shared = False
+        """Whether it is the transaction of a batch."""
         self._deadline = math.inf if seconds is None else time.monotonic() + seconds
         self._member_deadline = math.inf
         self._job = current_job()
@@ -66,13 +66,6 @@ class Watch:
             self.is_repeated, self._is_released, self.connection, self.asked_at = True, False, None, None
         return True
 
-    def end_work(self) -> None:
-        """Call it before the commit, which a transaction that has expired must not begin."""
-        with self._lock:
-            if self.is_overdue:
-                raise self.overdue()
-            self.is_working = False
-
     def saw(self, error: BaseException | None = None) -> None:
         """Notes an error of this transaction's own connection, and whether that connection is broken."""
         self.is_refused |= bool(error and not self.has_begun and is_busy(error))
@@ -95,23 +88,18 @@ class Watch:
             raise self.overdue()
 
     def expire(self) -> bool:
-        """Makes the transaction overdue if its time is up, and returns whether it has. Its connection is not reused."""
+        """Cuts the connection and abandons a blocking handler if the time is up, and returns whether it has."""
         with self._lock:
             is_late = time.monotonic() > min(self._deadline, self._member_deadline)
             if not (is_late and self.has_begun) or self.is_overdue or self._is_released:
                 return False
             self.is_overdue = True
-        return True
-
-    def abandon_handler(self) -> None:
-        """Cancels an async handler, or goes on without a blocking one."""
-        with self._lock:
-            if self._is_released:
-                return
             self._undo = self.give_back()
+            cut(self.connection)
         if self._job:
             with suppress(InvalidStateError):
                 self._job.set_exception(self.overdue())
+        return True
 
     def overdue(self) -> TimeoutError:
         """The error of a transaction that has expired."""
@@ -131,10 +119,21 @@ class Watch:
 
 
 def selection(function: str, placeholders: list[str]) -> str:
-    """The statement that calls `mesh.<function>`. A delivery's claim limits its idle time, and this a request's."""
-    statement = f"select mesh.{function}({', '.join(placeholders)})"
-    if function not in ("claim_request", "claim_redo") or current_watch.get() is None:
+    """The statement that calls `mesh.<function>`, and sets the limits that a watched transaction needs after that."""
+    statement, watch = f"select mesh.{function}({', '.join(placeholders)})", current_watch.get()
+    if watch is None:
         return statement
-    name = "'idle_in_transaction_session_timeout'"
-    setting = f"set_config({name}, '{limit(_IDLE_SECONDS_MAX)}s', true)"
-    return f"{statement}, case when current_setting({name}) = '0' then {setting} end"
+    # A delivery's claim limits its idle time itself.
+    if function in ("claim_request", "claim_redo"):
+        return f"{statement}, {_default('idle_in_transaction_session_timeout', f'{limit(_IDLE_SECONDS_MAX)}s')}"
+    # The sentinel cannot end a session behind a pooler, so a statement would run on with its locks after a cut, unless
+    # the server looks for its client. Not every system can. A batch sets this after its survey, so that it stays local.
+    if function in (("begin_batch", "reset_session") if watch.is_shared else ("claim_all",)) and not watch._is_direct():
+        checking = _default("client_connection_check_interval", "250ms")
+        return f"{statement}, case when version() ~ 'linux' then {checking} end"
+    return statement
+
+
+def _default(name: str, value: str) -> str:
+    """An expression that sets `name` for this transaction, unless it is set already."""
+    return f"case when current_setting('{name}', true) = '0' then set_config('{name}', '{value}', true) end"
