@@ -3,7 +3,6 @@
 // The sandbox passes its database in MESH_DATABASE_URL, but an application may take its address from somewhere else.
 
 import { processWide } from "./copies.ts";
-import type { Query } from "./database.ts";
 
 export const SANDBOX_REMEDY = "let it take its database's address from MESH_DATABASE_URL when that is set";
 
@@ -23,7 +22,7 @@ export function sandboxDatabase(): string | undefined {
 }
 
 /** Throws in a sandbox if `query` reaches another database. Outside a sandbox it sends nothing. */
-export async function checkSandbox(query: Query): Promise<void> {
+export async function checkSandbox(query: (text: string) => Promise<Record<string, unknown>[]>): Promise<void> {
   const expected = sandboxDatabase();
   if (!expected) return;
   const [found] = await query("select current_database()::text as name");

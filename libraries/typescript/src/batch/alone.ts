@@ -4,12 +4,15 @@ import { debuglog } from "node:util";
 
 import { findHook } from "../connection/hooks.ts";
 import { reasonOf } from "../failure.ts";
-import type { Registry } from "../registry.ts";
 
 const debug = debuglog("sagamesh");
 
 /** Refuses a batch for a reason that lasts until the program is changed. */
 export class Unshareable extends Error {}
+
+interface Logging {
+  log(what: string, error: unknown): void;
+}
 
 /** The parts and reasons that each service has logged. */
 const logged = new WeakMap<object, Set<string>>();
@@ -22,11 +25,11 @@ export function hookRefusal(database: { transaction: object }): Error | undefine
 }
 
 /** Logs a lasting reason once. Any other is no fault of the program, so it shows only with `NODE_DEBUG=sagamesh`. */
-export function noteAlone<Db>(registry: Registry<Db>, name: string, cause: unknown): void {
+export function noteAlone(service: Logging, name: string, cause: unknown): void {
   debug("the members of a batch of %s run alone: %s", name, reasonOf(cause));
   if (!(cause instanceof Unshareable)) return;
-  const [known, entry] = [logged.get(registry) ?? new Set<string>(), `${name} ${cause.message}`];
+  const [known, entry] = [logged.get(service) ?? new Set<string>(), `${name} ${cause.message}`];
   if (known.has(entry)) return;
-  logged.set(registry, known.add(entry));
-  registry.log(`${name} runs alone, in spite of its \`batch\`:`, cause.message);
+  logged.set(service, known.add(entry));
+  service.log(`${name} runs alone, in spite of its \`batch\`:`, cause.message);
 }
