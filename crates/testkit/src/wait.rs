@@ -94,6 +94,12 @@ where
     }
 }
 
+/// Lets real time pass, to see that something does not happen, or because the passing of time is what a test is about. To wait for
+/// something, use [`until`].
+pub async fn elapse(time: Duration) {
+    tokio::time::sleep(time).await;
+}
+
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;

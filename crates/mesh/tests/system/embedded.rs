@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use mesh::{OutboxError, PublishError};
 use sqlx::Acquire;
+use testkit::wait::elapse;
 
-use crate::elapse::elapse;
 use crate::fixtures::order::numbers;
 use crate::probe::{opened, service};
 use crate::world::World;

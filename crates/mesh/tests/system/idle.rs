@@ -12,12 +12,12 @@ use mesh::testing::Running;
 use serde_json::json;
 use sqlx::postgres::PgConnectOptions;
 use testkit::Proxy;
+use testkit::wait::elapse;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
 
-use crate::elapse::elapse;
 use crate::fixtures::rebuild::List;
 use crate::fixtures::sagas::Tally;
 use crate::fixtures::schedules::{AnswerLater, HOUR, SENT, WAITING, striking};

@@ -9,7 +9,6 @@ mod consumer;
 #[path = "../runtime/crash.rs"]
 mod crash;
 mod dead_letters;
-mod elapse;
 mod embedded;
 mod expiry;
 mod failover;

@@ -6,10 +6,10 @@ use mesh::testing::Running;
 use mesh::{Failure, OrReject};
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{ConnectOptions, PgConnection};
+use testkit::wait::elapse;
 use testkit::{Pooler, Postgres, PostgresOptions, Proxy};
 use uuid::Uuid;
 
-use crate::elapse::elapse;
 use crate::probe::{Act, AnswerOpened, LOCK, Opened, SERVICE, service};
 use crate::world::{World, config};
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 use mesh::prelude::*;
 use mesh::testing::message;
 use serde_json::json;
+use testkit::wait::elapse;
 use uuid::Uuid;
 
-use crate::elapse::elapse;
 use crate::fixtures::rebuild::{EFFECTS, List, Rig, clear, insert, request};
 use crate::probe::{Answered, LOCK, Opened, service};
 use crate::world::execute;

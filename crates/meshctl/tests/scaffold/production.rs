@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use rig::{checkout, http, until};
 use serde_json::json;
-use tokio::time::sleep;
+use testkit::wait::elapse;
 use uuid::Uuid;
 
 use super::Generated;
@@ -86,18 +86,18 @@ async fn live(project: &Generated, command: &[&str], is_on_library: bool) {
         until_charged(&service, 1).await;
 
         provider.is_down.store(true, Ordering::Relaxed);
-        tokio::join!(burst(&service, 1), sleep(OUTAGE));
+        tokio::join!(burst(&service, 1), elapse(OUTAGE));
         provider.is_down.store(false, Ordering::Relaxed);
         until_charged(&service, 2).await;
 
-        sleep(QUIET).await;
+        elapse(QUIET).await;
         burst(&service, 2).await;
         until_charged(&service, 3).await;
     };
     let probes = async {
         loop {
             service.check_readiness().await.unwrap();
-            sleep(Duration::from_millis(500)).await;
+            elapse(Duration::from_millis(500)).await;
         }
     };
     tokio::select! {

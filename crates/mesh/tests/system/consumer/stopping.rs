@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use mesh::{Failure, Handled, Received, Subscriber, Tx};
 use serde_json::json;
+use testkit::wait::elapse;
 use testkit::{Postgres, PostgresOptions, wait};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::faults::until_entered;
-use crate::elapse::elapse;
 use crate::expiry::{expire_ack_wait, expire_relay_leases};
 use crate::fixtures::readiness::until_trouble;
 use crate::probe::{Act, AnswerOpened, Opened, SERVICE, opened, service};

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use serde_json::json;
+use testkit::wait::elapse;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::elapse::elapse;
 use crate::fixtures::fault::Fault;
 use crate::fixtures::operator::Operator;
 use crate::fixtures::store::{MARKS, Process, Store, id, on_both_stores};

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use mesh::{Bucket, Failure, Handled, Kv, KvError, Lifetime, Received, Service, Subscriber};
 use testkit::wait;
+use testkit::wait::elapse;
 use uuid::Uuid;
 
-use crate::elapse::elapse;
 use crate::fixtures::kv::world::{KvWorld, SECOND, bucket, dead, inbox};
 use crate::probe::{Opened, SERVICE, opened};
 use crate::world::PATIENCE;

@@ -1,11 +1,11 @@
 //! When a process crashes during a delivery, the attempt is counted and the delivery is repeated under the same id.
 
 use serde_json::json;
+use testkit::wait::elapse;
 use uuid::Uuid;
 
 use super::claims::{doom_with_short_claims, run_with_short_claims};
 use crate::crash::Replica;
-use crate::elapse::elapse;
 use crate::expiry::expire_ack_wait;
 use crate::fixtures::kv::probe::script;
 use crate::fixtures::kv::world::{KvWorld, TWO_POLLS};

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use testkit::wait::elapse;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use crate::elapse::elapse;
 use crate::fixtures::kv::probe::{script, service};
 use crate::fixtures::kv::world::KvWorld;
 use crate::probe::{Act, fire_timeout, opened};

@@ -5,9 +5,9 @@ use std::time::Duration;
 use async_nats::jetstream::stream::Config;
 use serde_json::json;
 use testkit::wait;
+use testkit::wait::elapse;
 use uuid::Uuid;
 
-use crate::elapse::elapse;
 use crate::fixtures::reconcile::{ask, facts};
 use crate::probe::service;
 use crate::world::{PATIENCE, World, durable, stream};

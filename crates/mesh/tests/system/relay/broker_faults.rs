@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mesh::testing::Running;
+use testkit::wait::elapse;
 use testkit::{Direction, Proxy, wait};
 use uuid::Uuid;
 
-use crate::elapse::elapse;
 use crate::fixtures::order::{assert_ordered, ids_once};
 use crate::probe::{Opened, service};
 use crate::world::{PATIENCE, World, config};

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use mesh::testing::Running;
 use sqlx::Connection;
+use testkit::wait::elapse;
 use testkit::{Postgres, PostgresOptions, Proxy, wait};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::elapse::elapse;
 use crate::expiry::expire_relay_leases;
 use crate::fixtures::order::{assert_ordered, ids_once};
 use crate::probe::{AnswerOpened, Opened, service};

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use mesh::testing::Running;
 use testkit::wait;
+use testkit::wait::elapse;
 use uuid::Uuid;
 
-use crate::elapse::elapse;
 use crate::fixtures::rows::insert;
 use crate::probe::{Opened, service};
 use crate::world::{PATIENCE, World};

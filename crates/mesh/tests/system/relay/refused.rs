@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde_json::json;
 use sqlx::AssertSqlSafe;
+use testkit::wait::elapse;
 use uuid::Uuid;
 
-use crate::elapse::elapse;
 use crate::fixtures::operator::Operator;
 use crate::fixtures::order::{assert_ordered, ids_once};
 use crate::fixtures::relays::{on_stream, world_with_permissions};

@@ -7,10 +7,10 @@ use std::time::Duration;
 use mesh::testing::Running;
 use serde_json::json;
 use sqlx::PgPool;
+use testkit::wait::elapse;
 use testkit::{Direction, Proxy, wait};
 use tokio::task::JoinHandle;
 
-use crate::elapse::elapse;
 use crate::fixtures::order::{assert_ordered, ids_once};
 use crate::fixtures::relays::{events, until_shares};
 use crate::probe::service;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use mesh::prelude::*;
 use mesh::testing::Running;
 use serde_json::json;
+use testkit::wait::elapse;
 
-use crate::elapse::elapse;
 use crate::fixtures::fault::{Fault, effects, run_until_dead_lettered};
 use crate::fixtures::operator::Operator;
 use crate::probe::{AnswerOpened, Opened, opened, service};

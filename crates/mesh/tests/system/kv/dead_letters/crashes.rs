@@ -1,9 +1,9 @@
 //! When a process crashes during an operation, the dead letter in flight remains, and another process continues with the rest.
 
 use serde_json::json;
+use testkit::wait::elapse;
 use uuid::Uuid;
 
-use crate::elapse::elapse;
 use crate::fixtures::kv::letters::{rejecting, run_until_dead_lettered};
 use crate::fixtures::kv::probe::service;
 use crate::fixtures::kv::world::{KvWorld, TWO_POLLS};

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use serde_json::json;
 use testkit::wait;
+use testkit::wait::elapse;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use crate::elapse::elapse;
 use crate::fixtures::kv::letters::{reasons, rejecting, run_until_dead_lettered};
 use crate::fixtures::kv::probe::{script, service};
 use crate::fixtures::kv::world::{KvWorld, TWO_POLLS};
