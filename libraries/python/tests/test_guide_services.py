@@ -30,6 +30,10 @@ class CardDeclined(TripEvent, service="shop"):
 class ChargeAbandoned(TripEvent, service="shop"):
     """The provider has not answered, and may have charged the card."""
 
+
+class VoidRequested(TripEvent, service="shop"):
+    """A charge has to be voided, if the provider has it."""
+
     charge_key: str = Field(description="The idempotency key of the charge.")
 
 
@@ -114,15 +118,16 @@ class FakeProvider:
 provider = FakeProvider()
 
 
-def abandon(tx: Tx[ChargeAbandoned], payment: PaymentRequested, gave_up: GaveUp) -> None:
-    abandoned = ChargeAbandoned(trip_id=payment.trip_id, charge_key=gave_up.idempotency_key)
-    tx.publish(abandoned)
-    tx.schedule(abandoned, "1h")  # A second void, for a charge that lands after the first.
+def abandon(tx: Tx[ChargeAbandoned | VoidRequested], payment: PaymentRequested, gave_up: GaveUp) -> None:
+    tx.publish(ChargeAbandoned(trip_id=payment.trip_id))
+    void = VoidRequested(trip_id=payment.trip_id, charge_key=gave_up.idempotency_key)
+    tx.publish(void)
+    tx.schedule(void, "1h")
 
 
 @mesh.call(attempts=1000)
-def void_charge(call: Call, abandoned: ChargeAbandoned) -> None:
-    provider.void(abandoned.charge_key, call.idempotency_key)
+def void_charge(call: Call, void: VoidRequested) -> None:
+    provider.void(void.charge_key, call.idempotency_key)
 
 
 def record_charge(tx: Tx[CardDeclined], payment: PaymentRequested, charge: Charge) -> None:
@@ -182,11 +187,12 @@ def test_an_unpaid_trip_misses_its_deadline(bed: Bed) -> None:
 
 def test_an_abandoned_charge_is_voided_even_if_it_lands_after_the_first_void(bed: Bed) -> None:
     gave_up = bed.give_up(PaymentRequested(trip_id=TRIP, cents=900), "down")
-    [abandoned], [(again, delay)] = gave_up.published_of(ChargeAbandoned), gave_up.scheduled
-    bed.deliver(abandoned)
-    provider.charge(900, abandoned.charge_key, timeout=30)
+    [abandoned], [void] = gave_up.published_of(ChargeAbandoned), gave_up.published_of(VoidRequested)
+    [(again, delay)] = gave_up.scheduled
+    bed.deliver(void)
+    provider.charge(900, void.charge_key, timeout=30)
     bed.deliver(again)
-    assert (abandoned.charge_key in provider.charged, delay) == (False, timedelta(hours=1))
+    assert (void.charge_key in provider.charged, delay) == (False, timedelta(hours=1))
     with pytest.raises(ValueError, match="has no call that gives up"):
         bed.give_up(abandoned, "down")
 

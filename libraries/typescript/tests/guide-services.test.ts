@@ -19,7 +19,8 @@ const TABLE =
 const trip = z.object({ trip_id: z.uuid() });
 const PaymentRequested = event("payment_requested", trip.extend({ cents: z.int() }), { key: "trip_id" });
 const CardDeclined = event("card_declined", trip, { key: "trip_id" });
-const ChargeAbandoned = event("charge_abandoned", trip.extend({ charge_key: z.string() }), { key: "trip_id" });
+const ChargeAbandoned = event("charge_abandoned", trip, { key: "trip_id" });
+const VoidRequested = event("void_requested", trip.extend({ charge_key: z.string() }), { key: "trip_id" });
 const PaymentReceived = event("payment_received", trip, { key: "trip_id" });
 const PaymentDue = event("payment_due", trip, { key: "trip_id" });
 const PaymentMissed = event("payment_missed", trip, { key: "trip_id" });
@@ -64,10 +65,14 @@ mesh.call(
   "charge-card",
   PaymentRequested,
   {
-    publishes: [CardDeclined, ChargeAbandoned],
+    publishes: [CardDeclined, ChargeAbandoned, VoidRequested],
     result: z.object({ id: z.string(), declined: z.boolean() }),
     attempts: 70,
-    giveUp: (tx, { trip_id }, gaveUp) => tx.publish(ChargeAbandoned, { trip_id, charge_key: gaveUp.idempotencyKey }),
+    giveUp: (tx, { trip_id }, { idempotencyKey: charge_key }) => {
+      tx.publish(ChargeAbandoned, { trip_id });
+      tx.publish(VoidRequested, { trip_id, charge_key });
+      tx.schedule(VoidRequested, { trip_id, charge_key }, "1h");
+    },
     giveUpAfter: "10m",
   },
   (call, payment) => provider.charge(payment.cents, call.idempotencyKey, { signal: call.signal }),
@@ -129,7 +134,8 @@ await test("the guides' service", async (t) => {
   await t.test("abandons a charge that keeps failing", async () => {
     const trip_id = await openPayment();
     const abandoned = await bed.giveUp(PaymentRequested, { trip_id, cents: 900 }, "down");
-    assert.deepEqual(abandoned.publishedNames, ["charge_abandoned"]);
+    assert.deepEqual(abandoned.publishedNames, ["charge_abandoned", "void_requested"]);
+    assert.deepEqual(abandoned.scheduled(VoidRequested), abandoned.published(VoidRequested));
     await assert.rejects(bed.giveUp(PaymentDue, { trip_id }, "down"), /has no call that gives up/);
   });
 

@@ -35,6 +35,14 @@ struct CardDeclined {
 struct ChargeAbandoned {
     /// The trip.
     trip_id: Uuid,
+}
+
+/// A charge has to be voided, if the provider has it.
+#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+#[event(domain = "cashier", key = trip_id)]
+struct VoidRequested {
+    /// The trip.
+    trip_id: Uuid,
     /// The idempotency key of the charge.
     charge_key: Uuid,
 }
@@ -124,14 +132,17 @@ impl Provider {
 
 const PATIENT: Policy = Policy { attempts_max: 70, ..Policy::DEFAULT };
 
-#[call("charge-card", publishes![CardDeclined, ChargeAbandoned], record = record_charge, policy = PATIENT,
-    give_up = abandon, give_up_after = Duration::from_mins(10))]
+#[call("charge-card", publishes![CardDeclined, ChargeAbandoned, VoidRequested], record = record_charge,
+    policy = PATIENT, give_up = abandon, give_up_after = Duration::from_mins(10))]
 async fn charge_card(provider: &Provider, call: Call, payment: &PaymentRequested) -> Result<Charge, Failure> {
     Ok(provider.charge(payment.cents, call.key).await?)
 }
 
 async fn abandon(tx: &mut Tx, payment: PaymentRequested, gave_up: GaveUp) -> Result<Handled, Failure> {
-    tx.publish(&ChargeAbandoned { trip_id: payment.trip_id, charge_key: gave_up.key })?;
+    tx.publish(&ChargeAbandoned { trip_id: payment.trip_id })?;
+    let void = VoidRequested { trip_id: payment.trip_id, charge_key: gave_up.key };
+    tx.publish(&void)?;
+    tx.schedule(&void, Duration::from_hours(1)).await?;
     Ok(Handled::Effect)
 }
 
@@ -211,7 +222,9 @@ async fn an_unpaid_trip_misses_its_deadline() -> anyhow::Result<()> {
 async fn a_charge_that_keeps_failing_is_abandoned() -> anyhow::Result<()> {
     let (_database, bed) = bed_with_an_open_payment().await?;
     bed.give_up(&PaymentRequested { trip_id: TRIP, cents: 900 }, "down").await?;
+    bed.advance(Duration::from_hours(1)).await?;
     assert_eq!(bed.published::<ChargeAbandoned>().await?.len(), 1);
+    assert_eq!(bed.published::<VoidRequested>().await?.len(), 2);
     assert!(bed.give_up(&PaymentDue { trip_id: TRIP }, "down").await.is_err());
     Ok(())
 }
