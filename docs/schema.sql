@@ -34,6 +34,7 @@ create table mesh.call (
     constraint call_pkey PRIMARY KEY (event_id, subscriber)
 );
 CREATE INDEX call_called_at ON mesh.call USING btree (called_at);
+CREATE INDEX call_open ON mesh.call USING btree (subscriber, first_called_at) WHERE (result IS NULL);
 
 -- The next run of each cron schedule; it advances in the transaction that publishes a run
 create table mesh.cron (

@@ -30,7 +30,7 @@ pub(crate) fn missing_cause(event: &str, cause: Uuid) -> String {
     format!("the cause of {}, {cause}, is not in the stream", display_name(event))
 }
 
-/// The events of a call that has given up look like any others, and their flow may well end as completed.
+/// The events of a call that gave up look like any others, and their flow may well end as completed.
 pub(crate) fn gave_up(event: &RecordedEvent) -> Option<String> {
     let error = event.metadata.extension(headers::CE_GAVEUP)?;
     Some(format!("the call {} of {} gave up: {error}", event.publisher(), event.service()))

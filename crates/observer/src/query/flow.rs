@@ -103,7 +103,7 @@ impl Observer {
         let shown = on_page(&related, &page);
         let Reports { waits, deliveries, blocked, redrives, sagas, failed, uncounted } =
             self.reports(&flow.timeline, read_to, &related, &shown, &model).await?;
-        // An error may quote a personal value of a saga's state.
+        // An error, also that in an anomaly, may quote a personal value of a saga's state.
         sagas.iter().for_each(|(_, saga)| mask.learn(saga.state.as_bytes()));
         let (page, mask, model, deliveries) = (&page, &mask, &*model, &*deliveries);
         let whys = waits.why();
@@ -122,7 +122,6 @@ impl Observer {
             events,
             expected,
             ended_with: timeline.ended_with.clone(),
-            // The error of a call that gave up may quote a personal value.
             anomalies: timeline.anomalies.iter().map(|anomaly| mask.text(anomaly)).collect(),
             truncated: page.previous.or(page.next).is_some(),
             masked: mask.is_active(),

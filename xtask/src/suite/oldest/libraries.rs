@@ -21,8 +21,8 @@ const PACKAGE: &str = "typescript/package.json";
 const PRISMA: &str = "7.5.0";
 /// Unlike pip, uv can prefer the lowest versions.
 const UV: &str = "uv==0.14.0\n";
-/// The packages that only the Python library's tests need. They keep their usual versions.
-const TEST_TOOLS: [&str; 4] = ["flit_core", "opentelemetry-api", "pytest", "pytest-django"];
+/// The beginnings of the names of packages that only the Python library's tests need. They keep their usual versions.
+const TEST_TOOLS: [&str; 3] = ["flit_core", "opentelemetry-", "pytest"];
 
 pub(super) fn python() -> anyhow::Result<Version> {
     let manifest: toml::Table = read(PYPROJECT)?.parse()?;
@@ -36,7 +36,7 @@ pub(super) fn node() -> anyhow::Result<Version> {
 
 /// Writes the requirements below `pins`, and prints them.
 pub(super) fn pin_python(runtime: &Runtime, python: &Path, pins: &Path) -> anyhow::Result<()> {
-    let is_tool = |line: &&str| line.split_once("==").is_some_and(|(name, _)| TEST_TOOLS.contains(&name));
+    let is_tool = |line: &&str| TEST_TOOLS.iter().any(|name| line.starts_with(name));
     let tools = with_folder(pins.join("python/tools.txt"))?;
     fs::write(&tools, String::from_iter(read(REQUIREMENTS)?.split_inclusive('\n').filter(is_tool)))?;
 

@@ -193,7 +193,7 @@ async fn an_upgrade_does_not_wait_for_its_own_lock_under_repeatable_read() {
     let (_database, options) = empty().await;
     let mut connection = PgConnection::connect_with(&options).await.unwrap();
     lenient(&MESH).run_direct(Some(44), &mut connection, false).await.unwrap();
-    let options = options.options([("default_transaction_isolation", r"repeatable\ read")]);
+    let options = options.options([("default_transaction_isolation", "repeatable read")]);
     let migrated = tokio::time::timeout(Duration::from_secs(60), migrate(&options, &Migrator::DEFAULT)).await;
     migrated.expect("it waits for itself").unwrap();
 }

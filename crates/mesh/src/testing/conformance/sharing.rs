@@ -29,7 +29,7 @@ pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage], handled:
         }
     }
     if !has_shared {
-        let seen = "every sample fails or is too slow there, and would run twice under load: mend the handler, or let it opt out \
+        let seen = "every sample fails or is too slow there, and would run twice under load: fix the handler, or let it opt out \
                     with `shares_transactions = false`";
         return trial.broken(Rule::Shared, seen);
     }
