@@ -17,7 +17,8 @@ pub(super) fn headlines(sagas: &Section) -> String {
         let median = |measure| Some(cell(sagas, system.name(), measure)?.median);
         median("sagas/s, saturated").zip(median("p50 at 10/s, ms"))
     };
-    let mut text = "\n| services | tuning | sagas a second | p50 latency at 10 a second | for comparison |\n".to_owned();
+    let mut text =
+        "\n| services | tuning | sagas a second | p50 latency at 10 a second | for comparison |\n".to_owned();
     text += "|---|---|--:|--:|---|\n";
     for (system, options, rival) in HEADLINES {
         let Some(((rate, p50), (rival_rate, rival_p50))) = medians(system).zip(medians(rival)) else { continue };
