@@ -144,7 +144,7 @@ pub(super) fn parse_environment() -> anyhow::Result<Config> {
     Ok(config)
 }
 
-/// Prints the URLs' warnings to standard error, since `check` and `migrate` have no log.
+/// Prints the URLs' warnings to standard error, since no log exists yet, and `check` never has one.
 fn warn_about<'a>(name: &str, urls: impl IntoIterator<Item = &'a DatabaseUrl>) {
     for url in urls {
         url.warnings().iter().for_each(|warning| eprintln!("{name}: warning: {url:?}: {warning}"));

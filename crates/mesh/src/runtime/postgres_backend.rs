@@ -66,6 +66,8 @@ impl Backend for Service {
     }
 
     async fn migrate(&self, url: &DatabaseUrl) -> anyhow::Result<()> {
+        // The log says for whom a migration waits.
+        crate::base::telemetry::log_to_standard_error();
         let name = format!("{} migrate", self.name);
         let options = crate::postgres::pooler::accepted(url.connect_options(&name), url.plain_options(&name)).await;
         let options = options.map_err(crate::postgres::schema::SchemaError::from)?;

@@ -8,7 +8,7 @@ use opentelemetry::trace::TracerProvider;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use tracing::level_filters::LevelFilter;
 use tracing::{Metadata, Subscriber};
-use tracing_subscriber::filter::{EnvFilter, ParseError, filter_fn};
+use tracing_subscriber::filter::{EnvFilter, ParseError, Targets, filter_fn};
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
@@ -82,6 +82,14 @@ impl Drop for Telemetry {
     fn drop(&mut self) {
         self.shut_down();
     }
+}
+
+/// Prints the runtime's log to standard error, for a command that has no log settings. A subscriber of the program's own stays.
+pub(crate) fn log_to_standard_error() {
+    let lines = tracing_subscriber::fmt::layer().with_writer(io::stderr).with_ansi(false).with_target(false);
+    let filter = Targets::new().with_target("mesh", LevelFilter::INFO);
+    // The filter is global. A filter of the only layer drops the line after each of sqlx's checks whether to log a notice.
+    tracing_subscriber::registry().with(lines).with(filter).try_init().ok();
 }
 
 fn lines<S>(format: LogFormat) -> Box<dyn Layer<S> + Send + Sync>

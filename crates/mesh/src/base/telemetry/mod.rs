@@ -17,4 +17,5 @@ pub mod trace;
 
 pub use super::config::log_format::LogFormat;
 pub use super::metrics;
+pub(crate) use log::log_to_standard_error;
 pub use log::{Telemetry, TelemetryError};
