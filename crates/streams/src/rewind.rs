@@ -23,6 +23,8 @@ use client::reader::Scan;
 use flows::Since;
 use serde::Serialize;
 use serde_json::{Value, json};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 use pause::Pause;
 
@@ -89,7 +91,7 @@ impl Rewind {
         let Some(beginning) = beginning(broker, &info.config).await? else { return Ok(None) };
         let asked = match self.to {
             Place::Start => Some(beginning),
-            Place::Since(since) => first_since(broker, since).await?,
+            Place::Since(since) => first_since(broker, since.before(clock::now()).as_offset()).await?,
         };
         Ok(asked.and_then(|asked| resume_position(asked, beginning, &info)))
     }
@@ -125,7 +127,10 @@ pub async fn beginning(broker: &Broker, config: &Value) -> anyhow::Result<Option
         Some("by_start_sequence") => Ok(config["opt_start_seq"].as_u64()),
         Some("by_start_time") => {
             let start = config["opt_start_time"].as_str().unwrap_or_default();
-            first_since(broker, start.parse().map_err(Failure::usage)?).await
+            // The server compares nanoseconds, so a `Timestamp` could include earlier events of the same millisecond.
+            let start = OffsetDateTime::parse(start, &Rfc3339)
+                .map_err(|error| Failure::usage(format!("the consumer's `opt_start_time` is {start:?}: {error}")))?;
+            first_since(broker, start).await
         }
         policy => {
             let (name, policy) = (config["name"].as_str().unwrap_or("it"), policy.unwrap_or("none"));
@@ -138,8 +143,7 @@ pub async fn beginning(broker: &Broker, config: &Value) -> anyhow::Result<Option
 }
 
 /// The stream sequence of the first event of any type stored since then.
-async fn first_since(broker: &Broker, since: Since) -> anyhow::Result<Option<u64>> {
-    let start_time = since.before(clock::now()).as_offset();
+async fn first_since(broker: &Broker, start_time: OffsetDateTime) -> anyhow::Result<Option<u64>> {
     let mut scan = Scan::open(broker, "evt.>", DeliverPolicy::ByStartTime { start_time }).await?;
     let Some(first) = scan.next().await? else { return Ok(None) };
     let place = first.info().map_err(|error| anyhow::anyhow!("a delivery without its stream sequence: {error}"))?;
