@@ -75,14 +75,15 @@ fn as_id(word: &str) -> Option<Uuid> {
     word.trim_end_matches([':', ',']).parse().ok()
 }
 
-/// The words of a text with single spaces between them, and with a placeholder for each id and each duration.
+/// The words of a text with single spaces between them, and with a placeholder for each id and each duration. An id keeps the
+/// punctuation after it, which a page shows after `…`.
 fn comparable(text: &str) -> String {
-    let mut words: Vec<&str> = Vec::new();
+    let mut words: Vec<String> = Vec::new();
     for word in text.split_whitespace() {
         let is_unit = ["ms", "s"].contains(&word.trim_end_matches(','));
         match words.last_mut() {
-            Some(number) if is_unit && number.parse::<f64>().is_ok() => *number = "DURATION",
-            _ => words.push(if as_id(word).is_some() { "ID" } else { word }),
+            Some(number) if is_unit && number.parse::<f64>().is_ok() => *number = "DURATION".to_owned(),
+            _ => words.push(as_id(word).map_or_else(|| word.to_owned(), |id| word.replace(&id.to_string(), "ID"))),
         }
     }
     words.join(" ")
