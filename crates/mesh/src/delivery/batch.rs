@@ -22,9 +22,7 @@ impl<I: Inbox> Delivery<I> {
         incoming: &Incoming,
         next: Next,
     ) -> bool {
-        subscriber.options().shares_transactions
-            && !subscriber.kind().makes_requests()
-            && self.is_plain(subscriber, incoming, next)
+        subscriber.may_share() && self.is_plain(subscriber, incoming, next)
     }
 
     /// Whether the delivery can be in a batch: it does not have to be counted, deferred or parked first.

@@ -144,6 +144,11 @@ impl<Context> dyn ErasedSubscriber<Context> + '_ {
         policy
     }
 
+    /// Whether its handler may run in a transaction that the runtime shares among deliveries.
+    pub(crate) fn may_share(&self) -> bool {
+        self.options().shares_transactions && !self.kind().makes_requests()
+    }
+
     pub(crate) fn is_rate_limited(&self) -> bool {
         self.options().rates().next().is_some()
     }

@@ -53,8 +53,7 @@ impl<G> Trial<G> {
 
     /// Whether the subscriber's deliveries ever share a transaction.
     pub(super) fn may_share(&self) -> bool {
-        let subscriber = &self.subscriber;
-        subscriber.options().shares_transactions && !subscriber.kind().makes_requests() && !subscriber.is_rate_limited()
+        self.subscriber.may_share() && !self.subscriber.is_rate_limited()
     }
 
     /// Delivers messages in one transaction. Returns `None` for those that it leaves.
