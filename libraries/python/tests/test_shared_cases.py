@@ -14,6 +14,7 @@ from urllib.parse import unquote
 import psycopg
 import pytest
 
+from sagamesh._durations import duration_of
 from sagamesh._failures import is_busy
 from sagamesh._flows import describe_flow
 from sagamesh._probe import Probe
@@ -30,7 +31,7 @@ Case = dict[str, Any]
 
 
 def read(file: str) -> Any:
-    return json.loads((Path(__file__).parents[2] / file).read_text())
+    return json.loads((Path(__file__).parents[2] / file).read_text(encoding="utf-8"))
 
 
 def each_case(file: str, group: str) -> pytest.MarkDecorator:
@@ -40,6 +41,11 @@ def each_case(file: str, group: str) -> pytest.MarkDecorator:
 def test_plain_statements() -> None:
     cases = read("plain-statements.json")
     assert list(filter(is_plain, cases["plain"] + cases["not_plain"])) == cases["plain"]
+
+
+@each_case("duration-cases.json", "texts")
+def test_the_text_of_a_duration(case: Case) -> None:
+    assert duration_of(case["text"]) == (case["ms"] and timedelta(milliseconds=case["ms"]))
 
 
 @each_case("sql-cases.json", "tokens")

@@ -1,4 +1,4 @@
-"""Reads a duration as the sidecar does."""
+"""Reads a duration as the sidecar does. `libraries/duration-cases.json` tests both."""
 
 import re
 from datetime import timedelta
