@@ -116,13 +116,13 @@ async fn a_description_gives_every_file_and_the_same_schema_from_zod_and_pydanti
     project.expect(0, "sync --check").await;
 
     let mut changed = pydantic();
-    changed["properties"]["note"] = json!({ "type": "string" });
+    changed["properties"]["note"] = json!({ "description": "Anything." });
     describe(&project, "orders", "true", &orders(&changed));
     assert!(project.expect(1, "sync").await.err.contains("set `revision = 2` in its `event(...)`"));
     let warned = project.expect(0, "sync --redraft orders.order_placed").await.err;
     assert!(warned.lines().count() == 1 && warned.contains("stays unlocked until"), "{warned}");
-    assert!(warned.trim_end().ends_with("body.note is not described"), "{warned}");
-    assert!(project.expect(1, "contracts schemas --lock").await.err.contains("body.note is not described"));
+    assert!(warned.trim_end().ends_with("body.note has no type: give it one"), "{warned}");
+    assert!(project.expect(1, "contracts schemas --lock").await.err.contains("body.note has no type"));
     assert_eq!(read_json(&project, "contracts/schemas/lock.json"), json!({}));
 }
 

@@ -57,8 +57,8 @@ pub struct SyncFiles {
     /// Remove the files of a service that mesh.toml no longer lists, including its released schemas; may be repeated
     #[arg(long, value_name = "SERVICE", conflicts_with = "check")]
     remove: Vec<String>,
-    /// Give up the stored name of a subscriber, call, step, saga or operation, because it was never deployed or what replaces it
-    /// does other work; may be repeated
+    /// Give up the stored name of a subscriber, call, step, saga, cron schedule or operation, because it was never deployed or
+    /// what replaces it does other work; may be repeated
     #[arg(long, value_name = "SERVICE/NAME", conflicts_with = "check")]
     replace: Vec<String>,
     /// Whether an edit of a handler that is unsafe to deploy gets only a warning. The next `sync` still refuses it.
@@ -165,7 +165,7 @@ impl SyncFiles {
         let mut entries = catalogue::entries(&plan, project, services)?;
         release::check_hand_written(&plan, project, services)?;
         schemas::plan(&mut plan, project, services, samples)?;
-        notes.extend(schemas::lock(&mut plan, project, services, &entries)?);
+        notes.extend(schemas::lock(&mut plan, project, services, &entries, self.check)?);
         release::check_unchanged(&plan, project)?;
         let schemas = schemas::published(&plan, project, &entries)?;
         needs::plan(&mut plan, project, services, &schemas, &mut entries)?;

@@ -32,9 +32,10 @@ The store is the stream DECLARATIONS, which is replicated like EVT, and has 16 M
 limit; `nats stream edit` raises that. No running service depends on it, but `apply` fails if it cannot write \
 there. `meshctl retire` removes a service or an event.\n\n\
 The gate: `plan` and `apply` refuse a change after which a subscriber would lack its event, every version that it \
-reads, or a field that it needs. Harm that exists already is not refused, nor is a subscriber that comes before \
-its event. An owner's last 10 contracts are stored. They are accepted again for 14 days after their replacement, \
-and their needs count while heartbeats show a replica that runs them. A replica is known by its subscriptions and \
+reads, or a field that it needs. They also refuse another key, and another format, bound or code in such a field. \
+Harm that exists already is not refused, nor is a subscriber that comes before its event or an optional field. An \
+owner's last 10 contracts are stored. `apply` accepts them again for 14 days after their replacement, and so does \
+`plan` with the `--owner` of a Helm release. Their needs count while heartbeats show a replica that runs them. A replica is known by its subscriptions and \
 its start, so one that restarts with an old build passes for a new one if only its fields differ. A key that may \
 not subscribe to mesh.ops.* counts old replicas for an hour, and then only warns.\n\n\
 Shared or hosted NATS: `plan` names each field that exceeds an account's limit, and services respect \
@@ -101,8 +102,11 @@ impl Streams {
             require_declarations(&broker).await?;
         }
         let take_over = self.owner.take_over;
-        let request =
-            Request { submission: &submission, take_over, gate: Gate::Enforced { overrides: &self.overrides } };
+        // Argo CD reverts by an upgrade, whose check is a `plan` under the release's name.
+        let is_hook = self.owner.owner.as_ref().is_some_and(|owner| owner.starts_with("helm/"));
+        let takes_rollback = is_hook || matches!(self.verb, Verb::Apply(_));
+        let gate = Gate::Enforced { overrides: &self.overrides, takes_rollback };
+        let request = Request { submission: &submission, take_over, gate };
         let report = match self.verb {
             Verb::Apply(_) => request.apply(&broker).await?,
             Verb::Plan(_) => request.plan(&broker).await?,

@@ -2,7 +2,8 @@
 //!
 //! The gate compares the harms among the installed declarations with those after the change, and refuses only the new ones. So one
 //! team's broken subscriber does not block the others. It knows a rollback by its content, because Argo CD and Flux roll back
-//! with an ordinary upgrade, and `helm rollback` can select a revision that was refused.
+//! with an ordinary upgrade, and `helm rollback` can select a revision that was refused. A plan for a pull request takes no rollback,
+//! because the revert of a commit looks like one.
 
 mod answer;
 mod dependants;
@@ -37,6 +38,8 @@ pub(crate) struct Deployment<'a> {
     pub(crate) contracts: &'a [ContractFiles],
     /// The hashes of `--override`.
     pub(crate) overrides: &'a [String],
+    /// Whether a recent declaration passes, whatever it does to subscribers.
+    pub(crate) takes_rollback: bool,
 }
 
 /// A deployment, with the mesh before and after it.
@@ -59,7 +62,9 @@ pub(crate) async fn check(
     let change = Change { deployment, snapshot, registry, after };
     let Change { registry, after, .. } = &change;
 
-    let declared = introduced(registry.harms_among(after), &registry.harms());
+    let mut declared = registry.harms_among(after);
+    declared.extend(after.values().flat_map(|reader| change.losses_of_deployed(reader)));
+    let declared = introduced(declared, &registry.harms());
     let edits = unsafe_edits(&change.deployment.record.nats, live, &snapshot.installed).into_iter().map(Harm::from);
     let mut harms: Vec<Introduced> = declared.into_iter().chain(edits).map(|harm| change.decide(harm)).collect();
     for found in change.harms_to_old_replicas(broker).await? {
@@ -86,6 +91,14 @@ impl Change<'_> {
         Service::hash_in(&self.after, service) != Service::hash_in(&self.registry.current, service)
     }
 
+    /// A subscriber that this deployment adds has read no earlier schema.
+    fn losses_of_deployed(&self, reader: &Service) -> Vec<Harm> {
+        let deployed = self.registry.current.get(&reader.name);
+        let mut harms = harm::of_change(reader, &self.registry.current, &self.after);
+        harms.retain(|harm| deployed.is_some_and(|it| it.subscribers.contains_key(&harm.subscriber)));
+        harms
+    }
+
     /// Whether the service returns to a recent declaration, or its owner to recent contracts, which may lack the service.
     fn rolls_back(&self, service: &str) -> bool {
         let is_recent = |at: Timestamp| self.snapshot.at.as_offset() - at.as_offset() < RECENT;
@@ -102,7 +115,7 @@ impl Change<'_> {
         let hash = Service::hash_in(&self.after, &by);
         let decision = if harm.is_awaited() {
             Decision::Warning
-        } else if new.is_none() {
+        } else if new.is_none() && self.deployment.takes_rollback {
             Decision::Rollback
         } else if self.deployment.overrides.contains(&hash) {
             Decision::Overridden
@@ -120,7 +133,8 @@ impl Change<'_> {
         let mut possible = Vec::new();
         for version in registry.superseded(after) {
             let among = |publishers| harm::of(&version.service, publishers, &registry.versions);
-            let harms = introduced(among(after), &among(&registry.current)).into_iter();
+            let harms = [among(after), harm::of_change(&version.service, &registry.current, after)].concat();
+            let harms = introduced(harms, &among(&registry.current)).into_iter();
             possible.extend(harms.filter(|harm| harm.publisher() != harm.service).map(|harm| (version, harm)));
         }
         if possible.is_empty() {

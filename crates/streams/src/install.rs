@@ -46,6 +46,7 @@ pub(crate) struct Request<'a> {
 pub(crate) enum Gate<'a> {
     Enforced {
         overrides: &'a [String],
+        takes_rollback: bool,
     },
     /// For a private mesh, which keeps no history either.
     Off,
@@ -157,8 +158,8 @@ impl Request<'_> {
             contracts: packed.as_ref().map(Packed::parts).or(kept),
             history: History::default(),
         };
-        if let Gate::Enforced { overrides } = self.gate {
-            let deployment = Deployment { record: &record, contracts, overrides };
+        if let Gate::Enforced { overrides, takes_rollback } = self.gate {
+            let deployment = Deployment { record: &record, contracts, overrides, takes_rollback };
             let answer = gate::check(broker, deployment, snapshot, &planned.live).await?;
             record.succeed(before, answer.overrides(snapshot.at), snapshot.at);
             report.gate = Some(answer);

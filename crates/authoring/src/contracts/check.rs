@@ -1,6 +1,6 @@
 //! Checks whether contracts may be released. Does no I/O.
 
-mod house;
+pub(crate) mod house;
 pub(crate) mod keywords;
 pub(crate) mod references;
 mod samples;
@@ -14,7 +14,7 @@ use project::catalogue::Catalogue;
 use project::contracts::folder::{ContractFolder, SchemaFile};
 use serde_json::Value;
 
-use super::compatible::{problems, unmet};
+use super::compatible::{absent, problems, unmet};
 use crate::graph::{Finding, check as graph};
 use crate::versions::{Status, Versions};
 
@@ -271,6 +271,9 @@ fn needed(folders: &[ContractFolder]) -> Vec<Finding> {
             findings.extend(
                 unmet("body", need, &schema.schema).into_iter().map(|why| Finding::error("need", &subject, why)),
             );
+            findings.extend(absent(need, &schema.schema).into_iter().map(|path| {
+                Finding::warning("need", &subject, format!("{path} is read, and its publisher does not have it yet"))
+            }));
             findings.extend(samples::satisfy(publisher, event, major, need, &subject));
             findings.extend(headers(need, &subject));
         }

@@ -9,7 +9,7 @@ use project::contracts::files::ContractFiles;
 use project::contracts::folder::ContractFolder;
 use serde_json::{Value, json};
 
-use super::compatible::{problems, unmet};
+use super::compatible::{losses, problems, unmet};
 use super::{check, docs, obstacles, waiver};
 use crate::graph::Finding;
 
@@ -359,6 +359,45 @@ fn a_code_may_be_added_to_an_open_set_and_to_no_other() {
         1
     );
     assert_eq!(problems(&codes(&["express"]), &codes(&["express", "slow"])).len(), 1);
+}
+
+/// A path, and the schema that has another one there.
+type Place<'a> = (&'a str, &'a dyn Fn(&Value) -> Value);
+
+#[test]
+fn revisions_are_compared_inside_lists_maps_and_unions() {
+    let variant = |kind: &str, field: &Value| json!({ "type": "object", "required": ["kind"], "properties": { "kind": { "const": kind }, "it": field } });
+    let (bare, date, time) =
+        (json!({ "type": "object" }), json!({ "format": "date" }), json!({ "format": "date-time" }));
+    let with = |field: &Value| json!({ "type": "object", "properties": { "due": field } });
+    let places: [Place<'_>; 4] = [
+        ("body[]", &|inner| json!({ "type": "array", "items": inner })),
+        ("body[]", &|inner| json!({ "type": "object", "additionalProperties": inner })),
+        ("body[1]", &|inner| json!({ "type": "array", "prefixItems": [bare, inner] })),
+        ("body.it", &|inner| json!({ "oneOf": [variant("card", &bare), variant("bank", inner)] })),
+    ];
+    for (path, place) in places {
+        assert_eq!(problems(&place(&bare), &place(&with(&date))), [""; 0], "{path}");
+        let expected = format!(r#"{path}.due: format was "date" and is "date-time""#);
+        assert_eq!(problems(&place(&with(&date)), &place(&with(&time))), [expected]);
+    }
+}
+
+#[test]
+fn a_subscriber_loses_only_what_it_reads_and_the_key() {
+    let need = json!({ "properties": { "weight": { "type": "integer" }, "class": { "type": "string" } } });
+    let lost = |edit: &dyn Fn(&mut Value)| {
+        let mut after = schema(1);
+        edit(&mut after);
+        losses(Some(&need), &schema(1), &after)
+    };
+    assert_eq!(lost(&|s| s["properties"]["parts"] = json!({ "type": "boolean" })), [""; 0]);
+    assert_eq!(lost(&|s| s["properties"]["weight"]["maximum"] = json!(10)), [""; 0]);
+    let wider = lost(&|s| s["properties"]["weight"]["maximum"] = json!(40_000));
+    assert_eq!(wider, ["body.weight is read with maximum 30000, and its maximum is 40000"]);
+    let vanished = lost(&|s| drop(s["properties"].as_object_mut().unwrap().remove("class")));
+    assert_eq!(vanished, ["body.class is read and does not exist"]);
+    assert_eq!(lost(&|s| s["x-event"]["key"] = json!("weight")), [r#"x-event.key was "parcel_id" and is "weight""#]);
 }
 
 #[test]

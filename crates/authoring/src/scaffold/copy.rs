@@ -8,7 +8,7 @@ use super::changes::Changes;
 use crate::sync::types;
 
 /// The keywords that a revision may change, besides the fields.
-const REVISED: [&str; 3] = ["$id", "description", "anyOf"];
+const REVISED: [&str; 5] = ["$id", "description", "anyOf", "oneOf", "prefixItems"];
 
 /// The event of a copy; `None` for any other need.
 pub(super) fn event_type(need: &Value) -> Option<EventType> {
@@ -49,8 +49,10 @@ pub(super) fn merge(ours: &mut Value, base: &Value, theirs: &Value) {
             ours.insert(keyword.to_owned(), revised.clone());
         }
     }
-    if let Some(items) = ours.get_mut("items") {
-        merge(items, &base["items"], &theirs["items"]);
+    for keyword in ["items", "additionalProperties"] {
+        if let Some(inner) = ours.get_mut(keyword) {
+            merge(inner, &base[keyword], &theirs[keyword]);
+        }
     }
     let Some(fields) = ours.get_mut("properties").and_then(Value::as_object_mut) else { return };
     for (name, field) in theirs["properties"].as_object().into_iter().flatten() {

@@ -78,7 +78,11 @@ impl Structs {
 
     fn rust_type(&mut self, camel: &str, shape: &Value) -> Option<String> {
         let fields: Vec<&str> = field_names(shape).collect();
-        let kind = match shape["type"].as_str().or_else(|| shape["anyOf"][0]["type"].as_str())? {
+        let first = &shape["anyOf"][0]["type"];
+        let is_of_one_type = shape["anyOf"].as_array().is_some_and(|all| all.iter().all(|it| it["type"] == *first));
+        let kind = match shape["type"].as_str().or(first.as_str().filter(|_| is_of_one_type))? {
+            // With `prefixItems`, `items` applies to the later items only.
+            "array" if shape["prefixItems"].is_array() => return None,
             "string" if shape["format"] == "uuid" => "uuid::Uuid",
             "string" => "String",
             "integer" => "i64",

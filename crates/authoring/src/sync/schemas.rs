@@ -18,6 +18,7 @@ use serde_json::Value;
 
 use super::plan::{Plan, pretty};
 use super::sample;
+use crate::contracts::check::house::lacks_a_description;
 use crate::contracts::{compatible, obstacles};
 
 /// The newest schema of each published major version.
@@ -65,12 +66,18 @@ pub(super) fn lock(
     project: &Project,
     services: &[ServiceDescription],
     entries: &[ServiceEntry],
+    is_check: bool,
 ) -> anyhow::Result<Vec<String>> {
     let (root, (files, contracts)) = (project.contracts.join("schemas"), plan.schemas(project)?);
     let obstacles = obstacles::of(&files, &contracts)?;
     let (mut lock, mut warnings) = (contracts.locked.clone(), Vec::new());
     for event_type in services.iter().flat_map(|service| &service.events).map(|event| &event.entry.event_type) {
         let own = Vec::from_iter(obstacles.iter().filter(|it| Path::new(&it.subject).starts_with(folder(event_type))));
+        // Earlier releases left a schema unlocked for a missing description. Their projects are not out of date for that.
+        let newest = contracts.newest(&event_type.qualified_name(), event_type.major);
+        if is_check && newest.is_some_and(|file| !lock.contains_key(&file.name) && lacks_a_description(file)) {
+            continue;
+        }
         if let [first, others @ ..] = own.as_slice() {
             let more = if others.is_empty() { String::new() } else { format!(" (and {} more)", others.len()) };
             warnings.push(format!(

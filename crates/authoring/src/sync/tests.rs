@@ -219,6 +219,15 @@ fn a_schema_that_fails_the_check_is_locked_once_it_is_corrected_or_waived() {
     assert!(is_locked(&travel));
 }
 
+#[test]
+fn a_missing_description_unlocks_nothing() {
+    let mut travel = Travel::synced();
+    travel.requested()["schema"]["properties"]["due"] = json!({ "type": "string", "format": "date" });
+    travel.run(&SyncFiles { redraft: vec!["trips.trip_requested".to_owned()], ..SyncFiles::default() }).unwrap();
+    travel.requested()["schema"]["properties"]["due"]["format"] = json!("date-time");
+    assert!(travel.refusal().contains(r#"body.due: format was "date""#));
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_description_that_does_not_end_is_reported_with_the_time_limit() {
     let folder = tempfile::tempdir().unwrap();

@@ -16,8 +16,12 @@ pub fn never_null(schema: &mut Value) {
         }
         never_null(field);
     }
-    if let Some(items) = keywords.get_mut("items") {
-        never_null(items);
+    for keyword in ["items", "prefixItems", "additionalProperties", "anyOf", "oneOf", "allOf"] {
+        match keywords.get_mut(keyword) {
+            Some(Value::Array(members)) => members.iter_mut().for_each(never_null),
+            Some(inner) => never_null(inner),
+            None => {}
+        }
     }
 }
 
@@ -28,6 +32,9 @@ fn drop_null(field: &mut Value) {
     }
     if let Some(types) = keywords.get_mut("type") {
         drop_alternative(types, |one| one == "null");
+    }
+    if let Some(Value::Array(codes)) = keywords.get_mut("enum") {
+        codes.retain(|code| !code.is_null());
     }
     if let Some(branches) = keywords.get_mut("anyOf") {
         drop_alternative(branches, |branch| branch["type"] == "null");

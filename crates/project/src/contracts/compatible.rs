@@ -1,148 +1,134 @@
-//! Checks that two schemas are backward and forward compatible. Does no I/O.
+//! The rules of compatibility, for `sync`, `contracts check` and the gate. Does no I/O.
 //!
-//! Within a major version only two changes are allowed: a new optional field, and a new code in an open set. Every
-//! other constraint must stay as it is, neither tighter nor looser.
+//! Each rule asks [`reading`] whether one schema accepts every body that another allows. Two revisions must do so in both
+//! directions, and a consumer's need must accept what its publisher writes.
 
-use std::collections::BTreeSet;
+mod reading;
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-/// Keywords that do not constrain the body, or are compared by their own rules.
-const SKIPPED_KEYWORDS: [&str; 10] =
-    ["$id", "$schema", "$comment", "title", "description", "examples", "properties", "required", "items", "anyOf"];
+use reading::{Difference, Kind, differences};
 
 /// The fields of `x-event` that are part of the contract.
 const EVENT: [&str; 3] = ["type", "publisher", "key"];
 
 /// The incompatible changes from an earlier to a later revision, each with its path.
 pub fn problems(earlier: &Value, later: &Value) -> Vec<String> {
-    let mut found = Vec::new();
-    for name in EVENT {
-        let of = |schema: &Value| schema["x-event"][name].clone();
-        if of(earlier) != of(later) {
-            found.push(format!("x-event.{name} was {} and is {}", of(earlier), of(later)));
+    let changed = |path: &str, name: &str, before: &Value, after: &Value| {
+        format!("{path}: {name} was {} and is {}", shown(before), shown(after))
+    };
+    let for_earlier_readers =
+        differences("body", earlier, later).into_iter().map(|Difference { path, kind }| match kind {
+            Kind::Constraint { name, reader, writer } | Kind::Other { name, reader, writer } => {
+                changed(&path, &name, &reader, &writer)
+            }
+            Kind::Optional => format!("{path} was required and is optional"),
+            Kind::Missing | Kind::Absent => format!("{path} was removed"),
+            Kind::UnknownCode(code) => format!("{path}: the code {code} was added to a closed set"),
+            Kind::AbsentCode(code) => format!("{path}: the code {code} was removed"),
+        });
+    let for_later_readers =
+        differences("body", later, earlier).into_iter().filter_map(|Difference { path, kind }| match kind {
+            Kind::Constraint { name, reader, writer } | Kind::Other { name, reader, writer } => {
+                Some(changed(&path, &name, &writer, &reader))
+            }
+            Kind::Optional => Some(format!("{path} was optional and is required")),
+            Kind::Missing => Some(format!("{path} was added and is required")),
+            Kind::UnknownCode(code) => Some(format!("{path}: the code {code} was removed")),
+            // A revision may add an optional field, and a code to an open set.
+            Kind::Absent | Kind::AbsentCode(_) => None,
+        });
+    distinct(of_identity(earlier, later).chain(for_earlier_readers).chain(for_later_readers))
+}
+
+/// Lists the consumer's needs that the publisher does not guarantee, each with its path.
+pub fn unmet(path: &str, need: &Value, schema: &Value) -> Vec<String> {
+    let unmet = |Difference { path, kind }| match kind {
+        Kind::Constraint { name, reader, writer } if name == "type" => {
+            Some(format!("{path} is read as {reader} and is {writer}"))
         }
-    }
-    compare("body", earlier, later, &mut found);
+        Kind::Constraint { name, reader, writer } => {
+            Some(format!("{path} is read with {name} {reader}, and its {name} is {}", shown(&writer)))
+        }
+        Kind::Optional | Kind::Missing => Some(format!("{path} is relied on and not guaranteed")),
+        Kind::UnknownCode(code) => Some(format!("{path} is read without the code {code}")),
+        Kind::Absent | Kind::AbsentCode(_) | Kind::Other { .. } => None,
+    };
+    distinct(differences(path, need, schema).into_iter().filter_map(unmet))
+}
+
+/// The paths of the optional fields that a consumer reads and the publisher does not have. Such a consumer decodes every body.
+pub fn absent(need: &Value, schema: &Value) -> Vec<String> {
+    let absent = differences("body", need, schema).into_iter().filter(|it| it.kind == Kind::Absent);
+    distinct(absent.map(|it| it.path))
+}
+
+/// What a consumer loses when its publisher's schema changes from `before` to `after`, besides what [`unmet`] finds.
+///
+/// A need that is no copy of a schema has only names and types. Its consumer has been reading `before`, and may rely on the
+/// formats, bounds and codes that the fields have there.
+pub fn losses(need: Option<&Value>, before: &Value, after: &Value) -> Vec<String> {
+    let mut found = Vec::from_iter(of_identity(before, after));
+    let Some(need) = need else { return found };
+    let is_complete = need.get("x-event").is_some() || !unmet("body", need, before).is_empty();
+    let reader = if is_complete { need.clone() } else { narrowed(before, need) };
+    let vanished = absent(&reader, after).into_iter().filter(|path| !absent(&reader, before).contains(path));
+    found.extend(vanished.map(|path| format!("{path} is read and does not exist")));
+    let known = unmet("body", need, after);
+    found.extend(unmet("body", &reader, after).into_iter().filter(|problem| !known.contains(problem)));
     found
 }
 
-fn compare(path: &str, earlier: &Value, later: &Value, found: &mut Vec<String>) {
-    let empty = Map::new();
-    let (old, new) = (earlier.as_object().unwrap_or(&empty), later.as_object().unwrap_or(&empty));
-    let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
-    for name in names.into_iter().filter(|name| !SKIPPED_KEYWORDS.contains(&name.as_str()) && *name != "x-event") {
-        let of = |schema: &Map<String, Value>| schema.get(name).map_or("absent".to_owned(), Value::to_string);
-        if of(old) != of(new) {
-            found.push(format!("{path}: {name} was {} and is {}", of(old), of(new)));
+/// A schema without the fields that a need does not name.
+fn narrowed(schema: &Value, need: &Value) -> Value {
+    let mut kept = schema.clone();
+    if let Some(fields) = kept.get_mut("properties").and_then(Value::as_object_mut) {
+        fields.retain(|name, _| need["properties"].get(name).is_some());
+        fields.iter_mut().for_each(|(name, field)| *field = narrowed(field, &need["properties"][name]));
+        kept["required"] = need["required"].clone();
+    }
+    // Whatever a need leaves unsaid inside a list, a map or a union counts as read.
+    for keyword in ["items", "additionalProperties"] {
+        if let (Some(inner), Some(needed)) = (schema.get(keyword), need.get(keyword)) {
+            kept[keyword] = narrowed(inner, needed);
         }
     }
-    compare_fields(path, old, new, found);
-    match (old.get("items"), new.get("items")) {
-        (Some(old), Some(new)) => compare(&format!("{path}[]"), old, new, found),
-        (None, None) => {}
-        _ => found.push(format!("{path}: items was added or removed")),
+    for keyword in ["anyOf", "oneOf"].into_iter().filter(|_| need.get("properties").is_some()) {
+        if let Some(branches) = schema[keyword].as_array() {
+            kept[keyword] = branches.iter().map(|branch| narrowed(branch, need)).collect();
+        }
     }
-    codes(path, old.get("anyOf"), new.get("anyOf"), found);
+    kept
 }
 
-fn compare_fields(path: &str, old: &Map<String, Value>, new: &Map<String, Value>, found: &mut Vec<String>) {
-    let properties = |schema: &Map<String, Value>| -> Map<String, Value> {
-        schema.get("properties").and_then(Value::as_object).cloned().unwrap_or_default()
-    };
-    let required = |schema: &Map<String, Value>, name: &str| {
-        schema.get("required").and_then(Value::as_array).is_some_and(|names| names.iter().any(|one| one == name))
-    };
-    let (before, after) = (properties(old), properties(new));
-    for (name, field) in &before {
-        let Some(now) = after.get(name) else {
-            found.push(format!("{path}.{name} was removed"));
-            continue;
-        };
-        match (required(old, name), required(new, name)) {
-            (true, false) => found.push(format!("{path}.{name} was required and is optional")),
-            (false, true) => found.push(format!("{path}.{name} was optional and is required")),
-            _ => {}
-        }
-        compare(&format!("{path}.{name}"), field, now, found);
-    }
-    // This includes a field that is required but not declared in `properties`.
-    let asked = new.get("required").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
-    for name in asked.filter(|name| !before.contains_key(*name) && !required(old, name)) {
-        found.push(format!("{path}.{name} was added and is required"));
-    }
+fn of_identity<'a>(earlier: &'a Value, later: &'a Value) -> impl Iterator<Item = String> + 'a {
+    EVENT.into_iter().filter_map(move |name| {
+        let (before, after) = (&earlier["x-event"][name], &later["x-event"][name]);
+        (before != after).then(|| format!("x-event.{name} was {before} and is {after}"))
+    })
 }
 
-/// Compares `anyOf` branches: an open set of codes may grow, and nothing else may change.
-fn codes(path: &str, old: Option<&Value>, new: Option<&Value>, found: &mut Vec<String>) {
-    let (old, new) = match (old, new) {
-        (Some(old), Some(new)) => (old, new),
-        (None, None) => return,
-        _ => return found.push(format!("{path}: anyOf was added or removed")),
-    };
-    match (open_set(old), open_set(new)) {
-        (Some(before), Some(after)) => {
-            for gone in before.difference(&after) {
-                found.push(format!("{path}: the code {gone:?} was removed"));
-            }
-        }
-        _ if without_annotations(old) != without_annotations(new) => {
-            found.push(format!("{path}: anyOf changed and is not an open set"));
-        }
-        _ => {}
-    }
+fn shown(keyword: &Value) -> String {
+    if keyword.is_null() { "absent".to_owned() } else { keyword.to_string() }
 }
 
-/// The codes of an open set, which is one whose last branch accepts any string.
-fn open_set(branches: &Value) -> Option<BTreeSet<&str>> {
-    let (open, named) = branches.as_array()?.split_last()?;
-    takes_any_text(open).then(|| named.iter().flat_map(codes_of).map(Value::as_str).collect())?
+fn distinct(all: impl Iterator<Item = String>) -> Vec<String> {
+    let mut found = Vec::new();
+    for one in all {
+        if !found.contains(&one) {
+            found.push(one);
+        }
+    }
+    found
 }
 
 /// Whether a branch accepts any string: it has the type `string` and no other constraint.
 pub fn takes_any_text(branch: &Value) -> bool {
-    let is_open = |keyword: &String| matches!(keyword.as_str(), "type" | "title" | "description");
+    let is_open = |keyword: &String| keyword == "type" || reading::is_annotation(keyword);
     branch["type"] == "string" && branch.as_object().is_some_and(|keywords| keywords.keys().all(is_open))
 }
 
 /// The codes in a branch: one as `const`, or several as `enum`.
 pub fn codes_of(branch: &Value) -> Vec<&Value> {
     branch["enum"].as_array().map_or_else(|| vec![&branch["const"]], |codes| codes.iter().collect())
-}
-
-fn without_annotations(value: &Value) -> Value {
-    match value {
-        Value::Object(members) => {
-            let kept = members.iter().filter(|(name, _)| !matches!(name.as_str(), "description" | "title"));
-            Value::Object(kept.map(|(name, field)| (name.clone(), without_annotations(field))).collect())
-        }
-        Value::Array(items) => items.iter().map(without_annotations).collect(),
-        other => other.clone(),
-    }
-}
-
-/// Lists the consumer's needs that the publisher does not guarantee, each with its path.
-pub fn unmet(path: &str, need: &Value, schema: &Value) -> Vec<String> {
-    let mut found = Vec::new();
-    let any_code = need["type"] == "string" && schema["anyOf"].is_array();
-    // A need without a type takes any value, as a consumer's type does for a union.
-    if !need["type"].is_null() && need["type"] != schema["type"] && !any_code {
-        found.push(format!("{path} is read as {} and is {}", need["type"], schema["type"]));
-        return found;
-    }
-    for name in need["required"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-        if !schema["required"].as_array().is_some_and(|names| names.iter().any(|guaranteed| guaranteed == name)) {
-            found.push(format!("{path}.{name} is relied on and not guaranteed"));
-        }
-    }
-    for (name, field) in need["properties"].as_object().into_iter().flatten() {
-        match schema["properties"].get(name) {
-            Some(guaranteed) => found.extend(unmet(&format!("{path}.{name}"), field, guaranteed)),
-            None => found.push(format!("{path}.{name} is read and does not exist")),
-        }
-    }
-    if let Some(items) = need.get("items") {
-        found.extend(unmet(&format!("{path}[]"), items, &schema["items"]));
-    }
-    found
 }

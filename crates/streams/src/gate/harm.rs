@@ -5,7 +5,7 @@ use std::fmt;
 use cli_base::output::Escaped;
 use contracts::Roles;
 use nats_rules::DeclaredSubscriber;
-use project::contracts::compatible::unmet;
+use project::contracts::compatible::{losses, unmet};
 use serde::Serialize;
 
 use super::service::{Service, Services, Version};
@@ -50,6 +50,28 @@ pub(super) fn of(reader: &Service, publishers: &Services, past: &[Version]) -> V
             event: subscriber.event.clone(),
             cause,
         }));
+    }
+    harms
+}
+
+/// The harms that show only when a publisher's schemas are compared with those that the subscribers have been reading.
+pub(super) fn of_change(reader: &Service, before: &Services, after: &Services) -> Vec<Harm> {
+    let mut harms = Vec::new();
+    for (name, DeclaredSubscriber { event, majors, .. }) in &reader.subscribers {
+        let publisher = Roles::owner(event);
+        for &major in majors {
+            let event_type = format!("{event}.v{major}");
+            let [before, after] = [before, after].map(|services| services.get(publisher)?.schemas.get(&event_type));
+            let (Some(before), Some(after)) = (before, after) else { continue };
+            // A publisher's own subscribers change together with its schemas.
+            let need = reader.needs.get(&event_type).filter(|_| publisher != reader.name);
+            harms.extend(losses(need, before, after).into_iter().map(|problem| Harm {
+                service: reader.name.clone(),
+                subscriber: name.clone(),
+                event: event.clone(),
+                cause: Cause::Field { major, problem },
+            }));
+        }
     }
     harms
 }

@@ -1,6 +1,7 @@
 //! The mesh's rules for an event's schema: exact numbers, open objects, and a description of every field.
 //!
-//! A closed set of codes and a text without any constraint work, and are hard to change later. They get warnings.
+//! A closed set of codes and a text without any constraint work, and are hard to change later. They get warnings. So does a missing
+//! description, because an error would keep the schema from being locked.
 
 use cli_base::names::advice;
 use project::contracts::folder::SchemaFile;
@@ -19,6 +20,8 @@ const KEYWORDS: &str = "$id $schema additionalProperties allOf anyOf const conte
 /// The minimum length of a description, in characters.
 const DESCRIPTION_LEN_MIN: usize = 4;
 
+const UNDESCRIBED: &str = "is not described";
+
 /// A problem, and whether it fails the check.
 type Problem = (Severity, String);
 
@@ -29,6 +32,10 @@ pub(super) fn check(file: &SchemaFile) -> Vec<(String, Finding)> {
     let finding =
         |(severity, detail): Problem| Finding { severity, ..Finding::error("house-rule", &file.name, detail) };
     found.into_iter().map(|(pointer, problem)| (pointer, finding(problem))).collect()
+}
+
+pub(crate) fn lacks_a_description(file: &SchemaFile) -> bool {
+    check(file).iter().any(|(_, finding)| finding.detail.ends_with(UNDESCRIBED))
 }
 
 /// The body and each field need a description. The items of a list and the like share that of their field.
@@ -42,7 +49,7 @@ fn walk(path: &str, pointer: &str, schema: &Value, is_named: bool, found: &mut V
     }
     let mut problems = Vec::new();
     if is_named && schema["description"].as_str().is_none_or(|words| words.chars().count() < DESCRIPTION_LEN_MIN) {
-        problems.push((Severity::Error, format!("{path} is not described")));
+        problems.push((Severity::Warning, format!("{path} {UNDESCRIBED}")));
     }
     let set_of_codes = schema["anyOf"].as_array().filter(|branches| branches.iter().all(is_of_codes));
     match set_of_codes {

@@ -54,6 +54,7 @@ async fn each_kind_of_harm_is_refused_except_in_a_private_mesh() {
     for (file, pointer, value, expected) in [
         (SCHEMA, "/required", json!([]), "body.code is relied on and not guaranteed"),
         (SCHEMA, "/properties/code/type", json!("integer"), "body.code is read as \"string\""),
+        (SCHEMA, "/x-event/key", json!("other"), "x-event.key was"),
         (TRIPS, "/actions", json!([]), "trips.trip_requested, which trips no longer publishes"),
         (NEED, "/required", json!(["seat"]), "body.seat is relied on"),
         (MAILER, "/reactions/0/majors", json!([2]), "then deploy mailer"),
@@ -67,6 +68,37 @@ async fn each_kind_of_harm_is_refused_except_in_a_private_mesh() {
     publish(&world, &[2]);
     let of_dev = Submission::of_run(&Project::load(&world.path("travel")).unwrap(), &[]).unwrap();
     assert_eq!(meshctl::streams::install(&operator(&world).await, &of_dev).await.unwrap().applied, Some(true));
+}
+
+#[tokio::test]
+async fn a_reader_of_an_optional_field_may_come_first_and_then_keeps_the_field_and_its_format() {
+    let world = deployed().await;
+    world.edit(NEED, |need| need["properties"]["due"] = json!({ "type": "string" }));
+    world.expect(0, "mailer", "streams apply").await;
+    let with_format = |format: &str| {
+        world.edit(SCHEMA, |schema| schema["properties"]["due"] = json!({ "type": "string", "format": format }));
+    };
+    with_format("date");
+    world.expect(0, "travel", "streams apply").await;
+    with_format("date-time");
+    has(&world.expect(1, "travel", "streams apply").await.out, r#"body.due is read with format "date""#);
+    world.edit(SCHEMA, |schema| drop(schema["properties"].as_object_mut().unwrap().remove("due")));
+    has(&world.expect(1, "travel", "streams plan").await.out, "body.due is read and does not exist");
+}
+
+#[tokio::test]
+async fn a_revert_that_cuts_off_a_subscriber_fails_a_plan_and_passes_a_releases_check() {
+    let (world, as_release) = (World::new(&OPERATOR).await, "--owner helm/prod/travel");
+    for majors in [&[1][..], &[1, 2]] {
+        publish(&world, majors);
+        world.expect(0, "travel", &format!("streams apply {as_release}")).await;
+    }
+    read_version_2(&world);
+    world.edit(MAILER, |entry| entry["reactions"][0]["lifts"] = json!([]));
+    world.expect(0, "mailer", "streams apply").await;
+    publish(&world, &[1]);
+    assert_eq!(harm(&world.json(1, "travel", "streams plan").await)["decision"], "refused");
+    assert_eq!(harm(&world.json(0, "travel", &format!("streams plan {as_release}")).await)["decision"], "rollback");
 }
 
 #[tokio::test]
