@@ -167,6 +167,20 @@ async fn edits_names_and_line_endings_are_kept() {
 }
 
 #[tokio::test]
+async fn a_dockerfile_that_installs_first_and_an_exception_for_git_keep_working() {
+    let project = unpack(Project::without_cargo(), RELEASE_0_2, "python").await;
+    project.replace("Dockerfile", "COPY . .\n", "COPY requirements.txt .\nCOPY vendor vendor\n");
+    project.write(".gitignore", &(project.read(".gitignore") + "!.env.defaults\n"));
+    let requirements = project.read("requirements.txt");
+    let report = upgrade(&project, "").await;
+    assert!(each(&report["by_hand"], "path").contains(&"requirements.txt"), "{report:#}");
+    assert_eq!(project.read("requirements.txt"), requirements);
+
+    let git = "git init --quiet && git check-ignore .env.local .env.defaults && git check-attr eol build.sh";
+    assert_eq!(succeeds(&project, &project.root, git).await, ".env.local\nbuild.sh: eol: lf\n");
+}
+
+#[tokio::test]
 async fn an_edited_library_stays_and_so_does_the_code_that_would_need_the_new_one() {
     let project = unpack(Project::without_cargo(), RELEASE_0_2, "typescript").await;
     project.write("vendor/sagamesh/src/tx.ts", "// patched");

@@ -11,6 +11,7 @@ use cli_base::outcome::Failure;
 use project::{FILE, Project};
 use serde::Serialize;
 
+use super::ignored::EXAMPLE;
 use super::source_file::{formatted, plain, read, saved_like};
 use crate::sync;
 
@@ -69,14 +70,19 @@ impl Changes {
         Project::parse(self.text(FILE)?.as_bytes(), &self.root, &self.root.join(FILE))
     }
 
-    /// Adds the lines that a file such as `.gitignore` lacks, and creates it if need be.
+    /// Adds the lines that a file such as `.gitignore` lacks, and creates it if need be. The last matching line decides, so they
+    /// go before the user's first exception.
     pub(super) fn add_lines(&mut self, path: impl AsRef<Path>, lines: &str) -> anyhow::Result<()> {
         if !self.has(path.as_ref()) {
             self.create(&path, "");
         }
         self.edit(path, |text| {
             let missing = lines.lines().filter(|line| text.lines().all(|known| known != *line));
-            Ok(text.lines().chain(missing).flat_map(|line| [line, "\n"]).collect())
+            let is_exception = |line: &str| line.starts_with('!') && line != EXAMPLE;
+            let mut all = Vec::from_iter(text.lines());
+            let end = all.iter().position(|line| is_exception(line)).unwrap_or(all.len());
+            all.splice(end..end, missing);
+            Ok(all.into_iter().flat_map(|line| [line, "\n"]).collect())
         })
     }
 

@@ -5,7 +5,9 @@ use std::path::Path;
 use super::changes::Changes;
 
 /// Files of environment variables, at any depth. Git and Docker read these patterns alike.
-const ENV_FILES: &str = "**/.env\n**/.env.*\n!**/.env.example";
+const ENV_FILES: &str = "**/.env\n**/.env.*";
+/// The one exception that is not the user's.
+pub(super) const EXAMPLE: &str = "!**/.env.example";
 
 /// Adds the lines for git that a project has in any language.
 pub(super) fn in_project(changes: &mut Changes) -> anyhow::Result<()> {
@@ -15,10 +17,10 @@ pub(super) fn in_project(changes: &mut Changes) -> anyhow::Result<()> {
 
 /// Adds the secrets and the patterns of `others` to a folder's `.gitignore`.
 pub(super) fn by_git(changes: &mut Changes, folder: &Path, others: &str) -> anyhow::Result<()> {
-    changes.add_lines(folder.join(".gitignore"), &format!("{ENV_FILES}\n{others}"))
+    changes.add_lines(folder.join(".gitignore"), &format!("{ENV_FILES}\n{EXAMPLE}\n{others}"))
 }
 
 /// Adds the secrets and the patterns of `others` to a folder's `.dockerignore`. The Dockerfiles copy everything else.
 pub(super) fn by_docker(changes: &mut Changes, folder: &Path, others: &str) -> anyhow::Result<()> {
-    changes.add_lines(folder.join(".dockerignore"), &format!(".git\nkeys\n{ENV_FILES}\n{others}"))
+    changes.add_lines(folder.join(".dockerignore"), &format!(".git\nkeys\n{ENV_FILES}\n{EXAMPLE}\n{others}"))
 }

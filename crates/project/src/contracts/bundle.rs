@@ -7,7 +7,7 @@ use cli_base::json;
 use cli_base::outcome::Failure;
 use serde_json::Value;
 
-use super::files::ContractFiles;
+use super::files::{ContractFiles, read_limited};
 use super::folder::clean;
 
 impl ContractFiles {
@@ -19,7 +19,7 @@ impl ContractFiles {
 
     /// Reads a bundle.
     pub(super) fn of_bundle(name: &str, path: &Path) -> anyhow::Result<Self> {
-        let texts: BTreeMap<String, String> = json::read_json(path)?;
+        let texts: BTreeMap<String, String> = json::parse(&read_limited(path)?, path)?;
         let files = texts.into_iter().map(|(name, text)| (name, text.into_bytes())).collect();
         let read = Self { name: name.to_owned(), title: name.to_owned(), path: path.to_owned(), files };
         if read.services()?.is_empty() {

@@ -19,6 +19,8 @@ pub const PERSONAL: &str = "personal.json";
 pub const RETIRED: &str = "retired.json";
 /// The folder, among a project's contracts, that has a contracts folder for each pulled service.
 pub const PULLED: &str = "pulled";
+/// The limit of one file. A service's chart installs a quarter of that in all.
+const FILE_MIB_MAX: u64 = 4;
 /// Begins the `path` of contracts that were read from a mesh.
 const INSTALLED_BY: &str = "(installed by ";
 
@@ -30,6 +32,15 @@ pub fn installed_by(owner: &str) -> PathBuf {
 /// Whether this is the `path` of contracts that were read from a mesh, or may have been pulled from one.
 pub(super) fn is_installed(path: &Path) -> bool {
     path.to_string_lossy().starts_with(INSTALLED_BY) || path.parent().is_some_and(|parent| parent.ends_with(PULLED))
+}
+
+/// Reads a file of contracts, which may be another team's.
+pub(super) fn read_limited(path: &Path) -> anyhow::Result<Vec<u8>> {
+    if path.metadata().is_ok_and(|file| file.len() > FILE_MIB_MAX << 20) {
+        let path = path.display();
+        return Err(Failure::usage(format!("{path} is too large: a file of contracts may have {FILE_MIB_MAX} MiB")));
+    }
+    json::read_bytes(path)
 }
 
 /// One project's contracts.
@@ -69,7 +80,8 @@ impl ContractFiles {
     pub fn read(name: &str, folder: &Path) -> anyhow::Result<Self> {
         json::refuse_misnamed(folder, &["catalogue", "schemas", "waivers", FLOWS, PERSONAL])?;
         // Only the title is needed, so a broken file is left for `sync --check` to report.
-        let asyncapi: Value = json::read_json(&folder.join("asyncapi.json")).unwrap_or_default();
+        let file = folder.join("asyncapi.json");
+        let asyncapi: Value = read_limited(&file).and_then(|bytes| json::parse(&bytes, &file)).unwrap_or_default();
         let title = asyncapi["info"]["title"].as_str().unwrap_or(name).to_owned();
         let mut read = Self { name: name.to_owned(), title, path: folder.to_owned(), files: BTreeMap::new() };
         for (part, extension) in [("catalogue", "json"), ("schemas", "json"), ("waivers", "md")] {
@@ -88,7 +100,7 @@ impl ContractFiles {
     }
 
     fn add(&mut self, name: &str) -> anyhow::Result<()> {
-        self.files.insert(name.to_owned(), json::read_bytes(&self.path.join(name))?);
+        self.files.insert(name.to_owned(), read_limited(&self.path.join(name))?);
         Ok(())
     }
 

@@ -17,6 +17,9 @@ use crate::scaffold::{ignored, template, workspace};
 /// The first release whose projects have a test that explores. A later project without one has deleted it.
 const EXPLORES_SINCE: Version = Version::new(0, 3, 0);
 
+/// The requirement that installs the package itself, for which pip needs its files.
+const EDITABLE: &str = "--editable .";
+
 pub(super) fn build_files(draft: &mut Draft<'_>) -> anyhow::Result<()> {
     let project = draft.project;
     for (package, service) in packages::all(project) {
@@ -54,6 +57,7 @@ fn of_package(draft: &mut Draft<'_>, package: Package<'_>, service: &str) -> any
     let values = [("project", &*project.name), ("service", service), ("library", &library)];
     // A file of the user's own is mentioned only with a new library, or it would be in every run.
     let keeps_library = Installed::find(&draft.original(), package)?.version == version;
+    let copies_first = draft.text(&package.directory.join("Dockerfile"))?.is_none_or(|it| copies_before_install(&it));
     // The files after pyproject.toml rely on the dependencies in it.
     let mut waits_for_pyproject = false;
     for file in files {
@@ -68,6 +72,9 @@ fn of_package(draft: &mut Draft<'_>, package: Package<'_>, service: &str) -> any
         let merged = merge.merged(&path);
         match &merged {
             Some(text) if *text == ours => {}
+            Some(text) if text.contains(EDITABLE) && !ours.contains(EDITABLE) && !copies_first => {
+                leave(draft, &path, "the Dockerfile installs it before it has copied the whole project", &merge);
+            }
             Some(text) if !waits_for_pyproject => draft.set_text(&path, text)?,
             _ if keeps_library && merge.is_rewritten() => {}
             Some(_) => leave(draft, &path, "pyproject.toml must list the dependencies first", &merge),
@@ -76,6 +83,11 @@ fn of_package(draft: &mut Draft<'_>, package: Package<'_>, service: &str) -> any
         waits_for_pyproject |= *file == "pyproject.toml" && merged.is_none();
     }
     Ok(())
+}
+
+fn copies_before_install(dockerfile: &str) -> bool {
+    let instructions = dockerfile.lines().map(str::trim).filter(|line| !line.starts_with('#'));
+    instructions.take_while(|line| !line.contains("requirements")).any(|line| line == "COPY . .")
 }
 
 fn leave(draft: &mut Draft<'_>, path: &Path, why: &str, merge: &Merge<'_>) {

@@ -90,6 +90,15 @@ async fn a_name_that_would_leave_its_folder_is_refused_and_nothing_is_written() 
 }
 
 #[tokio::test]
+async fn a_file_of_more_than_four_mebibytes_is_refused_unread() {
+    let world = World::new(&OPERATOR).await;
+    let schema = format!("{CONFIRMED}/v1/r1.schema.json");
+    fs::File::options().write(true).open(world.path(&schema)).unwrap().set_len((4 << 20) + 1).unwrap();
+    let refusal = offline(&world, 2, "mailer", "contracts pull ../travel").await;
+    assert!(refusal.contains("r1.schema.json is too large") && refusal.contains("4 MiB"), "{refusal}");
+}
+
+#[tokio::test]
 async fn a_check_needs_the_publisher_and_not_the_publishers_publishers() {
     let world = World::new(&OPERATOR).await;
     // A publisher does answer for the subscribers of its own events.
