@@ -19,7 +19,13 @@ use crate::control;
 
 /// The subscribers of each replica that consumes. A relay, or the sidecar of a program with its own NATS client, has none.
 #[derive(Debug)]
-pub struct Replicas(Vec<BTreeSet<String>>);
+pub struct Replicas(Vec<Replica>);
+
+#[derive(Debug)]
+struct Replica {
+    subscribers: BTreeSet<String>,
+    is_ready: bool,
+}
 
 impl Replicas {
     /// Takes about a second.
@@ -48,7 +54,10 @@ impl Replicas {
                 found.insert(heartbeat.instance, heartbeat.handlers.into_iter().map(|it| it.subscriber).collect());
             }
         }
-        Ok(Self(found.into_values().filter(|subscribers| !subscribers.is_empty()).collect()))
+        found.retain(|_, subscribers| !subscribers.is_empty());
+        let is_ready = |instance| answers.iter().any(|answer| answer.instance == instance && answer.content.ready);
+        let replica = |(instance, subscribers)| Replica { subscribers, is_ready: is_ready(instance) };
+        Ok(Self(found.into_iter().map(replica).collect()))
     }
 
     /// The number of replicas that have any subscriber.
@@ -58,11 +67,16 @@ impl Replicas {
 
     /// The number of replicas that have this subscriber.
     pub fn having(&self, subscriber: &str) -> usize {
-        self.0.iter().filter(|subscribers| subscribers.contains(subscriber)).count()
+        self.0.iter().filter(|replica| replica.subscribers.contains(subscriber)).count()
+    }
+
+    /// The number of ready replicas that have this subscriber.
+    pub fn serving(&self, subscriber: &str) -> usize {
+        self.0.iter().filter(|replica| replica.is_ready && replica.subscribers.contains(subscriber)).count()
     }
 
     /// The subscribers of any replica.
     pub fn subscribers(&self) -> BTreeSet<&str> {
-        self.0.iter().flatten().map(String::as_str).collect()
+        self.0.iter().flat_map(|replica| &replica.subscribers).map(String::as_str).collect()
     }
 }

@@ -22,6 +22,9 @@ pub struct ServiceDescription {
     pub subscribers: Vec<SubscriberDescription>,
     /// The operations and timers that publish.
     pub actions: Vec<Action>,
+    /// The names of the actions that are cron schedules.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub crons: Vec<String>,
     /// Every major version of every event that it may publish.
     pub events: Vec<EventDescription>,
     /// The flows that it declares.

@@ -21,9 +21,12 @@ pub use consumer::{ACROSS_REPLICAS, ORDER, consumer, covers, is_ordered_across_r
 pub use credentials::jwt_and_seed;
 pub use space::{Forecast, Usage};
 pub use subscribers::{
-    ACROSS_SUBSCRIBERS, AWAITED_PREFIX, DECLARATIONS_AGE_MAX, DeclaredSubscriber, KEY_ORDER, KEY_ORDER_EXCEPT,
-    KeyOrder, REPLACED, SUBSCRIBER_PREFIX, replaced,
+    ACROSS_SUBSCRIBERS, AWAITED_FOR, AWAITED_PREFIX, DECLARATIONS_AGE_MAX, DeclaredSubscriber, KEY_ORDER,
+    KEY_ORDER_EXCEPT, KeyOrder, REPLACED, SUBSCRIBER_PREFIX, awaited_since, replaced,
 };
+
+/// The remedy for a permission that a service's user lacks.
+pub const GRANT: &str = "the operator has to repeat `meshctl secrets admit` or `secrets create`";
 
 /// The reply subject with which `meshctl doctor` verifies that services may not reply to arbitrary subjects. A service expects
 /// that permission error.

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 use crate::{Config, Violation};
 
@@ -27,6 +29,10 @@ pub const SUBSCRIBER_PREFIX: &str = "mesh.subscriber.";
 /// Begins the key of a subscriber that a rollout adds. Its name follows. The value is a time in RFC 3339, until which the
 /// subscriber has its place in the [`KeyOrder`] even if no replica has its code.
 pub const AWAITED_PREFIX: &str = "mesh.awaited.";
+
+/// How long a new subscriber's keys wait for its first replica. Kubernetes gives a rollout ten minutes to pull and start an image.
+/// Without a limit, a rollout that was abandoned would stop those keys for good.
+pub const AWAITED_FOR: Duration = Duration::from_mins(15);
 
 /// The key that lists, separated by commas, the subscribers that were replaced on purpose, and not renamed by mistake.
 pub const REPLACED: &str = "mesh.replaced";
@@ -105,6 +111,12 @@ impl DeclaredSubscriber {
     }
 }
 
+/// For how long a subscriber has been awaited. `None` if no rollout has added it, or that rollout's time is over.
+pub fn awaited_since(config: &Config, subscriber: &str, now: OffsetDateTime) -> Option<Duration> {
+    let until = OffsetDateTime::parse(entry(config, &format!("{AWAITED_PREFIX}{subscriber}"))?, &Rfc3339).ok()?;
+    (now < until).then(|| AWAITED_FOR.saturating_sub((until - now).unsigned_abs()))
+}
+
 /// The names in a consumer's [`REPLACED`].
 pub fn replaced(config: &Config) -> BTreeSet<String> {
     names(config, REPLACED)
@@ -172,6 +184,18 @@ mod tests {
             assert_eq!(DeclaredSubscriber::all(&config), BTreeMap::from([("a.b".to_owned(), declared)]));
             assert_eq!(violations(&config), []);
         }
+    }
+
+    #[test]
+    fn a_subscriber_is_awaited_for_fifteen_minutes() {
+        let config = with_metadata(json!({ "mesh.awaited.audit": "2030-01-01T12:15:00.000Z" }));
+        let since = |name, time: &str| {
+            let now = OffsetDateTime::parse(&format!("2030-01-01T{time}Z"), &Rfc3339).unwrap();
+            awaited_since(&config, name, now).map(|since| since.as_secs())
+        };
+        let times = ["11:59:00", "12:00:40", "12:15:00"];
+        assert_eq!(times.map(|time| since("audit", time)), [Some(0), Some(40), None]);
+        assert_eq!(since("mail", "12:00:40"), None);
     }
 
     #[test]

@@ -1,22 +1,16 @@
 //! Records from which stream sequence on a new subscriber is owed its events, and waits until every replica knows of it.
 
-use std::time::Duration;
-
 use cli_base::clock;
 use client::broker::Broker;
 use client::consumers;
 use client::declarations::{Declarations, Installed, store};
 use client::jetstream::ConsumerInfo;
 use envelope::Timestamp;
-use nats_rules::{DECLARATIONS_AGE_MAX, DeclaredSubscriber};
+use nats_rules::{AWAITED_FOR, DECLARATIONS_AGE_MAX, DeclaredSubscriber};
 use project::nats::Declaration;
 
 use crate::plan::Live;
 use crate::subscribers;
-
-/// How long a new subscriber's keys wait for its first replica. Kubernetes gives a rollout ten minutes to pull and start an image.
-/// Without a limit, a rollout that was abandoned would stop those keys for good.
-const AWAITED_FOR: Duration = Duration::from_mins(15);
 
 /// Gives each subscriber that is new to an existing consumer its `since`, and the time until which it is awaited.
 pub(crate) async fn dated(

@@ -6,6 +6,7 @@
 mod acts;
 mod adapters;
 mod alone;
+mod compatibility;
 mod edits;
 mod failovers;
 mod generated;
@@ -18,6 +19,7 @@ mod released;
 mod replays;
 mod sagas;
 mod sidecar;
+mod starts;
 #[path = "../suite/mod.rs"]
 mod suite;
 mod teams;

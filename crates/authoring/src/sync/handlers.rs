@@ -1,7 +1,8 @@
 //! Generates `handlers.lock.json`, and refuses an edit of a handler that is unsafe in a rollout or a rollback.
 //!
-//! The inbox, the states of sagas and the replies to requests are stored under names from the code. The lock records what each
-//! name stands for. It keeps removed names, so that a rename is also noticed if a sync ran between its removal and its addition.
+//! The inbox, the states of sagas, the runs of cron schedules and the replies to requests are stored under names from the code.
+//! The lock records what each name stands for. It keeps removed names, so that a rename is also noticed if a sync ran between
+//! its removal and its addition.
 
 mod edits;
 mod remedy;
@@ -25,7 +26,7 @@ use super::nats::consumer_path;
 use super::plan::Plan;
 use super::schemas::Schemas;
 use super::{SyncFiles, sidecar};
-use edits::{Handler, Handlers};
+use edits::{CRON, Handler, Handlers};
 
 const LOCK: &str = "handlers.lock.json";
 
@@ -56,6 +57,10 @@ pub(super) fn plan(
             let lacks_keys = service.describe.is_none() && earlier.values().any(|handler| handler.saga.is_some());
             notes.extend(lacks_keys.then(|| remedy::unchecked_sagas(&service.name)));
             lock.insert(service.name.clone(), earlier);
+        } else if let Some(locked) = lock.get_mut(&service.name).filter(|it| !it.values().any(Handler::is_cron)) {
+            // The lock of an earlier release has no cron schedules.
+            let earlier = of_generated_files(project, service, &handlers, schemas)?;
+            locked.extend(earlier.into_iter().filter(|(_, handler)| handler.is_cron()));
         }
         code.push((service, handlers));
     }
@@ -84,15 +89,31 @@ pub(super) fn plan(
     lock.retain(|_, handlers| !handlers.is_empty());
     if lock.is_empty() {
         plan.remove(path);
-    } else if written.is_some() || !options.check {
-        // A project that an earlier release has synced lacks the file, and is not out of date for that.
+    } else if !options.check || written.is_some_and(|written| without_actions(written) != without_actions(lock.clone()))
+    {
         plan.set_json(path, &lock)?;
     }
     Ok(notes)
 }
 
+/// The part of a lock that `--check` compares. A project that an earlier release has synced lacks the rest, or the whole file,
+/// and is not out of date for that.
+fn without_actions(mut lock: Lock) -> Lock {
+    for handlers in lock.values_mut() {
+        handlers.retain(|_, handler| !handler.is_cron());
+        handlers.values_mut().filter(|handler| handler.is_operation()).for_each(|handler| handler.publishes.clear());
+    }
+    lock.retain(|_, handlers| !handlers.is_empty());
+    lock
+}
+
 fn of_code(service: &ServiceDescription, schemas: &Schemas) -> anyhow::Result<Handlers> {
     let mut handlers = operations(&service.service, &service.roles);
+    handlers
+        .extend(service.crons.iter().map(|name| (name.clone(), Handler { on: CRON.to_owned(), ..Handler::default() })));
+    for action in &service.actions {
+        handlers.entry(action.name.clone()).and_modify(|handler| handler.publishes.extend(action.emits.clone()));
+    }
     for subscriber in &service.subscribers {
         let event: EventType = subscriber.hears.parse()?;
         let event_key = schemas.get(&event).and_then(|schema| schema["x-event"]["key"].as_str());
@@ -161,7 +182,7 @@ fn check_names(replace: &[String], lock: &Lock) -> anyhow::Result<()> {
 fn take_replaced(locked: &mut Handlers, service: &str, replace: &[String]) -> BTreeSet<String> {
     let taken =
         locked.extract_if(.., |name, handler| arguments(service, name, handler).any(|it| replace.contains(&it)));
-    taken.filter(|(_, handler)| !handler.is_operation()).map(|(name, _)| name).collect()
+    taken.filter(|(_, handler)| handler.is_subscriber()).map(|(name, _)| name).collect()
 }
 
 /// Lists the replaced subscribers in the service's consumer, so that `streams apply` accepts the edit too. Returns a note for

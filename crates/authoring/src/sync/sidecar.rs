@@ -50,6 +50,7 @@ pub(super) fn describe(name: &str, declared: Subscribers, events: Vec<EventDescr
     (service.events, service.personal) = (events, declared.personal().cloned().collect());
     (service.service, service.database, service.flows) = (name.to_owned(), true, declared.flows);
     service.roles = declared.roles;
+    service.crons = declared.crons.into_iter().map(|cron| cron.name).collect();
     for subscriber in declared.subscribers {
         let mut described = SubscriberDescription::default();
         (described.name, described.hears) = (subscriber.name, subscriber.event.to_string());

@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use async_nats::jetstream::consumer::Config;
-use envelope::Timestamp;
-use nats_rules::{AWAITED_PREFIX, DECLARATIONS_AGE_MAX, DeclaredSubscriber, KeyOrder, covers};
+use nats_rules::{DECLARATIONS_AGE_MAX, DeclaredSubscriber, KeyOrder, awaited_since, covers};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::durable::{as_json, filters};
+use crate::base::lifecycle::Readiness;
+use crate::base::metrics;
 use crate::delivery::{DeclaredOrder, Delivery, Inbox, Registry};
 use crate::nats::{Broker, STREAM};
 
@@ -33,12 +34,6 @@ const RETRY_AFTER: Duration = Duration::from_millis(250);
 /// The subscribers that a consumer declares, by name.
 pub(crate) fn declared_subscribers(config: &Config) -> BTreeMap<String, DeclaredSubscriber> {
     DeclaredSubscriber::all(&as_json(config))
-}
-
-/// Whether the rollout that adds a subscriber still has time to start its first replica.
-fn is_awaited(config: &Config, subscriber: &str, now: Timestamp) -> bool {
-    let until = config.metadata.get(&format!("{AWAITED_PREFIX}{subscriber}"));
-    until.and_then(|until| Timestamp::from_rfc3339(until).ok()).is_some_and(|until| now < until)
 }
 
 /// The result of one read.
@@ -70,10 +65,11 @@ impl<Context: Send + 'static> Declarations<Context> {
         broker: Arc<Broker>,
         registry: Registry<Context>,
         delivery: Delivery<I>,
+        readiness: Readiness,
     ) -> Self {
         let now = Instant::now();
         let ((publish, latest), (wanted, wishes)) = (watch::channel(None), watch::channel(now));
-        let reader = Reader { name, broker, registry, delivery, publish };
+        let reader = Reader { name, broker, registry, delivery, readiness, publish };
         Self { latest, needed: now, wanted, _reader: AbortOnDropHandle::new(tokio::spawn(reader.run(wishes, now))) }
     }
 
@@ -119,6 +115,7 @@ struct Reader<I: Inbox> {
     broker: Arc<Broker>,
     registry: Registry<I::Context>,
     delivery: Delivery<I>,
+    readiness: Readiness,
     publish: watch::Sender<Option<Arc<Declared<I::Context>>>>,
 }
 
@@ -156,11 +153,7 @@ impl<I: Inbox> Reader<I> {
     async fn adopt(&self, config: &Config, valid_until: Instant) {
         let absent = self.registry.absent(&declared_subscribers(config));
         if I::QUEUES {
-            let now = self.delivery.context.clock.now();
-            let names = absent.iter().map(|subscriber| subscriber.name());
-            let awaited = names.filter(|name| is_awaited(config, name, now)).collect();
-            let key_order = KeyOrder::of(&as_json(config));
-            self.delivery.order_setting.declare(DeclaredOrder { key_order, awaited }).await;
+            self.follow_key_order(&as_json(config), &absent).await;
         }
         let filters = filters(config).into_iter().map(str::to_owned).collect();
         let before =
@@ -170,5 +163,26 @@ impl<I: Inbox> Reader<I> {
                 tracing::info!(subscriber = name, "this build lacks a declared subscriber, and parks its deliveries");
             }
         }
+    }
+
+    /// Tells the store which absent subscribers hold back their keys, and reports for how long they have.
+    async fn follow_key_order(&self, config: &nats_rules::Config, absent: &Registry<I::Context>) {
+        let now = self.delivery.context.clock.now().as_offset();
+        let awaited_since = |name| awaited_since(config, name, now);
+        let mut awaited = Vec::new();
+        for name in absent.iter().map(|subscriber| subscriber.name()) {
+            awaited.extend(awaited_since(name).map(|_| name));
+            metrics::subscriber_awaited(name, awaited_since(name).unwrap_or_default());
+        }
+        // A subscriber that was retired while it was awaited.
+        let before = self.publish.borrow().clone();
+        for gone in before.iter().flat_map(|it| it.absent.iter()).filter(|it| absent.named(it.name()).is_none()) {
+            metrics::subscriber_awaited(gone.name(), Duration::ZERO);
+        }
+        for name in self.registry.iter().map(|subscriber| subscriber.name()) {
+            let unserved = awaited_since(name).filter(|_| !self.readiness.report().ready);
+            metrics::subscriber_awaited(name, unserved.unwrap_or_default());
+        }
+        self.delivery.order_setting.declare(DeclaredOrder { key_order: KeyOrder::of(config), awaited }).await;
     }
 }

@@ -2,6 +2,7 @@
 
 use async_nats::jetstream::consumer::{Config, PullConsumer};
 use async_nats::jetstream::context::{ConsumerInfoError, ConsumerInfoErrorKind};
+use nats_rules::GRANT;
 use nats_rules::{KEY_ORDER, KeyOrder, covers};
 
 use crate::delivery::{Inbox, Registry};
@@ -15,7 +16,8 @@ pub(crate) enum DurableError {
     Missing { name: &'static str, why: String },
     /// The lookup got no reply. A missing permission looks the same.
     #[error(
-        "durable consumer `{name}` on stream {STREAM} cannot be read ({why}); a missing permission looks like this too"
+        "durable consumer `{name}` on stream {STREAM} cannot be read ({why}); a missing permission looks like this too, \
+         for which {GRANT}"
     )]
     Unavailable { name: &'static str, why: String },
     /// The consumer's configuration differs from what this build relies on.

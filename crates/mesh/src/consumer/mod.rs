@@ -101,7 +101,13 @@ impl<I: Inbox> Consumer<I> {
         let shares = I::SHARES && registry.iter().any(|subscriber| subscriber.options().shares_transactions);
         Self {
             name,
-            declarations: Declarations::follow(name, Arc::clone(&broker), registry.clone(), delivery.clone()),
+            declarations: Declarations::follow(
+                name,
+                Arc::clone(&broker),
+                registry.clone(),
+                delivery.clone(),
+                readiness.clone(),
+            ),
             broker,
             registry,
             delivery,

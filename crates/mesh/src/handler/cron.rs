@@ -32,7 +32,7 @@ type Publish = dyn Fn(&mut Tx, Timestamp) -> Result<(), PublishError> + Send + S
 
 /// A schedule and the event that it publishes.
 pub(crate) struct Cron {
-    name: &'static str,
+    pub(crate) name: &'static str,
     /// The builder cannot fail, so an error waits here for [`validate`].
     schedule: Result<Schedule, String>,
     source: Source,

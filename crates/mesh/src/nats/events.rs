@@ -72,7 +72,7 @@ impl BrokerEvents {
         if matches!(error, ServerError::Other(text) if text.contains(nats_rules::REPLY_PROBE)) {
             return tracing::debug!(%error, "`meshctl doctor` has tried the permissions");
         }
-        tracing::error!(%error, "the NATS server refused an operation");
+        tracing::error!(%error, remedy = nats_rules::GRANT, "the NATS server refused an operation");
         if let ServerError::Other(text) = error
             && let Some(subject) = refused_publish(text)
         {

@@ -130,6 +130,14 @@ pub(crate) enum BrokerError {
     Credentials(#[from] CredentialsError),
 }
 
+impl BrokerError {
+    /// Whether no server has answered. Any other error stays until the configuration changes.
+    pub(crate) fn is_outage(&self) -> bool {
+        use async_nats::ConnectErrorKind::{Dns, Io, TimedOut};
+        matches!(self, Self::Connect { source, .. } if matches!(source.kind(), Dns | Io | TimedOut))
+    }
+}
+
 impl Broker {
     /// Creates a client. An unreachable server is not an error: the client keeps trying, and the service accepts work meanwhile
     /// (its events wait in the outbox). An unreadable credentials file is an error.

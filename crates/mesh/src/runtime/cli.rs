@@ -2,8 +2,9 @@
 
 use std::ffi::OsString;
 use std::process::ExitCode;
+use std::time::Duration;
 
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::base::config::{
     Arguments, Config, ConfigErrors, DatabaseUrl, KvArguments, ProcessConfig, unknown_variables,
@@ -39,6 +40,24 @@ pub(crate) enum Invocation<C> {
     Check(C),
     /// Print the service's description.
     Describe,
+    /// Take the steps of a start that need no declaration, and wait this long for a sidecar's program.
+    TryStart(C, Duration),
+}
+
+/// The chart tries a start through `describe` and a variable, because an image of any release then ends without an effect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Args)]
+struct Describe {
+    /// Print nothing, and exit with 0 if this build could start once its consumer is applied. A sidecar waits this long for
+    /// its program
+    #[arg(long, env = "SAGAMESH_TRY_START", value_name = "SECONDS")]
+    try_start: Option<u32>,
+}
+
+impl Describe {
+    fn invocation<C>(self, config: impl FnOnce() -> Result<C, ConfigErrors>) -> Result<Invocation<C>, ConfigErrors> {
+        let Some(seconds) = self.try_start else { return Ok(Invocation::Describe) };
+        Ok(Invocation::TryStart(config()?, Duration::from_secs(seconds.into())))
+    }
 }
 
 #[derive(Parser)]
@@ -66,7 +85,7 @@ enum Command {
     /// Check that the database, its tables, NATS and the consumer are ready for `serve`, and exit without changing anything
     Check,
     /// Print the service, its subscribers and the events they consume as JSON
-    Describe,
+    Describe(Describe),
 }
 
 #[derive(Parser)]
@@ -90,7 +109,7 @@ enum KvCommand {
     /// Check that NATS, the consumer and the buckets are ready for `serve`, and exit without changing anything
     Check,
     /// Print the service, its subscribers and the events they consume as JSON
-    Describe,
+    Describe(Describe),
 }
 
 /// Reads the command line and the environment of the process.
@@ -177,7 +196,7 @@ fn parse(
         Command::Relay => arguments.check(unknown).map(Invocation::Relay),
         Command::Migrate => arguments.check_migration(unknown).map(Invocation::Migrate),
         Command::Check => arguments.check(unknown).map(Invocation::Check),
-        Command::Describe => Ok(Invocation::Describe),
+        Command::Describe(describe) => describe.invocation(|| arguments.check(unknown)),
     };
     invocation.map_err(ParseError::Config)
 }
@@ -193,7 +212,7 @@ fn parse_kv(
     let invocation = match command.unwrap_or_default() {
         KvCommand::Serve => arguments.check(unknown).map(Invocation::Serve),
         KvCommand::Check => arguments.check(unknown).map(Invocation::Check),
-        KvCommand::Describe => Ok(Invocation::Describe),
+        KvCommand::Describe(describe) => describe.invocation(|| arguments.check(unknown)),
     };
     invocation.map_err(ParseError::Config)
 }

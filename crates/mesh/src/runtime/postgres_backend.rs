@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::cli::{self, Invocation};
 use super::service::Service;
@@ -120,6 +121,16 @@ impl Backend for Service {
             events.store(&config.database_url, &process.context, process.lifecycle.readiness()).await;
         }
         Ok(())
+    }
+
+    async fn try_start(&self, config: &Config, broker: Option<&Broker>, within: Duration) -> anyhow::Result<()> {
+        if let Some(broker) = broker {
+            janitor::check(config.retention, broker).await.map_err(|error| Refused(error.to_string()))?;
+        }
+        match &self.program_health {
+            Some(health) => remote::readiness::until_working(health, within).await,
+            None => Ok(()),
+        }
     }
 
     fn spawn(mut self, config: &Config, pools: Pools, process: &Process, broker: &Arc<Broker>) -> Parts<Redriver> {

@@ -348,6 +348,8 @@ impl Service {
     pub fn description(&self) -> serde_json::Value {
         let mut description = describe(self.name, self.build, &self.registry, &self.declared);
         description.database = true;
+        #[cfg(feature = "cron")]
+        description.crons.extend(self.crons.iter().map(|cron| cron.name.to_owned()));
         self.describe_steps(&mut description.subscribers);
         let of_sagas = self.sagas.iter().flat_map(|saga| saga.personal);
         description.personal = of_sagas.chain(&self.personal).map(ToString::to_string).collect();

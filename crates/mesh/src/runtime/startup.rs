@@ -106,6 +106,11 @@ pub(crate) trait Backend: Sized {
         strict: bool,
     ) -> anyhow::Result<()>;
 
+    /// The backend's part of [`try_start`]. `broker` is `None` while NATS is down.
+    async fn try_start(&self, _: &Self::Config, _broker: Option<&Broker>, _within: Duration) -> anyhow::Result<()> {
+        Ok(())
+    }
+
     /// Spawns its own tasks, and returns what the shared ones need.
     fn spawn(
         self,
@@ -157,6 +162,7 @@ pub(super) async fn invoke<B: Backend>(service: B, invocation: Invocation<B::Con
         }
         Invocation::Migrate(url) => service.migrate(&url).await,
         Invocation::Check(config) => check(&service, &config).await,
+        Invocation::TryStart(config, within) => try_start(&service, &config, within).await,
         Invocation::Serve(config) => match sandbox::is_asked_for(B::process_config(&config)) {
             Ok(true) => run(service, &config, Role::Sandbox).await,
             Ok(false) => run(service, &config, Role::Serve).await,
@@ -232,6 +238,19 @@ pub(super) async fn connect<B: Backend>(
     process: &Process,
 ) -> anyhow::Result<(B::Connections, Arc<Broker>)> {
     let (Process { role, context, .. }, shared) = (process, B::process_config(config));
+    check_definition(service)?;
+    metrics::build_info(context.name, context.build, context.instance.to_string());
+    service.registry().declare_metrics();
+    let connections = service.connect(config, process).await?;
+    let broker = Broker::connect(BrokerOptions::of(shared), Arc::clone(context)).await?;
+    if *role != Role::Relay {
+        check_consumer::<InboxOf<B>>(process, service.registry(), &broker).await?;
+    }
+    service.verify(config, process, &broker, false).await?;
+    Ok((connections, broker))
+}
+
+fn check_definition<B: Backend>(service: &B) -> anyhow::Result<()> {
     if let Some(name) = service.registry().duplicate_name() {
         return Err(DefinitionError::DuplicateSubscriber(name).into());
     }
@@ -243,16 +262,7 @@ pub(super) async fn connect<B: Backend>(
             return Err(DefinitionError::FairnessWithoutDatabase(subscriber.name()).into());
         }
     }
-    service.validate()?;
-    metrics::build_info(context.name, context.build, context.instance.to_string());
-    service.registry().declare_metrics();
-    let connections = service.connect(config, process).await?;
-    let broker = Broker::connect(BrokerOptions::of(shared), Arc::clone(context)).await?;
-    if *role != Role::Relay {
-        check_consumer::<InboxOf<B>>(process, service.registry(), &broker).await?;
-    }
-    service.verify(config, process, &broker, false).await?;
-    Ok((connections, broker))
+    service.validate()
 }
 
 /// Spawns the tasks that every process of its role has. Each ends at the lifecycle's soft token.
@@ -339,6 +349,26 @@ pub(crate) async fn check<B: Backend>(service: &B, config: &B::Config) -> anyhow
     }
     service.verify(config, &process, &broker, true).await?;
     println!("{}: {} are as this build needs them", service.name(), B::CHECKED);
+    Ok(())
+}
+
+/// Takes the steps of a start that precede `streams apply`, and changes nothing. A deployment declares a build's subscribers only
+/// if this succeeds, because their keys then wait for that build. Like a start, it goes on while NATS is down.
+async fn try_start<B: Backend>(service: &B, config: &B::Config, within: Duration) -> anyhow::Result<()> {
+    check_definition(service)?;
+    let process = Process::new(service, Role::Serve);
+    let connected = tokio::time::timeout(CHECK_TIMEOUT, service.connect(config, &process)).await;
+    connected.context("the database cannot be reached")??;
+    let options = BrokerOptions::of(B::process_config(config));
+    let broker = match Broker::connect_now(options, Arc::clone(&process.context)).await {
+        Err(error) if error.is_outage() => {
+            eprintln!("{}: warning: the NATS key was not tried: {}", service.name(), describe(&error));
+            None
+        }
+        connected => Some(connected?),
+    };
+    service.try_start(config, broker.as_deref(), within).await?;
+    println!("{}: this build can start", service.name());
     Ok(())
 }
 

@@ -31,6 +31,9 @@ pub(crate) enum Verb {
         /// Also wait until this address accepts connections
         #[arg(long, value_name = "HOST:PORT")]
         database: Option<String>,
+        /// Also wait until this service's consumer exists
+        #[arg(long, value_name = "SERVICE")]
+        consumer: Option<String>,
     },
     /// Send SIGHUP to a NATS server whenever one of the files changes
     Reload {
@@ -50,7 +53,9 @@ impl Verb {
         let work = async {
             match &self {
                 Self::Idle => std::future::pending().await,
-                Self::Wait { user, database } => wait(&selection.resolve()?, user, database.as_deref()).await,
+                Self::Wait { user, database, consumer } => {
+                    wait(&selection.resolve()?, user, database.as_deref(), consumer.as_deref()).await;
+                }
                 Self::Reload { pid_file, files } => reload(pid_file, files).await,
             }
             Ok(Outcome::Yes)
@@ -62,9 +67,9 @@ impl Verb {
     }
 }
 
-async fn wait(target: &Target, user: &str, database: Option<&str>) {
+async fn wait(target: &Target, user: &str, database: Option<&str>, consumer: Option<&str>) {
     let mut reported = String::new();
-    while let Err(error) = is_provisioned(target, user, database).await {
+    while let Err(error) = is_provisioned(target, user, database, consumer).await {
         report(&mut reported, format!("waiting: {error:#}"));
         tokio::time::sleep(PAUSE).await;
     }
@@ -72,13 +77,21 @@ async fn wait(target: &Target, user: &str, database: Option<&str>) {
 
 /// Checks that the mesh is provisioned. `streams apply` stores the declarations last, so their presence implies that the assets
 /// exist.
-async fn is_provisioned(target: &Target, user: &str, database: Option<&str>) -> anyhow::Result<()> {
+async fn is_provisioned(
+    target: &Target,
+    user: &str,
+    database: Option<&str>,
+    consumer: Option<&str>,
+) -> anyhow::Result<()> {
     if let Some(address) = database {
         let connected = tokio::time::timeout(ANSWER_WITHIN, TcpStream::connect(address)).await;
         connected.unwrap_or_else(|late| Err(late.into())).with_context(|| format!("cannot connect to {address}"))?;
     }
-    let installed = store::read(&Broker::connect(target, user).await?).await?;
-    anyhow::ensure!(!installed.is_empty(), "the streams and consumers have not been applied");
+    let broker = Broker::connect(target, user).await?;
+    anyhow::ensure!(!store::read(&broker).await?.is_empty(), "the streams and consumers have not been applied");
+    if let Some(name) = consumer {
+        broker.consumer_info(client::STREAM, name).await.with_context(|| format!("cannot find the consumer {name}"))?;
+    }
     Ok(())
 }
 

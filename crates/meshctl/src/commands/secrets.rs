@@ -27,11 +27,12 @@ use keyring::{Keyring, Place};
 pub(crate) enum Verb {
     /// Generate what the project's mesh lacks: keys of its services, the operator and the observer, and certificates for NATS
     ///
+    /// A service with a sidecar also gets the Secret NAME-signing, and a new folder gets the Secret observer-tokens.
+    ///
     /// The certificates last ten years, and tokens are written to values/ in the folder. To use your own CA, first put ca.crt,
     /// server.crt and server.key into the folder, for the name nats.NAMESPACE.svc.
     ///
-    /// Every subcommand prints all objects, and can be repeated. Repeat this one for a new service or bucket, and
-    /// for a service's first event or first subscriber.
+    /// Every subcommand prints all objects, and can be repeated. Repeat this one for a new service or bucket.
     Create {
         #[command(flatten)]
         folder: Folder,
@@ -50,7 +51,7 @@ pub(crate) enum Verb {
     },
     /// Add users for a team's services, with permissions derived from its catalogue, and a read-only user for the team
     ///
-    /// Run it again for a new service or bucket, and for a service's first event or first subscriber.
+    /// Run it again for a new service or bucket.
     ///
     /// Give the team PROJECT-read-only.nk and ca.crt from the folder, for MESH_NATS_CREDS and MESH_NATS_CA. That key serves
     /// `contracts pull`, `contracts check`, `graph` and `streams plan`. It sees declarations and the stream's subjects,
@@ -157,7 +158,7 @@ impl Verb {
 
     fn change(self, selection: &Selection) -> anyhow::Result<Keyring> {
         match self {
-            Self::Create { folder, namespace, nats_namespace, token, from_env } => {
+            Self::Create { folder, namespace, nats_namespace, mut token, from_env } => {
                 let project = Project::find_or_shop(selection.project_dir())?;
                 let users = users::of_platform(&project, &namespace)?;
                 let values = from_env.iter().map(Entry::variable).collect::<anyhow::Result<Vec<_>>>()?;
@@ -165,6 +166,11 @@ impl Verb {
                 let place = Place { project: project.name, namespace, nats_namespace };
                 let mut keyring = Keyring::open_or_start(folder.keys, place)?;
                 certificates::create(&keyring.folder, &keyring.place.nats_namespace)?;
+                // An installed mesh may have a Secret of this name that somebody has made by hand.
+                if keyring.users.is_empty() {
+                    let of_observer = |key: &str| Entry { secret: "observer-tokens".to_owned(), key: key.to_owned() };
+                    token.extend(["viewers", "operators"].map(of_observer));
+                }
                 token.iter().try_for_each(|entry| keyring.add_token(entry))?;
                 from_env.iter().zip(values).try_for_each(|(entry, value)| keyring.set(entry, &value))?;
                 keyring.admit(users)?;

@@ -7,11 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+/// Stands for the event of a cron schedule. Its times are not recorded, because they may change under one name.
+pub(super) const CRON: &str = "cron";
+
 /// The declaration behind a stored name.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Handler {
-    /// Its event, `<domain>.<event>`, or the route of an operation.
+    /// Its event, `<domain>.<event>`, or the route of an operation, or [`CRON`].
     pub(super) on: String,
     /// The saga whose step it is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -19,7 +22,7 @@ pub(super) struct Handler {
     /// The field that selects a step's state, unless that is the event's key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) key: Option<String>,
-    /// The only part of a subscriber's work that its declaration shows.
+    /// The only part of its work that its declaration shows.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) publishes: BTreeSet<String>,
 }
@@ -30,6 +33,14 @@ pub(super) type Handlers = BTreeMap<String, Handler>;
 impl Handler {
     pub(super) fn is_operation(&self) -> bool {
         self.on.contains('/')
+    }
+
+    pub(super) fn is_cron(&self) -> bool {
+        self.on == CRON
+    }
+
+    pub(super) fn is_subscriber(&self) -> bool {
+        !self.is_operation() && !self.is_cron()
     }
 }
 
@@ -49,6 +60,11 @@ pub(super) enum Kind<'a> {
         role: Role,
     },
     SagaRenamed {
+        to: &'a str,
+    },
+    /// Its event is one of its own service, whose handlers now publish `to` in its place.
+    EventRenamed {
+        from: &'a str,
         to: &'a str,
     },
     OtherEvent {
@@ -77,6 +93,7 @@ pub(super) enum Role {
     Step,
     Saga,
     Operation,
+    Cron,
 }
 
 /// Each edit once, although a renamed saga shows in all of its steps.
@@ -87,7 +104,7 @@ pub(super) fn unsafe_edits<'a>(locked: &'a Handlers, code: &'a Handlers) -> BTre
             Some(new) => builds.edit_of_kept(name, old, new),
             None => builds.rename(name, old),
         };
-        of_identity.or_else(|| builds.takeover(name, old))
+        builds.rename_of_event(name, old).or(of_identity).or_else(|| builds.takeover(name, old))
     };
     locked.iter().filter_map(edit).collect()
 }
@@ -97,7 +114,7 @@ pub(super) fn possible_splits<'a>(
     locked: &'a Handlers,
     code: &'a Handlers,
 ) -> impl Iterator<Item = (&'a str, &'a str)> {
-    let added = code.iter().filter(|(name, _)| !locked.contains_key(*name));
+    let added = code.iter().filter(|(name, new)| !locked.contains_key(*name) && !new.is_cron());
     added.filter_map(|(name, new)| {
         let (old, _) = locked.iter().find(|(_, old)| old.on == new.on)?;
         Some((old.as_str(), name.as_str()))
@@ -113,7 +130,7 @@ struct Builds<'a> {
 impl<'a> Builds<'a> {
     fn edit_of_kept(self, name: &'a str, old: &'a Handler, new: &'a Handler) -> Option<Edit<'a>> {
         // Replies are stored under an operation's name, whatever its route.
-        if old.is_operation() || new.is_operation() {
+        if !old.is_subscriber() || !new.is_subscriber() {
             return None;
         }
         if old.on != new.on {
@@ -144,10 +161,26 @@ impl<'a> Builds<'a> {
         let role = match best.saga {
             Some(_) => Role::Step,
             None if best.is_operation() => Role::Operation,
+            None if best.is_cron() => Role::Cron,
             None => Role::Subscriber,
         };
         let kind = Kind::Renamed { to: alike.map(|(name, _)| name.as_str()).collect(), on: &old.on, role };
         self.change_of_saga(name, old, best).or(Some(Edit { name, kind }))
+    }
+
+    /// The events that are scheduled or under way keep their old name, and would find no subscriber.
+    fn rename_of_event(self, name: &'a str, old: &'a Handler) -> Option<Edit<'a>> {
+        let from = &old.on;
+        if self.code.values().any(|new| new.on == *from || new.publishes.contains(from)) {
+            return None;
+        }
+        let is_new =
+            |event: &&String| self.locked.values().all(|it| it.on != **event && !it.publishes.contains(*event));
+        let publishers = self.locked.iter().filter(|(_, it)| it.publishes.contains(from));
+        let mut replacements =
+            publishers.filter_map(|(name, _)| self.code.get(name)).flat_map(|it| &it.publishes).filter(is_new);
+        let to = replacements.find(|event| self.code.values().any(|new| new.on == **event && new.saga == old.saga))?;
+        Some(Edit { name, kind: Kind::EventRenamed { from, to } })
     }
 
     fn takeover(self, name: &'a str, old: &'a Handler) -> Option<Edit<'a>> {
@@ -160,8 +193,10 @@ impl<'a> Builds<'a> {
         })
     }
 
-    /// The new handlers on the event or route of `old`.
+    /// The new handlers on the event or route of `old`. Two cron schedules are related only by what they publish.
     fn added_beside(self, old: &'a Handler) -> impl Iterator<Item = (&'a String, &'a Handler)> {
-        self.code.iter().filter(move |(name, new)| new.on == old.on && !self.locked.contains_key(*name))
+        let is_related =
+            |new: &Handler| new.on == old.on && !(old.is_cron() && new.publishes.is_disjoint(&old.publishes));
+        self.code.iter().filter(move |(name, new)| is_related(new) && !self.locked.contains_key(*name))
     }
 }

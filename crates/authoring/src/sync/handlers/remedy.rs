@@ -10,6 +10,7 @@ pub(super) fn explain(Edit { name, kind }: &Edit<'_>, service: &Service) -> Stri
     let exception = match kind {
         Kind::Renamed { .. } | Kind::TakenOver { .. } => ", or both may handle the same input",
         Kind::SagaRenamed { .. } | Kind::OtherSaga { .. } => ", or no flow is open or begins during the rollout",
+        Kind::EventRenamed { .. } => ", or no such event is scheduled or published until the rollout has ended",
         Kind::OtherKey { .. } => ", or both keys have the same value",
         Kind::OtherEvent { .. } => "",
     };
@@ -24,6 +25,10 @@ pub(super) fn explain(Edit { name, kind }: &Edit<'_>, service: &Service) -> Stri
 
 fn harm(name: &str, kind: &Kind<'_>) -> String {
     match kind {
+        Kind::Renamed { to, role: Role::Cron, .. } => format!(
+            "the cron schedule `{name}` seems to be renamed to `{}`. In a rollout, a run would be published under both names",
+            to.join("` or `")
+        ),
         Kind::Renamed { to, on, role } => {
             let repeated = match role {
                 Role::Operation => "A request that is repeated across the rollout would run twice",
@@ -34,6 +39,10 @@ fn harm(name: &str, kind: &Kind<'_>) -> String {
         Kind::SagaRenamed { to } => {
             format!("the saga `{name}` seems to be renamed to `{to}`. Its open flows would lose their states")
         }
+        Kind::EventRenamed { from, to } => format!(
+            "the event {from} seems to be renamed to {to}. Those that are scheduled or under way would not reach `{name}`, so \
+             their flows would stay open"
+        ),
         Kind::OtherEvent { from, to } => {
             format!("`{name}` moves from {from} to {to}. In a rollout, each build would skip the other's events")
         }
@@ -59,6 +68,10 @@ fn remedy(name: &str, kind: &Kind<'_>, service: &Service) -> String {
     match kind {
         Kind::Renamed { role, .. } => format!("Keep the stored name: {}", naming(service, *role, name)),
         Kind::SagaRenamed { .. } => format!("Keep the stored name: {}", naming(service, Role::Saga, name)),
+        Kind::EventRenamed { from, .. } => format!(
+            "Keep the stored name, with {}, or keep `{name}` beside the new subscriber until those flows have ended",
+            naming_of_event(service, from)
+        ),
         Kind::OtherEvent { .. } => {
             "Give it a new name, so that each event waits for the build that handles it".to_owned()
         }
@@ -79,6 +92,7 @@ fn naming(service: &Service, role: Role, name: &str) -> String {
             Role::Step => format!("`#[step(name = {name:?})]`"),
             Role::Saga => format!("`#[saga({name:?})]`"),
             Role::Operation => format!("`#[operation({name:?})]` or `NAME = {name:?}`"),
+            Role::Cron => format!("`.cron({name:?}, ...)`"),
         };
     }
     match (Language::of_service(service), role) {
@@ -86,6 +100,8 @@ fn naming(service: &Service, role: Role, name: &str) -> String {
         (Some(Language::Python), Role::Step) => format!("`@step({name:?})`"),
         (Some(Language::Python), Role::Saga) => format!("`class ...(Saga, name={name:?})`"),
         (Some(Language::Python), Role::Operation) => format!("`@mesh.operation(..., name={name:?})`"),
+        (Some(Language::Python), Role::Cron) => format!("`@mesh.cron(..., name={name:?})`"),
+        (Some(Language::TypeScript), Role::Cron) => format!("`mesh.cron({name:?}, ...)`"),
         (Some(Language::TypeScript), Role::Subscriber) => {
             format!("`mesh.subscriber({name:?}, ...)` or `mesh.call({name:?}, ...)`")
         }
@@ -94,6 +110,17 @@ fn naming(service: &Service, role: Role, name: &str) -> String {
         (Some(Language::TypeScript), Role::Operation) => format!("`mesh.operation(..., {{ name: {name:?} }}, ...)`"),
         (None, Role::Subscriber) if service.describe.is_none() => format!("`[subscribers.{name}]`"),
         (None, _) => format!("declare it as `{name}`"),
+    }
+}
+
+/// The code that gives an event's type the name `<domain>.<event>`.
+fn naming_of_event(service: &Service, event: &str) -> String {
+    let name = event.rsplit('.').next().unwrap_or_default();
+    match (&service.program, Language::of_service(service)) {
+        (Program::Cargo(_), _) => format!("`#[event(name = {name:?})]`"),
+        (_, Some(Language::Python)) => format!("`class ...(Event, name={name:?})`"),
+        (_, Some(Language::TypeScript)) => format!("`event({event:?}, ...)`"),
+        (_, None) => format!("the type {event}"),
     }
 }
 

@@ -119,3 +119,34 @@ fn an_operation_may_change_its_route_but_not_its_name() {
     travel.code[1]["roles"] = json!({ "routes": { "trips/ask": "POST /journeys" } });
     assert!(travel.refusal().contains(r#"`#[operation("request-trip")]`"#));
 }
+
+#[test]
+fn a_cron_schedule_keeps_its_name() {
+    let mut travel = Travel::synced();
+    let schedule = |travel: &mut Travel, name: &str| {
+        (travel.code[1]["actions"][0]["name"], travel.code[1]["crons"]) = (json!(name), json!([name]));
+    };
+    schedule(&mut travel, "nightly");
+    travel.sync().unwrap();
+    schedule(&mut travel, "daily");
+    let refusal = travel.refusal();
+    assert!(refusal.contains("under both names") && refusal.contains(r#"`.cron("nightly", ...)`"#), "{refusal}");
+    travel.replace("trips/nightly").unwrap();
+}
+
+#[test]
+fn an_event_that_its_own_service_consumes_keeps_its_name() {
+    let mut travel = Travel::synced();
+    let expire =
+        json!({ "name": "on-trip-cancelled", "hears": "trips.trip_cancelled.v1", "lifts": [], "publishes": [] });
+    travel.code[1]["subscribers"].as_array_mut().unwrap().push(expire);
+    travel.sync().unwrap();
+    let renamed =
+        travel.code.to_string().replace("trip_cancelled", "trip_ended").replace("trip-cancelled", "trip-ended");
+    let unchanged = travel.requested().clone();
+    travel.code = renamed.parse().unwrap();
+    *travel.requested() = unchanged;
+    let refusal = travel.refusal();
+    assert!(refusal.contains("trips.trip_cancelled seems to be renamed to trips.trip_ended"), "{refusal}");
+    assert!(refusal.contains(r#"`#[event(name = "trip_cancelled")]`"#), "{refusal}");
+}

@@ -168,6 +168,11 @@ pub(crate) fn subscriber_declared(subscriber: &'static str, verdicts: &[&'static
     }
 }
 
+/// Sets for how long the keys of a new subscriber have waited for a replica.
+pub(crate) fn subscriber_awaited(subscriber: &'static str, since: Duration) {
+    gauge!(Name::SubscriberAwaited, "subscriber" => subscriber).set(since.as_secs_f64());
+}
+
 /// Counts a delivery of an event that was already settled.
 pub(crate) fn duplicate(subscriber: &'static str) {
     counter!(Name::Duplicates, "subscriber" => subscriber).increment(1);

@@ -154,6 +154,8 @@ metrics! {
         "Time until the stream is full at the present rate, allowing for what expires; infinite if it never is. Absent without a limit";
     StreamReplicasBehind: Gauge "stream_replicas_behind" []
         "Replicas of the stream that are offline, silent for ten seconds or over 1,000 operations behind";
+    SubscriberAwaited: Gauge "subscriber_awaited_seconds" ["subscriber"]
+        "Seconds since a rollout declared the subscriber, while its keys wait and this process lacks it or is not ready; else 0";
 }
 
 /// Lets the macros of the crate `metrics` take a [`Name`].

@@ -56,6 +56,7 @@ fn every_metric_is_measured_with_its_labels() {
         compensated("refund");
         stuck_flows(2);
         subscriber_declared("other", &["handled"]);
+        subscriber_awaited("other", Duration::ZERO);
         duplicate("charge-customer");
         inbox_lag("charge-customer", Duration::from_secs(2));
         verdict("handled", "charge-customer");

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use crate::base::lifecycle::{Check, Lifecycle};
 use crate::handler::remote::health::{Condition, ProgramHealth};
 
@@ -18,6 +20,16 @@ pub(crate) fn watch(health: Arc<ProgramHealth>, lifecycle: &Lifecycle) {
     lifecycle.readiness().set_versions(health.versions());
     let checking = check(health, lifecycle.clone());
     lifecycle.spawn_essential("program", lifecycle.soft().clone().run_until_cancelled_owned(checking));
+}
+
+/// Waits until the program can take deliveries.
+pub(crate) async fn until_working(health: &ProgramHealth, within: Duration) -> anyhow::Result<()> {
+    let deadline = Instant::now() + within;
+    while let Some(why) = health.examine().await.problem() {
+        anyhow::ensure!(Instant::now() < deadline, "{why}; its own log may say why it has not started in {within:?}");
+        tokio::time::sleep(ASK_AGAIN_EVERY).await;
+    }
+    Ok(())
 }
 
 async fn check(health: Arc<ProgramHealth>, lifecycle: Lifecycle) {

@@ -1,5 +1,6 @@
 //! Verifies a service's buckets. They are declared in `nats/`, and never created by a service.
 
+use nats_rules::GRANT;
 use std::sync::{Arc, Once};
 
 use async_nats::jetstream::context::GetStreamErrorKind;
@@ -23,7 +24,9 @@ pub(crate) struct Buckets {
 pub(crate) enum DeclaredError {
     #[error("the bucket `{bucket}` does not exist ({why}); run `meshctl streams apply`")]
     Missing { bucket: String, why: String },
-    #[error("the bucket `{bucket}` cannot be read ({why}); a missing permission looks like this too")]
+    #[error(
+        "the bucket `{bucket}` cannot be read ({why}); a missing permission looks like this too, for which {GRANT}"
+    )]
     Unavailable { bucket: String, why: String },
     #[error("the bucket `{bucket}` has drifted: {}; run `meshctl streams diff`", .differences.join("; "))]
     Drifted { bucket: String, differences: Vec<String> },

@@ -1,15 +1,21 @@
 //! A declared subscriber gets every event once and in order, whichever build receives it.
 
+use std::time::Duration;
+
 use async_nats::jetstream::consumer::Config;
+use envelope::Timestamp;
+use mesh::clock::{Clock, System};
 use mesh::{Failure, Handled, Kv, Received, Service, Subscriber};
+use nats_rules::AWAITED_FOR;
 use serde_json::json;
+use testkit::wait;
 use uuid::Uuid;
 
 use super::ledger::{self, Audit, Cancel, Confirm, PARKED, expect, handled, publish};
 use crate::fixtures::kv::probe as without_database;
 use crate::fixtures::kv::world::KvWorld;
 use crate::probe::{Opened, SERVICE, opened, service};
-use crate::world::execute;
+use crate::world::{PATIENCE, execute, metrics};
 
 fn old_build() -> Service {
     service().subscribe(Confirm)
@@ -91,6 +97,21 @@ async fn a_subscriber_has_its_place_in_the_order_while_it_is_awaited_or_a_replic
     execute(world.pool(), "update mesh.subscriber set seen_at = '-infinity' where name = 'cancel'").await;
     expect(&world, 1, &["confirm", "cancel"], [1, 2, 3, 5]).await;
     assert_eq!(world.count(PARKED).await, 1);
+    old.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_replica_reports_for_how_long_a_new_subscriber_has_been_awaited() {
+    let until = Timestamp::from_offset(System.now().as_offset() + AWAITED_FOR - Duration::from_secs(100));
+    let world = ledger::start(json!({ "metadata": { "mesh.awaited.stalled": until } })).await;
+    ledger::reconfigure(&world.jetstream().await, |config| declare(config, "stalled", "answered")).await;
+    let old = world.run(old_build()).await;
+    let series = r#"subscriber_awaited_seconds{subscriber="stalled"} "#;
+    let seconds = wait::until(series, PATIENCE, || async {
+        let text = metrics(&old).await;
+        text.lines().find_map(|line| line.strip_prefix(series)?.parse::<f64>().ok()).ok_or(text.clone())
+    });
+    assert!((100.0..200.0).contains(&seconds.await.unwrap()));
     old.stop().await.unwrap();
 }
 

@@ -84,6 +84,8 @@ pub(super) enum Finding {
     SubscriberUndeclared,
     /// A subscriber is declared, and no running replica has it.
     SubscriberAbsent,
+    /// A rollout has declared a subscriber that no ready replica has, so its keys wait.
+    RolloutStalled,
     /// The acknowledged events cannot be compared with the service's records.
     SkippedEventsUnknown,
     /// Events were acknowledged without being delivered to a declared subscriber.

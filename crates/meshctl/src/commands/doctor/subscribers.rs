@@ -1,14 +1,20 @@
 //! Compares the subscribers that a consumer declares with those that its service's replicas have.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use cli_base::clock;
 use cli_base::output::Escaped;
 use client::broker::Broker;
+use client::jetstream::ConsumerInfo;
 use client::replicas::Replicas;
 use client::{STREAM, dead_letters};
-use nats_rules::DeclaredSubscriber;
+use nats_rules::{DeclaredSubscriber, awaited_since};
 
 use super::{Check, Finding, skipped};
+
+/// How long the keys of a new subscriber may wait for its first replica. The alert `MeshRolloutStalled` allows as much.
+const ROLLOUT_MAX: Duration = Duration::from_secs(40);
 
 /// Has nothing to say of a service without a consumer, or of one whose program consumes without the runtime.
 pub(super) async fn check(broker: &Broker, service: &str, has_database: bool) -> Vec<Check> {
@@ -21,8 +27,12 @@ pub(super) async fn check(broker: &Broker, service: &str, has_database: bool) ->
     };
     let declared = info.subscribers();
     let mut found = vec![undeclared(name, &declared, &replicas)];
-    for subscriber in declared.keys().filter(|subscriber| replicas.having(subscriber) == 0) {
-        found.push(absent(broker, service, subscriber).await);
+    for subscriber in declared.keys() {
+        match stalled_for(&info, subscriber).filter(|_| replicas.serving(subscriber) == 0) {
+            Some(waited) => found.push(stalled(service, subscriber, waited)),
+            None if replicas.having(subscriber) == 0 => found.push(absent(broker, service, subscriber).await),
+            None => {}
+        }
     }
     // A replica without a database may report only the deliveries of its own subscribers.
     let can_explain = |subscriber: &str| has_database || replicas.having(subscriber) == replicas.consuming();
@@ -41,6 +51,22 @@ fn undeclared(name: String, declared: &BTreeMap<String, DeclaredSubscriber>, rep
         format!("its consumer does not declare {names}, so a replica of another build would skip their events");
     let remedy = "run `meshctl sync`, then `meshctl streams apply` in the project, or upgrade its Helm release";
     Check::warning(Finding::SubscriberUndeclared, name, detail, remedy)
+}
+
+/// For how long a new subscriber has held back its keys, if a rollout should have started it by now.
+fn stalled_for(consumer: &ConsumerInfo, subscriber: &str) -> Option<Duration> {
+    let now = consumer.ts.unwrap_or_else(clock::now).as_offset();
+    awaited_since(consumer.config.as_object()?, subscriber, now).filter(|waited| *waited > ROLLOUT_MAX)
+}
+
+fn stalled(service: &str, subscriber: &str, waited: Duration) -> Check {
+    let detail = format!(
+        "a rollout declared it {} s ago, and no ready replica has it; each key that has an event for it waits",
+        waited.as_secs()
+    );
+    let remedy = "if the new build does not start, a rollback frees the keys: run `helm rollback RELEASE REVISION`, or \
+                  `meshctl streams apply` with the files of the running build";
+    Check::failed(Finding::RolloutStalled, format!("subscriber {service}/{}", Escaped(subscriber)), detail, remedy)
 }
 
 async fn absent(broker: &Broker, service: &str, subscriber: &str) -> Check {

@@ -1,4 +1,5 @@
-//! Manages the key folder: `mesh.json` with the admitted users, their seeds, the certificates, and `values/<SECRET>/<KEY>`.
+//! Manages the key folder: `mesh.json` with the admitted users, their seeds, the certificates, `signing/<SERVICE>`
+//! and `values/<SECRET>/<KEY>`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,6 +7,8 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use cli_base::json;
 use cli_base::outcome::Failure;
 use client::seeds::{Key, Seeds, write_private};
@@ -17,6 +20,7 @@ use super::{Accounts, Entry, Step};
 
 const FILE: &str = "mesh.json";
 const VALUES: &str = "values";
+const SIGNING: &str = "signing";
 
 /// The contents of a Secret by key.
 pub(super) type Data = BTreeMap<String, Vec<u8>>;
@@ -76,6 +80,11 @@ impl Keyring {
         Seeds(&self.folder)
     }
 
+    /// The file with the Standard Webhooks secret of a service's sidecar.
+    pub(super) fn signing_file(&self, service: &str) -> PathBuf {
+        self.folder.join(SIGNING).join(service)
+    }
+
     /// Adds users, and updates the permissions of known ones. Only `revoke` removes one.
     pub(super) fn admit(&mut self, users: Vec<Admitted>) -> anyhow::Result<()> {
         for known in &self.users {
@@ -87,6 +96,10 @@ impl Keyring {
             }
         }
         for user in users {
+            let signing = self.signing_file(&user.name);
+            if user.signs && !signing.exists() {
+                write_private(&signing, format!("whsec_{}", STANDARD.encode(random()?)).as_bytes())?;
+            }
             if let Some(known) = self.users.iter_mut().find(|known| known.name == user.name) {
                 *known = user;
             } else {
@@ -111,7 +124,8 @@ impl Keyring {
             }
         }
         for name in names {
-            self.seeds().files(&name).iter().try_for_each(|file| remove(file))?;
+            let signing = Some(self.signing_file(&name)).filter(|file| file.exists());
+            self.seeds().files(&name).iter().chain(&signing).try_for_each(|file| remove(file))?;
             self.users.retain(|known| known.name != name);
         }
         self.save()
@@ -175,11 +189,7 @@ impl Keyring {
         if self.file_of(entry).exists() {
             return Ok(());
         }
-        let mut random = [0_u8; 32];
-        fs::File::open("/dev/urandom")
-            .and_then(|mut source| source.read_exact(&mut random))
-            .context("cannot generate a token")?;
-        self.set(entry, &random.map(|byte| format!("{byte:02x}")).concat())
+        self.set(entry, &random()?.map(|byte| format!("{byte:02x}")).concat())
     }
 
     pub(super) fn set(&self, entry: &Entry, value: &str) -> anyhow::Result<()> {
@@ -201,6 +211,12 @@ impl Keyring {
     pub(super) fn save(&self) -> anyhow::Result<()> {
         write_private(&self.folder.join(FILE), format!("{}\n", serde_json::to_string_pretty(self)?).as_bytes())
     }
+}
+
+fn random() -> anyhow::Result<[u8; 32]> {
+    let mut bytes = [0; 32];
+    let read = fs::File::open("/dev/urandom").and_then(|mut source| source.read_exact(&mut bytes));
+    read.context("cannot generate a secret").map(|()| bytes)
 }
 
 /// Lists a folder's entries with their names, skipping the hidden and backup files of editors and file managers.

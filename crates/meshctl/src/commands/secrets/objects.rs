@@ -45,7 +45,12 @@ pub(super) fn list(keyring: &Keyring) -> anyhow::Result<Value> {
             ("account".to_owned(), stream_account.into()),
         ]);
         // Kubernetes names cannot contain underscores.
-        items.push(secret(&user.namespace, &format!("{}-nats", user.name.replace('_', "-")), &data));
+        let name = user.name.replace('_', "-");
+        items.push(secret(&user.namespace, &format!("{name}-nats"), &data));
+        if user.signs {
+            let data = Data::from([("secret".to_owned(), read_bytes(&keyring.signing_file(&user.name))?)]);
+            items.push(secret(&user.namespace, &format!("{name}-signing"), &data));
+        }
     }
     items.extend(keyring.values()?.iter().map(|(name, data)| secret(namespace, name, data)));
     refuse_duplicates(&items)?;

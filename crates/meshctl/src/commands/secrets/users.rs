@@ -17,6 +17,9 @@ pub(super) struct Admitted {
     /// The namespace of the user's Secret.
     pub(super) namespace: String,
     pub(super) permissions: Permissions,
+    /// Whether it is the user of a sidecar, which needs a secret to sign its deliveries with.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) signs: bool,
 }
 
 /// The users of `nats/users.json`, the operator and the observer.
@@ -50,11 +53,19 @@ pub(super) fn of_team(project: &Project, namespace: &str) -> anyhow::Result<Vec<
 
 fn with_deploy_users(users: Vec<User>, project: &Project, declaration: &Declaration, namespace: &str) -> Vec<Admitted> {
     let deploying = project.services.iter().map(|service| deploy_user(&service.name, project, declaration, namespace));
-    let admitted = |User { name, permissions, .. }| Admitted {
-        name,
-        project: project.name.clone(),
-        namespace: namespace.to_owned(),
-        permissions,
+    let admitted = |mut user: User| {
+        let service = project.service(&user.name).ok();
+        // A first event or a first subscriber then needs no operator. A service without a database can only consume.
+        if service.is_some_and(|service| service.database) {
+            permissions::extend_to_every_role(&mut user, declaration.stream_name());
+        }
+        Admitted {
+            name: user.name,
+            project: project.name.clone(),
+            namespace: namespace.to_owned(),
+            permissions: user.permissions,
+            signs: service.is_some_and(|service| service.subscribers.is_some()),
+        }
     };
     users.into_iter().chain(deploying).map(admitted).collect()
 }

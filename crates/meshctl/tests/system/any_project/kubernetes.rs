@@ -33,8 +33,10 @@ fn platform() -> Values {
     Values::new().file("helm/examples/values-platform.yaml").set("server.replicas=1,server.storage=1Gi").release("mesh")
 }
 
+/// The last hook of an upgrade, or the Job that is no hook.
 fn job(release: &Manifest, is_hook: bool) -> &Object {
-    release.of("Job").into_iter().find(|job| job.is_hook() == is_hook).unwrap()
+    let plain = release.of("Job").into_iter().find(|job| !job.is_hook());
+    if is_hook { release.hook_jobs("pre-upgrade").pop() } else { plain }.unwrap()
 }
 
 fn admit_loyalty() -> String {
@@ -216,6 +218,24 @@ async fn an_admitted_team_keeps_its_user_while_another_key_is_rotated() {
     fs::copy(mesh.desk.path("keys/loyalty-deploy.nk"), mesh.desk.path("revoked.nk")).unwrap();
     mesh.change("revoke keys loyalty").await;
     mesh.connect("revoked.nk", "loyalty-deploy").await.unwrap_err();
+}
+
+#[tokio::test]
+async fn a_new_team_needs_the_operator_once_and_no_secret_but_its_databases() {
+    let mut desk = Desk::new().await;
+    desk.secrets(CREATE).await;
+    desk.expect(0, "init bank --service bank --language python --no-sync").await;
+    fs::create_dir_all(desk.path("bank/contracts/catalogue")).unwrap();
+    let idle = json!({ "service": "bank", "facts": [], "reactions": [] });
+    fs::write(desk.path("bank/contracts/catalogue/bank.json"), idle.to_string()).unwrap();
+    desk.secrets("admit keys --project bank --namespace bank").await;
+    let config: Value = serde_json::from_slice(desk.value("mesh-users", "users.conf")).unwrap();
+    let allowed = config["accounts"]["bank"]["users"][0]["permissions"]["publish"]["allow"].as_array().unwrap();
+    for subject in ["evt.bank.>", "$JS.API.CONSUMER.MSG.NEXT.EVT.bank"] {
+        assert!(allowed.contains(&json!(subject)), "{subject}: {allowed:?}");
+    }
+    assert!(desk.value("bank-signing", "secret").starts_with(b"whsec_"));
+    assert_ne!(desk.value("observer-tokens", "viewers"), desk.value("observer-tokens", "operators"));
 }
 
 #[tokio::test]

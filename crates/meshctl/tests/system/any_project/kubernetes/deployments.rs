@@ -63,10 +63,11 @@ impl Platform {
         self.desk.install("service", &Values::new().file(file.to_str().unwrap()).set(set).release(team))
     }
 
-    /// Runs the first hook of an event, asserts its exit code, and returns its log.
+    /// Runs the hook of an event that applies, or the first one if `code` is a failure. Returns its log.
     async fn hook(&mut self, code: i32, revision: &Manifest, event: &str) -> String {
         self.desk.apply(revision);
-        self.desk.job(code, revision.hook_jobs(event)[0]).await
+        let hooks = revision.hook_jobs(event);
+        self.desk.job(code, if code == 0 { hooks.last() } else { hooks.first() }.unwrap()).await
     }
 
     async fn as_operator(&self, code: i32, line: &str) -> String {
@@ -102,6 +103,8 @@ async fn dropping_a_version_that_another_team_reads_is_refused_unless_it_is_over
     mesh.desk.job(0, job(&overridden, false)).await;
     mesh.hook(0, &both, "pre-rollback").await;
     // Argo CD and Flux roll back by an upgrade.
+    mesh.desk.apply(&dropped);
+    mesh.desk.job(0, dropped.the("Job", "store-check")).await;
     mesh.hook(0, &dropped, "pre-upgrade").await;
     let findings = json!(mesh.findings("").await).to_string();
     assert!(findings.contains("charge") && findings.contains(PLACED[0]), "{findings}");
