@@ -319,6 +319,12 @@ devStack:
   # -- Services that get a database, and a Secret that their chart finds. Defaults to the shop's, with `provisioning.shop`.
   # Names added after the first install get no database.
   databases: null
+  # -- A project's services to install in the same release, each with a database. A value is the text of the service's file in
+  # helm/values/, so pass it as `--set-file devStack.services.NAME=FILE`.
+  services: {}
+  # -- Values of the chart `service` that override those files, such as `image.tag`.
+  serviceValues:
+    replicaCount: 1
   nats:
     # -- Image of the NATS server, 2.14 or newer.
     image: nats:2.15.1

@@ -96,7 +96,9 @@ provisioning:
   # -- The hash that a refusal has printed, to deploy that one declaration anyway. The mesh records it. It covers no later change.
   override: ""
   # -- Whether Jobs check and apply the declarations on every install, upgrade and rollback. Set it to false if somebody else does.
-  # Below a parent chart, the first install does so while the pods start. Argo CD runs the hooks then too, so create their Secret first.
+  # An upgrade also starts the new build once before it declares anything: docs/install/maintain.md has the steps.
+  # Below a parent chart, the first install applies them while the pods start, and an init container keeps a refused build from serving.
+  # Argo CD runs the hooks on a first sync too, so create the Secrets first.
   # If the parent includes the chart `mesh`, upgrades pass while NATS is down. Uninstalling leaves everything in NATS: see `meshctl retire`.
   enabled: true
   # -- Secret with the credentials for those Jobs, under `nats.credsKey`. Defaults to `<service>-deploy-nats`, which `meshctl secrets` makes.
@@ -116,7 +118,8 @@ provisioning:
 migrations:
   # -- How migrations run: in an `initContainer` of every pod, in a `hook` before install and upgrade, or not at all (`disabled`). The hook
   # can use only Secrets and a ServiceAccount that already exist. It runs after the declarations are checked, and before they are applied.
-  # Init containers migrate one pod at a time. A failed migration leaves the old pods serving.
+  # Init containers migrate one pod at a time, and on an upgrade first in the Job that starts the new build. A failed migration leaves
+  # the old pods serving.
   mode: initContainer
   # -- Deadline of the hook in seconds, one retry included. It is below Helm's five minutes, so that the Job fails first and its log says
   # why. Raise Helm's `--timeout` with it.
@@ -155,16 +158,18 @@ sidecar:
   # -- The text of its `subscribers.toml`. Above 100 kB, each version gets a ConfigMap, which Helm never deletes, because old pods need it.
   # They have the label `app.kubernetes.io/component=subscribers`.
   subscribers: ""
-  # -- The command, in the program's image, that migrates its own tables.
+  # -- The command, in the program's image, that migrates its own tables. It has to succeed on a database that a later build has
+  # migrated. Alembic does not, so the chart runs it through `sagamesh.alembic`, unless a shell or a script of yours starts it.
   migrate: []
   # -- The program's variables, by name. They override `extraEnvFrom`; `extraEnv` overrides them, and null removes one.
   # `meshctl sync` copies them from `env` in mesh.toml, except for `MESH_` names and values with `{data}`.
   env: {}
   # -- The port on which the program listens.
   port: 3000
-  # -- Whether the Service offers that port too, for the program's own API. Otherwise it listens on loopback. Needs `existingSecret`.
+  # -- Whether the Service offers that port too, for the program's own API. Otherwise it listens on loopback.
   expose: false
-  # -- Secret with the Standard Webhooks secret, with which the sidecar signs requests and the program verifies them.
+  # -- Secret with the Standard Webhooks secret, with which the sidecar signs requests and the program verifies them. With
+  # `expose`, it defaults to `<service>-signing`, which `meshctl secrets` makes.
   existingSecret: ""
   # -- Key of that Secret.
   secretKey: secret
@@ -288,11 +293,11 @@ terminationGracePeriodSeconds: null
 preStopSleepSeconds: 5
 # -- Seconds that a new pod must be ready before the rollout goes on.
 minReadySeconds: 5
-# -- Seconds after which a rollout without progress has failed.
+# -- Seconds after which a rollout without progress has failed, and so has the Job that starts a new build.
 progressDeadlineSeconds: 600
 # -- Old ReplicaSets that are kept for a rollback.
 revisionHistoryLimit: 5
-# -- Seconds that a process may take to answer its first probe.
+# -- Seconds that a process may take to answer its first probe, and a program to answer its sidecar.
 startupSeconds: 120
 
 autoscaling:

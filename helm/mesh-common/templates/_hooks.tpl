@@ -62,6 +62,17 @@ ttlSecondsAfterFinished: 86400
 {{- end }}
 
 {{/*
+Goes into the name of such a Job. The revision is not enough: after a reinstall, Helm would adopt a finished Job that it had lost
+track of, and nothing would run. So the release's existing Jobs count too.
+*/}}
+{{- define "mesh-common.attempt" -}}
+{{- .Release.Revision }}
+{{- range (lookup "batch/v1" "Job" .Release.Namespace "").items }}
+{{- if eq (dig "labels" "app.kubernetes.io/instance" "" .metadata) $.Release.Name }} {{ .metadata.name }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{/*
 `true` if a rollback must first delete the Job of its target revision. A refused upgrade leaves that Job in place, and Helm 3 fails a
 rollback on an object that exists although the last revision lacks it. A hook with the Job's name deletes it. Tools that only render
 the chart refuse a repeated name, and `lookup` gives them nothing.

@@ -4,6 +4,10 @@
 {{- $server := .Values.devStack.postgres }}
 {{- $databases := .Values.devStack.databases }}
 {{- if kindIs "invalid" $databases }}{{ $databases = ternary (list "orders" "payments" "inventory") list .Values.provisioning.shop }}{{ end }}
+{{- range .Values.devStack.services }}
+{{- $service := fromYaml . }}
+{{- if dig "database" "enabled" true $service }}{{ $databases = append $databases $service.nameOverride | uniq }}{{ end }}
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -81,6 +85,10 @@ spec:
       containers:
         - name: postgres
           image: {{ include "mesh.serverImage" (dict "root" . "image" $server.image "statefulSet" $name) | quote }}
+          {{- with .Values.devStack.services }}
+          # A pod of a service on a library may open 38 connections, and a rollout has two.
+          args: ["-c", "max_connections={{ add 100 (mul 76 (len .)) }}"]
+          {{- end }}
           {{- with .Values.securityContext }}
           securityContext:
             {{- toYaml . | nindent 12 }}

@@ -5,7 +5,7 @@ away. Nothing is deleted in NATS, and what would lose events is refused: applyin
 rollback, loses none. A pod that failed stays for a day, with its log.
 */}}
 {{- $spec := include "mesh.provisioningSpec" . }}
-{{- $hash := print .Release.Revision (include "mesh.declaration" .) $spec | sha256sum | trunc 8 }}
+{{- $hash := print (include "mesh-common.attempt" .) (include "mesh.declaration" .) $spec | sha256sum | trunc 8 }}
 {{- $of := dict "root" . "component" "provisioning" }}
 apiVersion: batch/v1
 kind: Job

@@ -9,17 +9,7 @@ A Job of `meshctl streams`. It takes a dict with:
 */}}
 {{- define "service.job" -}}
 {{- $values := .root.Values }}
-{{- $of := dict "root" .root "component" "provisioning" }}
-{{- $service := $values.provisioning.service }}
-{{- $secret := $values.provisioning.existingSecret }}
-{{- if and (not $secret) (include "mesh-common.natsSecret" .root) }}{{ $secret = printf "%s-deploy-nats" (replace "_" "-" $service) }}{{ end }}
-{{- /* The library's templates read `nats` at the top of the values, so they get a root with the deploy user's Secret there. */}}
-{{- $own := dict "Chart" .root.Chart "Release" .root.Release "Values" (dict "global" $values.global "nats" (merge (dict "existingSecret" $secret) $values.nats)) }}
-{{- $args := list "streams" .verb "--project" "/etc/mesh/project" "--for-service" $service }}
-{{- if hasKey .files "bundle.json" }}{{ $args = concat $args (list "--contracts" "/etc/mesh/project/bundle.json") }}{{ end }}
-{{- /* It gives up before the deadline, at which Kubernetes would delete the pod and its log. */}}
-{{- $wait := list "--wait" (toString (sub .deadline 30)) }}
-{{- if .ifReachable }}{{ $wait = list "--wait" "10" "--if-reachable" }}{{ end -}}
+{{- $of := dict "root" .root "component" "provisioning" -}}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -57,31 +47,55 @@ spec:
       {{- include "mesh-common.pod" $of | nindent 6 }}
       restartPolicy: Never
       containers:
-        {{- include "service.meshctl" (dict "root" .root "name" "streams" "args" (concat $args $wait)) | nindent 8 }}
-          env:
-            {{- include "mesh-common.natsEnv" $own | nindent 12 }}
-            # The deploy user may store declarations under this name only.
-            - name: MESH_OWNER
-              value: {{ printf "helm/%s/service/%s" .root.Release.Namespace $service | quote }}
-            {{- with include "mesh-common.text" $values.provisioning.override }}
-            - name: MESH_OVERRIDE
-              value: {{ quote . }}
-            {{- end }}
-          volumeMounts:
-            - name: declaration
-              mountPath: /etc/mesh/project
-              readOnly: true
-            {{- include "mesh-common.natsMounts" $own | nindent 12 }}
+        {{- include "service.streams" . | nindent 8 }}
       volumes:
-        - name: declaration
-          configMap:
-            name: {{ .inputs }}
-            items:
-              {{- range keys .files | sortAlpha }}
-              - key: {{ replace "/" "." . }}
-                path: {{ . }}
-              {{- end }}
-        {{- include "mesh-common.natsVolumes" $own | nindent 8 }}
+        {{- include "service.streamsVolumes" . | nindent 8 }}
+{{- end }}
+
+{{/* The library's templates read `nats` at the top of the values. These values, as JSON, have the deploy user's Secret there. */}}
+{{- define "service.deployValues" -}}
+{{- $secret := .Values.provisioning.existingSecret }}
+{{- if and (not $secret) (include "mesh-common.natsSecret" .) }}
+{{- $secret = printf "%s-deploy-nats" (replace "_" "-" .Values.provisioning.service) }}
+{{- end }}
+{{- dict "global" .Values.global "nats" (merge (dict "existingSecret" $secret) .Values.nats) | toJson }}
+{{- end }}
+
+{{/* The container of such a Job, from the same dict. */}}
+{{- define "service.streams" -}}
+{{- $service := .root.Values.provisioning.service }}
+{{- $own := dict "Chart" .root.Chart "Release" .root.Release "Values" (include "service.deployValues" .root | fromJson) }}
+{{- $args := list "streams" .verb "--project" "/etc/mesh/project" "--for-service" $service }}
+{{- if hasKey .files "bundle.json" }}{{ $args = concat $args (list "--contracts" "/etc/mesh/project/bundle.json") }}{{ end }}
+{{- /* It gives up before the deadline, at which Kubernetes would delete the pod and its log. */}}
+{{- $wait := ternary (list "--wait" (toString (sub .deadline 30))) (list "--wait" "10" "--if-reachable") (empty .ifReachable) -}}
+{{ include "service.meshctl" (dict "root" .root "name" "streams" "args" (concat $args $wait)) }}
+  env:
+    {{- include "mesh-common.natsEnv" $own | nindent 4 }}
+    # The deploy user may store declarations under this name only.
+    - name: MESH_OWNER
+      value: {{ printf "helm/%s/service/%s" .root.Release.Namespace $service | quote }}
+    {{- with include "mesh-common.text" .root.Values.provisioning.override }}
+    - name: MESH_OVERRIDE
+      value: {{ quote . }}
+    {{- end }}
+  volumeMounts:
+    - name: declaration
+      mountPath: /etc/mesh/project
+      readOnly: true
+    {{- include "mesh-common.natsMounts" $own | nindent 4 }}
+{{- end }}
+
+{{- define "service.streamsVolumes" -}}
+- name: declaration
+  configMap:
+    name: {{ .inputs }}
+    items:
+      {{- range keys .files | sortAlpha }}
+      - key: {{ replace "/" "." . }}
+        path: {{ . }}
+      {{- end }}
+{{- include "mesh-common.natsVolumes" (dict "Chart" .root.Chart "Release" .root.Release "Values" (include "service.deployValues" .root | fromJson)) }}
 {{- end }}
 
 {{/*

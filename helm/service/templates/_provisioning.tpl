@@ -39,13 +39,61 @@ must be able to start while NATS is down.
 {{- if and .Values.database.enabled (not .Values.database.existingSecret) -}}
 {{- $args = concat $args (list "--database" (printf "%s:5432" (include "mesh-common.devName" (dict "root" . "what" "postgres")))) -}}
 {{- end -}}
+{{- if and (include "service.provisions" .) .Values.provisioning.consumer -}}
+{{- $args = concat $args (list "--consumer" .Values.provisioning.service) -}}
+{{- end -}}
 {{- $containers = print (include "service.meshctl" (dict "root" . "name" "wait" "args" $args)) "\n  env:" (include "mesh-common.natsEnv" . | nindent 4) -}}
 {{- with include "mesh-common.natsMounts" . | trim }}{{ $containers = print $containers "\n  volumeMounts:" (nindent 4 .) }}{{ end -}}
 {{- end -}}
-{{- if and .Values.database.enabled (eq .Values.migrations.mode "initContainer") -}}
-{{- $containers = printf "%s\n%s%s" $containers (include "service.migrate" .) (include "service.programMigrate" .) -}}
-{{- end -}}
+{{- $containers = print $containers (include "service.installCheck" .) (include "service.migrations" .) -}}
 {{- include "service.withExtra" (dict "key" "initContainers" "items" $containers) }}
+{{- end }}
+
+{{/*
+Below a parent chart, the first install has no hooks, because the stream, the Secrets or the registry's credentials may come with the
+same release. So each pod of that revision checks the declarations first, and a refused build does not serve. Only this container
+gets the deploy user's key.
+*/}}
+{{- define "service.checksOnInstall" -}}
+{{- if and (include "service.provisions" .) .Release.IsInstall (not .Chart.IsRoot) }}true{{ end }}
+{{- end }}
+
+{{- define "service.installCheck" -}}
+{{- if include "service.checksOnInstall" . }}
+{{- $check := dict "root" . "verb" "plan" "files" (include "service.project" . | fromJson) "ifReachable" true }}
+{{ include "service.streams" $check | replace "- name: nats-credentials" "- name: deploy-credentials" }}
+{{- end }}
+{{- end }}
+
+{{- define "service.installCheckVolumes" -}}
+{{- $volumes := list }}
+{{- if include "service.checksOnInstall" . }}
+{{- $check := dict "root" . "files" (include "service.project" . | fromJson) "inputs" (print (include "mesh-common.fullname" .) "-apply") }}
+{{- range include "service.streamsVolumes" $check | fromYamlArray }}
+{{- /* The pod has the volumes of the certificates already. */}}
+{{- if eq .name "declaration" }}{{ $volumes = append $volumes . }}{{ end }}
+{{- if eq .name "nats-credentials" }}{{ $volumes = append $volumes (set . "name" "deploy-credentials") }}{{ end }}
+{{- end }}
+{{- end }}
+{{- toYaml $volumes }}
+{{- end }}
+
+{{/*
+`true` if a hook starts a new build before its declarations are applied. A hook runs before the release's own objects exist or change,
+so there is none where it might need them: for the extra variables and volumes, and for anything under Argo CD, which renders each
+sync as an install and runs the hooks on the first one too.
+*/}}
+{{- define "service.startsFirst" -}}
+{{- $values := .Values -}}
+{{- $hasIdentity := and $values.serviceAccount.create $values.serviceAccount.annotations -}}
+{{- $bringsObjects := or (not .Chart.IsRoot) $values.extraObjects (and .Release.IsInstall $hasIdentity) -}}
+{{- $mayNeedThem := or .Release.IsInstall $values.extraEnvFrom $values.extraVolumes (contains "KeyRef" (toJson $values.extraEnv)) -}}
+{{- if and (include "service.provisions" .) (not (and $bringsObjects $mayNeedThem)) }}true{{ end }}
+{{- end }}
+
+{{/* Places the hooks around the migration's, whose weight the values may set. */}}
+{{- define "service.migrationWeight" -}}
+{{ get (.Values.migrations.hookAnnotations | default dict) "helm.sh/hook-weight" | int }}
 {{- end }}
 
 {{/* The service as a project that `meshctl streams apply` reads: texts by path, as JSON. */}}

@@ -74,6 +74,20 @@
 {{- end }}
 {{- end }}
 
+{{- define "service.serveEnv" -}}
+{{ include "service.processEnv" . }}
+{{- if .Values.database.enabled }}
+{{ include "service.storeEnv" . }}
+- name: MESH_RELAY
+  value: {{ ternary "off" "inside" (eq .Values.relay.mode "deployment") | quote }}
+{{- end }}
+{{- include "service.extraEnv" . }}
+{{- end }}
+
+{{- define "service.serveResources" -}}
+{{ toYaml (ternary .Values.resources .Values.relay.resources (empty (.Values.sidecar).of)) }}
+{{- end }}
+
 {{- define "service.container" -}}
 image: {{ include (ternary "mesh-common.image" "service.sidecarImage" (empty (.Values.sidecar).of)) . | quote }}
 {{- include "service.sidecarCommand" . }}
@@ -106,6 +120,12 @@ envFrom:
 {{- include "service.withExtra" (dict "key" "volumes" "items" $volumes "extra" .Values.extraVolumes) }}
 {{- end }}
 
+{{/* The volumes of a Deployment's pod: those of its process, and those of the check on a first install. */}}
+{{- define "service.podVolumes" -}}
+{{- $volumes := concat ((include "service.volumes" . | fromYaml).volumes | default list) (include "service.installCheckVolumes" . | fromYamlArray) -}}
+{{- include "service.withExtra" (dict "key" "volumes" "items" "" "extra" $volumes) }}
+{{- end }}
+
 {{/* A list under `key`: `items` of ours as text, and those that the team adds. Nothing when there are none. */}}
 {{- define "service.withExtra" -}}
 {{- $items := .items -}}
@@ -130,6 +150,14 @@ envFrom:
     {{- toYaml .Values.migrations.resources | nindent 4 }}
   {{- $mounts := dict "key" "volumeMounts" "items" (include "mesh-common.databaseMounts" $of) "extra" .Values.extraVolumeMounts }}
   {{- include "service.withExtra" $mounts | nindent 2 }}
+{{- end }}
+
+{{/* The init containers that migrate, unless a hook or somebody else does. */}}
+{{- define "service.migrations" -}}
+{{- if and .Values.database.enabled (eq .Values.migrations.mode "initContainer") }}
+{{ include "service.migrate" . }}
+{{- include "service.programMigrate" . }}
+{{- end }}
 {{- end }}
 
 {{- define "service.probes" -}}

@@ -79,8 +79,15 @@ command: ["/app", "relay", {{ quote . }}]
 {{- end }}
 {{- end }}
 
+{{/* `true` if other pods may reach the program. A service in Rust has no other port than that of its API. */}}
+{{- define "service.exposesProgram" -}}
+{{- if and (.Values.sidecar).of .Values.sidecar.expose }}true{{ end }}
+{{- end }}
+
+{{/* Without signatures, any pod could post events to an exposed program. */}}
 {{- define "service.webhookSecret" -}}
-{{- with .Values.sidecar.existingSecret }}
+{{- $default := ternary (printf "%s-signing" (replace "_" "-" .Values.sidecar.of)) "" (.Values.sidecar.expose | default false) }}
+{{- with .Values.sidecar.existingSecret | default $default }}
 - name: MESH_WEBHOOK_SECRET
   valueFrom:
     secretKeyRef:
@@ -120,12 +127,33 @@ resources:
 {{- end }}
 {{- end }}
 
+{{/*
+The command that migrates the program's tables, as JSON. Alembic fails on a database that a later build has migrated, which would
+keep an older build from starting. So `python -m alembic` and `alembic` run through files/alembic.py, which allows that.
+*/}}
+{{- define "service.programMigrateCommand" -}}
+{{- $script := .Files.Get "files/alembic.py" | replace "$" "$$" -}}
+{{- $command := list -}}
+{{- range .Values.sidecar.migrate -}}
+{{- if or (ne (base .) "alembic") (not (regexMatch "^$|python[0-9.]* -m$|(^| )run$" (join " " $command))) -}}
+{{- $command = append $command . -}}
+{{- else if eq (last $command | toString) "-m" -}}
+{{- $command = concat (initial $command) (list "-c" $script) -}}
+{{- else -}}
+{{- /* The program `alembic` does not import from the working directory, which may have a folder of that name. */ -}}
+{{- $python := ternary (printf "%s/python3" (dir .)) "python3" (hasSuffix "env/bin" (dir .)) -}}
+{{- $command = concat $command (list $python "-c" (printf "import sys; sys.path[:] = filter(None, sys.path); exec(%s)" (toRawJson $script))) -}}
+{{- end -}}
+{{- end -}}
+{{- toJson $command -}}
+{{- end }}
+
 {{/* Migrates the program's own tables, after the schema `mesh`. */}}
 {{- define "service.programMigrate" -}}
 {{- if and (.Values.sidecar).of .Values.sidecar.migrate }}
 {{- $of := dict "root" . "migrates" true }}
 - name: migrate-program
-  command: {{ toJson .Values.sidecar.migrate }}
+  command: {{ include "service.programMigrateCommand" . }}
   {{- include "service.programContainer" $of | nindent 2 }}
   env:
     {{- include "mesh-common.databaseEnv" $of | nindent 4 }}
@@ -134,7 +162,8 @@ resources:
 {{- end }}
 {{- end }}
 
-{{- define "service.program" -}}
+{{/* The program's container, without its ports and probes. */}}
+{{- define "service.programProcess" -}}
 {{- $sidecar := .Values.sidecar -}}
 {{- $hosts := ternary (list "[::]" "[::1]") (list "0.0.0.0" "127.0.0.1") (contains ":" .Values.config.address) -}}
 - name: program
@@ -145,6 +174,11 @@ resources:
     {{- include "mesh-common.databaseEnv" (dict "root" .) | nindent 4 }}
     {{- include "service.webhookSecret" . | nindent 4 }}
     {{- include "service.programEnv" . | nindent 4 }}
+{{- end }}
+
+{{- define "service.program" -}}
+{{- $sidecar := .Values.sidecar -}}
+{{ include "service.programProcess" . }}
   {{- if $sidecar.expose }}
   ports:
     - name: program
@@ -184,8 +218,5 @@ resources:
 {{- if hasPrefix "MESH_" $name }}
 {{- fail (printf "%s: sidecar.env sets %s: variables with the prefix MESH_ are set by config, nats and database" $.Chart.Name $name) }}
 {{- end }}
-{{- end }}
-{{- if and $sidecar.expose (not (and $sidecar.of $sidecar.existingSecret)) }}
-{{- fail (printf "%s: sidecar.expose needs sidecar.of and sidecar.existingSecret: without signatures, any pod could post events to the program" .Chart.Name) }}
 {{- end }}
 {{- end }}

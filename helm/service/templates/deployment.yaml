@@ -1,6 +1,5 @@
 {{- include "service.guards" . }}
 {{- $of := dict "root" . "component" "serve" }}
-{{- $relayOutside := eq .Values.relay.mode "deployment" }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -41,13 +40,7 @@ spec:
           args: ["serve"]
           {{- include "service.container" . | nindent 10 }}
           env:
-            {{- include "service.processEnv" . | nindent 12 }}
-            {{- if .Values.database.enabled }}
-            {{- include "service.storeEnv" . | nindent 12 }}
-            - name: MESH_RELAY
-              value: {{ ternary "off" "inside" $relayOutside | quote }}
-            {{- end }}
-            {{- include "service.extraEnv" . | nindent 12 }}
+            {{- include "service.serveEnv" . | nindent 12 }}
           ports:
             - name: http
               containerPort: {{ .Values.config.port }}
@@ -59,9 +52,9 @@ spec:
                 seconds: {{ . }}
           {{- end }}
           resources:
-            {{- toYaml (ternary .Values.resources .Values.relay.resources (empty (.Values.sidecar).of)) | nindent 12 }}
+            {{- include "service.serveResources" . | nindent 12 }}
           {{- include "service.mounts" . | nindent 10 }}
         {{- if (.Values.sidecar).of }}
         {{- include "service.program" . | nindent 8 }}
         {{- end }}
-      {{- include "service.volumes" . | nindent 6 }}
+      {{- include "service.podVolumes" . | nindent 6 }}

@@ -24,7 +24,7 @@ spec:
       ports:
         - port: http
           protocol: TCP
-        {{- if ($.Values.sidecar).expose }}
+        {{- if include "service.exposesProgram" $ }}
         - port: program
           protocol: TCP
         {{- end }}
@@ -40,18 +40,7 @@ spec:
     {{- toYaml . | nindent 4 }}
     {{- end }}
   egress:
-    {{- include "mesh-common.dnsEgress" $.Values.networkPolicy.dns | nindent 4 }}
-    {{- include "mesh-common.egress" $.Values.networkPolicy.nats | nindent 4 }}
-    {{- if $.Values.database.enabled }}
-    {{- include "mesh-common.egress" $.Values.networkPolicy.database | nindent 4 }}
-    {{- include "service.directEgress" $ | nindent 4 }}
-    {{- end }}
-    {{- if $.Values.config.otlpEndpoint }}
-    {{- include "mesh-common.egress" $.Values.networkPolicy.otlp | nindent 4 }}
-    {{- end }}
-    {{- with $.Values.networkPolicy.extraEgress }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "service.egress" $ | nindent 4 }}
 {{- end }}
 {{- if and $.Values.database.enabled (eq $.Values.migrations.mode "hook") }}
 ---
@@ -102,5 +91,20 @@ spec:
 {{- define "service.directEgress" -}}
 {{- if or .Values.database.migration.existingSecret .Values.database.relay.existingSecret }}
 {{- include "mesh-common.egress" .Values.networkPolicy.directDatabase }}
+{{- end }}
+{{- end }}
+{{- /* The ways out of a service's pod. */}}
+{{- define "service.egress" -}}
+{{ include "mesh-common.dnsEgress" .Values.networkPolicy.dns }}
+{{- include "mesh-common.egress" .Values.networkPolicy.nats | nindent 0 }}
+{{- if .Values.database.enabled }}
+{{- include "mesh-common.egress" .Values.networkPolicy.database | nindent 0 }}
+{{- include "service.directEgress" . | nindent 0 }}
+{{- end }}
+{{- if .Values.config.otlpEndpoint }}
+{{- include "mesh-common.egress" .Values.networkPolicy.otlp | nindent 0 }}
+{{- end }}
+{{- with .Values.networkPolicy.extraEgress }}
+{{- toYaml . | nindent 0 }}
 {{- end }}
 {{- end }}

@@ -1,13 +1,13 @@
 {{- if include "service.provisions" . }}
 {{- /*
-Checks and applies the service's declarations, as a user of its own: the service's pods never get the right to. Hooks run before the
+Checks and applies the service's declarations, as a user of its own: the service itself never gets the right to. Hooks run before the
 pods change, so a refusal fails the release with nothing changed.
 
-Below a parent chart, the first install has no hooks, because the stream or the Secrets may come with the same release.
+Below a parent chart, the first install has no hooks: see `service.checksOnInstall`.
 */}}
 {{- $name := include "mesh-common.fullname" . }}
 {{- $events := ternary "pre-install,pre-upgrade" "pre-upgrade" .Chart.IsRoot }}
-{{- $migrationWeight := get (.Values.migrations.hookAnnotations | default dict) "helm.sh/hook-weight" | int }}
+{{- $migrationWeight := include "service.migrationWeight" . | int }}
 {{- $files := include "service.project" . | fromJson }}
 {{- $hook := dict "root" . "files" $files "inputs" (print $name "-provisioning") "deadline" (int .Values.provisioning.deadlineSeconds) }}
 {{- /* An upgrade that includes the mesh may be what repairs NATS, and Argo CD runs these hooks on a first install too. */}}
@@ -15,17 +15,17 @@ Below a parent chart, the first install has no hooks, because the stream or the 
 {{ include "service.jobInputs" (merge (dict "events" (print $events ",pre-rollback") "weight" (sub $migrationWeight 2)) $hook) }}
 
 {{- /* `apply` checks too, so a separate check is needed only if a migration or another service's `apply` could precede it. */}}
-{{- if or (eq .Values.migrations.mode "hook") (not .Chart.IsRoot) }}
+{{- if or (eq .Values.migrations.mode "hook") (not .Chart.IsRoot) (include "service.startsFirst" .) }}
 {{ include "service.job" (merge (dict "name" (print $name "-check") "verb" "plan" "weight" (sub $migrationWeight 1)) $upgrade) }}
 {{- end }}
-{{ include "service.job" (merge (dict "name" (print $name "-apply") "verb" "apply" "weight" (add $migrationWeight 1)) $upgrade) }}
+{{ include "service.job" (merge (dict "name" (print $name "-apply") "verb" "apply" "weight" (add $migrationWeight 2)) $upgrade) }}
 
 {{- /*
 Each revision also has a plain Job, which Helm does not wait for, and which the next revision removes. It waits a day for NATS, and
 applies what no hook could. A Job cannot be changed, so its name has a hash of its content.
 */}}
 {{- $plain := dict "root" . "files" $files "inputs" (print $name "-apply") "deadline" 86400 "verb" "apply" }}
-{{- $hash := print .Release.Revision (toJson $files) (include "service.job" $plain) | sha256sum | trunc 8 }}
+{{- $hash := print (include "mesh-common.attempt" .) (toJson $files) (include "service.job" $plain) | sha256sum | trunc 8 }}
 {{- $_ := set $plain "name" (print $name "-apply-" $hash) }}
 {{ include "service.jobInputs" $plain }}
 {{ include "service.job" $plain }}

@@ -48,5 +48,5 @@ spec:
           resources:
             {{- toYaml .Values.relay.resources | nindent 12 }}
           {{- include "service.mounts" . | nindent 10 }}
-      {{- include "service.volumes" . | nindent 6 }}
+      {{- include "service.podVolumes" . | nindent 6 }}
 {{- end }}

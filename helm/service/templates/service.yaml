@@ -17,7 +17,7 @@ spec:
     - name: http
       port: {{ .Values.service.port }}
       targetPort: http
-    {{- if (.Values.sidecar).expose }}
+    {{- if include "service.exposesProgram" . }}
     - name: program
       port: {{ .Values.sidecar.port }}
       targetPort: program

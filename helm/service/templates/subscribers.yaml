@@ -11,8 +11,8 @@ metadata:
     {{- include "mesh-common.labels" (dict "root" $ "component" "subscribers") | nindent 4 }}
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
-    # The last hook, so that a refused upgrade does not touch it.
-    helm.sh/hook-weight: "100"
+    # After the check, so that a refused upgrade does not touch it, and before the build is started.
+    helm.sh/hook-weight: {{ include "service.migrationWeight" $ | quote }}
     helm.sh/hook-delete-policy: before-hook-creation
     argocd.argoproj.io/sync-options: ServerSideApply=true
 data:

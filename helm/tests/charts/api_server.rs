@@ -8,8 +8,9 @@ use tokio::net::TcpListener;
 use super::{RUNTIME, helm, helms};
 
 /// The kinds that the charts look up, each with the path and the version of its API.
-const KINDS: [(&str, &str, &str); 3] = [
+const KINDS: [(&str, &str, &str); 4] = [
     ("ConfigMap", "/api/v1", "v1"),
+    ("ServiceAccount", "/api/v1", "v1"),
     ("StatefulSet", "/apis/apps/v1", "apps/v1"),
     ("Job", "/apis/batch/v1", "batch/v1"),
 ];
@@ -34,12 +35,15 @@ pub(crate) fn installed(values: &Values) -> String {
 }
 
 fn resource(path: &str, manifest: &Manifest) -> Option<Value> {
-    let (kind, api, version) = KINDS.into_iter().find(|(_, api, _)| path.starts_with(api))?;
-    let plural = format!("{}s", kind.to_lowercase());
+    let plural = |kind: &str| format!("{}s", kind.to_lowercase());
+    let mut of_api = KINDS.into_iter().filter(|(_, api, _)| path.starts_with(api)).peekable();
+    let &(_, api, version) = of_api.peek()?;
     if path == api {
-        let resource = json!({ "name": plural, "kind": kind, "namespaced": true });
-        return Some(json!({ "kind": "APIResourceList", "groupVersion": version, "resources": [resource] }));
+        let resources =
+            Vec::from_iter(of_api.map(|(kind, ..)| json!({ "name": plural(kind), "kind": kind, "namespaced": true })));
+        return Some(json!({ "kind": "APIResourceList", "groupVersion": version, "resources": resources }));
     }
+    let (kind, plural) = of_api.map(|(kind, ..)| (kind, plural(kind))).find(|(_, plural)| path.contains(plural))?;
     let mut objects = manifest.of(kind).into_iter().map(|object| &object.0);
     match path.strip_prefix(&format!("{api}/namespaces/default/{plural}"))? {
         "" => Some(json!({ "apiVersion": version, "kind": format!("{kind}List"), "items": Vec::from_iter(objects) })),

@@ -10,20 +10,51 @@ const DECLARED: &str = "provisioning.service=orders,migrations.mode=hook,network
 /// The subcommand of each hook of this event, in order, and `--if-reachable` if it has that flag.
 pub(crate) fn steps(manifest: &Manifest, event: &str) -> Vec<String> {
     let step = |job: &Object| {
-        let words = job.containers()[0]["args"].as_array().unwrap().iter().map(|word| word.as_str().unwrap());
-        Vec::from_iter(words.filter(|word| ["plan", "migrate", "apply", "--if-reachable"].contains(word))).join(" ")
+        let words = job.pod()["containers"][0]["args"].as_array().unwrap().iter().map(|word| word.as_str().unwrap());
+        Vec::from_iter(words.filter(|word| ["plan", "migrate", "describe", "apply", "--if-reachable"].contains(word)))
+            .join(" ")
     };
     manifest.hook_jobs(event).into_iter().map(step).collect()
 }
 
 #[test]
-fn the_order_is_check_migrate_apply() {
+fn the_order_is_check_migrate_start_apply() {
     let manifest = service(&[DECLARED]).manifest;
+    assert_eq!(steps(&manifest, "pre-install"), ["plan", "migrate", "apply"]);
+    assert_eq!(steps(&manifest, "pre-upgrade"), ["plan", "migrate", "describe", "apply"]);
     for event in ["pre-install", "pre-upgrade"] {
-        assert_eq!(steps(&manifest, event), ["plan", "migrate", "apply"]);
         // Argo CD runs hooks of equal weight at once.
         assert!(manifest.hook_jobs(event).is_sorted_by(|a, b| a.hook_weight() < b.hook_weight()));
     }
+}
+
+/// A hook runs before the release's own objects exist.
+#[test]
+fn a_build_is_started_first_with_the_environment_of_its_pods_unless_it_may_need_the_releases_objects() {
+    let manifest = service(&["provisioning.service=orders,extraEnv[0].name=REGION,extraEnv[0].value=eu"]).manifest;
+    let (job, pods) = (manifest.the("Job", "shop-start"), manifest.the("Deployment", "shop"));
+    assert_eq!(job.pod()["initContainers"], pods.pod()["initContainers"]);
+    let (start, serve) = (job.container("start"), pods.container("serve"));
+    assert_eq!(start["env"][0]["name"], "SAGAMESH_TRY_START");
+    assert_eq!(start["env"].as_array().unwrap()[1..], serve["env"].as_array().unwrap()[..]);
+    assert_eq!([&start["image"], &start["volumeMounts"]], [&serve["image"], &serve["volumeMounts"]]);
+
+    let own = "extraObjects[0].apiVersion=v1,extraObjects[0].kind=Secret,extraObjects[0].metadata.name=own";
+    let manifest = service(&["provisioning.service=orders,extraEnvFrom[0].secretRef.name=own", own]).manifest;
+    assert_eq!(steps(&manifest, "pre-upgrade"), ["apply"]);
+}
+
+/// `helm uninstall` leaves a finished Job behind after a refused upgrade, and a reinstall would adopt it.
+#[test]
+fn a_plain_job_does_not_take_the_name_of_one_that_exists() {
+    let file = "helm/examples/values-production.yaml";
+    let names = |installed_as: &str| {
+        let cluster = installed(&Values::new().file(file).release(installed_as));
+        let manifest = upgrade(&cluster, "shop", file, "orders.provisioning.service=orders").unwrap();
+        Vec::from_iter(manifest.of("Job").into_iter().filter(|job| !job.is_hook()).map(|job| job.name().to_owned()))
+    };
+    let (first, again) = (names("other"), names("shop"));
+    assert!(first.len() == 2 && first.iter().all(|name| !again.contains(name)), "{first:?} {again:?}");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use charts::{Manifest, Object, Values, read};
 use serde_json::{Value, json};
 
-use super::{helm, mesh, rendered};
+use super::{helm, helms, mesh, rendered};
 
 const KEY: &str = "UDXU4RCSJNZOIQHZNWXHXORDPRTGNJAHAHFRGZNEEJCPQTT2M7NLCNF4";
 
@@ -121,7 +121,7 @@ fn a_refusal_fails_the_release_before_it_changes_anything() {
 fn only_the_job_of_a_service_gets_the_deploy_user() {
     for workload in case("service, synced").workloads() {
         let pod = workload.pod().to_string();
-        let is_job = workload.kind() == "Job";
+        let is_job = workload.at("/metadata/labels/app.kubernetes.io~1component") == "provisioning";
         assert_eq!(
             (pod.contains("loyalty-deploy-nats"), pod.contains("loyalty-nats")),
             (is_job, !is_job),
@@ -130,6 +130,24 @@ fn only_the_job_of_a_service_gets_the_deploy_user() {
     }
     let values = Values::new().file("examples/loyalty/helm/values/loyalty.yaml").set("provisioning.enabled=false");
     assert!(helm().template("service", &values).unwrap().manifest.of("Job").is_empty());
+}
+
+#[test]
+fn a_projects_trial_is_one_release_without_a_secret_of_the_operator() {
+    let services = [("members", "examples/polyglot"), ("loyalty", "examples/loyalty")];
+    let files = services.map(|(name, project)| format!("devStack.services.{name}={project}/helm/values/{name}.yaml"));
+    let line =
+        format!("template travel helm/mesh -f helm/examples/values-project-trial.yaml --set-file {}", files.join(","));
+    for helm in helms() {
+        let text = helm.run(&Vec::from_iter(line.split(' ')), &charts::root()).unwrap();
+        let manifest = Manifest::parse(&text).unwrap();
+        for (name, _) in services {
+            let wait = &manifest.the("Deployment", &format!("travel-{name}")).containers()[0]["args"];
+            assert_eq!(wait, &json!(["pod", "wait", "--database", "travel-dev-postgres:5432", "--consumer", name]));
+            assert!(!text.contains(&format!("{name}-nats")) && !text.contains(&format!("{name}-deploy-nats")));
+        }
+    }
+    assert!(refusal(&["nats.url=nats://nats:4222", "devStack.services.a=b"]).contains("needs global.devStack.enabled"));
 }
 
 #[test]

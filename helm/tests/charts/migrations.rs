@@ -85,13 +85,14 @@ fn a_hook_and_a_database_of_the_same_release_are_refused() {
 fn jobs_are_upgradable_and_have_a_deadline() {
     for (title, rendering) in rendered() {
         for job in rendering.manifest.of("Job") {
-            // Helm waits five minutes for hooks by default.
-            let limit = if job.is_hook() { 299 } else { 86_400 };
+            let component = job.at("/metadata/labels/app.kubernetes.io~1component");
+            // Helm waits five minutes for hooks by default. A pod that cannot start has to outlast that, to show why.
+            let limit = if job.is_hook() && component != "start" { 299 } else { 86_400 };
             assert!(job.at("/spec/activeDeadlineSeconds").as_u64().is_some_and(|seconds| seconds <= limit), "{title}");
             // With `OnFailure`, a failed Job would delete its pod, and the log with it.
             assert_eq!(job.at("/spec/template/spec/restartPolicy"), "Never", "{title}");
             // `helm uninstall` leaves hooks behind, and after a refused upgrade also the Job of the running revision.
-            let provisions = job.at("/metadata/labels/app.kubernetes.io~1component") == "provisioning";
+            let provisions = component == "provisioning" || component == "start";
             assert_eq!(job.at("/spec").get("ttlSecondsAfterFinished").is_some(), provisions, "{title}");
             assert!(job.at("/spec/backoffLimit").is_u64(), "{title}");
             if job.is_hook() {

@@ -44,8 +44,9 @@ fn every_dependency_is_in_the_repository() {
 /// A scratch copy of the charts and their symlink targets, which a test may change.
 fn copied() -> tempfile::TempDir {
     let copy = charts::scratch().unwrap();
-    let folders = ["helm", "nats", "events"].map(|folder| root().join(folder));
-    let copied = Command::new("cp").arg("-R").args(folders).arg(copy.path()).status();
+    let folders = ["helm", "nats", "events", "libraries/python/src"];
+    let copied =
+        Command::new("cp").args(["-R", "--parents"]).args(folders).arg(copy.path()).current_dir(root()).status();
     assert!(copied.unwrap().success());
     copy
 }

@@ -25,10 +25,14 @@ fn wrapped(chart: &str, values: &Value) -> [Manifest; 2] {
 }
 
 #[test]
-fn a_wrapped_service_is_checked_before_an_upgrade() {
+fn a_wrapped_service_is_checked_before_an_upgrade_and_by_the_pods_of_a_first_install() {
     let values = serde_saphyr::from_str(&read("helm/values/orders.yaml").unwrap()).unwrap();
     for manifest in wrapped("service", &values) {
         assert_eq!(steps(&manifest, "pre-upgrade"), ["plan", "apply"]);
+        let containers = manifest.of("Deployment")[0].containers();
+        assert_eq!(containers[0]["args"][1], "plan");
+        let has_deploy_key = |container: &&Value| container.to_string().contains("deploy-credentials");
+        assert_eq!(Vec::from_iter(containers.iter().map(has_deploy_key)), [true, false, false]);
     }
 }
 

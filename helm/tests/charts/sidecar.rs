@@ -46,14 +46,31 @@ fn program_and_sidecar_share_a_pod_and_only_the_sidecar_has_nats_credentials() {
 
 #[test]
 fn a_program_is_exposed_only_with_signatures() {
-    assert!(refusal(&["sidecar.of=members", "sidecar.expose=true"]).contains("sidecar.existingSecret"));
-    let rendering = members(&["sidecar.expose=true", "sidecar.existingSecret=hook"]);
-    let containers = rendering.manifest.of("Deployment")[0].pod()["containers"].as_array().unwrap();
-    assert!(
-        containers.iter().all(|it| variable(it, "MESH_WEBHOOK_SECRET")["valueFrom"]["secretKeyRef"]["name"] == "hook")
-    );
-    assert_eq!(variable(&containers[1], "MESH_LISTEN")["value"], "0.0.0.0:3000");
-    assert_eq!(rendering.manifest.of("Service")[0].at("/spec/ports/1/targetPort"), "program");
+    for (set, secret) in [("sidecar.existingSecret=hook", "hook"), ("replicaCount=2", "members-signing")] {
+        let rendering = members(&["sidecar.expose=true", set]);
+        let containers = rendering.manifest.of("Deployment")[0].pod()["containers"].as_array().unwrap();
+        let signs = |it| variable(it, "MESH_WEBHOOK_SECRET")["valueFrom"]["secretKeyRef"]["name"] == secret;
+        assert!(containers.iter().all(signs));
+        assert_eq!(variable(&containers[1], "MESH_LISTEN")["value"], "0.0.0.0:3000");
+        assert_eq!(rendering.manifest.of("Service")[0].at("/spec/ports/1/targetPort"), "program");
+    }
+}
+
+/// The Python library's tests run that script with Alembic.
+#[test]
+fn alembic_runs_through_the_script_that_lets_an_older_build_start() {
+    for (given, expected) in [
+        ("python,-m,alembic,upgrade,head", "python -c SCRIPT upgrade head"),
+        ("/app/.venv/bin/alembic,upgrade,head", "/app/.venv/bin/python3 -c SCRIPT upgrade head"),
+        ("uv,run,alembic,upgrade,head", "uv run python3 -c SCRIPT upgrade head"),
+        ("migrate,--folder,alembic", "migrate --folder alembic"),
+    ] {
+        let rendering = members(&[&format!("sidecar.migrate={{{given}}}")]);
+        let command = &rendering.manifest.of("Deployment")[0].container("migrate-program")["command"];
+        let words = command.as_array().unwrap().iter().map(|word| word.as_str().unwrap());
+        let words = words.map(|word| if word.contains("Applied revisions") { "SCRIPT" } else { word });
+        assert_eq!(Vec::from_iter(words).join(" "), expected);
+    }
 }
 
 #[test]

@@ -453,3 +453,27 @@ tests:
             exp_annotations:
               summary: "The stream's retention has outgrown the configured inbox retention of orders."
               runbook_url: docs/runbooks/MeshRetentionUnknown.md
+  # MeshRolloutStalled: the new pod of one subscriber becomes ready, and that of the other never does.
+  - interval: 1m
+    input_series:
+      - series: 'subscriber_awaited_seconds{namespace="default",job="orders",pod="old",subscriber="audit"}'
+        values: '0+60x5'
+      - series: 'subscriber_awaited_seconds{namespace="default",job="orders",pod="old",subscriber="mail"}'
+        values: '0+60x5'
+      - series: 'subscriber_awaited_seconds{namespace="default",job="orders",pod="new",subscriber="mail"}'
+        values: '_ 0x4'
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: MeshRolloutStalled
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: MeshRolloutStalled
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              service: orders
+              namespace: default
+              subscriber: audit
+            exp_annotations:
+              summary: "No ready pod of orders has the new subscriber audit, and its keys wait. `helm rollback` frees them."
+              runbook_url: docs/runbooks/MeshRolloutStalled.md
