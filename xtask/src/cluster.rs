@@ -1,20 +1,23 @@
-//! Runs the commands of `docs/install.md` and `docs/install/` on a real single-node Kubernetes cluster.
+//! Runs the commands of `docs/install.md` and `docs/install/` on a real Kubernetes cluster.
 //!
 //! This process prepares a release's files and two projects, then re-executes itself in new PID, mount and network namespaces. No
 //! network interface leads out of the namespaces, and everything in them ends with the inner process.
 //!
-//! The node runs Kubernetes 1.34 under the `restricted` standard. Orders arrive during the upgrade, the rollback and the
-//! replacement of a key and the certificates, and each must end once. The runbooks' `kubectl` commands run too, except those for
-//! Prometheus and the observer. Not covered are several nodes, the enforcement of network policies, operators, a registry, arm64,
-//! the projects' Dockerfiles, and the official NATS chart and images. Nor are the commands that start from a checkout, create
-//! databases, or install the project `travel` in Rust; the Rust service `loyalty` is installed in the same way.
+//! The cluster runs Kubernetes 1.34 under the `restricted` standard, on one node, to which the last stage adds three. Orders arrive
+//! during the upgrade, the rollback and the replacement of a key and the certificates, and each must end once. The runbooks' `kubectl`
+//! commands run too, except those for Prometheus and the observer. Not covered are the enforcement of network policies, operators,
+//! Argo CD, a registry, arm64, the projects' Dockerfiles, and the official NATS chart and images. Nor are the commands that start from
+//! a checkout or create databases. The project `travel` is installed in Python only; the Rust service `loyalty` takes the same command.
 
 mod evidence;
+mod failures;
 mod given;
 mod host;
 mod images;
 mod node;
+mod nodes;
 mod page;
+mod parent;
 mod production;
 mod project;
 mod release;
@@ -22,6 +25,7 @@ mod repositories;
 mod runbooks;
 mod shell;
 mod stages;
+mod worker;
 
 use std::ffi::OsString;
 use std::fs;
@@ -82,8 +86,10 @@ impl Cluster {
         ended.with_context(|| format!("the logs are in {}", logs.display())).and(removed)
     }
 
-    fn stages(&self) -> &[Stage] {
-        if self.stages.is_empty() { Stage::value_variants() } else { &self.stages }
+    /// In their own order, because the nodes that the last stage adds stay.
+    fn stages(&self) -> Vec<Stage> {
+        let is_chosen = |stage: &Stage| self.stages.is_empty() || self.stages.contains(stage);
+        Stage::value_variants().iter().copied().filter(is_chosen).collect()
     }
 
     /// Installs and builds what the stages need, while the network can be reached.
@@ -91,7 +97,7 @@ impl Cluster {
         let tools = runtime.block_on(Tools::install())?;
         let with_shop = self.stages().iter().any(|stage| stage.has_shop());
         let meshctl = release::write(runtime, self.programs.as_deref(), state, with_shop)?;
-        if self.stages().contains(&Stage::Project) {
+        if self.stages().iter().any(|stage| !stage.has_shop()) {
             repositories::create(&meshctl, state)?;
         }
         images::of_servers(&tools, state)?;

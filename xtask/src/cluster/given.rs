@@ -50,6 +50,15 @@ pub(super) async fn databases(shell: &Shell, namespaces: &[&str]) -> anyhow::Res
     shell.create(&secrets).await
 }
 
+/// Replaces databases with empty ones, which an earlier stage may have filled.
+pub(super) async fn emptied(shell: &Shell, names: &[&str]) -> anyhow::Result<()> {
+    for name in names {
+        shell.run(&query("postgres", &format!("drop database {name} with (force)"))).await?;
+        shell.run(&query("postgres", &format!("create database {name} owner {name}"))).await?;
+    }
+    Ok(())
+}
+
 /// A script that prints the result of a query.
 pub(super) fn query(database: &str, sql: &str) -> String {
     format!(
@@ -92,6 +101,7 @@ async fn start_postgres(shell: &Shell) -> anyhow::Result<()> {
     let pod = json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": metadata,
         "spec": {
+            "nodeName": "node",
             "securityContext": { "runAsUser": 999, "runAsGroup": 999, "fsGroup": 999 }, "containers": [container],
             "volumes": [
                 { "name": "files", "secret": { "secretName": "postgres", "defaultMode": 0o440 } },

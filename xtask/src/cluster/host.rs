@@ -11,7 +11,8 @@ use tokio::process::Command;
 
 /// The node's address, in the network of its pods.
 pub(super) const NODE: &str = "10.244.0.1";
-pub(super) const PODS: &str = "10.244.0.0/24";
+/// The pods of all nodes. The third number tells the node.
+pub(super) const PODS: &str = "10.244.0.0/16";
 pub(super) const SERVICES: &str = "10.96.0.0/16";
 pub(super) const SYSTEM_PATH: [&str; 4] = ["/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 

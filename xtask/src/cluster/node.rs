@@ -1,8 +1,8 @@
-//! Starts the control plane and the node: etcd, the API server, controllers, scheduler, containerd, kubelet, kube-proxy and
-//! CoreDNS.
+//! Starts the control plane and the first node: etcd, the API server, controllers, scheduler, containerd, kubelet, kube-proxy
+//! and CoreDNS.
 
 use std::fs::{self, File};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use serde_json::{Value, json};
@@ -13,13 +13,50 @@ use super::images::{self, PAUSE};
 use super::shell::Shell;
 
 /// Enough for all stages: a volume is not reused.
-const VOLUMES: usize = 12;
-const SOCKET: &str = "/run/containerd/containerd.sock";
+const VOLUMES: usize = 16;
+
+/// The places in which one node differs from another.
+pub(super) struct Node {
+    /// 0 for the node of the control plane.
+    pub(super) number: u8,
+    pub(super) address: String,
+    /// The folder of its configuration and its data.
+    pub(super) folder: PathBuf,
+    /// The folder of containerd's socket and state.
+    pub(super) run: String,
+    pub(super) cgroup: String,
+}
+
+impl Node {
+    pub(super) fn socket(&self) -> String {
+        format!("{}/containerd.sock", self.run)
+    }
+
+    /// The command lines of kubelet and kube-proxy, to run in its folder.
+    pub(super) fn agents(&self, state: &Path) -> [String; 2] {
+        let (config, folder) = (state.join("kubeconfig"), self.folder.display());
+        let (config, address) = (config.display(), &self.address);
+        [
+            format!(
+                "kubelet --kubeconfig {config} --config kubelet.yaml --root-dir {folder}/kubelet --cert-dir {folder}/pki \
+                 --node-ip {address}"
+            ),
+            // With any other conntrack table size than 0, kube-proxy would resize the table of the whole host.
+            format!(
+                "kube-proxy --kubeconfig {config} --cluster-cidr {PODS} --conntrack-max-per-core 0 --oom-score-adj 0 \
+                 --iptables-localhost-nodeports=false"
+            ),
+        ]
+    }
+}
 
 /// Starts everything, imports the images, and waits until pods can run.
 pub(super) async fn start(shell: &Shell, debian: &Path) -> anyhow::Result<Vec<Child>> {
     credentials(shell).await?;
-    configure(&shell.state, debian)?;
+    let (address, folder) = (NODE.to_owned(), shell.state.clone());
+    let node = Node { number: 0, address, folder, run: "/run/containerd".to_owned(), cgroup: "/".to_owned() };
+    configure(&node, &shell.state, debian)?;
+    configure_names(&shell.state)?;
     let api_server = format!(
         "kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address {NODE} --bind-address {NODE} \
          --tls-cert-file node.crt --tls-private-key-file node.key --token-auth-file tokens --authorization-mode RBAC \
@@ -35,16 +72,9 @@ pub(super) async fn start(shell: &Shell, debian: &Path) -> anyhow::Result<Vec<Ch
     let controllers = "kube-controller-manager --kubeconfig kubeconfig --leader-elect=false --secure-port 0 \
          --root-ca-file node.crt --service-account-private-key-file node.key --flex-volume-plugin-dir /run/plugins";
     let scheduler = "kube-scheduler --kubeconfig kubeconfig --leader-elect=false --secure-port 0";
-    let kubelet = format!(
-        "kubelet --kubeconfig kubeconfig --config kubelet.yaml --root-dir STATE/kubelet --cert-dir STATE/pki --node-ip {NODE}"
-    );
+    let [kubelet, proxy] = node.agents(&shell.state);
     daemons.extend(spawn(shell, &[controllers, scheduler, &kubelet])?);
     shell.until("kubectl get node node", |_| true).await?;
-    // With any other conntrack table size than 0, kube-proxy would resize the table of the whole host.
-    let proxy = format!(
-        "kube-proxy --kubeconfig kubeconfig --cluster-cidr {PODS} --conntrack-max-per-core 0 --oom-score-adj 0 \
-         --iptables-localhost-nodeports=false"
-    );
     daemons.extend(spawn(shell, &[&proxy, "coredns -conf Corefile"])?);
     shell.create(&storage(&shell.state)?).await?;
     shell.run("kubectl wait --for=condition=Ready node/node --timeout=120s").await?;
@@ -53,15 +83,14 @@ pub(super) async fn start(shell: &Shell, debian: &Path) -> anyhow::Result<Vec<Ch
     Ok(daemons)
 }
 
-/// Starts command lines in the state folder, replacing `STATE` with its path.
+/// Starts command lines in the state folder.
 fn spawn(shell: &Shell, lines: &[&str]) -> anyhow::Result<Vec<Child>> {
     let one = |line: &&str| -> anyhow::Result<Child> {
         let mut words = line.split_whitespace();
         let program = words.next().unwrap_or_default();
         let log = File::create(shell.logs.join(format!("{program}.log")))?;
         let mut command = shell.command(program);
-        command.args(words.map(|word| word.replace("STATE", &shell.state.to_string_lossy())));
-        command.current_dir(&shell.state).stdout(log.try_clone()?).stderr(log);
+        command.args(words).current_dir(&shell.state).stdout(log.try_clone()?).stderr(log);
         command.spawn().with_context(|| format!("cannot start {program}"))
     };
     lines.iter().map(one).collect()
@@ -89,37 +118,42 @@ async fn credentials(shell: &Shell) -> anyhow::Result<()> {
     shell.run(r#"chmod 600 "$KUBECONFIG""#).await.map(drop)
 }
 
-fn configure(state: &Path, debian: &Path) -> anyhow::Result<()> {
+pub(super) fn configure(node: &Node, state: &Path, debian: &Path) -> anyhow::Result<()> {
+    let (Node { number, address, folder, run, cgroup }, socket) = (node, node.socket());
     let bridge = json!({
         "type": "bridge", "bridge": "cni0", "isDefaultGateway": true, "hairpinMode": true,
-        "ipam": { "type": "host-local", "subnet": PODS },
+        "ipam": { "type": "host-local", "subnet": format!("10.244.{number}.0/24") },
     });
-    fs::create_dir(state.join("cni"))?;
+    fs::create_dir_all(folder.join("cni"))?;
     let network = json!({ "cniVersion": "0.4.0", "name": "pods", "plugins": [bridge] });
-    fs::write(state.join("cni/10.conflist"), network.to_string())?;
+    fs::write(folder.join("cni/10.conflist"), network.to_string())?;
     // The plugin `opt` would make a folder on the host.
     let unused = ["aufs", "btrfs", "zfs", "devmapper"].map(|name| format!("io.containerd.snapshotter.v1.{name}"));
     let disabled = json!([&unused[..], &["io.containerd.internal.v1.opt".to_owned()]].concat());
-    let (root, plugins, networks) = (state.join("containerd"), debian.join("usr/lib/cni"), state.join("cni"));
+    let (root, plugins, networks) = (folder.join("containerd"), debian.join("usr/lib/cni"), folder.join("cni"));
     let containerd = format!(
-        "version = 2\nroot = {root:?}\ndisabled_plugins = {disabled}\n[plugins.\"io.containerd.grpc.v1.cri\"]\n\
+        "version = 2\nroot = {root:?}\nstate = {run:?}\ngrpc.address = {socket:?}\ndisabled_plugins = {disabled}\n\
+         [plugins.\"io.containerd.grpc.v1.cri\"]\n\
          sandbox_image = {PAUSE:?}\nrestrict_oom_score_adj = true\ndisable_apparmor = true\n\
          cni = {{ bin_dir = {plugins:?}, conf_dir = {networks:?} }}\n"
     );
-    fs::write(state.join("containerd.toml"), containerd)?;
+    fs::write(folder.join("containerd.toml"), containerd)?;
     let kubelet = json!({
         "apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
-        "containerRuntimeEndpoint": format!("unix://{SOCKET}"), "cgroupDriver": "cgroupfs",
-        "address": NODE, "clusterDNS": [NODE], "clusterDomain": "cluster.local", "resolvConf": "",
+        "containerRuntimeEndpoint": format!("unix://{socket}"), "cgroupDriver": "cgroupfs", "cgroupRoot": cgroup,
+        "address": address, "clusterDNS": [NODE], "clusterDomain": "cluster.local", "resolvConf": "",
         "oomScoreAdj": 0, "protectKernelDefaults": true, "failSwapOn": false, "maxOpenFiles": 20_000,
-        "volumePluginDir": "/run/plugins", "podLogsDir": state.join("pods"),
+        "volumePluginDir": "/run/plugins", "podLogsDir": state.join(format!("pods/{number}")),
         "imageGCHighThresholdPercent": 100, "evictionHard": { "memory.available": "100Mi" },
         // How soon a pod sees a changed Secret. The default is a minute.
         "syncFrequency": "10s",
         "authentication": { "anonymous": { "enabled": true }, "webhook": { "enabled": false } },
         "authorization": { "mode": "AlwaysAllow" },
     });
-    fs::write(state.join("kubelet.yaml"), format!("---\n{kubelet}"))?;
+    Ok(fs::write(folder.join("kubelet.yaml"), format!("---\n{kubelet}"))?)
+}
+
+fn configure_names(state: &Path) -> anyhow::Result<()> {
     let names = format!(
         "cluster.local:53 in-addr.arpa:53 {{\n bind {NODE}\n errors\n kubernetes cluster.local in-addr.arpa {{\n  \
          kubeconfig kubeconfig node\n }}\n}}\n.:53 {{\n bind {NODE}\n template ANY ANY {{\n  rcode NXDOMAIN\n }}\n}}\n"

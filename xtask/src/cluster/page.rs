@@ -11,21 +11,20 @@ use crate::tree;
 /// The start of each page's path.
 const PAGES: &str = "docs/install";
 /// The sections whose commands no stage runs.
-const NOT_RUN: [&str; 4] = [
+const NOT_RUN: [&str; 3] = [
     // It needs an image builder and a registry.
     "From a checkout",
     // `given` provides the databases, without an operator.
     "Create the databases",
     "Databases for production",
-    // The stage's project is in Python. The team `loyalty` installs a Rust service with the same command.
-    "Services in Rust",
 ];
 /// The page operates the project `travel` and the team `reports`. These replacements, in order, give the commands for the shop
 /// and the team `loyalty`.
-const SHOP_NAMES: [(&str, &str); 10] = [
+const SHOP_NAMES: [(&str, &str); 11] = [
     ("--namespace travel", "--namespace shop"),
     ("mesh-toolbox", "shop-mesh-toolbox"),
     ("upgrade mesh mesh-", "upgrade shop shop-"),
+    ("history trips", "history shop"),
     ("rollback trips", "rollback shop --timeout 10m"),
     ("uninstall trips flights hotels mesh", "uninstall shop"),
     ("keys trips", "keys orders"),
@@ -47,7 +46,8 @@ pub(super) struct Page {
     pub(super) rotation: [String; 3],
     pub(super) renewal: [String; 3],
     pub(super) uninstall: [String; 1],
-    pub(super) project: [String; 3],
+    pub(super) project_trial: [String; 4],
+    pub(super) project: [String; 4],
 }
 
 type Sections = BTreeMap<String, Vec<String>>;
@@ -82,10 +82,8 @@ impl Page {
             rotation: take(&mut sections, &["Replace a key"])?,
             renewal: take(&mut sections, &["Renew the certificates"])?,
             uninstall: take(&mut sections, &["Uninstall"])?,
-            project: take(
-                &mut sections,
-                &["Build the images", "Install the mesh", "Services in Python or TypeScript"],
-            )?,
+            project_trial: take(&mut sections, &["Try the project"])?,
+            project: take(&mut sections, &["Build the images", "Install the mesh", "Install the services"])?,
         };
         take::<{ NOT_RUN.len() }>(&mut sections, &NOT_RUN)?;
         ensure!(sections.is_empty(), "no stage runs these sections of {PAGES}: {:?}", sections.keys());

@@ -1,4 +1,5 @@
-//! Installs the projects of two teams on one mesh. Trips arrive during an upgrade, a rollback and a refused deployment.
+//! Tries a project, and installs the projects of two teams on one mesh. Trips arrive during an upgrade, a rollback, and deployments
+//! that fail or are refused.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -6,16 +7,18 @@ use std::io::Write;
 use anyhow::{Context, ensure};
 
 use super::evidence::{count_events, each_once, has_captured, is_green, nothing_has_failed, nothing_is_left};
-use super::given;
 use super::images::{REGISTRY, TEAM_NEXT, TEAM_TAG};
 use super::page::Page;
-use super::release::{NEXT, VERSION, with_next};
-use super::repositories::{self, TRAVEL_SERVICES};
+use super::release::{self, NEXT, VERSION, with_next};
+use super::repositories;
 use super::shell::{Running, Shell};
+use super::{failures, given, parent};
 
 pub(super) const NAMESPACES: [&str; 2] = ["travel", "reports"];
-const MESHCTL: &str = "kubectl --namespace travel exec deployment/mesh-toolbox -- /app";
-const REQUEST_TRIP: &str = r#"curl -sS --fail-with-body -H 'Content-Type: application/json' \
+pub(super) const MESHCTL: &str = "kubectl --namespace travel exec deployment/mesh-toolbox -- /app";
+pub(super) const UPGRADE_TRIPS: &str = "helm upgrade trips service-$version.tgz --namespace travel \
+    --values travel/helm/values/trips.yaml --values travel/helm/production.yaml";
+pub(super) const REQUEST_TRIP: &str = r#"curl -sS --fail-with-body -H 'Content-Type: application/json' \
     -d '{"traveller": "Ada", "flight": "XY100", "seats": 1}' http://trips.travel.svc:3000/trips"#;
 const OBSERVER: &str = r#"curl -sS --fail-with-body -H "Authorization: Bearer $(cat keys/values/observer-tokens/viewers)" \
     http://mesh-observer.travel.svc/api/v1"#;
@@ -24,7 +27,8 @@ const SHOP_WORDS: [&str; 5] = ["shop", "orders", "payments", "inventory", "notif
 
 pub(super) async fn run(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     given::databases(shell, &NAMESPACES).await?;
-    shell.run(r#"ln -s "$STATE/travel" "$STATE/reports" ."#).await?;
+    shell.run(r#"cp -a "$STATE/travel" .; ln -s "$STATE/reports" ."#).await?;
+    trial(shell, page).await?;
     install_travel(shell, page).await?;
     install_reports(shell, page).await?;
     a_flow_crosses_both(shell).await?;
@@ -33,40 +37,63 @@ pub(super) async fn run(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     // It prints a line for each trip, and fails at the first request that is not accepted.
     let load = shell.start(&format!("until [ -e stop ]; do {REQUEST_TRIP} > /dev/null; echo; sleep 1; done"))?;
     upgrade_and_roll_back(shell, page).await?;
+    failures::add_a_subscriber(shell).await?;
+    for mistake in failures::OTHER_MISTAKES {
+        failures::nothing_is_declared(shell, mistake).await?;
+    }
     a_breaking_change_is_refused(shell, page).await?;
     a_flow_crosses_both(shell).await?;
     every_trip_counts_once(shell, load).await?;
 
+    parent::a_refused_build_does_not_serve(shell).await?;
+    parent::a_reinstall_applies_again(shell).await?;
+
     shell.run(&page.uninstall[0]).await?;
-    expire_jobs_of_trips(shell).await?;
+    expire_jobs(shell, "travel", "trips").await?;
+    expire_jobs(shell, "reports", "reports").await?;
     nothing_is_left(shell, &NAMESPACES).await?;
     shell.passed("project: uninstalled after a refusal, and nothing is left once the Jobs have expired");
     Ok(())
 }
 
-/// Stands in for a day's wait: sets each time to live to zero, and waits until Kubernetes has removed the Jobs. A Job without one stays.
-async fn expire_jobs_of_trips(shell: &Shell) -> anyhow::Result<()> {
-    let jobs = "kubectl --namespace travel get jobs --selector app.kubernetes.io/instance=trips";
+/// Stands in for a day's wait: ends each Job's deadline and time to live, and waits until Kubernetes has removed the Jobs. A Job
+/// without a time to live stays.
+async fn expire_jobs(shell: &Shell, namespace: &str, release: &str) -> anyhow::Result<()> {
+    let jobs = format!("kubectl --namespace {namespace} get jobs --selector app.kubernetes.io/instance={release}");
     let shorten = format!(
         r#"{jobs} --output 'jsonpath={{.items[?(@.spec.ttlSecondsAfterFinished)].metadata.name}}' \
-        | xargs kubectl --namespace travel patch job --patch '{{"spec": {{"ttlSecondsAfterFinished": 0}}}}'"#
+        | xargs kubectl --namespace {namespace} patch job --patch '{{"spec": {{"activeDeadlineSeconds": 1, "ttlSecondsAfterFinished": 0}}}}'"#
     );
     shell.run(&shorten).await?;
-    shell.until(jobs, str::is_empty).await.map(drop)
+    shell.until(&jobs, str::is_empty).await.map(drop)
 }
 
 /// With the default replicas and requests, the pods do not fit on a node with two cores.
-fn shrink(shell: &Shell, project: &str, service: &str) -> anyhow::Result<()> {
-    let mut values =
-        File::options().append(true).open(shell.desk.join(format!("{project}/helm/values/{service}.yaml")))?;
+fn shrink(shell: &Shell, file: &str) -> anyhow::Result<()> {
+    let mut values = File::options().append(true).open(shell.desk.join(file))?;
     let resources = "resources: { requests: { cpu: 50m } }";
     Ok(writeln!(values, "replicaCount: 1\n{resources}\nrelay: {{ {resources} }}")?)
 }
 
+async fn trial(shell: &Shell, page: &Page) -> anyhow::Result<()> {
+    let [install, forward, request, remove] = &page.project_trial;
+    release::copy_images(shell, install).await?;
+    nothing_has_failed(shell, "travel").await?;
+    let forwarded = shell.forward(forward, &[3000]).await?;
+    shell.until(request, |flows| flows.contains(" completed ")).await?;
+    is_green(&shell.run("kubectl --namespace travel exec deployment/travel-mesh-toolbox -- /app doctor").await?)?;
+    drop(forwarded);
+    shell.run(remove).await?;
+    shell.until("kubectl --namespace travel get all,persistentvolumeclaims --output name", str::is_empty).await?;
+    shell.passed("project: tried with one release and no Secret; a trip is completed, and nothing is left");
+    Ok(())
+}
+
 async fn install_travel(shell: &Shell, page: &Page) -> anyhow::Result<()> {
-    let [_docker_build, mesh, services] = &page.project;
-    TRAVEL_SERVICES.iter().try_for_each(|service| shrink(shell, "travel", service))?;
+    let [_docker_build, mesh, settings, services] = &page.project;
     shell.run(mesh).await?;
+    shell.run(settings).await?;
+    shrink(shell, "travel/helm/production.yaml")?;
     shell.run(services).await?;
     nothing_has_failed(shell, "travel").await?;
     has_images(shell, "trips", VERSION, TEAM_TAG).await?;
@@ -81,9 +108,7 @@ async fn install_reports(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     let [admit, install] = &page.team;
     shell.run(admit).await?;
     repositories::write_reports(shell).await?;
-    // The service now has its first subscriber and its first event.
-    shell.run(admit).await?;
-    shrink(shell, "reports", "reports")?;
+    shrink(shell, "reports/helm/values/reports.yaml")?;
     shell.run(install).await?;
     shell.run("helm test reports --namespace reports").await?;
     nothing_has_failed(shell, "reports").await?;
@@ -134,7 +159,7 @@ async fn inspect(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn until_green(shell: &Shell) -> anyhow::Result<String> {
+pub(super) async fn until_green(shell: &Shell) -> anyhow::Result<String> {
     shell.until(&format!("{MESHCTL} doctor --probe 2>&1"), |findings| is_green(findings).is_ok()).await
 }
 
@@ -142,10 +167,10 @@ async fn upgrade_and_roll_back(shell: &Shell, page: &Page) -> anyhow::Result<()>
     let [mesh, services, rollback] = &page.upgrade;
     shell.run(&with_next(mesh)).await?;
     // Helm has to upgrade and roll back a release whose Job is gone.
-    expire_jobs_of_trips(shell).await?;
+    expire_jobs(shell, "travel", "trips").await?;
     shell.run(&with_next(services)).await?;
     has_images(shell, "trips", NEXT, TEAM_NEXT).await?;
-    expire_jobs_of_trips(shell).await?;
+    expire_jobs(shell, "travel", "trips").await?;
     shell.run(rollback).await?;
     has_images(shell, "trips", VERSION, TEAM_TAG).await?;
     has_images(shell, "flights", NEXT, TEAM_NEXT).await?;
@@ -161,14 +186,23 @@ async fn a_breaking_change_is_refused(shell: &Shell, page: &Page) -> anyhow::Res
         sed -i 's/traveller/guest/' events.py services/trips.py mesh.toml
         meshctl sync --redraft trips.trip_requested";
     shell.run(rename).await?;
-    let upgrade = shell.attempt(&with_next(&page.upgrade[1])).await?;
+    let upgrade = shell.attempt(&format!("{UPGRADE_TRIPS} --atomic")).await?;
     ensure!(!upgrade.succeeded, "a change that breaks reports was deployed");
-    let log = shell.run("kubectl --namespace travel logs job/trips-apply").await?;
+    let log = shell.run("kubectl --namespace travel logs job/trips-check").await?;
     for word in ["count-trip", "traveller", "override"] {
         ensure!(log.contains(word), "the refusal does not name {word}:\n{log}");
     }
-    has_images(shell, "trips", VERSION, TEAM_TAG).await?;
     shell.passed("project: a change that breaks the other team is refused, with the subscriber and the field");
+    // After `--atomic`, the previous revision is the refused one.
+    ensure!(!shell.attempt("helm rollback trips --namespace travel").await?.succeeded, "a rollback has deployed it");
+    let status = || async {
+        anyhow::Ok(shell.json("helm status trips --namespace travel --output json").await?["info"]["status"].take())
+    };
+    let stuck = status().await?;
+    shell.run(&page.upgrade[2]).await?;
+    ensure!(status().await? == "deployed", "the page's rollback does not lead out of {stuck}");
+    has_images(shell, "trips", VERSION, TEAM_TAG).await?;
+    shell.passed(&format!("project: a rollback to it leaves the release {stuck}, and the page's commands lead out"));
     Ok(())
 }
 

@@ -58,8 +58,6 @@ pub(super) async fn unpack(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     fs::create_dir(&shell.desk)?;
     shell.run(r#"ln -s "$STATE"/release/* ."#).await?;
     copy_images(shell, &page.unpack[0]).await?;
-    // The page asks for this on a cluster with fewer than three nodes.
-    shell.run("sed -i 's/minNodes: 3/minNodes: 1/' source/helm/examples/*.yaml").await?;
     shell.run(&format!("sed -i 's/^appVersion: .*/appVersion: {NEXT}/' source/helm/*/Chart.yaml")).await?;
     shell.run(&format!("helm package --version {NEXT} source/helm/{{mesh,service,shop}}")).await.map(drop)
 }

@@ -15,7 +15,7 @@ use super::images::{self, Image, REGISTRY, TEAM_NEXT, TEAM_TAG};
 use super::shell::Shell;
 use crate::tree;
 
-pub(super) const TRAVEL_SERVICES: [&str; 3] = ["trips", "flights", "hotels"];
+const TRAVEL_SERVICES: [&str; 3] = ["trips", "flights", "hotels"];
 
 /// Creates both in `state`, and the images of `travel`. It installs their dependencies, so it needs the network.
 pub(super) fn create(meshctl: &Path, state: &Path) -> anyhow::Result<()> {

@@ -3,44 +3,55 @@
 use super::evidence::{has_captured, is_green, nothing_has_failed};
 use super::page::Page;
 use super::shell::Shell;
-use super::{given, production, project, release};
+use super::{given, nodes, production, project, release};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Stage {
-    /// A Python and a TypeScript project from two repositories: upgrade, rollback and a refused deployment under load
+    /// A Python and a TypeScript project from two repositories: a trial, then upgrade, rollback, and failed and refused deployments under load
     Project,
     /// The shop with servers of its own, and a first order
     Trial,
     /// The shop in production, a team's subscriber, upgrade, rollback, a new key and new certificates under load, uninstall
     Production,
+    /// The Python project on three nodes under load: one is drained, another is cut off, and a deployment fails and is rolled back
+    Nodes,
 }
 
 impl Stage {
     pub(super) fn has_shop(self) -> bool {
-        self != Self::Project
+        matches!(self, Self::Trial | Self::Production)
     }
 
     pub(super) async fn run(self, shell: &Shell) -> anyhow::Result<()> {
         let namespaces: &[&str] = match self {
             Self::Project => &project::NAMESPACES,
+            Self::Nodes => &["travel"],
             Self::Trial => &["shop"],
             Self::Production => &production::NAMESPACES,
         };
         let page = if self.has_shop() { Page::read_for_shop()? } else { Page::read()? };
         release::unpack(shell, &page).await?;
+        if self != Self::Nodes {
+            // The pages ask for this on a cluster with fewer than three nodes.
+            shell.run("sed -i 's/minNodes: 3/minNodes: 1/' source/helm/examples/*.yaml").await?;
+        }
         if self.has_shop() {
             release::copy_images(shell, &page.trial[0]).await?;
         }
         given::namespaces(shell, namespaces).await?;
         let ended = match self {
             Self::Project => project::run(shell, &page).await,
+            Self::Nodes => nodes::run(shell, &page).await,
             Self::Trial => trial(shell, &page).await,
             Self::Production => production::run(shell, &page).await,
         };
         if ended.is_err() {
             self.keep_evidence(shell).await?;
         }
-        shell.run(&format!("kubectl delete namespace {}", namespaces.join(" "))).await?;
+        // The added nodes have stopped, so their pods could not be deleted. They end with the cluster.
+        if self != Self::Nodes {
+            shell.run(&format!("kubectl delete namespace {}", namespaces.join(" "))).await?;
+        }
         ended
     }
 
