@@ -27,7 +27,7 @@ const ROUTINES: &str = "
 select oid::regprocedure::text, obj_description(oid, 'pg_proc'), prosecdef, pg_get_functiondef(oid),
        concat_ws(' ', prokind, proargnames, proargmodes, proallargtypes, pg_get_function_result(oid)), pronargdefaults
 from pg_proc where pronamespace = 'mesh'::regnamespace
-order by oid";
+order by pg_proc.oid";
 
 /// Two overloads are ambiguous if a call that leaves out defaults has the same types for both.
 const AMBIGUOUS: &str = "

@@ -56,6 +56,12 @@ async fn only_a_routine_that_postgres_stores_differently_is_replaced() {
 }
 
 #[tokio::test]
+async fn a_change_gets_its_own_source_when_the_sources_are_not_sorted_by_name() {
+    let (other, changed) = (ONE.replace("mesh.one", "mesh.also"), ONE.replace("return 1", "return 2"));
+    assert_eq!(next(&format!("{ONE}\n{other}"), "", &[&changed, &other]).await.unwrap(), [changed]);
+}
+
+#[tokio::test]
 async fn a_comment_is_added_and_removed() {
     let commented = format!("{ONE}\ncomment on function mesh.one is 'One';");
     assert_eq!(next(ONE, "", &[&commented]).await.unwrap(), [commented.as_str()]);
