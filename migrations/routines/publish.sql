@@ -62,7 +62,23 @@ declare
     first    constant mesh.staged := events[1];
     versions jsonb;
     bumped   bigint;
+    locking  text;
 begin
+    -- Above read committed, a key cannot be locked once another transaction has published under it since the snapshot. PostgreSQL's
+    -- error names neither the key nor the remedy. Catching it takes a subtransaction, which read committed is spared.
+    if current_setting('transaction_isolation') in ('repeatable read', 'serializable') then
+        begin
+            for locking in select distinct e.key from unnest(events) e order by e.key loop
+                insert into mesh.key_version as k (partition_key, version) values (locking, 0)
+                on conflict (partition_key) do update set version = k.version;
+            end loop;
+        exception when serialization_failure then
+            raise serialization_failure using message = format(
+                '%s, while publishing under the key %L at the isolation level %s: run the transaction again, '
+                'or begin it in read committed and lock the rows that it decides on',
+                sqlerrm, locking, current_setting('transaction_isolation'));
+        end;
+    end if;
     -- A key's row is locked before `seq` is drawn, so that for one key the order of `seq` is the order of commits.
     if cardinality(events) = 1 then
         insert into mesh.key_version as k (partition_key, version) values (first.key, 1)

@@ -29,7 +29,8 @@ begin
     elsif not is_listed then
         return format('%s is not in `publishes` of the subscriber %s', event_type, ticket ->> 'subscriber');
     elsif not mesh.is_header_token(key) then
-        return format('bad key %L: it must be 1 to 128 visible ASCII characters without %% and "', left(key, 200));
+        return format('bad key %L: it must be 1 to 128 visible ASCII characters without %% and "; '
+                      'key the event by a field that holds the id in hex, or its hash', left(key, 200));
     elsif (emitter collate "C" ~ '^[!#$&-?A-~]+(@[!#$&-~]+)?$' and length(split_part(emitter, '@', 1)) <= 128
            and length(emitter) - strpos(emitter, '@') <= 128) is not true then
         return format('bad emitter %L: it must be NAME or NAME@BUILD in visible ASCII without %% and "', left(emitter, 200));

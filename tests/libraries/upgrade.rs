@@ -80,7 +80,8 @@ fn essentials(root: &Path) -> BTreeMap<String, String> {
         } else if ends_with(&[".py", ".ts", ".rs", ".sql", ".jsonl", ".md", ".lock"]) {
             String::new()
         } else {
-            text
+            // An upgrade leaves the sizes of the pools as they were.
+            text.replace("connections = 13\n", "")
         };
         Some((name, text))
     };

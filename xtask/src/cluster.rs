@@ -25,6 +25,7 @@ mod repositories;
 mod runbooks;
 mod shell;
 mod stages;
+mod travel;
 mod worker;
 
 use std::ffi::OsString;

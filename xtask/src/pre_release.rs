@@ -10,7 +10,7 @@ use crate::tree;
 const NEWEST_WITHIN: u64 = 3 * 3_600;
 
 /// The test programs that these checks run, and neither tier of tests.
-pub(crate) const TEST_PROGRAMS: [&str; 3] = ["scaffold", "tour", "sample"];
+pub(crate) const TEST_PROGRAMS: [&str; 4] = ["scaffold", "tour", "oscar", "sample"];
 
 struct Check {
     step: Step,
@@ -18,7 +18,7 @@ struct Check {
     inputs: &'static [&'static str],
 }
 
-const CHECKS: [Check; 12] = [
+const CHECKS: [Check; 13] = [
     Check {
         step: ("query metadata", || own(&["sqlx-prepare", "--check"])),
         inputs: &[
@@ -91,6 +91,10 @@ const CHECKS: [Check; 12] = [
     Check {
         step: ("the tour and the README", || test("tour", &[])),
         inputs: &["README.md", "crates/meshctl/tests/tour.rs", "docs/tour.md", "events/src/", "services/"],
+    },
+    Check {
+        step: ("an application that we did not write", || test("oscar", &[])),
+        inputs: &["crates/meshctl/tests/oscar.rs", "examples/oscar/", "libraries/python/src/"],
     },
     Check {
         step: ("a sample of the chaos suite", || test("sample", &["--test-threads=2"])),

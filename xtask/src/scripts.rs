@@ -27,6 +27,8 @@ const LINT: &str = "libraries/lint";
 const TYPESCRIPT_LIBRARY: &str = "libraries/typescript";
 const PYTHON_LIBRARY: &str = "libraries/python";
 const TICKETS: &str = "examples/tickets";
+const OSCAR: &str = "examples/oscar";
+const BRIDGE: &str = "examples/bridge";
 const PLANTED_BUGS: &str = "tests/projects/planted";
 const CONTESTED_ROWS: &str = "tests/projects/contested";
 const SIGNUP: &str = "tests/projects/signup";
@@ -75,6 +77,8 @@ fn python(runtime: &Runtime, copies: &Path) -> anyhow::Result<()> {
         (tree::root().join(PYTHON), install(&read(PYTHON_IMPORTS)?)?),
         (app, of_app),
         (tree::root().join(TICKETS), of_library.clone()),
+        (tree::root().join(OSCAR), of_library.clone()),
+        (tree::root().join(BRIDGE), of_library.clone()),
         (tree::root().join(PLANTED_BUGS), of_library.clone()),
         (tree::root().join(CONTESTED_ROWS), of_library.clone()),
         (tree::root().join(SIGNUP), of_library.clone()),

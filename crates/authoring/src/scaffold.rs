@@ -3,6 +3,7 @@
 //! Both create files and add lines to existing ones. They never overwrite, and write only after checking every file for
 //! conflicts. `contracts pull` keeps the generated types of other teams' events current, and `upgrade` what `init` wrote.
 
+mod application;
 mod changes;
 mod copy;
 mod event;
@@ -36,6 +37,10 @@ pub use init::Init;
 use pull::Fetched;
 pub use pull::Pull;
 pub use upgrade::Upgrade;
+
+/// With this line in a service's table, seven replicas fit into PostgreSQL's default of 100 connections: two of each of three services, and one more
+/// during a rollout.
+const CONNECTIONS: &str = "connections = 13\n";
 
 /// The arguments of `new`.
 #[derive(Debug, Clone, Args)]

@@ -5,10 +5,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use async_nats::jetstream::{self, context::ContextBuilder};
-use async_nats::{Auth, AuthError, Client, ConnectOptions, Event, HeaderMap, Message, Request};
+use async_nats::{Client, ConnectOptions, Event, HeaderMap, Message, Request};
 use cli_base::outcome::Failure;
 use cli_base::output::{Escaped, say};
 use futures_util::StreamExt;
+use mesh::nats_login::Credentials;
 use mesh::patience;
 use nats_rules::Api;
 use project::permissions::inbox_prefix;
@@ -17,7 +18,6 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::broadcast::{self, error::RecvError};
 
-use crate::credentials::Credentials;
 use crate::target::{NatsTls, Target, servers};
 
 /// The timeout of a request. It is generous because a service under load, or during a leader election, takes seconds.
@@ -276,10 +276,19 @@ async fn refusal_of(subject: &str, mut refusals: broadcast::Receiver<String>) ->
     }
 }
 
+/// Reads a file of NATS credentials.
+///
+/// # Errors
+/// A usage error when it is missing or has none of the known forms.
+pub fn credentials(path: &Path) -> anyhow::Result<Credentials> {
+    Credentials::read(path).map_err(|error| Failure::usage(format!("{:#}", anyhow::Error::new(error))))
+}
+
+/// Reads the file only once, because it may be a pipe.
 fn options(path: Option<&Path>) -> anyhow::Result<ConnectOptions> {
     let Some(path) = path else { return Ok(ConnectOptions::new()) };
-    let credentials = Credentials::read(path)?;
-    Ok(ConnectOptions::with_auth_callback(move |nonce| std::future::ready(sign(&credentials, &nonce))))
+    let credentials = credentials(path)?;
+    Ok(ConnectOptions::with_auth_callback(move |nonce| std::future::ready(credentials.answer(&nonce))))
 }
 
 fn secured(mut options: ConnectOptions, flags: &NatsTls) -> anyhow::Result<ConnectOptions> {
@@ -301,12 +310,4 @@ fn secured(mut options: ConnectOptions, flags: &NatsTls) -> anyhow::Result<Conne
     }
     // If TLS files are given, a typo in the address must not lead to a plaintext connection.
     Ok(options.require_tls(tls.is_wanted()))
-}
-
-fn sign(credentials: &Credentials, nonce: &[u8]) -> Result<Auth, AuthError> {
-    let mut auth = Auth::new();
-    auth.signature = Some(credentials.key.sign(nonce).map_err(AuthError::new)?);
-    auth.nkey = Some(credentials.key.public_key());
-    auth.jwt = credentials.jwt.clone();
-    Ok(auth)
 }

@@ -8,7 +8,6 @@
 pub mod broker;
 pub mod consumers;
 pub mod control;
-pub mod credentials;
 pub mod dead_letters;
 pub mod declarations;
 pub mod heartbeat;

@@ -10,7 +10,7 @@ use anyhow::Context;
 use cli_base::json;
 use nkeys::KeyPair;
 
-use crate::credentials::Credentials;
+use crate::broker::credentials;
 
 /// One of a user's keys. The server admits all of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +71,10 @@ impl Seeds<'_> {
 
     /// The public keys of a user's existing seeds, the current one first.
     pub fn public_keys(self, user: &str) -> anyhow::Result<Vec<String>> {
-        self.files(user).iter().map(|file| Ok(Credentials::read(file)?.key.public_key())).collect()
+        let public_key = |file: &PathBuf| {
+            credentials(file)?.public_key().with_context(|| format!("{} holds no nkey seed", file.display()))
+        };
+        self.files(user).iter().map(public_key).collect()
     }
 }
 

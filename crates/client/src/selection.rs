@@ -36,7 +36,7 @@ struct Names {
     /// JetStream domain
     #[arg(long, global = true, env = "MESH_NATS_URL", hide_env_values = true, value_name = "URLS")]
     nats_url: Option<String>,
-    /// The operator's .creds file or nkey seed file
+    /// The operator's NATS credentials: a .creds file, an nkey seed, or JSON with a user and password or a token
     #[arg(long, global = true, env = "MESH_NATS_CREDS", value_name = "FILE")]
     nats_creds: Option<PathBuf>,
     /// The TLS files.

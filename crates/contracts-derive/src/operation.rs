@@ -9,7 +9,16 @@ use crate::function::{Arguments, Function, Usage, exclusive, future, inside, loc
 pub(crate) const USAGE: Usage = Usage {
     kind: "an operation",
     example: r#"#[operation("move-trip", publishes![TripMoved])]"#,
-    options: &["only_publishes", "shares_transactions", "recorded", "personal", "context", "outcome", "is_backlogged"],
+    options: &[
+        "only_publishes",
+        "shares_transactions",
+        "recorded",
+        "personal",
+        "context",
+        "outcome",
+        "wait",
+        "is_backlogged",
+    ],
     signature: "async fn move_trip(tx: &mut Tx, Path(trip_id): Path<Uuid>, body: NewDate) -> Result<Reply, Problem>",
 };
 
@@ -33,6 +42,7 @@ pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<To
     let (declaration, hooks) = (arguments.declaration(), hooks(&arguments));
     let flags = ["only_publishes", "shares_transactions", "recorded"].map(|option| arguments.flag(option));
     let personal = arguments.item("personal", |names| quote!(const PERSONAL: &'static [&'static str] = &#names;));
+    let wait = arguments.item("wait", |wait| quote!(const WAIT: ::core::time::Duration = #wait;));
     let reply = future(quote!(::mesh::http::Reply), quote!(::mesh::http::Problem));
     let items = quote! {
         type Path = #path_type;
@@ -40,6 +50,7 @@ pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<To
         #declaration
         #(#flags)*
         #personal
+        #wait
         #hooks
 
         fn execute(&self, #tx: &mut #tx_type, #path: Self::Path, #body: Self::Body) -> #reply {

@@ -12,7 +12,8 @@ pub struct Status {
     /// The report of `/readyz`, and background tasks that are failing.
     #[serde(flatten)]
     pub readiness: Report,
-    /// The `open`, `idle` and `most` connections of the pool, if the service has a database.
+    /// The `open`, `idle` and `most` connections of the pool, if the service has a database. Once they are counted, it also has
+    /// `server_open` and `server_most` for the whole server, `server_started` in microseconds, and `has_pooler` as 0 or 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub database_connections: Option<BTreeMap<String, u64>>,
 }

@@ -10,6 +10,8 @@ use crate::{Event, EventType, EventTypeError, event::parse_major, limits::KEY_BY
 /// How many buckets keys are spread over. Frozen: changing it would split every key's history over two subjects.
 pub const BUCKETS: u32 = 64;
 
+const KEY_REMEDY: &str = "key the event by a field that holds the id in hex, or its hash";
+
 const ROOT: &str = "evt";
 const FNV_OFFSET_BASIS: u32 = 0x811c_9dc5;
 const FNV_PRIME: u32 = 0x0100_0193;
@@ -53,7 +55,7 @@ pub enum SubjectError {
     #[error("bad event type in subject")]
     Type(#[from] EventTypeError),
     /// The key is empty, too long, or would not travel unchanged in a header.
-    #[error("bad key {0:?}: it must be 1 to {KEY_BYTES_MAX} visible ASCII characters without % and \"")]
+    #[error("bad key {0:?}: it must be 1 to {KEY_BYTES_MAX} visible ASCII characters without % and \"; {KEY_REMEDY}")]
     Key(String),
     /// Not five tokens that begin with `evt`.
     #[error("{0:?} is not of the form evt.<domain>.<event>.v<major>.<bucket>")]

@@ -160,6 +160,12 @@ pub mod patience {
     pub use crate::base::patience::limit;
 }
 
+/// So that `meshctl` logs in to NATS as a service does. Not part of the API.
+#[doc(hidden)]
+pub mod nats_login {
+    pub use crate::nats::credentials::{Credentials, CredentialsError};
+}
+
 /// Support for `meshctl sidecar`, which delivers to programs in other languages. Not part of the API.
 #[doc(hidden)]
 pub mod remote {
@@ -234,7 +240,7 @@ pub use contracts_derive::call;
 /// | argument | sets, of the [`Operation`](http::Operation) |
 /// |---|---|
 /// | `"cancel-trip"`, `publishes![A, B]` | `NAME` and `PUBLISHES` |
-/// | `only_publishes = true`, `shares_transactions = true`, `recorded = false`, `personal = ["phone"]` | that constant; optional |
+/// | `only_publishes = true`, `shares_transactions = true`, `recorded = false`, `personal = ["phone"]`, `wait = Duration::from_secs(10)` | that constant; optional |
 /// | `context = f`, `outcome = f`, `is_backlogged = f` | that method, to a function with its parameters but `self`; optional |
 ///
 /// # Examples

@@ -24,6 +24,7 @@ use crate::commands::erase::Erase;
 use crate::commands::reconcile::Reconcile;
 use crate::commands::replay::Replay;
 use crate::commands::retire::Retire;
+use crate::commands::run::Run;
 use crate::commands::{dead, demo, flows, nats, outbox, pod, secrets, shop, subscribers};
 
 /// Sagamesh: create, run and operate event-driven services on PostgreSQL and NATS JetStream
@@ -42,7 +43,7 @@ pub struct Cli {
 /// The subcommands.
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Create a project with example events, services and tests
+    /// Create a project with example events, services and tests, or add Sagamesh to an existing application
     Init(Init),
     /// Add a service, an event or a subscriber to the project
     New(New),
@@ -74,6 +75,8 @@ enum Verb {
     /// Pull, check, document and list event contracts
     #[command(subcommand)]
     Contracts(Contracts),
+    /// Run one service and its sidecar, as the process of a Procfile, a systemd unit or a container
+    Run(Run),
     /// Deliver events to a service that is not in Rust, and publish the events that it commits
     #[command(alias = "relay")]
     Sidecar(Relay),
@@ -98,7 +101,7 @@ enum Verb {
     /// Generate the permissions and keys of the NATS users
     #[command(subcommand)]
     Nats(nats::Verb),
-    /// Generate the keys, NATS users and certificates of a mesh on Kubernetes, as Secrets for `kubectl apply`
+    /// Generate the keys, NATS users and certificates of a mesh, as Secrets for `kubectl apply` or for a server of your own
     #[command(subcommand)]
     Secrets(secrets::Verb),
     /// Subcommands that the Helm charts run in their pods
@@ -167,6 +170,7 @@ impl Cli {
             }),
             Verb::Demo(demo) => Box::pin(async move { demo.of_project(selection.project_dir()).run(format).await }),
             Verb::Shop(command) => Box::pin(async move { command.run(&selection, format).await }),
+            Verb::Run(run) => Box::pin(async move { run.run(&selection).await }),
             Verb::Sidecar(sidecar) => Box::pin(async move { sidecar.run() }),
             Verb::Outbox(command) => Box::pin(async move { outbox::run(command, &selection.resolve()?, format).await }),
             Verb::Dead(command) => Box::pin(async move { dead::run(command, &selection.resolve()?, format).await }),

@@ -16,6 +16,7 @@ mod received;
 pub mod reconcile;
 pub mod replay;
 pub(crate) mod retire;
+pub(crate) mod run;
 pub(crate) mod secrets;
 #[cfg_attr(not(feature = "shop"), path = "commands/no_shop.rs")]
 pub(crate) mod shop;

@@ -1,5 +1,6 @@
 //! Builds the environment variables that a project's services start with.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;
 
@@ -7,6 +8,7 @@ use anyhow::Context;
 use replay::protocol::SANDBOX_VARIABLE;
 
 use crate::Service;
+use crate::connections::Pools;
 
 /// The addresses that a run gives to each service.
 pub(crate) const SET_FOR_EACH_SERVICE: [&str; 9] = [
@@ -32,11 +34,23 @@ const PROXIES: [&str; 6] = ["ALL_PROXY", "HTTP_PROXY", "HTTPS_PROXY", "all_proxy
 const NOWHERE: &str = "http://127.0.0.1:0";
 
 impl Service {
-    /// For `dev`: the environment of this process, then the service's `env`.
+    /// For `dev`: the sizes of its pools, then the environment of this process, then the service's `env`.
     pub fn dev_environment(&self, data: &Path) -> anyhow::Result<Vec<(OsString, OsString)>> {
         let is_ours = |name: &OsString| SET_FOR_EACH_SERVICE.iter().chain(&OF_MESHCTL).any(|ours| name == ours);
-        let inherited = std::env::vars_os().filter(|(name, _)| !is_ours(name));
+        let inherited = self.pool_variables().chain(std::env::vars_os().filter(|(name, _)| !is_ours(name)));
         inherited.map(Ok).chain(self.env.iter().map(|variable| expanded(variable, data))).collect()
+    }
+
+    /// For `run`: the settings of `mesh.toml`, then the environment of this process. A deployment has no folder `{data}`.
+    pub fn deployed_environment(&self) -> BTreeMap<OsString, OsString> {
+        let own =
+            self.env.iter().filter(|(_, value)| !value.contains(DATA)).map(|(name, value)| (name.into(), value.into()));
+        let inherited = std::env::vars_os().filter(|(name, _)| OF_MESHCTL.iter().all(|ours| name != ours));
+        self.pool_variables().chain(own).chain(inherited).collect()
+    }
+
+    fn pool_variables(&self) -> impl Iterator<Item = (OsString, OsString)> + use<> {
+        self.pools.into_iter().flat_map(Pools::variables).map(|(name, size)| (name.into(), size.into()))
     }
 
     /// For `replay`: an environment without external addresses, inherited or from `env`, except those in `replay_env`.

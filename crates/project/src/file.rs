@@ -8,6 +8,7 @@ use envelope::json::Json;
 use serde::Deserialize;
 use toml::Spanned;
 
+use crate::connections::Pools;
 use crate::environment::SET_FOR_EACH_SERVICE;
 use crate::language::Language;
 use crate::permissions::OPERATOR;
@@ -46,6 +47,7 @@ struct ServiceTable {
     types: Option<Spanned<PathBuf>>,
     port: Option<std::num::NonZeroU16>,
     database: Option<bool>,
+    connections: Option<Spanned<u32>>,
     relay: Option<Spanned<bool>>,
     #[serde(default)]
     env: Variables,
@@ -196,6 +198,17 @@ fn check_library(table: &ServiceTable) -> Result<(), Located> {
     }
 }
 
+fn pools(table: &ServiceTable) -> Result<Option<Pools>, Located> {
+    let Some(total) = &table.connections else { return Ok(None) };
+    if table.database == Some(false) {
+        return Err((total.span(), "`connections` goes with a database: remove it".to_owned()));
+    }
+    let has_library = table.describe.is_some();
+    let (least, most) = Pools::totals(has_library).into_inner();
+    let refusal = || (total.span(), format!("`connections` of this service must be from {least} to {most}"));
+    Pools::of(*total.get_ref(), has_library).ok_or_else(refusal).map(Some)
+}
+
 fn service(name: Spanned<String>, table: ServiceTable, root: &Path) -> Result<Service, Located> {
     let (span, name) = (name.span(), name.into_inner());
     if !envelope::is_token(&name) {
@@ -214,6 +227,7 @@ fn service(name: Spanned<String>, table: ServiceTable, root: &Path) -> Result<Se
         return Err((file.span(), "`subscribers` needs a database, for the sidecar's inbox and outbox".to_owned()));
     }
     check_library(&table)?;
+    let pools = pools(&table)?;
     let directory = table.directory.map_or_else(|| root.to_owned(), |directory| root.join(directory.get_ref()));
     let program = match (table.bin, table.command, table.migrate) {
         (Some(bin), Some(_), _) => Err((bin.span(), "a service has `bin` or `command`: remove one".to_owned()))?,
@@ -243,6 +257,7 @@ fn service(name: Spanned<String>, table: ServiceTable, root: &Path) -> Result<Se
         types: table.types.map(|file| directory.join(file.get_ref())),
         directory,
         build: table.build.map(command).transpose()?,
+        pools,
         env: variables(table.env)?,
         replay_env: variables(table.replay_env)?,
     })

@@ -9,6 +9,7 @@ pub mod accounts;
 mod added;
 mod built_in;
 pub mod catalogue;
+pub mod connections;
 pub mod contracts;
 mod demo_body;
 mod demo_headers;
@@ -89,6 +90,8 @@ pub struct Service {
     pub directory: PathBuf,
     /// The command that installs its dependencies and builds it, unless Cargo does.
     pub build: Option<Vec<String>>,
+    /// The sizes of its pools, if it limits its database connections.
+    pub pools: Option<connections::Pools>,
     /// Its environment variables.
     pub env: BTreeMap<String, String>,
     /// Variables that override `env` in a replay.

@@ -147,23 +147,36 @@ fn launches(project: &Project, workspace: Option<&Workspace>) -> anyhow::Result<
         Some(workspace) => workspace.output()?,
         None => own_directory()?,
     };
-    let launch = |service: &Service| {
-        let command = |words: &Vec<String>| CommandLine::of(service, words);
-        let (serve, migrate) = match &service.program {
-            Program::Command { serve, migrate } => (command(serve), migrate.as_ref().map(command)),
-            Program::Cargo(bin) => {
-                let program = directory.join(bin);
-                if !program.is_file() {
-                    let place = directory.display();
-                    return Err(Failure::usage(format!("there is no program `{bin}` in {place}: build it first")));
-                }
-                let migrate = CommandLine { program: program.clone(), arguments: vec!["migrate".to_owned()] };
-                (CommandLine { program, arguments: Vec::new() }, Some(migrate))
-            }
-        };
-        Ok(Launch { service: service.clone(), serve, migrate, directory: service.directory.clone() })
+    project.services.iter().map(|service| launch(service, std::slice::from_ref(&directory))).collect()
+}
+
+/// Finds a service's program as it is deployed, without Cargo: a binary is a release build, or on the `PATH`.
+///
+/// # Errors
+/// A usage error when it is in neither place.
+pub fn find_deployed(project: &Project, service: &Service) -> anyhow::Result<Launch> {
+    let target = project.root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    launch(service, &Vec::from_iter([target.join("release")].into_iter().chain(std::env::split_paths(&path))))
+}
+
+/// A Cargo binary is taken from the first of `directories` that has it.
+fn launch(service: &Service, directories: &[PathBuf]) -> anyhow::Result<Launch> {
+    let command = |words: &Vec<String>| CommandLine::of(service, words);
+    let (serve, migrate) = match &service.program {
+        Program::Command { serve, migrate } => (command(serve), migrate.as_ref().map(command)),
+        Program::Cargo(bin) => {
+            let Some(program) = directories.iter().map(|directory| directory.join(bin)).find(|file| file.is_file())
+            else {
+                let (place, others) =
+                    (directories[0].display(), if directories.len() > 1 { " or on the PATH" } else { "" });
+                return Err(Failure::usage(format!("there is no program `{bin}` in {place}{others}: build it first")));
+            };
+            let migrate = CommandLine { program: program.clone(), arguments: vec!["migrate".to_owned()] };
+            (CommandLine { program, arguments: Vec::new() }, Some(migrate))
+        }
     };
-    project.services.iter().map(launch).collect()
+    Ok(Launch { service: service.clone(), serve, migrate, directory: service.directory.clone() })
 }
 
 fn own_directory() -> anyhow::Result<PathBuf> {

@@ -115,6 +115,27 @@ def test_a_client_waits_for_the_outcome_or_gets_the_reply_in_time(start_bed: Sta
     assert again.headers["preference-applied"] == "wait=60"
 
 
+def test_an_operation_may_wait_unasked_and_answer_a_failed_flow_with_any_status(start_bed: StartBed) -> None:
+    class Note(BaseModel):
+        text: str = ""
+
+    def refusal(tx: Tx, how: str) -> Reply:
+        if how == "problem":
+            raise Problem.conflict("sold out")
+        return Reply(402, {"error": "declined"})
+
+    start_bed(mesh := Service("shop", Psycopg()))
+
+    @mesh.operation("POST /checkout/{how}", outcome=refusal, wait="30s")
+    def check_out(tx: Tx, how: str, note: Note) -> Reply:
+        return Reply.accepted("pending").awaiting(how)
+
+    # The body is left out, because its only field is optional.
+    problem, reply = (post(mesh, f"/checkout/{how}", b"") for how in ("problem", "reply"))
+    assert (problem.status, problem.json["detail"], "preference-applied" in problem.headers) == (409, "sold out", False)
+    assert (reply.status, reply.json, reply.headers["content-type"]) == (402, {"error": "declined"}, "application/json")
+
+
 def test_the_first_wait_counts_and_quoted_text_neither_hides_nor_supplies_one() -> None:
     assert {wait_seconds(it) for it in ["wait=5", 'respond-async, WAIT = "5"; x=1', "wait=5, wait=9"]} == {5}
     assert {wait_seconds(it) for it in ["", "wait", "wait=-1", "wait=1.5", "await=5", "x; wait=5"]} == {0}

@@ -17,7 +17,7 @@ export class BadKey extends Reject {
   constructor(type: string, field: string) {
     super();
     this.field = field;
-    this.message = `${type}: the key \`${field}\` ${this.detail}`;
+    this.message = `${type}: the key \`${field}\` ${this.detail}; key the event by a field that holds the id in hex, or its hash`;
   }
 }
 brand(BadKey, "BadKey");

@@ -6,6 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { z } from "zod";
 
 import { call, Rollback, TIMEOUT_MS, transact, transactInTime, type Database, type Work } from "./database.ts";
+import type { Duration } from "./duration.ts";
 import type { Context, Effect, Emitter } from "./effects.ts";
 import type { AnyEvent } from "./event.ts";
 import { LostCommit, serverError } from "./failure.ts";
@@ -37,11 +38,13 @@ export interface OperationOptions<Db, Declared extends AnyEvent, Path> extends P
   /**
    * Answers a client that sends `Prefer: wait=N`, and waits for at most 60 seconds. Return the reply for the key that
    * you gave to `Reply.awaiting`, or undefined while there is none. The function runs in a transaction that is rolled
-   * back.
+   * back. For a flow that has failed, return `Reply.json` with any status, or throw a `Problem` with one below 500.
    *
    * It is called for each waiting request every 20 to 250 ms, two at a time. No connection is held in between.
    */
   outcome?: (tx: { db: Db; context: Context }, key: string) => Promise<unknown>;
+  /** How long a request without `Prefer: wait=N` waits for its outcome, such as `"10s"`. By default it does not. */
+  wait?: Duration;
   /** Promises that it runs no SQL, so that recovery after a failover needs only its events. */
   onlyPublishes?: boolean;
   /** With false, the requests are not stored, and cannot be replayed. The default is true. */
@@ -67,6 +70,8 @@ export interface Operation<Db> extends Emitter {
   readonly body: z.ZodType;
   readonly options: OperationOptions<Db, AnyEvent, unknown>;
   readonly handle: (tx: never, body: never, path: never) => unknown;
+  /** The option `wait`. */
+  readonly waitSeconds: number;
   /** The last read of an outcome in each lane. */
   readonly lanes: Promise<unknown>[];
   /** Runs a request in a transaction that it may share with others. Absent if requests always run alone. */
@@ -159,11 +164,13 @@ export async function execute<Db>(request: Accepted<Db>): Promise<Executed> {
   }
 }
 
+export const WAIT_SECONDS_MAX = 60;
+
 /** The seconds of `wait` in a `Prefer` header, at most 60. The first one counts, and a malformed one is ignored. */
 export function waitSeconds(header: string): number | undefined {
   for (const preference of header.match(/(?:"(?:\\.|[^"\\])*"?|[^,"])+/g) ?? []) {
     const value = /^\s*wait\s*=([^;]*)/i.exec(preference)?.[1]?.trim();
-    if (value !== undefined) return Math.min(Number(/^"?(\d+)"?$/.exec(value)?.[1]), 60) || undefined;
+    if (value !== undefined) return Math.min(Number(/^"?(\d+)"?$/.exec(value)?.[1]), WAIT_SECONDS_MAX) || undefined;
   }
   return undefined;
 }

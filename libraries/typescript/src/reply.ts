@@ -14,7 +14,7 @@ export interface ReplyData {
   readonly retry_after?: number;
 }
 
-/** A successful response. An operation may also return a plain value for 200, or nothing for 204. */
+/** The response to a request that commits. An operation may also return a plain value for 200, or nothing for 204. */
 export class Reply {
   readonly data: ReplyData;
 
@@ -39,7 +39,14 @@ export class Reply {
     return new Reply({ status: 202, body });
   }
 
-  /** Names the key whose `outcome` a client with `Prefer: wait=N` gets instead. */
+  /** Any status. Unlike a `Problem`, a reply with an error status commits the transaction. */
+  static json(status: number, body?: unknown): Reply {
+    if (!Number.isInteger(status) || status < 200 || status > 599)
+      throw new RangeError("a reply has a status from 200 to 599");
+    return new Reply({ status, body });
+  }
+
+  /** Names the key whose `outcome` a request that waits gets instead. */
   awaiting(key: string | number): Reply {
     return new Reply({ ...this.data, awaiting: String(key) });
   }

@@ -3,12 +3,13 @@
 import type { z } from "zod";
 
 import { batchRequests } from "./batch/requests.ts";
+import { milliseconds } from "./duration.ts";
 import type { Publishing, RequestTx } from "./effects.ts";
 import type { AnyEvent, Data } from "./event.ts";
 import type { Flow } from "./flow.ts";
 import type { PublisherOptions } from "./http/record.ts";
 import { main, type Address } from "./main.ts";
-import type { OperationOptions } from "./operation.ts";
+import { WAIT_SECONDS_MAX, type OperationOptions } from "./operation.ts";
 import { declarePublisher, type Publisher } from "./publisher.ts";
 import { redoable, type Redoable } from "./redo.ts";
 import { Registry, type ServiceOptions, type TableOptions } from "./registry.ts";
@@ -134,7 +135,8 @@ export class Service<Db> {
     const emitter = registry.emitter("operation", name, options, handle);
     const lanes = [Promise.resolve(), Promise.resolve()];
     const runBatched = batchRequests(registry, registry.batchOf(route, { batch: options.batch ?? 1 }));
-    const operation = { ...emitter, route, pattern, body, options, handle, lanes, runBatched };
+    const waitSeconds = Math.min(milliseconds(options.wait ?? 0) / 1000, WAIT_SECONDS_MAX);
+    const operation = { ...emitter, route, pattern, body, options, handle, waitSeconds, lanes, runBatched };
     registry.operations.set(name, operation);
     return redoable({}, operation, registry.redos);
   }

@@ -134,6 +134,25 @@ await test("a stored reply runs no handler, and can wait for the outcome", async
   assert.ok(!log.includes("commit"));
 });
 
+await test("an operation may wait unasked, and answer a failed flow with any status", async () => {
+  const { mesh, answers } = recorded();
+  const outcome = async (_: unknown, how: string) => {
+    if (how === "problem") throw Problem.conflict("sold out");
+    return Reply.json(402, { error: "declined" });
+  };
+  mesh.operation("POST /checkout", z.object({ note: z.string().optional() }), { outcome, wait: "30s" }, () => {});
+  for (const [how, expected] of [
+    ["problem", [409, "application/problem+json", "sold out"]],
+    ["reply", [402, "application/json", "declined"]],
+  ] as const) {
+    answers.claim_request = () => ({ reply: { status: 202, awaiting: how }, replayed: true });
+    // The body is left out, because its only field is optional.
+    const { status, headers, body } = await send(mesh, "POST /checkout", undefined);
+    assert.deepEqual([status, headers["content-type"], body.detail ?? body.error], expected);
+    assert.equal(headers["preference-applied"], undefined);
+  }
+});
+
 await test("a fixed segment wins over a parameter, whichever is declared first", async () => {
   const { mesh } = recorded();
   for (const route of ["POST /orders/{id}", "POST /orders/all"] as const)

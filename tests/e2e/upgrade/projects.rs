@@ -125,8 +125,10 @@ impl Example {
     pub(super) async fn start(checkout: &Path, name: &str) -> Result<Self> {
         let postgres = Postgres::start(PostgresOptions::default().without_fsync());
         let (nats, postgres) = tokio::try_join!(Nats::start(NatsOptions::new()), postgres)?;
-        let (programs, project) = (checkout.join("target/debug"), checkout.join("examples").join(name));
-        output(client(&programs.join("meshctl"), &project, &nats).args(["streams", "apply"])).await?;
+        // Billing was an example until release 0.4.0.
+        let places = ["examples", "tests"].map(|folder| checkout.join(folder).join(name));
+        let (programs, project) = (checkout.join("target/debug"), &places[usize::from(!places[0].is_dir())]);
+        output(client(&programs.join("meshctl"), project, &nats).args(["streams", "apply"])).await?;
         Ok(Self { programs, nats, postgres })
     }
 

@@ -5,6 +5,7 @@
 
 mod acts;
 mod adapters;
+mod adoption;
 mod alone;
 mod compatibility;
 mod edits;
@@ -14,6 +15,7 @@ mod incidents;
 mod languages;
 mod lone;
 mod outages;
+mod own_servers;
 mod packages;
 mod released;
 mod replays;

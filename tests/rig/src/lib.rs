@@ -1,7 +1,7 @@
 //! The rig for tests that use `meshctl` on a project, as a developer would.
 //!
 //! A [`Project`] is a folder in which a test edits files and runs commands. A [`Dev`] is a run of `meshctl dev` on a project, which
-//! ends with the test. Every step panics when it fails. `examples/billing/tests/project.rs` is a short test that uses both.
+//! ends with the test. Every step panics when it fails. `tests/billing/tests/project.rs` is a short test that uses both.
 //!
 //! Unlike `testkit`, this crate is not published, so it may know the layout of this repository.
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]

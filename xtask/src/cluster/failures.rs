@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::ensure;
 use tokio::time::Instant;
 
-use super::project::{MESHCTL, UPGRADE_TRIPS};
 use super::shell::Shell;
+use super::travel::{MESHCTL, UPGRADE_TRIPS};
 
 pub(super) const MISTYPED_TAG: (&str, &str) = ("a mistyped tag", "--set image.tag=0.20 --timeout 30s");
 pub(super) const OTHER_MISTAKES: [(&str, &str); 3] = [

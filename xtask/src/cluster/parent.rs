@@ -2,8 +2,8 @@
 
 use anyhow::ensure;
 
-use super::project::MESHCTL;
 use super::shell::Shell;
+use super::travel::MESHCTL;
 
 /// Writes a chart `parent` that has the chart `service`, with the values of one service.
 async fn write(shell: &Shell, values: &str) -> anyhow::Result<()> {
@@ -40,7 +40,7 @@ pub(super) async fn a_reinstall_applies_again(shell: &Shell) -> anyhow::Result<(
     shell.run(&format!("{uninstall}\n{install}")).await?;
     let upgrade =
         "helm upgrade reports parent --namespace reports --set service.provisioning.consumer.deliver_policy=new";
-    ensure!(!shell.attempt(upgrade).await?.succeeded, "the consumer's position was given up");
+    ensure!(!shell.attempt(upgrade).await?.succeeded, "the consumer's position was dropped");
     shell.run(uninstall).await?;
     shell.until(&format!("{MESHCTL} retire service reports --yes"), |_| true).await?;
     shell.run(install).await?;

@@ -12,12 +12,10 @@ use super::page::Page;
 use super::release::{self, NEXT, VERSION, with_next};
 use super::repositories;
 use super::shell::{Running, Shell};
+use super::travel::{MESHCTL, UPGRADE_TRIPS};
 use super::{failures, given, parent};
 
 pub(super) const NAMESPACES: [&str; 2] = ["travel", "reports"];
-pub(super) const MESHCTL: &str = "kubectl --namespace travel exec deployment/mesh-toolbox -- /app";
-pub(super) const UPGRADE_TRIPS: &str = "helm upgrade trips service-$version.tgz --namespace travel \
-    --values travel/helm/values/trips.yaml --values travel/helm/production.yaml";
 pub(super) const REQUEST_TRIP: &str = r#"curl -sS --fail-with-body -H 'Content-Type: application/json' \
     -d '{"traveller": "Ada", "flight": "XY100", "seats": 1}' http://trips.travel.svc:3000/trips"#;
 const OBSERVER: &str = r#"curl -sS --fail-with-body -H "Authorization: Bearer $(cat keys/values/observer-tokens/viewers)" \

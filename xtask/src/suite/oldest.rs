@@ -1,5 +1,7 @@
-//! Runs a selection of both tiers on the oldest servers, interpreters and drivers that we promise.
+//! Runs a selection of both tiers on the oldest servers, interpreters and drivers that we promise, and builds the runtime with
+//! its oldest crates.
 
+mod crates;
 mod libraries;
 
 use std::ffi::OsString;
@@ -22,7 +24,9 @@ const SELECTION: [(&str, &[&str]); 3] = [
 
 /// Returns whether the tests passed.
 pub(crate) fn run() -> anyhow::Result<bool> {
-    let variables = install_versions(&tokio::runtime::Builder::new_current_thread().build()?)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    crates::check(&runtime)?;
+    let variables = install_versions(&runtime)?;
     let begun = Instant::now();
     let mut reports = Vec::new();
     for (program, filters) in SELECTION {

@@ -29,7 +29,7 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     ("services/notifications", &["envelope", "events", "mesh", "testkit"]),
     // The dependencies that a team in another repository would have.
     ("examples/loyalty", &["envelope", "events", "mesh", "testkit"]),
-    ("examples/billing", &["contracts", "mesh", "rig", "testkit"]),
+    ("tests/billing", &["contracts", "mesh", "rig", "testkit"]),
     ("examples/marketplace", &["contracts", "mesh", "rig", "testkit"]),
     ("examples/rentals", &["contracts", "mesh", "rig", "testkit"]),
     // The parts of `meshctl`, from the bottom up.

@@ -29,7 +29,7 @@ pub fn all(folders: &[ContractFolder]) -> Vec<Finding> {
 fn with_roles(folders: &[ContractFolder], roles: &Roles) -> Vec<Finding> {
     let mut findings = Vec::new();
     for folder in folders.iter().filter(|folder| !folder.is_unchecked()) {
-        findings.extend(schemas(folder));
+        findings.extend(house::with_undescribed_folded(schemas(folder)));
         findings.extend(declared(folder));
     }
     findings.extend(needed(folders));

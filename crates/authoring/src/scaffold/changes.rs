@@ -11,9 +11,11 @@ use cli_base::outcome::Failure;
 use project::{FILE, Project};
 use serde::Serialize;
 
-use super::ignored::EXAMPLE;
 use super::source_file::{formatted, plain, read, saved_like};
 use crate::sync;
+
+/// The one exception in an ignore file that is not the user's.
+pub(super) const EXAMPLE: &str = "!**/.env.example";
 
 /// New files, and existing ones with lines added, by absolute path.
 #[derive(Debug)]

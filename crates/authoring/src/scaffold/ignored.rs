@@ -2,12 +2,10 @@
 
 use std::path::Path;
 
-use super::changes::Changes;
+use super::changes::{Changes, EXAMPLE};
 
 /// Files of environment variables, at any depth. Git and Docker read these patterns alike.
 const ENV_FILES: &str = "**/.env\n**/.env.*";
-/// The one exception that is not the user's.
-pub(super) const EXAMPLE: &str = "!**/.env.example";
 
 /// Adds the lines for git that a project has in any language.
 pub(super) fn in_project(changes: &mut Changes) -> anyhow::Result<()> {

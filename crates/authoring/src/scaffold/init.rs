@@ -1,4 +1,4 @@
-//! `init`: creates a new project.
+//! `init`: creates a new project, or makes one of an existing application.
 
 use std::path::{Path, PathBuf};
 
@@ -10,10 +10,11 @@ use contracts::description::ServiceDescription;
 use project::Project;
 use project::language::Language;
 
+use super::application::Application;
 use super::changes::{Changes, refuse_existing};
 use super::library::{self, Package};
 use super::manifest::Origin;
-use super::name::Name;
+use super::name::{Name, project_name};
 use super::service::{self, LanguageFlag, NewService};
 use super::{fill, template, workspace};
 use crate::sync::{self, SyncFiles};
@@ -33,11 +34,14 @@ macro_rules! travel {
 #[derive(Debug, Clone, Args)]
 pub struct Init {
     /// The folder, which also names the project
+    ///
+    /// If it has an application already, `init` adds only mesh.toml, the library and one file for the service, and prints what is
+    /// left to do. It knows an application by its Cargo.toml, package.json, or a Python manifest such as pyproject.toml.
     #[arg(value_name = "DIR")]
     folder: PathBuf,
-    /// The language of its services. Any but Rust needs no Cargo
-    #[arg(long, value_enum, default_value = "rust")]
-    language: LanguageFlag,
+    /// The language of its services. Any but Rust needs no Cargo [default: that of the existing application, or else rust]
+    #[arg(long, value_enum)]
+    language: Option<LanguageFlag>,
     /// Sagamesh's libraries: a checkout, a git URL with an optional #REVISION, or for TypeScript and Python a folder with a
     /// release's packages [default: what this program was installed from]
     ///
@@ -50,7 +54,7 @@ pub struct Init {
     /// the wheel or the archive, and otherwise the source that this program holds.
     #[arg(long, value_name = "PATH_OR_GIT_URL")]
     mesh: Option<String>,
-    /// Start with one service of this name instead of the example
+    /// Start with one service of this name instead of the example; for an existing application, name its service
     #[arg(long, value_name = "NAME", value_parser = service::parse_name)]
     service: Option<Name>,
     /// Create that service without a database
@@ -65,7 +69,7 @@ pub struct Init {
 pub(super) fn around(service: &NewService) -> anyhow::Result<Changes> {
     let (here, NewService { name, mesh, no_database, .. }) = (Path::new("."), service.clone());
     let Some(language) = service.language(None)? else {
-        let (folder, language) = (here.to_owned(), LanguageFlag::Rust);
+        let (folder, language) = (here.to_owned(), Some(LanguageFlag::Rust));
         return Init { folder, language, mesh, service: Some(name), no_database, no_sync: false }.changes();
     };
     let (mut changes, _) = empty_project(&here.canonicalize()?)?;
@@ -100,11 +104,20 @@ impl Init {
     /// # Errors
     /// A usage error when a file already exists, or Sagamesh's libraries cannot be found; any error of `sync`.
     pub fn run(self, format: Format) -> anyhow::Result<Outcome> {
+        if let Some(application) = Application::in_folder(&self.folder, self.language)? {
+            if self.no_database {
+                return Err(Failure::usage(
+                    "--no-database is for a new project: an application publishes from its database",
+                ));
+            }
+            format.print(&application.adopt(self.service, self.mesh.as_deref())?.write()?)?;
+            return Ok(Outcome::Yes);
+        }
         let mut report = self.changes()?.write()?;
         let project = Project::load(&report.root)?;
         report.synced = match self.language {
             _ if self.no_sync => None,
-            LanguageFlag::Rust => Some(SyncFiles::default().with(&project, &self.descriptions()?)?),
+            None | Some(LanguageFlag::Rust) => Some(SyncFiles::default().with(&project, &self.descriptions()?)?),
             _ => Some(sync_blocking(&project)?),
         };
         format.print(&report)?;
@@ -125,7 +138,7 @@ impl Init {
     }
 
     fn changes(&self) -> anyhow::Result<Changes> {
-        let (folder, language) = (&self.folder, self.language.library(self.no_database)?);
+        let (folder, language) = (&self.folder, self.language.unwrap_or(LanguageFlag::Rust).library(self.no_database)?);
         let (mut changes, project) = empty_project(&folder.canonicalize().or_else(|_| std::path::absolute(folder))?)?;
         let first = self.service.as_ref().map_or("trips", Name::snake);
         let (services, parts, test) = match language {
@@ -164,7 +177,7 @@ impl Init {
         workspace::create(changes, project, first, &Origin::choose(self.mesh.as_deref())?)?;
         let Some(name) = &self.service else {
             example(changes, project);
-            return Ok(template!("travel/mesh.toml.in").to_owned());
+            return example_tables(|name| Ok(format!("[services.{name}]\n{}", super::CONNECTIONS)));
         };
         service::create(changes, project, name, !self.no_database, &[]);
         Ok(service::table(name, !self.no_database))
@@ -185,10 +198,15 @@ impl Init {
             return package.add_service(changes, first, &layout);
         }
         package.copy(changes, "travel", &[("project", project)]);
-        EXAMPLE.iter().try_fold(template!("travel/mesh.toml.in").to_owned(), |tables, name| {
-            Ok(tables.replace(&format!("[services.{name}]\n"), &package.table(name, &layout)?))
-        })
+        example_tables(|name| package.table(name, &layout))
     }
+}
+
+/// The example's part of `mesh.toml`, in which each service's table begins with the result of `table`.
+fn example_tables(table: impl Fn(&str) -> anyhow::Result<String>) -> anyhow::Result<String> {
+    EXAMPLE.iter().try_fold(template!("travel/mesh.toml.in").to_owned(), |tables, name| {
+        Ok(tables.replace(&format!("[services.{name}]\n"), &table(name)?))
+    })
 }
 
 /// Adds the travel booking example in Rust.
@@ -217,16 +235,4 @@ fn example(changes: &mut Changes, project: &str) {
     for name in EXAMPLE {
         service::package(changes, project, name, true, &[]);
     }
-}
-
-/// Derives from the folder's name a project name that is valid as a Cargo package, a Docker image and a Kubernetes namespace.
-fn project_name(root: &Path) -> anyhow::Result<String> {
-    let folder = root.file_name().unwrap_or_default().to_string_lossy().to_lowercase().replace("__", "-");
-    let words = folder.split(|character: char| !character.is_ascii_alphanumeric() && character != '_');
-    let name = words.map(|word| word.trim_matches('_')).filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-");
-    if name.starts_with(|first: char| first.is_ascii_lowercase()) && name.len() <= 63 {
-        return Ok(name);
-    }
-    let rule = "choose a folder whose name begins with a letter and has at most 63 characters";
-    Err(Failure::usage(format!("{} cannot name a project: {rule}", root.display())))
 }

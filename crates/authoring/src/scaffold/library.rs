@@ -84,7 +84,8 @@ impl Package<'_> {
         let path = layout.folder.join(service).display().to_string();
         let module = format!("{}{service}", layout.module_prefix);
         let values = [("service", service), ("path", &path), ("module", &module)];
-        let table = fill(template(self.language, "service.toml.in")?.trim_start(), &values) + &layout.settings;
+        let table = fill(template(self.language, "service.toml.in")?.trim_start(), &values);
+        let table = table + super::CONNECTIONS + &layout.settings;
         if self.directory.as_os_str().is_empty() {
             return Ok(table);
         }

@@ -74,7 +74,7 @@ impl Origin {
         }
     }
 
-    fn dependency(&self, name: &str) -> String {
+    pub(super) fn dependency(&self, name: &str) -> String {
         let keys = self.place(name).into_iter().map(|(key, value)| format!("{key} = {}", toml::Value::from(value)));
         let place = Vec::from_iter(keys).join(", ");
         let features = if name == "contracts" { "" } else { ", default-features = false" };
@@ -93,12 +93,16 @@ pub(super) fn optimise_at_link_time(manifest: &mut DocumentMut) {
     }
 }
 
-pub(super) fn of(project: &str, origin: &Origin) -> String {
+/// The line with which the mesh itself depends on a third party's crate.
+pub(super) fn third_party(name: &str) -> Option<String> {
     // Cargo has parsed this text to build the program.
+    let ours: DocumentMut = OURS.parse().unwrap_or_default();
+    Some(format!("{name} = {}", ours["workspace"]["dependencies"].get(name)?.as_value()?.clone().decorated("", "")))
+}
+
+pub(super) fn of(project: &str, origin: &Origin) -> String {
     let mut ours: DocumentMut = OURS.parse().unwrap_or_default();
-    let shared = &ours["workspace"]["dependencies"];
-    let line = |name| Some(format!("{name} = {}", shared[name].as_value()?.clone().decorated("", "")));
-    let dependencies: Vec<String> = THIRD_PARTY.into_iter().filter_map(line).collect();
+    let dependencies: Vec<String> = THIRD_PARTY.into_iter().filter_map(third_party).collect();
     ours["profile"]["dev"]["package"][ALLOCATOR] = Item::None;
     optimise_at_link_time(&mut ours);
     ours.retain(|table, _| table == "profile");

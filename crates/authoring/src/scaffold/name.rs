@@ -1,5 +1,7 @@
 //! Validates a user-supplied name, and converts it to the spellings that Rust, subjects and the inbox need.
 
+use std::path::Path;
+
 use cli_base::outcome::Failure;
 use envelope::EventType;
 use heck::{ToKebabCase, ToSnakeCase, ToUpperCamelCase};
@@ -68,6 +70,18 @@ impl Name {
     pub(super) fn camel(&self) -> String {
         self.0.to_upper_camel_case()
     }
+}
+
+/// Derives from the folder's name a project name that is valid as a Cargo package, a Docker image and a Kubernetes namespace.
+pub(super) fn project_name(root: &Path) -> anyhow::Result<String> {
+    let folder = root.file_name().unwrap_or_default().to_string_lossy().to_lowercase().replace("__", "-");
+    let words = folder.split(|character: char| !character.is_ascii_alphanumeric() && character != '_');
+    let name = words.map(|word| word.trim_matches('_')).filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-");
+    if name.starts_with(|first: char| first.is_ascii_lowercase()) && name.len() <= 63 {
+        return Ok(name);
+    }
+    let rule = "choose a folder whose name begins with a letter and has at most 63 characters";
+    Err(Failure::usage(format!("{} cannot name a project: {rule}", root.display())))
 }
 
 fn is_keyword(word: &str) -> bool {

@@ -14,7 +14,7 @@ use super::library::{self, Code, Layout, Package};
 use super::lookup::Source;
 use super::manifest::Origin;
 use super::name::Name;
-use super::{fill, template, workspace};
+use super::{CONNECTIONS, fill, template, workspace};
 
 /// Folders in Cargo's output directory, which cannot be used as binary names.
 const RESERVED_BY_CARGO: [&str; 4] = ["build", "deps", "examples", "incremental"];
@@ -146,7 +146,7 @@ impl NewService {
         project: &Project,
         language: Language,
     ) -> anyhow::Result<()> {
-        let (name, joins) = (self.name.snake(), library::root_language(project) == Some(language));
+        let (name, joins) = (self.name.snake(), joins_root(project, language));
         // Cargo takes every folder of `services/` for a package.
         let directory = if joins { PathBuf::new() } else { Path::new("apps").join(name) };
         let package = Package { language, directory: &directory };
@@ -178,6 +178,13 @@ impl NewService {
         let refusal = || Failure::usage(format!("this project's {manifest} names Sagamesh already: leave --mesh out"));
         if self.mesh.is_some() { Err(refusal()) } else { Ok(()) }
     }
+}
+
+/// Whether a new service can share the package in the project's own folder. An application that `init` has adopted is no such
+/// package: it lacks the script that generated services build with.
+fn joins_root(project: &Project, language: Language) -> bool {
+    let is_generated = project.library_services().any(|it| it.directory == project.root && it.build.is_some());
+    is_generated && library::root_language(project) == Some(language)
 }
 
 fn add_table(changes: &mut Changes, table: &str) -> anyhow::Result<()> {
@@ -242,7 +249,7 @@ pub(super) fn create(changes: &mut Changes, project: &str, name: &Name, database
 
 /// The service's table in `mesh.toml`.
 pub(super) fn table(name: &Name, database: bool) -> String {
-    format!("\n[services.{}]\n{}", name.snake(), if database { "" } else { "database = false\n" })
+    format!("\n[services.{}]\n{}", name.snake(), if database { CONNECTIONS } else { "database = false\n" })
 }
 
 pub(super) fn next(name: &Name) -> String {

@@ -81,11 +81,7 @@ pub(super) fn plan(
             locked.extend(handlers);
         }
     }
-    if !refusals.is_empty() {
-        let refusals = refusals.join("\n");
-        anyhow::ensure!(options.is_local, "nothing was written, because these edits are unsafe to deploy:\n{refusals}");
-        notes.push(format!("warning: `meshctl sync` will refuse these edits, which are unsafe to deploy:\n{refusals}"));
-    }
+    notes.extend(refuse(&refusals, options.is_local)?);
     lock.retain(|_, handlers| !handlers.is_empty());
     if lock.is_empty() {
         plan.remove(path);
@@ -94,6 +90,16 @@ pub(super) fn plan(
         plan.set_json(path, &lock)?;
     }
     Ok(notes)
+}
+
+/// Fails for unsafe edits. A local sync only gets a warning.
+fn refuse(refusals: &[String], is_local: bool) -> anyhow::Result<Option<String>> {
+    if refusals.is_empty() {
+        return Ok(None);
+    }
+    let refusals = refusals.join("\n");
+    anyhow::ensure!(is_local, "nothing was written, because these edits are unsafe to deploy:\n{refusals}");
+    Ok(Some(format!("warning: `meshctl sync` will refuse these edits, which are unsafe to deploy:\n{refusals}")))
 }
 
 /// The part of a lock that `--check` compares. A project that an earlier release has synced lacks the rest, or the whole file,

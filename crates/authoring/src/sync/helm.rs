@@ -7,6 +7,7 @@ use cli_base::json;
 use contracts::Roles;
 use contracts::description::ServiceDescription;
 use project::catalogue::{FLOWS, ROLES};
+use project::connections::Pools;
 use project::contracts::files::{ContractFiles, PERSONAL, RETIRED};
 use project::nats::Config;
 use project::{Program, Project, Service};
@@ -39,7 +40,7 @@ pub(super) fn plan(
         if written.as_ref().is_some_and(|written| !written.starts_with(MARK)) {
             continue;
         }
-        let head = values(&project.name, service);
+        let head = values(&project.name, service) + &connections(project, name);
         let of_sidecar = sidecar(plan, project, name, schemas)?;
         let declarations = provisioning(plan, project, service, services)?;
         // Values that an earlier release has written lack the bundle, and may lack the sidecar's schemas. They still install.
@@ -93,9 +94,14 @@ fn values(project: &str, service: &ServiceDescription) -> String {
     )
 }
 
+fn connections(project: &Project, service: &str) -> String {
+    let pools = project.service(service).ok().and_then(|service| service.pools);
+    pools.map(|pools| format!("config:\n  databaseConnectionsMax: {}\n", pools.runtime)).unwrap_or_default()
+}
+
 /// Renders the values that put the sidecar beside a program in another language; nothing for other services.
 fn sidecar(plan: &Plan, project: &Project, name: &str, schemas: &Schemas) -> anyhow::Result<String> {
-    let Ok(Service { subscribers: Some(file), program: Program::Command { migrate, .. }, env, .. }) =
+    let Ok(Service { subscribers: Some(file), program: Program::Command { migrate, .. }, env, pools, .. }) =
         project.service(name)
     else {
         return Ok(String::new());
@@ -109,6 +115,8 @@ fn sidecar(plan: &Plan, project: &Project, name: &str, schemas: &Schemas) -> any
     }
     let lines: String = text.trim().lines().map(|line| format!("    {line}").trim_end().to_owned() + "\n").collect();
     let migrate = json!(migrate.as_deref().unwrap_or_default());
+    let pool_size = pools.and_then(|pools| Some((Pools::LIBRARY_VARIABLE.to_owned(), pools.library?.to_string())));
+    let env = &pool_size.into_iter().chain(env.clone()).collect();
     Ok(format!("sidecar:\n  of: {}\n  migrate: {migrate}\n{}  subscribers: |\n{lines}", json!(name), variables(env)))
 }
 

@@ -14,6 +14,7 @@ use super::links::Links;
 use super::ops::Ops;
 use super::pending::{LatestPoll, Pending};
 use super::recorded_tables::RecordedTables;
+use super::undeclared::Undeclared;
 
 /// The grace period for operations on connections to a server that is gone or was replaced.
 pub(crate) const GRACE: Duration = Duration::from_secs(10);
@@ -45,6 +46,7 @@ pub struct ServiceContext {
     pub(crate) simulated_time: SimulatedTime,
     /// Set at the start, unless the service records no rows or runs in a sandbox.
     pub(crate) recorded_tables: OnceLock<RecordedTables>,
+    pub(crate) undeclared: Undeclared,
 }
 
 impl ServiceContext {
@@ -66,6 +68,7 @@ impl ServiceContext {
             background: Background::default(),
             simulated_time: SimulatedTime::default(),
             recorded_tables: OnceLock::new(),
+            undeclared: Undeclared::default(),
         })
     }
 

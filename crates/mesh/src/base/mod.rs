@@ -22,3 +22,4 @@ pub(crate) mod shared_cases;
 pub(crate) mod sharing;
 pub mod telemetry;
 pub(crate) mod text_file;
+pub(crate) mod undeclared;

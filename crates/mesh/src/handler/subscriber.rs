@@ -44,7 +44,8 @@ use crate::base::backoff::Backoff;
 /// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a subscriber",
-    note = "implement `mesh::Subscriber`: an `Event`, a `NAME`, and `async fn handle`"
+    note = "implement `mesh::Subscriber`: an `Event`, a `NAME`, and `async fn handle`",
+    note = "register a `#[call]` with `subscribe_call`, and a batch subscriber with `subscribe_batch`"
 )]
 pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
     /// The event type that this subscriber consumes.

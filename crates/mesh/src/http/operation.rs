@@ -1,6 +1,7 @@
 //! State-changing endpoints.
 
 use std::future::Future;
+use std::time::Duration;
 
 use envelope::FlowContext;
 use serde::de::DeserializeOwned;
@@ -88,6 +89,10 @@ pub trait Operation: Send + Sync + 'static {
     /// also declare it with [`Service::operation`](crate::Service::operation). Routes that are not operations are never recorded.
     const PERSONAL: &'static [&'static str] = &[];
 
+    /// How long a request without `Prefer: wait=N` waits for its [outcome](Operation::outcome), up to a minute. Set it for an API
+    /// whose clients expect the result in the response.
+    const WAIT: Duration = Duration::ZERO;
+
     /// The parameters of the route: `()` for none, a type for one, a tuple or a struct for several.
     type Path: DeserializeOwned + Clone + Send + Sync + 'static;
 
@@ -113,11 +118,12 @@ pub trait Operation: Send + Sync + 'static {
         Ok(FlowContext::new())
     }
 
-    /// The reply to a client that waits with `Prefer: wait=N`, or `None` while the outcome is open. `key` is the one that
-    /// `execute` gave to [`Reply::awaiting`].
+    /// The reply to a request that waits, with `Prefer: wait=N` or by [`WAIT`](Operation::WAIT), or `None` while the outcome is
+    /// open. `key` is the one that `execute` gave to [`Reply::awaiting`].
     ///
     /// It is called when any replica has published an event about the key, and in rotation in between. `tx` has the request's
-    /// context, and is rolled back. After an error the client gets the reply of `execute`, since its request was done.
+    /// context, and is rolled back. A [`Problem`] with a status below 500 is the outcome of a flow that has failed. After
+    /// any other error the client gets the reply of `execute`, since its request was done.
     ///
     /// | case | response |
     /// |---|---|

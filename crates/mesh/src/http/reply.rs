@@ -13,7 +13,7 @@ use crate::handler::tx::Tx;
 /// Stores the key of [`Reply::awaiting`] with the reply, so that a repeated request can wait too. It is not sent.
 pub(super) const AWAITED_KEY: HeaderName = HeaderName::from_static("mesh-awaited-key");
 
-/// A successful response. It is stored with its idempotency key in the transaction that did the work.
+/// The response to a request whose transaction commits. It is stored with its idempotency key in the transaction that did the work.
 #[derive(Debug)]
 pub struct Reply {
     status: StatusCode,
@@ -44,8 +44,8 @@ impl Reply {
         Self { status: StatusCode::NO_CONTENT, location: None, awaited_key: None, body: None }
     }
 
-    /// Lets a client that sent `Prefer: wait=N` wait for the [outcome](super::Operation::outcome) of `key`, the key of the flow's
-    /// events. Other clients get this reply, as does one whose time runs out.
+    /// Lets a request that may wait do so for the [outcome](super::Operation::outcome) of `key`, the key of the flow's
+    /// events. Other requests get this reply, as does one whose time runs out.
     #[must_use]
     pub fn awaiting(self, key: impl std::fmt::Display) -> Self {
         Self { awaited_key: Some(key.to_string()), ..self }
@@ -57,7 +57,8 @@ impl Reply {
         tx.repeat.reply = self.render().ok();
     }
 
-    fn json(status: StatusCode, resource: &impl Serialize) -> Self {
+    /// Any status, with a JSON body. Unlike a [`Problem`], a reply with an error status commits the transaction.
+    pub fn json(status: StatusCode, resource: &impl Serialize) -> Self {
         Self { status, location: None, awaited_key: None, body: Some(serde_json::to_vec(resource)) }
     }
 

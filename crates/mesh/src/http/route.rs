@@ -74,7 +74,7 @@ async fn accept<O: Operation>(
     let admitted = admitted.ok_or_else(|| Problem::unavailable("the service has more work than it can do"))?;
     let head = RequestHead(parts);
     let (context, parts) = (route.operation.context(&head)?, head.parts());
-    let wait = Wait::of(&parts.headers, &context);
+    let wait = Wait::of::<O>(&parts.headers, &context);
     let key = Key::from_headers(&parts.headers)?;
     let body = body::parse::<O::Body>(&parts.headers, &bytes)?;
     let claim = key.map(|key| Claim {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{HeaderName, HeaderValue, StatusCode};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use envelope::FlowContext;
 use tokio::time::{Instant, timeout_at};
 use tracing::Instrument;
@@ -23,18 +23,20 @@ pub(super) use waiters::Waiters;
 
 const PREFERENCE_APPLIED: HeaderName = HeaderName::from_static("preference-applied");
 
-/// A client's wish to wait.
+/// How long a request waits.
 #[derive(Debug)]
 pub(super) struct Wait {
-    seconds: u64,
+    /// The seconds, if it was the client that asked for them.
+    preferred: Option<u64>,
     until: Instant,
     context: FlowContext,
 }
 
 impl Wait {
-    pub(super) fn of(headers: &axum::http::HeaderMap, context: &FlowContext) -> Option<Self> {
-        let seconds = prefer::wait_seconds(headers)?;
-        Some(Self { seconds, until: Instant::now() + Duration::from_secs(seconds), context: context.clone() })
+    pub(super) fn of<O: Operation>(headers: &axum::http::HeaderMap, context: &FlowContext) -> Option<Self> {
+        let preferred = prefer::wait_seconds(headers);
+        let wait = preferred.map(Duration::from_secs).unwrap_or(O::WAIT).min(Duration::from_secs(prefer::SECONDS_MAX));
+        (!wait.is_zero()).then(|| Self { preferred, until: Instant::now() + wait, context: context.clone() })
     }
 
     /// Asks for the outcome whenever it may have changed. `None` when waiting is of no use.
@@ -44,7 +46,7 @@ impl Wait {
         waiters: &Arc<Waiters>,
         mesh: &Mesh,
         key: &str,
-    ) -> Option<Rendered> {
+    ) -> Option<Response> {
         let waiter = waiters.join(mesh, key)?;
         loop {
             let permit = waiters.until_woken(&waiter).await?;
@@ -56,8 +58,9 @@ impl Wait {
                 read.await
             });
             match task.await.unwrap_or_else(|panicked| Err(Problem::internal(panicked))) {
-                Ok(Some(outcome)) => return Some(outcome),
+                Ok(Some(outcome)) => return Some(outcome.into_response()),
                 Ok(None) => {}
+                Err(problem) if problem.status().is_client_error() => return Some(problem.into_response()),
                 Err(problem) if problem.status() == StatusCode::SERVICE_UNAVAILABLE => {}
                 Err(problem) => {
                     let error = anyhow::Error::from(problem);
@@ -69,7 +72,7 @@ impl Wait {
     }
 }
 
-/// The outcome if the client waits and it comes in time, else `usual`. Never an error, because the request is committed.
+/// The outcome if the request waits and it comes in time, else `usual`. Never a server error, because the request is committed.
 pub(super) async fn respond<O: Operation>(
     operation: &Arc<O>,
     waiters: &Arc<Waiters>,
@@ -80,12 +83,12 @@ pub(super) async fn respond<O: Operation>(
     let key = usual.headers_mut().remove(AWAITED_KEY);
     let Some((wait, key)) = wait.zip(key.as_ref().and_then(|key| key.to_str().ok())) else { return usual };
     let in_time = timeout_at(wait.until, wait.outcome(operation, waiters, mesh, key));
-    let Some(Ok(Some(outcome))) = mesh.lifecycle().soft().run_until_cancelled(in_time).await else { return usual };
-    let mut response = outcome.into_response();
+    let Some(Ok(Some(mut response))) = mesh.lifecycle().soft().run_until_cancelled(in_time).await else { return usual };
     let headers = response.headers_mut();
     headers.remove(AWAITED_KEY);
     headers.extend(usual.headers_mut().remove(REPLAYED).map(|value| (REPLAYED, value)));
-    headers.extend(HeaderValue::try_from(format!("wait={}", wait.seconds)).map(|value| (PREFERENCE_APPLIED, value)));
+    let applied = wait.preferred.and_then(|seconds| HeaderValue::try_from(format!("wait={seconds}")).ok());
+    headers.extend(applied.map(|value| (PREFERENCE_APPLIED, value)));
     response
 }
 

@@ -10,7 +10,7 @@ use crate::base::context::ServiceContext;
 use crate::base::errors::Refused;
 use crate::base::lifecycle::{Check, Lifecycle};
 use crate::base::metrics;
-use crate::base::ops::Gauges;
+use crate::base::ops::{Gauges, ServerConnections};
 use crate::handler::mesh::Mesh;
 use crate::nats::Broker;
 use crate::outbox::status;
@@ -39,7 +39,7 @@ const TABLES_EVERY: Duration = Duration::from_secs(30);
 const PARTITION_DAYS_AHEAD: i32 = 7;
 
 /// Runs the upkeep until the process stops.
-pub(crate) async fn run(mesh: Mesh, broker: Arc<Broker>, tables: Tables) {
+pub(crate) async fn run(mesh: Mesh, broker: Arc<Broker>, tables: Tables, has_pooler: bool) {
     let lifecycle = mesh.lifecycle().clone();
     let mut gauges = interval(GAUGES_EVERY);
     gauges.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -65,6 +65,10 @@ pub(crate) async fn run(mesh: Mesh, broker: Arc<Broker>, tables: Tables) {
             let are_zero =
                 matches!(gauges, Some(Gauges { pending: 0, failed: 0, parked: 0, going_on: 0, dead: 0, .. }));
             all_zero_at = are_zero.then(Instant::now);
+            if gauges.is_some() {
+                let counted = mesh.context().links.bound(count_server_connections(pool, has_pooler)).await;
+                mesh.context().ops.set_server_connections(counted.ok());
+            }
         } else {
             // The shared poll has just had its answer.
             lifecycle.readiness().holds(Check::Database);
@@ -138,6 +142,22 @@ async fn check_database(
     metrics::outbox_failed(gauges.failed);
     metrics::dead_letters(gauges.parked, gauges.going_on, gauges.dead);
     Some(gauges)
+}
+
+/// Any role sees the database and the user of every session, and only a client's session has both.
+async fn count_server_connections(pool: &PgPool, has_pooler: bool) -> sqlx::Result<ServerConnections> {
+    let count = sqlx::query_as!(
+        ServerConnections,
+        r#"
+        select (extract(epoch from pg_postmaster_start_time()) * 1000000)::bigint as "started!",
+               current_setting('max_connections')::bigint - current_setting('superuser_reserved_connections')::bigint
+                   - coalesce(current_setting('reserved_connections', true)::bigint, 0) as "most!",
+               (select count(*) from pg_stat_activity where datid is not null and usesysid is not null) as "open!",
+               $1::boolean as "has_pooler!"
+        "#,
+        has_pooler,
+    );
+    count.fetch_one(pool).await
 }
 
 async fn ping(pool: &PgPool) -> sqlx::Result<()> {

@@ -1,69 +1,157 @@
-//! Loads NATS credentials: a `.creds` file or a bare nkey seed, reread at every connect.
+//! Loads NATS credentials from a file: a `.creds` document, a bare nkey seed, a user with a password, or a token.
 
+use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_nats::{Auth, AuthError, ConnectOptions};
 use nkeys::KeyPair;
+use serde::Deserialize;
 
-/// Why a credentials file cannot be used.
+/// Why a credentials file cannot be used. The text never holds a part of the file.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum CredentialsError {
+pub enum CredentialsError {
+    /// The file is missing, or is no text.
     #[error("read NATS credentials {path}")]
-    Read { path: PathBuf, source: std::io::Error },
-    #[error("NATS credentials {path} hold neither an nkey seed nor a .creds document")]
-    Shape { path: PathBuf },
-    #[error("the nkey seed in {path} is damaged")]
-    Seed { path: PathBuf, source: nkeys::error::Error },
+    Read {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: std::io::Error,
+    },
+    /// The file has none of the known forms.
+    #[error(
+        "NATS credentials {0} hold neither an nkey seed nor a .creds document, nor JSON with a `user` and a `password`, \
+         or with a `token`"
+    )]
+    Shape(PathBuf),
+    /// The seed's length or checksum is wrong.
+    #[error("the nkey seed in {0} is damaged")]
+    Seed(PathBuf, #[source] nkeys::error::Error),
 }
 
-/// The content of a credentials file.
-struct Credentials {
-    jwt: Option<String>,
-    key: KeyPair,
+/// The content of a credentials file. Its `Debug` output hides it.
+pub struct Credentials(Login);
+
+enum Login {
+    Key { jwt: Option<String>, key: Box<KeyPair> },
+    Password { user: String, password: String },
+    Token(String),
 }
 
-/// Options that sign the server's challenge with the key that the file holds at that moment. Checks the file once now, so
-/// that a wrong path fails the start instead of the first connect.
+/// The keys are those of a context of the `nats` command line, so such a file works as it is. It has empty values for unused keys.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Secrets {
+    user: String,
+    password: String,
+    token: String,
+}
+
+impl Credentials {
+    /// Reads a file of any form.
+    ///
+    /// # Errors
+    /// See [`CredentialsError`].
+    pub fn read(path: &Path) -> Result<Self, CredentialsError> {
+        let text = crate::base::text_file::read(path)
+            .map_err(|source| CredentialsError::Read { path: path.to_owned(), source })?;
+        if let Some((jwt, seed)) = nats_rules::jwt_and_seed(&text) {
+            let key = KeyPair::from_seed(seed).map_err(|source| CredentialsError::Seed(path.to_owned(), source))?;
+            return Ok(Self(Login::Key { jwt: jwt.map(str::to_owned), key: Box::new(key) }));
+        }
+        // The parser's error is dropped, because it may quote a secret.
+        let Secrets { user, password, token } = serde_json::from_str(&text).unwrap_or_default();
+        if !user.is_empty() && !password.is_empty() {
+            Ok(Self(Login::Password { user, password }))
+        } else if !token.is_empty() {
+            Ok(Self(Login::Token(token)))
+        } else {
+            Err(CredentialsError::Shape(path.to_owned()))
+        }
+    }
+
+    /// The public key, unless the file has a password or a token.
+    #[must_use]
+    pub fn public_key(&self) -> Option<String> {
+        let Login::Key { key, .. } = &self.0 else { return None };
+        Some(key.public_key())
+    }
+
+    /// Whether the file has a token, which a server shares among all its clients.
+    #[must_use]
+    pub fn is_token(&self) -> bool {
+        matches!(self.0, Login::Token(_))
+    }
+
+    /// Answers a server's challenge.
+    ///
+    /// # Errors
+    /// When the key cannot sign.
+    pub fn answer(&self, nonce: &[u8]) -> Result<Auth, AuthError> {
+        let mut auth = Auth::new();
+        match &self.0 {
+            Login::Key { jwt, key } => {
+                auth.signature = Some(key.sign(nonce).map_err(AuthError::new)?);
+                auth.nkey = Some(key.public_key());
+                auth.jwt.clone_from(jwt);
+            }
+            Login::Password { user, password } => {
+                auth.username = Some(user.clone());
+                auth.password = Some(password.clone());
+            }
+            Login::Token(token) => auth.token = Some(token.clone()),
+        }
+        Ok(auth)
+    }
+}
+
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Credentials").finish_non_exhaustive()
+    }
+}
+
+/// Options that log in with what the file holds at each connect. Checks the file once now, so that a wrong path fails the start
+/// instead of the first connect.
 pub(crate) fn connect_options(path: &Path) -> Result<ConnectOptions, CredentialsError> {
-    read(path)?;
+    Credentials::read(path)?;
     let path: Arc<Path> = Arc::from(path);
     Ok(ConnectOptions::with_auth_callback(move |nonce| {
-        let answer = answer(&path, &nonce);
-        std::future::ready(answer)
+        let credentials = Credentials::read(&path).map_err(AuthError::new);
+        std::future::ready(credentials.and_then(|credentials| credentials.answer(&nonce)))
     }))
-}
-
-fn answer(path: &Path, nonce: &[u8]) -> Result<Auth, AuthError> {
-    let credentials = read(path).map_err(AuthError::new)?;
-    let mut auth = Auth::new();
-    auth.signature = Some(credentials.key.sign(nonce).map_err(AuthError::new)?);
-    auth.nkey = Some(credentials.key.public_key());
-    auth.jwt = credentials.jwt;
-    Ok(auth)
-}
-
-fn read(path: &Path) -> Result<Credentials, CredentialsError> {
-    let text = crate::base::text_file::read(path)
-        .map_err(|source| CredentialsError::Read { path: path.to_owned(), source })?;
-    let (jwt, seed) =
-        nats_rules::jwt_and_seed(&text).ok_or_else(|| CredentialsError::Shape { path: path.to_owned() })?;
-    let key = KeyPair::from_seed(seed).map_err(|source| CredentialsError::Seed { path: path.to_owned(), source })?;
-    Ok(Credentials { jwt: jwt.map(str::to_owned), key })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn read(text: &str) -> Result<Credentials, CredentialsError> {
+        let folder = testkit::scratch::dir("credentials").unwrap();
+        let file = folder.path().join("login");
+        std::fs::write(&file, text).unwrap();
+        Credentials::read(&file)
+    }
+
     #[test]
-    fn errors_name_a_missing_or_malformed_file() {
-        let missing = connect_options(Path::new("/nonexistent/orders.nk")).err().map(|error| error.to_string());
-        assert_eq!(missing.as_deref(), Some("read NATS credentials /nonexistent/orders.nk"));
-        let shapeless = read(Path::new("/dev/null")).err().map(|error| error.to_string());
-        assert_eq!(
-            shapeless.as_deref(),
-            Some("NATS credentials /dev/null hold neither an nkey seed nor a .creds document")
-        );
+    fn each_form_is_read_as_windows_saves_it() {
+        let saved = |text: &str| read(&format!("\u{feff}{text}\r\n")).unwrap().answer(b"nonce").unwrap();
+        let pair = KeyPair::new_user();
+        assert_eq!(saved(&pair.seed().unwrap()).nkey, Some(pair.public_key()));
+        let context = saved(r#"{"url": "nats://x", "token": "", "user": "ann", "password": "p\"w"}"#);
+        assert_eq!((context.username.as_deref(), context.password.as_deref()), (Some("ann"), Some("p\"w")));
+        assert_eq!(saved(r#"{"token": "t"}"#).token.as_deref(), Some("t"));
+    }
+
+    #[test]
+    fn an_error_names_the_file_and_quotes_nothing_of_it() {
+        let missing = connect_options(Path::new("/nonexistent/orders.nk")).unwrap_err();
+        assert_eq!(missing.to_string(), "read NATS credentials /nonexistent/orders.nk");
+        let jwt_alone = "-----BEGIN NATS USER JWT-----\nhunter2\n";
+        for text in ["", "hunter2", "SUhunter2", jwt_alone, r#"{"password": "hunter2"}"#, r#"{"token": ["hunter2"]}"#] {
+            let error = format!("{:#}", anyhow::Error::from(read(text).unwrap_err()));
+            assert!(!error.contains("hunter2"), "{error}");
+        }
     }
 }

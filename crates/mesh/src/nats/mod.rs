@@ -6,7 +6,7 @@ mod answer;
 pub(crate) mod batch;
 pub(crate) mod bucket;
 mod certificates;
-mod credentials;
+pub(crate) mod credentials;
 mod events;
 mod fit;
 mod marked_tls;
@@ -51,7 +51,7 @@ const ACKS_IN_FLIGHT_MAX: usize = 2_048;
 #[derive(Debug, Clone)]
 pub(crate) struct BrokerOptions {
     pub(crate) url: String,
-    /// `.creds` file or bare nkey seed; read again at every connect, so that a rotated file takes effect.
+    /// The file with the credentials. It is read again at every connect, so that a rotated file takes effect.
     pub(crate) credentials: Option<PathBuf>,
     /// Read at every connect as well.
     pub(crate) tls: NatsTls,

@@ -15,6 +15,11 @@ pub(crate) fn is_conflict(error: &sqlx::Error) -> bool {
     matches!(code.as_deref(), Some("40001" | "40P01" | "23505" | "55P03"))
 }
 
+/// Whether a transaction above `read committed` has met a concurrent change.
+pub(crate) fn is_serialization_failure(error: &sqlx::Error) -> bool {
+    has_code(error, "40001")
+}
+
 fn has_code(error: &sqlx::Error, code: &str) -> bool {
     error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() == Some(code)
 }

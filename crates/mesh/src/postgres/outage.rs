@@ -4,7 +4,7 @@
 //! options before each try, and keeps waiting when the connection is refused. So the pools are pointed at a closed port until
 //! the database accepts connections again. Callers wait for a connection, and get one, as usual.
 //!
-//! Only this module changes a pool's connect options, so it also makes the pools reload their certificates.
+//! Only this module changes a pool's connect options, so it also makes the pools reload their certificates and their password file.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,8 +27,8 @@ pub(super) const ASK: Backoff = Backoff { first: Duration::from_millis(250), lon
 /// How long the server may take to accept a connection.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
-/// How long new connections may go on with certificates that were replaced.
-const RELOAD_CERTIFICATES_EVERY: Duration = Duration::from_secs(1);
+/// How long new connections may go on with certificates or a password that were replaced.
+const RELOAD_FILES_EVERY: Duration = Duration::from_secs(1);
 
 /// A closed port: port 1 belongs to a long-obsolete service.
 const NOWHERE: (&str, u16) = ("127.0.0.1", 1);
@@ -65,7 +65,7 @@ impl Outages {
 
     async fn follow(&self) {
         loop {
-            if tokio::time::timeout(RELOAD_CERTIFICATES_EVERY, self.context.database_suspect.notified()).await.is_ok() {
+            if tokio::time::timeout(RELOAD_FILES_EVERY, self.context.database_suspect.notified()).await.is_ok() {
                 self.wait_for_database().await;
             }
             self.restore_pools();
@@ -75,7 +75,7 @@ impl Outages {
     async fn renew_apart(&self) {
         let Some((pool, url)) = &self.apart else { return };
         loop {
-            tokio::time::sleep(RELOAD_CERTIFICATES_EVERY).await;
+            tokio::time::sleep(RELOAD_FILES_EVERY).await;
             pool.set_connect_options(url.with_current_files(&pool.connect_options()));
         }
     }

@@ -1,5 +1,7 @@
 //! Builds the output of `<service> describe`, from which `meshctl sync` derives a project's files.
 
+use std::collections::HashSet;
+
 use contracts::catalogue::Action;
 use contracts::description::{ServiceDescription, SubscriberDescription};
 use contracts::{Flow, Offer, Publishes, Roles};
@@ -63,6 +65,11 @@ pub(crate) fn offers<Context>(registry: &Registry<Context>, declared: &Declarati
     offers.sort_by(|a, b| a.event_type.cmp(&b.event_type));
     offers.dedup_by(|a, b| a.event_type == b.event_type);
     offers
+}
+
+/// The names of the events that the service has declared, as `<domain>.<event>`.
+pub(crate) fn event_names<Context>(registry: &Registry<Context>, declared: &Declarations) -> HashSet<String> {
+    lists(registry, declared).iter().filter_map(Publishes::names).flatten().collect()
 }
 
 /// Every list of events that the service has declared.

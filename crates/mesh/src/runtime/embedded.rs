@@ -23,7 +23,7 @@ use crate::base::metrics;
 use crate::handler::remote::RemoteSubscriber;
 use crate::handler::remote::library::Library;
 use crate::handler::tx::publisher::Publisher;
-use crate::http;
+use crate::http::{self, ProbeReply};
 use crate::postgres::declaring::DeclaredEvents;
 use crate::postgres::{sandboxed, schema};
 
@@ -53,6 +53,7 @@ pub struct Embedded {
     context: Arc<ServiceContext>,
     lifecycle: Lifecycle,
     routes: Router,
+    publishers: Vec<&'static str>,
     drain: Duration,
 }
 
@@ -114,6 +115,7 @@ impl Service {
                 return Err(DefinitionError::OtherDatabase.into());
             }
             let registry = self.registry.clone();
+            let publishers = self.publishers();
             let parts = startup::Backend::spawn(self, &config, pools, &process, &broker);
             let readiness = process.lifecycle.readiness();
             // Reset the fallback: it is wrapped in the runtime's layers, and would replace the application's.
@@ -122,7 +124,7 @@ impl Service {
             startup::spawn(parts, registry, &config.process, &process, &broker);
             let Process { context, lifecycle, .. } = process;
             tracing::info!(service = context.name, build = context.build, instance = %context.instance, ?role, "starting");
-            Ok(Embedded { context, lifecycle, routes, drain: config.process.drain })
+            Ok(Embedded { context, lifecycle, routes, publishers, drain: config.process.drain })
         })
     }
 
@@ -213,9 +215,16 @@ impl Service {
 
 impl Embedded {
     /// A handle that publishes in the application's transactions. Timelines show `name` as the origin of its events; declare
-    /// them under it with [`Service::publisher`].
+    /// them under it with [`Service::publisher`]. A name that is not declared gets a warning in the log.
     #[must_use]
     pub fn publisher(&self, name: &str) -> Publisher {
+        if !self.publishers.contains(&name) && self.context.undeclared.is_new(name) {
+            tracing::warn!(
+                publisher = name,
+                declared = ?self.publishers,
+                "this publisher is not declared: correct its name, or declare it with `Service::publisher`"
+            );
+        }
         Publisher::new(&self.context, name)
     }
 
@@ -223,6 +232,18 @@ impl Embedded {
     /// unless the application has its own recorder.
     pub fn routes(&self) -> Router {
         self.routes.clone()
+    }
+
+    /// Answers a `GET` of `/livez`, `/readyz` or `/metrics`, for an application on another framework than axum.
+    ///
+    /// # Examples
+    /// ```
+    /// async fn is_ready(mesh: &mesh::Embedded) -> bool {
+    ///     mesh.probe("/readyz").await.status == 200
+    /// }
+    /// ```
+    pub fn probe(&self, path: &str) -> impl Future<Output = ProbeReply> + Send + use<> {
+        http::probe(self.routes(), path)
     }
 
     /// Completes when the tasks begin to stop. Before [`Embedded::shutdown`] that means that one of them has failed, and the

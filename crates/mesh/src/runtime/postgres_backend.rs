@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::cli::{self, Invocation};
+use super::description;
 use super::service::Service;
 use super::startup::{Backend, DefinitionError, Parts, Process, Role};
 use crate::admin::erasure::Erasures;
@@ -16,7 +17,7 @@ use crate::base::errors::Refused;
 use crate::delivery::{Registry, remote};
 use crate::handler::mesh::Mesh;
 use crate::handler::remote::library::Program;
-use crate::handler::tx::{Database, Worker};
+use crate::handler::tx::{Database, ROUTE_PROBED, Worker};
 use crate::http;
 use crate::maintenance::janitor::{self, Janitor};
 use crate::maintenance::{poll, upkeep, vacuum};
@@ -59,7 +60,14 @@ impl Backend for Service {
     }
 
     fn context(&self) -> Arc<ServiceContext> {
-        ServiceContext::new(self.name, self.build, Arc::clone(&self.clock))
+        let context = ServiceContext::new(self.name, self.build, Arc::clone(&self.clock));
+        let mut events = description::event_names(&self.registry, &self.declared);
+        // In a sidecar's database, `mesh.publish` refuses what is not declared.
+        if self.declared_events.is_none() && !events.is_empty() {
+            events.insert(format!("{}.{ROUTE_PROBED}", self.name));
+            context.undeclared.declared_events.get_or_init(|| events);
+        }
+        context
     }
 
     fn describe(&self) -> serde_json::Value {
@@ -93,6 +101,12 @@ impl Backend for Service {
     }
 
     async fn connect(&self, config: &Config, Process { role, context, lifecycle }: &Process) -> anyhow::Result<Pools> {
+        if self.has_external_consumer && *role == Role::Serve {
+            tracing::info!(
+                "this sidecar only publishes the outbox. To deliver events too, start the service with `meshctl run`, or set \
+                 MESH_SUBSCRIBERS and MESH_PROGRAM_URL"
+            );
+        }
         let pools = Pools::connect(config, context, *role != Role::Sandbox).await?;
         pools::retry_during_outage(context, || pools.check_schema(self.name, &self.migrations, lifecycle)).await?;
         if relays(*role, config) {
@@ -165,7 +179,8 @@ impl Backend for Service {
         }
         lifecycle.spawn_essential("outages", pools.outages(config, context).watch(soft.clone()));
         let tables = schema::Tables::of(self.name, &self.migrations);
-        lifecycle.spawn_essential("upkeep", upkeep::run(mesh.clone(), Arc::clone(broker), tables));
+        let has_pooler = config.relay_database_url.is_some();
+        lifecycle.spawn_essential("upkeep", upkeep::run(mesh.clone(), Arc::clone(broker), tables, has_pooler));
         let replayer = self.replayer(&mesh, *role == Role::Sandbox);
         let act_rules = self.take_act_rules();
         let inbox = SqlInbox::new(database, Arc::clone(context)).replaying(*role == Role::Sandbox);

@@ -169,6 +169,11 @@ impl Service {
         self
     }
 
+    /// The names under which the service declares events, other than its subscribers.
+    pub(crate) fn publishers(&self) -> Vec<&'static str> {
+        self.declared.actions.iter().map(|(name, _)| *name).collect()
+    }
+
     /// Ticks `timer` about every `period`, jittered, in every replica.
     #[must_use]
     pub fn every<T: Timer>(mut self, period: Duration, timer: T) -> Self {

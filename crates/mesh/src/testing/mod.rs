@@ -33,7 +33,7 @@ use crate::postgres::schema;
 use crate::runtime::service::Service;
 use crate::runtime::startup::{self, Process, Role};
 use crate::store::postgres::SqlInbox;
-use crate::{Failure, http};
+use crate::{Failure, Publisher, http};
 
 #[doc(hidden)]
 pub use crate::base::patience::HandlerTimeout;
@@ -176,6 +176,7 @@ pub struct TestBed {
     delivery: Delivery<SqlInbox>,
     replayer: Replayer<SqlInbox>,
     routes: Option<Router<Mesh>>,
+    publishers: Vec<&'static str>,
     #[cfg(feature = "cron")]
     crons: Vec<Arc<crate::handler::cron::Cron>>,
     /// The simulated storage time of all messages. It is fixed, because a redelivered message was stored only once.
@@ -207,6 +208,7 @@ impl TestBed {
         let replayer = service.replayer(&mesh, true);
         Self {
             mesh,
+            publishers: service.publishers(),
             registry: service.registry,
             delivery,
             replayer,
@@ -223,6 +225,20 @@ impl TestBed {
         self.mesh.pool()
     }
 
+    /// The handle that [`Embedded::publisher`](crate::Embedded::publisher) gives, so that a test can call the application's own
+    /// routes without NATS. [`TestBed::published`] returns their events.
+    ///
+    /// # Errors
+    /// When the service does not declare this publisher.
+    pub fn publisher(&self, name: &str) -> anyhow::Result<Publisher> {
+        let declared = &self.publishers;
+        anyhow::ensure!(
+            declared.contains(&name),
+            "the publisher `{name}` is not among the declared ones: {declared:?}"
+        );
+        Ok(Publisher::new(self.mesh.context(), name))
+    }
+
     /// The HTTP routes of the service, ready to be called.
     ///
     /// # Errors
@@ -236,7 +252,7 @@ impl TestBed {
     /// Delivers an event with a fresh id to every subscriber of its type. Returns each subscriber's verdict.
     ///
     /// # Errors
-    /// When the event cannot be encoded.
+    /// When the event cannot be encoded, or the database is not migrated.
     pub async fn deliver<E: Event>(&self, event: &E) -> anyhow::Result<Vec<(&'static str, Verdict)>> {
         self.deliver_with_context(event, &FlowContext::new()).await
     }
@@ -252,7 +268,22 @@ impl TestBed {
     ) -> anyhow::Result<Vec<(&'static str, Verdict)>> {
         let mut raw = message(event, self.mesh.context().clock.draw_id())?;
         raw.headers.extend(context.headers());
-        Ok(self.deliver_message(raw, false).await)
+        let verdicts = self.deliver_message(raw, false).await;
+        if verdicts.iter().any(|(_, verdict)| matches!(verdict, Verdict::Retry(_))) {
+            self.refuse_unmigrated().await?;
+        }
+        Ok(verdicts)
+    }
+
+    /// Without the runtime's tables, every delivery looks like an outage.
+    async fn refuse_unmigrated(&self) -> anyhow::Result<()> {
+        let select = sqlx::query_scalar!(r#"select to_regnamespace('mesh') is null as "is_missing!""#);
+        let is_missing = select.fetch_one(self.pool()).await.unwrap_or(false);
+        anyhow::ensure!(
+            !is_missing,
+            "the database lacks the schema mesh: call `mesh::testing::migrate`, or use `TestBed::start`"
+        );
+        Ok(())
     }
 
     /// Delivers a message as it would come from the stream. `redelivered` is whether the server marks it as a redelivery.

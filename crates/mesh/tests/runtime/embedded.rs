@@ -1,10 +1,15 @@
 //! Tests a service embedded in an application, which publishes in its own transactions.
 
+use std::sync::Arc;
+
+use mesh::testing::TestBed;
+use mesh::{OutboxError, Publishes, publishes};
+use tracing::Dispatch;
 use uuid::Uuid;
 
 use crate::fixtures::order::numbers;
-use crate::probe::{AnswerOpened, opened, service};
-use crate::world::{World, database};
+use crate::probe::{AnswerOpened, Opened, SERVICE, opened, service};
+use crate::world::{World, database, execute};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_events_of_a_key_are_in_the_order_of_their_commits() {
@@ -39,6 +44,9 @@ async fn subscribers_run_until_the_shutdown_which_leaves_the_pool_open() {
     let (events, stopping) = (mesh.publisher("api"), mesh.stopping());
     // The runtime's routes can be merged into a router that has its own fallback.
     let _router = axum::Router::new().fallback(async || "mine").merge(mesh.routes());
+    // Another framework sends the same answers.
+    assert_eq!(mesh.probe("/livez").await.body, r#"{"live":true}"#);
+    assert_eq!(mesh.probe("/other").await.status, 404);
     let publish = async |n| {
         let mut tx = world.pool().begin().await.unwrap();
         events.publish(&mut tx, &opened(1, n)).await.unwrap();
@@ -60,4 +68,87 @@ async fn a_pool_that_leads_to_another_database_is_refused() {
     sqlx::query("update mesh.service set database_id = gen_random_uuid()").execute(other.pool()).await.unwrap();
     let error = service().start(world.config(), other.pool()).await.unwrap_err();
     assert!(error.to_string().contains("leads to another database"), "{error}");
+}
+
+#[tokio::test]
+async fn a_runtime_that_ends_without_a_shutdown_leaves_no_connection() {
+    let world = World::start().await;
+    let (config, url) = (world.config(), world.database_url.clone());
+    let application = async move {
+        let pool = sqlx::PgPool::connect(&url).await.unwrap();
+        let mesh = service().subscribe(AnswerOpened::always()).start(config, &pool).await.unwrap();
+        let mut tx = pool.begin().await.unwrap();
+        mesh.publisher("api").publish(&mut tx, &opened(1, 1)).await.unwrap();
+        tx.commit().await.unwrap();
+        while crate::world::count(&pool, "select count(*) from mesh.outbox_sent").await < 2 {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::task::spawn_blocking(|| tokio::runtime::Runtime::new().unwrap().block_on(application)).await.unwrap();
+    let of_runtime =
+        "select count(*) from pg_stat_activity where datname = current_database() and application_name like 'probe %'";
+    world.until_count(of_runtime, 0).await;
+}
+
+#[tokio::test]
+async fn mistakes_in_an_application_are_named_and_its_events_still_published() {
+    #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+    #[event(domain = "probe", key = id)]
+    struct Declared {
+        id: Uuid,
+    }
+
+    let folder = testkit::scratch::dir("log").unwrap();
+    let log = folder.path().join("log");
+    // With only one dispatcher, `tracing` would let another test's thread decide that nobody listens.
+    let _second = Dispatch::new(tracing_subscriber::registry());
+    let writer = Arc::new(std::fs::File::create(&log).unwrap());
+    let _logging = tracing::subscriber::set_default(tracing_subscriber::fmt().with_writer(writer).finish());
+    let world = World::start().await;
+    let mesh = service().publisher("api", publishes![Declared]).start(world.config(), world.pool()).await.unwrap();
+    let (events, event) = (mesh.publisher("typo"), Declared { id: Uuid::max() });
+
+    let by_sql = format!("select mesh.publish('{SERVICE}.unlisted.v1', '{}', '{{}}')", event.id);
+    let mut snapshots = Vec::new();
+    for _ in 0..2 {
+        let mut tx = world.pool().begin_with("begin isolation level repeatable read").await.unwrap();
+        sqlx::query("select 1").execute(&mut *tx).await.unwrap();
+        snapshots.push(tx);
+    }
+    execute(world.pool(), &by_sql).await;
+    execute(world.pool(), &by_sql).await;
+    let Err(OutboxError::Database(own)) = events.publish(&mut snapshots[0], &event).await else { panic!() };
+    let of_sql = sqlx::query(sqlx::AssertSqlSafe(by_sql)).execute(&mut *snapshots[1]).await.unwrap_err();
+    for error in [&own, &of_sql] {
+        assert_eq!(error.as_database_error().unwrap().code().unwrap(), "40001", "applications retry by this code");
+    }
+    let named =
+        format!("under the key '{}' at the isolation level repeatable read: run the transaction again", event.id);
+    assert!(of_sql.to_string().contains(&named), "{of_sql}");
+    drop(snapshots);
+
+    let mut tx = world.pool().begin().await.unwrap();
+    events.publish(&mut tx, &event).await.unwrap();
+    tx.commit().await.unwrap();
+    world.until_count("select count(*) from mesh.outbox_sent", 3).await;
+    mesh.shutdown().await.unwrap();
+    let log = std::fs::read_to_string(log).unwrap();
+    for (text, lines) in [("typo", 1), ("probe.unlisted", 1), ("probe.declared", 0), ("above read committed", 1)] {
+        assert_eq!(log.lines().filter(|line| line.contains(text)).count(), lines, "{text} in {log}");
+    }
+}
+
+#[tokio::test]
+async fn a_test_bed_gives_a_route_its_publisher_and_names_a_missing_migration() {
+    let database = database().await;
+    let service = service().publisher("api", Publishes::UNSTATED).subscribe(AnswerOpened::always());
+    let bed = TestBed::new(service, database.pool().clone());
+    assert!(bed.publisher("typo").unwrap_err().to_string().contains("`typo`"));
+    let mut tx = bed.pool().begin().await.unwrap();
+    bed.publisher("api").unwrap().publish(&mut tx, &opened(1, 7)).await.unwrap();
+    tx.commit().await.unwrap();
+    assert_eq!(bed.published::<Opened>().await.unwrap()[0].1.n, 7);
+
+    execute(bed.pool(), "alter schema mesh rename to hidden").await;
+    assert!(bed.deliver(&opened(1, 8)).await.unwrap_err().to_string().contains("testing::migrate"));
 }

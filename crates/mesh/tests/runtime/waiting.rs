@@ -37,3 +37,16 @@ async fn a_failing_outcome_and_a_shutdown_end_the_wait_with_the_usual_reply() {
     assert_eq!(waiting.await.unwrap(), "202 0");
     assert!(since.elapsed() < Duration::from_secs(60));
 }
+
+#[tokio::test]
+async fn an_operation_may_wait_unasked_and_answer_a_failed_flow_with_any_status() {
+    let world = World::start().await;
+    let (running, _) = Client::start(&world).await;
+    for (how, status, text) in [("problem", 409, "sold out"), ("reply", 402, "declined")] {
+        let url = format!("http://{}/check-out/{how}", running.address());
+        let response = reqwest::Client::new().post(url).send().await.unwrap();
+        assert_eq!((response.status().as_u16(), response.headers().get("preference-applied")), (status, None));
+        assert!(response.text().await.unwrap().contains(text));
+    }
+    running.stop().await.unwrap();
+}

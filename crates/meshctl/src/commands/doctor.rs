@@ -5,6 +5,7 @@ mod certificates;
 mod checks;
 #[doc(hidden)]
 pub mod compat;
+mod connections;
 mod contracts;
 mod dead_letters;
 mod examine;

@@ -44,6 +44,9 @@ pub struct Permissions {
     /// Add the user of `meshctl observer` [default: only if users.json has it]
     #[arg(long)]
     observer: bool,
+    /// Add the operator, as whom `meshctl` logs in [default: only if users.json has it]
+    #[arg(long)]
+    operator: bool,
     #[command(flatten)]
     folder: Folder,
 }
@@ -96,7 +99,7 @@ impl Permissions {
         let declared = file.map_or(declaration.users, |file| file.users);
         // The operator user belongs to the mesh, so it is not added again for each team.
         let has_operator = self.catalogue.is_empty() && declared.iter().any(|user| user.name == permissions::OPERATOR);
-        users.users.retain(|user| has_operator || user.name != permissions::OPERATOR);
+        users.users.retain(|user| self.operator || has_operator || user.name != permissions::OPERATOR);
         if self.observer || has_operator && declared.iter().any(|user| user.name == observer.name) {
             users.users.push(observer);
         }

@@ -1,12 +1,14 @@
-//! `secrets`: manages the keys, NATS users and certificates of a mesh on Kubernetes.
+//! `secrets`: manages the keys, NATS users and certificates of a mesh.
 //!
 //! A folder holds all of them. Each subcommand changes the folder and prints everything in it as Kubernetes objects, so
-//! applying the output never drops a user, and every subcommand can be repeated. None talks to a cluster.
+//! applying the output never drops a user, and every subcommand can be repeated. None talks to a cluster. Each also writes the
+//! files of a single nats-server, and for a mesh without Kubernetes that is all.
 
 mod certificates;
 mod keyring;
 mod objects;
 mod renewal;
+mod server;
 mod users;
 
 use std::io::{IsTerminal, Write};
@@ -16,10 +18,12 @@ use anyhow::Context;
 use authoring::sync::no_project;
 use clap::{Args, Subcommand, ValueEnum};
 use cli_base::outcome::{Failure, Outcome};
+use cli_base::output::say;
 use client::selection::Selection;
 use project::Project;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use keyring::signing_secret;
 use keyring::{Keyring, Place};
 
 /// The subcommands of `secrets`.
@@ -33,12 +37,17 @@ pub(crate) enum Verb {
     /// server.crt and server.key into the folder, for the name nats.NAMESPACE.svc.
     ///
     /// Every subcommand prints all objects, and can be repeated. Repeat this one for a new service or bucket.
+    ///
+    /// Every subcommand also writes nats-server/ in the folder, with a whole configuration and the certificate for one server.
     Create {
         #[command(flatten)]
         folder: Folder,
         /// The namespace of the mesh and of the project's services
-        #[arg(long, value_name = "NAME", value_parser = name)]
-        namespace: String,
+        #[arg(long, value_name = "NAME", value_parser = name, required_unless_present = "host")]
+        namespace: Option<String>,
+        /// Without Kubernetes: the name or the IP address at which clients reach nats-server. No objects are printed
+        #[arg(long, value_name = "HOST", value_parser = host, conflicts_with_all = ["namespace", "nats_namespace"])]
+        host: Option<String>,
         /// The namespace of a NATS that is installed by its own chart, as the release `nats` [default: the mesh's]
         #[arg(long, value_name = "NAME", value_parser = name)]
         nats_namespace: Option<String>,
@@ -145,27 +154,46 @@ pub(crate) struct Entry {
 
 impl Verb {
     pub(crate) fn run(self, selection: &Selection) -> anyhow::Result<Outcome> {
-        if std::io::stdout().is_terminal() {
+        if std::io::stdout().is_terminal() && !self.is_without_kubernetes() {
             return Err(Failure::usage(
                 "the output holds private keys: pipe it to `kubectl apply --server-side --filename -`",
             ));
         }
         let keyring = self.change(selection)?;
+        keyring.check()?;
+        let folder = server::write(&keyring)?;
+        if keyring.place.host.is_some() {
+            say(format_args!("copy {} to the server, and start or reload nats-server there", folder.display()));
+            return Ok(Outcome::Yes);
+        }
         let list = serde_json::to_string_pretty(&objects::list(&keyring)?)?;
         writeln!(std::io::stdout(), "{list}").context("cannot write to standard output")?;
         Ok(Outcome::Yes)
     }
 
+    fn is_without_kubernetes(&self) -> bool {
+        match self {
+            Self::Create { host, .. } => host.is_some(),
+            Self::Admit { folder, .. }
+            | Self::Rotate { folder, .. }
+            | Self::Renew { folder, .. }
+            | Self::Revoke { folder, .. }
+            | Self::Accounts { folder, .. }
+            | Self::Print { folder } => Keyring::open(folder.keys.clone()).is_ok_and(|it| it.place.host.is_some()),
+        }
+    }
+
     fn change(self, selection: &Selection) -> anyhow::Result<Keyring> {
         match self {
-            Self::Create { folder, namespace, nats_namespace, mut token, from_env } => {
+            Self::Create { folder, namespace, host, nats_namespace, mut token, from_env } => {
                 let project = Project::find_or_shop(selection.project_dir())?;
+                let namespace = namespace.unwrap_or_else(|| "default".to_owned());
                 let users = users::of_platform(&project, &namespace)?;
                 let values = from_env.iter().map(Entry::variable).collect::<anyhow::Result<Vec<_>>>()?;
                 let nats_namespace = nats_namespace.unwrap_or_else(|| namespace.clone());
-                let place = Place { project: project.name, namespace, nats_namespace };
+                let place = Place { project: project.name, namespace, nats_namespace, host };
                 let mut keyring = Keyring::open_or_start(folder.keys, place)?;
-                certificates::create(&keyring.folder, &keyring.place.nats_namespace)?;
+                certificates::create(&keyring.folder, &keyring.place)?;
                 // An installed mesh may have a Secret of this name that somebody has made by hand.
                 if keyring.users.is_empty() {
                     let of_observer = |key: &str| Entry { secret: "observer-tokens".to_owned(), key: key.to_owned() };
@@ -188,7 +216,7 @@ impl Verb {
             }
             Self::Renew { folder, step } => {
                 let keyring = Keyring::open(folder.keys)?;
-                renewal::take(step, &keyring.folder, &keyring.place.nats_namespace)?;
+                renewal::take(step, &keyring.folder, &keyring.place)?;
                 Ok(keyring)
             }
             Self::Revoke { folder, user } => {
@@ -222,6 +250,11 @@ fn name(text: &str) -> Result<String, String> {
         return Ok(text.to_owned());
     }
     Err(format!("{text:?} is not a valid Kubernetes name: use up to 63 lower-case letters, digits and inner hyphens"))
+}
+
+fn host(text: &str) -> Result<String, String> {
+    let is_valid = async_nats::rustls::pki_types::ServerName::try_from(text).is_ok();
+    is_valid.then(|| text.to_owned()).ok_or_else(|| "write a host name or an IP address, without a port".to_owned())
 }
 
 fn entry(text: &str) -> Result<Entry, String> {

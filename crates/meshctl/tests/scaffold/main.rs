@@ -1,6 +1,8 @@
 //! Walks through a team's first hour outside the checkout: `init`, `demo`, `new`, `cargo test`, `dev`, and a second repository.
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
+mod connections;
+mod existing;
 mod languages;
 mod production;
 mod tutorial;

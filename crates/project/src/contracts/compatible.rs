@@ -63,7 +63,7 @@ pub fn absent(need: &Value, schema: &Value) -> Vec<String> {
     distinct(absent.map(|it| it.path))
 }
 
-/// What a consumer loses when its publisher's schema changes from `before` to `after`, besides what [`unmet`] finds.
+/// The losses of a consumer whose publisher's schema changes from `before` to `after`, besides those that [`unmet`] finds.
 ///
 /// A need that is no copy of a schema has only names and types. Its consumer has been reading `before`, and may rely on the
 /// formats, bounds and codes that the fields have there.

@@ -11,6 +11,7 @@ from typing import Any
 
 from ._database import Database, Db, drive
 from ._hooks import refuse_hooks
+from ._isolation import Isolation
 from ._sentinel import Sentinel
 from ._watch import Watch
 
@@ -21,6 +22,10 @@ class Adapter(Database[Db]):
     @cached_property
     def _sentinel(self) -> Sentinel:
         return Sentinel(self._connect_apart, self._run_apart, is_async=self.is_async)
+
+    @cached_property
+    def _isolation(self) -> Isolation:
+        return Isolation()
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[Db]:

@@ -248,7 +248,8 @@ def decode(event: type[Event], event_type: str, body: Any) -> Event:
 def key_of(body: dict[str, Any], name: str) -> str:
     key = body.get(name)
     if not isinstance(key, str | int) or not _KEY.fullmatch(str(key)):
-        raise BadKey(f'the key `{name}` must be 1 to 128 visible ASCII characters without % and "')
+        remedy = "key the event by a field that holds the id in hex, or its hash"
+        raise BadKey(f'the key `{name}` must be 1 to 128 visible ASCII characters without % and "; {remedy}')
     return str(key)
 
 

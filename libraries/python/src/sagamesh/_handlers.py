@@ -162,6 +162,7 @@ class Operation(Batchable):
     outcome: Callable[..., Any] | None
     only_publishes: bool
     recorded: bool
+    wait_seconds: float
     outcome_reads: Semaphore = field(default_factory=lambda: Semaphore(_OUTCOME_READS_MAX))
 
     @property

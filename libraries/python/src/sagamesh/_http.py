@@ -25,7 +25,7 @@ class Request:
     peer: str | None = None
     """The address of the connection's other end."""
     native: Any = None
-    """FastAPI's `Request`, Django's `HttpRequest` or the ASGI scope, with what your authentication has left there."""
+    """Your framework's request, or the ASGI scope or WSGI environ, with what your authentication has left there."""
 
     def header(self, name: str) -> str:
         """The value of a header. A request without it gets 400."""
@@ -61,7 +61,7 @@ class Reply:
         return cls(204)
 
     def awaiting(self, key: str | int | UUID) -> Self:
-        """Lets a client that sent `Prefer: wait=N` wait for the operation's `outcome` of `key`."""
+        """Lets a request that may wait do so for the operation's `outcome` of `key`."""
         return replace(self, awaited_key=str(key))
 
 
@@ -109,8 +109,10 @@ class Response:
     def of_reply(cls, reply: Mapping[str, Any]) -> Self:
         """The response for the protocol's form of a reply."""
         body = b"" if reply.get("body") is None else to_json(reply["body"])
+        # An application's API may have an error format of its own.
+        is_problem = reply["status"] >= 400 and isinstance(reply.get("body"), dict) and "type" in reply["body"]
         headers = {
-            "content-type": body and ("application/problem+json" if reply["status"] >= 400 else "application/json"),
+            "content-type": body and ("application/problem+json" if is_problem else "application/json"),
             "location": reply.get("location"),
             "retry-after": reply.get("retry_after"),
         }

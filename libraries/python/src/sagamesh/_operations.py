@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any
 from uuid import UUID, uuid4
 
-from pydantic import ValidationError
+from pydantic import TypeAdapter, ValidationError
 from pydantic_core import from_json
 
 from ._attempt import HangUp
@@ -96,9 +96,10 @@ class Invocation:
             result = await (self._gather() if self._can_share() else self._settle())
             reply = result["reply"]
             response = Response.of_reply(reply)
-            seconds = wait_seconds(self.request.headers.get("prefer", ""))
+            preferred = wait_seconds(self.request.headers.get("prefer", ""))
+            seconds = preferred or min(self.operation.wait_seconds, _WAIT_SECONDS_MAX)
             if seconds and "awaiting" in reply and (outcome := await self._wait(reply["awaiting"], seconds)):
-                response = Response.of_reply(outcome).with_header("preference-applied", f"wait={seconds}")
+                response = outcome.with_header("preference-applied", f"wait={preferred}") if preferred else outcome
             return response.with_header("idempotency-replayed", "true") if result.get("replayed") else response
 
     async def _run(self, work: Any) -> Any:
@@ -115,6 +116,9 @@ class Invocation:
         if (body := self.operation.body) is None:
             return arguments, "null"
         text = _json_text(self.request)
+        # A type whose fields are all optional needs no body.
+        if not self.request.body and not _accepts(body.adapter, text) and _accepts(body.adapter, "{}"):
+            text = "{}"
         try:
             return {**arguments, body.name: body.adapter.validate_json(text)}, text
         except ValidationError as error:
@@ -232,14 +236,16 @@ class Invocation:
             await record_rows(self.service, db, seed, found, tx._end())
         return tx, reply
 
-    async def _wait(self, key: str, seconds: int) -> Any:
+    async def _wait(self, key: str, seconds: float) -> Response | None:
         deadline, interval, reads = time.monotonic() + seconds, 0.02, self.operation.outcome_reads
         while self.operation.outcome and not self.service._is_draining:
             if reads.acquire(blocking=False):
                 try:
                     if outcome := await self._run(self._outcome(self.operation.outcome, key)):
-                        return outcome
-                except Exception:
+                        return Response.of_reply(outcome)
+                except Exception as error:
+                    if isinstance(error, Problem) and error.status < 500:
+                        return Response.of_problem(error)
                     log.exception("the outcome of %s failed", self.operation.name)
                     break
                 finally:
@@ -289,6 +295,14 @@ def _batcher(service: Registry[Any], operation: Operation) -> Batcher[Joined]:
         most = min(operation.batch or 1, REQUESTS_MAX)
         batchers[operation.name] = Batcher(most, partial(share, service, operation))
     return batchers[operation.name]
+
+
+def _accepts(adapter: TypeAdapter[Any], text: str) -> bool:
+    try:
+        adapter.validate_json(text)
+    except ValidationError:
+        return False
+    return True
 
 
 def _json_text(request: Request) -> str:

@@ -11,6 +11,7 @@ from uuid import UUID
 from . import _command, _main_module
 from ._annotations import dashed
 from ._database import Database, Db, call, drive, run
+from ._durations import required_duration
 from ._effects import Call, Effects, Emitter, GaveUp, Tx
 from ._errors import DeclarationError
 from ._events import Event
@@ -49,7 +50,7 @@ class Service(Registry[Db]):
 
     A service has one adapter, so its handlers with a `tx` are all `def` or all `async def`. Blocking handlers run in up
     to 64 threads, or under Django in the request's thread. Outside calls, cron runs and batches of deliveries get
-    threads beside those. Your own pool or engine has to use `READ COMMITTED`, which is PostgreSQL's default.
+    threads beside those. Handlers run in `READ COMMITTED`, also if your own pool or engine has a stricter level.
 
     The library keeps one connection beside the pool, and probes the database on it every second. That tells the sidecar
     whether your program can work, also with a pool of your own:
@@ -188,6 +189,7 @@ class Service(Registry[Db]):
         name: str | None = None,
         context: Callable[[Request], Mapping[str, str]] | None = None,
         outcome: Callable[[Tx[Db], str], Any] | None = None,
+        wait: timedelta | str = "0s",
         only_publishes: bool = False,
         recorded: bool = True,
         batch: int | None = None,
@@ -214,9 +216,11 @@ class Service(Registry[Db]):
             context: Takes the flow's context, such as its tenant, from the request. Read `request.header("x-tenant")`,
                 or `request.native` for what your authentication has left there.
             outcome: A function `(tx, key)` for a client that sends `Prefer: wait=N`, and waits for at most 60 seconds.
-                It returns the reply, or `None` until there is one. Name the key with `Reply.awaiting`.
+                It returns the reply, or `None` until there is one. Name the key with `Reply.awaiting`. For a flow that
+                has failed, return a reply with any status, or raise a `Problem` with a status below 500.
                 It is called for each waiting request every 20 to 250 ms, two at a time, in a transaction that is rolled
                 back. No connection is held in between.
+            wait: How long a request without that header waits for its outcome, such as `"10s"`.
             only_publishes: It writes no row and schedules nothing, so recovery can redo it from its events.
             recorded: Whether its requests are stored for captures.
             batch: Lets up to this many requests share a transaction, as a subscriber's deliveries do, but at most 128.
@@ -232,7 +236,8 @@ class Service(Registry[Db]):
             self._check_style(function, outcome)
             publishes, others = signature(function, Tx)
             common = (name or dashed(function.__name__), publishes, function, *route_of(function, route, others))
-            self._register(Operation(*common, context, outcome, only_publishes, recorded, batch=batch))
+            seconds = required_duration(wait, f"`wait` of {route}", DeclarationError).total_seconds()
+            self._register(Operation(*common, context, outcome, only_publishes, recorded, seconds, batch=batch))
             return function
 
         return declare

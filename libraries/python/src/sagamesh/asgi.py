@@ -1,18 +1,16 @@
 """Serves a service as an ASGI application, without a web framework."""
 
-import re
 from collections.abc import Awaitable, Callable, Iterable, MutableMapping
 from functools import partial
 from typing import Any
 from urllib.parse import quote, unquote
 
-from . import _sidecar
-from ._handlers import Operation
 from ._http import BODY_BYTES_MAX, Problem, Request, Response
 from ._incoming import Incoming
-from ._operations import Host, Invocation
+from ._operations import Host
 from ._record import Received
 from ._registry import Registry
+from ._routing import route
 
 __all__ = ["RecordRequests", "application"]
 
@@ -32,7 +30,9 @@ def application(service: Registry[Any]) -> Callable[[Message, Receive, Send], Aw
             await send({"type": "lifespan.shutdown.complete"})
         elif scope["type"] == "http":
             try:
-                response = await _respond(service, scope, receive)
+                answer, bytes_max = route(service, scope["method"], _path(scope))
+                request = await read(scope, receive, bytes_max, scope)
+                response = await answer(request, Host(hang_up=partial(_hang_up, receive)))
             except Problem as problem:
                 response = Response.of_problem(problem)
             await _send(response, send)
@@ -87,32 +87,6 @@ def _path(scope: Message) -> str:
     """The raw path, which keeps an encoded slash inside its parameter."""
     path: str = scope["raw_path"].decode("latin-1") if scope.get("raw_path") else quote(scope["path"])
     return path.removeprefix(scope.get("root_path", ""))
-
-
-async def _respond(service: Registry[Any], scope: Message, receive: Receive) -> Response:
-    path = _path(scope)
-    if scope["method"] == "POST" and (names := re.fullmatch(r"/mesh/([^/]+)/([^/]+)", path)):
-        request = await read(scope, receive, _sidecar.BATCH_BYTES_MAX, scope)
-        return await _sidecar.answer(service, names[1], names[2], request, Host(hang_up=partial(_hang_up, receive)))
-    found = matching(service, path)
-    for operation, parameters in found:
-        if operation.method == scope["method"]:
-            request = await read(scope, receive, BODY_BYTES_MAX, scope)
-            return await Invocation(service, operation, parameters, request, Host()).respond()
-    if not found:
-        raise Problem.not_found("there is no such route")
-    allowed = ", ".join(operation.method for operation, _ in found)
-    return Response.of_problem(Problem(405, f"this route takes {allowed}")).with_header("allow", allowed)
-
-
-def matching(service: Registry[Any], path: str) -> list[tuple[Operation, dict[str, str]]]:
-    """The operations at a percent-encoded path, each with its parameters."""
-    found = []
-    for operation in service._operations():
-        if values := operation.path_pattern.fullmatch(path):
-            pairs = zip(operation.path_parameters, values.groups(), strict=True)
-            found.append((operation, {parameter.name: unquote(value) for parameter, value in pairs}))
-    return found
 
 
 async def read(scope: Message, receive: Receive, bytes_max: int, native: Any) -> Request:

@@ -16,10 +16,11 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.urls import URLPattern, path
 from psycopg import Connection, Cursor
 from psycopg.conninfo import conninfo_to_dict
+from psycopg.rows import tuple_row
 
 from . import _effects, _pools, _sidecar
 from ._adapter import Adapter
-from ._address import database_url, for_libpq, with_defaults
+from ._address import configured_url, for_libpq, password_file, with_defaults
 from ._batch import log_running_alone
 from ._connections import observing, text_of
 from ._database import drive
@@ -29,10 +30,11 @@ from ._effects import Publishes
 from ._failures import FailedAfterCommit, transaction_ended
 from ._handlers import PLACEHOLDER, Operation
 from ._hooks import MustRunAlone, package_of, refuse_hooks
-from ._http import Problem, Request, Response
+from ._http import Request, Response
 from ._lease import Lease, guarding
 from ._operations import Host, Invocation
 from ._registry import Registry
+from ._routing import not_allowed
 from ._savepoints import Savepoints
 from ._statements import Statements
 from ._watch import Watch, selection
@@ -65,7 +67,9 @@ def database_settings(url: str | None = None) -> dict[str, Any]:
     - `TEST["TEMPLATE"]`: `manage.py test` makes a database without the schema `mesh`. Name an idle database that has
       the schema here, or use pytest.
     """
-    options = conninfo_to_dict(for_libpq(url) if url else database_url())
+    options: dict[str, Any] = conninfo_to_dict(for_libpq(url := url or configured_url()))
+    if file := password_file(url):
+        options["password"] = file
     address = {setting: options.pop(name, "") for setting, name in _ADDRESS.items()}
     return {"ENGINE": "django.db.backends.postgresql", **address, "OPTIONS": options}
 
@@ -95,6 +99,8 @@ class Django(Adapter[BaseDatabaseWrapper]):
                 if is_outermost:
                     db.on_commit(partial(committed.append, True))
                 try:
+                    if is_outermost:
+                        await self._isolation.enforce(Cursor(db.connection, row_factory=tuple_row))
                     yield db
                 except Exception:
                     watch.saw()
@@ -241,7 +247,7 @@ def urls(service: Registry[Any], *, decorators: Sequence[Callable[[Any], Any]] =
 
     async def sidecar(request: HttpRequest, kind: str, name: str) -> HttpResponse:
         if request.method != "POST":
-            return _not_allowed(["POST"])
+            return _send(not_allowed(["POST"]))
         return _send(await _sidecar.answer(service, kind, name, _receive(request), _HOST))
 
     sidecar.__dict__.update(csrf_exempt=True, login_required=False)
@@ -260,7 +266,7 @@ def urls(service: Registry[Any], *, decorators: Sequence[Callable[[Any], Any]] =
 def _view(service: Registry[Any], operations: dict[str, Operation]) -> Any:
     async def view(request: HttpRequest, /, **parameters: str) -> HttpResponse:
         if request.method not in operations:
-            return _not_allowed(list(operations))
+            return _send(not_allowed(list(operations)))
         operation = operations[request.method]
         if (operation.batch or 1) > 1:
             log_running_alone(operation, "under Django's URLs, each request has its own thread and connection")
@@ -274,11 +280,6 @@ def _owning_its_transaction(view: Any) -> Any:
     for alias in connections:
         view = transaction.non_atomic_requests(alias)(view)
     return view
-
-
-def _not_allowed(methods: list[str]) -> HttpResponse:
-    allowed = ", ".join(methods)
-    return _send(Response.of_problem(Problem(405, f"this route takes {allowed}")).with_header("allow", allowed))
 
 
 def _receive(request: HttpRequest) -> Request:

@@ -21,7 +21,7 @@ from psycopg_pool import AsyncConnectionPool, ConnectionPool
 
 from . import _connections, _effects, _pools
 from ._adapter import Adapter
-from ._address import CONNECT_SECONDS, database_url
+from ._address import CONNECT_SECONDS, configured_url, database_url, password_file, pool_size
 from ._database import Db, drive, invoke
 from ._drivers import is_quiet
 from ._effects import Publishes
@@ -46,7 +46,9 @@ class _OnPool(Adapter[Db]):
     pool: Any
 
     def __init__(self, source: Any) -> None:
-        self.pool = self._new_pool(source or database_url()) if isinstance(source, str | None) else source
+        # An adopted pool reads a password file for each connection, if the URL still names it.
+        default = configured_url() if password_file(configured_url()) else database_url()
+        self.pool = self._new_pool(source or default) if isinstance(source, str | None) else source
         _pools.adopt(self.pool, self._sentinel, is_async=self.is_async)
 
     def redirect(self, url: str) -> Callable[[], None]:
@@ -59,7 +61,7 @@ class _OnPool(Adapter[Db]):
 
     def _new_pool(self, url: str, **options: Any) -> Any:
         kind: Any = AsyncConnectionPool if self.is_async else ConnectionPool
-        options |= {"min_size": 1, "max_size": 16, "timeout": limit(CONNECT_SECONDS), "open": False}
+        options |= {"min_size": 1, "max_size": pool_size(), "timeout": limit(CONNECT_SECONDS), "open": False}
 
         async def check(db: Any) -> None:
             # This serves the application's own use of the pool. The library repeats a begin instead.
@@ -91,9 +93,11 @@ class _OnPool(Adapter[Db]):
             await invoke(pool.putconn, db)
             await _pools.replace_connections(pool, watch)
 
-    def _begin(self, watch: Watch) -> None:
+    async def _begin(self, watch: Watch, db: Any) -> None:
         self._sentinel.answered(watch.connection)
         watch.begin()
+        if db.isolation_level is not IsolationLevel.READ_COMMITTED:
+            await self._isolation.enforce(_cursor(db))
 
     async def _connect_apart(self) -> Any:
         _pools.adopt(self.pool, self._sentinel, is_async=self.is_async)
@@ -121,8 +125,8 @@ class _OnPool(Adapter[Db]):
 class Psycopg(_OnPool[Connection[Any]]):
     """For `def` handlers. It takes your pool or a URL, and by default makes a pool for `MESH_DATABASE_URL`.
 
-    The default pool has 16 connections. If your pool has a `check` or `reset` function of your own, work runs alone
-    whatever its `batch`, so that the function runs for each handler.
+    The default pool has 16 connections, unless mesh.toml sets `connections`. If your pool has a `check` or `reset`
+    function of your own, work runs alone whatever its `batch`, so that the function runs for each handler.
     """
 
     pool: ConnectionPool[Any]
@@ -135,7 +139,7 @@ class Psycopg(_OnPool[Connection[Any]]):
         async with self._checked_out(watch) as db:
             # Inside `transaction()`, psycopg refuses a handler's `commit()` and `rollback()`.
             with db.transaction():
-                self._begin(watch)
+                await self._begin(watch, db)
                 yield db
                 watch.is_committing = True
 
@@ -157,7 +161,7 @@ class AsyncPsycopg(_OnPool[AsyncConnection[Any]]):
     @asynccontextmanager
     async def _watched_transaction(self, watch: Watch) -> AsyncIterator[AsyncConnection[Any]]:
         async with self._checked_out(watch) as db, db.transaction():
-            self._begin(watch)
+            await self._begin(watch, db)
             yield db
             watch.is_committing = True
 

@@ -9,14 +9,29 @@ from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext
 from typing import Any, TypeAlias
 
-from sqlalchemy import URL, Connection, Dialect, Engine, create_engine, event, make_url, text
+import sqlalchemy
+
+if sqlalchemy.__version__.startswith("1."):
+    raise ImportError(f"sagamesh needs SQLAlchemy 2.0.20 or newer, and {sqlalchemy.__version__} is installed")
+
+from sqlalchemy import URL, Connection, CreateEnginePlugin, Dialect, Engine, create_engine, event, make_url, text
+from sqlalchemy.dialects import plugins
 from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from sqlalchemy.util import greenlet_spawn
 
 from . import _effects
 from ._adapter import Adapter
-from ._address import CONNECT_SECONDS, database_url, for_libpq, system_authorities, with_defaults
+from ._address import (
+    CONNECT_SECONDS,
+    PasswordFile,
+    configured_url,
+    for_libpq,
+    password_file,
+    pool_size,
+    system_authorities,
+    with_defaults,
+)
 from ._database import Db, drive, invoke
 from ._drivers import driver_of
 from ._effects import Publishes
@@ -40,9 +55,28 @@ _AFTER_COMMIT = "_sagamesh_after_commit"
 def engine_url(url: str | None = None) -> URL:
     """`url`, or else `MESH_DATABASE_URL`, as SQLAlchemy spells it for the driver psycopg.
 
-    Build your engine from it, because `meshctl sync` imports your code without a database.
+    Build your engine from it, because `meshctl sync` imports your code without a database. With a
+    `password_file`, such an engine reads that file for each connection.
     """
-    return make_url(for_libpq(url) if url else database_url()).set(drivername="postgresql+psycopg")
+    spelled = make_url(for_libpq(url := url or configured_url())).set(drivername="postgresql+psycopg")
+    if not (file := password_file(url)):
+        return spelled
+    query = {"plugin": "sagamesh", "password_file": file.path}
+    return spelled.difference_update_query(["password"]).update_query_dict(query)
+
+
+class _PasswordFilePlugin(CreateEnginePlugin):
+    def update_url(self, url: URL) -> URL:
+        self._file = PasswordFile(str(url.query["password_file"]))
+        return url.difference_update_query(["password_file"])
+
+    def engine_created(self, engine: Engine) -> None:
+        @event.listens_for(engine, "do_connect")
+        def set_password(_dialect: Dialect, _record: Any, _arguments: list[Any], parameters: dict[str, Any]) -> None:
+            parameters["password"] = str(self._file)
+
+
+plugins.register("sagamesh", __name__, _PasswordFilePlugin.__name__)
 
 
 class _OnEngine(Adapter[Db]):
@@ -80,9 +114,9 @@ class _OnEngine(Adapter[Db]):
 
     def _new_engine(self, url: str | None = None) -> Any:
         create = create_async_engine if self.is_async else create_engine
-        pool = {"pool_size": 16, "max_overflow": 0, "pool_timeout": limit(CONNECT_SECONDS), "pool_pre_ping": True}
+        pool = {"pool_size": pool_size(), "max_overflow": 0, "pool_timeout": limit(CONNECT_SECONDS)}
         # The connection that was used last has its plans made and cached.
-        return create(engine_url(url), isolation_level="READ COMMITTED", pool_use_lifo=True, **pool)
+        return create(engine_url(url), isolation_level="READ COMMITTED", pool_use_lifo=True, pool_pre_ping=True, **pool)
 
     async def _blocking(self, function: Callable[..., Any], *arguments: Any) -> Any:
         """Calls SQLAlchemy's blocking interface, as its async one does."""
@@ -120,6 +154,10 @@ class _OnEngine(Adapter[Db]):
     def _begin(self, owned: Owned, connection: Connection, watch: Watch) -> None:
         if not self.is_async:
             watch.give_back = connection.connection.detach
+        level = connection.get_execution_options().get("isolation_level", connection.default_isolation_level)
+        if self._isolation.is_too_strict(level):
+            # The pool restores the engine's level when the connection returns.
+            connection.execution_options(isolation_level="READ COMMITTED")
         if self._sentinel.needs_ping(watch.connection):
             try:
                 connection.exec_driver_sql("select 1")
@@ -187,8 +225,8 @@ class _OnEngine(Adapter[Db]):
 class SQLAlchemy(_OnEngine[Session]):
     """For `def` handlers. It takes your engine or session factory, and by default connects to `MESH_DATABASE_URL`.
 
-    The default engine has 16 connections. Your own engine may use psycopg, psycopg2 or, with `AsyncSQLAlchemy`,
-    asyncpg.
+    The default engine has 16 connections, unless mesh.toml sets `connections`. Your own engine may use psycopg,
+    psycopg2 or, with `AsyncSQLAlchemy`, asyncpg.
 
     Your `before_commit` and `after_commit` listeners run around the real commit, and not for a rollback. As always,
     they also run when a `begin_nested()` block ends. If `after_commit` fails, the commit stands.

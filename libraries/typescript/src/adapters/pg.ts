@@ -5,6 +5,7 @@ import pg from "pg";
 import type { Client, Pool } from "../connection/driver.ts";
 import { applicationClients } from "../connection/savepoints.ts";
 import type { Database } from "../database.ts";
+import { readingPassword } from "./password-file.ts";
 import { onPool } from "./pool.ts";
 import { clientWith, splitTls } from "./tls.ts";
 
@@ -16,18 +17,23 @@ import { clientWith, splitTls } from "./tls.ts";
 const WARM = { min: 2, allowExitOnIdle: true };
 
 /**
- * The options for a pool of 16 connections with the sidecar's TLS settings. Those come from the URL and the `PGSSL`
- * variables, which node-postgres on its own reads differently. A CA file replaces the public authorities.
+ * The options for a pool with the sidecar's TLS settings. Those come from the URL and the `PGSSL` variables, which
+ * node-postgres on its own reads differently. A CA file replaces the public authorities. Each connection reads the
+ * URL's `password_file`, if it has one. The pool has 16 connections, unless mesh.toml sets `connections`.
  *
  * Pass the options to `new pg.Pool`, to Drizzle as `connection`, or to `new PrismaPg`.
  */
 export function poolOptions(url: string): pg.PoolConfig {
   const { url: connectionString, tls } = splitTls(url, process.env);
-  return {
-    connectionString,
-    max: 16,
-    ...(tls.mode === "disable" ? { ssl: false } : { ssl: true, Client: clientWith(tls) }),
-  };
+  const isPlain = tls.mode === "disable";
+  const Client = readingPassword(url, isPlain ? undefined : clientWith(tls));
+  return { connectionString, max: poolSize(), ssl: !isPlain, ...(Client && { Client }) };
+}
+
+function poolSize(): number {
+  const size = process.env.SAGAMESH_POOL_SIZE || "16";
+  if (/^[1-9]\d*$/.test(size)) return Number(size);
+  throw new RangeError(`SAGAMESH_POOL_SIZE is ${JSON.stringify(size)}, and must be a whole number above 0`);
 }
 
 /** Takes a pool, or a URL for which it makes one with `poolOptions`. `tx.db` is a client in a transaction. */

@@ -40,7 +40,10 @@ export function accept<Db>(registry: Registry<Db>, operation: Operation<Db>, sub
 }
 
 export function render({ reply, replayed }: Executed, headers: Record<string, string> = {}): Response {
+  // An application's API may have an error format of its own.
+  const isProblem = typeof reply.body === "object" && "type" in (reply.body ?? {});
   return json(reply.status, reply.body, {
+    ...(reply.status >= 400 && !isProblem && { "content-type": "application/json" }),
     ...headers,
     ...(reply.location && { location: reply.location }),
     ...(replayed && { "idempotency-replayed": "true" }),
@@ -75,8 +78,12 @@ export function renderFailure<Db>(registry: Registry<Db>, operation: Operation<D
   return respond(new Problem(500, "the request failed inside the service"));
 }
 
+/** A type whose fields are all optional needs no body. */
+function absentBody<Db>({ body }: Operation<Db>): unknown {
+  return !body.safeParse(undefined).success && body.safeParse({}).success ? {} : undefined;
+}
+
 function parseBody(request: Request, bytes: Buffer): unknown {
-  if (bytes.length === 0) return undefined;
   // A browser posts other types across origins without asking.
   if (!/^application\/([\w.-]+\+)?json\s*(;|$)/i.test(header(request, "content-type") ?? "")) {
     throw new Problem(415, "the body must be application/json");
@@ -99,6 +106,7 @@ async function outcomeOf<Db>(
   try {
     return await awaitOutcome(registry.database(), operation, { key, context, signal: waiting.signal });
   } catch (error) {
+    if (error instanceof Problem && error.status < 500) return { status: error.status, body: error.toJSON() };
     registry.log(`the outcome of ${operation.route} failed:`, error);
     return undefined;
   } finally {
@@ -117,15 +125,17 @@ export async function serveOperation<Db>(
   const { headers } = request.message;
   try {
     const bytes = await readBody(request, BODY_BYTES_MAX);
-    const [body, path] = [parseBody(request, bytes), parameters()];
+    const [body, path] = [bytes.length > 0 ? parseBody(request, bytes) : absentBody(operation), parameters()];
     const context = (await operation.options.context?.({ headers, path, raw: request.raw })) ?? {};
     const idempotency_key = header(request, "idempotency-key");
     const executed = await traced("request", operation.name, headers as object, (traceparent) =>
       submit(accept(registry, operation, { path, body, context, idempotency_key, traceparent }), bytes.length),
     );
-    const [key, seconds] = [executed.reply.awaiting, waitSeconds(header(request, "prefer") ?? "")];
+    const preferred = waitSeconds(header(request, "prefer") ?? "");
+    const [key, seconds] = [executed.reply.awaiting, preferred ?? operation.waitSeconds];
     const reply = key && seconds ? await outcomeOf(registry, operation, key, context, seconds) : undefined;
-    return reply ? render({ ...executed, reply }, { "preference-applied": `wait=${seconds}` }) : render(executed);
+    if (!reply) return render(executed);
+    return render({ ...executed, reply }, preferred ? { "preference-applied": `wait=${preferred}` } : {});
   } catch (error) {
     return renderFailure(registry, operation, error);
   }

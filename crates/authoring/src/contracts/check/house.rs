@@ -3,6 +3,8 @@
 //! A closed set of codes and a text without any constraint work, and are hard to change later. They get warnings. So does a missing
 //! description, because an error would keep the schema from being locked.
 
+use std::collections::BTreeSet;
+
 use cli_base::names::advice;
 use project::contracts::folder::SchemaFile;
 use serde_json::Value;
@@ -36,6 +38,17 @@ pub(super) fn check(file: &SchemaFile) -> Vec<(String, Finding)> {
 
 pub(crate) fn lacks_a_description(file: &SchemaFile) -> bool {
     check(file).iter().any(|(_, finding)| finding.detail.ends_with(UNDESCRIBED))
+}
+
+/// Replaces the warnings about missing descriptions with the first, which counts the others. An adopted application has dozens.
+pub(super) fn with_undescribed_folded(mut findings: Vec<Finding>) -> Vec<Finding> {
+    let mut undescribed = Vec::from_iter(findings.extract_if(.., |finding| finding.detail.ends_with(UNDESCRIBED)));
+    let (count, schemas) = (undescribed.len(), BTreeSet::from_iter(undescribed.iter().map(|it| &it.subject)).len());
+    undescribed.truncate(1);
+    if count > 1 {
+        undescribed[0].detail += &format!(", as the first of {count} events and fields in {schemas} schema(s)");
+    }
+    [findings, undescribed].concat()
 }
 
 /// The body and each field need a description. The items of a list and the like share that of their field.

@@ -78,7 +78,9 @@ impl<'a> Code<'a> {
         let events = format!("events.{}", language.extension());
         let folders = file.ancestors().skip(1).take_while(|folder| folder.starts_with(&service.directory));
         let nearest = folders.map(|folder| folder.join(&events)).find(|file| file.is_file());
-        let events = nearest.unwrap_or_else(|| service.directory.join(events));
+        // An adopted application declares its events in the service's own file.
+        let generated = Some(service.directory.join(events)).filter(|file| changes.has(file));
+        let events = nearest.or(generated).unwrap_or_else(|| file.clone());
         Ok(Some(Self { project, service, language, file, events }))
     }
 

@@ -121,7 +121,15 @@ impl<S: DeadLetterStore> Control<S> {
                 ("idle", u64::try_from(pool.num_idle()).unwrap_or(u64::MAX)),
                 ("most", u64::from(pool.options().get_max_connections())),
             ];
-            counts.map(|(name, count)| (name.to_owned(), count)).into()
+            let of_server = self.context.ops.server_connections().into_iter().flat_map(|server| {
+                [
+                    ("server_started", server.started.unsigned_abs()),
+                    ("server_most", server.most.unsigned_abs()),
+                    ("server_open", server.open.unsigned_abs()),
+                    ("has_pooler", server.has_pooler.into()),
+                ]
+            });
+            counts.into_iter().chain(of_server).map(|(name, count)| (name.to_owned(), count)).collect()
         });
         let mut readiness = self.context.background.add_to(self.lifecycle.readiness().report());
         let held = self.context.history.held();

@@ -96,7 +96,7 @@ pub struct ProcessArguments {
     #[arg(long, env = "MESH_NATS_URL", hide_env_values = true, value_name = "URLS", global = true)]
     pub nats_url: Option<String>,
 
-    /// NATS credentials: a .creds file or a file with a bare nkey seed; reread at every connect
+    /// NATS credentials: a .creds file, an nkey seed, or JSON with a user and password or a token; reread at every connect
     #[arg(long, env = "MESH_NATS_CREDS", value_name = "FILE", global = true)]
     pub nats_creds: Option<String>,
 
@@ -156,7 +156,7 @@ pub struct Config {
 pub struct ProcessConfig {
     /// NATS servers, separated by commas.
     pub nats_url: String,
-    /// `.creds` file or bare nkey seed.
+    /// The file with the NATS credentials.
     pub nats_creds: Option<PathBuf>,
     /// The TLS files for NATS.
     pub nats_tls: NatsTls,

@@ -51,6 +51,18 @@ pub(crate) struct Board {
     pub(crate) outbox: Option<(Instant, Gauges)>,
     pub(crate) dead_letters: Vec<DeadLetterCounts>,
     pub(crate) relay_error: Option<(Timestamp, String)>,
+    server_connections: Option<ServerConnections>,
+}
+
+/// The connections of the whole database server, from all of its clients.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ServerConnections {
+    /// The server's start in microseconds, which tells whether two services share a server.
+    pub(crate) started: i64,
+    /// The limit for roles without reserved connections.
+    pub(crate) most: i64,
+    pub(crate) open: i64,
+    pub(crate) has_pooler: bool,
 }
 
 impl Ops {
@@ -105,6 +117,14 @@ impl Ops {
     /// Records the current outbox gauges.
     pub(crate) fn outbox(&self, gauges: Gauges) {
         self.lock().outbox = Some((Instant::now(), gauges));
+    }
+
+    pub(crate) fn set_server_connections(&self, counted: Option<ServerConnections>) {
+        self.lock().server_connections = counted;
+    }
+
+    pub(crate) fn server_connections(&self) -> Option<ServerConnections> {
+        self.lock().server_connections
     }
 
     /// Sets the dead-letter counts by subscriber.

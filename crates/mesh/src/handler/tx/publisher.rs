@@ -13,6 +13,7 @@ use crate::base::context::ServiceContext;
 use crate::base::telemetry::trace;
 use crate::outbox::schedule::{self, Due};
 use crate::outbox::{self, PublishError};
+use crate::postgres::errors::is_serialization_failure;
 use crate::postgres::sandboxed;
 
 /// Publishes and schedules events inside the application's own [`sqlx::Transaction`]. Get one from
@@ -72,7 +73,8 @@ impl Publisher {
     ///
     /// This locks the event's key until `tx` ends, which makes the order of a key's events their commit order. As with any
     /// row lock, two transactions that publish about several keys must take them in the same order, or one may end as a
-    /// deadlock.
+    /// deadlock. Above `read committed`, publishing fails with SQLSTATE 40001 if another transaction has published under the key
+    /// since `tx` took its snapshot, so run the transaction again.
     ///
     /// # Errors
     /// [`OutboxError::Refused`] for what [`Tx::publish`] refuses, which leaves `tx` usable. [`OutboxError::Database`] also
@@ -83,7 +85,7 @@ impl Publisher {
         admit_request(&self.context).await?;
         repeat::refuse_held(&self.context, &staged)?;
         sandboxed::check(tx).await?;
-        outbox::insert(tx, &staged).await?;
+        outbox::insert(tx, &staged).await.inspect_err(|error| explain_conflict(error, &newest.key))?;
         Ok(id)
     }
 
@@ -129,5 +131,16 @@ impl Publisher {
         let continued = self.continued.as_deref().map(flow_of).transpose()?;
         let origin = Origin::Root { id, first: None, continued, context: self.flow_context.clone() };
         stage(&Lineage { origin: &origin, emitter: &self.emitter, ordinal: 0, trace: trace::current_context(), due })
+    }
+}
+
+/// Logs what PostgreSQL's error leaves out. The error itself stays as it is, because applications retry by its code.
+fn explain_conflict(error: &sqlx::Error, key: &str) {
+    if is_serialization_failure(error) {
+        tracing::warn!(
+            key,
+            "publishing under this key has met a conflict, because the isolation level is above read committed: run the \
+             transaction again, or begin it in read committed and lock the rows that it decides on"
+        );
     }
 }

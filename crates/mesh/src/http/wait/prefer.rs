@@ -3,7 +3,7 @@
 use axum::http::HeaderMap;
 
 /// Proxies commonly end a request that is silent for longer.
-const SECONDS_MAX: u64 = 60;
+pub(super) const SECONDS_MAX: u64 = 60;
 
 /// The seconds to wait, if any. As RFC 7240 requires, only the first `wait` counts, and one that is not understood is ignored.
 pub(super) fn wait_seconds(headers: &HeaderMap) -> Option<u64> {

@@ -20,8 +20,8 @@ use serde_json::Value;
 use super::checks;
 use super::expected::{Expected, Local};
 use super::{
-    Check, Finding, State, accounts, certificates, contracts, dead_letters, library, order, replies, route, space,
-    subscribers,
+    Check, Finding, State, accounts, certificates, connections, contracts, dead_letters, library, order, replies,
+    route, space, subscribers,
 };
 use crate::commands::outbox;
 
@@ -66,6 +66,10 @@ pub(super) async fn all(
     if server.server_name == TRIAL_SERVER && !server.auth_required {
         let (detail, remedy) = ("the server of a trial has no users", "see docs/install/shop.md for production");
         found.push(Check::skipped(Finding::PermissionsUntried, "permissions", detail).with_remedy(remedy));
+    } else if is_token(target) {
+        let detail = "every client has the same token, so any service may publish as another, and delete the stream";
+        let remedy = "give each service a user of its own, with what `meshctl nats permissions --operator` prints";
+        found.push(Check::warning(Finding::TokenShared, "permissions", detail, remedy));
     } else {
         found.push(permissions(&broker, declaration).await);
         let (replies, accounts) = tokio::join!(replies::check(&broker), accounts::check(&broker));
@@ -87,6 +91,11 @@ pub(super) async fn all(
     found.extend(deliveries);
     found.extend(services);
     Ok(found)
+}
+
+fn is_token(target: &Target) -> bool {
+    let credentials = target.credentials.as_deref().and_then(|file| client::broker::credentials(file).ok());
+    credentials.is_some_and(|credentials| credentials.is_token())
 }
 
 /// Checks the stream's replicas. Those of a busy stream lag briefly, so only persistent lag is reported.
@@ -138,11 +147,16 @@ async fn examine_services(broker: &Broker, declaration: &Declaration, has_jetstr
                 false => Vec::new(),
             }
         };
-        let (of_service, of_subscribers) =
-            tokio::join!(examine_service(broker, name, endpoints, probe), of_subscribers);
-        [of_service, of_subscribers].concat()
+        let of_service = async {
+            let replicas = control::ask_all::<StatusReply>(broker, name, Endpoint::Status.name()).await;
+            (examine_service(broker, name, endpoints, &replicas, probe).await, replicas.unwrap_or_default())
+        };
+        let ((of_service, replicas), of_subscribers) = tokio::join!(of_service, of_subscribers);
+        ([of_service, of_subscribers].concat(), (name.as_str(), replicas))
     });
-    join_all(examined).await.into_iter().flatten().collect()
+    let (checks, services): (Vec<_>, Vec<_>) = join_all(examined).await.into_iter().unzip();
+    let replicas = services.iter().flat_map(|(name, replicas)| replicas.iter().map(|replica| (*name, replica)));
+    [checks.concat(), connections::check(replicas)].concat()
 }
 
 async fn sync(monitor_url: Option<&str>) -> Check {
@@ -195,9 +209,14 @@ async fn pulling(broker: &Broker, stream: &str, service: &str, config: &Config) 
     checks::pulling(service, &seen, config.get("max_ack_pending").and_then(Value::as_u64))
 }
 
-async fn examine_service(broker: &Broker, service: &str, endpoints: &Verbs, probe: bool) -> Vec<Check> {
-    let answers = control::ask_all::<StatusReply>(broker, service, Endpoint::Status.name()).await;
-    let replicas = match &answers {
+async fn examine_service(
+    broker: &Broker,
+    service: &str,
+    endpoints: &Verbs,
+    answers: &Result<Vec<StatusReply>, RequestError>,
+    probe: bool,
+) -> Vec<Check> {
+    let replicas = match answers {
         Ok(answers) => checks::replicas(service, &Vec::from_iter(answers.iter().map(|it| it.status.readiness.clone()))),
         Err(error) => {
             let remedy = "use a meshctl of the same release";
@@ -206,8 +225,8 @@ async fn examine_service(broker: &Broker, service: &str, endpoints: &Verbs, prob
     };
     let has_failed = replicas.state == State::Failed;
     let mut found = vec![replicas];
-    let answers = answers.unwrap_or_default();
-    found.extend(library::check(service, &answers));
+    let answers = answers.as_deref().unwrap_or_default();
+    found.extend(library::check(service, answers));
     found.extend(order::check(broker, service, answers.len()).await);
     if endpoints.contains(Endpoint::DeadList.name()) {
         found.push(dead_letters::check(broker, service).await);

@@ -28,6 +28,8 @@ pub(super) enum Finding {
     CopyBehind,
     /// The operator is allowed to publish events.
     OperatorSpeaks,
+    /// All clients log in with one token, so none has permissions of its own.
+    TokenShared,
     /// The operator's permissions could not be tested.
     PermissionsUntried,
     /// A service may reply to any subject, and so publish as another service.
@@ -78,6 +80,8 @@ pub(super) enum Finding {
     LibraryUnknown,
     /// A program's library is older than its sidecar, or may be.
     LibraryOutdated,
+    /// A database server would run out of connections, or nearly, if the pools were full.
+    ConnectionsScarce,
     /// The replicas' subscribers cannot be listed.
     SubscribersUnknown,
     /// A replica has a subscriber that its consumer does not declare.

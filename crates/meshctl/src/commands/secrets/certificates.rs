@@ -17,6 +17,8 @@ use client::seeds::write_private;
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 use time::{Duration, OffsetDateTime};
 
+use super::keyring::Place;
+
 /// The CA certificate, the servers' certificate and its key.
 pub(super) const FOR_CLIENTS: [&str; 3] = ["ca.crt", "server.crt", "server.key"];
 /// A self-signed certificate and its key.
@@ -25,23 +27,23 @@ pub(super) const FOR_ROUTES: [&str; 2] = ["routes.crt", "routes.key"];
 const VALID_FOR: Duration = Duration::days(3650);
 
 /// Generates each set of files that the folder lacks. Existing files are kept, since they may come from another CA.
-pub(super) fn create(folder: &Path, namespace: &str) -> anyhow::Result<()> {
-    create_for_clients(folder, namespace)?;
+pub(super) fn create(folder: &Path, place: &Place) -> anyhow::Result<()> {
+    create_for_clients(folder, place)?;
     create_for_routes(folder)
 }
 
-pub(super) fn create_for_clients(folder: &Path, namespace: &str) -> anyhow::Result<()> {
-    write_missing(folder, FOR_CLIENTS, || for_clients(namespace))
+pub(super) fn create_for_clients(folder: &Path, place: &Place) -> anyhow::Result<()> {
+    write_missing(folder, FOR_CLIENTS, || for_clients(place))
 }
 
 pub(super) fn create_for_routes(folder: &Path) -> anyhow::Result<()> {
     write_missing(folder, FOR_ROUTES, for_routes)
 }
 
-/// Verifies the servers' certificate as a client in the cluster will, and that the key belongs to it.
-pub(super) fn verify(folder: &Path, namespace: &str) -> anyhow::Result<()> {
+/// Verifies the servers' certificate as a client will, and that the key belongs to it.
+pub(super) fn verify(folder: &Path, place: &Place) -> anyhow::Result<()> {
     let [authority, server, key] = FOR_CLIENTS;
-    let name = format!("nats.{namespace}.svc");
+    let name = place.server_name();
     let verified = || -> anyhow::Result<()> {
         let (provider, mut roots) = (Arc::new(ring::default_provider()), RootCertStore::empty());
         read_pem(folder, authority)?.into_iter().try_for_each(|trusted| roots.add(trusted))?;
@@ -80,15 +82,20 @@ fn write_missing<const N: usize>(
 }
 
 /// Generates a CA and a server certificate. The CA's key is discarded, so it can sign nothing else.
-fn for_clients(namespace: &str) -> Result<[String; 3], rcgen::Error> {
+fn for_clients(place: &Place) -> Result<[String; 3], rcgen::Error> {
     let mut authority = parameters("Sagamesh NATS authority", Vec::new())?;
     authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     authority.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     let signing = KeyPair::generate()?;
     let trusted = authority.self_signed(&signing)?.pem();
 
-    let mut names = ["", ".svc", ".svc.cluster.local"].map(|suffix| format!("nats.{namespace}{suffix}")).to_vec();
-    // The last two are for `kubectl port-forward`.
+    let mut names = match &place.host {
+        Some(host) => vec![host.clone()],
+        None => {
+            ["", ".svc", ".svc.cluster.local"].map(|suffix| format!("nats.{}{suffix}", place.nats_namespace)).into()
+        }
+    };
+    // The last two are for a forwarded port.
     names.extend(["nats", "localhost", "127.0.0.1"].map(str::to_owned));
     let mut server = parameters("nats", names)?;
     server.use_authority_key_identifier_extension = true;

@@ -31,6 +31,16 @@ pub(super) struct Place {
     pub(super) project: String,
     pub(super) namespace: String,
     pub(super) nats_namespace: String,
+    /// The address of NATS, for a mesh without Kubernetes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) host: Option<String>,
+}
+
+impl Place {
+    /// The name by which clients reach NATS.
+    pub(super) fn server_name(&self) -> String {
+        self.host.clone().unwrap_or_else(|| format!("nats.{}.svc", self.nats_namespace))
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -69,9 +79,13 @@ impl Keyring {
         if keyring.place == place {
             return Ok(keyring);
         }
-        let Place { project, namespace, nats_namespace } = &keyring.place;
+        let Place { project, namespace, nats_namespace, host } = &keyring.place;
+        let place = match host {
+            Some(host) => format!("with NATS at {host}"),
+            None => format!("in the namespace {namespace}, with NATS in {nats_namespace}"),
+        };
         Err(Failure::usage(format!(
-            "{} is for the project {project} in the namespace {namespace}, with NATS in {nats_namespace}: give another mesh its own folder",
+            "{} is for the project {project} {place}: give another mesh its own folder",
             keyring.folder.display()
         )))
     }
@@ -98,7 +112,7 @@ impl Keyring {
         for user in users {
             let signing = self.signing_file(&user.name);
             if user.signs && !signing.exists() {
-                write_private(&signing, format!("whsec_{}", STANDARD.encode(random()?)).as_bytes())?;
+                write_private(&signing, signing_secret()?.as_bytes())?;
             }
             if let Some(known) = self.users.iter_mut().find(|known| known.name == user.name) {
                 *known = user;
@@ -211,6 +225,11 @@ impl Keyring {
     pub(super) fn save(&self) -> anyhow::Result<()> {
         write_private(&self.folder.join(FILE), format!("{}\n", serde_json::to_string_pretty(self)?).as_bytes())
     }
+}
+
+/// A new secret with which a sidecar signs its requests.
+pub(crate) fn signing_secret() -> anyhow::Result<String> {
+    Ok(format!("whsec_{}", STANDARD.encode(random()?)))
 }
 
 fn random() -> anyhow::Result<[u8; 32]> {

@@ -16,13 +16,13 @@ use super::{Accounts, renewal};
 
 /// Renders all objects as one `List`.
 pub(super) fn list(keyring: &Keyring) -> anyhow::Result<Value> {
-    keyring.check()?;
     let Place { namespace, nats_namespace, .. } = &keyring.place;
     let namespaces: BTreeSet<&String> =
         keyring.users.iter().map(|user| &user.namespace).chain([nats_namespace]).collect();
     let of_namespace = |name| json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
     let mut items: Vec<Value> = namespaces.into_iter().map(of_namespace).collect();
-    items.push(object("ConfigMap", nats_namespace, "mesh-users", &json!({ "users.conf": authorization(keyring)? })));
+    let users = format!("{:#}\n", authorization(keyring)?);
+    items.push(object("ConfigMap", nats_namespace, "mesh-users", &json!({ "users.conf": users })));
 
     let read = |file: &str| renewal::read(&keyring.folder, file);
     let ([authority, server, server_key], [routes, routes_key]) = (FOR_CLIENTS, FOR_ROUTES);
@@ -58,7 +58,7 @@ pub(super) fn list(keyring: &Keyring) -> anyhow::Result<Value> {
 }
 
 /// The part of the servers' configuration with each user's keys, permissions and account.
-fn authorization(keyring: &Keyring) -> anyhow::Result<String> {
+pub(super) fn authorization(keyring: &Keyring) -> anyhow::Result<Value> {
     let mut by_account: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
     for user in &keyring.users {
         let account = match keyring.accounts {
@@ -69,7 +69,7 @@ fn authorization(keyring: &Keyring) -> anyhow::Result<String> {
         let entries = keys.iter().map(|key| json!({ "nkey": key, "permissions": user.permissions }));
         by_account.entry(account).or_default().extend(entries);
     }
-    let config = match keyring.accounts {
+    Ok(match keyring.accounts {
         Accounts::Shared => json!({ "authorization": { "users": Vec::from_iter(by_account.values().flatten()) } }),
         Accounts::Separate => {
             let mut section =
@@ -77,8 +77,7 @@ fn authorization(keyring: &Keyring) -> anyhow::Result<String> {
             by_account.into_iter().for_each(|(account, users)| section[account]["users"] = users.into());
             json!({ "accounts": section })
         }
-    };
-    Ok(format!("{config:#}\n"))
+    })
 }
 
 fn secret(namespace: &str, name: &str, data: &Data) -> Value {

@@ -13,6 +13,7 @@ use client::seeds::write_private;
 
 use super::Step;
 use super::certificates::{self, FOR_CLIENTS, FOR_ROUTES};
+use super::keyring::Place;
 
 const NEXT: &str = "next";
 const OLD: &str = "old";
@@ -46,16 +47,16 @@ fn phase(folder: &Path) -> Phase {
 }
 
 /// Performs one step of a renewal. The last step can be repeated, since its output may not have been applied.
-pub(super) fn take(step: Step, folder: &Path, namespace: &str) -> anyhow::Result<()> {
+pub(super) fn take(step: Step, folder: &Path, place: &Place) -> anyhow::Result<()> {
     let (next, old) = (folder.join(NEXT), folder.join(OLD));
     match (step, phase(folder)) {
         (Step::Add, Phase::Idle | Phase::Added) => {
-            certificates::create_for_clients(&next, namespace)?;
-            certificates::verify(&next, namespace)?;
+            certificates::create_for_clients(&next, place)?;
+            certificates::verify(&next, place)?;
             certificates::create_for_routes(&next)
         }
         (Step::Switch, Phase::Added) => {
-            certificates::verify(&next, namespace)?;
+            certificates::verify(&next, place)?;
             for name in AUTHORITIES {
                 write_private(&old.join(name), &json::read_bytes(&folder.join(name))?)?;
             }

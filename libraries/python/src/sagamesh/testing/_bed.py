@@ -20,8 +20,8 @@ from .._handlers import Consumer, Subscriber
 from .._http import Problem, Request, Response
 from .._operations import Host, Invocation
 from .._registry import Registry
+from .._routing import matching
 from .._saga import SagaStep
-from ..asgi import matching
 from ._deliveries import Published, deliveries, with_ticket
 
 T = TypeVar("T")

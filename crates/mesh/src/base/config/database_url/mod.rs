@@ -4,6 +4,7 @@
 //! validated here: each one is honoured, rejected, or named in a warning.
 
 mod parameters;
+mod password_file;
 mod syntax;
 mod tls;
 
@@ -15,6 +16,7 @@ use sqlx::ConnectOptions;
 use sqlx::postgres::PgConnectOptions;
 
 use parameters::Parameters;
+use password_file::PasswordFile;
 use tls::Tls;
 
 use crate::base::patience;
@@ -26,6 +28,7 @@ use crate::base::patience;
 pub struct DatabaseUrl {
     options: PgConnectOptions,
     tls: Tls,
+    password_file: Option<PasswordFile>,
     warnings: Vec<String>,
 }
 
@@ -66,10 +69,14 @@ impl DatabaseUrl {
             .disable_statement_logging()
     }
 
-    /// Returns `options` with the TLS files reloaded. sqlx caches them across clones until a TLS setting changes (sqlx#4242),
-    /// so a process would otherwise present its first certificate until that expires.
+    /// Returns `options` with the password file and the TLS files reloaded. sqlx caches the latter across clones until a TLS
+    /// setting changes (sqlx#4242), so a process would otherwise present its first certificate until that expires.
     pub(crate) fn with_current_files(&self, options: &PgConnectOptions) -> PgConnectOptions {
-        self.tls.apply(options.clone())
+        let options = self.tls.apply(options.clone());
+        match &self.password_file {
+            Some(file) => options.password(&file.current()),
+            None => options,
+        }
     }
 
     /// Warnings about parameters that behave differently than with libpq.
@@ -83,7 +90,8 @@ impl DatabaseUrl {
         let options = parameters.connect_options()?;
         let is_socket = options.get_socket().is_some() || options.get_host().starts_with('/');
         let tls = Tls::of(&mut parameters, is_socket, environment)?;
-        Ok(Self { options, tls, warnings: parameters.warnings })
+        let password_file = parameters.get("password_file").map(PasswordFile::open).transpose()?;
+        Ok(Self { options, tls, password_file, warnings: parameters.warnings })
     }
 }
 

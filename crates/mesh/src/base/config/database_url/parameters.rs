@@ -16,20 +16,22 @@ enum Rule {
     Passed,
     /// Decided by [`super::tls`].
     Tls,
+    /// Not one of libpq, but our own.
+    Own,
     /// The listed values match the actual behaviour. Any other requests an unsupported protection, and is rejected.
     Only(&'static [&'static str], &'static str),
     /// The listed values match the actual behaviour. Any other does not affect security, and causes a warning.
     Ignored(&'static [&'static str]),
 }
 
-use Rule::{Ignored, Only, Passed, Tls};
+use Rule::{Ignored, Only, Own, Passed, Tls};
 
 const NO_REVOCATION: &str = "revocation lists are not supported; remove it to connect without";
 const NO_GSS: &str = "GSSAPI is not supported; use sslmode=verify-full";
 const NO_LOGIN: &str = "this way to log in is not supported; use a password or a client certificate";
 
 /// Name, variable, rule.
-const KNOWN: [(&str, &str, Rule); 53] = [
+const KNOWN: [(&str, &str, Rule); 54] = [
     ("host", "PGHOST", Passed),
     ("hostaddr", "PGHOSTADDR", Passed),
     ("port", "PGPORT", Passed),
@@ -39,6 +41,7 @@ const KNOWN: [(&str, &str, Rule); 53] = [
     ("password", "", Passed),
     ("options", "", Passed),
     ("statement-cache-capacity", "", Passed),
+    ("password_file", "", Own),
     ("sslmode", "PGSSLMODE", Tls),
     ("ssl", "", Tls),
     ("requiressl", "PGREQUIRESSL", Tls),
@@ -128,7 +131,7 @@ impl Parameters {
             match rule {
                 Only(values, why) if !is_among(values) => return Err(Unusable::about(*by, why)),
                 Ignored(values) if !is_among(values) => parameters.warnings.push(format!("{by} has no effect")),
-                Passed | Tls | Only(..) | Ignored(_) => {}
+                Passed | Tls | Own | Only(..) | Ignored(_) => {}
             }
         }
         Ok(parameters)

@@ -15,7 +15,7 @@ const SERVICE: &str = "subscriptions";
 
 #[tokio::test]
 async fn a_subscription_that_a_release_stored_is_activated_with_its_plan() -> anyhow::Result<()> {
-    let releases = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released-data"))?;
+    let releases = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../released-data"))?;
     let archives: Vec<_> =
         releases.flatten().map(|it| it.path().join("sagas.tar.gz")).filter(|it| it.exists()).collect();
     assert!(!archives.is_empty(), "no release is recorded");

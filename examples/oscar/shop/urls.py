@@ -1,0 +1,8 @@
+from django.apps import apps
+from django.urls import include, path
+from sagamesh.django import urls
+
+from .mesh import mesh
+
+oscar = apps.get_app_config("oscar")
+urlpatterns = [*urls(mesh), path("", include(oscar.urls[0]))]  # type: ignore[attr-defined]

@@ -1,0 +1,155 @@
+"""An application keeps its framework, its isolation level, its way to log in, and the version of its ORM."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote, urlsplit
+
+import psycopg
+import pytest
+from django.db import connections
+from flask import Flask, abort, current_app, request
+from sqlalchemy import create_engine, text
+from werkzeug.test import Client
+
+from adapters import Adapter, every_adapter, execute, own_pool, scalar, styled
+from sagamesh import Reply, Service, caller, wsgi
+from sagamesh._database import run
+from sagamesh.django import Django, database_settings
+from sagamesh.flask import RecordRequests, mount
+from sagamesh.psycopg import Psycopg, Tx
+from sagamesh.sqlalchemy import SQLAlchemy, engine_url
+from sagamesh.sqlalchemy import Tx as SessionTx
+from sagamesh.testing import StartBed
+from shop import Ordered, Stocked, committed, delivery, post
+
+LEVEL = "current_setting('transaction_isolation')"
+LOOPBACK = {"REMOTE_ADDR": "127.0.0.1"}
+
+
+def test_flask_authenticates_operations_records_routes_and_lets_the_sidecar_pass(start_bed: StartBed) -> None:
+    bed, app = start_bed(mesh := Service("shop", Psycopg())), Flask("store")
+    till, seen = mesh.publisher("till", Stocked, recorded=True), []
+
+    @mesh.subscriber()
+    def stock(tx: Tx, event: Ordered) -> None:
+        seen.append(current_app.name)
+
+    @mesh.operation("POST /items/{name}")
+    def order(tx: Tx[Ordered], name: str) -> Reply:
+        tx.publish(Ordered(name=name))
+        return abort(418) if name == "teapot" else Reply.created(f"/items/{name}", request.args["via"])
+
+    @app.before_request
+    def authenticate() -> None:
+        caller().id = request.headers.get("user") or abort(401)
+
+    @app.post("/stock/<name>/<token>")
+    def restock(name: str, token: str) -> Any:
+        with psycopg.connect(bed.url) as db, till.within(db) as tx:
+            tx.publish(Stocked(name=name))
+        return request.get_json()
+
+    mount(app, mesh)
+    vars(app)["wsgi_app"] = RecordRequests(app.wsgi_app)
+    client, ann = app.test_client(), {"user": "ann"}
+    assert [client.post("/items/teapot", headers=it).status_code for it in ({}, ann)] == [401, 418]
+    assert committed(bed)[2] == 0
+    created = client.post("/items/pen?via=web", headers=ann)
+    assert (created.status_code, created.json, created.location, committed(bed)[2]) == (201, "web", "/items/pen", 1)
+
+    sent = client.post("/mesh/subscribers/stock", json=delivery(bed, "stock", "pen"), environ_base=LOOPBACK)
+    assert (sent.status_code, seen) == (200, ["store"])
+
+    assert client.post("/stock/ink/t0k", json={"count": 2}, headers=ann).json == {"count": 2}
+    record = json.loads(bed.sql("select request::text from mesh.request where request::text like '%%ink%%'")[0][0])
+    recorded = [record[f"mesh.{part}"] for part in ("segments", "caller", "body")]
+    assert recorded == [["stock", "ink", "redacted"], "ann", {"count": 2}]
+
+
+def test_any_wsgi_application_keeps_its_other_routes(start_bed: StartBed) -> None:
+    start_bed(mesh := Service("shop", Psycopg()))
+
+    @mesh.operation("PUT /items/{name}")
+    def rename(tx: Tx, name: str) -> str:
+        return name
+
+    def own(_: Any, start_response: Any) -> list[bytes]:
+        start_response("200 OK", [])
+        return [b"mine"]
+
+    client = Client(wsgi.application(mesh, own))
+    assert (client.put("/items/a%2Fb").json, client.get("/items/a").text) == ("a/b", "mine")
+    assert client.put("/items/a", data=b" " * 300_000).status_code == 413
+    assert Client(wsgi.application(mesh)).get("/items/a").status_code == 405
+
+
+@every_adapter
+def test_handlers_run_in_read_committed_after_one_warning(
+    start_bed: StartBed, adapter: Adapter, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def stock(tx: Tx, event: Ordered) -> None:
+        await execute(tx.db, f"insert into item (name) select '{event.name} ' || {LEVEL}")
+
+    mesh = Service("shop", adapter())
+    mesh.subscriber()(styled(mesh, stock))
+    bed = start_bed(mesh)
+    with own_pool(mesh, bed.url):
+        bed.sql(f"alter database {bed.url.rpartition('/')[2]} set default_transaction_isolation = 'repeatable read'")
+        for name in ("ink", "pen"):
+            assert post(mesh, "/mesh/subscribers/stock", delivery(bed, "stock", name), bed).status == 200
+    assert bed.sql("select name from item order by name") == [("ink read committed",), ("pen read committed",)]
+    assert caplog.text.count("use the isolation level repeatable read") == 1
+
+
+def test_the_application_s_own_transactions_keep_the_level_of_their_engine(start_bed: StartBed) -> None:
+    bed, levels = start_bed(mesh := Service("shop", SQLAlchemy())), []
+    engine = create_engine(engine_url(bed.url), isolation_level="SERIALIZABLE", pool_size=1)
+    mesh.database = SQLAlchemy(engine)
+
+    @mesh.subscriber()
+    def stock(tx: SessionTx, event: Ordered) -> None:
+        levels.append(tx.db.scalar(text(f"select {LEVEL}")))
+
+    post(mesh, "/mesh/subscribers/stock", delivery(bed, "stock", "pen"))
+    with engine.connect() as own:
+        assert [*levels, own.scalar(text(f"select {LEVEL}"))] == ["read committed", "serializable"]
+
+
+@every_adapter
+def test_each_new_connection_reads_the_password_file(
+    start_bed: StartBed, adapter: Adapter, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    bed, file = start_bed(Service("shop", Psycopg())), tmp_path / "pass word"
+    server = urlsplit(bed.url)
+    role = server.username
+    url = f"postgres://{role}@{server.hostname}:{server.port}{server.path}?password_file={quote(str(file))}"
+    monkeypatch.setenv("MESH_DATABASE_URL", url)
+    database: Any = adapter()
+    if adapter is Django:
+        monkeypatch.setitem(connections.settings, "other", {**connections.settings["default"], **database_settings()})
+        database = Django("other")
+
+    async def log_in() -> None:
+        async with database.transaction() as db:
+            assert await scalar(db, "select current_user") == role
+
+    others = "from pg_stat_activity where datname = current_database() and usename = user and pid <> pg_backend_pid()"
+    with psycopg.connect(bed.url, autocommit=True) as owner:
+        try:
+            for password, encoding in [("first&=%", "utf-8"), ("sécond", "utf-16")]:
+                owner.execute(f"alter role {role} password '{password}'")
+                file.write_text(f"{password}\r\n", encoding)
+                owner.execute(f"select pg_terminate_backend(pid, 60000) {others}")
+                bed._wait(run(log_in(), is_async=database.is_async))
+        finally:
+            owner.execute(f"alter role {role} password '{server.password}'")
+    bed._wait(database.close())
+
+
+def test_an_old_sqlalchemy_is_named() -> None:
+    program = "import sqlalchemy; sqlalchemy.__version__ = '1.4.54'; import sagamesh.sqlalchemy"
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, cwd="src")
+    assert "needs SQLAlchemy 2.0.20 or newer, and 1.4.54 is installed" in ended.stderr
