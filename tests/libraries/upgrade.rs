@@ -60,6 +60,17 @@ async fn upgrade(project: &Project, flags: &str) -> Value {
     report.parse().unwrap()
 }
 
+/// Reduces a requirement such as `"1.0.86"` to the versions that are compatible with it, `"1"`. An upgrade need not raise a
+/// project's lowest versions, because the runtime's own requirements do.
+fn without_lowest_version(line: &str) -> String {
+    let compatible = |text: &str| {
+        let is_version = text.split('.').all(|number| number.parse::<u32>().is_ok());
+        let kept = if text.starts_with("0.") { 2 } else { 1 };
+        if is_version { Vec::from_iter(text.split('.').take(kept)).join(".") } else { text.to_owned() }
+    };
+    Vec::from_iter(line.split('"').map(compatible)).join("\"")
+}
+
 /// The texts that an upgraded project must share with a new one. The example's own files count only by their names.
 fn essentials(root: &Path) -> BTreeMap<String, String> {
     let essential = |(path, bytes): (PathBuf, Vec<u8>)| {
@@ -76,7 +87,7 @@ fn essentials(root: &Path) -> BTreeMap<String, String> {
             lines.join("\n")
         } else if ends_with(&["mails.py", "mails.ts", "mails/src/main.rs", "Cargo.toml"]) {
             let code = text.lines().filter_map(|line| line.split("# ").next()?.split("// ").next());
-            String::from_iter(code).replace([' ', ','], "")
+            code.map(without_lowest_version).collect::<String>().replace([' ', ','], "")
         } else if ends_with(&[".py", ".ts", ".rs", ".sql", ".jsonl", ".md", ".lock"]) {
             String::new()
         } else {

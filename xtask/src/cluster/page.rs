@@ -11,7 +11,9 @@ use crate::tree;
 /// The start of each page's path.
 const PAGES: &str = "docs/install";
 /// The sections whose commands no stage runs.
-const NOT_RUN: [&str; 3] = [
+const NOT_RUN: [&str; 4] = [
+    // A system test runs it, without a cluster.
+    "Without Kubernetes",
     // It needs an image builder and a registry.
     "From a checkout",
     // `given` provides the databases, without an operator.

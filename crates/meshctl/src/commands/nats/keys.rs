@@ -122,7 +122,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         fs::write(home.path().join("orders.nk"), "mine\n").unwrap();
         let error = values(home.path(), vec!["orders".to_owned()]).unwrap_err().to_string();
-        assert!(error.contains("orders.nk holds neither"), "{error}");
+        assert!(error.contains("orders.nk hold neither"), "{error}");
         assert_eq!(fs::read_to_string(home.path().join("orders.nk")).unwrap(), "mine\n");
     }
 }
