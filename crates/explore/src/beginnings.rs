@@ -4,6 +4,7 @@
 //! a refund on an earlier sale, or a waiting list on an order that was refused meanwhile. So where no order goes as the capture did,
 //! the other flows of its file are brought in.
 
+use replay::state::Sections;
 use replay::{Flow, StoredEvent};
 use uuid::Uuid;
 
@@ -13,6 +14,8 @@ const PARTNERS_MAX: usize = 2;
 pub(crate) struct Beginning {
     /// The flow to explore.
     pub(crate) flow: Flow,
+    /// The flows whose captured rows are loaded first, one over the other.
+    pub(crate) rows_of: Vec<Flow>,
     /// The flows that run once before it.
     pub(crate) earlier: Vec<Flow>,
     /// The other flow whose requests `flow` includes.
@@ -26,6 +29,7 @@ pub(crate) fn alternatives(file: &[Flow], number: usize) -> Vec<Beginning> {
     let flow = &file[number];
     let alone = |earlier: &[Flow], how: &str| Beginning {
         flow: without_rows(flow),
+        rows_of: Vec::new(),
         earlier: earlier.iter().map(without_rows).collect(),
         partner: None,
         how: how.to_owned(),
@@ -36,11 +40,17 @@ pub(crate) fn alternatives(file: &[Flow], number: usize) -> Vec<Beginning> {
     }
     if number > 0 {
         beginnings.push(alone(&file[..number], "after the earlier flows"));
+        // After a fix, the earlier flows leave other rows than this one found. The first flow that found a row has its start.
+        let rows_of = Vec::from_iter(file[..=number].iter().rev().map(only_rows).filter(|it| !it.states.is_empty()));
+        if !rows_of.is_empty() {
+            beginnings.push(Beginning { rows_of, ..alone(&file[..number], "after the earlier flows, on their rows") });
+        }
     }
     let others = file.iter().enumerate().filter(|(index, other)| *index != number && overlap(flow, other));
     for (index, other) in others.take(PARTNERS_MAX) {
         beginnings.push(Beginning {
             flow: merged(&file[index.min(number)], &file[index.max(number)]),
+            rows_of: Vec::new(),
             earlier: file[..index.min(number)].iter().map(without_rows).collect(),
             partner: Some(other.id),
             how: format!("together with flow {}", other.id),
@@ -90,4 +100,13 @@ fn without_rows(flow: &Flow) -> Flow {
         Some((service.clone(), sections.into_state()?))
     };
     Flow { states: flow.states.keys().filter_map(state).collect(), ..flow.clone() }
+}
+
+fn only_rows(flow: &Flow) -> Flow {
+    let state = |service: &String| {
+        let mut sections = Sections::default();
+        sections.tables = flow.sections(service).tables;
+        Some((service.clone(), sections.into_state()?))
+    };
+    Flow { states: flow.states.keys().filter_map(state).collect(), ..Flow::default() }
 }

@@ -91,8 +91,12 @@ impl Exploration<'_> {
         Ok(best)
     }
 
-    async fn explore_from(&mut self, Beginning { flow, earlier, partner, how }: Beginning) -> anyhow::Result<Explored> {
+    async fn explore_from(&mut self, beginning: Beginning) -> anyhow::Result<Explored> {
+        let Beginning { flow, rows_of, earlier, partner, how } = beginning;
         let mut base = Snapshots::new();
+        for flow in &rows_of {
+            base = self.runner.begin(flow, &base).await?;
+        }
         for flow in &earlier {
             let start = self.runner.begin(flow, &base).await?;
             self.runner.steps_run = 0;

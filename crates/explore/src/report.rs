@@ -185,8 +185,8 @@ impl fmt::Display for FlowReport {
             .iter()
             .try_for_each(|name| writeln!(f, "  {} did not run: its events are the captured ones", Escaped(name)))?;
         for (caller, open) in &self.left_open {
-            let nothing = if open.is_empty() { " nothing that is declared" } else { "" };
-            writeln!(f, "  while the call of {} keeps failing, this can stay open:{nothing}", Escaped(caller))?;
+            let outcome = if open.is_empty() { "the flow still ends as declared" } else { "this can stay open:" };
+            writeln!(f, "  while the call of {} keeps failing, {outcome}", Escaped(caller))?;
             open.iter().try_for_each(|open| writeln!(f, "    {}", Escaped(open)))?;
         }
         if !self.timeline.is_empty() {

@@ -104,7 +104,13 @@ impl Standstill<'_> {
             let is_set_back = names.iter().any(|name| self.roles.setbacks.contains(*name));
             // A request may only be noted, as the first of two approvals is.
             let counts = is_answered || matches!(first.trigger, Trigger::Input(_));
-            is_of_interest(&first.trigger) && counts && (succeeds || !is_set_back)
+            // The end of a waiting period starts a check, which happens to refuse this flow and may accept another.
+            let answers = reactions.iter().flat_map(|step| &step.published).map(|event| &event.name);
+            let had_chance = matches!(first.trigger, Trigger::Due(_))
+                && answers
+                    .take_while(|it| !self.roles.setbacks.contains(*it))
+                    .any(|it| self.roles.may_succeed_after(it));
+            is_of_interest(&first.trigger) && counts && (succeeds || had_chance || !is_set_back)
         })
     }
 

@@ -186,6 +186,11 @@ impl Graph {
         ahead
     }
 
+    /// Whether subscribers can lead from this event to a success or a rest, without a setback on the way.
+    pub fn may_succeed_after(&self, event: &str) -> bool {
+        self.ahead_of(event, &self.setbacks).iter().any(|it| self.is_success(it) || self.rests.contains(*it))
+    }
+
     /// Whether a request can still take a flow further than the events that it has `reached`, by publishing or scheduling them.
     pub fn has_way_ahead(&self, reached: &BTreeSet<&str>) -> bool {
         let has_begun_cycle = reached.iter().any(|event| self.recurring.contains(*event));

@@ -113,7 +113,10 @@ impl Duel<'_> {
             };
             let snapshots = [&step.before, &step.ran.snapshot, &alone.before, &alone.ran.snapshot].map(Snapshot::clone);
             let cells = self.cells(stage, table, &snapshots).await?;
-            for &place in &wrong {
+            // A step that takes any free row of a pool has not written the one that the other flow holds.
+            let own_rows = changed_rows(&cells[0], &cells[1]);
+            let took_others = !own_rows.is_subset(&changed_rows(&cells[2], &cells[3]));
+            for &place in wrong.iter().filter(|place| !took_others || own_rows.contains(&place.row)) {
                 let [found, written, found_alone, written_alone] = std::array::from_fn(|index| cells[index].get(place));
                 let is_blind = written == written_alone && found != found_alone;
                 // A flow that goes another way may well write a value that no other run has.
@@ -178,6 +181,11 @@ fn decisions(play: &Play<'_>, side: usize) -> BTreeSet<String> {
         decisions.extend(step.ran.changed.iter().map(|table| format!("{}/{table}", step.turn.task.service)));
     }
     decisions
+}
+
+fn changed_rows(before: &Cells, after: &Cells) -> BTreeSet<Option<String>> {
+    let places = before.keys().chain(after.keys());
+    places.filter(|place| before.get(*place) != after.get(*place)).map(|place| place.row.clone()).collect()
 }
 
 fn overwritten(fault: Fault, table: &Table, place: &Place, step: &Move, values: [Option<&String>; 4]) -> Found {
