@@ -295,6 +295,8 @@ create table mesh.operation_item (
     attempts integer,
     -- The last error before the operation
     error text,
+    -- The build that had failed before the operation
+    build text,
     constraint operation_item_operation_fkey FOREIGN KEY (operation_id) REFERENCES mesh.operation(operation_id) ON DELETE CASCADE,
     constraint operation_item_outcome_check CHECK ((outcome = ANY (ARRAY['redriven'::text, 'failed'::text, 'settled'::text, 'waits'::text, 'refused'::text, 'discarded'::text, 'returned'::text]))),
     constraint operation_item_pkey PRIMARY KEY (operation_id, "position")

@@ -15,6 +15,7 @@ declare
     wanted       record;
     keys         jsonb;
     rows         jsonb;
+    is_late      boolean;
     by_table     jsonb := '{}';
 begin
     given := jsonb_build_array(input::jsonb);
@@ -22,9 +23,20 @@ begin
     for wanted in select * from json_to_recordset(tables::json) as _ (name text, keys jsonb) loop
         keys := mesh.key_values(wanted.keys, documents);
         continue when keys is null;
-        select coalesce(jsonb_agg(content), '[]') into rows from mesh.select_rows(wanted.name::regclass, keys)
-        where case when is_publisher then not (mesh.is_own_write(writer) and mesh.may_have_inserted(wanted.name::regclass)) else true end;
-        by_table := by_table || jsonb_build_object(wanted.name, jsonb_build_object('keys', keys, 'found', rows));
+        begin
+            -- Nothing tells a row that this transaction has inserted from one that it has updated, but the session's counters.
+            select coalesce(jsonb_agg(content) filter (where case when is_own then not mesh.may_have_inserted(wanted.name::regclass)
+                                                                  else true end), '[]'),
+                   case when bool_or(is_own) then pg_stat_get_xact_tuples_updated(wanted.name::regclass) > 0 end
+            into rows, is_late
+            from mesh.select_rows(wanted.name::regclass, keys),
+                 lateral (select case when is_publisher then mesh.is_own_write(writer) else false end) as own (is_own);
+        exception when others then
+            -- A table with too many rows costs only its own record.
+            continue;
+        end;
+        by_table := by_table || jsonb_build_object(wanted.name, jsonb_build_object('keys', keys, 'found', rows)
+                                                                || case when is_late then jsonb '{"is_late": true}' else '{}' end);
         documents := documents || rows;
     end loop;
     return to_json(json_build_object('tables', tables::json, 'input', given, 'by_table', by_table,
@@ -95,10 +107,14 @@ begin
         -- The key of a new row may only be in the handler's events. A replay must know that row, so as not to load it beforehand.
         keys := case when mesh.may_have_inserted(wanted.relation) then mesh.key_values(wanted.keys, documents) else entry -> 'keys' end;
         continue when keys is null;
-        select coalesce(jsonb_agg(content), '[]'),
-               jsonb_agg(content) filter (where content::jsonb not in (select jsonb_array_elements(entry -> 'found'))
-                                            and mesh.is_own_write(writer))
-        into rows, written from mesh.select_rows(wanted.relation, keys);
+        begin
+            select coalesce(jsonb_agg(content), '[]'),
+                   jsonb_agg(content) filter (where content::jsonb not in (select jsonb_array_elements(entry -> 'found'))
+                                                and mesh.is_own_write(writer))
+            into rows, written from mesh.select_rows(wanted.relation, keys);
+        exception when others then
+            continue;
+        end;
         deleted := mesh.missing_rows(wanted.relation, nullif(entry -> 'found', rows), rows);
         if written is not null then
             entry := entry || jsonb_build_object('written', written);

@@ -219,6 +219,7 @@ async fn flows_captured_after_state_changes_replay_identically_offline() {
     flows_are_selected_by_filter_or_dead_letter(&mesh, &flows).await;
     let log = mesh.dev.expect(0, &format!("flows tail --json --all --count 4 --flow {}", flows[0].1)).await.out;
     missing_flows_are_rejected_and_gaps_are_reported(&mesh, flows[4].1).await;
+    let from_dumps = capture_after_dumps(&mesh).await;
     a_cancellation_far_down_the_stream_is_found(&mesh).await;
     mesh.dev.expect(0, "dev stop").await;
 
@@ -230,12 +231,29 @@ async fn flows_captured_after_state_changes_replay_identically_offline() {
     }
     let project = &mesh.dev;
     all_replay_with_their_ids(project, &flows, &files).await;
+    project.expect(0, &from_dumps).await;
     project.expect(4, "replay expired.jsonl").await.assert_printed("the capture lacks earlier events");
     differences_are_summed_up_by_kind(&project.path("all.jsonl")).await;
     a_fix_finishes_the_flow_and_updates_the_capture(&files[6]).await;
     let loyalty = project::loyalty();
     loyalty.write("tail.jsonl", &log);
     loyalty.expect(0, "replay tail.jsonl").await.assert_printed("events: 4");
+}
+
+/// Dumps every database, and captures the next order. Returns the command that replays it on those dumps.
+async fn capture_after_dumps(mesh: &Mesh) -> String {
+    let mut replay = "replay dumped.jsonl".to_owned();
+    for service in mesh.databases.keys() {
+        mesh.dev
+            .dump(mesh.record.services[service][0].database_url.as_ref().unwrap(), &format!("{service}.dump"))
+            .await;
+        replay += &format!(" --from {service}={service}.dump");
+    }
+    let order = mesh.place(RICH, PLENTY, 1_999, "EUR").await;
+    mesh.until(order, "orders.order_confirmed").await;
+    mesh.wait_until_idle().await;
+    mesh.dev.expect(0, &format!("capture {order} --raw -o dumped.jsonl")).await;
+    replay
 }
 
 /// Replays the capture of all flows, which takes one sandbox, and compares each flow with its own capture.
@@ -353,7 +371,9 @@ async fn differences_are_summed_up_by_kind(file: &str) {
 
 async fn a_fix_finishes_the_flow_and_updates_the_capture(file: &str) {
     let fixed = project::shop();
-    let printed = fixed.expect(1, &["replay", file]).await.printed();
+    fixed.expect(4, &["replay", file, "--update"]).await.assert_printed("a replay that has reproduced the flow");
+    let failing = project::with_bug("superstitious");
+    let printed = fixed.expect(1, &["replay", file, "--against", &failing.path("")]).await.printed();
     let first = printed.lines().next().unwrap();
     assert!(
         first.ends_with("service payments, subscriber charge-customer, event orders.order_created.v1, field delivery")
@@ -362,5 +382,5 @@ async fn a_fix_finishes_the_flow_and_updates_the_capture(file: &str) {
     fixed.expect(0, &["replay", file, "--update"]).await;
     assert_eq!((lines(file, "event").len(), lines(file, "delivery").len()), (4, 0));
     fixed.expect(0, &["replay", file]).await;
-    project::with_bug("superstitious").expect(1, &["replay", file, "--service", "payments"]).await;
+    failing.expect(1, &["replay", file, "--service", "payments"]).await;
 }

@@ -55,7 +55,7 @@ impl<'a> Command<'a> {
         captures.iter().flat_map(|(_, capture)| &capture.flows).for_each(|flow| self.checks.calls.add(flow));
         self.status.set("starting the sandbox");
         let must_build = !no_build && !files.is_empty();
-        let mut servers = Servers::start(self.project, must_build, load).await.map_err(did_not_start)?;
+        let mut servers = Servers::start(self.project, must_build, &[], load).await.map_err(did_not_start)?;
         let mut runner = Runner::open(&mut servers, self.status.clone()).await.map_err(did_not_start)?;
         if runner.services.is_empty() {
             return Err(Failure::usage("explore needs a service with a database, and with the runtime or a sidecar"));

@@ -40,7 +40,7 @@ use client::selection::Selection;
 use client::with::With;
 use project::Project;
 use replay::Capture;
-use sandbox::servers::Load;
+use sandbox::load::Load;
 use tokio_util::task::AbortOnDropHandle;
 
 use command::Command;

@@ -19,6 +19,7 @@ use sidecar::Relay;
 use crate::commands::capture::Capture;
 use crate::commands::demo::Demo;
 use crate::commands::dev::Dev;
+use crate::commands::digest::Digest;
 use crate::commands::doctor::Doctor;
 use crate::commands::erase::Erase;
 use crate::commands::reconcile::Reconcile;
@@ -77,6 +78,8 @@ enum Verb {
     Contracts(Contracts),
     /// Run one service and its sidecar, as the process of a Procfile, a systemd unit or a container
     Run(Run),
+    /// Print the digest of a service's sources, by which a replay knows the code that was deployed
+    Digest(Digest),
     /// Deliver events to a service that is not in Rust, and publish the events that it commits
     #[command(alias = "relay")]
     Sidecar(Relay),
@@ -171,6 +174,7 @@ impl Cli {
             Verb::Demo(demo) => Box::pin(async move { demo.of_project(selection.project_dir()).run(format).await }),
             Verb::Shop(command) => Box::pin(async move { command.run(&selection, format).await }),
             Verb::Run(run) => Box::pin(async move { run.run(&selection).await }),
+            Verb::Digest(digest) => Box::pin(async move { digest.run(&selection, format) }),
             Verb::Sidecar(sidecar) => Box::pin(async move { sidecar.run() }),
             Verb::Outbox(command) => Box::pin(async move { outbox::run(command, &selection.resolve()?, format).await }),
             Verb::Dead(command) => Box::pin(async move { dead::run(command, &selection.resolve()?, format).await }),

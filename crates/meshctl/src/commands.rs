@@ -5,6 +5,7 @@ pub mod dead;
 pub mod demo;
 mod demo_run;
 pub(crate) mod dev;
+pub(crate) mod digest;
 pub(crate) mod doctor;
 pub(crate) mod erase;
 pub mod flows;

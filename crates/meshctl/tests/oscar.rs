@@ -1,44 +1,105 @@
 //! Runs `examples/oscar`, whose shop is an application that was written without Sagamesh, and is installed from PyPI.
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
-use rig::{Dev, Project, checkout, expect, until};
+use rig::http::reserve_port;
+use rig::{Project, checkout, execute, expect, until};
+use sqlx::PgPool;
+use testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions};
 
 const ALLOCATED: &str = "select num_allocated from partner_stockrecord";
 
-/// Starts a copy of the example, with a book in its catalogue.
-async fn start() -> Dev {
-    let project = Project::new("oscar").env("CARGO", "false");
-    project.copy_from("examples/oscar").await;
-    project.replace("requirements.txt", "../../libraries", checkout("libraries").to_str().unwrap());
-    project.expect(0, "sync --check").await;
-    let dev = Dev::start(&project, "dev --without observer").await;
-    let mut load = dev.command(dev.root.join(".venv/bin/python"));
-    let url = dev.processes("shop").remove(0).database_url.unwrap();
-    load.args(["manage.py", "loaddata", "catalogue.json"]).env("MESH_DATABASE_URL", url);
-    expect(0, load).await;
-    dev
+/// A mistake that shows only while a row of Oscar's own tables has a certain value.
+const WEEKS_LEFT: &str = "stock.num_in_stock // stock.low_stock_threshold";
+
+/// A copy of the example, whose services run on servers of their own.
+struct Site {
+    _services: [ChildProcess; 2],
+    project: Project,
+    address: std::net::SocketAddr,
+    shop: PgPool,
+    postgres: Postgres,
+    _nats: Nats,
 }
 
-/// Buys books for £40 each through Oscar's own pages, and returns the order's number.
-async fn buy(dev: &Dev, quantity: u32) -> String {
-    let mut customer = dev.command("python3");
-    customer.args(["customer.py", &dev.url("shop", ""), &quantity.to_string()]);
-    expect(0, customer).await.out.trim().to_owned()
+impl Site {
+    /// Starts it with the mistake, and with a book in its catalogue.
+    async fn start() -> Self {
+        let postgres = Postgres::start(PostgresOptions::new().without_fsync().setting("wal_keep_size", "128MB"));
+        let (nats, postgres) = tokio::try_join!(Nats::start(NatsOptions::new().default_sync()), postgres).unwrap();
+        let project = Project::new("oscar").env("CARGO", "false").env("MESH_NATS_URL", nats.url());
+        project.copy_from("examples/oscar").await;
+        project.replace("requirements.txt", "../../libraries", checkout("libraries").to_str().unwrap());
+        project.expect(0, "sync --check").await;
+        let accept = "    tx.publish(OrderAccepted(";
+        let stock = "    stock = locked_order(event.number).lines.get().stockrecord";
+        project.replace("shop/mesh.py", accept, &format!("{stock}\n    print({WEEKS_LEFT})\n{accept}"));
+        project.replace("shop/mesh.py", "@mesh.subscriber()\ndef accept", "@mesh.subscriber(attempts=1)\ndef accept");
+        project.expect(0, "sync").await;
+        project.expect(0, "streams apply").await;
+
+        let address = reserve_port().local_addr().unwrap();
+        let start = async |service: &str| {
+            postgres.create_role_database(service, service).await.unwrap();
+            let run = project.program(&format!("run {service} --migrate"));
+            let run = if service == "shop" { run.env("MESH_LISTEN", address.to_string()) } else { run };
+            ChildProcess::spawn(run.env("MESH_DATABASE_URL", postgres.url_for(service, service))).unwrap()
+        };
+        let services = [start("shop").await, start("risk").await];
+        project.until("doctor", |ran| ran.out.matches("1 of 1 replicas").count() == 2).await;
+        let (url, mut load) =
+            (postgres.url_for("shop", "shop"), project.command(project.root.join(".venv/bin/python")));
+        load.args(["manage.py", "loaddata", "catalogue.json"]).env("MESH_DATABASE_URL", &url);
+        expect(0, load).await;
+        Self {
+            _services: services,
+            project,
+            address,
+            shop: PgPool::connect(&url).await.unwrap(),
+            postgres,
+            _nats: nats,
+        }
+    }
+
+    /// Buys books for £40 each through Oscar's own pages, and returns the order's number.
+    async fn buy(&self, quantity: u32) -> String {
+        let mut customer = self.project.command("python3");
+        customer.args(["customer.py", &format!("http://{}", self.address), &quantity.to_string()]);
+        expect(0, customer).await.out.trim().to_owned()
+    }
+
+    async fn set_threshold(&self, books: u32) {
+        execute(&self.shop, &format!("update partner_stockrecord set low_stock_threshold = {books}")).await;
+    }
 }
 
 #[tokio::test]
-async fn a_refused_order_is_cancelled_and_its_stock_released() {
-    let dev = start().await;
-    let shop = dev.database("shop").await;
-    until(&shop, "select count(*) >= 94 from pg_tables where schemaname = 'public'", true).await;
+async fn orders_are_accepted_or_cancelled_and_an_incident_replays_from_a_backup() {
+    let site = Site::start().await;
+    let Site { project, shop, postgres, .. } = &site;
+    until(shop, "select count(*) >= 94 from pg_tables where schemaname = 'public'", true).await;
+    let backup = postgres.back_up().await.unwrap();
+    site.set_threshold(0).await;
+    let failed = site.buy(1).await;
+    until(shop, "select count(*) from mesh.dead_letter where detail ~ 'ZeroDivisionError'", 1).await;
+
+    site.set_threshold(5).await;
     for (quantity, end, status) in [(2, "OrderAccepted", "Accepted"), (3, "OrderCancelled", "Cancelled")] {
-        let number = buy(&dev, quantity).await;
-        dev.until_printed(&format!("flows show {number}"), &format!("with {end}")).await;
-        until(&shop, &format!("select status from order_order where number = '{number}'"), status).await;
-        until(&shop, ALLOCATED, 2).await;
+        let number = site.buy(quantity).await;
+        project.until_printed(&format!("flows show {number}"), &format!("with {end}")).await;
+        until(shop, &format!("select status from order_order where number = '{number}'"), status).await;
+        until(shop, ALLOCATED, 3).await;
     }
-    dev.expect(0, "doctor").await;
-    dev.shutdown().await;
+
+    let captured = project.json(0, &format!("capture {failed} --raw -o failed.jsonl")).await;
+    let time = captured["restore_to"].as_str().unwrap().replace('T', " ").replace('Z', "+00");
+    let copy = postgres.recover(&backup, &time).await.unwrap();
+    project.dump(&copy.url("shop"), "shop.dump").await;
+    let replay = "replay failed.jsonl --from shop=shop.dump";
+    project.expect(0, replay).await.assert_printed("the failure is reproduced");
+    project.replace("shop/mesh.py", WEEKS_LEFT, "stock.num_in_stock // (stock.low_stock_threshold or 1)");
+    let fixed = project.expect(1, replay).await;
+    fixed.assert_printed("replayed: handled\n  the flow was reproduced before");
+    fixed.assert_printed("= finished with OrderAccepted");
 }
 
 #[test]

@@ -14,6 +14,7 @@ pub mod contracts;
 mod demo_body;
 mod demo_headers;
 mod demo_keys;
+pub mod digest;
 mod environment;
 mod file;
 pub mod language;

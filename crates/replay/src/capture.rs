@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use envelope::{Timestamp, ids};
 use serde::{Deserialize, Serialize};
@@ -217,10 +218,23 @@ impl Flow {
     pub fn newer_tables(&self, service: &str) -> Vec<String> {
         let may_be_newer = |table: &&Value| {
             let is_recorded = table.get("mesh.steps").is_some() && table["mesh.rows"].get(0).is_none();
-            !is_recorded && table["mesh.unchanged"] != true
+            !is_recorded && table["mesh.unchanged"] != true && table["mesh.incomplete"] != true
         };
         let tables = self.sections(service).tables;
         tables.iter().filter(may_be_newer).filter_map(|table| table["mesh.table"].as_str()).map(str::to_owned).collect()
+    }
+
+    /// The time to which a backup has to be restored for this flow. A replay sends a recorded request again, so the backup must
+    /// not have its rows yet. It does need the rows of any other first transaction, which had committed when the stream got its
+    /// event.
+    pub fn restore_time(&self) -> Option<Timestamp> {
+        let first = self.events.first()?;
+        let requests = self.sections(first.service()).requests;
+        if requests.iter().any(|request| request["mesh.event"] == first.occurrence().to_string()) {
+            return Some(first.metadata().time);
+        }
+        // The stream's time is rounded down to a millisecond.
+        Some((first.stored_at().as_offset() + Duration::from_millis(1)).into())
     }
 
     /// The recorded ending of a delivery.

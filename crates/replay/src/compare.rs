@@ -67,13 +67,13 @@ fn events(captured: &Flow, replayed: &Replayed) -> Vec<(Rank, Difference)> {
         error: replayed.not_redone.get(&event.id()).cloned(),
     };
     let type_of = |event: &StoredEvent| Json::String(event.metadata().event_type.to_string());
-    let mut found = Vec::new();
+    let (mut found, varying) = (Vec::new(), captured.notes().varying);
     for new in &replayed.flow.events {
         let rank = (replayed.published_in.get(&new.id()).copied().unwrap_or_default(), 1);
         let difference = match captured.event(new.id()) {
             None => Some(of(new, ("type".to_owned(), Json::Null, type_of(new)))),
             // The replay knows the event's emitter even when a plain log does not.
-            Some(old) => changed_field((captured, old), (&replayed.flow, new))
+            Some(old) => changed_field((captured, old), (&replayed.flow, new), &varying)
                 .map(|change| Difference { subscriber: new.emitter().to_owned(), ..of(old, change) }),
         };
         found.extend(difference.map(|difference| (rank, difference)));
@@ -113,8 +113,37 @@ fn step_of(replayed: &Replayed, service: &str, name: &str, event: Uuid) -> Optio
     turns.find(|turn| turn.event == event && turn.service == service && turn.name == name).map(|turn| turn.position)
 }
 
-/// The first field in which two events of one id differ, and both values.
-pub(crate) fn changed_field(old: (&Flow, &StoredEvent), new: (&Flow, &StoredEvent)) -> Option<Change> {
+/// The first field in which two events of one id differ, and both values. Of a `varying` field it only counts whether it is there.
+pub(crate) fn changed_field(
+    old: (&Flow, &StoredEvent),
+    new: (&Flow, &StoredEvent),
+    varying: &BTreeSet<String>,
+) -> Option<Change> {
+    changes(old, new).into_iter().find(|change| changed_value(old.1, change).is_none_or(|it| !varying.contains(&it)))
+}
+
+/// The fields to which two runs of a flow have given different values, in the events of the services that `counts` accepts.
+pub fn varying_fields(one: &Flow, other: &Flow, counts: impl Fn(&str) -> bool) -> BTreeSet<String> {
+    let mut varying = BTreeSet::new();
+    for event in one.events.iter().filter(|event| counts(event.service())) {
+        let is_alike = |again: &&StoredEvent| again.metadata().event_type == event.metadata().event_type;
+        if let Some(again) = other.event(event.id()).filter(is_alike) {
+            varying.extend(changes((one, event), (other, again)).iter().filter_map(|it| changed_value(event, it)));
+        }
+    }
+    varying
+}
+
+/// Names a field of the body, or the key, that has a plain value on both sides. The items of a list share one name.
+fn changed_value(event: &StoredEvent, (path, old, new): &Change) -> Option<String> {
+    let is_plain = |json: &Json| matches!(json, Json::Bool(_) | Json::Number(_) | Json::String(_));
+    let without_indices = Vec::from_iter(path.split(['[', ']']).step_by(2)).join("[]");
+    ((path == "key" || path.starts_with("data.")) && is_plain(old) && is_plain(new))
+        .then(|| format!("{} {without_indices}", event.metadata().event_type))
+}
+
+/// All fields in which two events of one id differ.
+fn changes(old: (&Flow, &StoredEvent), new: (&Flow, &StoredEvent)) -> Vec<Change> {
     let compared = |(flow, event): (&Flow, &StoredEvent)| {
         let (metadata, body) = (event.metadata(), &event.raw().body);
         // Whichever dual-published version of the cause was delivered, it is the same cause.
@@ -125,23 +154,24 @@ pub(crate) fn changed_field(old: (&Flow, &StoredEvent), new: (&Flow, &StoredEven
     };
     let (old, new) = (compared(old), compared(new));
     let fields = ["type", "key", "cause", "data"].into_iter().zip(old.iter().zip(&new));
-    fields.into_iter().find_map(|(name, (old, new))| first_change(name, old, new))
+    fields.flat_map(|(name, (old, new))| changes_below(name, old, new)).collect()
 }
 
 /// A null field is an absent one, as it is for a subscriber.
-fn first_change(path: &str, old: &Json, new: &Json) -> Option<Change> {
+fn changes_below(path: &str, old: &Json, new: &Json) -> Vec<Change> {
     let below = |path: String, old: Option<&Json>, new: Option<&Json>| {
-        first_change(&path, old.unwrap_or(&Json::Null), new.unwrap_or(&Json::Null))
+        changes_below(&path, old.unwrap_or(&Json::Null), new.unwrap_or(&Json::Null))
     };
     match (old, new) {
         (Json::Object(before), Json::Object(after)) => {
             let names: BTreeSet<&String> = before.iter().chain(after).map(|(name, _)| name).collect();
-            names.into_iter().find_map(|name| below(format!("{path}.{name}"), old.get(name), new.get(name)))
+            names.into_iter().flat_map(|name| below(format!("{path}.{name}"), old.get(name), new.get(name))).collect()
         }
         (Json::Array(before), Json::Array(after)) => (0..before.len().max(after.len()))
-            .find_map(|index| below(format!("{path}[{index}]"), before.get(index), after.get(index))),
-        (Json::Number(before), Json::Number(after)) if same_number(before, after) => None,
-        _ => (old != new).then(|| (path.to_owned(), old.clone(), new.clone())),
+            .flat_map(|index| below(format!("{path}[{index}]"), before.get(index), after.get(index)))
+            .collect(),
+        (Json::Number(before), Json::Number(after)) if same_number(before, after) => Vec::new(),
+        _ => Vec::from_iter((old != new).then(|| (path.to_owned(), old.clone(), new.clone()))),
     }
 }
 
@@ -204,27 +234,46 @@ fn deliveries(
 fn ends_alike(old: &Delivery, new: &Delivery) -> bool {
     // No operator discards anything in a sandbox.
     let was_discarded = old.ending == Ending::Discarded && matches!(new.ending, Ending::Dead | Ending::Parked);
-    let error = |delivery: &Delivery| delivery.error.as_deref().map(without_numbers);
+    let is_repeated = |error: &String| new.error.as_ref().is_some_and(|again| is_same_error(error, again));
     (old.ending == new.ending || was_discarded)
         && old.reason == new.reason
-        && (old.error.is_none() || error(old) == error(new))
+        && old.error.as_ref().is_none_or(is_repeated)
 }
 
-/// Errors name times, ports and process ids, which differ from run to run.
-fn without_numbers(error: &str) -> Vec<String> {
-    let words = error.split_whitespace().filter(|word| !word.contains(|letter: char| letter.is_ascii_digit()));
-    words.map(str::to_owned).collect()
+/// Compares two errors without their words that have digits: times, ports and process ids differ from run to run.
+pub fn is_same_error(one: &str, other: &str) -> bool {
+    let is_plain = |word: &&str| !word.contains(|letter: char| letter.is_ascii_digit());
+    one.split_whitespace().filter(is_plain).eq(other.split_whitespace().filter(is_plain))
 }
 
 #[cfg(test)]
 mod tests {
     use crate::samples::event;
-    use crate::{Flow, FlowReport, Replayed, Services};
+    use crate::{Flow, FlowReport, Notes, Replayed, Services};
 
     fn report(captured: &str, replayed: &str) -> FlowReport {
         let flow = |body| Flow { events: vec![event(1, "bank.rated", "rate", None, body)], ..Flow::default() };
         let replayed = Replayed { flow: flow(replayed), ..Replayed::default() };
         FlowReport::new(&flow(captured), None, &replayed, &Services::new())
+    }
+
+    #[test]
+    fn a_varying_field_may_have_any_value_but_must_be_there_and_hides_no_other() {
+        let flow = |body| Flow { events: vec![event(1, "bank.rated", "rate", None, body)], ..Flow::default() };
+        let mut captured = flow(r#"{"a":[{"id":1},{"id":2}],"b":1}"#);
+        let again = flow(r#"{"a":[{"id":1},{"id":3}],"b":1,"c":1}"#);
+        let notes = Notes { varying: super::varying_fields(&captured, &again, |_| true), ..Notes::default() };
+        assert_eq!(Vec::from_iter(&notes.varying), ["bank.rated.v1 data.a[].id"]);
+        captured.set_notes(&notes);
+        for (body, differs) in [
+            (r#"{"a":[{"id":7},{"id":8}],"b":1}"#, None),
+            (r#"{"a":[{"id":7},{}],"b":1}"#, Some("data.a[1].id")),
+            (r#"{"a":[{"id":7},{"id":8}],"b":2}"#, Some("data.b")),
+        ] {
+            let replayed = Replayed { flow: flow(body), ..Replayed::default() };
+            let differences = super::compare(&captured, None, &replayed, &Services::new());
+            assert_eq!(differences.first().map(|it| it.field.as_str()), differs);
+        }
     }
 
     #[test]

@@ -9,8 +9,9 @@ impl Replayed {
     /// captured line, so that a diff of the file shows the change alone.
     pub fn into_expectation(self, captured: &Flow, services: &Services) -> Flow {
         let Flow { events, mut deliveries, mut turns, .. } = self.flow;
+        let varying = captured.notes().varying;
         let is_same = |old: &&StoredEvent, new: &StoredEvent| {
-            crate::compare::changed_field((captured, old), (captured, new)).is_none()
+            crate::compare::changed_field((captured, old), (captured, new), &varying).is_none()
         };
         let keep = |new: StoredEvent| captured.event(new.id()).filter(|old| is_same(old, &new)).cloned().unwrap_or(new);
         let events: Vec<StoredEvent> = events.into_iter().map(keep).collect();

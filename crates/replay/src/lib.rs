@@ -5,6 +5,7 @@
 //! `mesh::testing` provides one of a single service without a broker. [`protocol`] has the requests that both send to a
 //! service.
 
+pub mod builds;
 mod capture;
 mod compare;
 pub mod erasure;
@@ -14,6 +15,7 @@ mod expectation;
 pub mod file;
 pub mod give_up;
 mod missing;
+mod notes;
 mod order;
 pub mod personal;
 pub mod protocol;
@@ -24,9 +26,10 @@ pub mod silent;
 pub mod state;
 
 pub use capture::{Capture, Delivery, Ending, Flow, Gap, GapCause, Header, Turn};
-pub use compare::{Difference, compare};
+pub use compare::{Difference, compare, is_same_error, varying_fields};
 pub use event::StoredEvent;
 pub use missing::Missing;
+pub use notes::{FailedDelivery, Notes};
 pub use order::{publishing_turn, turns};
 pub use pseudonyms::Pseudonyms;
 pub use report::{FlowReport, Row};

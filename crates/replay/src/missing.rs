@@ -44,10 +44,11 @@ impl Missing {
             return Some(Self::new(what, format!("run {again} while {service} is up")));
         }
         if has_gap(GapCause::NoState) {
-            let what = format!("the state of {service}, whose export failed");
-            return Some(Self::new(what, format!("run {again}, and correct the error that it prints")));
+            let what = format!("a part of the state of {service}, which it could not export");
+            let remedy = format!("replay with `--from {service}=DUMP`, or correct the error that {again} prints");
+            return Some(Self::new(what, remedy));
         }
-        if first.field == "delivery" && first.replayed.as_str().is_some_and(|ending| ending.contains(NO_CALL_RESULT)) {
+        if first.lacks_call_result() {
             let what = format!("how the call of {service}/{subscriber} ended for {event}");
             return Some(Self::new(what, format!("run {again} once {service} has made that call")));
         }
@@ -58,5 +59,12 @@ impl Missing {
             let what = format!("earlier events of this flow, and the state in which they left {service}");
             Self::new(what, "capture sooner, or raise `max_age` of the stream")
         })
+    }
+}
+
+impl Difference {
+    /// Whether a delivery has failed only because the capture has no result for its outside call.
+    pub fn lacks_call_result(&self) -> bool {
+        self.field == "delivery" && self.replayed.as_str().is_some_and(|ending| ending.contains(NO_CALL_RESULT))
     }
 }

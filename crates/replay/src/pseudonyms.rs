@@ -6,6 +6,7 @@
 mod rewrite;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use envelope::ids;
 use hmac::{Hmac, KeyInit, Mac};
@@ -109,7 +110,7 @@ impl Pseudonyms {
         rewriter
     }
 
-    /// A UUID stays a UUID, a date a date and a number a number. Anything else keeps its length, its punctuation and the kind
+    /// A UUID, an IP address, a date and a number keep their type. Anything else keeps its length, its punctuation and the kind
     /// of each character, so that it passes the usual formats and patterns of a schema.
     fn of(&self, value: &str) -> String {
         if let Some(id) = Uuid::try_parse(value).ok().filter(|_| value.len() == 36) {
@@ -118,6 +119,9 @@ impl Pseudonyms {
             return uuid::Builder::from_random_bytes(bytes).into_uuid().to_string();
         }
         let mut noise = self.noise(value.as_bytes());
+        if let Some(address) = other_address(value, &mut noise) {
+            return address;
+        }
         let mut below = |bound: u8| noise.next().unwrap_or_default() % bound;
         if begins_with_a_date(value) {
             let time = if value.len() > 10 { "T00:00:00Z" } else { "" };
@@ -156,6 +160,19 @@ impl std::fmt::Debug for Pseudonyms {
 fn documents(flow: &Flow) -> Vec<Vec<u8>> {
     let states = flow.states.values().map(|held| state::to_json(held).to_string().into_bytes());
     flow.events.iter().map(|event| event.raw().body.clone()).chain(states).collect()
+}
+
+/// A private address in place of an IP address. With a prefix length it is that of a network, which the type `cidr` requires.
+fn other_address(value: &str, noise: &mut impl Iterator<Item = u8>) -> Option<String> {
+    let (address, prefix) = value.split_once('/').map_or((value, None), |(address, prefix)| (address, Some(prefix)));
+    let address: IpAddr = address.parse().ok()?;
+    let length = prefix.map_or(Some(128), |prefix| prefix.parse::<u32>().ok())?;
+    let mut bytes: [u8; 16] = std::array::from_fn(|_| noise.next().unwrap_or_default());
+    bytes[0] = if address.is_ipv4() { 10 } else { 0xfd };
+    let bits = u128::from_be_bytes(bytes) & !u128::MAX.checked_shr(length).unwrap_or(0);
+    let other: IpAddr =
+        if address.is_ipv4() { Ipv4Addr::from((bits >> 96) as u32).into() } else { Ipv6Addr::from(bits).into() };
+    Some(prefix.map_or_else(|| other.to_string(), |prefix| format!("{other}/{prefix}")))
 }
 
 fn begins_with_a_date(value: &str) -> bool {

@@ -26,6 +26,12 @@ pub struct FlowReport {
     pub likely_cause: Option<String>,
     /// The inputs of the first difference that the file lacks. If there are any, the replay cannot tell whether the code differs.
     pub missing: Vec<Missing>,
+    /// Whether this replay, or an earlier one on the same rows, has given the captured result.
+    pub reproduced: bool,
+    /// The fields whose values were not compared, because they differ from run to run.
+    pub varying: Vec<String>,
+    /// Sentences that say how far the result can be trusted.
+    pub remarks: Vec<String>,
     /// The captured timeline.
     pub captured: Vec<Row>,
     /// The replayed timeline.
@@ -61,6 +67,9 @@ impl FlowReport {
             same: differences.is_empty(),
             likely_cause: differences.first().and_then(|first| likely_cause(first, captured, header, services)),
             missing: Vec::from_iter(missing),
+            reproduced: differences.is_empty(),
+            varying: Vec::from_iter(captured.notes().varying),
+            remarks: Vec::new(),
             differences,
             captured: rows(captured),
             replayed: rows(&replayed.flow),
@@ -125,7 +134,7 @@ fn likely_cause(first: &Difference, captured: &Flow, header: Option<&Header>, se
                 "if {service} has not changed: its rows are as of the capture, not as the flow found them"
             ));
         }
-        _ if !has_state => "it captures no mesh::Table and does not implement mesh::Replay",
+        _ if !has_state => "it names no table for captures",
         _ if captured.states.contains_key(service) => return None,
         None => "a plain event log holds none",
         Some(_) => {
@@ -133,7 +142,9 @@ fn likely_cause(first: &Difference, captured: &Flow, header: Option<&Header>, se
             gaps.find(is_its).map(|_| "it could not be captured")?
         }
     };
-    Some(format!("{service} ran without its state, as {why}; --load {service}=FILE.sql fills its tables"))
+    Some(format!(
+        "{service} ran without its state, as {why}; --from {service}=DUMP or --load {service}=FILE.sql fills its tables"
+    ))
 }
 
 impl Difference {
@@ -170,12 +181,17 @@ impl fmt::Display for FlowReport {
                 writeln!(f, "  captured: {captured}\n  replayed: {replayed}")?;
                 first.error.iter().try_for_each(|error| writeln!(f, "  it could not be redone: {}", plain(error)))?;
                 for Missing { what, remedy } in &self.missing {
-                    writeln!(f, "  the capture lacks {}\n    to record it, {}", plain(what), plain(remedy))?;
+                    writeln!(f, "  the capture lacks {}\n    to supply it, {}", plain(what), plain(remedy))?;
                 }
-                if let Some(cause) = self.likely_cause.as_ref().filter(|_| self.missing.is_empty()) {
+                if let Some(cause) = self.likely_cause.as_ref().filter(|_| self.missing.is_empty() && !self.reproduced)
+                {
                     writeln!(f, "  likely cause: {}", plain(cause))?;
                 }
             }
+        }
+        self.remarks.iter().try_for_each(|remark| writeln!(f, "  {}", plain(remark)))?;
+        if !self.varying.is_empty() {
+            writeln!(f, "  not compared, as they differ from run to run: {}", plain(&self.varying.join(", ")))?;
         }
         let lines = self.side_by_side();
         let width = lines.iter().map(|(_, left, _)| left.chars().count()).max().unwrap_or_default();

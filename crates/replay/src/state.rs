@@ -33,6 +33,8 @@ pub struct Sections {
     pub past: Vec<Value>,
     /// Whole tables and sequences, which `explore` saves with a failure. A sandbox loads them, and a service ignores them.
     pub start: Vec<Value>,
+    /// The flow's dead letters, as [`FailedDelivery`](crate::FailedDelivery). A capture moves them into the flow's notes.
+    pub failures: Vec<Value>,
     /// The state that the service's own code exported.
     pub own: Option<Value>,
 }
@@ -67,8 +69,23 @@ impl Sections {
         }
     }
 
-    fn lists(&mut self) -> [(&'static str, &mut Vec<Value>); 6] {
-        let Self { requests, tables, calls, sagas, past, start, .. } = self;
+    /// Drops what was read at the time of the capture, for a database that is restored to the flow's beginning. Rows that were
+    /// recorded as found stay, because they also have what others wrote during the flow.
+    pub fn drop_later_rows(&mut self) {
+        self.own = None;
+        for table in self.tables.iter_mut().filter_map(Value::as_object_mut) {
+            table.insert("mesh.rows".to_owned(), json!([]));
+        }
+    }
+
+    /// The tables of which the service could not export all rows that the flow has found.
+    pub fn incomplete_tables(&self) -> Vec<&str> {
+        let incomplete = self.tables.iter().filter(|table| table["mesh.incomplete"] == true);
+        incomplete.filter_map(|table| table["mesh.table"].as_str()).collect()
+    }
+
+    fn lists(&mut self) -> [(&'static str, &mut Vec<Value>); 7] {
+        let Self { requests, tables, calls, sagas, past, start, failures, .. } = self;
         [
             ("mesh.requests", requests),
             ("mesh.tables", tables),
@@ -76,6 +93,7 @@ impl Sections {
             ("mesh.sagas", sagas),
             (PAST, past),
             ("mesh.start", start),
+            ("mesh.failures", failures),
         ]
     }
 }

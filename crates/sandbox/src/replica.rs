@@ -10,6 +10,7 @@ use anyhow::Context;
 use cli_base::output::say;
 use client::target::ServiceRecord;
 use project::programs::{CommandLine, DESCRIPTION_VARIABLE, Launch};
+use replay::builds::DIGEST_VARIABLE;
 use sidecar::subscribers::{FILE_VARIABLE, PROGRAM_VARIABLE};
 use testkit::{ChildProcess, Program, wait};
 use tokio::sync::MutexGuard;
@@ -161,8 +162,10 @@ impl Plan {
             (true, index) => format!("relay-{index}"),
             (false, index) => index.to_string(),
         };
+        let given = self.env.iter().rfind(|(name, _)| name == DIGEST_VARIABLE).map(|(_, digest)| digest.clone());
         let program = self
             .program(&format!("{}-{which}", self.launch.service.name), &self.launch.serve)
+            .env(DIGEST_VARIABLE, given.unwrap_or_else(|| self.launch.service.digest(&[]).into()))
             .env("MESH_NATS_URL", &self.nats_url)
             .env("MESH_NATS_CREDS", &self.nats_creds)
             .env("MESH_LISTEN", address.to_string());

@@ -1,25 +1,26 @@
 //! Starts the private servers of a replay, and a fresh mesh on them for each run.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::process::Stdio;
-use std::str::FromStr;
 
 use anyhow::Context;
-use cli_base::outcome::Failure;
 use cli_base::output::say;
 use client::broker::Broker;
 use client::state_dir::{RunLock, StateDir};
 use client::target::{DevRecord, NatsRecord, Target};
 use futures_util::future::try_join_all;
-use project::Project;
 use project::nats::Declaration;
 use project::permissions::OPERATOR;
 use project::programs::{self, Launch};
+use project::{Project, Service, digest};
+use replay::builds::DIGEST_VARIABLE;
 use replay::protocol::SANDBOX_DATABASE_VARIABLE;
 use serde::Serialize;
 use tempfile::TempDir;
 use testkit::{Nats, NatsOptions, NatsUser, Postgres, PostgresOptions};
 
+use crate::dump::Dump;
+use crate::load::Load;
 use crate::ports::Port;
 use crate::replica::{Plan, Replica, probes};
 use crate::stepped::SteppedMesh;
@@ -28,13 +29,6 @@ use crate::users::{nats_users, postgres_name};
 /// The NATS user that publishes captured events. No service can have this name.
 const INJECTOR: &str = "meshctl-replay";
 
-/// SQL for the database of a service.
-#[derive(Debug, Clone)]
-pub struct Load {
-    service: String,
-    file: PathBuf,
-}
-
 /// The resources that all runs of a replay share. Its processes end when it is dropped, or when this process exits in any way.
 #[derive(Debug)]
 pub struct Servers {
@@ -42,6 +36,7 @@ pub struct Servers {
     launches: Vec<Launch>,
     declaration: Declaration,
     loads: Vec<Load>,
+    inputs: BTreeMap<String, Inputs>,
     /// Logs, and the files of the services.
     directory: TempDir,
     runs: u64,
@@ -59,41 +54,20 @@ pub struct RunningSandbox {
     pub record: DevRecord,
 }
 
-impl FromStr for Load {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (service, file) = text.split_once('=').ok_or("expected SERVICE=FILE.sql")?;
-        Ok(Self { service: service.to_owned(), file: file.into() })
-    }
-}
-
-impl Load {
-    /// Fails with a usage error unless the service has a database and the file can be read.
-    pub fn check(&self, project: &Project) -> anyhow::Result<()> {
-        if !project.service(&self.service)?.database {
-            return Err(Failure::usage(format!("--load: {} has no database", self.service)));
-        }
-        let readable = std::fs::File::open(&self.file).map(drop);
-        readable.map_err(|error| Failure::usage(format!("cannot read {}: {error}", self.file.display())))
-    }
-
-    /// Runs the SQL file with psql, so that pg_dump output works unchanged.
-    async fn run(&self, postgres: &Postgres, url: &str) -> anyhow::Result<()> {
-        let mut psql = tokio::process::Command::new(postgres.programs().join("psql"));
-        psql.args(["--no-psqlrc", "--quiet", "--set=ON_ERROR_STOP=1", "--single-transaction", "--dbname", url]);
-        psql.arg("--file").arg(&self.file).env_clear().env("PGCLIENTENCODING", "UTF8");
-        let ended = psql.stdin(Stdio::null()).kill_on_drop(true).output().await.context("cannot run psql")?;
-        if ended.status.success() {
-            return Ok(());
-        }
-        Err(Failure::usage(format!("--load {}: {}", self.service, String::from_utf8_lossy(&ended.stderr).trim_end())))
-    }
+/// The code and the rows with which one service runs.
+#[derive(Debug, Clone)]
+pub struct Inputs {
+    /// The digest of its sources.
+    pub digest: String,
+    /// Its name, and a digest of the files that fill its database if there are any.
+    pub start: String,
+    /// Whether its database is restored from a dump.
+    pub has_dump: bool,
 }
 
 impl Servers {
-    /// Builds or finds the project's programs, and starts PostgreSQL if a service has a database.
-    pub async fn start(project: &Project, build: bool, loads: &[Load]) -> anyhow::Result<Self> {
+    /// Builds or finds the project's programs, starts PostgreSQL if a service has a database, and restores the dumps.
+    pub async fn start(project: &Project, build: bool, dumps: &[Dump], loads: &[Load]) -> anyhow::Result<Self> {
         let declaration = project.declaration()?;
         let launches = if build { programs::build(project).await? } else { programs::find(project).await? };
         for service in &project.services {
@@ -109,7 +83,9 @@ impl Servers {
             true => Some(Postgres::start(PostgresOptions::new().without_fsync()).await?),
             false => None,
         };
-        Ok(Self {
+        let inputs = project.services.iter().map(|it| Ok((it.name.clone(), Inputs::of(it, dumps, loads)?)));
+        let servers = Self {
+            inputs: inputs.collect::<anyhow::Result<_>>()?,
             postgres,
             launches,
             declaration,
@@ -117,10 +93,23 @@ impl Servers {
             directory: testkit::scratch::dir("replay")?,
             runs: 0,
             mark: cli_base::clock::draw_id().as_u128() as u32,
-        })
+        };
+        if let Some(postgres) = &servers.postgres {
+            // A service loads its captured rows itself, without triggers and foreign keys.
+            postgres.execute("grant set on parameter session_replication_role to public").await?;
+            for dump in dumps {
+                dump.restore(postgres, &servers.template(dump.service()), servers.directory.path()).await?;
+            }
+        }
+        Ok(servers)
     }
 
-    /// Starts a mesh with an empty stream and empty databases. The previous mesh must have been dropped.
+    /// The code and the rows of each service.
+    pub fn inputs(&self) -> &BTreeMap<String, Inputs> {
+        &self.inputs
+    }
+
+    /// Starts a mesh with an empty stream and fresh databases. The previous mesh must have been dropped.
     pub async fn open(&mut self) -> anyhow::Result<SteppedMesh> {
         self.runs += 1;
         let injector = NatsUser::new(INJECTOR).publish(["evt.>"]).subscribe(["_INBOX.>"]);
@@ -142,6 +131,7 @@ impl Servers {
         mesh.companions = companions;
         let names = self.launches.iter().map(|launch| &launch.service.name);
         mesh.databases = names.filter_map(|name| Some((name.clone(), self.superuser_url(name)?))).collect();
+        mesh.restored = self.inputs.iter().filter(|(_, it)| it.has_dump).map(|(name, _)| name.clone()).collect();
         if let Some(postgres) = &self.postgres {
             for load in &self.loads {
                 load.run(
@@ -159,10 +149,10 @@ impl Servers {
         &self.declaration
     }
 
-    /// The services whose tables no `--load` fills.
-    pub fn services_without_load(&self) -> Vec<project::Service> {
+    /// The services whose tables neither a dump nor `--load` fills.
+    pub fn services_without_rows(&self) -> Vec<Service> {
         let services = self.launches.iter().map(|launch| launch.service.clone());
-        services.filter(|service| self.loads.iter().all(|load| load.service != service.name)).collect()
+        services.filter(|service| self.inputs[&service.name].start == service.name).collect()
     }
 
     /// The superuser's address of a service's database in the current mesh.
@@ -186,9 +176,16 @@ impl Servers {
             nats_creds: nats.creds_file(name)?.to_owned(),
             logs: files,
         };
+        plan.env.push((DIGEST_VARIABLE.into(), self.inputs[name].digest.clone().into()));
         if let Some(postgres) = self.postgres.as_ref().filter(|_| launch.service.database) {
             let (previous, database) = (self.database(name, self.runs - 1), self.database(name, self.runs));
             postgres.execute(&format!("drop database if exists {previous} with (force)")).await?;
+            if self.inputs[name].has_dump {
+                let (template, role) = (self.template(name), postgres_name(name));
+                let copy =
+                    format!(r#"create database {database} template {template} owner "{role}" strategy file_copy"#);
+                postgres.execute(&copy).await?;
+            }
             postgres.create_role_database(&postgres_name(name), &database).await?;
             plan.database_url = Some(postgres.url_for(&postgres_name(name), &database));
             plan.env.push((SANDBOX_DATABASE_VARIABLE.into(), database.into()));
@@ -212,12 +209,32 @@ impl Servers {
         format!("{service:.44}_{run}_{:08x}", self.mark)
     }
 
+    /// The database into which a service's dump is restored once. Each run gets a copy.
+    fn template(&self, service: &str) -> String {
+        format!("{service:.44}_dump_{:08x}", self.mark)
+    }
+
     /// Makes the mesh discoverable by other commands, like a `dev` run, until the returned lock is dropped.
     pub async fn announce(&self, mesh: &SteppedMesh) -> anyhow::Result<(RunningSandbox, RunLock)> {
         let (state_dir, record) = (self.directory.path().to_owned(), record(&mesh.nats, &mesh.replicas)?);
         let lock = StateDir::new(&state_dir).lock().await?;
         lock.publish(&record)?;
         Ok((RunningSandbox { state_dir, record }, lock))
+    }
+}
+
+impl Inputs {
+    fn of(service: &Service, dumps: &[Dump], loads: &[Load]) -> anyhow::Result<Self> {
+        let name = &service.name;
+        // SQL for `--load` may lie in the service's directory, and is none of its code.
+        let not_code = Vec::from_iter(loads.iter().filter_map(|load| load.file.canonicalize().ok()));
+        let files = dumps.iter().map(|dump| &dump.0).chain(loads).filter(|file| file.service == *name);
+        let files = files.map(Load::fingerprint).collect::<anyhow::Result<Vec<_>>>()?;
+        Ok(Self {
+            digest: service.digest(&not_code),
+            start: if files.is_empty() { name.clone() } else { format!("{name} on {}", digest::of_parts(files)) },
+            has_dump: dumps.iter().any(|dump| dump.service() == name),
+        })
     }
 }
 

@@ -3,7 +3,7 @@
 //! A service built on the runtime receives each step over NATS, and its relay publishes as in production. Any other program
 //! consumes from the stream, and each step waits until that program has acknowledged everything.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -39,6 +39,8 @@ pub struct SteppedMesh {
     pub(crate) companions: Vec<Replica>,
     /// The superuser's address of each service's database.
     pub(crate) databases: BTreeMap<String, String>,
+    /// The services whose database comes from a dump.
+    pub(crate) restored: BTreeSet<String>,
     services: Services,
     operator: Broker,
     injector: jetstream::Context,
@@ -59,6 +61,7 @@ impl SteppedMesh {
             replicas,
             companions: Vec::new(),
             databases: BTreeMap::new(),
+            restored: BTreeSet::new(),
             services: Services::new(),
             operator,
             injector,
@@ -151,6 +154,9 @@ impl Sandbox for SteppedMesh {
     async fn ask(&mut self, service: &str, request: Request) -> anyhow::Result<Reply> {
         let Request::Import(state) = request else { return self.send(service, request).await };
         let mut sections = Sections::of(Some(state));
+        if self.restored.contains(service) {
+            sections.drop_later_rows();
+        }
         let entries = std::mem::take(&mut sections.start);
         if let Some(url) = self.databases.get(service).filter(|_| !entries.is_empty())
             && let Err(error) = start::load(url, entries).await

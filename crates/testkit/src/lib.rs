@@ -62,7 +62,7 @@ pub use clock::AdjustableClock;
 pub use disk::{BadFlushes, SmallDisk};
 pub use error::{Error, Result};
 pub use nats::{Nats, NatsCluster, NatsIdentity, NatsOptions, NatsUser, StoreCopy};
-pub use postgres::{Pooler, Postgres, PostgresOptions, PostgresReplica, TestDatabase, database};
+pub use postgres::{Pooler, Postgres, PostgresBackup, PostgresOptions, PostgresReplica, TestDatabase, database};
 pub use process::{ChildProcess, Program};
 pub use proxy::{Direction, Proxy};
 pub use smtp::Smtp;

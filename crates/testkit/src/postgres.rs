@@ -39,7 +39,7 @@ pub use database::{TestDatabase, database};
 use launcher::Launcher;
 pub use options::PostgresOptions;
 pub use pooler::Pooler;
-pub use replica::PostgresReplica;
+pub use replica::{PostgresBackup, PostgresReplica};
 
 /// How long a server may take to stop.
 const STOP_LIMIT: Duration = Duration::from_secs(30);

@@ -1,10 +1,13 @@
 //! Incidents that are caused on a running mesh and captured after further traffic. Each replays as the same on the unchanged
 //! program, and differs with its fix.
 
+mod dumps;
 mod giving_up;
 mod providers;
 mod released;
 mod rows;
+mod sound;
+mod tables;
 
 use rig::execute;
 use serde_json::Value;
@@ -24,6 +27,11 @@ struct Incident {
 impl Incident {
     /// Starts the program `file`, which finds `schema` in `tests/probe/incidents.sql`.
     async fn start(language: Language, file: &str, schema: &str) -> Self {
+        Self::start_with(language, file, schema, &[]).await
+    }
+
+    /// Edits the program first.
+    async fn start_with(language: Language, file: &str, schema: &str, edits: &[(&str, &str)]) -> Self {
         let file = format!("tests/probe/{file}");
         let (adapter, runner) = match language {
             Language::Python => (PSYCOPG, "python3"),
@@ -31,13 +39,22 @@ impl Incident {
         };
         let (project, folder) = language.library().await;
         project.write("library/tests/probe/incidents.sql", schema);
-        let probe = Probe::prepare((project, folder), adapter, &[runner, &file], &[]).await;
+        edits.iter().for_each(|(from, to)| project.replace(&format!("library/{file}"), from, to));
+        let mut probe = Probe::prepare((project, folder), adapter, &[runner, &file], &[]).await;
+        let digest = probe.project.expect(0, "digest probe").await.out;
+        probe.project.variables.push(("SAGAMESH_DIGEST", digest.trim().into()));
         Self { replica: probe.start().await, probe, source: format!("library/{file}") }
     }
 
     async fn post(&self, path: &str, body: Value) {
         let answer = self.replica.try_post(path, &[], body).await.unwrap();
         assert!(answer.status < 300, "{path}: {answer:?}");
+    }
+
+    /// Lets `answers.py` call the SQL function `name` for product 1, and waits for its answer.
+    async fn ask(&self, name: &str) {
+        self.post(&format!("/questions/{name}/1"), Value::Null).await;
+        self.until_published(name, "asked answered").await;
     }
 
     async fn execute(&self, sql: &str) {

@@ -99,6 +99,13 @@ impl Project {
         (nats, postgres)
     }
 
+    /// Writes a dump of a whole database in the custom format.
+    pub async fn dump(&self, url: &str, file: &str) {
+        let mut dump = self.command(testkit::install::postgres().await.unwrap().directory.join("pg_dump"));
+        dump.args(["--format=custom", "--file", file, url]);
+        crate::expect(0, dump).await;
+    }
+
     /// The whole path of a file, for the arguments of a command.
     pub fn path(&self, file: &str) -> String {
         self.root.join(file).to_str().unwrap().to_owned()

@@ -54,6 +54,9 @@ impl ServiceContext {
     #[must_use]
     pub fn new(name: &'static str, build: &'static str, clock: SharedClock) -> Arc<Self> {
         let instance = clock.draw_id();
+        // Events and dead letters name their build, so the digest there tells a replay which code has run a flow.
+        let digest = std::env::var(replay::builds::DIGEST_VARIABLE).ok();
+        let build = digest.map_or(build, |digest| replay::builds::with_digest(build, &digest).leak());
         Arc::new(Self {
             name,
             build,

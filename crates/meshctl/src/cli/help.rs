@@ -10,13 +10,26 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Build", &["init", "new", "sync", "dev", "demo", "graph", "contracts", "explore", "upgrade", "completions"]),
     ("Debug", &["doctor", "flows", "observer", "capture", "replay"]),
     ("Repair", &["dead", "outbox", "subscribers", "reconcile", "erase"]),
-    ("Deploy", &["streams", "retire", "nats", "secrets", "run", "sidecar"]),
+    ("Deploy", &["streams", "retire", "nats", "secrets", "run", "digest", "sidecar"]),
     (SHOP, &["order", "load"]),
 ];
 
 /// The subcommands that reach no running mesh through the global flags. The sidecar has a service's flags of the same names.
-const WITHOUT_MESH: [&str; 12] =
-    ["init", "new", "sync", "upgrade", "dev", "demo", "explore", "replay", "secrets", "run", "sidecar", "completions"];
+const WITHOUT_MESH: [&str; 13] = [
+    "init",
+    "new",
+    "sync",
+    "upgrade",
+    "dev",
+    "demo",
+    "explore",
+    "replay",
+    "secrets",
+    "run",
+    "digest",
+    "sidecar",
+    "completions",
+];
 
 /// Hides the flags that select a running mesh from the help of [`WITHOUT_MESH`]. They are still accepted there, because scripts
 /// pass the same flags to every subcommand.

@@ -20,10 +20,11 @@ use cli_base::output::{Format, Progress, say};
 use client::broker::Broker;
 use client::declarations;
 use client::selection::Selection;
+use envelope::Timestamp;
 use project::Project;
 use project::permissions::OPERATOR;
 use replay::file::Counts;
-use replay::{Gap, Header, Pseudonyms};
+use replay::{Flow, Gap, Header, Pseudonyms};
 use sandbox::output::Output;
 use serde::Serialize;
 
@@ -68,6 +69,8 @@ pub(crate) struct Captured {
     /// The fields that hold pseudonyms.
     pseudonyms: Vec<String>,
     gaps: Vec<Gap>,
+    /// The time to which a backup has to be restored for `replay --from`.
+    restore_to: Option<Timestamp>,
 }
 
 impl Capture {
@@ -124,9 +127,12 @@ pub(crate) async fn capture(
     let mut header = Header { time: clock::now(), selection: wanted.to_string(), builds, pseudonyms: fields, gaps };
     header.add_writer(Header::BY_CAPTURE);
     let (mut progress, mut done) = (Progress::new("capturing flows", spool.len() as u64), 0);
+    let mut restore_to = None;
     while let Some(mut batch) = spool.next_batch()? {
         services.complete(broker, &mut batch, &mut header.builds).await?;
         for mut found in batch {
+            restore_to = restore_to.into_iter().chain(found.flow.restore_time()).min();
+            note_incident(&mut found.flow, wanted);
             let leaves_a_name = pseudonyms.leaves_a_name(&found.flow);
             pseudonyms.apply(&mut found.flow).map_err(|why| {
                 Failure::usage(format!(
@@ -147,7 +153,17 @@ pub(crate) async fn capture(
         }
     }
     let counts = output.finish(&header)?;
-    Ok(Captured { file: file.to_owned(), counts, pseudonyms: header.pseudonyms, gaps: header.gaps })
+    Ok(Captured { file: file.to_owned(), counts, pseudonyms: header.pseudonyms, gaps: header.gaps, restore_to })
+}
+
+/// Marks a flow that has to be reproduced before a difference counts. The others are traffic, for a behaviour diff.
+fn note_incident(flow: &mut Flow, wanted: &Wanted) {
+    let mut notes = flow.notes();
+    notes.is_incident = match wanted {
+        Wanted::Named { .. } => true,
+        Wanted::Selected { sample, .. } => sample.is_none() && flow.has_failed(),
+    };
+    flow.set_notes(&notes);
 }
 
 /// Generates the random key for one capture's pseudonyms.
@@ -164,6 +180,10 @@ impl fmt::Display for Captured {
         write!(f, "{}: {flows} flow{}, {events} event{}", self.file.display(), plural(flows), plural(events))?;
         if !self.pseudonyms.is_empty() {
             write!(f, ", pseudonyms for {}", self.pseudonyms.join(", "))?;
+        }
+        if let Some(time) = self.restore_to {
+            let raw = if self.pseudonyms.is_empty() { "" } else { "capture with --raw, and " };
+            write!(f, "\nto replay from a backup, {raw}restore it to {time}")?;
         }
         self.gaps.iter().try_for_each(|gap| write!(f, "\ngap: {gap}"))
     }

@@ -1,39 +1,46 @@
 //! `replay`: runs captured flows again in a private sandbox, against the code in the working tree.
 
+mod advice;
 mod against;
+mod file;
 mod reads;
 mod report;
 mod summary;
+mod update;
 mod usage;
+mod verdict;
 mod watched;
 mod written;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use cli_base::clock;
 use cli_base::outcome::{CannotTell, Failure, Outcome};
-use cli_base::output::{Format, Progress};
+use cli_base::output::{Format, say};
 use cli_base::signals::Signals;
 use client::selection::Selection;
 use client::with::With;
 use project::catalogue::Catalogue;
 use project::{Program, Project, programs};
-use replay::{Flow, FlowReport, Header, Mutations, Options, Replayed, Sandbox, Services};
+use replay::{Mutations, Options};
 use sandbox::contracts::{Contracts, Findings};
-use sandbox::errors::{did_not_start, failed};
+use sandbox::dump::Dump;
+use sandbox::errors::did_not_start;
 use sandbox::judge::Judge;
-use sandbox::output::Output;
-use sandbox::servers::{Load, Servers};
+use sandbox::load::Load;
+use sandbox::servers::Servers;
 use sandbox::source::Source;
 use sandbox::stepped::SteppedMesh;
 
 use against::Comparison;
+use file::FileReplay;
+use report::FileReport;
 pub(crate) use report::Report;
-use report::{FailedRun, FileReport, Run};
 use summary::Markdown;
-use watched::Watched;
-use written::written;
+use verdict::{Baseline, Code, Evidence};
+use written::{baseline, written};
 
 /// The end of `replay --help`: its notes, and the exit codes.
 pub const EXIT_CODES: &str = concat!(
@@ -44,8 +51,8 @@ Exit codes:
   1  it differs
   2  the file or the command line cannot be used
   3  the sandbox did not start, or did not become idle
-  4  it cannot tell: each flow that differs lacks something in the capture. A plain event log, and
-     a capture of release 0.3.0 or before, end with 1 then"
+  4  it cannot tell: no flow that differs is known to differ because of the code. A plain event
+     log, and a capture of release 0.3.0 or before, end with 1 then"
 );
 
 /// The arguments of `replay`.
@@ -57,11 +64,17 @@ pub struct Replay {
     /// Run only this service, and take the others' events from the file; may be repeated
     #[arg(long, value_name = "NAME")]
     service: Vec<String>,
+    /// Start a service on this dump of its database, from `pg_dump --format=custom`; may be repeated
+    #[arg(long, value_name = "SERVICE=DUMP")]
+    from: Vec<Dump>,
+    /// Say whether this is the code that ran the flows, where the digest of its sources cannot
+    #[arg(long, value_enum)]
+    code: Option<Code>,
     /// Run this SQL in a service's database first, for one that does not export its state; may be repeated
     #[arg(long, value_name = "SERVICE=FILE.sql")]
     load: Vec<Load>,
     /// Start nothing; only check that the file is complete and that the current contracts can read it
-    #[arg(long, conflicts_with_all = ["mutate", "times", "keep", "update", "load"])]
+    #[arg(long, conflicts_with_all = ["mutate", "times", "keep", "update", "load", "from"])]
     dry: bool,
     /// Inject a fault; each run must still reach a terminal event, with no step outstanding and no dead letter
     #[arg(long, value_enum, value_delimiter = ',', value_name = "HOW")]
@@ -81,7 +94,7 @@ pub struct Replay {
     /// Print only the summary of the differences, as Markdown for a pull request
     #[arg(long, conflicts_with_all = ["dry", "mutate", "keep"])]
     markdown: bool,
-    /// Also compare the rows that each flow writes with those of the project in this folder, such as another checkout
+    /// First reproduce the flows with the project in this folder, such as another checkout; also compare the rows that they write
     #[arg(long, value_name = "FOLDER", conflicts_with_all = ["dry", "mutate", "update", "markdown"])]
     against: Option<PathBuf>,
     /// Use the services' existing binaries instead of building them
@@ -162,12 +175,7 @@ impl Replay {
         let mut files = Vec::new();
         for path in &self.files {
             let source = Source::open(path)?;
-            if self.update && source.header.is_none() {
-                return Err(Failure::usage(format!(
-                    "{} is a plain event log; --update takes a capture",
-                    path.display()
-                )));
-            }
+            self.check(&source)?;
             let (mut report, mut findings, mut undeclared) = (FileReport::new(&source, format), Findings::default(), 0);
             for part in source.parts()? {
                 let part = part?;
@@ -188,44 +196,67 @@ impl Replay {
             return Ok((Report::dry(files.into_iter().map(|(report, _)| report).collect()), None));
         }
         let sources = Vec::from_iter(files.iter().map(|(_, source)| source));
-        let (mut servers, rows) =
-            self.start(&running, &sources, &self.options(&judge.catalogue, 0)).await.map_err(did_not_start)?;
-        let (mut reports, mut last) = (Vec::new(), None);
+        let options = self.options(&judge.catalogue, 0);
+        let (mut servers, rows, baselines) = self.start(&running, &sources, &options).await.map_err(did_not_start)?;
+        let (mut reports, mut last, mut baselines) = (Vec::new(), None, baselines.into_iter());
+        let first_seed = self.seed.unwrap_or_else(|| clock::draw_id().as_u64_pair().1 % 1_000_000);
         for (mut report, source) in files {
             drop(last.take());
-            last = self.replay_file(&mut servers, &judge, &source, &mut report).await?;
+            let evidence = Evidence::new(self.code, servers.inputs(), source.header.as_ref(), baselines.next());
+            let runs =
+                (0..self.times.unwrap_or(1)).map(|it| self.options(&judge.catalogue, first_seed.wrapping_add(it)));
+            let replay = FileReplay { source: &source, judge: &judge, evidence, updates: self.update, format };
+            last = replay.run(&mut servers, runs.collect(), &mut report).await?;
+            if report.updated && !self.from.is_empty() {
+                say(format_args!(
+                    "warning: the events in {} can now hold real values of the dump",
+                    source.path.display()
+                ));
+            }
             reports.push(report);
         }
         Ok((Report::new(reports).with_rows(rows), last.filter(|_| self.keep).map(|mesh| (mesh, servers))))
     }
 
-    /// Starts the servers. With `--against`, compares the rows first.
+    /// Refuses a file that does not go with the options.
+    fn check(&self, source: &Source) -> anyhow::Result<()> {
+        let problem = match &source.header {
+            None if self.update => "is a plain event log; --update takes a capture",
+            Some(header) if !header.pseudonyms.is_empty() && !self.from.is_empty() => {
+                "has pseudonyms, which match no row of a dump: capture the flow again with --raw"
+            }
+            _ => return Ok(()),
+        };
+        Err(Failure::usage(format!("{} {problem}", source.path.display())))
+    }
+
+    /// Starts the servers. With `--against`, the other build runs first, and gives each file a baseline.
     async fn start(
         &self,
         running: &Project,
         sources: &[&Source],
         options: &Options,
-    ) -> anyhow::Result<(Servers, Option<Comparison>)> {
-        let Some(folder) = &self.against else {
-            return Ok((Servers::start(running, !self.no_build, &self.load).await?, None));
-        };
+    ) -> anyhow::Result<(Servers, Option<Comparison>, Vec<Baseline>)> {
+        let start = async |project| Servers::start(project, !self.no_build, &self.from, &self.load).await;
+        let Some(folder) = &self.against else { return Ok((start(running).await?, None, Vec::new())) };
         let other = self.running(&Project::load(folder)?.with(&self.with.folders)?)?;
         if other.root == running.root || (self.no_build && share_binaries(&running.alone(), &other.alone()).await?) {
             return Err(Failure::usage(format!("--against {} would run the same programs", folder.display())));
         }
         // The other project is done before this one is built, since the two may share a target directory.
-        let (mut servers, mut theirs) = (Servers::start(&other, !self.no_build, &self.load).await?, Vec::new());
+        let mut servers = Servers::start(&other, !self.no_build, &self.from, &self.load).await?;
+        let (mut theirs, mut baselines) = (Vec::new(), Vec::new());
         for source in sources {
-            let first = written(&mut servers, source, options).await?;
-            theirs.push([first, written(&mut servers, source, options).await?]);
+            let (rows, reproduced) = baseline(&mut servers, source, options).await?;
+            theirs.push(rows);
+            baselines.push(reproduced);
         }
         drop(servers);
-        let mut servers = Servers::start(running, !self.no_build, &self.load).await?;
-        let mut comparison = Comparison::new(folder.clone());
+        let (mut servers, mut comparison) = (start(running).await?, Comparison::new(folder.clone()));
         for (source, theirs) in sources.iter().zip(&theirs) {
-            comparison.add(theirs, &written(&mut servers, source, options).await?);
+            comparison.add(theirs, &written(&mut servers, source, options, |_, _, _| ()).await?);
         }
-        Ok((servers, Some(comparison)))
+        Ok((servers, Some(comparison), baselines))
     }
 
     /// The project reduced to the services that `--service` selects.
@@ -236,51 +267,14 @@ impl Replay {
             names.filter(|name| !self.service.is_empty() && !self.service.contains(name)).collect();
         let running = project.clone().without(&others)?;
         self.load.iter().try_for_each(|load| load.check(&running))?;
-        Ok(running)
-    }
-
-    /// Performs all runs of one file. Returns the mesh of the last run.
-    async fn replay_file(
-        &self,
-        servers: &mut Servers,
-        judge: &Judge,
-        source: &Source,
-        report: &mut FileReport,
-    ) -> anyhow::Result<Option<SteppedMesh>> {
-        let times = self.times.unwrap_or(1);
-        let first_seed = self.seed.unwrap_or_else(|| clock::draw_id().as_u64_pair().1 % 1_000_000);
-        let mut progress = Progress::new("replaying", times * report.flow_count as u64);
-        let (mut done, mut last) = (0, None);
-        for number in 0..times {
-            drop(last.take());
-            let mesh = last.insert(servers.open().await.map_err(did_not_start)?);
-            let options = self.options(&judge.catalogue, first_seed.wrapping_add(number));
-            let may_lack_rows = self.mutate.is_empty() && !source.header.as_ref().is_some_and(Header::is_from_replay);
-            let services = if may_lack_rows { servers.services_without_load() } else { Vec::new() };
-            let mut mesh = Watched::new(mesh, servers, services).await.map_err(|error| did_not_start(error.into()))?;
-            let mut run = report.begin_run(options.mutations.map(|mutations| mutations.seed));
-            let mut update =
-                source.header.clone().filter(|_| self.update).map(|it| Update::new(source, it)).transpose()?;
-            for part in source.parts()? {
-                for flow in &part?.flows {
-                    mesh.begin_flow();
-                    let replayed =
-                        replay::run(&mut mesh, flow, &options).await.map_err(|error| failed(&source.path, error))?;
-                    assess(&mut run, source, (flow, &replayed), judge, &mut mesh).await?;
-                    if let Some(update) = &mut update {
-                        update.add(&replayed.into_expectation(flow, mesh.services()))?;
-                    }
-                    done += 1;
-                    progress.at(done);
-                }
-            }
-            report.add_run(run);
-            if let Some(update) = update.filter(|_| !report.passed) {
-                update.finish(mesh.services())?;
-                (report.updated, report.passed) = (true, true);
+        let mut restored = BTreeSet::new();
+        for dump in &self.from {
+            dump.check(&running)?;
+            if !restored.insert(dump.service()) {
+                return Err(Failure::usage(format!("--from names {} twice", dump.service())));
             }
         }
-        Ok(last)
+        Ok(running)
     }
 
     fn options(&self, catalogue: &Catalogue, seed: u64) -> Options {
@@ -296,58 +290,4 @@ async fn share_binaries(one: &Project, other: &Project) -> anyhow::Result<bool> 
     let (ours, theirs) = (programs::find(one).await?, programs::find(other).await?);
     let mut binaries = ours.iter().filter(|launch| matches!(launch.service.program, Program::Cargo(_)));
     Ok(binaries.any(|binary| theirs.iter().any(|it| it.serve == binary.serve)))
-}
-
-/// Adds a flow to its run. A mutated run is judged by the flow's declaration, and any other by its capture.
-async fn assess(
-    run: &mut Run,
-    source: &Source,
-    (captured, replayed): (&Flow, &Replayed),
-    judge: &Judge,
-    mesh: &mut Watched<'_>,
-) -> sqlx::Result<()> {
-    if let Some(seed) = run.seed {
-        let problems = judge.problems(captured, &replayed.flow, mesh.services());
-        if !problems.is_empty() {
-            run.failed.push(FailedRun { seed, flow_id: captured.id, problems, steps: replayed.steps.clone() });
-        }
-    } else {
-        let mut report = FlowReport::new(captured, source.header.as_ref(), replayed, mesh.services());
-        report.captured_state = judge.state(captured);
-        report.replayed_state = judge.state(&replayed.flow);
-        if let Some(first) = report.differences.first().filter(|_| report.missing.is_empty()) {
-            report.missing = mesh.missing_rows(captured, first).await?;
-        }
-        run.add(&source.path, report);
-    }
-    Ok(())
-}
-
-/// The new content of a file, for `--update`. It replaces the file only when it is finished.
-struct Update<'a> {
-    file: &'a Path,
-    header: Header,
-    output: Output,
-}
-
-impl<'a> Update<'a> {
-    fn new(source: &'a Source, header: Header) -> anyhow::Result<Self> {
-        Ok(Self { file: &source.path, output: Output::new(&source.path, header.pseudonyms.is_empty())?, header })
-    }
-
-    fn add(&mut self, expected: &Flow) -> anyhow::Result<()> {
-        let (file, flow) = (self.file.display(), expected.id);
-        anyhow::ensure!(
-            !expected.events.is_empty(),
-            "{file} was not updated: flow {flow} no longer has any event, so it would test nothing"
-        );
-        self.output.add(expected)
-    }
-
-    fn finish(mut self, services: &Services) -> anyhow::Result<()> {
-        let stepped = services.iter().filter_map(|(name, it)| Some((name.clone(), it.as_ref()?.build.clone())));
-        self.header.builds.extend(stepped);
-        self.header.add_writer(Header::BY_REPLAY);
-        self.output.finish(&self.header).map(drop)
-    }
 }

@@ -16,6 +16,7 @@ use cli_base::signals::Signals;
 use client::selection::Selection;
 use futures_util::future::select_all;
 use project::programs::{self, CommandLine, Launch};
+use replay::builds::DIGEST_VARIABLE;
 use rustix::process::{Pid, Signal, kill_process};
 use sandbox::ports::Port;
 use sidecar::subscribers::{FILE_VARIABLE, PROGRAM_VARIABLE};
@@ -56,6 +57,7 @@ impl Run {
         let program = programs::find_deployed(&project, project.service(&self.service)?)?;
         let (sidecar, mut signals) = (program.relay("serve")?, Signals::new()?);
         let mut env = program.service.deployed_environment();
+        env.entry(DIGEST_VARIABLE.into()).or_insert_with(|| program.service.digest(&[]).into());
         if program.service.database && !env.contains_key(OsStr::new("MESH_DATABASE_URL")) {
             return Err(Failure::usage(format!("set MESH_DATABASE_URL to the database of {}", self.service)));
         }

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use serde::Deserialize;
 use uuid::Uuid;
 
 use super::line::{DeliveryLine, EventLine, StateLine};
 use super::{FileError, at};
-use crate::{Capture, Delivery, Flow, Header, StoredEvent, Turn};
+use crate::{Capture, Delivery, Flow, Header, Notes, StoredEvent, Turn, notes};
 
 /// Sorts lines into their flows.
 #[derive(Default)]
@@ -64,6 +65,9 @@ impl Flows {
         number: usize,
     ) -> Result<(), FileError> {
         let index = self.by_id.get(&flow).ok_or_else(|| at(number, format!("no event is of the flow {flow}")))?;
+        if service == notes::OWNER {
+            Notes::deserialize(&data).map_err(|error| at(number, format!("the notes: {error}")))?;
+        }
         match self.all[*index].states.insert(service, data) {
             None => Ok(()),
             Some(_) => Err(at(number, "this service has a state for this flow on an earlier line")),

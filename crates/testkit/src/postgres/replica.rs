@@ -1,9 +1,11 @@
-//! An asynchronous streaming replica, and a failover to it.
+//! Copies of a server: a streaming replica with a failover to it, and a backup that is recovered to a point in time.
 
 use std::fs;
 use std::process::Command;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+
+use tempfile::TempDir;
 
 use super::data::{self, SUPERUSER};
 use super::launcher::Launcher;
@@ -18,14 +20,36 @@ const FOLLOW_LIMIT: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub struct PostgresReplica(Postgres);
 
+/// A base backup. Dropping it deletes it.
+#[derive(Debug)]
+pub struct PostgresBackup(TempDir);
+
 impl Postgres {
     /// Starts a replica from a base backup.
     ///
     /// # Errors
     /// Those of [`start`](Postgres::start), and [`Error::Unusable`] when the backup fails.
     pub async fn replica(&self) -> Result<PostgresReplica> {
-        let options = PostgresOptions { home: None, port: None, disk_bytes: None, ..self.launcher.options.clone() };
-        let mut launcher = Launcher::prepare(self.launcher.programs.clone(), options).await?;
+        self.start_from(&self.back_up().await?, self.launcher.options.clone()).await.map(PostgresReplica)
+    }
+
+    /// Starts another server from a backup, with all that this one had committed before `time`. This server has to have the log
+    /// since the backup, so set its `wal_keep_size`.
+    ///
+    /// # Errors
+    /// Those of [`start`](Postgres::start), and [`Error::NotReady`] when nothing was committed after that time.
+    pub async fn recover(&self, backup: &PostgresBackup, time: &str) -> Result<Postgres> {
+        let options = self.launcher.options.clone().setting("recovery_target_time", time);
+        let options = options.setting("recovery_target_inclusive", "off").setting("recovery_target_action", "promote");
+        let recovered = self.start_from(backup, options).await?;
+        recovered.until("select not pg_is_in_recovery()").await.map(|()| recovered)
+    }
+
+    /// Takes a base backup.
+    ///
+    /// # Errors
+    /// [`Error::Unusable`] when the backup fails.
+    pub async fn back_up(&self) -> Result<PostgresBackup> {
         let scratch = scratch::dir("backup")?;
         let copy = scratch.path().join("data");
         let mut backup = Command::new(self.programs().join("pg_basebackup"));
@@ -43,9 +67,16 @@ impl Postgres {
         if !output.status.success() {
             return Err(Error::Unusable(format!("pg_basebackup failed: {}", String::from_utf8_lossy(&output.stderr))));
         }
-        replace_data(&launcher, &copy).await?;
+        Ok(PostgresBackup(scratch))
+    }
+
+    /// Starts a standby that follows this server.
+    async fn start_from(&self, backup: &PostgresBackup, options: PostgresOptions) -> Result<Postgres> {
+        let options = PostgresOptions { home: None, port: None, disk_bytes: None, ..options };
+        let mut launcher = Launcher::prepare(self.launcher.programs.clone(), options).await?;
+        replace_data(&launcher, &backup.0.path().join("data")).await?;
         let server = Mutex::new(Arc::new(launcher.launch_anywhere().await?));
-        Ok(PostgresReplica(Postgres { server, launcher, password: self.password.clone() }))
+        Ok(Postgres { server, launcher, password: self.password.clone() })
     }
 
     /// Waits until the replica has replayed everything committed so far, then stops it, so that it gets no later commit.

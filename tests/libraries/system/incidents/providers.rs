@@ -44,6 +44,7 @@ async fn an_outage_replays_with_its_dead_letter_or_its_redrive_and_missing_rows_
 
     // The mug's price has not changed, so the capture is complete.
     incident.capture("dead redriven plain").await;
+    assert_reports(&incident.replay(0).await, "dead", &["the failure is reproduced"]);
     let fix = ("attempts=3", "attempts=3, give_up=cancel");
     let report = incident.replay_with(&[fix, ("price[0]", "price[0] + (id == 'plain')")]).await;
     for order in ["dead", "redriven"] {

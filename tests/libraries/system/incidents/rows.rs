@@ -112,6 +112,7 @@ async fn todays_failure_of_a_saga_that_has_outlived_the_stream_replays_with_and_
 
     expire(&incident).await;
     incident.execute("update plan set cents = 600").await;
+    project.dump(&probe.database(), "probe.dump").await;
     renew(&incident).await;
     incident.until_published("old", "due renewed").await;
     incident.execute("update subscription set plan = 'gold'").await;
@@ -127,6 +128,9 @@ async fn todays_failure_of_a_saga_that_has_outlived_the_stream_replays_with_and_
     incident.capture("old").await;
     assert!(!project.read("flow.jsonl").contains("probe.subscribed.v1"));
     project.expect(0, "replay flow.jsonl observed.jsonl").await;
+    // The dump's saga state is left out, and its rows are older than those that the last step found.
+    project.expect(0, "capture old --raw --output raw.jsonl").await;
+    project.expect(0, "replay raw.jsonl --from probe=probe.dump").await;
 
     project.replace(
         &incident.source,

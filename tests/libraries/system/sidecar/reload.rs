@@ -58,7 +58,7 @@ async fn dev_reloads_changed_code_and_outlives_broken_code() {
     dev.replace("clock.py", "\"second", "\"second\"");
     dev.until_logged("reloaded clock", 1).await;
     assert_eq!((&*answer(&dev).await, &*dev.read("migrated.txt")), ("second", "second"));
-    assert_eq!(dev.processes("clock")[1].pid, sidecar, "its declarations are the same");
+    assert_ne!(dev.processes("clock")[1].pid, sidecar, "it reports the digest of the new code");
     assert!(!dev.log().contains("starting it again"), "a reload is no crash");
 
     dev.replace("clock.py", "host, port =", "sys.exit('no port')\nhost, port =");

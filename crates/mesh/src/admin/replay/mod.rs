@@ -94,7 +94,7 @@ impl<I: Records> Replayer<I> {
         let mut flows = Vec::new();
         for (index, (flow, wanted)) in request.flows.iter().zip(wanted).enumerate() {
             let (state, state_error) = match self.export(flow).await {
-                Ok(state) => (state, None),
+                Ok((state, lacks)) => (state, (!lacks.is_empty()).then(|| records::shortened(&lacks.join("; ")))),
                 Err(error) => (None, Some(records::shortened(&format!("{error:#}")))),
             };
             let deliveries = recorded.by_ref().take(wanted.len()).collect();
@@ -152,8 +152,8 @@ impl<I: Records> Replayer<I> {
         records::deliveries(&self.delivery.inbox, self.delivery.context.name, wanted).await
     }
 
-    async fn export(&self, flow: &[StoredEvent]) -> anyhow::Result<Option<Value>> {
-        let Some(pool) = self.delivery.inbox.pool() else { return Ok(None) };
+    async fn export(&self, flow: &[StoredEvent]) -> anyhow::Result<(Option<Value>, Vec<String>)> {
+        let Some(pool) = self.delivery.inbox.pool() else { return Ok((None, Vec::new())) };
         self.state.export(pool, &self.delivery.context, flow).await
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use control::explain::Delivered;
 use replay::protocol::Published;
-use replay::{Delivery, Ending, StoredEvent};
+use replay::{Delivery, Ending, FailedDelivery, StoredEvent};
 use sqlx::PgPool;
 use uuid::Uuid;
 
@@ -56,6 +56,30 @@ fn ending(known: &Delivered) -> Ending {
         ("discarded", _) => Ending::Discarded,
         _ => Ending::Dead,
     }
+}
+
+/// Lists a flow's dead letters with the builds that failed. Those that were redriven are in the record of their redrive.
+pub(super) async fn failures(pool: &PgPool, service: &str, flow: &[StoredEvent]) -> sqlx::Result<Vec<FailedDelivery>> {
+    let events: Vec<Uuid> = flow.iter().map(StoredEvent::occurrence).collect();
+    let rows = sqlx::query!(
+        r#"
+        select event_id as "event_id!", subscriber as "subscriber!", build, null as error
+        from mesh.dead_letter where event_id = any ($1) and (state <> 'parked' or history <> '[]')
+        union
+        select event_id, subscriber, build, error
+        from mesh.operation_item where event_id = any ($1) and outcome = 'redriven' and attempts > 0
+        order by 1, 2
+        "#,
+        &events,
+    );
+    let mut failures = Vec::new();
+    for row in rows.fetch_all(pool).await? {
+        let mut failure = FailedDelivery::default();
+        (failure.event, failure.service, failure.subscriber) = (row.event_id, service.to_owned(), row.subscriber);
+        (failure.build, failure.error) = (row.build, row.error.as_deref().map(shortened));
+        failures.push(failure);
+    }
+    Ok(failures)
 }
 
 async fn settled_at(pool: &PgPool, events: &[Uuid]) -> sqlx::Result<HashMap<(Uuid, String), i64>> {

@@ -13,7 +13,7 @@ use sqlx::PgPool;
 use uuid::Uuid;
 
 use super::tables::{self, Restorer, Table};
-use super::{calls, requests, sagas};
+use super::{calls, records, requests, sagas};
 use crate::base::context::ServiceContext;
 use crate::handler::replayable::ErasedReplay;
 use crate::handler::saga::outline::SagaOutline;
@@ -33,13 +33,15 @@ impl State {
         self.own.is_none() && self.tables.is_empty() && self.sagas.is_empty() && !self.makes_calls
     }
 
+    /// Also returns why tables are incomplete. Such a table costs only its own rows.
     pub(super) async fn export(
         &self,
         pool: &PgPool,
         context: &ServiceContext,
         flow: &[StoredEvent],
-    ) -> anyhow::Result<Option<Value>> {
-        let mut sections = Sections::default();
+    ) -> anyhow::Result<(Option<Value>, Vec<String>)> {
+        let (mut sections, mut lacks) = (Sections::default(), Vec::new());
+        sections.failures = encode(&records::failures(pool, context.name, flow).await?)?;
         let requests = requests::export(pool, context.name, flow).await?;
         sections.requests = encode(&requests)?;
         if !self.tables.is_empty() {
@@ -48,8 +50,9 @@ impl State {
             let documents = documents.map(|json| json.to_string()).collect();
             let of_requests = requests.iter().map(|request| request.event_id);
             let events: Vec<Uuid> = flow.iter().map(StoredEvent::occurrence).chain(of_requests).collect();
-            sections.tables =
-                encode(&tables::export(pool, &self.tables, &events, documents, context.clock.now()).await?)?;
+            let mut tables = tables::export(pool, &self.tables, &events, documents, context.clock.now()).await?;
+            sections.tables = encode(&tables)?;
+            lacks.extend(tables.iter_mut().filter_map(|table| table.lack.take()));
         }
         if self.makes_calls {
             sections.calls = encode(&calls::export(pool, flow).await?)?;
@@ -63,7 +66,7 @@ impl State {
             transaction.rollback().await?;
             sections.own = exported?;
         }
-        Ok(sections.into_state())
+        Ok((sections.into_state(), lacks))
     }
 
     pub(super) async fn import(&self, pool: &PgPool, exported: Value) -> anyhow::Result<()> {

@@ -8,7 +8,7 @@ mod step;
 
 use std::collections::{BTreeMap, HashSet};
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use envelope::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -17,13 +17,14 @@ use uuid::Uuid;
 
 use crate::base::recorded_tables::RecordedTables;
 use layout::{Layout, Row};
+use recorded::Record;
 pub(crate) use restore::Restorer;
 use step::Step;
 
 /// A table with rows that a flow reads and does not create. Register it with [`Service::capture`](crate::Service::capture).
 ///
-/// A capture holds up to 1,000 of its rows for each flow, as they are at the time of the capture. A replay upserts them by the
-/// table's primary key. For rows that change, add [`Table::as_found`].
+/// A capture holds up to 1,000 of its rows for each flow, as they are at the time of the capture. In a replay, each replaces
+/// the rows with the same primary or unique key. For rows that change, add [`Table::as_found`].
 ///
 /// ```
 /// use mesh::{Service, Table};
@@ -62,6 +63,12 @@ pub(super) struct CapturedRows {
     /// See [`replay::state::Sections::leave_undisturbed`].
     #[serde(rename = "mesh.undisturbed", default, skip_serializing)]
     is_undisturbed: bool,
+    /// Whether the flow may have found rows that are not here.
+    #[serde(rename = "mesh.incomplete", default, skip_serializing_if = "std::ops::Not::not")]
+    is_incomplete: bool,
+    /// Why it is incomplete. An error may quote a personal value, so this is not part of the capture.
+    #[serde(skip)]
+    pub(super) lack: Option<String>,
 }
 
 impl Table {
@@ -140,6 +147,45 @@ impl Table {
 }
 
 impl CapturedRows {
+    fn empty(table: &Table, as_of: Timestamp) -> Self {
+        let (rows, steps, lack, is_unchanged, is_undisturbed, is_incomplete) = Default::default();
+        Self { table: table.name.to_owned(), as_of, rows, is_unchanged, steps, is_undisturbed, is_incomplete, lack }
+    }
+
+    fn note_lack(&mut self, why: &str) {
+        (self.is_incomplete, self.lack) = (true, Some(format!("table {}: {why}", self.table)));
+    }
+
+    /// Reads the table's rows, takes its part of the `records`, and adds all rows to the `documents` that select later tables.
+    async fn fill(
+        &mut self,
+        db: &mut PgConnection,
+        table: &Table,
+        (events, records): (&[Uuid], &mut [Record]),
+        documents: &mut Vec<String>,
+    ) -> anyhow::Result<()> {
+        let layout = Layout::read(db, table.name).await?;
+        if let Some(keys) = table.key_values(db, &layout, documents).await? {
+            self.rows = layout.select(db, &keys).await?;
+            self.is_unchanged = table.is_older_than(db, &keys, events).await?;
+            if layout.has_row_security {
+                self.note_lack("row security may hide rows from the capture");
+            }
+        }
+        if records.iter().any(|record| record.has_read_late(&layout)) {
+            self.note_lack("a route may have updated rows before it opened its publisher's block");
+        }
+        self.steps = table.is_recorded.then(|| records.iter_mut().filter_map(|it| it.take_step(&layout)).collect());
+        self.drop_recorded_rows(&layout);
+        let rows: Vec<Row> = self.steps.iter().flatten().flat_map(Step::rows).chain(&self.rows).cloned().collect();
+        documents.push(layout::to_list(&rows));
+        // A generated column can spell out personal ones, and a replay computes it anew.
+        for row in self.steps.iter_mut().flatten().flat_map(Step::rows_mut).chain(&mut self.rows) {
+            row.retain(|column, _| !layout.is_derived(column) || table.keys.contains_key(column.as_str()));
+        }
+        Ok(())
+    }
+
     /// Drops the rows of the capture's time that a step has seen, or has looked for before they existed.
     fn drop_recorded_rows(&mut self, layout: &Layout) {
         let steps = self.steps.as_deref().unwrap_or_default();
@@ -166,22 +212,10 @@ pub(super) async fn export(
     let mut records = recorded::read(db, events).await?;
     let mut exported = Vec::new();
     for table in tables {
-        let place = || format!("table {}", table.name);
-        let layout = Layout::read(db, table.name).await.with_context(place)?;
-        let (rows, is_unchanged) = match table.key_values(db, &layout, &documents).await.with_context(place)? {
-            Some(keys) => {
-                let rows = layout.select(db, &keys).await.with_context(place)?;
-                (rows, table.is_older_than(db, &keys, events).await?)
-            }
-            None => (Vec::new(), false),
-        };
-        let steps = table.is_recorded.then(|| records.iter_mut().filter_map(|it| it.take_step(&layout)).collect());
-        let mut captured =
-            CapturedRows { table: table.name.to_owned(), as_of, rows, is_unchanged, steps, is_undisturbed: false };
-        captured.drop_recorded_rows(&layout);
-        let rows: Vec<Row> =
-            captured.steps.iter().flatten().flat_map(Step::rows).chain(&captured.rows).cloned().collect();
-        documents.push(layout::to_list(&rows));
+        let mut captured = CapturedRows::empty(table, as_of);
+        if let Err(error) = captured.fill(db, table, (events, &mut records), &mut documents).await {
+            captured.note_lack(&format!("{error:#}"));
+        }
         exported.push(captured);
     }
     Ok(exported)

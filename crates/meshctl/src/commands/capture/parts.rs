@@ -8,6 +8,7 @@ use client::{control, services};
 use envelope::{HOPS_MAX, ids};
 use futures_util::future::join_all;
 use replay::protocol::{CAPTURE, CaptureReply, CaptureRequest, Part};
+use replay::state::Sections;
 use replay::{Ending, Flow, GapCause, StoredEvent};
 
 use super::spool::{Searched, SpooledFlow};
@@ -200,14 +201,18 @@ async fn fetch_published(broker: &Broker, batch: &mut [SpooledFlow], answers: &[
 fn merge_part(found: &mut SpooledFlow, service: &str, subscribers: &[String], part: &Part) {
     let flow = &mut found.flow;
     flow.turns.extend(replay::turns(flow, service, subscribers, part));
-    let state = replay::silent::placed_state(flow, service, subscribers, part);
-    flow.states.extend(state.map(|state| (service.to_owned(), state)));
+    let mut sections = Sections::of(replay::silent::placed_state(flow, service, subscribers, part));
+    let (mut notes, incomplete) = (flow.notes(), sections.incomplete_tables().join(", "));
+    notes.failures.extend(sections.failures.drain(..).filter_map(|failure| serde_json::from_value(failure).ok()));
+    flow.set_notes(&notes);
+    flow.states.extend(sections.into_state().map(|state| (service.to_owned(), state)));
     let deliveries = part.deliveries.iter().map(|(delivery, _)| delivery);
     flow.deliveries.extend(deliveries.filter(|delivery| delivery.ending != Ending::Handled).cloned());
     if let Some(error) = &part.state_error {
         // The error may quote a personal value, so it goes to the terminal and not into the file.
-        cli_base::output::say(format_args!("flow {}: {service} cannot export its state: {error:?}", flow.id));
-        found.gaps.push((GapCause::NoState, Some(service.to_owned()), format!("{service} could not export its state")));
+        let what = if incomplete.is_empty() { "its state".to_owned() } else { format!("all rows of {incomplete}") };
+        cli_base::output::say(format_args!("flow {}: {service} cannot export {what}: {error:?}", flow.id));
+        found.gaps.push((GapCause::NoState, Some(service.to_owned()), format!("{service} could not export {what}")));
     }
 }
 

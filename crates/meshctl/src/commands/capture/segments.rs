@@ -31,6 +31,7 @@ fn join_states(states: [Option<Value>; 2]) -> (Option<Value>, bool) {
     first.requests.extend(second.requests);
     first.calls.extend(second.calls);
     first.sagas.extend(second.sagas);
+    first.failures.extend(second.failures);
     // Both segments list the same tables, and may have selected the same rows.
     for (table, more) in first.tables.iter_mut().zip(&second.tables) {
         for list in LISTS {

@@ -157,10 +157,9 @@ impl<'a> Reloader<'a> {
 
         let mut replicas: Vec<&Replica> = Vec::new();
         for name in &changed {
-            let version = self.tried.versions[name];
-            let before = self.running.insert(name.clone(), version);
-            let has_same_declarations = before.is_some_and(|before| before.subscribers == version.subscribers);
-            replicas.extend(mesh.replicas_of(name).filter(|it| !(it.plan().is_relay && has_same_declarations)));
+            self.running.insert(name.clone(), self.tried.versions[name]);
+            // The sidecar is replaced too, because it reports the digest of the program's sources.
+            replicas.extend(mesh.replicas_of(name));
         }
         replace(&replicas).await?;
         restarted()?;

@@ -1,16 +1,12 @@
 //! Notices changes to the source files in a service's directory, by polling.
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirEntry};
+use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-/// Only code is watched, because a program may write data into its directory.
-const EXTENSIONS: [&str; 10] = ["cjs", "cts", "js", "mjs", "mts", "prisma", "py", "sql", "ts", "tsx"];
-const MANIFESTS: [&str; 4] = ["package.json", "pyproject.toml", "requirements.txt", "tsconfig.json"];
-/// Folders of installed packages and of build output.
-const SKIPPED: [&str; 6] = ["__pycache__", "build", "dist", "node_modules", "target", "vendor"];
+use project::digest::{files_in, is_script};
 
 /// Remembers each file's hash, so that only a file with a new time or size is read.
 #[derive(Debug, Default)]
@@ -23,27 +19,12 @@ pub(super) struct Sources {
 impl Sources {
     /// A hash of the names and contents of the source files. A file that is saved, or generated, unchanged does not alter it.
     pub(super) fn hash(&mut self, folder: &Path) -> u64 {
-        let mut hash = 0_u64;
+        let sources = files_in(folder, &self.excluded).into_iter().filter(|file| is_script(file));
         // A file may vanish while an editor saves it; the next poll sees the result.
-        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-            hash = hash.wrapping_add(self.of_entry(&entry).unwrap_or_default());
-        }
-        hash
+        sources.filter_map(|file| self.of_file(file)).fold(0, u64::wrapping_add)
     }
 
-    fn of_entry(&mut self, entry: &DirEntry) -> Option<u64> {
-        let (path, name) = (entry.path(), entry.file_name().into_string().ok()?);
-        if name.starts_with('.') || self.excluded.contains(&path) {
-            return None;
-        }
-        if entry.file_type().ok()?.is_dir() {
-            let is_skipped = SKIPPED.contains(&name.as_str()) || path.join("pyvenv.cfg").exists();
-            return (!is_skipped).then(|| self.hash(&path));
-        }
-        let is_code = path.extension().is_some_and(|extension| EXTENSIONS.iter().any(|known| extension == *known));
-        if !is_code && !MANIFESTS.contains(&name.as_str()) {
-            return None;
-        }
+    fn of_file(&mut self, path: PathBuf) -> Option<u64> {
         let metadata = fs::metadata(&path).ok()?;
         let stamp = (metadata.modified().ok()?, metadata.len());
         if let Some((_, hash)) = self.known.get(&path).filter(|(known, _)| *known == stamp) {

@@ -106,7 +106,7 @@ impl Report {
         Self { passed: self.passed && rows.iter().all(|it| it.differences.is_empty()), rows, ..self }
     }
 
-    /// Whether the replay has failed only because of what its captures lack.
+    /// Whether the replay has failed only in flows of which it cannot tell.
     pub(super) fn cannot_tell(&self) -> bool {
         let is_excused = |file: &FileReport| file.passed || (file.summary.is_undecided() && !file.is_older);
         !self.passed && self.files.iter().all(is_excused) && self.rows.iter().all(|rows| rows.differences.is_empty())
@@ -162,6 +162,10 @@ impl FileReport {
         self.runs += 1;
         self.runs_passed += u64::from(passed);
         self.passed &= passed;
+    }
+
+    pub(super) fn has_undecided_flow(&self) -> bool {
+        self.summary.undecided > 0
     }
 
     fn verdict(&self) -> String {

@@ -21,6 +21,8 @@ const PREPARE: &str = r"
         for name in select root::text from watched union values ('mesh.inbox'), ('mesh.outbox') loop
             execute format('create trigger mesh_report_counters before insert or update or delete on %s
                             execute function mesh.report_counters()', name);
+            -- Captured rows are loaded without other triggers.
+            execute format('alter table %s enable always trigger mesh_report_counters', name);
         end loop;
     end
     $$";

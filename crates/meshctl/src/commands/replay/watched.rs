@@ -1,18 +1,19 @@
 //! A sandbox that notes the tables of each step, and so can say which rows a capture lacks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use project::Service;
-use project::language::Language;
 use replay::protocol::{Reply, Request};
-use replay::{Difference, Flow, Missing, Sandbox, Services, StoredEvent};
+use replay::{Difference, Flow, Sandbox, Services, StoredEvent};
 use sandbox::servers::Servers;
 use sandbox::stepped::SteppedMesh;
 use tokio::time::Instant;
 
+use super::advice;
 use super::reads::{self, Origin, Step};
 use super::usage::{Counters, Usage};
+use super::verdict::Lacks;
 
 /// An idle session of PostgreSQL reports its counters after ten seconds.
 const REPORTED_WITHIN: Duration = Duration::from_secs(11);
@@ -20,6 +21,8 @@ const POLL: Duration = Duration::from_millis(100);
 
 pub(super) struct Watched<'a> {
     mesh: &'a mut SteppedMesh,
+    /// The superuser's address of each database, also of those that are not watched.
+    urls: BTreeMap<String, String>,
     databases: BTreeMap<String, Database>,
 }
 
@@ -47,36 +50,42 @@ impl<'a> Watched<'a> {
                 databases.insert(name, Database { service, counters, steps: Vec::new(), of_failures: BTreeMap::new() });
             }
         }
-        Ok(Self { mesh, databases })
+        let urls = mesh.services().keys().filter_map(|it| Some((it.clone(), servers.superuser_url(it)?))).collect();
+        Ok(Self { mesh, urls, databases })
     }
 
     pub(super) fn begin_flow(&mut self) {
         self.databases.values_mut().for_each(|database| database.steps.clear());
     }
 
-    /// The tables on which a difference depends, and whose rows the capture lacks.
-    pub(super) async fn missing_rows(&mut self, captured: &Flow, first: &Difference) -> sqlx::Result<Vec<Missing>> {
+    /// The rows on which a difference may depend, and which the sandbox lacks.
+    pub(super) async fn lacks(&mut self, captured: &Flow, first: &Difference) -> sqlx::Result<Lacks> {
         let Difference { service, subscriber, .. } = first;
+        let mut lacks = Lacks::default();
+        if let Some(url) = self.urls.get(service) {
+            lacks.columns = advice::renamed_columns(url, service, &captured.sections(service).tables).await?;
+        }
         // A service that exports its own state knows best what its handlers read.
         let database = self.databases.get_mut(service).filter(|_| captured.sections(service).own.is_none());
-        let Some(database) = database else { return Ok(Vec::new()) };
+        let Some(database) = database else { return Ok(lacks) };
         let origins = database.origins(captured).await?;
-        let mut missing = Vec::new();
-        for table in reads::uncaptured(&database.steps, subscriber, &origins) {
-            let mut keys = database.counters.primary_key(table).await?;
-            keys.retain(|column| has_field(captured, column));
-            let (line, option) = declaration(&database.service, table, &keys);
-            missing.push(if origins[table] == Origin::Newer {
-                let what = format!("the table {table} as {service} found it: its rows are as of the capture");
-                Missing::new(what, format!("set `{option}` where {service} names that table"))
-            } else {
-                Missing::new(
-                    format!("the table {table}, which {service} has read"),
-                    format!("add `{line}` to {service}"),
-                )
-            });
+        let likely = reads::uncaptured(&database.steps, subscriber, &origins);
+        let read = database.steps.iter().flat_map(|step| &step.tables).filter(|(_, it)| it.searches + it.lookups > 0);
+        for table in BTreeSet::from_iter(read.map(|(table, _)| table)) {
+            let missing = match origins[table] {
+                Origin::Captured => continue,
+                Origin::Newer => advice::newer_table(&database.service, table),
+                Origin::Keyed | Origin::Unknown => advice::absent_table(
+                    &database.service,
+                    table,
+                    &database.counters.primary_key(table).await?,
+                    captured,
+                ),
+            };
+            lacks.likely.extend(likely.contains(table.as_str()).then(|| missing.clone()));
+            lacks.possible.push(missing);
         }
-        Ok(missing)
+        Ok(lacks)
     }
 }
 
@@ -86,7 +95,7 @@ impl Database {
         let keys: Vec<&str> = captured.events.iter().map(|event| event.metadata().key.as_str()).collect();
         let mut origins = BTreeMap::from([("mesh.saga_state".to_owned(), Origin::Captured)]);
         let newer = captured.newer_tables(&self.service.name);
-        for entry in captured.sections(&self.service.name).tables {
+        for entry in captured.sections(&self.service.name).tables.iter().filter(|it| it["mesh.incomplete"] != true) {
             let table = entry["mesh.table"].as_str().unwrap_or_default();
             let origin = if newer.iter().any(|it| it == table) { Origin::Newer } else { Origin::Captured };
             origins.extend(self.counters.name_of(table).await?.map(|name| (name, origin)));
@@ -116,37 +125,6 @@ impl Database {
         }
         self.of_failures.insert(operation.to_owned(), tables.clone());
         Ok(tables)
-    }
-}
-
-/// Whether an event of the flow has a field of this name, other than the one with its own key.
-fn has_field(flow: &Flow, name: &str) -> bool {
-    flow.events.iter().any(|event| {
-        let body = String::from_utf8_lossy(&event.raw().body);
-        let own_key = serde_json::from_str::<serde_json::Value>(&body).is_ok_and(|it| it[name] == event.metadata().key);
-        body.contains(&format!("{name:?}:")) && !own_key
-    })
-}
-
-/// The line with which a service records a table as its handlers find it, and the option in that line which asks for it.
-fn declaration(service: &Service, table: &str, keys: &[String]) -> (String, &'static str) {
-    let pairs = |sign: &str| Vec::from_iter(keys.iter().map(|key| format!("{key:?}{sign} {key:?}")));
-    match Language::of_service(service) {
-        Some(Language::Python) => {
-            (format!("mesh.capture({table:?}, keys={{{}}}, as_found=True)", pairs(":").join(", ")), "as_found=True")
-        }
-        Some(Language::TypeScript) => (
-            format!("mesh.capture({table:?}, {{ keys: {{{}}}, asFound: true }})", pairs(":").join(", ")),
-            "asFound: true",
-        ),
-        None if service.subscribers.is_some() => (
-            format!("tables = [{{ name = {table:?}, keys = {{{}}}, as_found = true }}]", pairs(" =").join(", ")),
-            "as_found = true",
-        ),
-        None => {
-            let keys = Vec::from_iter(pairs(",").iter().map(|pair| format!(".key({pair})"))).concat();
-            (format!(".capture(Table::new({table:?}){keys}.as_found())"), ".as_found()")
-        }
     }
 }
 

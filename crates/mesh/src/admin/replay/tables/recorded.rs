@@ -24,6 +24,9 @@ struct Entry {
     keys: Option<BTreeMap<String, Vec<Value>>>,
     #[serde(default)]
     found: Vec<Row>,
+    /// Whether the transaction may have updated the rows before they were read.
+    #[serde(default)]
+    is_late: bool,
     #[serde(flatten)]
     writes: Writes,
 }
@@ -71,9 +74,13 @@ pub(super) async fn read(db: &mut PgConnection, events: &[Uuid]) -> anyhow::Resu
 }
 
 impl Record {
+    pub(super) fn has_read_late(&self, layout: &Layout) -> bool {
+        self.tables.get(layout.name).is_some_and(|entry| entry.is_late)
+    }
+
     /// Takes its part in one table.
     pub(super) fn take_step(&mut self, layout: &Layout) -> Option<Step> {
-        let Entry { keys, found, writes } = self.tables.remove(layout.name)?;
+        let Entry { keys, found, writes, .. } = self.tables.remove(layout.name)?;
         let handler = self.handler.clone();
         let concurrent = Writes::default();
         let mut step = Step { event_id: self.event_id, handler, at: self.at, keys, found, concurrent, own: writes };

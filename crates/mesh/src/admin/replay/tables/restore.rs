@@ -42,10 +42,15 @@ impl Restorer {
         &self,
         pool: &PgPool,
         tables: &[Table],
-        captured: Vec<CapturedRows>,
+        mut captured: Vec<CapturedRows>,
         past: &[Uuid],
     ) -> anyhow::Result<()> {
-        let db = &mut *pool.acquire().await?;
+        // A table that could not be exported may not even exist.
+        captured.retain(|table| !table.is_incomplete || !table.rows.is_empty() || table.steps.is_some());
+        if captured.is_empty() {
+            return Ok(());
+        }
+        let db = &mut connect(pool).await?;
         let outcomes = self.outcomes.lock().await;
         let mut layouts = Vec::new();
         let mut first_rows = Vec::new();
@@ -97,21 +102,20 @@ impl Restorer {
             handler
         );
         let Some(stored) = take.fetch_optional(pool).await? else { return step.await };
-        // The handler may need all connections of a sandbox's small pool.
-        let db = &mut pool.acquire().await?.detach();
+        let db = &mut connect(pool).await?;
         let mut plans = Vec::new();
         for (name, plan) in serde_json::from_str::<BTreeMap<String, StepPlan>>(&stored)? {
             plans.push((layout_of(db, tables, &name).await?, plan));
         }
         apply(db, &plans, |plan| &plan.before).await?;
         for (layout, plan) in &plans {
-            layout.set_next_id(db, &plan.inserted).await?;
+            layout.set_next_ids(db, &plan.inserted).await?;
         }
         let has_raced = plans.iter().any(|(_, plan)| !plan.concurrent.is_empty());
         let result = if has_raced { race(db, &plans, step).await } else { step.await };
         let mut outcomes = self.outcomes.lock().await;
         for (layout, plan) in plans {
-            layout.set_next_id(db, &[]).await?;
+            layout.set_next_ids(db, &[]).await?;
             for (id, captured) in plan.left {
                 let replayed = layout.select(db, &id).await?.pop();
                 outcomes.entry((layout.name, id)).or_default().insert(plan.at, Outcome { captured, replayed });
@@ -119,6 +123,18 @@ impl Restorer {
         }
         result
     }
+}
+
+/// A connection that bypasses triggers and foreign keys, if the role may do so: captured rows already show what the triggers did,
+/// and their parents need not be captured. It leaves the pool, because the handler may need all connections of a small one.
+async fn connect(pool: &PgPool) -> sqlx::Result<PgConnection> {
+    let mut db = pool.acquire().await?.detach();
+    sqlx::query!(
+        "do $$ begin set session_replication_role = replica; exception when insufficient_privilege then end $$"
+    )
+    .execute(&mut db)
+    .await?;
+    Ok(db)
 }
 
 async fn layout_of(db: &mut PgConnection, tables: &[Table], name: &str) -> anyhow::Result<Layout> {

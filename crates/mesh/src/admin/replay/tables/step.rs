@@ -61,6 +61,14 @@ impl Step {
     pub(super) fn rows(&self) -> impl Iterator<Item = &Row> {
         self.found.iter().chain(&self.concurrent.written).chain(&self.own.written)
     }
+
+    /// Includes the deleted rows.
+    pub(super) fn rows_mut(&mut self) -> impl Iterator<Item = &mut Row> {
+        let Self { found, concurrent, own, .. } = self;
+        [found, &mut concurrent.written, &mut concurrent.deleted, &mut own.written, &mut own.deleted]
+            .into_iter()
+            .flatten()
+    }
 }
 
 /// A key's text. A path spells a number as a string, and an event may spell a UUID in upper case.

@@ -153,10 +153,10 @@ impl Submission<'_> {
         sqlx::query!(
             r#"
             insert into mesh.operation_item
-                (operation_id, position, member, event_id, subscriber, outcome, ended_at, attempts, error)
+                (operation_id, position, member, event_id, subscriber, outcome, ended_at, attempts, error, build)
             select $1, m.position, d.id, d.event_id, d.subscriber, $3::text, case when $3::text is not null then now() end,
                    case when d.reason in ('behind', 'retrying') and d.history = '[]' then 0 else d.attempts end,
-                   d.detail
+                   d.detail, d.build
             from unnest($2::bigint[]) with ordinality as m (id, position)
             join mesh.dead_letter d on d.id = m.id
             "#,

@@ -1,0 +1,57 @@
+//! Writes a capture anew: with the results of a replay, or only with new notes.
+
+use std::collections::HashMap;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use replay::{Flow, Header, Notes, Services};
+use sandbox::output::Output;
+use sandbox::source::Source;
+use uuid::Uuid;
+
+/// The new content of a file, for `--update`. It replaces the file only when it is finished.
+pub(super) struct Update<'a> {
+    file: &'a Path,
+    header: Header,
+    output: Output,
+    /// A flow that no longer has any event.
+    emptied: Option<Uuid>,
+}
+
+impl<'a> Update<'a> {
+    pub(super) fn new(source: &'a Source, header: Header) -> anyhow::Result<Self> {
+        let output = Output::new(&source.path, header.pseudonyms.is_empty())?;
+        Ok(Self { file: &source.path, output, header, emptied: None })
+    }
+
+    pub(super) fn add(&mut self, expected: &Flow) -> anyhow::Result<()> {
+        self.emptied = self.emptied.or(expected.events.is_empty().then_some(expected.id));
+        self.output.add(expected)
+    }
+
+    pub(super) fn finish(mut self, services: &Services) -> anyhow::Result<()> {
+        if let Some(flow) = self.emptied {
+            let file = self.file.display();
+            anyhow::bail!("{file} was not updated: flow {flow} no longer has any event, so it would test nothing");
+        }
+        let stepped = services.iter().filter_map(|(name, it)| Some((name.clone(), it.as_ref()?.build.clone())));
+        self.header.builds.extend(stepped);
+        self.header.add_writer(Header::BY_REPLAY);
+        self.output.finish(&self.header).map(drop)
+    }
+}
+
+/// Replaces the notes of these flows, and nothing else. Returns false for a plain log or a pipe, which have no place for them.
+pub(super) fn write_notes(source: &Source, notes: &HashMap<Uuid, Notes>) -> anyhow::Result<bool> {
+    let Some(header) = source.header.as_ref().filter(|_| source.path.is_file()) else { return Ok(false) };
+    let permissions = source.path.metadata()?.permissions();
+    anyhow::ensure!(!permissions.readonly(), "it is read-only");
+    let mut output = Output::new(&source.path, permissions.mode() & 0o044 == 0)?;
+    for part in source.parts()? {
+        for mut flow in part?.flows {
+            notes.get(&flow.id).into_iter().for_each(|notes| flow.set_notes(notes));
+            output.add(&flow)?;
+        }
+    }
+    output.finish(header).map(|_| true)
+}

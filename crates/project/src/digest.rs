@@ -1,0 +1,101 @@
+//! Finds the source files of a service, and computes the digest by which a replay knows that it runs the same code.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use replay::builds::DIGEST_LENGTH;
+use sha2::{Digest, Sha256};
+
+use crate::{Program, Service};
+
+/// Folders of installed packages and of build output.
+const SKIPPED: [&str; 6] = ["__pycache__", "build", "dist", "node_modules", "target", "vendor"];
+/// The files that `meshctl dev` reloads a program for. Only code counts, because a program may write data into its directory.
+const SCRIPTS: [&str; 10] = ["cjs", "cts", "js", "mjs", "mts", "prisma", "py", "sql", "ts", "tsx"];
+const MANIFESTS: [&str; 4] = ["package.json", "pyproject.toml", "requirements.txt", "tsconfig.json"];
+/// The digest also covers the languages that have no library, and the versions of dependencies.
+const OTHER_CODE: [&str; 14] =
+    ["c", "cpp", "cs", "ex", "go", "h", "java", "jsx", "kt", "lock", "php", "rb", "rs", "scala"];
+const OTHER_MANIFESTS: [&str; 4] = ["Cargo.toml", "go.sum", "package-lock.json", "pom.xml"];
+
+/// The files below a folder in a fixed order, without hidden ones, installed packages, and the `excluded` files and folders.
+pub fn files_in(folder: &Path, excluded: &[PathBuf]) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    // A file may vanish while an editor saves it.
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
+        if name.starts_with('.') || excluded.contains(&path) {
+            continue;
+        }
+        if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            files.push(path);
+        } else if !SKIPPED.contains(&name.as_str()) && !path.join("pyvenv.cfg").exists() {
+            files.extend(files_in(&path, excluded));
+        }
+    }
+    files.sort();
+    files
+}
+
+/// Whether a file is a source of a program in Python or TypeScript.
+pub fn is_script(file: &Path) -> bool {
+    is_among(file, &SCRIPTS, &MANIFESTS)
+}
+
+fn is_among(file: &Path, extensions: &[&str], names: &[&str]) -> bool {
+    file.extension().is_some_and(|own| extensions.iter().any(|it| own == *it))
+        || names.iter().any(|it| file.ends_with(it))
+}
+
+/// The digest of these parts, in this order.
+pub fn of_parts(parts: impl IntoIterator<Item = impl AsRef<[u8]>>) -> String {
+    let hash = parts.into_iter().fold(Sha256::new(), |hash, part| hash.chain_update(Sha256::digest(part)));
+    hash.finalize().iter().take(DIGEST_LENGTH / 2).map(|byte| format!("{byte:02x}")).collect()
+}
+
+impl Service {
+    /// The digest of its command, its `env`, and the source files in its directory but the `excluded` ones. It is the same in every
+    /// checkout, whatever line endings git gives the files.
+    pub fn digest(&self, excluded: &[PathBuf]) -> String {
+        let command = match &self.program {
+            Program::Cargo(binary) => std::slice::from_ref(binary),
+            Program::Command { serve, .. } => serve,
+        };
+        let settings = command.iter().chain(self.env.iter().flat_map(|(name, value)| [name, value]));
+        let folder = self.directory.canonicalize().unwrap_or_else(|_| self.directory.clone());
+        let is_source = |file: &PathBuf| is_script(file) || is_among(file, &OTHER_CODE, &OTHER_MANIFESTS);
+        let name_and_content = |file: PathBuf| {
+            let name = file.strip_prefix(&folder).unwrap_or(&file).to_string_lossy().into_owned();
+            [name, String::from_utf8_lossy(&fs::read(&file).unwrap_or_default()).replace("\r\n", "\n")]
+        };
+        of_parts(
+            settings
+                .cloned()
+                .chain(files_in(&folder, excluded).into_iter().filter(is_source).flat_map(name_and_content)),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{FILE, Project};
+
+    #[test]
+    fn only_code_and_settings_change_the_digest() {
+        let digest = |env: &str, files: &[(&str, &str)]| {
+            let folder = tempfile::tempdir().unwrap();
+            let manifest = format!("[project]\nname = 'a'\n[services.a]\ncommand = ['a']\nenv = {{ {env} }}\n");
+            for (name, text) in files.iter().chain(&[(FILE, manifest.as_str())]) {
+                fs::write(folder.path().join(name), text).unwrap();
+            }
+            let loaded = folder.path().canonicalize().unwrap().join("rows.sql");
+            Project::load(folder.path()).unwrap().services[0].digest(&[loaded])
+        };
+        let first = digest("", &[("a.go", "1\n")]);
+        assert_eq!(digest("", &[("a.go", "1\r\n"), ("flow.jsonl", "{}"), ("rows.sql", "")]), first);
+        assert_ne!(digest("", &[("a.go", "2\n")]), first);
+        assert_ne!(digest("", &[("b.go", "1\n")]), first);
+        assert_ne!(digest("TAX = 'on'", &[("a.go", "1\n")]), first);
+    }
+}
