@@ -13,7 +13,9 @@ fn no_template_generates_or_looks_up_secrets() {
             let path = entry.unwrap().path();
             // The charts look up only these kinds, and take no secret from them.
             let mut text = std::fs::read_to_string(&path).unwrap();
-            for kind in [r#""v1" "ConfigMap""#, r#""apps/v1" "StatefulSet""#, r#""batch/v1" "Job""#] {
+            for kind in
+                [r#""v1" "ConfigMap""#, r#""v1" "ServiceAccount""#, r#""apps/v1" "StatefulSet""#, r#""batch/v1" "Job""#]
+            {
                 text = text.replace(&format!("lookup {kind}"), "");
             }
             for word in [

@@ -36,6 +36,8 @@ fn prepare(directory: &Path, helm: &Path) {
         let values = root().join("examples/polyglot/helm/values/members.yaml");
         symlink(values, folder.join(format!("{service}.yaml"))).unwrap();
     }
+    fs::write(directory.join("travel/helm/production.yaml"), "global: { imageRegistry: registry.example.org }\n")
+        .unwrap();
     fs::create_dir(directory.join("sites")).unwrap();
     fs::write(directory.join("sites/site-two.nk"), "SU\n").unwrap();
     let key = "UAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";

@@ -50,7 +50,8 @@ fn declares(source: &str, name: &str) -> bool {
 fn expands(source: &str, name: &str) -> bool {
     match name.strip_suffix(" =") {
         Some(option) => {
-            source.lines().any(|line| line.contains("options: &[") && line.contains(&format!("{option:?}")))
+            let mut lists = source.split("options: &[").skip(1).filter_map(|rest| rest.split(']').next());
+            lists.any(|list| list.contains(&format!("{option:?}")))
         }
         None => name.starts_with("#[") && source.contains(&format!("`{name}`")),
     }

@@ -11,7 +11,7 @@ use meshctl::dev::servers::nats_users;
 use meshctl::permissions::user;
 use rig::travel::OPERATOR;
 use rig::{Dev, Project, checkout};
-use serde_json::{Value, json};
+use serde_json::Value;
 use testkit::{Nats, NatsOptions};
 
 use crate::MESHCTL;
@@ -95,7 +95,8 @@ impl Laptop {
     async fn a_capture_names_the_build_of_the_program(&self) {
         self.enter("reports$ meshctl capture --since 1h --state-dir ../state --output ../flow.jsonl").await;
         let header: Value = self.0.read("flow.jsonl").lines().next().unwrap().parse().unwrap();
-        assert_eq!(header["builds"]["reports"], json!(BUILD));
+        let build = header["builds"]["reports"].as_str().unwrap();
+        assert_eq!(build.split_once("+src.").map(|(name, _)| name), Some(BUILD), "{build}");
     }
 }
 

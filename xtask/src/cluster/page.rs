@@ -11,9 +11,7 @@ use crate::tree;
 /// The start of each page's path.
 const PAGES: &str = "docs/install";
 /// The sections whose commands no stage runs.
-const NOT_RUN: [&str; 4] = [
-    // A system test runs it, without a cluster.
-    "Without Kubernetes",
+const NOT_RUN: [&str; 3] = [
     // It needs an image builder and a registry.
     "From a checkout",
     // `given` provides the databases, without an operator.
@@ -88,6 +86,8 @@ impl Page {
             project: take(&mut sections, &["Build the images", "Install the mesh", "Install the services"])?,
         };
         take::<{ NOT_RUN.len() }>(&mut sections, &NOT_RUN)?;
+        // A system test runs this page, which needs no cluster.
+        sections.remove("Without Kubernetes");
         ensure!(sections.is_empty(), "no stage runs these sections of {PAGES}: {:?}", sections.keys());
         Ok(page)
     }

@@ -87,6 +87,9 @@ def _for_each_database(
         if (db := context.connection) is not None and db.dialect.name == "postgresql":
             names = context.opts.get("version_table_schema"), context.opts.get("version_table", "alembic_version")
             work(scripts, heads, db, ".".join(db.dialect.identifier_preparer.quote(name) for name in names if name))
+            # In this mode Alembic commits only after a step. The driver's commit leaves an enclosing block usable.
+            if context.opts.get("transaction_per_migration"):
+                db.connection.commit()
         return []
 
     with EnvironmentContext(config, scripts, fn=steps, dont_mutate=True):
