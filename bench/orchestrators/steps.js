@@ -6,7 +6,7 @@ import pg from "pg";
 /**
  * @typedef {{ sku: string, quantity: number, unit_price: number }} Line
  * @typedef {{ order_id: string, customer_id: string, currency: string, lines: [Line] }} Order
- * @typedef {{ name: string, run: (order: Order) => Promise<void> }} Step
+ * @typedef {{ name: string, service: string, run: (order: Order) => Promise<void> }} Step
  */
 
 /**
@@ -19,44 +19,50 @@ export function setting(name) {
   return value;
 }
 
-/**
- * Connections are never closed, so that no phase pays for opening one.
- * @param {string} connectionString
- * @param {number} max
- * @returns {pg.Pool}
- */
-function pool(connectionString, max) {
-  return new pg.Pool({ connectionString, max, idleTimeoutMillis: 0 });
-}
-
 /** As many as a service of the mesh has. */
 const CONNECTIONS = 16;
-const orders = pool(setting("DATABASE_ORDERS"), CONNECTIONS);
-const payments = pool(setting("DATABASE_PAYMENTS"), CONNECTIONS);
-const inventory = pool(setting("DATABASE_INVENTORY"), CONNECTIONS);
+
+/** @type {Map<string, pg.Pool>} */
+const pools = new Map();
+
+/**
+ * The pool of a service's database. Connections are never closed, so that no phase pays for opening one.
+ * @param {string} service
+ * @returns {pg.Pool}
+ */
+function poolOf(service) {
+  let pool = pools.get(service);
+  if (!pool) {
+    const connectionString = setting(`DATABASE_${service.toUpperCase()}`);
+    pool = new pg.Pool({ connectionString, max: CONNECTIONS, idleTimeoutMillis: 0 });
+    pools.set(service, pool);
+  }
+  return pool;
+}
 
 /** @type {(order: Order) => number} */
 const total = ({ lines: [line] }) => line.quantity * line.unit_price;
 
 /**
  * @param {string} name
- * @param {pg.Pool} database
+ * @param {string} service
  * @param {(order: Order) => (string | number)[]} values
  * @returns {Step}
  */
-function step(name, database, values) {
+function step(name, service, values) {
   const text = readFileSync(new URL(`statements/${name}.sql`, import.meta.url), "utf8");
   return {
     name,
+    service,
     run: async (order) => {
-      await database.query({ name, text, values: values(order) });
+      await poolOf(service).query({ name, text, values: values(order) });
     },
   };
 }
 
 export const steps = [
-  step("place", orders, (order) => [order.order_id, order.customer_id, order.currency, total(order), JSON.stringify(order.lines)]),
-  step("charge", payments, (order) => [order.order_id, order.customer_id, total(order)]),
-  step("reserve", inventory, ({ order_id, lines: [line] }) => [order_id, line.sku, line.quantity]),
-  step("confirm", orders, (order) => [order.order_id]),
+  step("place", "orders", (order) => [order.order_id, order.customer_id, order.currency, total(order), JSON.stringify(order.lines)]),
+  step("charge", "payments", (order) => [order.order_id, order.customer_id, total(order)]),
+  step("reserve", "inventory", ({ order_id, lines: [line] }) => [order_id, line.sku, line.quantity]),
+  step("confirm", "orders", (order) => [order.order_id]),
 ];

@@ -20,6 +20,7 @@
 mod age;
 pub(crate) mod aged;
 mod books;
+mod broker;
 mod choreography;
 mod cpu;
 mod databases;

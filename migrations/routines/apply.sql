@@ -1,29 +1,20 @@
 -- Ends a library's transaction, which `mesh.claim_all` or `mesh.claim_request` has begun. Each function that a library calls takes and
 -- returns text, so that every ORM calls it alike.
 
-create or replace function mesh.apply(work text) returns text language plpgsql
+-- The general path of `mesh.apply`.
+create or replace function mesh.apply_general(work text) returns text language plpgsql
 set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan as $$
 declare
-    current    constant text := coalesce(current_setting('mesh.delivery', true), '');
-    ticket     constant jsonb := nullif(current, '');
-    is_request constant boolean := ticket ? 'root';
-    tickets    constant text[] := case when is_request then array[current]
-                                       else string_to_array(current_setting('mesh.deliveries', true), chr(10)) end;
-    is_held    boolean;
-    own        jsonb;
-    place      bigint;
-    ordinal    integer;
-    checked    text;
-    schema     jsonb;
-    problem    text;
-    outcome    json;
-    lists      json;
-    listed     record;
-    effect     mesh.effect;
-    version    mesh.staged;
-    events     mesh.staged[];
-    guard      refcursor := 'mesh_awaits_apply';
-    setting    text;
+    current     constant text := coalesce(current_setting('mesh.delivery', true), '');
+    ticket      constant jsonb := nullif(current, '');
+    is_request  constant boolean := ticket ? 'root';
+    tickets     constant text[] := case when is_request then array[current]
+                                        else string_to_array(current_setting('mesh.deliveries', true), chr(10)) end;
+    outcome     json;
+    lists       json;
+    first_event uuid;
+    guard       refcursor := 'mesh_awaits_apply';
+    setting     text;
 begin
     if mesh.has_bad_escape(work) then
         perform mesh.refuse('an event or the reply has a NUL character or a lone surrogate in a string');
@@ -34,7 +25,45 @@ begin
         raise exception 'mesh.apply: call it once after mesh.claim_all or mesh.claim_request, in the same transaction, with one list '
                         'of `effects` for each delivery' using errcode = 'object_not_in_prerequisite_state';
     end if;
+    first_event := mesh.apply_effects(tickets, lists);
 
+    if ticket ? 'outer' then
+        setting := set_config('mesh.delivery', ticket ->> 'outer', true);
+        if ticket ->> 'outer' <> '' then
+            return '{"commit":true}';
+        end if;
+    elsif is_request then
+        -- A trigger may have published the first event.
+        perform mesh.finish_request(ticket, outcome -> 'reply', coalesce((ticket ->> 'id')::uuid, first_event));
+    else
+        setting := set_config('mesh.deliveries', '', true);
+        if ticket ? 'redo' then
+            perform mesh.finish_redo(ticket);
+        elsif ticket ? 'rehearsal' then
+            return json_build_object('commit', false, 'answer', json_build_object('events', mesh.finish_rehearsal(ticket)));
+        end if;
+    end if;
+    if 'false' <> any (tickets) then
+        close guard;
+    end if;
+    return '{"commit":true}';
+end
+$$;
+
+-- Applies one list of effects for each ticket, and returns the id of the first event in the outbox. It relies on the settings of
+-- `mesh.apply_general`.
+create or replace function mesh.apply_effects(tickets text[], lists json) returns uuid language plpgsql as $$
+declare
+    is_held boolean;
+    own     jsonb;
+    place   bigint;
+    ordinal integer;
+    problem text;
+    listed  record;
+    effect  mesh.effect;
+    version mesh.staged;
+    events  mesh.staged[];
+begin
     for listed in
         select list.place, json_populate_recordset(null::mesh.sent_effect, list.json) as sent
         from json_array_elements(lists) with ordinality as list (json, place)
@@ -54,14 +83,9 @@ begin
         end if;
         if ordinal is not null then
             ordinal := ordinal + 1;
-            if checked is distinct from (listed.sent).type then
-                checked := (listed.sent).type;
-                select e.schema into schema from mesh.declaration d, mesh.declared_event e
-                where e.event_type = checked and (d.paused_until is null or d.paused_until < now());
-            end if;
-            problem := mesh.schema_problem((listed.sent).data::jsonb, schema, 'body');
+            problem := mesh.declaration_problem((listed.sent).type, null, (listed.sent).data);
             if problem is not null then
-                perform mesh.refuse('the schema of ' || checked || ' refuses this body: ' || problem);
+                perform mesh.refuse(problem);
             end if;
         end if;
         if effect.action = 'schedule' then
@@ -80,30 +104,9 @@ begin
     if events is not null then
         perform mesh.insert_staged(events);
     end if;
-
-    if ticket ? 'outer' then
-        setting := set_config('mesh.delivery', ticket ->> 'outer', true);
-        if ticket ->> 'outer' <> '' then
-            return '{"commit":true}';
-        end if;
-    elsif is_request then
-        -- A trigger may have published the first event.
-        perform mesh.finish_request(ticket, outcome -> 'reply', coalesce((ticket ->> 'id')::uuid, (events[1]).id));
-    else
-        setting := set_config('mesh.deliveries', '', true);
-        if ticket ? 'redo' then
-            perform mesh.finish_redo(ticket);
-        elsif ticket ? 'rehearsal' then
-            return json_build_object('commit', false, 'answer', json_build_object('events', mesh.finish_rehearsal(ticket)));
-        end if;
-    end if;
-    if 'false' <> any (tickets) then
-        close guard;
-    end if;
-    return '{"commit":true}';
+    return (events[1]).id;
 end
 $$;
-comment on function mesh.apply is 'Publishes, schedules and cancels for the claimed deliveries or request, and stores the reply';
 
 -- The number of its writing statements does not grow with the batch. A batch never decides a failure: its members then run alone. So
 -- this only has to notice what is invalid or unusual, and leaves it to `mesh.apply` to say what it is.

@@ -11,25 +11,23 @@ create or replace function mesh.must_wait(subscriber text, key text, event_id uu
        or exists (select from mesh.rebuild r where r.subscriber = must_wait.subscriber and r.state in ('resetting', 'feeding'))
 $$;
 
--- The claim of a library, which `mesh.apply` or `mesh.apply_batch` ends.
-create or replace function mesh.claim_all(deliveries text) returns text language plpgsql
+-- The general path of `mesh.claim_all`.
+create or replace function mesh.claim_general(deliveries text) returns text language plpgsql
 set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan as $$
 declare
-    list       constant jsonb := case when starts_with(ltrim(deliveries), '[') then deliveries::jsonb else '[]' end;
-    size       constant integer := jsonb_array_length(list);
-    server     constant numeric := extract(epoch from pg_postmaster_start_time());
-    lines      text[];
-    ticket     jsonb;
-    tickets    jsonb[];
-    first      jsonb;
-    name       text;
-    is_valid   boolean;
-    is_stale   boolean;
-    is_paused  boolean;
-    claimed    uuid[];
-    id         uuid;
-    seeds      text[];
-    setting    text;
+    list     constant jsonb := case when starts_with(ltrim(deliveries), '[') then deliveries::jsonb else '[]' end;
+    size     constant integer := jsonb_array_length(list);
+    server   constant numeric := extract(epoch from pg_postmaster_start_time());
+    lines    text[];
+    ticket   jsonb;
+    tickets  jsonb[];
+    name     text;
+    is_valid boolean;
+    is_stale boolean;
+    claimed  uuid[];
+    id       uuid;
+    seeds    text[];
+    setting  text;
 begin
     for place in 1 .. size loop
         lines[place] := list ->> (place - 1);
@@ -44,45 +42,8 @@ begin
         raise exception 'mesh.claim_all: pass a JSON list of the attributes `delivery` of one request of the sidecar'
             using errcode = 'invalid_parameter_value';
     end if;
-    first := tickets[1];
-    -- The sidecar has posted such a delivery without asking the database, so the claim makes the sidecar's other checks too.
-    if first ? 'incarnation' then
-        is_stale := is_stale or first ->> 'incarnation' is distinct from mesh.incarnation();
-        is_paused := exists (select from mesh.subscriber s where s.name = first ->> 'subscriber' and s.paused_at is not null);
-    end if;
-
     -- A server that has restarted or taken over since may have lost transactions, and has to be compared with the stream first.
-    if is_stale or is_paused then
-        claimed := null;
-    elsif first ? 'letter' then
-        claimed := case when mesh.claim_letter(lines[1]) then array[first ->> 'occurrence'] end;
-    elsif first ? 'reset' then
-        claimed := case when mesh.claim_reset(first -> 'reset') then array[first ->> 'occurrence'] end;
-    elsif first ? 'rebuild' then
-        with inserted as (
-            insert into mesh.inbox as i (event_id, subscriber, content, rebuild)
-            select distinct on (1) (t ->> 'occurrence')::uuid, name, (t ->> 'content')::bigint, r.run
-            from unnest(tickets) as t, mesh.rebuild r
-            where r.subscriber = name and r.run = (t ->> 'rebuild')::integer and r.state = 'feeding'
-            order by 1
-            on conflict (event_id, subscriber) do update set rebuild = excluded.rebuild
-            where coalesce(i.rebuild, 0) < excluded.rebuild and i.no_effect is distinct from 'dead_letter'
-            returning event_id
-        )
-        select array_agg(event_id) into claimed from inserted;
-    else
-        -- In a fixed order, so that two transactions that claim the same deliveries cannot deadlock.
-        with inserted as (
-            insert into mesh.inbox (event_id, subscriber, content)
-            select (t ->> 'occurrence')::uuid, name, (t ->> 'content')::bigint
-            from unnest(tickets) as t
-            where not exists (select from mesh.must_wait(name, t ->> 'key', (t ->> 'occurrence')::uuid))
-            order by 1
-            on conflict do nothing
-            returning event_id
-        )
-        select array_agg(event_id) into claimed from inserted;
-    end if;
+    claimed := case when is_stale is not true then mesh.claim_tickets(tickets, lines[1]) end;
 
     if claimed is not null then
         perform mesh.await_apply();
@@ -105,12 +66,60 @@ begin
     setting := set_config('mesh.delivery', case when size = 1 then lines[1] else '"batch"' end, true);
     -- A program that hangs would otherwise hold the claims, and block every retry, for ever.
     if current_setting('idle_in_transaction_session_timeout') = '0' then
-        setting := set_config('idle_in_transaction_session_timeout', first ->> 'timeout_ms', true);
+        setting := set_config('idle_in_transaction_session_timeout', tickets[1] ->> 'timeout_ms', true);
     end if;
     return '[' || array_to_string(seeds, ',') || ']';
 end
 $$;
-comment on function mesh.claim_all is 'Claims the deliveries of one request of the sidecar, in the transaction of the caller';
+
+-- Writes the claims of one subscriber's tickets, and returns the occurrences that were new. `first_line` is the first ticket as the
+-- sidecar has spelled it. It relies on the settings of `mesh.claim_general`.
+create or replace function mesh.claim_tickets(tickets jsonb[], first_line text) returns uuid[] language plpgsql as $$
+declare
+    first      constant jsonb := tickets[1];
+    first_name constant text := first ->> 'subscriber';
+    claimed    uuid[];
+begin
+    -- The sidecar has posted such a delivery without asking the database, so the claim makes the sidecar's other checks too.
+    if first ? 'incarnation' then
+        if first ->> 'incarnation' is distinct from mesh.incarnation()
+           or exists (select from mesh.subscriber s where s.name = first_name and s.paused_at is not null) then
+            return null;
+        end if;
+    end if;
+
+    if first ? 'letter' then
+        claimed := case when mesh.claim_letter(first_line) then array[first ->> 'occurrence'] end;
+    elsif first ? 'reset' then
+        claimed := case when mesh.claim_reset(first -> 'reset') then array[first ->> 'occurrence'] end;
+    elsif first ? 'rebuild' then
+        with inserted as (
+            insert into mesh.inbox as i (event_id, subscriber, content, rebuild)
+            select distinct on (1) (t ->> 'occurrence')::uuid, first_name, (t ->> 'content')::bigint, r.run
+            from unnest(tickets) as t, mesh.rebuild r
+            where r.subscriber = first_name and r.run = (t ->> 'rebuild')::integer and r.state = 'feeding'
+            order by 1
+            on conflict (event_id, subscriber) do update set rebuild = excluded.rebuild
+            where coalesce(i.rebuild, 0) < excluded.rebuild and i.no_effect is distinct from 'dead_letter'
+            returning event_id
+        )
+        select array_agg(event_id) into claimed from inserted;
+    else
+        -- In a fixed order, so that two transactions that claim the same deliveries cannot deadlock.
+        with inserted as (
+            insert into mesh.inbox (event_id, subscriber, content)
+            select (t ->> 'occurrence')::uuid, first_name, (t ->> 'content')::bigint
+            from unnest(tickets) as t
+            where not exists (select from mesh.must_wait(first_name, t ->> 'key', (t ->> 'occurrence')::uuid))
+            order by 1
+            on conflict do nothing
+            returning event_id
+        )
+        select array_agg(event_id) into claimed from inserted;
+    end if;
+    return claimed;
+end
+$$;
 
 -- The claim of a program without a library, after which `mesh.publish` needs no cause. `delivery` is the attribute of that name in the
 -- CloudEvent that the sidecar posts. False is always safe to answer with success: the sidecar acknowledges only what it then finds in

@@ -61,7 +61,6 @@ create or replace function mesh.insert_staged(events mesh.staged[]) returns void
 declare
     first    constant mesh.staged := events[1];
     versions jsonb;
-    bumped   bigint;
     locking  text;
 begin
     -- Above read committed, a key cannot be locked once another transaction has published under it since the snapshot. PostgreSQL's
@@ -79,14 +78,8 @@ begin
                 sqlerrm, locking, current_setting('transaction_isolation'));
         end;
     end if;
-    -- A key's row is locked before `seq` is drawn, so that for one key the order of `seq` is the order of commits.
     if cardinality(events) = 1 then
-        insert into mesh.key_version as k (partition_key, version) values (first.key, 1)
-        on conflict (partition_key) do update set version = k.version + 1
-        returning version into bumped;
-        insert into mesh.outbox (bucket_group, event_id, subject, event_type, partition_key, key_version, headers, payload)
-        values (first.bucket / 4, first.id, 'evt.' || first.event_type || '.' || first.bucket, first.event_type, first.key, bumped,
-                first.headers, convert_to(first.body, 'UTF8'));
+        perform mesh.insert_event(first.id, first.event_type, first.key, first.bucket, first.headers, first.body);
         return;
     end if;
     with bumped as (
@@ -102,5 +95,20 @@ begin
            e.headers, convert_to(e.body, 'UTF8')
     from unnest(events) with ordinality e
     order by e.ordinality;
+end
+$$;
+
+-- Inserts one event into the outbox, and returns its id. The key's row is locked before `seq` is drawn.
+create or replace function mesh.insert_event(id uuid, type text, key text, bucket integer, lines text, body text) returns uuid
+language plpgsql as $$
+declare
+    bumped bigint;
+begin
+    insert into mesh.key_version as k (partition_key, version) values (key, 1)
+    on conflict (partition_key) do update set version = k.version + 1
+    returning version into bumped;
+    insert into mesh.outbox (bucket_group, event_id, subject, event_type, partition_key, key_version, headers, payload)
+    values (bucket / 4, id, concat('evt.', type, '.', bucket), type, key, bumped, lines, convert_to(body, 'UTF8'));
+    return id;
 end
 $$;

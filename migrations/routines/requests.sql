@@ -34,7 +34,7 @@ begin
         return admitted.answer;
     end if;
     if sent.route is not null or enclosing = '' then
-        perform mesh.await_apply();
+        setting := mesh.await_apply();
     end if;
     -- The ticket is parsed for each event, so it leaves out what only `mesh.finish_request` needs.
     ticket := admitted.ticket - array['key', 'fingerprint', 'record'];

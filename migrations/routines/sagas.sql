@@ -27,9 +27,9 @@ begin
         keys[place] := tickets[place] -> 'step' ->> 'key';
     end loop;
     -- Two first steps that spell a UUID differently would otherwise create a row each.
-    perform pg_advisory_xact_lock(hashtextextended(lock, 0))
-    from (select concat_ws('/', 'mesh/saga', saga, lower(key)) from unnest(sagas, keys) as step (saga, key)
-          where mesh.is_hyphenated_uuid(key) order by 1) as _ (lock);
+    perform pg_advisory_xact_lock(mesh.saga_lock(saga, key))
+    from (select saga, lower(key) from unnest(sagas, keys) as step (saga, key)
+          where mesh.is_hyphenated_uuid(key) order by 1, 2) as _ (saga, key);
     keys := array(select coalesce((select * from mesh.stored_saga_key(saga, key)), key) from unnest(sagas, keys) as step (saga, key));
     with upserted as (
         insert into mesh.saga_state as s (saga, key)
@@ -44,6 +44,10 @@ begin
     return array_to_json(sorted);
 end
 $$;
+
+-- The advisory lock of a saga whose key is a UUID, given in lower case.
+create or replace function mesh.saga_lock(saga text, key text) returns bigint language sql stable
+return hashtextextended(concat_ws('/', 'mesh/saga', saga, key), 0);
 
 -- It follows `mesh.apply`, because an ended state is kept until after the last event that the step has scheduled.
 create or replace function mesh.save_saga(key text, state text, version text, ended text) returns text language plpgsql

@@ -1,5 +1,5 @@
 -- Staging validates an event and gives it its id and headers, before anything is written. Every event passes through
--- `mesh.stage_under`, alone and in a batch.
+-- `mesh.stage_under`, alone and in a batch, unless `mesh.publish_ordinary` takes it.
 
 -- Validates an event under a ticket, which may be a request's or null. A scheduled event has `due_at` or `delay`. `ordinal` is the
 -- event's position among those of its cause, if the caller has counted it.
@@ -8,20 +8,13 @@ create or replace function mesh.stage_under(ticket jsonb, ordinal integer, event
                                             out id uuid, out flow uuid, out caused_by uuid, out bucket integer, out headers text)
 language plpgsql as $$
 declare
-    is_request  constant boolean := coalesce(ticket ? 'root', false);
-    parts       constant text[] := string_to_array(event_type, '.');
-    service     text := ticket ->> 'service';
-    major       integer;
-    problem     text;
-    occurrence  uuid;
-    hops        integer;
-    traceparent text;
-    lines       text[];
-    inherited   text[];
-    pair        text[];
-    previous    timestamptz;
-    is_first    boolean;
-    setting     text;
+    is_request constant boolean := coalesce(ticket ? 'root', false);
+    service    text := ticket ->> 'service';
+    problem    text;
+    place      record;
+    occurrence uuid;
+    lines      text[];
+    setting    text;
 begin
     if service is null then
         service := (select name from mesh.service);
@@ -38,12 +31,51 @@ begin
         perform mesh.refuse(problem);
     end if;
 
-    major := substr(parts[3], 2);
     emitter := service || '/' || emitter || case when strpos(emitter, '@') = 0 then '@0' else '' end;
-    if is_request then
+    place := mesh.place_in_flow(ticket, key, cause, emitter, due_at, delay);
+    occurrence := place.seed;
+    flow := place.flow;
+    caused_by := place.caused_by;
+    if ordinal is not null then
+        occurrence := mesh.occurrence_id(occurrence, split_part(emitter, '@', 1), ordinal);
+    elsif caused_by is not null or is_request then
+        occurrence := mesh.next_occurrence(occurrence, split_part(emitter, '@', 1));
+    end if;
+    lines := case when ticket ? 'gave_up' then array[['ce-gaveup', ticket ->> 'gave_up']] end || place.inherited;
+    if due_at is not null then
+        lines := lines || array[['ce-duetime', to_char(due_at at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"')]];
+    end if;
+    if due_at is not null or delay is not null then
+        lines := lines || array[['ce-scheduled', 'true']];
+    elsif is_request and caused_by is null then
+        occurrence := ticket ->> 'root';
+        lines := lines || case when ticket ? 'digest' then array[['ce-requestdigest', ticket ->> 'digest']] end;
+    end if;
+    id := mesh.version_id(occurrence, substr(split_part(event_type, '.', 3), 2)::integer);
+    if is_request and ordinal is null and num_nonnulls(caused_by, due_at, delay) = 0 then
+        setting := set_config('mesh.delivery', (ticket || jsonb_build_object('id', id))::text, true);
+    end if;
+    bucket := mesh.bucket(key);
+    headers := mesh.spell_headers(id, occurrence, event_type, revision, key, flow, emitter, place.hops, caused_by, place.traceparent,
+                                  lines);
+end
+$$;
+comment on function mesh.stage_under is
+    'Gives an event its id and headers. Only a batch passes an ordinal, and checks the declarations itself';
+
+-- What an event takes from its ticket, or else from its `cause`. Its id derives from `seed`. `inherited` has pairs of name and value.
+create or replace function mesh.place_in_flow(ticket jsonb, key text, cause jsonb, emitter text, due_at timestamptz, delay interval,
+                                              out seed uuid, out flow uuid, out caused_by uuid, out hops integer,
+                                              out traceparent text, out inherited text[])
+language plpgsql as $$
+declare
+    pair     text[];
+    previous timestamptz;
+begin
+    if ticket ? 'root' then
         -- As in Rust, the first published event has the request's own id, and causes the later ones.
         caused_by := ticket ->> 'id';
-        occurrence := ticket ->> 'root';
+        seed := ticket ->> 'root';
         flow := coalesce((ticket ->> 'flow')::uuid, mesh.flow_id(key));
         if flow = '00000000-0000-0000-0000-000000000000' then
             perform mesh.refuse(format('the key %s of the first event of a flow is the nil UUID', key));
@@ -53,16 +85,16 @@ begin
         cause := ticket -> 'inherited';
     elsif ticket is not null then
         caused_by := ticket ->> 'id';
-        occurrence := ticket ->> 'occurrence';
+        seed := ticket ->> 'occurrence';
         flow := ticket ->> 'flow';
         hops := (ticket ->> 'hops')::integer + 1;
         traceparent := ticket ->> 'traceparent';
         cause := ticket -> 'inherited';
     elsif cause is not null then
-        select c.id, c.occurrence, c.flow, c.hops + 1, c.traceparent into caused_by, occurrence, flow, hops, traceparent
+        select c.id, c.occurrence, c.flow, c.hops + 1, c.traceparent into caused_by, seed, flow, hops, traceparent
         from mesh.read_cause(cause) c;
     else
-        select l.occurrence, l.flow, l.hops into occurrence, flow, hops from mesh.lineage(key, null, emitter) l;
+        select l.occurrence, l.flow, l.hops into seed, flow, hops from mesh.lineage(key, null, emitter) l;
     end if;
     if current_setting('mesh.context', true) <> '' or cause::text collate "C" ~* '"(ce-)?(ctx|duetime)' then
         foreach pair slice 1 in array coalesce(mesh.inherited_headers(cause), '{{ce-duetime,null}}') loop
@@ -81,46 +113,22 @@ begin
             perform mesh.refuse(format('the event would be %s hops from the start of its flow, at most 32 are allowed', hops));
         end if;
     end if;
-    if ordinal is not null then
-        occurrence := mesh.occurrence_id(occurrence, split_part(emitter, '@', 1), ordinal);
-    elsif caused_by is not null or is_request then
-        occurrence := mesh.next_occurrence(occurrence, split_part(emitter, '@', 1));
-    end if;
-    is_first := is_request and caused_by is null and due_at is null and delay is null;
-    if is_first then
-        occurrence := ticket ->> 'root';
-    end if;
-    id := mesh.version_id(occurrence, major);
-    bucket := mesh.bucket(key);
-
-    lines := array[['ce-specversion', '1.0'], ['ce-id', id::text], ['ce-source', 'urn:mesh:' || service],
-                   ['ce-type', event_type], ['ce-subject', key], ['ce-datacontenttype', 'application/json'],
-                   ['content-type', 'application/json'],
-                   ['ce-dataschema', format('urn:mesh:schema:%s.%s:%s:%s', parts[1], parts[2], major, revision)],
-                   ['ce-correlationid', flow::text], ['ce-partitionkey', key], ['ce-emitter', emitter], ['mesh-hops', hops::text]]
-             || case when caused_by is not null then array[['ce-causationid', caused_by::text]] end
-             || case when major > 1 then array[['ce-occurrenceid', occurrence::text]] end
-             || case when traceparent is not null then array[['ce-traceparent', traceparent]] end
-             || case when ticket ? 'gave_up' then array[['ce-gaveup', ticket ->> 'gave_up']] end
-             || inherited;
-    if due_at is not null then
-        lines := lines || array[['ce-duetime', to_char(due_at at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"')]];
-    end if;
-    if due_at is not null or delay is not null then
-        lines := lines || array[['ce-scheduled', 'true']];
-    end if;
-    if is_first then
-        lines := lines || case when ticket ? 'digest' then array[['ce-requestdigest', ticket ->> 'digest']] end;
-        if ordinal is null then
-            setting := set_config('mesh.delivery', (ticket || jsonb_build_object('id', id))::text, true);
-        end if;
-    end if;
-    -- Spelled as the runtime does, without spaces: a capture searches this text.
-    headers := array_to_json(lines);
 end
 $$;
-comment on function mesh.stage_under is
-    'Gives an event its id and headers. Only a batch passes an ordinal, and checks the declarations itself';
+
+-- The headers of a valid event, followed by the pairs in `more`. They are spelled as the runtime does, without spaces, because a
+-- capture searches this text. The planner inlines this function.
+create or replace function mesh.spell_headers(id uuid, occurrence uuid, event_type text, revision integer, key text, flow uuid,
+                                              emitter text, hops integer, caused_by uuid, traceparent text, more text[])
+returns text language sql stable
+return format('[["ce-specversion","1.0"],["ce-id","%1$s"],["ce-source","urn:mesh:%2$s"],["ce-type","%3$s"],["ce-subject",%4$s],'
+              '["ce-datacontenttype","application/json"],["content-type","application/json"],'
+              '["ce-dataschema","urn:mesh:schema:%2$s.%5$s:%6$s:%7$s"],["ce-correlationid","%8$s"],["ce-partitionkey",%4$s],'
+              '["ce-emitter",%9$s],["mesh-hops","%10$s"]%11$s%12$s%13$s%14$s',
+              id, split_part(event_type, '.', 1), event_type, to_json(key), split_part(event_type, '.', 2),
+              substr(split_part(event_type, '.', 3), 2), revision, flow, to_json(emitter), hops,
+              ',["ce-causationid","' || caused_by || '"]', ',["ce-occurrenceid","' || nullif(occurrence, id) || '"]',
+              ',["ce-traceparent",' || to_json(traceparent) || ']', coalesce(',' || substr(array_to_json(more)::text, 2), ']'));
 
 -- `mesh.stage_under` for `mesh.publish` and `mesh.schedule`, with the ticket that this transaction has claimed, if any.
 create or replace function mesh.stage(event_type text, key text, body json, cause jsonb, inout emitter text, revision integer,

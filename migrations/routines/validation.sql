@@ -135,8 +135,7 @@ end
 $$;
 
 -- How an event contradicts the declarations, or null. A null `emitter`, and the default `sql`, may publish any declared event.
-create or replace function mesh.declaration_problem(event_type text, emitter text, body json) returns text language plpgsql stable
-set search_path = pg_catalog, pg_temp as $$
+create or replace function mesh.declaration_problem(event_type text, emitter text, body json) returns text language plpgsql stable as $$
 declare
     declared mesh.declared_event;
 begin
@@ -160,13 +159,12 @@ end
 $$;
 
 -- The first place where a value violates a schema, or null. It names no value, because that may be personal.
-create or replace function mesh.schema_problem(value jsonb, schema jsonb, path text) returns text language plpgsql immutable strict
-set search_path = pg_catalog, pg_temp as $$
+create or replace function mesh.schema_problem(value jsonb, schema jsonb, path text) returns text language plpgsql immutable strict as $$
 declare
     kind    constant text := jsonb_typeof(value);
     wanted  constant text := schema ->> 'type';
     problem text;
-    name    text;
+    field   jsonb;
     spelled text collate "C";
 begin
     if kind <> replace(wanted, 'integer', 'number') then
@@ -194,12 +192,12 @@ begin
             exit when problem is not null;
         end loop;
     elsif kind = 'object' then
-        for field in 0 .. coalesce(jsonb_array_length(schema -> 'fields'), 0) - 1 loop
-            name := schema -> 'fields' -> field ->> 'name';
-            if value ? name then
-                problem := mesh.schema_problem(value -> name, schema -> 'fields' -> field, path || '.' || name);
-            elsif schema -> 'fields' -> field ? 'required' then
-                problem := format('%s.%s is required', path, name);
+        for place in 0 .. coalesce(jsonb_array_length(schema -> 'fields'), 0) - 1 loop
+            field := schema -> 'fields' -> place;
+            if value ? (field ->> 'name') then
+                problem := mesh.schema_problem(value -> (field ->> 'name'), field, concat(path, '.', field ->> 'name'));
+            elsif field ? 'required' then
+                problem := format('%s.%s is required', path, field ->> 'name');
             end if;
             exit when problem is not null;
         end loop;

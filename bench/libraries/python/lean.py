@@ -1,4 +1,4 @@
-"""The statements of the lean saga, and its one setting."""
+"""The statements of the lean saga, and its settings."""
 
 import os
 import re
@@ -10,6 +10,8 @@ from psycopg import Connection
 
 # Whether the services react in the steps of a saga with state, instead of in subscribers.
 HAS_STEPS = bool(os.environ.get("LEAN_STEPS"))
+# Whether requests share transactions. In a new project they do not.
+HAS_BATCH = bool(os.environ.get("LEAN_BATCH"))
 
 
 def statement(name: str) -> Callable[[Connection[Any], list[object]], object]:

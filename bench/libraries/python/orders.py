@@ -8,7 +8,7 @@ from sagamesh import Effects, Reply, Saga, Service, step
 from sagamesh.psycopg import Psycopg, Tx
 
 import events as ev
-from lean import HAS_STEPS, statement
+from lean import HAS_BATCH, HAS_STEPS, statement
 
 PLACE, CONFIRM = statement("place"), statement("confirm")
 
@@ -27,8 +27,7 @@ class NewOrder(BaseModel):
     lines: tuple[Line]
 
 
-# The variant with saga state measures a new project's defaults, under which requests share no transaction.
-@mesh.operation("POST /orders", batch=None if HAS_STEPS else 128)
+@mesh.operation("POST /orders", batch=128 if HAS_BATCH else None)
 def place(tx: Tx[ev.OrderPlaced], order: NewOrder) -> Reply:
     (line,) = order.lines
     order_id, total = tx.derive_id("order"), line.quantity * line.unit_price

@@ -1,97 +1,55 @@
-"""The saga as a DBOS workflow, behind a minimal ASGI application.
+"""The saga as a DBOS workflow.
 
-A workflow starts in this process, since a queue would add polling. Each step is a single prepared statement, so it
-costs one round trip and one commit. Each is idempotent, because DBOS repeats a step whose result it has not recorded.
+A workflow starts in this process, since a queue would add polling. With `SERVICE`, the steps of the other two services
+are HTTP calls. That is DBOS's fastest layout for three services: a workflow in each would add checkpoints.
 """
 
-import asyncio
 import json
 import os
-import re
-from collections.abc import Awaitable, Callable
-from pathlib import Path
-from typing import Any, TypedDict
+from collections import deque
+from http.client import HTTPConnection
 
-import uvicorn
 from dbos import DBOS, SetWorkflowID
-from psycopg.types.json import Jsonb
-from psycopg_pool import ConnectionPool
 
-Message = dict[str, Any]
-
-# As many as a service on the library has.
-CONNECTIONS = 16
+from serving import serve
+from steps import STEPS, Order, Step, local_step
 
 
-class Line(TypedDict):
-    sku: str
-    quantity: int
-    unit_price: int
+def remote_step(service: str) -> Step:
+    """Posts the order to the service, on a connection that stays open."""
+    idle: deque[HTTPConnection] = deque()
 
-
-class Order(TypedDict):
-    order_id: str
-    customer_id: str
-    currency: str
-    lines: list[Line]
-
-
-def pool(variable: str) -> ConnectionPool:
-    """All connections stay open, so that no phase pays for opening one."""
-    return ConnectionPool(os.environ[variable], min_size=CONNECTIONS, kwargs={"autocommit": True}, open=True)
-
-
-def step(name: str, database: ConnectionPool, values: Callable[[Order], list[object]]) -> Callable[[Order], None]:
-    """The statement's placeholders are rewritten from `$1` to psycopg's."""
-    text = re.sub(r"\$(\d)", r"%(\1)s", (Path(__file__).parents[1] / f"statements/{name}.sql").read_text())
-
-    @DBOS.step(name=name)
     def run(order: Order) -> None:
-        with database.connection() as db:
-            db.execute(text, {str(number): value for number, value in enumerate(values(order), 1)})
+        try:
+            connection = idle.pop()
+        except IndexError:
+            connection = HTTPConnection("127.0.0.1", int(os.environ[f"PORT_{service.upper()}"]))
+        connection.request("POST", "/", json.dumps(order).encode())
+        response = connection.getresponse()
+        response.read()
+        if response.status != 202:
+            raise RuntimeError(f"{service} has answered {response.status}")
+        idle.append(connection)
 
     return run
 
 
-def total(order: Order) -> int:
-    return order["lines"][0]["quantity"] * order["lines"][0]["unit_price"]
-
-
-orders, payments, inventory = pool("DATABASE_ORDERS"), pool("DATABASE_PAYMENTS"), pool("DATABASE_INVENTORY")
-STEPS = [
-    step(
-        "place", orders, lambda it: [it["order_id"], it["customer_id"], it["currency"], total(it), Jsonb(it["lines"])]
-    ),
-    step("charge", payments, lambda it: [it["order_id"], it["customer_id"], total(it)]),
-    step("reserve", inventory, lambda it: [it["order_id"], it["lines"][0]["sku"], it["lines"][0]["quantity"]]),
-    step("confirm", orders, lambda it: [it["order_id"]]),
+DURABLE_STEPS = [
+    DBOS.step(name=name)(local_step(name) if os.environ.get("SERVICE", service) == service else remote_step(service))
+    for name, (service, _) in STEPS.items()
 ]
 
 
 @DBOS.workflow()
 def saga(order: Order) -> None:
-    for run in STEPS:
+    for run in DURABLE_STEPS:
         run(order)
 
 
 def start(order: Order) -> None:
+    """Returns as soon as the workflow is durable, as Restate's ingress does."""
     with SetWorkflowID(order["order_id"]):
         DBOS.start_workflow(saga, order)
-
-
-async def app(
-    scope: Message, receive: Callable[[], Awaitable[Message]], send: Callable[[Message], Awaitable[None]]
-) -> None:
-    """Answers 202 as soon as the workflow is durable, as Restate's ingress does."""
-    status = 200
-    if scope["method"] == "POST":
-        parts = [await receive()]
-        while parts[-1].get("more_body"):
-            parts.append(await receive())
-        await asyncio.to_thread(start, json.loads(b"".join(part["body"] for part in parts)))
-        status = 202
-    await send({"type": "http.response.start", "status": status, "headers": [(b"content-length", b"0")]})
-    await send({"type": "http.response.body"})
 
 
 if __name__ == "__main__":
@@ -108,5 +66,4 @@ if __name__ == "__main__":
         }
     )
     DBOS.launch()
-    # The load generator keeps its connections between phases.
-    uvicorn.run(app, port=int(os.environ["PORT"]), lifespan="off", log_level="warning", timeout_keep_alive=120)
+    serve(start)

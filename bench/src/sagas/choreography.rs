@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use async_nats::jetstream;
-use futures_util::future::{TryFutureExt, try_join_all};
+use futures_util::future::try_join_all;
 use meshctl::dev::servers::nats_users;
 use meshctl::permissions::OPERATOR;
 use meshctl::project::programs::{self, CommandLine, Launch};
@@ -15,9 +15,10 @@ use meshctl::project::subscribers::{FILE_VARIABLE, PROGRAM_VARIABLE};
 use meshctl::project::{Project, accounts};
 use serde_json::json;
 use tempfile::TempDir;
-use testkit::{ChildProcess, Nats, NatsOptions, Program};
+use testkit::{ChildProcess, NatsOptions, Program};
 
 use super::age::{self, Age};
+use super::broker::Broker;
 use super::cpu::Part;
 use super::databases::{BUSINESS, Databases};
 use super::kind::{Family, Kind};
@@ -39,7 +40,7 @@ pub(super) struct Choreography {
     // Dropped before the servers that they talk to.
     processes: Vec<Process>,
     jetstream: jetstream::Context,
-    nats: Nats,
+    broker: Broker,
     databases: Databases,
     client: Client,
     _files: TempDir,
@@ -92,16 +93,14 @@ impl Choreography {
         };
         let users = project.declaration()?.users;
         let options = NatsOptions::new().users(nats_users(&users)).tokens().accounts(accounts::of_users(&users));
-        let (nats, databases) = tokio::try_join!(
-            Nats::start(options).err_into::<anyhow::Error>(),
-            Databases::start(&BUSINESS, statements)
-        )?;
-        let jetstream = jetstream::new(nats.admin().await?);
+        let (broker, databases) =
+            tokio::try_join!(Broker::start(system, options, &project.root), Databases::start(&BUSINESS, statements))?;
+        let jetstream = jetstream::new(broker.first().admin().await?);
         let mut started = Self {
             system,
             processes: Vec::new(),
             jetstream,
-            nats,
+            broker,
             databases,
             client: Client::new()?,
             _files: files,
@@ -122,7 +121,9 @@ impl Choreography {
     }
 
     fn connected(&self, program: Program, user: &str) -> anyhow::Result<Program> {
-        Ok(program.env("MESH_NATS_URL", self.nats.url()).env("MESH_NATS_CREDS", self.nats.creds_file(user)?))
+        Ok(program
+            .env("MESH_NATS_URL", self.broker.url())
+            .env("MESH_NATS_CREDS", self.broker.first().creds_file(user)?))
     }
 
     async fn migrate(&self, launches: &[Launch]) -> anyhow::Result<()> {
@@ -173,7 +174,7 @@ impl Choreography {
     fn program(&self, launch: &Launch, command: &CommandLine) -> Program {
         let service = &launch.service;
         let mut program = Program::new(&service.name, &command.program).args(&command.arguments);
-        if let Some(switch) = self.system.switch() {
+        for switch in self.system.switches() {
             program = program.env(switch, "1");
         }
         for (name, value) in &service.env {
@@ -200,6 +201,7 @@ impl Choreography {
 
     /// Checks that the stream holds each event once, in order per key.
     pub(super) async fn verify(&self, sagas: usize) -> anyhow::Result<()> {
+        self.broker.verify_replicas(&self.jetstream).await?;
         crate::verify::stream_holds(&self.jetstream, self.history, sagas * EVENTS_OF_A_SAGA).await
     }
 }
@@ -216,7 +218,7 @@ impl System for Choreography {
 
     fn parts(&self) -> Vec<Part> {
         let processes = self.processes.iter().map(|process| Part::new(process.part(), process.child.pid()));
-        processes.chain([Part::new("nats-server", self.nats.pid())]).collect()
+        processes.chain(self.broker.servers().iter().map(|server| Part::new("nats-server", server.pid()))).collect()
     }
 
     /// Busy until every event is in the stream, and every service has acknowledged its deliveries.

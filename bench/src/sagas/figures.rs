@@ -1,6 +1,5 @@
 //! Turns the trials of `sagas` into figures. A name such as `Restate: sagas/s, saturated` is a row and a column of the page.
 
-use super::cpu::POSTGRES;
 use super::kind::Kind;
 use super::phase::Phase;
 use crate::report::Goal::{self, AtLeast, AtMost};
@@ -13,21 +12,31 @@ const IDLE: Goal = AtLeast(50.0);
 type Pair = (Kind, Kind, Option<(Goal, Goal)>);
 
 const THROUGHPUT: &[Pair] = &[
-    (Kind::MeshDeferred, Kind::RestateRust, Some((AtLeast(1.6), AtLeast(2.2)))),
-    (Kind::Mesh, Kind::RestateRust, Some((AtLeast(1.1), AtLeast(1.4)))),
+    (Kind::MeshDeferred, Kind::RestateRust, Some((AtLeast(1.7), AtLeast(2.2)))),
+    (Kind::MeshDeferred, Kind::DbosRust, Some((AtLeast(1.7), AtLeast(2.2)))),
+    (Kind::Mesh, Kind::RestateRust, Some((AtLeast(1.2), AtLeast(1.5)))),
+    (Kind::Mesh, Kind::DbosRust, Some((AtLeast(1.2), AtLeast(1.5)))),
+    (Kind::MeshThreeServers, Kind::Mesh, None),
     (Kind::MeshRowsAsFound, Kind::Mesh, None),
-    (Kind::TypescriptSteps, Kind::Restate, Some((AtLeast(0.9), AtLeast(1.5)))),
-    (Kind::Typescript, Kind::Restate, Some((AtLeast(0.9), AtLeast(1.5)))),
+    (Kind::TypescriptSteps, Kind::Restate, Some((AtLeast(1.0), AtLeast(1.5)))),
+    (Kind::TypescriptSteps, Kind::RestateThreeServices, None),
+    (Kind::Typescript, Kind::Restate, None),
     (Kind::PythonSteps, Kind::DbosPython, None),
-    (Kind::Python, Kind::DbosPython, Some((AtLeast(1.5), AtLeast(3.0)))),
+    (Kind::PythonSteps, Kind::DbosThreeServices, None),
+    (Kind::PythonBatch, Kind::DbosPython, Some((AtLeast(1.5), AtLeast(2.0)))),
+    (Kind::Python, Kind::DbosPython, None),
 ];
 const P50: &[Pair] = &[
     (Kind::MeshDeferred, Kind::RestateRust, Some((AtMost(1.05), AtMost(0.85)))),
     (Kind::Mesh, Kind::RestateRust, Some((AtMost(1.05), AtMost(0.85)))),
+    (Kind::Mesh, Kind::DbosRust, None),
+    (Kind::MeshThreeServers, Kind::Mesh, None),
     (Kind::TypescriptSteps, Kind::Restate, None),
-    (Kind::Typescript, Kind::Restate, Some((AtMost(1.9), AtMost(1.2)))),
+    (Kind::TypescriptSteps, Kind::RestateThreeServices, None),
+    (Kind::Typescript, Kind::Restate, None),
     (Kind::PythonSteps, Kind::DbosPython, None),
-    (Kind::Python, Kind::DbosPython, Some((AtMost(1.6), AtMost(1.0)))),
+    (Kind::PythonSteps, Kind::DbosThreeServices, None),
+    (Kind::Python, Kind::DbosPython, None),
 ];
 
 /// The phases of one trial. A trial that failed has none.
@@ -67,12 +76,11 @@ impl Runs {
         report.series(&self.p50(rate));
         report.series(&self.steady(&format!("p99 at {rate}/s, ms"), |phase| phase.latency.p99));
         report.series(&self.steady(&format!("CPU ms per saga at {rate}/s"), Phase::total_cpu));
+        report.series(&self.steady(&format!("of which PostgreSQL at {rate}/s"), Phase::postgres_cpu));
         report.value(&self.steady(&format!("CPU idle at {rate}/s, %"), |phase| phase.idle), IDLE);
         report.series(&self.saturated("commits per saga, saturated", |phase| phase.commits));
         report.series(&self.saturated("CPU ms per saga, saturated", Phase::total_cpu));
-        report.series(
-            &self.saturated("of which PostgreSQL", |phase| phase.cpu.get(POSTGRES).copied().unwrap_or_default()),
-        );
+        report.series(&self.saturated("of which PostgreSQL", Phase::postgres_cpu));
     }
 }
 

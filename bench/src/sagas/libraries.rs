@@ -112,7 +112,8 @@ impl Runtime {
             writeln!(text, "\n[services.{service}]\ncommand = {}", json!(command))?;
             command.push("describe".to_owned());
             writeln!(text, "describe = {}\nsubscribers = \"generated/{service}.toml\"", json!(command))?;
-            for (name, value) in self.env.iter().cloned().chain(system.switch().map(|name| (name, "1".to_owned()))) {
+            let switches = system.switches().iter().map(|name| (*name, "1".to_owned()));
+            for (name, value) in self.env.iter().cloned().chain(switches) {
                 writeln!(text, "env.{name} = {}", json!(value))?;
             }
         }

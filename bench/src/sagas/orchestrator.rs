@@ -1,4 +1,7 @@
-//! Runs the applications in `bench/orchestrators`, on Restate or on DBOS. One process runs all steps.
+//! Runs the applications in `bench/orchestrators`, on Restate or on DBOS.
+//!
+//! One process runs all steps, unless the system has three services. Each process then gets the name of its service as `SERVICE`,
+//! and only that service's database.
 
 use std::path::Path;
 
@@ -10,7 +13,7 @@ use testkit::{ChildProcess, Program, wait};
 
 use super::cpu::Part;
 use super::databases::{BUSINESS, Databases};
-use super::kind::Kind;
+use super::kind::{Family, Kind};
 use super::packages::Packages;
 use super::system::{Ingress, READY_WITHIN, System, ready};
 use super::tables;
@@ -20,12 +23,14 @@ use crate::orders::{Client, Workload};
 const RESTATE_INGRESS: &str = "http://127.0.0.1:8080";
 const RESTATE_ADMIN: &str = "http://127.0.0.1:9070";
 const APPLICATION: &str = "application";
-const APPLICATION_PORT: u16 = 9080;
+/// The port of the first process. The others follow it.
+const APPLICATION_PORT: usize = 9080;
 /// The system database of DBOS.
 const DBOS: &str = "dbos";
 
 pub(super) struct Orchestrator {
-    application: ChildProcess,
+    /// The first one takes the orders.
+    applications: Vec<ChildProcess>,
     /// DBOS has no server.
     restate: Option<ChildProcess>,
     databases: Databases,
@@ -45,34 +50,49 @@ impl Orchestrator {
             .args(["--no-logo", "--config-file"])
             .arg(packages.folder.join("restate.toml"))
             .env("AWS_EC2_METADATA_DISABLED", "true");
-        let is_dbos = kind == Kind::DbosPython;
+        let is_dbos = kind.family() == Family::Dbos;
         let restate = if is_dbos { None } else { Some(ChildProcess::spawn(server)?) };
         let names: Vec<_> = BUSINESS.into_iter().chain(is_dbos.then_some(DBOS)).collect();
         let databases = Databases::start(&names, false).await?;
         tables::create(&databases).await?;
         tables::seed(&databases, workload).await?;
-        let mut application = application(kind, packages, |path| confined(APPLICATION, path))?
-            .log_to(data.path().join("application.log"))
-            .env("NODE_ENV", "production")
-            .env("RESTATE_LOGGING", "ERROR")
-            .env("PORT", APPLICATION_PORT.to_string());
-        for name in names {
-            application = application.env(format!("DATABASE_{}", name.to_uppercase()), databases.url(name));
+        let mut applications = Vec::new();
+        for (index, service) in services(kind).into_iter().enumerate() {
+            let name = service.unwrap_or(APPLICATION);
+            let mut application = application(kind, service, packages, |path| confined(name, path))?
+                .log_to(data.path().join(format!("{name}.log")))
+                .env("NODE_ENV", "production")
+                .env("RESTATE_LOGGING", "ERROR")
+                .env("PORT", (APPLICATION_PORT + index).to_string());
+            if let Some(service) = service {
+                application = application.env("SERVICE", service);
+            }
+            for database in names.iter().filter(|name| **name == DBOS || service.is_none_or(|own| own == **name)) {
+                application = application.env(format!("DATABASE_{}", database.to_uppercase()), databases.url(database));
+            }
+            for (other, name) in BUSINESS.into_iter().enumerate() {
+                application =
+                    application.env(format!("PORT_{}", name.to_uppercase()), (APPLICATION_PORT + other).to_string());
+            }
+            applications.push(ChildProcess::spawn(application)?);
         }
-        let (application, http) = (ChildProcess::spawn(application)?, Client::new()?.http);
-        let orchestrator = Self { application, restate, databases, http, _data: data };
+        let orchestrator = Self { applications, restate, databases, http: Client::new()?.http, _data: data };
         orchestrator.ready().await?;
         Ok(orchestrator)
     }
 
     async fn ready(&self) -> anyhow::Result<()> {
-        let Some(server) = &self.restate else {
-            return ready(&self.application, || self.http.get(application_url())).await;
-        };
-        let deployment = json!({ "uri": application_url() });
-        ready(server, || self.http.post(format!("{RESTATE_ADMIN}/deployments")).json(&deployment))
-            .await
-            .with_context(|| format!("the application's log:\n{}", self.application.log_tail(20)))?;
+        for (index, application) in self.applications.iter().enumerate() {
+            let url = application_url(index);
+            let Some(server) = &self.restate else {
+                ready(application, || self.http.get(&url)).await?;
+                continue;
+            };
+            ready(server, || self.http.post(format!("{RESTATE_ADMIN}/deployments")).json(&json!({ "uri": url })))
+                .await
+                .with_context(|| format!("the log of {}:\n{}", application.name(), application.log_tail(20)))?;
+        }
+        let Some(server) = &self.restate else { return Ok(()) };
         // The query needs every partition to have a leader, and the ingress has to learn of the service.
         self.running_invocations().await?;
         ready(server, || self.http.get(format!("{RESTATE_INGRESS}/restate/health"))).await
@@ -95,7 +115,7 @@ impl Orchestrator {
 impl System for Orchestrator {
     fn ingress(&self) -> Ingress {
         // `send` answers once the invocation is durable, as the mesh answers once the order is.
-        let url = if self.restate.is_none() { application_url() } else { format!("{RESTATE_INGRESS}/saga/run/send") };
+        let url = if self.restate.is_none() { application_url(0) } else { format!("{RESTATE_INGRESS}/saga/run/send") };
         Ingress { url, assigns_ids: false }
     }
 
@@ -105,7 +125,9 @@ impl System for Orchestrator {
 
     fn parts(&self) -> Vec<Part> {
         let server = self.restate.iter().map(|server| Part::new("Restate server", server.pid()));
-        server.chain([Part::new(APPLICATION, self.application.pid())]).collect()
+        server
+            .chain(self.applications.iter().map(|application| Part::new(application.name(), application.pid())))
+            .collect()
     }
 
     async fn is_busy(&self, _sagas: usize) -> anyhow::Result<bool> {
@@ -117,22 +139,37 @@ impl System for Orchestrator {
     }
 }
 
-fn application_url() -> String {
-    format!("http://127.0.0.1:{APPLICATION_PORT}")
+fn application_url(index: usize) -> String {
+    format!("http://127.0.0.1:{}", APPLICATION_PORT + index)
+}
+
+/// The service of each process, or `None` for one that runs them all.
+fn services(kind: Kind) -> Vec<Option<&'static str>> {
+    match kind {
+        Kind::RestateThreeServices | Kind::DbosThreeServices => BUSINESS.map(Some).into(),
+        _ => vec![None],
+    }
 }
 
 /// `program` begins the command for an executable.
-fn application(kind: Kind, packages: &Packages, program: impl Fn(&Path) -> Program) -> anyhow::Result<Program> {
+fn application(
+    kind: Kind,
+    service: Option<&str>,
+    packages: &Packages,
+    program: impl Fn(&Path) -> Program,
+) -> anyhow::Result<Program> {
     Ok(match kind {
         // A larger young generation saves V8 most of its collections.
-        Kind::Restate => {
+        Kind::Restate | Kind::RestateThreeServices => {
             program(&packages.node).arg("--max-semi-space-size=64").arg(packages.folder.join("restate.js"))
         }
-        Kind::DbosPython => {
+        Kind::DbosPython | Kind::DbosThreeServices => {
             let python = packages.python.as_ref().context("DBOS for Python is not installed")?;
-            let file = packages.folder.join("python/saga_on_dbos.py");
-            program(&python.interpreter).arg("-S").arg(file).env("PYTHONPATH", &python.packages)
+            let has_workflow = service.is_none_or(|service| service == "orders");
+            let file = if has_workflow { "python/saga_on_dbos.py" } else { "python/called_service.py" };
+            program(&python.interpreter).arg("-S").arg(packages.folder.join(file)).env("PYTHONPATH", &python.packages)
         }
-        _ => program(&packages.rust_program()),
+        Kind::DbosRust => program(&packages.rust_program("saga-on-dbos")),
+        _ => program(&packages.rust_program("saga-on-restate")),
     })
 }

@@ -11,10 +11,13 @@ use super::kind::Kind;
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/orchestrators");
 /// Copied, because Node.js looks for packages beside the file that imports them.
-const APPLICATIONS: [&str; 8] = [
+const APPLICATIONS: [&str; 11] = [
     "steps.js",
     "restate.js",
     "python/saga_on_dbos.py",
+    "python/called_service.py",
+    "python/serving.py",
+    "python/steps.py",
     "restate.toml",
     "statements/place.sql",
     "statements/charge.sql",
@@ -55,7 +58,7 @@ impl Python {
 
 impl Packages {
     pub(super) async fn install(systems: &[Kind], builds: bool) -> anyhow::Result<Self> {
-        let python = if systems.contains(&Kind::DbosPython) {
+        let python = if systems.contains(&Kind::DbosPython) || systems.contains(&Kind::DbosThreeServices) {
             Some(Python::install(include_str!("../../orchestrators/python/requirements.txt")).await?)
         } else {
             None
@@ -71,15 +74,15 @@ impl Packages {
         for file in APPLICATIONS {
             copy(&Path::new(SOURCES).join(file), &packages.folder.join(file))?;
         }
-        if builds && systems.contains(&Kind::RestateRust) {
+        if builds && (systems.contains(&Kind::RestateRust) || systems.contains(&Kind::DbosRust)) {
             crate::cargo::build(&Path::new(SOURCES).join("rust"), &[]).await?;
         }
         Ok(packages)
     }
 
-    /// The program of `bench/orchestrators/rust`.
-    pub(super) fn rust_program(&self) -> PathBuf {
-        self.folder.with_file_name("release").join("saga-on-restate")
+    /// A program of `bench/orchestrators/rust`.
+    pub(super) fn rust_program(&self, name: &str) -> PathBuf {
+        self.folder.with_file_name("release").join(name)
     }
 
     /// The server binary itself. The package's launcher would add a Node.js process.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use serde::{Deserialize, Serialize};
 
-use super::cpu::{ELSEWHERE, GENERATOR};
+use super::cpu::{ELSEWHERE, GENERATOR, POSTGRES};
 use crate::orders::Exchange;
 
 /// Collects what happens during a phase. Moments are seconds since the epoch.
@@ -93,6 +93,10 @@ impl Phase {
     /// CPU milliseconds per saga of the system itself.
     pub(super) fn total_cpu(&self) -> f64 {
         self.cpu.iter().filter(|(part, _)| ![GENERATOR, ELSEWHERE].contains(&part.as_str())).map(|(_, time)| time).sum()
+    }
+
+    pub(super) fn postgres_cpu(&self) -> f64 {
+        self.cpu.get(POSTGRES).copied().unwrap_or_default()
     }
 }
 

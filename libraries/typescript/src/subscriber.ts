@@ -176,14 +176,20 @@ export function deliverAlone<Db>(
   { isStep = false } = {},
 ): Promise<unknown> {
   return transactInTime(database, timeoutMs, async (db) => {
-    const [claim]: ({ seed: string } | null)[] = await call(database, db, "claim_all", JSON.stringify([ticket]));
+    const [claim]: ({ seed: string; saga?: Locked } | null)[] = await call(database, db, "claim_all", JSON.stringify([ticket]));
     if (!claim) return timesOf([0]);
-    const locked: Locked | undefined = isStep ? await call(database, db, "lock_saga") : undefined;
+    // The claim of an ordinary step has locked its state already.
+    const locked = isStep ? (claim.saga ?? (await call<Db, Locked>(database, db, "lock_saga"))) : undefined;
     const startedAt = performance.now();
     const { effects, saga } = await handle({ database, db, seed: claim.seed }, 0, locked);
     const answer = timesOf([performance.now() - startedAt]);
-    // This also fails if a handler has swallowed an error, which a commit would turn into a silent rollback.
-    const applied: { answer?: unknown } = await call(database, db, "apply", JSON.stringify({ effects: [effects] }));
+    // Applying also fails if a handler has swallowed an error, which a commit would turn into a silent rollback.
+    const work = JSON.stringify({ effects: [effects] });
+    if (saga && claim.saga) {
+      await call(database, db, "apply_step", work, JSON.stringify(saga));
+      return answer;
+    }
+    const applied: { answer?: unknown } = await call(database, db, "apply", work);
     if ("rehearsal" in readTicket(ticket)) return new Rollback(applied.answer);
     if (saga) {
       const { key, state, version, ended } = saga;

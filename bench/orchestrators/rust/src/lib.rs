@@ -17,7 +17,7 @@ const CONNECTIONS: usize = 16;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Order {
-    order_id: Uuid,
+    pub order_id: Uuid,
     customer_id: Uuid,
     currency: String,
     lines: [Line; 1],
@@ -45,6 +45,17 @@ pub struct Databases {
     orders: Pool,
     payments: Pool,
     inventory: Pool,
+}
+
+impl Step {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Place => "place",
+            Self::Charge => "charge",
+            Self::Reserve => "reserve",
+            Self::Confirm => "confirm",
+        }
+    }
 }
 
 impl Databases {
@@ -88,6 +99,6 @@ pub fn address() -> anyhow::Result<SocketAddr> {
     Ok((Ipv4Addr::LOCALHOST, setting("PORT")?.parse()?).into())
 }
 
-fn setting(name: &str) -> anyhow::Result<String> {
+pub fn setting(name: &str) -> anyhow::Result<String> {
     std::env::var(name).with_context(|| format!("{name} is not set"))
 }

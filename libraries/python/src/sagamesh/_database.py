@@ -95,7 +95,7 @@ async def call(database: Database[Db], db: Db, function: str, *arguments: str) -
         if watch := current_watch.get():
             watch.saw(error)
         # `mesh.apply` finds no claim in a later transaction.
-        follows_handler = function in ("apply", "record_rows")
+        follows_handler = function in ("apply", "apply_step", "record_rows")
         if follows_handler and (sqlstate(error) == "25P02" or "mesh.apply: call it once" in str(error)):
             raise transaction_ended() from None
         raise

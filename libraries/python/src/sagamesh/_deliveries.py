@@ -85,14 +85,17 @@ async def _transact(database: Database[Any], ticket: str, work: Work, *, is_step
             [claim] = await call(database, db, "claim_all", json.dumps([ticket]))
             if not claim:
                 return _timed([0])
-            locked = await call(database, db, "lock_saga") if is_step else None
+            # The claim of an ordinary step has locked its state already.
+            locked = (claim.get("saga") or await call(database, db, "lock_saga")) if is_step else None
             began = time.perf_counter()
             result = await work(db, UUID(claim["seed"]), locked)
             seconds = time.perf_counter() - began
-            applied = await call(database, db, "apply", json.dumps({"effects": [result["effects"]]}))
-            if not applied["commit"]:
+            effects, saga = json.dumps({"effects": [result["effects"]]}), result.get("saga")
+            if saga and "saga" in claim:
+                await call(database, db, "apply_step", effects, json.dumps(saga))
+            elif not (applied := await call(database, db, "apply", effects))["commit"]:
                 raise Rollback(applied["answer"])
-            if saga := result.get("saga"):
+            elif saga:
                 values = (json.dumps(saga[name]) for name in ("state", "version", "ended"))
                 await call(database, db, "save_saga", saga["key"], *values)
     except Rollback as rehearsal:

@@ -217,7 +217,7 @@ export class TestBed<Db> {
       async query(db, text, values) {
         const [argument = ""] = values;
         if (text.includes("mesh.continue_flow(")) open.continuedFlow = argument;
-        if (text.includes("mesh.apply("))
+        if (/mesh\.apply(_step)?\(/.test(text))
           open.effects.push(...(JSON.parse(argument) as { effects: Effect[][] }).effects.flat());
         return database.query(db, text, values);
       },

@@ -1,6 +1,7 @@
 //! The guards of the SQL functions for libraries, which no correct library runs into.
 
 mod batches;
+mod ordinary;
 mod set_based;
 
 use envelope::ids;

@@ -9,7 +9,7 @@ use crate::world::{database, execute};
 
 const CLAIM_REQUESTS: &str = "select mesh.claim_requests($1)";
 const APPLY_BATCH: &str = "select mesh.apply_batch($1)";
-const NEWER: &str = "probe.answered.v2";
+pub(super) const NEWER: &str = "probe.answered.v2";
 
 /// Everything that a member stores. A delay counts from the clock, so a due time is given in hours from now.
 const STORED: &str = "select jsonb_pretty(jsonb_build_array(
@@ -23,21 +23,21 @@ const STORED: &str = "select jsonb_pretty(jsonb_build_array(
     (select jsonb_agg(jsonb_build_array(operation, key, fingerprint, root_id, status, headers::jsonb, body) order by key)
      from mesh.idempotency)))";
 
-async fn stored(db: &mut PgConnection) -> String {
+pub(super) async fn stored(db: &mut PgConnection) -> String {
     sqlx::query_scalar(STORED).fetch_one(db).await.unwrap()
 }
 
-fn with(mut object: Value, more: &Value) -> Value {
+pub(super) fn with(mut object: Value, more: &Value) -> Value {
     object.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
     object
 }
 
-fn any(random: &mut fastrand::Rng, choices: &[Value]) -> Value {
+pub(super) fn any(random: &mut fastrand::Rng, choices: &[Value]) -> Value {
     random.choice(choices).unwrap().clone()
 }
 
 /// Up to four effects on a few keys, two of which spell one UUID.
-fn random_effects(random: &mut fastrand::Rng) -> Value {
+pub(super) fn random_effects(random: &mut fastrand::Rng) -> Value {
     let keys = ["k", "other", "0198c0de-0000-7000-8000-00000000abcd", "0198C0DE-0000-7000-8000-00000000ABCD"];
     let actions = [
         json!({}),
@@ -92,12 +92,12 @@ async fn a_batch_of_deliveries_stores_what_each_would_alone() {
     }
 }
 
-fn assert_same(together: &str, alone: &str, seed: u64) {
-    let difference = together.lines().zip(alone.lines()).find(|(together, alone)| together != alone);
-    assert!(together == alone, "seed {seed}: {difference:?}\ntogether: {together}\nalone: {alone}");
+pub(super) fn assert_same(one: &str, other: &str, seed: u64) {
+    let difference = one.lines().zip(other.lines()).find(|(one, other)| one != other);
+    assert!(one == other, "seed {seed}: {difference:?}\none way: {one}\nthe other: {other}");
 }
 
-fn request(key: &str) -> Value {
+pub(super) fn request(key: &str) -> Value {
     json!({ "operation": "open", "route": "POST /{id}", "path": { "id": "7" }, "body": { "n": 1 }, "idempotency_key": key })
 }
 
