@@ -52,6 +52,8 @@ use trial::Trial;
 
 /// Unless they are named, these systems have no saturated phase: a library's throughput is published with saga state.
 const LATENCY_ONLY: [Kind; 2] = [Kind::Typescript, Kind::Python];
+/// Unless it is named, this system has no steady phase: a request that comes alone shares no transaction.
+const THROUGHPUT_ONLY: Kind = Kind::PythonBatch;
 /// Sagas a second at which latency is published.
 const STEADY_RATE: u32 = 10;
 
@@ -131,7 +133,8 @@ impl Sagas {
 
     async fn run(&self, system: Kind, packages: Option<Packages>) -> anyhow::Result<Run> {
         let is_latency_only = self.systems.is_empty() && LATENCY_ONLY.contains(&system);
-        let steady = (self.rate > 0).then_some(Pace::PerSecond(self.rate.into()));
+        let is_throughput_only = self.systems.is_empty() && system == THROUGHPUT_ONLY;
+        let steady = (self.rate > 0 && !is_throughput_only).then_some(Pace::PerSecond(self.rate.into()));
         let saturated = (self.in_flight > 0 && !is_latency_only).then_some(Pace::InFlight(self.in_flight.into()));
         let steps = steady.into_iter().chain(saturated).map(|pace| Step { pace, seconds: self.setup.seconds.into() });
         let workload = Workload { goods: self.goods, ..Workload::SPREAD };

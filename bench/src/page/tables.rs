@@ -5,8 +5,8 @@ use crate::sagas::kind::Kind;
 
 /// The rows of the README: a system, what it changes from a new project's defaults, and its rival.
 const HEADLINES: [(Kind, &str, Kind); 4] = [
-    (Kind::PythonSteps, "none: a new project's defaults", Kind::DbosPython),
-    (Kind::TypescriptSteps, "requests share transactions", Kind::Restate),
+    (Kind::PythonSteps, "none: a new project's defaults", Kind::DbosThreeServices),
+    (Kind::TypescriptSteps, "requests share transactions", Kind::RestateThreeServices),
     (Kind::Mesh, "requests share transactions", Kind::RestateRust),
     (Kind::MeshDeferred, "the same, and `tx.defer`", Kind::RestateRust),
 ];

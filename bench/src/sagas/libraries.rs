@@ -15,7 +15,7 @@ use testkit::{Program, install};
 use super::databases::BUSINESS;
 use super::kind::{Family, Kind, Language};
 use super::packages::Python;
-use super::system::{finish, meshctl};
+use super::system::{NODE_FLAG, finish, meshctl};
 
 const CHECKOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const TYPESCRIPT_LIBRARY: [&str; 6] =
@@ -83,7 +83,7 @@ async fn typescript(folder: &Path) -> anyhow::Result<Runtime> {
     fs::write(folder.join("package.json"), json!({ "type": "module" }).to_string())?;
     Ok(Runtime {
         sources: "bench/libraries/typescript",
-        command: vec![node.display().to_string(), "--import".to_owned(), "tsx".to_owned()],
+        command: vec![node.display().to_string(), NODE_FLAG.to_owned(), "--import".to_owned(), "tsx".to_owned()],
         extension: "ts",
         env: vec![("NODE_ENV", "production".to_owned())],
     })

@@ -15,7 +15,7 @@ use super::cpu::Part;
 use super::databases::{BUSINESS, Databases};
 use super::kind::{Family, Kind};
 use super::packages::Packages;
-use super::system::{Ingress, READY_WITHIN, System, ready};
+use super::system::{Ingress, NODE_FLAG, READY_WITHIN, System, ready};
 use super::tables;
 use crate::orders::{Client, Workload};
 
@@ -159,9 +159,8 @@ fn application(
     program: impl Fn(&Path) -> Program,
 ) -> anyhow::Result<Program> {
     Ok(match kind {
-        // A larger young generation saves V8 most of its collections.
         Kind::Restate | Kind::RestateThreeServices => {
-            program(&packages.node).arg("--max-semi-space-size=64").arg(packages.folder.join("restate.js"))
+            program(&packages.node).arg(NODE_FLAG).arg(packages.folder.join("restate.js"))
         }
         Kind::DbosPython | Kind::DbosThreeServices => {
             let python = packages.python.as_ref().context("DBOS for Python is not installed")?;

@@ -10,6 +10,8 @@ use super::cpu::Part;
 use super::databases::Databases;
 
 pub(super) const READY_WITHIN: Duration = Duration::from_secs(60);
+/// Every Node.js process gets this flag, on both sides. A larger young generation saves V8 most of its collections.
+pub(super) const NODE_FLAG: &str = "--max-semi-space-size=64";
 const FINISHED_WITHIN: Duration = Duration::from_secs(180);
 
 /// Where orders are posted.

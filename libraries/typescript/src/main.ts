@@ -86,16 +86,18 @@ async function exitOutsideSandbox<Db>(registry: Registry<Db>): Promise<void> {
 async function serve<Db>(registry: Registry<Db>, { host, port }: Address): Promise<void> {
   const answer = async (request: IncomingMessage, response: ServerResponse) => {
     const found = await route(registry, request.method ?? "", request.url ?? "")?.(requestOf(request));
-    if (registry.isStopping) response.setHeader("connection", "close");
     send(response, found ?? json(404, Problem.notFound(`${registry.service} has no such operation`)));
   };
   const server = createServer((request, response) => {
     answer(request, response).catch((error: Error) => response.destroy(error));
   });
+  const drain = followRequests();
   await once(server.listen(port, host), "listening");
   await Promise.race(SIGNALS.map((signal) => once(process, signal)));
   registry.stop();
-  await once(server.close(), "close");
+  // The server's event `close` would also wait for a connection that a client has opened in advance, and never used.
+  server.close();
+  await drain();
 }
 
 /** Finishes the requests in flight at a signal, and exits. An application that handles the signal does that itself. */
@@ -136,7 +138,7 @@ export async function main<Db>(registry: Registry<Db>, listen?: (address: Addres
       throw new Error(`unknown argument ${JSON.stringify(command)}: give describe, migrate, or none to serve`);
     await serve(registry, address());
   }
-  await registry.connected?.close();
+  await within(CLOSE_WITHIN_MS, Promise.allSettled([registry.connected?.close()]));
   // The application's modules may hold timers and sockets.
   process.exit();
 }

@@ -41,6 +41,7 @@ if (process.env.OWN_SHUTDOWN) {
 // An application's timer must not keep it running.
 setInterval(() => undefined, 1000);
 
+if (process.env.FRAMEWORK === "none") await mesh.main();
 await mesh.main(async ({ host, port }) => {
   if (process.env.FRAMEWORK === "fastify") {
     const app = fastify().register(plugin(mesh)).get("/own", outlastServer);

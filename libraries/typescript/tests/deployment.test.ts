@@ -4,10 +4,12 @@ import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { connect, createServer, type AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath, pathToFileURL } from "node:url";
 
 import { build } from "esbuild";
@@ -54,6 +56,23 @@ for (const { title, env, code } of cases) {
     assert.deepEqual(await exited, [code, null]);
   });
 }
+
+await test("the library's own server does not wait for a connection that was never used", { timeout: 120_000 }, async (t) => {
+  const reserved = createServer().listen(0, "127.0.0.1");
+  await once(reserved, "listening");
+  const { port } = reserved.address() as AddressInfo;
+  await once(reserved.close(), "close");
+  const env = { FRAMEWORK: "none", MESH_LISTEN: `127.0.0.1:${port}` };
+  const child = spawn(process.execPath, [program], { env, stdio: "inherit" });
+  t.after(() => child.kill("SIGKILL"));
+  const ask = () => fetch(`http://127.0.0.1:${port}/`).catch(() => undefined);
+  while (!(await ask())) await sleep(20);
+  await once(connect(port, "127.0.0.1").on("error", Boolean), "connect");
+  // The server has accepted that connection once it answers a later request.
+  await ask();
+  child.kill("SIGTERM");
+  assert.deepEqual(await once(child, "exit"), [0, null]);
+});
 
 await test("a bundle without OpenTelemetry builds, and passes the trace on", async () => {
   const file = await bundle("../src/trace.ts", "trace.mjs", { "@opentelemetry/api": "./not-installed" });
