@@ -3,12 +3,12 @@
 use crate::report::{Figure, Section};
 use crate::sagas::kind::Kind;
 
-/// The rows of the README: a system, what it changes from a new project's defaults, and its rival.
-const HEADLINES: [(Kind, &str, Kind); 4] = [
-    (Kind::PythonSteps, "none: a new project's defaults", Kind::DbosThreeServices),
-    (Kind::TypescriptSteps, "requests share transactions", Kind::RestateThreeServices),
-    (Kind::Mesh, "requests share transactions", Kind::RestateRust),
-    (Kind::MeshDeferred, "the same, and `tx.defer`", Kind::RestateRust),
+/// The rows of the README: a system, what it changes from a new project's defaults, and its rivals.
+const HEADLINES: [(Kind, &str, &[Kind]); 4] = [
+    (Kind::PythonSteps, "none: a new project's defaults", &[Kind::DbosPython, Kind::DbosThreeServices]),
+    (Kind::TypescriptSteps, "requests share transactions", &[Kind::Restate, Kind::RestateThreeServices]),
+    (Kind::Mesh, "requests share transactions", &[Kind::RestateRust, Kind::DbosRust]),
+    (Kind::MeshDeferred, "the same, and `tx.defer`", &[]),
 ];
 
 /// The medians of the README's systems, as far as they were measured.
@@ -17,12 +17,14 @@ pub(super) fn headlines(sagas: &Section) -> String {
         let median = |measure| Some(cell(sagas, system.name(), measure)?.median);
         median("sagas/s, saturated").zip(median("p50 at 10/s, ms"))
     };
+    let described =
+        |rival: &Kind| medians(*rival).map(|(rate, p50)| format!("{}: {rate:.0}, {p50:.0} ms", rival.name()));
     let mut text =
         "\n| services | tuning | sagas a second | p50 latency at 10 a second | for comparison |\n".to_owned();
     text += "|---|---|--:|--:|---|\n";
-    for (system, options, rival) in HEADLINES {
-        let Some(((rate, p50), (rival_rate, rival_p50))) = medians(system).zip(medians(rival)) else { continue };
-        let comparison = format!("{}: {rival_rate:.0}, {rival_p50:.0} ms", rival.name());
+    for (system, options, rivals) in HEADLINES {
+        let Some((rate, p50)) = medians(system) else { continue };
+        let comparison = Vec::from_iter(rivals.iter().filter_map(described)).join("; ");
         text += &format!("| {} | {options} | {rate:.0} | {p50:.0} ms | {comparison} |\n", system.name());
     }
     text
