@@ -131,6 +131,8 @@ def test_the_sizes_and_waits_of_batches(case: Case) -> None:
                 sharing.ended(run, [] if call["call"] == "fail" else None, now)
             case "start":
                 assert [sharing.start(ready, now) for ready in call["ready"]] == call["sizes"]
+            case "enough":
+                assert sharing.enough() == call["size"]
             case "linger":
                 assert sharing.linger(now) == pytest.approx(call["ms"] / 1000)
             case "overdue":

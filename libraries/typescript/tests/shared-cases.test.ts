@@ -29,6 +29,7 @@ type Call =
   | { call: "begin"; size: number }
   | { call: "start"; ready: number[]; sizes: number[] }
   | { call: "linger"; ms: number }
+  | { call: "enough"; size: number }
   | { call: "overdue"; ms: number | null };
 
 interface Request {
@@ -148,6 +149,7 @@ for (const { name, most, calls } of read("sharing-cases.json").cases) {
       else if (step.call === "begin") running.push({ run: sharing.began(step.size, now), size: step.size });
       else if (step.call === "start") assert.deepEqual(step.ready.map(start), step.sizes);
       else if (step.call === "linger") assert.equal(sharing.lingerMs(now), step.ms);
+      else if (step.call === "enough") assert.equal(sharing.enough(), step.size);
       else if (step.call === "overdue") assert.equal(sharing.overdueAt(now), now + (step.ms ?? Infinity));
       else {
         const { run, size } = running.pop() ?? assert.fail("no transaction is running");

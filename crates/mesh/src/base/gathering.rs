@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::OptionFuture;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::sharing::{Run, Sample, Sharing};
 
@@ -17,7 +17,7 @@ pub(crate) struct Gathering<M> {
     state: Mutex<State<M>>,
     /// Held by the member that forms the next group.
     lead: tokio::sync::Mutex<()>,
-    /// Wakes that member when a transaction has ended, or a full batch waits.
+    /// Wakes that member when a transaction has ended, or enough members wait.
     changed: Notify,
 }
 
@@ -58,9 +58,9 @@ impl<M> Gathering<M> {
         let lingers_until = {
             let state = self.state();
             state.waiting.get(&place.arrival)?;
-            state.sharing.lingers_until(state.waiting.len(), Instant::now())
+            state.sharing.lingers_until(Instant::now())
         };
-        OptionFuture::from(lingers_until.map(sleep_until)).await;
+        OptionFuture::from(lingers_until.map(|until| timeout_at(until, self.until_enough_wait()))).await;
         loop {
             let overdue_at = {
                 let (mut state, now) = (self.state(), Instant::now());
@@ -77,12 +77,18 @@ impl<M> Gathering<M> {
         }
     }
 
+    async fn until_enough_wait(&self) {
+        while !self.state().has_enough() {
+            self.changed.notified().await;
+        }
+    }
+
     fn enter(&self, member: M) -> Place<'_, M> {
         let mut state = self.state();
         state.arrivals += 1;
         let arrival = state.arrivals;
         state.waiting.insert(arrival, member);
-        if state.waiting.len() >= state.sharing.size() {
+        if state.has_enough() {
             self.changed.notify_one();
         }
         Place { gathering: self, arrival }
@@ -94,6 +100,10 @@ impl<M> Gathering<M> {
 }
 
 impl<M> State<M> {
+    fn has_enough(&self) -> bool {
+        self.waiting.len() >= self.sharing.enough()
+    }
+
     fn take(&mut self, leader: u64, size: usize, now: Instant) -> (Vec<M>, Run) {
         let mut members = Vec::from_iter(self.waiting.remove(&leader));
         members.extend(std::iter::from_fn(|| Some(self.waiting.pop_first()?.1)).take(size - 1));
@@ -160,6 +170,18 @@ mod tests {
         assert_eq!(begun.elapsed(), Duration::ZERO);
         assert_eq!(groups(&gathering, 1..=9).await, [Vec::from_iter(1..=9)]);
         assert_eq!(begun.elapsed(), Duration::from_millis(50));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_burst_waits_for_its_rest_only_until_64_have_arrived() {
+        let gathering = measured(128).await;
+        let first = gathering.join(0).await.unwrap();
+        tokio::join!(groups(&gathering, 1..=24), async { drop(first) });
+        for (size, waited) in [(63, 3), (64, 0)] {
+            let begun = Instant::now();
+            assert_eq!(groups(&gathering, 0..size).await, [Vec::from_iter(0..size)]);
+            assert_eq!(begun.elapsed(), Duration::from_millis(waited));
+        }
     }
 
     #[tokio::test(start_paused = true)]

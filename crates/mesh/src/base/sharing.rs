@@ -124,9 +124,14 @@ impl Sharing {
         if timely == 0 || (ready >= size && may_add) { ready.min(size) } else { 0 }
     }
 
-    /// Until when the `ready` messages or requests wait for the rest of their burst, if they do.
-    pub(crate) fn lingers_until(&self, ready: usize, now: Instant) -> Option<Instant> {
-        self.surge.start_at(ready, self.overhead, now).filter(|_| ready < self.size())
+    /// Until when the first message or request of a burst waits for the rest, if it does.
+    pub(crate) fn lingers_until(&self, now: Instant) -> Option<Instant> {
+        self.surge.start_at(self.overhead, now).filter(|_| self.size() > 1)
+    }
+
+    /// That wait ends early once this many are ready.
+    pub(crate) fn enough(&self) -> usize {
+        self.size().min(surge::BATCH_ENOUGH)
     }
 
     /// The size of a full batch.

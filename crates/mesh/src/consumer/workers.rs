@@ -90,8 +90,8 @@ impl<Context: 'static> Workers<Context> {
 
     /// Until when to start no worker for the `ready` messages, if they begin a burst.
     pub(super) fn linger(&mut self, ready: usize, now: Instant) -> Option<Instant> {
-        self.lingers_until = match ready > 0 && self.runs.is_empty() {
-            true => self.lingers_until.or_else(|| self.sharing.lingers_until(ready, now)).filter(|until| now < *until),
+        self.lingers_until = match (1..self.sharing.enough()).contains(&ready) && self.runs.is_empty() {
+            true => self.lingers_until.or_else(|| self.sharing.lingers_until(now)).filter(|until| now < *until),
             false => None,
         };
         self.lingers_until

@@ -55,7 +55,7 @@ class Batcher(Generic[M]):
     def _start(self) -> None:
         loop = asyncio.get_running_loop()
         now = loop.time()
-        if now < self._lingers_until:
+        if now < self._lingers_until and len(self._waiting) < self._sharing.enough():
             self._set_timer(loop, self._lingers_until)
             return
         while self._waiting and (size := self._sharing.start(len(self._waiting), now)):

@@ -22,6 +22,8 @@ _SURGE_LASTS = 1
 # The limits of the wait for the rest of a burst.
 _LINGER_MIN = 0.003
 _LINGER_MAX = 0.015
+# A larger batch would save little, and would leave the services after this one idle meanwhile.
+_BATCH_ENOUGH = 64
 
 
 @dataclass(eq=False)
@@ -65,6 +67,10 @@ class Sharing:
         if now >= self._surge_ends_at or self._size() == 1:
             return 0
         return min(max(self._overhead, _LINGER_MIN), _LINGER_MAX)
+
+    def enough(self) -> int:
+        """The wait for a burst ends early once this many are ready."""
+        return min(self._size(), _BATCH_ENOUGH)
 
     def overdue_at(self, now: float) -> float | None:
         """When the next running transaction becomes overdue."""

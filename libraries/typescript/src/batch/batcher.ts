@@ -14,7 +14,8 @@ export class Batcher<Member> {
   /** Groups run in the context of the declaration, so that they see nothing of the request that starts them. */
   readonly #scope = new AsyncResource("sagamesh.batch");
   #timer: NodeJS.Timeout | undefined;
-  #isLingering = false;
+  /** It is set while the first requests of a burst wait for the rest. */
+  #lingering: NodeJS.Timeout | undefined;
 
   constructor(most: number, run: RunGroup<Member>) {
     this.#sharing = new Sharing(most);
@@ -29,15 +30,16 @@ export class Batcher<Member> {
   }
 
   #linger(ms: number): void {
-    this.#isLingering = true;
-    setTimeout(() => {
-      this.#isLingering = false;
+    this.#lingering = setTimeout(() => {
+      this.#lingering = undefined;
       this.#resume();
     }, ms);
   }
 
   #start(): void {
-    if (this.#isLingering) return;
+    if (this.#lingering && this.#waiting.length < this.#sharing.enough()) return;
+    clearTimeout(this.#lingering);
+    this.#lingering = undefined;
     const [sharing, waiting, now] = [this.#sharing, this.#waiting, performance.now()];
     for (let size; (size = sharing.start(waiting.length, now)) > 0;) {
       const run = sharing.began(size, now);

@@ -22,6 +22,8 @@ const SURGE_MS = 1000;
 /** The limits of the wait for the rest of a burst. */
 const LINGER_MIN_MS = 3;
 const LINGER_MAX_MS = 15;
+/** A larger batch would save little, and would leave the services after this one idle meanwhile. */
+const BATCH_ENOUGH = 64;
 
 /** A running transaction. */
 export interface Run {
@@ -69,6 +71,11 @@ export class Sharing {
   lingerMs(now: number): number {
     if (now >= this.#surgeEndsAt || this.#size() === 1) return 0;
     return Math.min(Math.max(this.#overheadMs, LINGER_MIN_MS), LINGER_MAX_MS);
+  }
+
+  /** That wait ends early once this many are ready. */
+  enough(): number {
+    return Math.min(this.#size(), BATCH_ENOUGH);
   }
 
   /** When the next running transaction becomes overdue. */

@@ -13,8 +13,8 @@ const BATCH_MIN: usize = 24;
 /// How long a surge lasts after such a batch. A library's next burst can take most of this time to come.
 const LASTS: Duration = Duration::from_secs(1);
 
-/// A batch of this size does not wait for more.
-const BATCH_ENOUGH: usize = 64;
+/// Once this many wait, they start. A larger batch would save little, and would leave the services after this one idle meanwhile.
+pub(super) const BATCH_ENOUGH: usize = 64;
 
 /// The rest of a burst is waited for as long as a transaction's overhead, which the wait may save, but within these limits. So busy
 /// cores, on which a burst arrives slowly, do not split it into small batches.
@@ -32,9 +32,9 @@ impl Surge {
         }
     }
 
-    /// When a batch of `waiting` items should start, if not at once.
-    pub(super) fn start_at(&self, waiting: usize, overhead: Duration, now: Instant) -> Option<Instant> {
+    /// When the first item of a burst should start at the latest, if not at once.
+    pub(super) fn start_at(&self, overhead: Duration, now: Instant) -> Option<Instant> {
         let is_surge = self.0.is_some_and(|end| now < end);
-        (is_surge && waiting < BATCH_ENOUGH).then(|| now + overhead.clamp(LINGER_MIN, LINGER_MAX))
+        is_surge.then(|| now + overhead.clamp(LINGER_MIN, LINGER_MAX))
     }
 }

@@ -20,6 +20,7 @@ enum Call {
     Interrupt,
     Start { ready: Vec<usize>, sizes: Vec<usize> },
     Linger { ms: u64 },
+    Enough { size: usize },
     Overdue { ms: Option<u64> },
 }
 
@@ -57,7 +58,8 @@ fn batches_have_the_same_sizes_and_waits_as_in_the_libraries() {
                     let started: Vec<_> = ready.into_iter().map(|ready| sharing.start(ready, now)).collect();
                     assert_eq!(started, sizes, "{name}");
                 }
-                Call::Linger { ms } => assert_eq!(sharing.lingers_until(1, now).unwrap_or(now), after(ms), "{name}"),
+                Call::Linger { ms } => assert_eq!(sharing.lingers_until(now).unwrap_or(now), after(ms), "{name}"),
+                Call::Enough { size } => assert_eq!(sharing.enough(), size, "{name}"),
                 Call::Overdue { ms } => assert_eq!(sharing.overdue_at(now), ms.map(after), "{name}"),
             }
         }
@@ -142,12 +144,4 @@ fn batches_that_always_fail_become_rare() {
     };
     let batches = (0..1_000).filter(is_batch).count();
     assert!((20..50).contains(&batches), "{batches}");
-}
-
-#[test]
-fn a_batch_of_64_does_not_wait_for_the_rest_of_its_burst() {
-    let mut sharing = quick();
-    let now = Instant::now();
-    sharing.began(24, now);
-    assert_eq!([63, 64].map(|ready| sharing.lingers_until(ready, now).is_some()), [true, false]);
 }
