@@ -100,13 +100,18 @@ async function serve<Db>(registry: Registry<Db>, { host, port }: Address): Promi
   await drain();
 }
 
+/** Closes the pool and ends the process, although the application's modules may hold timers and sockets. */
+async function exit<Db>(registry: Registry<Db>): Promise<void> {
+  await within(CLOSE_WITHIN_MS, Promise.allSettled([registry.connected?.close()]));
+  process.exit();
+}
+
 /** Finishes the requests in flight at a signal, and exits. An application that handles the signal does that itself. */
 function drainAtSignal<Db>(registry: Registry<Db>): void {
   const drain = followRequests();
   const shutDown = async () => {
     await drain();
-    await within(CLOSE_WITHIN_MS, Promise.allSettled([registry.connected?.close()]));
-    process.exit();
+    await exit(registry);
   };
   for (const signal of SIGNALS) {
     // This listener comes first, so that it still counts those that the application has added with `once`.
@@ -138,7 +143,5 @@ export async function main<Db>(registry: Registry<Db>, listen?: (address: Addres
       throw new Error(`unknown argument ${JSON.stringify(command)}: give describe, migrate, or none to serve`);
     await serve(registry, address());
   }
-  await within(CLOSE_WITHIN_MS, Promise.allSettled([registry.connected?.close()]));
-  // The application's modules may hold timers and sockets.
-  process.exit();
+  await exit(registry);
 }
