@@ -1,6 +1,4 @@
-# The environment `release` needs the secrets CARGO_REGISTRY_TOKEN, NPM_TOKEN and PYPI_TOKEN, and the variable REGISTRY, which
-# says where images and charts go: a host and a path in lower case. Unless that is GitHub's own registry, also set the secrets
-# REGISTRY_USER and REGISTRY_PASSWORD.
+# CONTRIBUTING.md says what the repository's owner has to set up, and how to go on after a failure.
 name: release
 
 on:
@@ -10,10 +8,13 @@ on:
 permissions:
   contents: read
 
+env:
+  GH_REPO: ${{ github.repository }}
+
 jobs:
   build:
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 330
     steps:
       - uses: actions/checkout@v5
         with:
@@ -21,49 +22,110 @@ jobs:
       - uses: ./.github/actions/tools
         with:
           conda-packages: mdbook=0.5.2
+      - run: sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross
       - run: cargo xtask release
       - run: cargo xtask try-release
+      - run: cargo xtask publish "$GITHUB_REF_NAME" --registry "$REGISTRY" --dry-run
+        env:
+          REGISTRY: ${{ vars.REGISTRY }}
       - run: mv "target/dist/${GITHUB_REF_NAME#v}" release
       - uses: actions/upload-artifact@v6
         with:
           name: release
           path: release
+      # A job that may publish compiles nothing, because every build script could ask for its tokens.
+      - uses: actions/upload-artifact@v6
+        with:
+          name: xtask
+          path: target/debug/xtask
 
-  publish:
+  demo:
     needs: build
-    runs-on: ubuntu-24.04
-    environment: release
-    permissions:
-      contents: write # for the release's page
-      packages: write
-    env:
-      REGISTRY: ${{ vars.REGISTRY }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { runner: macos-15, archive: aarch64-macos }
+          - { runner: ubuntu-24.04-arm, archive: aarch64-linux }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: ./.github/actions/tools
+          sparse-checkout: .github
+      - uses: actions/setup-python@v6
         with:
-          conda-packages: twine
+          python-version: "3.11"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
       - uses: actions/download-artifact@v7
         with:
           name: release
           path: release
-      # This also compiles xtask, before any step has a secret.
-      - run: cargo xtask publish "$GITHUB_REF_NAME" --registry "$REGISTRY" --from release --dry-run
-      - name: Log in; skopeo and Helm read Docker's credentials
-        run: |
-          docker login "${REGISTRY%%/*}" --username "$USERNAME" --password-stdin <<< "$PASSWORD"
-          npm_registry=$(npm config get registry)
-          npm config set "${npm_registry#https:}:_authToken" "$NPM_TOKEN"
+      - run: sh .github/demo.sh release ${{ matrix.archive }}
+
+  page:
+    needs: demo
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v7
+        with:
+          name: release
+          path: release
+      # The page is a draft until it has every file. A finished one is kept, because the registries may have its files already.
+      - run: |
+          case $(gh release view "$GITHUB_REF_NAME" --json isDraft --jq .isDraft) in
+            false) exit ;;
+            true) gh release delete "$GITHUB_REF_NAME" --yes ;;
+          esac
+          gh release create "$GITHUB_REF_NAME" release/* --verify-tag --notes "CHANGELOG.md lists the changes."
+        env:
+          GH_TOKEN: ${{ github.token }}
+
+  publish:
+    needs: page
+    strategy:
+      fail-fast: false
+      matrix:
+        registry: [oci, npm, pypi, crates]
+    runs-on: ubuntu-24.04
+    environment: release
+    permissions:
+      contents: read
+      id-token: write # for trusted publishing
+      packages: write
+    env:
+      REGISTRY: ${{ vars.REGISTRY }}
+    steps:
+      - uses: actions/download-artifact@v7
+        with:
+          name: xtask
+      # The files come from the page, so that every registry gets the same ones even if `build` has run again.
+      - run: gh release download "$GITHUB_REF_NAME" --dir release
+        env:
+          GH_TOKEN: ${{ github.token }}
+
+      # skopeo and Helm read Docker's credentials.
+      - if: matrix.registry == 'oci'
+        run: docker login "${REGISTRY%%/*}" --username "$USERNAME" --password-stdin <<< "$PASSWORD"
         env:
           USERNAME: ${{ secrets.REGISTRY_USER || github.actor }}
           PASSWORD: ${{ secrets.REGISTRY_PASSWORD || github.token }}
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
-      - run: cargo xtask publish "$GITHUB_REF_NAME" --registry "$REGISTRY" --from release
+      # npm from 11.5.1, and twine from 6.1, get their own tokens.
+      - if: matrix.registry == 'npm'
+        uses: actions/setup-node@v6
+        with:
+          node-version: 24
+      - if: matrix.registry == 'pypi'
+        run: pipx install twine==7.0.0
+      - if: matrix.registry == 'crates'
+        id: crates
+        uses: rust-lang/crates-io-auth-action@v1
+
+      - run: chmod +x xtask && ./xtask publish "$GITHUB_REF_NAME" ${{ matrix.registry }} --registry "$REGISTRY" --from release
         env:
-          CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
-          TWINE_PASSWORD: ${{ secrets.PYPI_TOKEN }}
-      - run: gh release create "$GITHUB_REF_NAME" release/* --verify-tag --notes "CHANGELOG.md lists the changes."
-        env:
-          GH_TOKEN: ${{ github.token }}
+          CARGO_REGISTRY_TOKEN: ${{ steps.crates.outputs.token }}

@@ -21,3 +21,8 @@ impl Bench {
         tree::run(&mut cargo)
     }
 }
+
+/// Runs the benchmark of promised times. It takes the build of the tests, so an optimised one is only faster.
+pub(crate) fn promises() -> anyhow::Result<()> {
+    tree::run(&mut tree::cargo(&["test", "--workspace", "--locked", "--bench", "promises"]))
+}

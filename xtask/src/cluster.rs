@@ -38,7 +38,7 @@ use testkit::install::{self, HelmMajor, KubernetesPrograms};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::{dist, tree};
+use crate::tree;
 use host::{Cgroups, Settings};
 use stages::Stage;
 
@@ -160,7 +160,7 @@ impl Tools {
 
     /// The `PATH` inside the namespaces: the unpacked `meshctl`, the iptables wrappers, these tools, then the system's folders.
     fn path(&self) -> anyhow::Result<OsString> {
-        let mut folders = vec![Path::new(shell::DESK).join(dist::name(false)).join("bin"), "/run/bin".into()];
+        let mut folders = vec![Path::new(shell::DESK).join(release::archive()).join("bin"), "/run/bin".into()];
         folders.extend(
             [&self.helm, &self.kubectl, &self.node].into_iter().filter_map(|program| Some(program.parent()?.into())),
         );

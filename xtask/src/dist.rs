@@ -12,7 +12,9 @@ use anyhow::Context;
 use testkit::install::{self, HelmMajor};
 
 use crate::image::PROGRAMS;
+use crate::portable::Target;
 use crate::tree::{self, with_folder};
+use programs::Build;
 
 /// The installable charts; `mesh-common` is a library chart that they include.
 pub(crate) const CHARTS: [&str; 3] = ["helm/mesh", "helm/service", "helm/shop"];
@@ -37,7 +39,7 @@ pub(crate) struct Dist {
 impl Dist {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         let staging = testkit::scratch::dir("dist")?;
-        let name = stage(staging.path(), self.debug)?;
+        let name = stage(staging.path(), Build::for_this_machine(self.debug))?;
         let out = std::path::absolute(self.out.clone().unwrap_or_else(|| tree::target().join("dist")))?;
         let file = pack(staging.path(), &name, &out, self.debug)?;
         let checksum = tree::output(Command::new("sha256sum").arg(&file).current_dir(&out))?;
@@ -47,13 +49,13 @@ impl Dist {
     }
 }
 
-/// Writes the contents of the archive to a folder in `staging`, and returns its name.
-pub(crate) fn stage(staging: &Path, debug: bool) -> anyhow::Result<String> {
-    let name = name(debug);
+/// Writes the contents of this machine's archive to a folder in `staging`, and returns its name.
+pub(crate) fn stage(staging: &Path, build: Build) -> anyhow::Result<String> {
+    let name = name(build);
     let prefix = staging.join(&name);
     // Run the quick steps first, so that they fail before the long build.
     stage_data(&prefix)?;
-    programs::install(&PROGRAMS, &prefix.join("bin"), debug)?;
+    programs::install(&PROGRAMS, &prefix.join("bin"), build)?;
     for (shell, file) in COMPLETIONS {
         let script = tree::output(Command::new(prefix.join("bin/meshctl")).args(["completions", shell]))?;
         fs::write(with_folder(prefix.join(file))?, script)?;
@@ -61,10 +63,20 @@ pub(crate) fn stage(staging: &Path, debug: bool) -> anyhow::Result<String> {
     Ok(name)
 }
 
+/// Does the same for another platform, with the data of the archive in `own`. Its only program is `meshctl`, which can run the others.
+pub(crate) fn stage_foreign(staging: &Path, own: &str, target: Target) -> anyhow::Result<String> {
+    let name = name(Build::Release(target));
+    tree::run(Command::new("cp").args(["-a", own, &name]).current_dir(staging))?;
+    let bin = staging.join(&name).join("bin");
+    fs::remove_dir_all(&bin)?;
+    programs::install(&["meshctl"], &bin, Build::Release(target))?;
+    Ok(name)
+}
+
 /// The name of the archive's top folder.
-pub(crate) fn name(debug: bool) -> String {
-    let suffix = if debug { "-debug" } else { "" };
-    format!("sagamesh-{}-{}-{}{suffix}", env!("CARGO_PKG_VERSION"), std::env::consts::ARCH, std::env::consts::OS)
+pub(crate) fn name(build: Build) -> String {
+    let suffix = if build == Build::Debug { "-debug" } else { "" };
+    format!("sagamesh-{}-{}{suffix}", env!("CARGO_PKG_VERSION"), build.target().archive())
 }
 
 /// Writes the contents of the archive that need no program.

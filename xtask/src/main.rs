@@ -10,6 +10,7 @@ mod dist;
 mod image;
 mod markdown;
 mod optimised;
+mod portable;
 mod pre_release;
 mod release;
 mod released;
@@ -71,14 +72,14 @@ enum Task {
     ///
     /// It needs root, cgroup v1 and micromamba.
     Cluster(cluster::Cluster),
-    /// Build `meshctl`, the runtime and a new project with its tests for macOS and Linux on ARM; needs micromamba or conda
+    /// Build the runtime and a new project with its tests for macOS and Linux on ARM; needs micromamba or conda
     ///
     /// It takes Rust from conda-forge and Zig from PyPI, and links against a stand-in for the SDK of macOS. It runs nothing that it builds.
     Cross,
     /// Build the release archive: programs, charts, completions, licence and library sources
     ///
-    /// It writes the archive and a `.sha256` to target/dist, and needs Linux, `strip`, GNU `tar`, `sha256sum`, npm and pip. It fails if
-    /// a program contains a path of the build machine.
+    /// It writes this machine's archive and a `.sha256` to target/dist, and needs Linux, binutils, GNU `tar`, `sha256sum`, micromamba, npm
+    /// and pip. It fails if a program contains a path of the build machine, or needs a newer glibc than 2.28.
     ///
     /// Besides `meshctl`, the archive's bin/ has the services of the example shop.
     Dist(dist::Dist),
@@ -87,20 +88,22 @@ enum Task {
     /// The npm package `sagamesh-meshctl` is the command, which starts the program in the package of its platform. That package and the
     /// wheel hold `meshctl` and a copy of both libraries. The wheel's platform tag names the oldest glibc that it runs on.
     ///
-    /// Both are for the machine that builds them; xtask/src/release/packages/platform.rs names the other targets. To publish several,
-    /// list them all under `optionalDependencies` of `sagamesh-meshctl`.
+    /// Both are for the machine that builds them. `release` also writes those of the other platforms.
     Packages(release::packages::Packages),
-    /// Build the manual as a site, with search and the API reference of the three languages, in target/site; needs mdBook, npm and pip
+    /// Build the manual as a site, with search, llms.txt and the API reference of the three languages, in target/site; needs mdBook, npm and pip
     Site(site::Site),
-    /// Run the slow checks that the tests leave out: image, archive, packages, tutorial, tour, a chaos sample, query metadata, `promises`, `cross`
+    /// Run the slow checks that the tests leave out: image, archive, packages, tutorial, tour, a chaos sample, query metadata, publishing, `cross`
     ///
-    /// xtask/src/pre_release.rs lists each check, its command, and the paths that select it in CI. No change selects `promises`, which needs
-    /// an idle machine, or `cross`, which compiles every dependency twice more.
+    /// xtask/src/pre_release.rs lists each check, its command, and the paths that select it in CI. No change selects `cross`, which
+    /// compiles every dependency twice more.
     PreRelease,
-    /// Run `pre-release`, then write the crates, packages, archive, charts, site and checksums to target/dist/VERSION; uploads nothing
+    /// Run `pre-release`, then write the crates, packages, archives, images, charts, site and checksums to target/dist/VERSION; uploads nothing
     ///
-    /// It needs Linux, mdBook, micromamba, npm and pip. Packages get their registry names only in these files. If a package compiles in
-    /// a file from outside its folder, list that file in xtask/src/release/crates.rs.
+    /// It builds for Linux on x86-64 and on ARM, and for macOS on Apple silicon, with the toolchain of `cross`. It needs Linux, mdBook,
+    /// micromamba, npm, pip, and gcc for both processors.
+    ///
+    /// Packages get their registry names only in these files. If a package compiles in a file from outside its folder, list that file in
+    /// xtask/src/release/crates.rs.
     Release(release::Release),
     /// Install from those files with the checkout hidden, and run a new project's demo and tests
     ///
@@ -109,8 +112,8 @@ enum Task {
     TryRelease(release::trial::TryRelease),
     /// Upload the files of `release`: images, charts, npm packages, wheels and crates
     ///
-    /// It needs skopeo, helm, npm, twine and cargo on the PATH, each logged in to its registry. It checks the tag and the files before the
-    /// first upload, and you can run it again after a failure.
+    /// It needs each registry's client on the PATH, and logged in. It checks the tag and the files before the first upload. After a failure,
+    /// run it again: it skips what is there.
     ///
     /// Cargo's registry takes five new crates at once and then one in ten minutes, so a first release takes hours.
     Publish(release::publish::Publish),
@@ -141,7 +144,7 @@ fn run(task: Task) -> anyhow::Result<ExitCode> {
     match task {
         Task::System => system().map(exit_code),
         Task::Oldest => suite::oldest::run().map(exit_code),
-        Task::Promises => pre_release::promises().map(|()| ExitCode::SUCCESS),
+        Task::Promises => bench::promises().map(|()| ExitCode::SUCCESS),
         Task::Tidy(tidy) => tidy.run().map(|()| ExitCode::SUCCESS),
         Task::Routines(routines) => routines.run().map(|()| ExitCode::SUCCESS),
         Task::SqlxPrepare(prepare) => prepare.run().map(|()| ExitCode::SUCCESS),

@@ -5,34 +5,47 @@ use std::process::Command;
 
 use anyhow::Context;
 
+use crate::portable::{Target, Toolchain};
 use crate::tree;
 
 /// With these features, every program has the same build of the runtime and of its dependencies.
 const FEATURES: &str = "mesh/shared-features,mesh/cron";
+
+/// The `cargo rustc` that builds a program with this machine's toolchain. Flags that the caller adds after `--` apply to the program alone.
+pub(crate) fn build(program: &str) -> anyhow::Result<Command> {
+    let mut build = tree::cargo(&["rustc"]);
+    build.env("CARGO_ENCODED_RUSTFLAGS", hiding_flags("--remap-path-prefix")?.join("\x1f"));
+    // The wrapper of `.ci/run` compiles with clippy, which turns some optimisations off.
+    build.env_remove("RUSTC_WORKSPACE_WRAPPER");
+    optimise(build, program)
+}
+
+/// As [`build`], with the toolchain of a release. Also returns the file that the command writes.
+pub(crate) fn build_portable(program: &str, platform: Target) -> anyhow::Result<(Command, PathBuf)> {
+    let build = Toolchain::install()?.cargo("rustc", &[platform], &hiding_flags("--remap-path-prefix")?)?;
+    Ok((optimise(build, program)?, target().join(platform.triple()).join("release").join(program)))
+}
 
 /// Cargo's target directory. It is a separate one, so that this build does not invalidate the cache of `cargo build --release`.
 pub(crate) fn target() -> PathBuf {
     tree::target().join("dist-build")
 }
 
-/// The `cargo rustc` that builds a program. Flags that the caller adds after `--` apply to the program alone.
-pub(crate) fn build(program: &str) -> anyhow::Result<Command> {
-    let hidden = local_folders()?;
-    let flags = |flag: &str, separator: &str| {
-        let each = hidden.iter().map(|(folder, name)| format!("{flag}={}={name}", folder.display()));
-        each.collect::<Vec<_>>().join(separator)
-    };
-    let mut build = tree::cargo(&["rustc", "--locked", "--release", "--package", program, "--bin", program]);
+fn optimise(mut build: Command, program: &str) -> anyhow::Result<Command> {
+    build.args(["--locked", "--release", "--package", program, "--bin", program]);
     build.args(["--features", FEATURES, "--target-dir"]).arg(target());
-    build.env("CARGO_ENCODED_RUSTFLAGS", flags("--remap-path-prefix", "\x1f"));
-    build.env("CFLAGS", format!("'{}'", flags("-ffile-prefix-map", "' '"))).env("CC_SHELL_ESCAPED_FLAGS", "1");
-    // The wrapper of `.ci/run` compiles with clippy, which turns some optimisations off.
-    build.env_remove("RUSTC_WORKSPACE_WRAPPER");
+    build.env("CFLAGS", format!("'{}'", hiding_flags("-ffile-prefix-map")?.join("' '")));
+    build.env("CC_SHELL_ESCAPED_FLAGS", "1");
     // Backtraces name no lines, because line tables are five times the size of a program.
     build.env("CARGO_PROFILE_RELEASE_DEBUG", "false");
     // Each code generation unit has its own copy of inlined functions, so one unit gives the smallest program.
     build.env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "1");
     Ok(build)
+}
+
+/// A compiler's `flag` for each of the [`local_folders`].
+fn hiding_flags(flag: &str) -> anyhow::Result<Vec<String>> {
+    Ok(local_folders()?.iter().map(|(folder, name)| format!("{flag}={}={name}", folder.display())).collect())
 }
 
 /// The local folders that a panic message could name, each with its replacement.

@@ -1,4 +1,4 @@
-//! The slow checks of packaging and of times, which the tests leave out. A release runs all of them, and CI those whose inputs have changed.
+//! The slow checks of packaging, which the tests leave out. A release runs all of them, and CI those whose inputs have changed.
 
 use std::time::Instant;
 
@@ -10,7 +10,7 @@ use crate::tree;
 const NEWEST_WITHIN: u64 = 3 * 3_600;
 
 /// The test programs that these checks run, and neither tier of tests.
-pub(crate) const TEST_PROGRAMS: [&str; 4] = ["scaffold", "tour", "oscar", "sample"];
+pub(crate) const TEST_PROGRAMS: [&str; 5] = ["scaffold", "tour", "oscar", "sample", "publish"];
 
 struct Check {
     step: Step,
@@ -100,10 +100,12 @@ const CHECKS: [Check; 13] = [
         step: ("a sample of the chaos suite", || test("sample", &["--test-threads=2"])),
         inputs: &["tests/chaos/"],
     },
-    // No change selects it, since it needs a machine that does nothing else.
-    Check { step: ("the promised times", promises), inputs: &[] },
+    Check {
+        step: ("publishing to registries", || test("publish", &[])),
+        inputs: &["xtask/src/release/crates/publish.sh.in", "xtask/src/release/publish.rs", "xtask/tests/publish"],
+    },
     // No change selects it, since it compiles every dependency twice more with a toolchain of its own.
-    Check { step: ("builds for macOS and Linux on ARM", || own(&["cross"])), inputs: &[] },
+    Check { step: ("a new project for macOS and Linux on ARM", || own(&["cross"])), inputs: &[] },
 ];
 
 /// Runs every check, until one fails.
@@ -146,11 +148,6 @@ fn before_the_newest_commits() -> anyhow::Result<Option<String>> {
         .lines()
         .next()
         .map(str::to_owned))
-}
-
-/// Runs the benchmark of promised times. It takes the build of the tests, so an optimised one is only faster.
-pub(crate) fn promises() -> anyhow::Result<()> {
-    tree::run(&mut tree::cargo(&["test", "--workspace", "--locked", "--bench", "promises"]))
 }
 
 /// Runs a test program that has `test = false` in its manifest.

@@ -11,6 +11,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::dist::programs::Build;
+use crate::portable::Target;
 use crate::{dist, image, pre_release, site, tree};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -19,7 +21,8 @@ const CHECKSUMS: &str = "SHA256SUMS";
 /// Arguments of `cargo xtask release`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Release {
-    /// Pack the programs of `cargo build`, to try a release without waiting for an optimised build; writes no images
+    /// Pack the programs of `cargo build`, to try a release without waiting for an optimised build; writes no images, and nothing for other
+    /// platforms
     #[arg(long)]
     debug: bool,
 }
@@ -27,6 +30,9 @@ pub(crate) struct Release {
 impl Release {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         site::require_mdbook()?;
+        if !self.debug {
+            image::require_compilers()?;
+        }
         pre_release::run_all()?;
         let (out, scratch) = (emptied(folder())?, testkit::scratch::dir("release")?);
         let staging = scratch.path();
@@ -41,10 +47,16 @@ impl Release {
         pack(&sources)?;
         dist::package_charts(&out)?;
 
-        let archive = dist::stage(staging, self.debug)?;
+        let archive = dist::stage(staging, Build::for_this_machine(self.debug))?;
         pack(&archive)?;
-        packages::write(&staging.join(&archive), &out)?;
+        packages::write_shared(&staging.join(&archive), &out)?;
+        packages::write(Target::HOST, &staging.join(&archive), &out)?;
         if !self.debug {
+            for target in Target::ALL.into_iter().filter(|target| *target != Target::HOST) {
+                let foreign = dist::stage_foreign(staging, &archive, target)?;
+                pack(&foreign)?;
+                packages::write(target, &staging.join(foreign), &out)?;
+            }
             write_images(&out)?;
         }
         let manual = format!("sagamesh-{VERSION}-site");
@@ -61,7 +73,8 @@ impl Release {
 fn write_images(out: &Path) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     for program in image::PROGRAMS {
-        runtime.block_on(image::archive(program, &image::program(program)?, out))?;
+        let built = image::portable_programs(program)?;
+        runtime.block_on(image::archive(program, &built, out))?;
     }
     Ok(())
 }

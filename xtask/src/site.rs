@@ -57,9 +57,15 @@ pub(crate) fn build(meshctl: &Path, out: &Path) -> anyhow::Result<()> {
             fs::copy(tree::root().join(&file), staged(&copy)?).with_context(|| format!("cannot copy {file}"))?;
         }
     }
-    fs::write(staged("SUMMARY.md")?, pages::summary(&tree))?;
+    let summary = pages::summary(&tree);
+    fs::write(staged("SUMMARY.md")?, &summary)?;
     fs::write(book.path().join("book.toml"), include_str!("site/book.toml"))?;
     fs::write(book.path().join("wide.css"), include_str!("site/wide.css"))?;
     tree::run(Command::new("mdbook").arg("build").arg(book.path()).arg("--dest-dir").arg(out))?;
+    // llms.txt links to the pages in Markdown, which mdBook leaves out.
+    for (path, _) in tree.ending(".md") {
+        fs::copy(staged(path)?, with_folder(out.join(path))?)?;
+    }
+    fs::write(out.join("llms.txt"), pages::llms_txt(&tree, &summary))?;
     api::build(&tree, out)
 }

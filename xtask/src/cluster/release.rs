@@ -10,12 +10,19 @@ use tokio::runtime::Runtime;
 use super::images::{self, REGISTRY, TEAM_TAG};
 use super::page::Page;
 use super::shell::Shell;
+use crate::dist::programs::Build;
+use crate::image::Platform;
 use crate::tree::{self, with_folder};
 use crate::{dist, image};
 
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The version that an upgrade goes to: the same charts and programs under another name.
 pub(super) const NEXT: &str = concat!(env!("CARGO_PKG_VERSION"), "-next");
+
+/// The name of the archive's top folder.
+pub(super) fn archive() -> String {
+    dist::name(Build::for_this_machine(false))
+}
 
 /// Leaves the files in `state/release`. Takes the programs from `built`, if given. Returns the `meshctl` of the archive.
 pub(super) fn write(runtime: &Runtime, built: Option<&Path>, state: &Path, with_shop: bool) -> anyhow::Result<PathBuf> {
@@ -24,7 +31,7 @@ pub(super) fn write(runtime: &Runtime, built: Option<&Path>, state: &Path, with_
         None => image::program(name),
     };
     let out = state.join("release");
-    let archive = dist::name(false);
+    let archive = archive();
     let meshctl = with_folder(state.join(&archive).join("bin/meshctl"))?;
     fs::copy(program("meshctl")?, &meshctl)?;
     dist::stage_data(&state.join(&archive))?;
@@ -35,7 +42,7 @@ pub(super) fn write(runtime: &Runtime, built: Option<&Path>, state: &Path, with_
     for name in names {
         let file = program(name)?;
         if is_static(&file)? {
-            runtime.block_on(image::archive(name, &file, &out))?;
+            runtime.block_on(image::archive(name, &[(Platform::host(), file)], &out))?;
         } else {
             println!("{name} is not static, so its image is not that of a release");
             let packed = images::of_program(state, &file, image::name(name, VERSION))?;
@@ -62,14 +69,14 @@ pub(super) async fn unpack(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     shell.run(&format!("helm package --version {NEXT} source/helm/{{mesh,service,shop}}")).await.map(drop)
 }
 
-/// Runs a block with `skopeo copy`. There is no registry, so an archive goes straight to the node, also under the tag [`NEXT`].
+/// Runs a block with `skopeo copy --all`. There is no registry, so an archive goes straight to the node, also under the tag [`NEXT`].
 /// The node already has the servers' images.
 pub(super) async fn copy_images(shell: &Shell, block: &str) -> anyhow::Result<()> {
     let skopeo = r#"skopeo() {
-        [[ $2 == oci-archive:* ]] || return 0
-        local name=${3#docker://}
+        [[ $3 == oci-archive:* ]] || return 0
+        local name=${4#docker://}
         # --base-name drops the name in the archive, which has no registry. With that name, no container would start.
-        ctr -n k8s.io images import --base-name "${name%:*}" --index-name "$name" "${2#oci-archive:}"
+        ctr -n k8s.io images import --base-name "${name%:*}" --index-name "$name" "${3#oci-archive:}"
         ctr -n k8s.io images tag --force "$name" "${name%:*}:$next"
     }"#;
     shell.run(&format!("next={NEXT}\n{skopeo}\n{block}")).await.map(drop)

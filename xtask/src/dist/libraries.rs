@@ -41,6 +41,11 @@ pub(crate) fn pack(out: &Path) -> anyhow::Result<()> {
 }
 
 pub(crate) fn npm_pack(package: &Path, out: &Path) -> anyhow::Result<()> {
+    // With trusted publishing, npm refuses a package that does not name the repository of the workflow.
+    if let (Ok(server), Ok(repository)) = (std::env::var("GITHUB_SERVER_URL"), std::env::var("GITHUB_REPOSITORY")) {
+        let url = format!("repository.url=git+{server}/{repository}.git");
+        tree::run(Command::new("npm").args(["pkg", "set", "repository.type=git", &url]).current_dir(package))?;
+    }
     let mut npm = Command::new("npm");
     tree::output(npm.args(["pack", "--ignore-scripts", "--pack-destination"]).arg(out).current_dir(package)).map(drop)
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::ensure;
-use serde_json::json;
+use serde_json::{Value, json};
 use testkit::install;
 
 use super::builder::{Builder, without_daemon};
@@ -20,48 +20,60 @@ pub(super) const USER: &str = "65532:65532";
 /// Every file in an image, with its mode.
 const FILES: [&str; 2] = ["555 ./app", "555 ./etc/ssl/certs/ca-certificates.crt"];
 
-/// The name of the file in a release that holds a program's image for this machine.
+/// The name of the file in a release that holds a program's images.
 pub(crate) fn archive_name(program: &str) -> String {
-    format!("sagamesh-{VERSION}-image-{program}-{}.tar", Platform::host().processor())
+    format!("sagamesh-{VERSION}-image-{program}.tar")
 }
 
-/// Writes the image of the static program `built` to the folder `out`, and returns the file.
-pub(crate) async fn archive(program: &str, built: &Path, out: &Path) -> anyhow::Result<PathBuf> {
+/// Writes the images of a static program, which is `built` for each of some platforms, to the folder `out`.
+pub(crate) async fn archive(program: &str, built: &[(Platform, PathBuf)], out: &Path) -> anyhow::Result<()> {
     let work = testkit::scratch::dir("image")?;
     let builder = without_daemon(install::buildah().await?, work.path())?;
     let context = work.path().join("context");
-    lay_out(&context, program, Platform::host(), built, "")?;
-    let file = out.join(archive_name(program));
-    write(&builder, &context, program, &file)?;
-    Ok(file)
+    built.iter().try_for_each(|(platform, file)| lay_out(&context, program, *platform, file, ""))?;
+    let platforms = Vec::from_iter(built.iter().map(|(platform, _)| *platform));
+    write(&builder, &context, program, &platforms, &out.join(archive_name(program))).map(drop)
 }
 
-/// Builds the image of a program that is in the build context, and writes it to `file`. Returns a folder beside the context, with
-/// the files that a container sees.
-pub(super) fn write(builder: &Builder, context: &Path, program: &str, file: &Path) -> anyhow::Result<PathBuf> {
-    let host = [Platform::host()];
+/// Builds the images of a program that is in the build context, and writes them to `file`. Returns a folder beside the context.
+/// For each processor, that has a folder with the files that a container sees.
+pub(super) fn write(
+    builder: &Builder,
+    context: &Path,
+    program: &str,
+    platforms: &[Platform],
+    file: &Path,
+) -> anyhow::Result<PathBuf> {
     let name = name(program, VERSION);
-    builder.build(&host, context, program, &name)?;
-    builder.push(&host, &name, Some(&format!("oci-archive:{}:{name}", file.display())))?;
+    builder.build(platforms, context, program, &name)?;
+    builder.push(platforms, &name, Some(&format!("oci-archive:{}:{name}", file.display())))?;
 
-    let layout = context.with_file_name("layout");
-    fs::create_dir(&layout)?;
+    let unpacked = context.with_file_name(format!("unpacked-{}", platforms.len()));
+    let layout = unpacked.join("layout");
+    fs::create_dir_all(&layout)?;
     tree::output(Command::new("tar").arg("-xf").arg(file).arg("-C").arg(&layout))?;
-    let root = context.with_file_name("root");
-    check(&Layout::new(layout), program, &root)?;
-    Ok(root)
+    let (layout, mut found) = (Layout::new(layout), Vec::new());
+    for image in layout.images()? {
+        let processor = layout.config(&image)?["architecture"].as_str().unwrap_or_default().to_owned();
+        let root = unpacked.join(&processor);
+        check(&layout, &image, program, &root)?;
+        let built = context.join("target/image").join(&processor).join(program);
+        ensure!(fs::read(root.join("app"))? == fs::read(built)?, "the image for {processor} has another program");
+        found.push(processor);
+    }
+    found.sort();
+    ensure!(found.iter().eq(platforms.iter().map(|platform| platform.processor())), "the images are for {found:?}");
+    Ok(unpacked)
 }
 
 /// Unpacks the image and checks that it contains only the program and the CA bundle, and runs the program unprivileged.
-fn check(image: &Layout, program: &str, root: &Path) -> anyhow::Result<()> {
-    let [only] = image.images()?.try_into().map_err(|all| anyhow::anyhow!("one image was wanted: {all:?}"))?;
-    let config = image.config(&only)?;
-    ensure!(config["architecture"] == Platform::host().processor(), "the image is for {}", config["architecture"]);
+fn check(layout: &Layout, image: &Value, program: &str, root: &Path) -> anyhow::Result<()> {
+    let config = layout.config(image)?;
     let config = &config["config"];
     ensure!(config["User"] == USER, "the image runs as {}, the charts as {USER}", config["User"]);
     ensure!(config["Entrypoint"] == json!(["/app"]) && config["Cmd"].is_null(), "it starts {config}");
     ensure!(config["Labels"]["org.opencontainers.image.title"] == program, "its labels are {}", config["Labels"]);
-    image.unpack(&only, root)?;
+    layout.unpack(image, root)?;
     let mut find = Command::new("find");
     let found = tree::output(find.args([".", "-type", "f", "-printf", "%m %p\n"]).current_dir(root))?;
     let mut files: Vec<&str> = found.lines().collect();

@@ -6,11 +6,12 @@ use std::process::Command;
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
 
+use crate::portable::Target;
 use crate::tree;
 
 /// A platform, named as in OCI images.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum Platform {
+pub(crate) enum Platform {
     #[value(name = "linux/amd64")]
     Amd64,
     #[value(name = "linux/arm64")]
@@ -19,7 +20,7 @@ pub(super) enum Platform {
 
 impl Platform {
     /// The platform of this machine.
-    pub(super) fn host() -> Platform {
+    pub(crate) fn host() -> Platform {
         if cfg!(target_arch = "aarch64") { Platform::Arm64 } else { Platform::Amd64 }
     }
 
@@ -36,16 +37,26 @@ impl Platform {
         platforms.iter().map(|platform| format!("linux/{}", platform.processor())).collect::<Vec<_>>().join(",")
     }
 
-    /// The Rust target, the Debian cross-compiler, and the packages that provide it.
-    fn names(self) -> (&'static str, &'static str, &'static str) {
+    pub(super) fn target(self) -> Target {
         match self {
-            Platform::Amd64 => {
-                ("x86_64-unknown-linux-gnu", "x86_64-linux-gnu-gcc", "gcc-x86-64-linux-gnu libc6-dev-amd64-cross")
-            }
-            Platform::Arm64 => {
-                ("aarch64-unknown-linux-gnu", "aarch64-linux-gnu-gcc", "gcc-aarch64-linux-gnu libc6-dev-arm64-cross")
-            }
+            Platform::Amd64 => Target::LinuxX86,
+            Platform::Arm64 => Target::LinuxArm,
         }
+    }
+
+    /// The C compiler that has this platform's static glibc.
+    ///
+    /// # Errors
+    /// If it is missing; the error names the command that installs it on Debian.
+    pub(super) fn compiler(self) -> anyhow::Result<&'static str> {
+        let (compiler, packages) = match self {
+            _ if self == Platform::host() => ("cc", "gcc libc6-dev"),
+            Platform::Amd64 => ("x86_64-linux-gnu-gcc", "gcc-x86-64-linux-gnu libc6-dev-amd64-cross"),
+            Platform::Arm64 => ("aarch64-linux-gnu-gcc", "gcc-aarch64-linux-gnu libc6-dev-arm64-cross"),
+        };
+        let answer = Command::new(compiler).arg("--version").output();
+        answer.with_context(|| format!("there is no {compiler}: run `sudo apt-get install -y {packages}`"))?;
+        Ok(compiler)
     }
 
     /// Configures a build, including the C code of dependencies, for this platform. Returns the output subfolder of Cargo's
@@ -57,13 +68,11 @@ impl Platform {
         if self == Platform::host() {
             return Ok("");
         }
-        let (target, compiler, packages) = self.names();
+        let (target, compiler) = (self.target().triple(), self.compiler()?);
         let mut library = Command::new("rustc");
         library.args(["--print", "target-libdir", "--target", target]).current_dir(tree::root());
         let library = PathBuf::from(tree::output(&mut library)?.trim());
         ensure!(library.is_dir(), "Rust has no library for {target}: run `rustup target add {target}`");
-        let answer = Command::new(compiler).arg("--version").output();
-        answer.with_context(|| format!("there is no {compiler}: run `sudo apt-get install -y {packages}`"))?;
         let variable = target.replace('-', "_");
         build.env(format!("CC_{variable}"), compiler);
         build.env(format!("CARGO_TARGET_{}_LINKER", variable.to_uppercase()), compiler);

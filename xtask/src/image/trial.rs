@@ -3,15 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::ensure;
 use clap::ValueEnum;
 use testkit::install;
 
 use super::builder::{Builder, without_daemon};
 use super::container::Broker;
-use super::layout::Layout;
 use super::platform::Platform;
-use super::{Build, archive, lay_out, link};
+use super::{Build, archive, lay_out, link, name};
 use crate::tree;
 
 /// The checks apply to any service; this one needs no database.
@@ -29,9 +27,9 @@ pub(super) fn run() -> anyhow::Result<()> {
         lay_out(&context, PROGRAM, host, &built, &broker.authority()?)?;
         fs::copy(tree::root().join(".dockerignore"), context.join(".dockerignore"))?;
 
-        let root = archive::write(&builder, &context, PROGRAM, &work.path().join("image.tar"))?;
+        let unpacked = archive::write(&builder, &context, PROGRAM, &[host], &work.path().join("image.tar"))?;
         check_platforms(&builder, work.path(), &context)?;
-        broker.run(&root, PROGRAM).await
+        broker.run(&unpacked.join(host.processor()), PROGRAM).await
     })
 }
 
@@ -44,26 +42,7 @@ fn check_platforms(builder: &Builder, work: &Path, context: &Path) -> anyhow::Re
         fs::create_dir_all(&programs)?;
         fs::write(programs.join(PROGRAM), processor)?;
     }
-    let (all, pushed) = ("localhost/event-mesh/trial:all", work.join("all"));
-    // A rebuild must replace an earlier image of the same name, whether single-platform or multi-platform.
-    for platforms in [&platforms[..1], platforms, platforms] {
-        builder.build(platforms, context, PROGRAM, all)?;
-    }
-    builder.push(platforms, all, Some(&format!("oci:{}:latest", pushed.display())))?;
-    let pushed = Layout::new(pushed);
-    let mut found = Vec::new();
-    for image in pushed.images()? {
-        let processor = pushed.config(&image)?["architecture"].as_str().unwrap_or_default().to_owned();
-        let root = work.join(&processor);
-        pushed.unpack(&image, &root)?;
-        ensure!(
-            fs::read_to_string(root.join("app"))? == processor,
-            "the image for {processor} contains another architecture's program"
-        );
-        found.push(processor);
-    }
-    found.sort();
-    let expected: Vec<&str> = platforms.iter().map(|platform| platform.processor()).collect();
-    ensure!(found == expected, "the images are for {found:?}");
-    Ok(())
+    // A rebuild must replace an earlier image of the same name, which was first for one platform and is then for several.
+    builder.build(platforms, context, PROGRAM, &name(PROGRAM, env!("CARGO_PKG_VERSION")))?;
+    archive::write(builder, context, PROGRAM, platforms, &work.join("all.tar")).map(drop)
 }

@@ -57,13 +57,10 @@ pub(super) fn stage(workspace: &Path) -> anyhow::Result<()> {
             format!(include_str!("crates/README.md.in"), registry_name(folder), description, version = VERSION);
         fs::write(package.join("README.md"), readme)?;
     }
-    fs::write(workspace.join("publish.sh"), publishing_script(&manifests.publishing_order()))?;
+    let script = include_str!("crates/publish.sh.in").replace("{{crates}}", &manifests.publishing_order().join(" "));
+    fs::write(workspace.join("publish.sh"), script)?;
     copy("Cargo.lock", workspace.join("Cargo.lock"))?;
     Ok(fs::write(workspace.join("Cargo.toml"), toml::to_string(&manifests.workspace)?)?)
-}
-
-fn publishing_script(crates: &[String]) -> String {
-    include_str!("crates/publish.sh.in").replace("{{crates}}", &crates.join(" "))
 }
 
 /// Returns the `.crate` files of a staged workspace. Nothing is compiled here: `cargo xtask try-release` does that.

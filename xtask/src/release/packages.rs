@@ -1,6 +1,5 @@
 //! Writes the packages for npm and PyPI: the two libraries, and `meshctl` as a built program, so that their users need no Rust.
 
-mod platform;
 mod runners;
 pub(super) mod trial;
 
@@ -13,9 +12,10 @@ use serde_json::{Value, json};
 use testkit::install;
 
 use super::{VERSION, emptied};
-use crate::dist::{libraries, programs};
+use crate::dist::libraries;
+use crate::dist::programs::{self, Build};
+use crate::portable::Target;
 use crate::tree::{self, with_folder};
-use platform::Platform;
 use trial::Registry;
 
 /// The name of `meshctl` in both registries, as in Cargo's.
@@ -44,9 +44,10 @@ impl Packages {
         libraries::pack(&prefix.path().join(libraries::FOLDER))?;
         match &self.meshctl {
             Some(built) => programs::strip(built, &with_folder(prefix.path().join("bin/meshctl"))?)?,
-            None => programs::install(&["meshctl"], &prefix.path().join("bin"), self.debug)?,
+            None => programs::install(&["meshctl"], &prefix.path().join("bin"), Build::for_this_machine(self.debug))?,
         }
-        write(prefix.path(), &out)?;
+        write_shared(prefix.path(), &out)?;
+        write(Target::HOST, prefix.path(), &out)?;
         println!("{}", out.display());
         if self.trial {
             [Registry::Npm, Registry::Pypi].into_iter().try_for_each(|registry| trial::run(registry, &out))?;
@@ -57,19 +58,41 @@ impl Packages {
     }
 }
 
-/// Writes all five files to `out`. `prefix` has `bin/meshctl` and the packed libraries.
-pub(super) fn write(prefix: &Path, out: &Path) -> anyhow::Result<()> {
-    let (platform, scratch) = (Platform::host()?, testkit::scratch::dir("packages")?);
+/// Writes the packages that are the same on every platform: the libraries, which are packed below `prefix`, and npm's launcher.
+///
+/// The launcher has an optional dependency for each platform, of which npm installs one.
+pub(super) fn write_shared(prefix: &Path, out: &Path) -> anyhow::Result<()> {
     for file in libraries::files() {
         fs::copy(prefix.join(libraries::FOLDER).join(&file), out.join(file))?;
     }
-    npm(platform, prefix, scratch.path(), out)?;
-    wheel(platform, prefix, &scratch.path().join("wheel"), out)
+    let folder = testkit::scratch::dir("launcher")?;
+    let launcher = with_folder(folder.path().join("bin/meshctl"))?;
+    fs::write(&launcher, include_str!("packages/meshctl.sh"))?;
+    fs::set_permissions(launcher, fs::Permissions::from_mode(0o755))?;
+    let platforms = Value::from_iter(Target::ALL.map(|target| (target.npm_package(NAME), VERSION)));
+    let manifest = json!({ "bin": { "meshctl": "bin/meshctl" }, "optionalDependencies": platforms });
+    npm_pack(NAME, manifest, folder.path(), out)
 }
 
-/// The npm packages, each after those that it depends on.
-pub(super) fn npm_names() -> anyhow::Result<[String; 3]> {
-    Ok(["sagamesh".to_owned(), Platform::host()?.npm_package(NAME), NAME.to_owned()])
+/// Writes the npm package and the wheel of one platform. `prefix` has its `bin/meshctl`, and the packed libraries.
+pub(super) fn write(target: Target, prefix: &Path, out: &Path) -> anyhow::Result<()> {
+    let scratch = testkit::scratch::dir("packages")?;
+    let npm = scratch.path().join("npm");
+    copy_program(prefix, &npm.join("bin"), &npm)?;
+    npm_pack(&target.npm_package(NAME), target.npm_constraints(), &npm, out)?;
+    wheel(target, prefix, &scratch.path().join("wheel"), out)
+}
+
+/// The npm packages of a release, each after those that it depends on.
+pub(super) fn npm_names() -> Vec<String> {
+    let platforms = Target::ALL.map(|target| target.npm_package(NAME));
+    [&["sagamesh".to_owned()], &platforms[..], &[NAME.to_owned()]].concat()
+}
+
+/// The wheels of a release, each with its package and its platform tag.
+pub(super) fn wheel_names() -> Vec<(&'static str, String)> {
+    let platforms = Target::ALL.map(|target| (NAME, target.wheel_tag()));
+    [&[("sagamesh", "any".to_owned())], &platforms[..]].concat()
 }
 
 /// Copies `meshctl` to the folder `programs`, and the libraries that it gives to a new project to their place below `data`.
@@ -81,30 +104,19 @@ fn copy_program(prefix: &Path, programs: &Path, data: &Path) -> anyhow::Result<(
     Ok(())
 }
 
-/// One package holds the program. The other has a launcher, and an optional dependency for each platform, of which npm installs one.
-fn npm(platform: Platform, prefix: &Path, scratch: &Path, out: &Path) -> anyhow::Result<()> {
-    let pack = |name: &str, mut manifest: Value| {
-        let common =
-            [("name", name), ("version", VERSION), ("description", SUMMARY), ("license", env!("CARGO_PKG_LICENSE"))];
-        common.into_iter().for_each(|(key, value)| manifest[key] = value.into());
-        let folder = scratch.join(name);
-        fs::write(folder.join("package.json"), format!("{manifest:#}\n"))?;
-        fs::write(folder.join("README.md"), README)?;
-        fs::copy(tree::root().join("LICENSE"), folder.join("LICENSE"))?;
-        libraries::npm_pack(&folder, out)
-    };
-    let own = platform.npm_package(NAME);
-    copy_program(prefix, &scratch.join(&own).join("bin"), &scratch.join(&own))?;
-    pack(&own, platform.npm_constraints())?;
-
-    let launcher = with_folder(scratch.join(NAME).join("bin/meshctl"))?;
-    fs::write(&launcher, include_str!("packages/meshctl.sh"))?;
-    fs::set_permissions(launcher, fs::Permissions::from_mode(0o755))?;
-    pack(NAME, json!({ "bin": { "meshctl": "bin/meshctl" }, "optionalDependencies": { own: VERSION } }))
+/// Completes the package in `folder`, and packs it.
+fn npm_pack(name: &str, mut manifest: Value, folder: &Path, out: &Path) -> anyhow::Result<()> {
+    let common =
+        [("name", name), ("version", VERSION), ("description", SUMMARY), ("license", env!("CARGO_PKG_LICENSE"))];
+    common.into_iter().for_each(|(key, value)| manifest[key] = value.into());
+    fs::write(folder.join("package.json"), format!("{manifest:#}\n"))?;
+    fs::write(folder.join("README.md"), README)?;
+    fs::copy(tree::root().join("LICENSE"), folder.join("LICENSE"))?;
+    libraries::npm_pack(folder, out)
 }
 
 /// An installer puts a wheel's `scripts` into the environment's `bin`, and its `data` into the environment itself.
-fn wheel(platform: Platform, prefix: &Path, folder: &Path, out: &Path) -> anyhow::Result<()> {
+fn wheel(target: Target, prefix: &Path, folder: &Path, out: &Path) -> anyhow::Result<()> {
     let part = |suffix: &str| folder.join(format!("{}-{VERSION}.{suffix}", NAME.replace('-', "_")));
     copy_program(prefix, &part("data/scripts"), &part("data/data"))?;
     fs::copy(tree::root().join("LICENSE"), with_folder(part("dist-info/licenses/LICENSE"))?)?;
@@ -114,7 +126,7 @@ fn wheel(platform: Platform, prefix: &Path, folder: &Path, out: &Path) -> anyhow
         env!("CARGO_PKG_LICENSE")
     );
     fs::write(part("dist-info/METADATA"), metadata)?;
-    let tag = platform.wheel_tag(&prefix.join("bin/meshctl"))?;
+    let tag = target.wheel_tag_of(&prefix.join("bin/meshctl"))?;
     let about = format!("Wheel-Version: 1.0\nGenerator: xtask\nRoot-Is-Purelib: false\nTag: py3-none-{tag}\n");
     fs::write(part("dist-info/WHEEL"), about)?;
     let tools =

@@ -1,4 +1,6 @@
 //! Uploads the files of a release, each with the usual client of its registry.
+//!
+//! It reads nothing of the checkout, so a workflow can run the built program in a job that compiles nothing.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,9 +15,12 @@ use crate::{dist, image, tree};
 pub(crate) struct Publish {
     /// The release's git tag, which has to be `v` and the version
     tag: String,
+    /// The registries to upload to. A failure in one does not keep the others from theirs
+    #[arg(value_enum, default_values = ["oci", "npm", "pypi", "crates"])]
+    to: Vec<Registry>,
     /// The OCI registry. Images go to REGISTRY/event-mesh/PROGRAM, and charts to REGISTRY/event-mesh/charts/NAME
     #[arg(long)]
-    registry: String,
+    registry: Option<String>,
     /// The folder that `release` has written [default: target/dist/VERSION]
     #[arg(long, value_name = "DIR")]
     from: Option<PathBuf>,
@@ -24,23 +29,45 @@ pub(crate) struct Publish {
     dry_run: bool,
 }
 
-/// A command that uploads one file of the release, run in the release's folder.
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum Registry {
+    /// The images with skopeo, and the charts with Helm
+    Oci,
+    /// The npm packages, with npm
+    Npm,
+    /// The wheels, with twine and pip
+    Pypi,
+    /// The crates, with Cargo
+    Crates,
+}
+
+/// One file of the release.
 struct Upload {
     file: String,
+    /// Runs in the release's folder.
     command: Command,
-    /// For a client that refuses a second upload, a command that prints something if the registry has the file.
-    lookup: Option<Command>,
+    /// Succeeds and prints something if the registry has the file.
+    lookup: Command,
 }
 
 impl Upload {
-    fn new(file: &str, program: &str, arguments: &[&str]) -> Self {
-        let mut command = Command::new(program);
-        command.args(arguments);
-        Self { file: file.to_owned(), command, lookup: None }
+    fn new(file: &str, upload: &[&str], lookup: &[&str]) -> Self {
+        let command = |words: &[&str]| {
+            let mut command = Command::new(words[0]);
+            command.args(&words[1..]);
+            command
+        };
+        Self { file: file.to_owned(), command: command(upload), lookup: command(lookup) }
     }
 
-    fn is_done(&mut self) -> bool {
-        self.lookup.as_mut().is_some_and(|lookup| tree::output(lookup).is_ok_and(|found| !found.trim().is_empty()))
+    /// A lookup that fails for another reason leads to an upload, whose error says more.
+    fn run(mut self, folder: &Path) -> anyhow::Result<()> {
+        if tree::output(&mut self.lookup).is_ok_and(|found| !found.trim().is_empty()) {
+            println!("== {} is already published", self.file);
+            return Ok(());
+        }
+        println!("== {}", self.file);
+        tree::run(self.command.current_dir(folder))
     }
 }
 
@@ -51,61 +78,77 @@ impl Publish {
         let files = file_names(&folder)
             .with_context(|| format!("cannot read {}: run `cargo xtask release`", folder.display()))?;
         let scratch = testkit::scratch::dir("publish")?;
-
-        // A package cannot be unpublished, so images and charts go first. The crates can take hours, so they go last.
-        let mut uploads = images_and_charts(self.registry.trim_end_matches('/'));
-        uploads.extend(packages::npm_names()?.iter().map(|name| npm_package(name)));
-        uploads.extend(wheels(&files)?);
-        uploads.push(crates(scratch.path()));
-        for Upload { file, .. } in &uploads {
+        let planned = self.to.iter().map(|registry| self.uploads(*registry, &scratch.path().to_string_lossy()));
+        let planned = planned.collect::<anyhow::Result<Vec<_>>>()?;
+        for Upload { file, .. } in planned.iter().flatten() {
             ensure!(files.contains(file), "{} has no {file}", folder.display());
         }
         tree::run(Command::new("sha256sum").args(["--check", "--quiet", CHECKSUMS]).current_dir(&folder))?;
-
-        for mut upload in uploads {
-            if self.dry_run {
-                println!("{:?}", upload.command);
-            } else if upload.is_done() {
-                println!("== {} is already published", upload.file);
-            } else {
-                println!("== {}", upload.file);
-                tree::run(upload.command.current_dir(&folder))?;
-            }
+        if self.dry_run {
+            planned.iter().flatten().for_each(|upload| println!("{:?}", upload.command));
+            return Ok(());
         }
+
+        // Within a registry the first failure ends the uploads, because later files depend on earlier ones.
+        let outcomes =
+            planned.into_iter().map(|uploads| uploads.into_iter().try_for_each(|upload| upload.run(&folder)));
+        let failures = Vec::from_iter(outcomes.filter_map(Result::err).map(|error| format!("{error:#}\n")));
+        ensure!(failures.is_empty(), "{}mend the cause and run this again: it skips what is there", failures.concat());
         Ok(())
+    }
+
+    /// The files of a registry, each after those that it depends on.
+    fn uploads(&self, registry: Registry, scratch: &str) -> anyhow::Result<Vec<Upload>> {
+        Ok(match registry {
+            Registry::Oci => {
+                let address = self.registry.as_deref().filter(|address| !address.is_empty());
+                images_and_charts(address.context("the images and charts need --registry")?.trim_end_matches('/'))
+            }
+            Registry::Npm => packages::npm_names().iter().map(|name| npm_package(name)).collect(),
+            Registry::Pypi => packages::wheel_names().iter().map(|(name, tag)| wheel(name, tag, scratch)).collect(),
+            Registry::Crates => vec![crates(scratch)],
+        })
     }
 }
 
 fn images_and_charts(registry: &str) -> Vec<Upload> {
     let images = image::PROGRAMS.map(|program| {
         let file = image::archive_name(program);
-        let destination = format!("docker://{registry}/{}", image::name(program, VERSION));
-        Upload::new(&file, "skopeo", &["copy", &format!("oci-archive:{file}"), &destination])
+        let (from, to) =
+            (format!("oci-archive:{file}"), format!("docker://{registry}/{}", image::name(program, VERSION)));
+        Upload::new(&file, &["skopeo", "copy", "--all", &from, &to], &["skopeo", "inspect", "--raw", &to])
     });
     let charts = dist::CHARTS.map(|chart| {
-        let file = format!("{}-{VERSION}.tgz", chart.trim_start_matches("helm/"));
-        Upload::new(&file, "helm", &["push", &file, &format!("oci://{registry}/event-mesh/charts")])
+        let (name, to) = (chart.trim_start_matches("helm/"), format!("oci://{registry}/event-mesh/charts"));
+        let (file, there) = (format!("{name}-{VERSION}.tgz"), format!("{to}/{name}"));
+        Upload::new(&file, &["helm", "push", &file, &to], &["helm", "show", "chart", &there, "--version", VERSION])
     });
     images.into_iter().chain(charts).collect()
 }
 
 fn npm_package(name: &str) -> Upload {
-    let file = format!("{name}-{VERSION}.tgz");
-    let mut lookup = Command::new("npm");
-    lookup.args(["view", &format!("{name}@{VERSION}"), "version"]);
-    Upload { lookup: Some(lookup), ..Upload::new(&file, "npm", &["publish", &format!("./{file}")]) }
+    let (file, version) = (format!("{name}-{VERSION}.tgz"), format!("{name}@{VERSION}"));
+    Upload::new(
+        &file,
+        &["npm", "publish", &format!("./{file}")],
+        &["npm", "view", "--prefer-online", &version, "version"],
+    )
 }
 
-/// The name of `meshctl`'s wheel depends on the glibc that it was built with, so the wheels are found by their ending.
-fn wheels(files: &[String]) -> anyhow::Result<Vec<Upload>> {
-    let wheels = Vec::from_iter(files.iter().filter(|file| file.ends_with(".whl")));
-    ensure!(wheels.len() == 2, "a release has the wheels of the library and of meshctl, but these are {wheels:?}");
-    Ok(wheels.into_iter().map(|file| Upload::new(file, "twine", &["upload", "--skip-existing", file])).collect())
+/// twine's own `--skip-existing` works with no registry but PyPI itself.
+fn wheel(name: &str, tag: &str, scratch: &str) -> Upload {
+    let (file, version) =
+        (format!("{}-{VERSION}-py3-none-{tag}.whl", name.replace('-', "_")), format!("{name}=={VERSION}"));
+    let download = ["python3", "-m", "pip", "download", "--no-deps", "--no-cache-dir", "--only-binary=:all:"];
+    let lookup =
+        [&download[..], &["--ignore-requires-python", "--platform", tag, "--dest", scratch, &version]].concat();
+    Upload::new(&file, &["twine", "upload", &file], &lookup)
 }
 
-/// `try-release` compiles the crates. Doing so here would show the registries' tokens to every build script.
-fn crates(scratch: &Path) -> Upload {
+/// `try-release` compiles the crates. Doing so here would show the registry's token to every build script.
+fn crates(scratch: &str) -> Upload {
     let file = format!("sagamesh-{VERSION}-crates.tar.gz");
     let script = r#"tar -xzf "$0" --strip-components=1 -C "$1" && sh "$1/publish.sh" --no-verify"#;
-    Upload::new(&file, "sh", &["-c", script, &file, &scratch.to_string_lossy()])
+    // The script looks up each crate itself.
+    Upload::new(&file, &["sh", "-c", script, &file, scratch], &["false"])
 }

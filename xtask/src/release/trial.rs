@@ -14,6 +14,7 @@ use serde_json::json;
 use super::manifests::{self, FAMILY};
 use super::packages::trial::{self as without_rust, Registry};
 use super::{CHECKSUMS, VERSION, emptied, hidden};
+use crate::portable::Target;
 use crate::tree;
 
 const INSTALL: [&str; 3] = ["install", "--locked", "--debug"];
@@ -126,7 +127,7 @@ impl User {
     }
 
     fn install_archive(&self, release: &Path) -> anyhow::Result<String> {
-        let is_archive = |name: &String| name.contains(std::env::consts::ARCH) && name.ends_with(".tar.gz");
+        let is_archive = |name: &String| name.contains(Target::HOST.archive()) && name.ends_with(".tar.gz");
         let archive = super::file_names(release)?.into_iter().find(is_archive);
         unpack(&release.join(archive.context("the release has no archive for this machine")?), &self.prefix)?;
         Ok(format!("path = {:?}", self.prefix.join("share/event-mesh/source/crates/mesh")))

@@ -44,6 +44,14 @@ pub(super) fn summary(tree: &Tree) -> String {
     text
 }
 
+/// The site's `llms.txt`: the title and the first paragraph of the README, and then the parts of the `summary`.
+pub(super) fn llms_txt(tree: &Tree, summary: &str) -> String {
+    let mut paragraphs = tree.files[HOME].split("\n\n");
+    let (title, about) = (paragraphs.next().unwrap_or_default(), paragraphs.next().unwrap_or_default());
+    let parts = summary.trim_start_matches("# Summary\n").replace("\n# ", "\n## ").replace("\n  - ", "\n- ");
+    format!("{title}\n\n> {}\n{parts}", about.replace('\n', " "))
+}
+
 fn stem(page: &str) -> &str {
     page.trim_end_matches("README.md").trim_end_matches(".md")
 }
@@ -83,7 +91,7 @@ mod tests {
     #[test]
     fn every_page_is_listed_once_and_an_unlisted_one_is_below_its_folder() {
         let tree = Tree::of([
-            (HOME, "# Home"),
+            (HOME, "# Home\n\nIt is\nthis.\n\nMore"),
             (INDEX, "# Index\n\n## Run\n\n[a](alerts/README.md), [again](alerts/README.md)"),
             ("docs/alerts/README.md", "# Alerts"),
             ("docs/alerts/lag.md", "# Lag"),
@@ -91,6 +99,9 @@ mod tests {
         let expected = "# Summary\n\n# Overview\n\n- [Home](README.md)\n- [Index](docs/README.md)\n\n\
                         # Run\n\n- [Alerts](docs/alerts/README.md)\n  - [Lag](docs/alerts/lag.md)\n";
         assert_eq!(summary(&tree), expected);
+        let for_models = "# Home\n\n> It is this.\n\n## Overview\n\n- [Home](README.md)\n- [Index](docs/README.md)\n\n\
+                          ## Run\n\n- [Alerts](docs/alerts/README.md)\n- [Lag](docs/alerts/lag.md)\n";
+        assert_eq!(llms_txt(&tree, expected), for_models);
     }
 
     #[test]

@@ -71,6 +71,20 @@ const BUILDAH: Packaged = Packaged {
     links: true,
     elsewhere: "that of your distribution, see https://buildah.io",
 };
+const SKOPEO: Packaged = Packaged {
+    package: "skopeo",
+    program: "skopeo",
+    oldest: Version::new(1, 9, 0),
+    links: true,
+    elsewhere: "that of your distribution",
+};
+const IMAGE_REGISTRY: Packaged = Packaged {
+    package: "docker-registry",
+    program: "docker-registry",
+    oldest: Version::new(2, 8, 0),
+    links: false,
+    elsewhere: "that of your distribution",
+};
 
 /// The major versions of Helm that the charts support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,6 +137,22 @@ pub async fn promtool() -> Result<Tool> {
 /// [`Error::Unavailable`] with the remedy when it cannot be had.
 pub async fn buildah() -> Result<Tool> {
     blocking(|| BUILDAH.find()).await
+}
+
+/// Finds skopeo, which copies images to a registry.
+///
+/// # Errors
+/// [`Error::Unavailable`] with the remedy when it cannot be had.
+pub async fn skopeo() -> Result<Tool> {
+    blocking(|| SKOPEO.find()).await
+}
+
+/// Finds `docker-registry`, the reference server for images and charts.
+///
+/// # Errors
+/// [`Error::Unavailable`] with the remedy when it cannot be had.
+pub async fn image_registry() -> Result<Tool> {
+    blocking(|| IMAGE_REGISTRY.find()).await
 }
 
 /// Installs a buildah that can also execute a `RUN`, once. For that it restarts itself without its environment, and the

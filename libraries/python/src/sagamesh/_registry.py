@@ -23,7 +23,7 @@ from ._saga import Saga, SagaStep
 
 PROTOCOL = 1
 # The release of this library, which `meshctl sync` and `meshctl doctor` compare with the sidecar's.
-VERSION = "0.4.0"
+VERSION = "0.5.0"
 
 
 class Registry(Generic[Db]):

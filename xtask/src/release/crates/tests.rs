@@ -2,8 +2,6 @@ use serde_json::Value;
 
 use super::*;
 
-mod publishing;
-
 #[test]
 fn packages_are_renamed_and_their_targets_are_not() {
     let workspace = testkit::scratch::dir("crates").unwrap();

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 
-use super::NAME;
 use crate::release::{file_names, hidden};
 use crate::tree;
 
@@ -21,7 +20,7 @@ pub(in crate::release) enum Registry {
 /// The commands and paths that differ between the languages.
 struct Steps {
     language: &'static str,
-    /// Installs `meshctl` from the files that follow, without a registry.
+    /// Installs `meshctl` from the release's files in the folder `$1`, without a registry.
     install: &'static str,
     /// The folder that then has the command.
     programs: &'static str,
@@ -32,14 +31,16 @@ struct Steps {
 
 const NPM: Steps = Steps {
     language: "typescript",
-    install: "npm install --offline --no-audit --no-fund --prefix .",
+    install: r#"npm install --offline --no-audit --no-fund --prefix . "$1"/sagamesh-meshctl-[0-9]*.tgz \
+                "$1"/sagamesh-meshctl-$(node -p 'process.platform + "-" + process.arch')-*.tgz"#,
     programs: "node_modules/.bin",
     manifest: "package.json",
     test: "npm test",
 };
 const PYPI: Steps = Steps {
     language: "python",
-    install: "python3 -m venv tools && tools/bin/pip install --quiet --disable-pip-version-check --no-index",
+    install: r#"python3 -m venv tools &&
+                tools/bin/pip install --quiet --disable-pip-version-check --no-index --find-links "$1" sagamesh-meshctl"#,
     programs: "tools/bin",
     manifest: "requirements.txt",
     test: ".venv/bin/pytest",
@@ -59,21 +60,16 @@ pub(in crate::release) fn run(registry: Registry, release: &Path) -> anyhow::Res
     let (files, home) = (testkit::scratch::dir("files")?, testkit::scratch::dir("user")?);
     // Under root, PostgreSQL starts as another account, which has to find its shell on the `PATH`.
     fs::set_permissions(files.path(), fs::Permissions::from_mode(0o755))?;
-    let mut packages = Vec::new();
-    for name in
-        file_names(release)?.iter().filter(|name| name.replace('_', "-").starts_with(NAME) && name.ends_with(ending))
-    {
+    for name in file_names(release)?.iter().filter(|name| name.ends_with(ending)) {
         fs::copy(release.join(name), files.path().join(name))?;
-        packages.push(files.path().join(name));
     }
-    ensure!(!packages.is_empty(), "{} has no package of meshctl that ends with {ending}", release.display());
     let path = std::env::join_paths([without_rust(&files.path().join("bin"))?, home.path().join(steps.programs)])?;
     let shell = |folder: &Path, line: &str, arguments: &[PathBuf]| {
         println!("$ {line}");
         tree::run(hidden::command("sh").args(["-c", line, "sh"]).args(arguments).env("PATH", &path).current_dir(folder))
     };
     shell(home.path(), "! command -v cargo && ! command -v rustc && ! command -v meshctl", &[])?;
-    shell(home.path(), &format!(r#"{} "$@""#, steps.install), &packages)?;
+    shell(home.path(), steps.install, &[files.path().to_owned()])?;
     shell(home.path(), &format!("meshctl init travel --language {}", steps.language), &[])?;
     let project = home.path().join("travel");
     let manifest = fs::read_to_string(project.join(steps.manifest))?;
