@@ -48,7 +48,7 @@ pub(super) fn write(
     builder.build(platforms, context, program, &name)?;
     builder.push(platforms, &name, Some(&format!("oci-archive:{}:{name}", file.display())))?;
 
-    let unpacked = context.with_file_name(format!("unpacked-{}", platforms.len()));
+    let unpacked = context.with_file_name(file.file_stem().unwrap_or_default());
     let layout = unpacked.join("layout");
     fs::create_dir_all(&layout)?;
     tree::output(Command::new("tar").arg("-xf").arg(file).arg("-C").arg(&layout))?;

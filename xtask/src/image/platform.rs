@@ -21,7 +21,7 @@ pub(crate) enum Platform {
 impl Platform {
     /// The platform of this machine.
     pub(crate) fn host() -> Platform {
-        if cfg!(target_arch = "aarch64") { Platform::Arm64 } else { Platform::Amd64 }
+        if Target::HOST == Target::LinuxArm { Platform::Arm64 } else { Platform::Amd64 }
     }
 
     /// The architecture, as passed to the `Dockerfile`.

@@ -93,7 +93,7 @@ impl Publish {
         let outcomes =
             planned.into_iter().map(|uploads| uploads.into_iter().try_for_each(|upload| upload.run(&folder)));
         let failures = Vec::from_iter(outcomes.filter_map(Result::err).map(|error| format!("{error:#}\n")));
-        ensure!(failures.is_empty(), "{}mend the cause and run this again: it skips what is there", failures.concat());
+        ensure!(failures.is_empty(), "{}fix the cause and run this again: it skips what is there", failures.concat());
         Ok(())
     }
 
