@@ -10,7 +10,7 @@ pub const EXIT_CODES: &str = "Exit codes:
   1  done, and the answer is no: drift, a failed check, an order that did not end as expected; or the work failed
   2  the command line or the files that it names cannot be used
   3  the mesh cannot be reached, or a part of it did not answer: the output is incomplete
-  4  only from `replay`: it cannot tell whether your code differs, because the capture lacks something";
+  4  only from `replay`: it cannot tell whether your code is what makes the result differ";
 
 /// The result of a command that ran to its end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
