@@ -4,20 +4,11 @@ use rig::{PATIENCE, Project};
 use serde_json::{Value, json};
 use testkit::{ChildProcess, wait};
 
-use crate::suite::language::{python_project, succeeds};
+use crate::suite::explored::{copy_of, set};
+use crate::suite::language::succeeds;
 
 /// Enough steps for the standstills and the first orders of the flow.
 const SHORT: &str = "explore flow.jsonl --budget 150";
-
-/// A copy of a project in Python, on the library's own dependencies.
-pub(super) async fn copy_of(folder: &str) -> Project {
-    let project = python_project().await;
-    // These programs do not load the test kit, and a stall must not trip their limits either.
-    let patient = "from sagamesh._patience import allow_patience\nallow_patience()\n";
-    std::fs::write(project.home.path().join("library/sitecustomize.py"), patient).unwrap();
-    project.copy_from(folder).await;
-    project
-}
 
 async fn planted(bugs: &str) -> Project {
     planted_without(bugs, &[]).await
@@ -88,12 +79,6 @@ fn verdicts(report: &Value, nonsense: &[String]) -> Vec<String> {
     let findings = flow["findings"].as_array().unwrap().iter().map(|it| json!([it["problem"], it["remedy"]]));
     let all = states.chain(findings).chain([flow["orders"].clone(), flow["ignored_columns"].clone()]);
     all.map(|verdict| rename(&verdict.to_string(), nonsense)).collect()
-}
-
-pub(super) fn set(project: &Project, setting: &str, value: Value) {
-    let mut settings: Value = project.read("explore.json").parse().unwrap();
-    settings[setting] = value;
-    project.write("explore.json", &settings.to_string());
 }
 
 /// The names of the checks in this state.

@@ -3,7 +3,6 @@
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 mod adapters;
-mod contested;
 mod described;
 mod explore;
 mod joins;

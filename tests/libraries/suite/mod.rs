@@ -3,6 +3,7 @@
 pub(crate) mod acts;
 pub(crate) mod bursts;
 pub(crate) mod deliveries;
+pub(crate) mod explored;
 mod handlers;
 pub(crate) mod language;
 pub(crate) mod loans;

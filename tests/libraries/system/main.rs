@@ -8,6 +8,7 @@ mod adapters;
 mod adoption;
 mod alone;
 mod compatibility;
+mod contested;
 mod edits;
 mod failovers;
 mod generated;

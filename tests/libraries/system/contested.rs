@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::explore::{copy_of, set};
+use crate::suite::explored::{copy_of, set};
 
 /// The columns in which the booking's undo leaves something behind, each with whether that is certain to be wrong.
 fn left_behind(report: &Value) -> Value {
