@@ -15,9 +15,11 @@ const STREAM: &str = "EVT";
 const PUBLISH_LIMIT: Duration = Duration::from_secs(60);
 /// How long the shop may take to become idle after the last fault.
 const QUIET_LIMIT: Duration = Duration::from_secs(120);
-/// Counts the attempt rows that a killed process left behind for deliveries that another process has since settled.
+/// Counts the attempt rows that one process left behind for deliveries that another process has since settled.
+///
+/// The janitor of a quiet service runs only every ten minutes. So each such row also takes an outbox sequence, which ends the quiet.
 const ORPHANED_ATTEMPTS: &str =
-    "select count(*) from mesh.delivery_attempt join mesh.inbox using (event_id, subscriber)
+    "select count(nextval('mesh.outbox_seq_seq')) from mesh.delivery_attempt join mesh.inbox using (event_id, subscriber)
     where (event_id, subscriber) not in (select event_id, subscriber from mesh.dead_letter)";
 /// Counts the parked deliveries that go on without an operator. They are acknowledged, so their consumer does not show them.
 const PARKED: &str = "
