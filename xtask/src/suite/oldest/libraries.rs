@@ -23,6 +23,8 @@ const PRISMA: &str = "7.5.0";
 const UV: &str = "uv==0.14.0\n";
 /// The beginnings of the names of packages that only the Python library's tests need. They keep their usual versions.
 const TEST_TOOLS: [&str; 3] = ["flit_core", "opentelemetry-", "pytest"];
+/// Packages that the tests need in versions that fit the oldest drivers. Flask 2.3.0's test client fails with a current Werkzeug.
+const CONTEMPORARIES: &str = "alembic>=1.12\nwerkzeug>=2.3\n";
 
 pub(super) fn python() -> anyhow::Result<Version> {
     let manifest: toml::Table = read(PYPROJECT)?.parse()?;
@@ -38,7 +40,7 @@ pub(super) fn node() -> anyhow::Result<Version> {
 pub(super) fn pin_python(runtime: &Runtime, python: &Path, pins: &Path) -> anyhow::Result<()> {
     let is_tool = |line: &&str| TEST_TOOLS.iter().any(|name| line.starts_with(name));
     let tools = with_folder(pins.join("python/tools.txt"))?;
-    fs::write(&tools, String::from_iter(read(REQUIREMENTS)?.split_inclusive('\n').filter(is_tool)))?;
+    fs::write(&tools, String::from_iter(read(REQUIREMENTS)?.split_inclusive('\n').filter(is_tool)) + CONTEMPORARIES)?;
 
     let mut uv = Command::new(runtime.block_on(install::python_packages(UV))?.join("bin/uv"));
     uv.args(["pip", "compile", "--resolution=lowest-direct", "--all-extras", "--only-binary=:all:"]);
