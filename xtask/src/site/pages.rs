@@ -44,10 +44,12 @@ pub(super) fn summary(tree: &Tree) -> String {
     text
 }
 
-/// The site's `llms.txt`: the title and the first paragraph of the README, and then the parts of the `summary`.
+/// The site's `llms.txt`: the title and the first paragraph of the README, and then the parts of the `summary`. It leaves out the files
+/// that rustdoc includes, which make sense only there.
 pub(super) fn llms_txt(tree: &Tree, summary: &str) -> String {
     let mut paragraphs = tree.files[HOME].split("\n\n");
     let (title, about) = (paragraphs.next().unwrap_or_default(), paragraphs.next().unwrap_or_default());
+    let summary = String::from_iter(summary.split_inclusive('\n').filter(|entry| !entry.contains("/src/")));
     let parts = summary.trim_start_matches("# Summary\n").replace("\n# ", "\n## ").replace("\n  - ", "\n- ");
     format!("{title}\n\n> {}\n{parts}", about.replace('\n', " "))
 }
@@ -102,6 +104,7 @@ mod tests {
         let for_models = "# Home\n\n> It is this.\n\n## Overview\n\n- [Home](README.md)\n- [Index](docs/README.md)\n\n\
                           ## Run\n\n- [Alerts](docs/alerts/README.md)\n- [Lag](docs/alerts/lag.md)\n";
         assert_eq!(llms_txt(&tree, expected), for_models);
+        assert_eq!(llms_txt(&tree, &format!("{expected}  - [a/src/b.md](a/src/b.md)\n")), for_models);
     }
 
     #[test]
