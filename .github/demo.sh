@@ -3,6 +3,7 @@
 # It needs no Rust. Usage: demo.sh FOLDER PLATFORM, where the platform is as in the archive's name.
 set -eu
 release=$(cd "$1" && pwd)
+install=$(cd "$(dirname "$0")" && pwd)/install.sh
 work=$(mktemp -d)
 # Under root, PostgreSQL runs as another account.
 chmod 755 "$work"
@@ -13,12 +14,10 @@ demo() {
     (cd "$3" && "$1" demo)
 }
 
-python3 -m venv tools
-tools/bin/pip install --no-index --find-links "$release" sagamesh-meshctl
+sh "$install" pypi "$release"
 demo "$work/tools/bin/meshctl" python wheel
 
-platform=$(node -p 'process.platform + "-" + process.arch')
-npm install --offline --prefix . "$release"/sagamesh-meshctl-[0-9]*.tgz "$release/sagamesh-meshctl-$platform"-*.tgz
+sh "$install" npm "$release"
 demo "$work/node_modules/.bin/meshctl" typescript package
 
 mkdir unpacked

@@ -54,6 +54,7 @@ const CHECKS: [Check; 13] = [
     Check {
         step: ("the packages for npm and PyPI", || own(&["packages", "--debug", "--trial"])),
         inputs: &[
+            ".github/install.sh",
             "crates/authoring/src/scaffold/library/vendor.rs",
             "crates/authoring/templates/python/",
             "crates/authoring/templates/typescript/",

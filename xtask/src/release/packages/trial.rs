@@ -20,9 +20,9 @@ pub(in crate::release) enum Registry {
 /// The commands and paths that differ between the languages.
 struct Steps {
     language: &'static str,
-    /// Installs `meshctl` from the release's files in the folder `$1`, without a registry.
-    install: &'static str,
-    /// The folder that then has the command.
+    /// The name that `.github/install.sh` has for the registry.
+    registry: &'static str,
+    /// The folder that `install.sh` puts the command in.
     programs: &'static str,
     /// The file of a project that names the library.
     manifest: &'static str,
@@ -31,16 +31,14 @@ struct Steps {
 
 const NPM: Steps = Steps {
     language: "typescript",
-    install: r#"npm install --offline --no-audit --no-fund --prefix . "$1"/sagamesh-meshctl-[0-9]*.tgz \
-                "$1"/sagamesh-meshctl-$(node -p 'process.platform + "-" + process.arch')-*.tgz"#,
+    registry: "npm",
     programs: "node_modules/.bin",
     manifest: "package.json",
     test: "npm test",
 };
 const PYPI: Steps = Steps {
     language: "python",
-    install: r#"python3 -m venv tools &&
-                tools/bin/pip install --quiet --disable-pip-version-check --no-index --find-links "$1" sagamesh-meshctl"#,
+    registry: "pypi",
     programs: "tools/bin",
     manifest: "requirements.txt",
     test: ".venv/bin/pytest",
@@ -69,7 +67,9 @@ pub(in crate::release) fn run(registry: Registry, release: &Path) -> anyhow::Res
         tree::run(hidden::command("sh").args(["-c", line, "sh"]).args(arguments).env("PATH", &path).current_dir(folder))
     };
     shell(home.path(), "! command -v cargo && ! command -v rustc && ! command -v meshctl", &[])?;
-    shell(home.path(), steps.install, &[files.path().to_owned()])?;
+    // The checkout is hidden from these commands, so they get a copy of the script.
+    fs::copy(tree::root().join(".github/install.sh"), home.path().join("install.sh"))?;
+    shell(home.path(), &format!(r#"sh install.sh {} "$1""#, steps.registry), &[files.path().to_owned()])?;
     shell(home.path(), &format!("meshctl init travel --language {}", steps.language), &[])?;
     let project = home.path().join("travel");
     let manifest = fs::read_to_string(project.join(steps.manifest))?;
