@@ -17,9 +17,7 @@ const CLIPPY: Step = ("lints", || clippy("--workspace --all-targets --test *"));
 /// checked twice.
 const LINTS: &[Step] = &[
     // Also lints `mesh` as a user's service builds it: without `testing` and `failpoints`.
-    ("lints without the shop", || {
-        clippy("-p meshctl -p mesh -p released-api --no-default-features --features shared-features")
-    }),
+    ("lints without the shop", || clippy("-p meshctl -p mesh --no-default-features --features shared-features")),
     ("scripts", scripts::check),
 ];
 

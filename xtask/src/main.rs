@@ -117,7 +117,7 @@ enum Task {
     ///
     /// Cargo's registry takes five new crates at once and then one in ten minutes, so a first release takes hours.
     Publish(release::publish::Publish),
-    /// Record the public API or the stored data of a release, which later commits are checked against
+    /// Record the stored data of a release, which later commits are checked against
     Released(released::Released),
     /// Lint and type-check the JavaScript, TypeScript and Python
     Scripts,

@@ -1,4 +1,4 @@
-//! Records a release's public API and stored data, so that later commits can be checked against them.
+//! Records a release's stored data, so that later commits can be checked against it.
 //!
 //! These tests read the recorded data:
 //!
@@ -11,17 +11,12 @@
 //! | `system_libraries incidents::released::` | rows that the release recorded as found are captured, and replay |
 //! | `libraries upgrade::` | `meshctl upgrade` makes the release's generated projects like new ones |
 
-mod api;
-mod names;
-mod syntax;
-
 use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Context;
 
 use crate::tree;
-pub(crate) use api::{CRATES, SNAPSHOTS};
 
 /// The programs of a release that write its data.
 const PROGRAMS: [&str; 6] = ["shop-under-test", "meshctl", "subscriptions", "checkout", "sellers", "payouts"];
@@ -39,8 +34,6 @@ pub(crate) struct Released {
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 enum Record {
-    /// Its public API, as the code of tests/released-api
-    Api,
     /// The stores and files that its programs write, and its libraries, as a folder of tests/released-data
     Data,
 }
@@ -49,7 +42,6 @@ impl Released {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         let release = Release::check_out(&self.commit)?;
         match self.what {
-            Record::Api => api::record(&release),
             Record::Data => record_data(&release),
         }
     }
@@ -66,8 +58,6 @@ fn record_data(release: &Release) -> anyhow::Result<()> {
 
 /// The sources of a release.
 struct Release {
-    /// The abbreviated commit hash.
-    commit: String,
     folder: PathBuf,
 }
 
@@ -83,7 +73,7 @@ impl Release {
             git(&["clone", "--quiet", "--shared", "--no-checkout", ".", &folder.to_string_lossy()])?;
             git(&["-C", &folder.to_string_lossy(), "checkout", "--quiet", "--detach", &commit])?;
         }
-        Ok(Self { commit, folder })
+        Ok(Self { folder })
     }
 
     /// A Cargo command in the release's workspace that builds into [`Self::target`].

@@ -3,7 +3,6 @@
 mod arrows;
 mod budget;
 mod documents;
-mod growth;
 mod guarded;
 mod layers;
 mod manifest;
@@ -84,7 +83,6 @@ fn check(tree: &Tree, graph: &Graph) -> anyhow::Result<Vec<Finding>> {
         &|| rust::check(tree),
         &|| layers::check(tree),
         &|| guarded::check(tree),
-        &|| growth::check(tree),
         &|| budget::check(tree, &ratchet),
         &|| words::check(tree),
         &|| vocabulary::check(tree),

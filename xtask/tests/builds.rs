@@ -10,7 +10,7 @@ const BUILDS: [&str; 5] = [
     "--package xtask",
     "--workspace --features meshctl/workspace",
     "--package notifications --features workspace",
-    "--package meshctl --package mesh --package released-api --no-default-features --features shared-features",
+    "--package meshctl --package mesh --no-default-features --features shared-features",
 ];
 
 /// Each package of a build with its features, as `name version features`; our own have their folder as well.

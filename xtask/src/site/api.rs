@@ -72,7 +72,7 @@ fn typescript(runtime: &Runtime, tree: &Tree, out: &Path) -> anyhow::Result<()> 
 fn rust(out: &Path) -> anyhow::Result<()> {
     // An earlier `cargo doc` may have left the pages of other crates there.
     tree::run(&mut tree::cargo(&["clean", "--doc"]))?;
-    let mut cargo = tree::cargo(&["doc", "--workspace", "--exclude", "released-api", "--lib", "--no-deps"]);
+    let mut cargo = tree::cargo(&["doc", "--workspace", "--lib", "--no-deps"]);
     tree::run(cargo.args(["--features", "mesh/cron,mesh/openapi,mesh/testing"]))?;
     tree::run(Command::new("cp").arg("-R").arg(tree::target().join("doc")).arg(out))
 }

@@ -142,29 +142,6 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     ),
     // The names in the charts are compared with the documents, which are compared with the code elsewhere.
     ("helm/tests", &["testkit"]),
-    // Every library of a release.
-    (
-        "tests/released-api",
-        &[
-            "contracts",
-            "control",
-            "flows",
-            "nats-rules",
-            "observer",
-            "replay",
-            "terminal",
-            "envelope",
-            "events",
-            "mesh",
-            "meshctl",
-            "testkit",
-            "loyalty",
-            "orders",
-            "payments",
-            "inventory",
-            "notifications",
-        ],
-    ),
     ("tests/rig", &["client", "envelope", "project", "sandbox", "testkit"]),
     ("tests/chaos", &["acceptance", "testkit"]),
     // The benchmark program also serves as `meshctl` and as the sidecar.

@@ -1,8 +1,6 @@
 //! Keeps the Rust code to the field's words: an event is published and consumed.
 //!
-//! A released name keeps its old word, and so does a stored one. A comment or a message quotes such a name in backticks.
-
-use std::collections::HashSet;
+//! A stored name keeps its old word, and so do a few public ones. A comment or a message quotes such a name in backticks.
 
 use super::{Finding, rust};
 use crate::tree::Tree;
@@ -29,19 +27,30 @@ const STREAM_DESCRIPTION: &str = "All facts of the mesh";
 /// The doc comments of the shop's events are descriptions in released schemas, which are never edited.
 const CONTRACTS: &str = "events/src/";
 
-const RELEASED: &str = "tests/released-api/";
+/// The public names that still have an old word.
+const ALLOWED: [&str; 10] = [
+    "FactDeclaration",
+    "FactEntry",
+    "FactNode",
+    "Heard",
+    "fact",
+    "facts",
+    "given_up",
+    "same_fact",
+    "speaker",
+    "to_fact",
+];
+
 const HERE: &str = "xtask/src/tidy/vocabulary.rs";
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
-    let (released, sources): (Vec<_>, Vec<_>) = tree.rust().partition(|(path, _)| path.starts_with(RELEASED));
-    let allowed: HashSet<&str> = released.iter().flat_map(|(_, text)| names(text)).collect();
     let mut findings = Vec::new();
-    for (path, text) in sources.into_iter().filter(|(path, _)| *path != HERE) {
+    for (path, text) in tree.rust().filter(|(path, _)| *path != HERE) {
         for (line, number) in text.lines().zip(1..) {
             let found = match line.trim_start().strip_prefix("//") {
                 Some(comment) if path.starts_with(CONTRACTS) && comment.starts_with('/') => None,
                 Some(comment) => in_comment(comment),
-                None => in_declaration(line, &allowed),
+                None => in_declaration(line),
             };
             findings.extend(found.map(|why| Finding::new(path, number, why)));
         }
@@ -75,13 +84,13 @@ fn in_prose(text: &str) -> Option<String> {
 }
 
 /// Checks the names that a line declares. Their uses then follow.
-fn in_declaration(line: &str, allowed: &HashSet<&str>) -> Option<String> {
+fn in_declaration(line: &str) -> Option<String> {
     let code = line.split('"').next().unwrap_or_default();
     let tokens: Vec<_> = names(code).filter(|name| *name != "mut").collect();
     tokens.windows(2).find_map(|pair| {
         let is_checked = match pair[0] {
             "let" | "for" => pair[1].starts_with(char::is_lowercase),
-            "fn" | "struct" | "enum" | "type" | "const" | "static" => !allowed.contains(pair[1]),
+            "fn" | "struct" | "enum" | "type" | "const" | "static" => !ALLOWED.contains(&pair[1]),
             _ => false,
         };
         is_checked.then(|| replacement(&spaced(pair[1])))?
@@ -110,7 +119,7 @@ mod tests {
     use super::*;
 
     fn found(text: &str) -> Vec<String> {
-        let tree = Tree::of([("a.rs", text), ("tests/released-api/src/a.rs", "use mesh::same_fact;")]);
+        let tree = Tree::of([("a.rs", text)]);
         check(&tree).iter().map(Finding::to_string).collect()
     }
 
@@ -125,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn released_and_stored_names_may_stay() {
+    fn allowed_and_stored_names_may_stay() {
         for text in ["fn same_fact() {}", "// The key `fact`.", "const KEY: &str = \"fact\";", "// A factor."] {
             assert_eq!(found(text), [""; 0], "{text}");
         }
