@@ -121,7 +121,7 @@ impl Postgres {
         disk.ok_or_else(|| Error::Unusable("this PostgreSQL server has no disk of its own".to_owned()))
     }
 
-    /// Skews the server's clock by this many seconds, ahead or behind. Its sessions see that within two seconds.
+    /// Skews the server's clock by this many seconds, ahead or behind.
     ///
     /// # Errors
     /// [`Error::Unusable`] when the server has no adjustable clock.

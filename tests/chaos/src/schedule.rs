@@ -101,7 +101,7 @@ pub(crate) struct Schedule {
     /// Whether nats-server acknowledges before it flushes, as it does in its default configuration.
     #[serde(default)]
     pub(crate) default_sync: bool,
-    /// Whether clock skew affects the whole process, including its libraries. Requires libfaketime.
+    /// Whether clock skew affects the whole process, including its libraries.
     #[serde(default)]
     pub(crate) machine_clocks: bool,
 }

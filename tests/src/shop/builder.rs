@@ -137,7 +137,7 @@ impl ShopBuilder {
     }
 
     /// Makes [`Replica::put_clock`] skew the time of the whole process, including its libraries, instead of only the service's
-    /// injected clock. Requires libfaketime.
+    /// injected clock.
     #[must_use]
     pub fn machine_clocks(mut self) -> ShopBuilder {
         self.machine_clocks = true;

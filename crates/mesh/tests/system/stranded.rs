@@ -1,11 +1,12 @@
-//! Tests a database clock that steps back during open transactions, which moves their timeouts far into the future.
+//! Tests a database clock that is ahead, and one that steps back during open transactions, which moves their timeouts far into the
+//! future.
 
 use std::str::FromStr;
 
 use mesh::testing::{Running, message};
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
-use testkit::wait;
+use testkit::{Postgres, PostgresOptions, wait};
 use uuid::Uuid;
 
 use crate::probe::{AnswerOpened, Opened, service};
@@ -25,7 +26,7 @@ async fn in_transaction(world: &World, name: &str) -> PgConnection {
     session
 }
 
-/// Shadows `clock_timestamp()` on the search path. Changing the server's real clock needs libfaketime, as in the chaos suite.
+/// Shadows `clock_timestamp()` on the search path, so that the test can use the shared server.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_clock_step_back_ends_only_the_services_stranded_transactions() {
     let world = World::start().await;
@@ -61,6 +62,32 @@ async fn a_clock_step_back_ends_only_the_services_stranded_transactions() {
     run(&mut operator, "drop function public.clock_timestamp()").await.unwrap();
     run(&mut near, "commit").await.unwrap();
     run(&mut report, "commit").await.unwrap();
+    world.until_count("select count(*) from effect", 1).await;
+    running.stop().await.unwrap();
+}
+
+/// The delivery locks a table, and then waits for a row that the other session holds while it waits for that table.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deadlock_ends_while_the_databases_clock_is_ahead() {
+    let postgres = Postgres::start(PostgresOptions::new().without_fsync().adjustable_clock()).await.unwrap();
+    let world = World::on(&postgres).await;
+    let running = world.run(service().subscribe(AnswerOpened::always())).await;
+    let now = "select extract(epoch from now())::bigint";
+    let before = world.count(now).await;
+    postgres.put_clock(1_800).unwrap();
+    assert!(world.count(now).await >= before + 1_800);
+
+    let mut other = in_transaction(&world, "monthly report").await;
+    let key = Uuid::from_u128(1);
+    run(&mut other, format!("insert into mesh.key_version (partition_key, version) values ('{key}', 1)"))
+        .await
+        .unwrap();
+    world.publish(&message(&Opened { id: key, n: 1 }, Uuid::from_u128(0xF1)).unwrap(), "0").await;
+    world.until_count("select count(*) from pg_stat_activity where wait_event = 'transactionid'", 1).await;
+    // Either side may be the victim.
+    let locked = tokio::time::timeout(PATIENCE, run(&mut other, "lock table effect")).await;
+    assert!(locked.is_ok(), "the deadlock stands");
+    run(&mut other, "rollback").await.unwrap();
     world.until_count("select count(*) from effect", 1).await;
     running.stop().await.unwrap();
 }

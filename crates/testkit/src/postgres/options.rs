@@ -67,7 +67,7 @@ impl PostgresOptions {
         self
     }
 
-    /// Gives the server a clock that can be [skewed](super::Postgres::put_clock). Requires libfaketime.
+    /// Gives the server a clock that can be [skewed](super::Postgres::put_clock). Requires a C compiler.
     pub fn adjustable_clock(mut self) -> PostgresOptions {
         self.adjustable_clock = true;
         self

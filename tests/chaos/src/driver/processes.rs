@@ -178,10 +178,10 @@ impl Run<'_> {
         // The skew belongs to the machine, so a restarted process inherits it.
         let _held = self.lock(&format!("clock of {process}")).await;
         if self.schedule.machine_clocks {
-            // If libfaketime cannot be loaded, the process only prints a warning and keeps the correct time.
+            // If the clock's library cannot be loaded, the process only prints a warning and keeps the correct time.
             let loaded =
                 std::fs::read_to_string(format!("/proc/{}/maps", self.replica(process).process().await?.pid()))?;
-            ensure!(loaded.contains("libfaketime"), "{process} has not loaded libfaketime");
+            ensure!(loaded.contains(testkit::AdjustableClock::LIBRARY_EXTENSION), "{process} has not loaded its clock");
         }
         self.replica(process).put_clock(seconds)?;
         hold(millis).await;
