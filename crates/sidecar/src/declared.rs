@@ -6,12 +6,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::{Context, anyhow};
+use anyhow::{anyhow, bail};
 use cli_base::json::read_json;
 use cli_base::output::say;
 use futures_util::future::BoxFuture;
-use jsonschema::Validator;
-use mesh::remote::{Post, ProgramHealth, RemoteOffer, RepliedEvent, ReplyEvent, Transport};
+use mesh::remote::{BodySchema, Post, ProgramHealth, RemoteOffer, RepliedEvent, ReplyEvent, Transport};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -24,7 +23,7 @@ pub(crate) struct Schemas(Arc<BTreeMap<String, Schema>>);
 
 struct Schema {
     json: Value,
-    validator: Validator,
+    validator: BodySchema,
 }
 
 /// Returns the schemas, and the rows of `mesh.declared_event`. `file` is where the declarations come from, if from a file.
@@ -35,9 +34,10 @@ pub(crate) fn read(declared: &Subscribers, file: Option<&str>) -> anyhow::Result
         let schema: Option<Value> = copy.map(|path| read_json(&path)).transpose()?;
         let schema = schema.or_else(|| declared.schemas.get(event_type).cloned());
         if let Some(schema) = &schema {
-            let validator = jsonschema::options().should_validate_formats(true).build(schema);
-            let validator = validator.map_err(|error| anyhow!("{error}"));
-            let validator = validator.with_context(|| format!("the schema of {event_type}"))?;
+            let validator = BodySchema::new(event_type.to_string(), schema);
+            if let Some(fault) = validator.fault() {
+                bail!("{fault}");
+            }
             validators.insert(event_type.to_string(), Schema { json: schema.clone(), validator });
         } else {
             say(format_args!("warning: the bodies of {event_type} are not checked: deploy what `meshctl sync` writes"));
@@ -65,10 +65,7 @@ impl Schemas {
     pub(crate) fn problem(&self, event_type: &str, data: &RawValue) -> Option<String> {
         // The runtime refuses an undeclared type, and a body that no event may have, with a better message.
         let Schema { validator, .. } = self.0.get(event_type)?;
-        let body: Value = serde_json::from_slice(&envelope::encode_body(&data).ok()?).ok()?;
-        let error = validator.validate(&body).err()?;
-        let path = error.instance_path().to_string().replace('/', ".");
-        Some(format!("the schema of {event_type} refuses this body: body{path}: {}", error.masked()))
+        validator.problem(&envelope::encode_body(&data).ok()?)
     }
 }
 

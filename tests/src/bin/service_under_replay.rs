@@ -53,6 +53,7 @@ struct Superstitious;
 impl Subscriber for Superstitious {
     type Event = OrderCreated;
     const NAME: &'static str = ChargeCustomer::NAME;
+    const PUBLISHES: mesh::Publishes = ChargeCustomer::PUBLISHES;
 
     async fn handle(&self, tx: &mut Tx, received: Received<OrderCreated>) -> Result<Handled, Failure> {
         if received.event.total.minor == UNLUCKY {

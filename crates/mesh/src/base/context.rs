@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::background::Background;
 use super::clock::{SharedClock, SimulatedTime};
+use super::declared::DeclaredContracts;
 use super::history::History;
 use super::links::Links;
 use super::ops::Ops;
@@ -46,6 +47,8 @@ pub struct ServiceContext {
     pub(crate) simulated_time: SimulatedTime,
     /// Set at the start, unless the service records no rows or runs in a sandbox.
     pub(crate) recorded_tables: OnceLock<RecordedTables>,
+    /// Set for a service with a database, before it publishes.
+    pub(crate) contracts: OnceLock<DeclaredContracts>,
     pub(crate) undeclared: Undeclared,
 }
 
@@ -71,6 +74,7 @@ impl ServiceContext {
             background: Background::default(),
             simulated_time: SimulatedTime::default(),
             recorded_tables: OnceLock::new(),
+            contracts: OnceLock::new(),
             undeclared: Undeclared::default(),
         })
     }

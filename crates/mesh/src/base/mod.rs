@@ -5,6 +5,7 @@ pub(crate) mod backoff;
 pub mod clock;
 pub mod config;
 pub(crate) mod context;
+pub(crate) mod declared;
 pub(crate) mod errors;
 pub(crate) mod failpoints;
 pub(crate) mod gathering;

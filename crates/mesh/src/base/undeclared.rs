@@ -1,4 +1,4 @@
-//! Reports events and publishers that the service's code does not declare. They are not refused, because released programs have them.
+//! Reports undeclared publishers, and undeclared events that did not pass the checks of [`super::declared`], such as those of SQL.
 
 use std::collections::HashSet;
 use std::sync::{Mutex, OnceLock, PoisonError};

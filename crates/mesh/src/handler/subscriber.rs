@@ -56,7 +56,8 @@ pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
     const NAME: &'static str;
 
     /// The events that the handler may publish, as [`publishes!`](crate::publishes) lists them. `meshctl sync` derives the
-    /// catalogue and the service's permissions from it.
+    /// catalogue and the service's permissions from it, and [`Tx::publish`] refuses any other event. Without a list, the handler
+    /// may publish the events that the service declares elsewhere.
     const PUBLISHES: Publishes = Publishes::UNSTATED;
 
     /// Whether deliveries of different keys may share a transaction and its commit, which is faster under load.

@@ -18,6 +18,17 @@ pub enum PublishError {
         /// The service that tried.
         service: &'static str,
     },
+    /// A handler may publish only what it declares, because the catalogue and the list of personal fields are made from that.
+    #[error("`{emitter}` does not declare the event {event}: add it to its `publishes![]`, and run `meshctl sync`")]
+    Undeclared {
+        /// The subscriber, operation, timer or publisher.
+        emitter: String,
+        /// The event, as `<domain>.<event>`.
+        event: String,
+    },
+    /// The body breaks the event's schema.
+    #[error("{0}")]
+    Invalid(String),
     /// The key of a flow's first event determines the correlation id, and must not be the nil UUID.
     #[error("the key `{key}` of the first event of a flow is the nil UUID, which cannot be a correlation id")]
     RootKey {

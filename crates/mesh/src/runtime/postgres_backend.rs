@@ -60,7 +60,7 @@ impl Backend for Service {
     }
 
     fn context(&self) -> Arc<ServiceContext> {
-        let context = ServiceContext::new(self.name, self.build, Arc::clone(&self.clock));
+        let context = self.new_context();
         let mut events = description::event_names(&self.registry, &self.declared);
         // In a sidecar's database, `mesh.publish` refuses what is not declared.
         if self.declared_events.is_none() && !events.is_empty() {

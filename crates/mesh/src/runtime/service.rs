@@ -16,6 +16,8 @@ use crate::admin::replay::Replayer;
 use crate::admin::replay::state::State;
 use crate::admin::replay::tables::{Restorer, Table};
 use crate::base::clock::{SharedClock, System};
+use crate::base::context::ServiceContext;
+use crate::base::declared::DeclaredContracts;
 use crate::delivery::Registry;
 use crate::handler::act::offer::RemoteOffer;
 use crate::handler::call::CallSubscriber;
@@ -172,6 +174,23 @@ impl Service {
     /// The names under which the service declares events, other than its subscribers.
     pub(crate) fn publishers(&self) -> Vec<&'static str> {
         self.declared.actions.iter().map(|(name, _)| *name).collect()
+    }
+
+    /// The context of a new process, which holds it to the service's declarations.
+    pub(crate) fn new_context(&self) -> Arc<ServiceContext> {
+        let mut contracts = DeclaredContracts::default();
+        for (name, publishes) in &self.declared.actions {
+            contracts.add(Some(name), *publishes);
+        }
+        for subscriber in self.registry.iter() {
+            contracts.add(Some(subscriber.name()), subscriber.publishes());
+        }
+        for event in &self.declared.events {
+            contracts.add(None, *event);
+        }
+        let context = ServiceContext::new(self.name, self.build, Arc::clone(&self.clock));
+        context.contracts.get_or_init(|| contracts);
+        context
     }
 
     /// Ticks `timer` about every `period`, jittered, in every replica.

@@ -24,7 +24,6 @@ use uuid::Uuid;
 
 use crate::admin::replay::Replayer;
 use crate::base::config::Config;
-use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Lifecycle;
 use crate::delivery::{Delivery, Incoming, Next, Registry, Verdict};
 use crate::handler::mesh::Mesh;
@@ -200,7 +199,7 @@ impl TestBed {
     /// Creates a test bed for `service` on a migrated database.
     #[must_use]
     pub fn new(service: Service, pool: PgPool) -> Self {
-        let context = ServiceContext::new(service.name, service.build, Arc::clone(&service.clock));
+        let context = service.new_context();
         let inbox = SqlInbox::new(pool.clone(), Arc::clone(&context));
         let delivery = Delivery::new(inbox, Arc::clone(&context), Duration::from_secs(600));
         let stored_at = context.clock.now();

@@ -9,6 +9,7 @@ use envelope::{Event, EventType, HOPS_MAX, Metadata, Timestamp};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
+use crate::base::declared::DeclaredContracts;
 use crate::handler::saga::codec;
 use crate::handler::saga::definition::{PureStep, Saga, StepVisitor, TxStep};
 use crate::handler::saga::effects::{AnyEvent, Effect, Effects};
@@ -43,6 +44,7 @@ struct TestedStep<S> {
     consumes: EventType,
     /// The names in its `publishes![]`. Listing them builds their schemas, so it is done once.
     declared: Option<Vec<String>>,
+    contracts: DeclaredContracts,
     run: Run<S>,
 }
 
@@ -238,7 +240,11 @@ impl<S: Saga> SagaTest<S> {
         let (_, state) = codec::encode(&state).context(T::NAME)?;
         for effect in &effects.list {
             if let Effect::Publish(event) | Effect::StartFlow(event) | Effect::Schedule(event, _) = effect {
-                let event = event.type_and_key().0.qualified_name();
+                let (event_type, _) = event.type_and_key();
+                if let Some(problem) = step.contracts.problem(&event_type.name, event_type.major, &event.body()?) {
+                    bail!("{} failed: {problem}", T::NAME);
+                }
+                let event = event_type.qualified_name();
                 let is_declared = step.declared.as_ref().is_none_or(|names| names.contains(&event));
                 ensure!(is_declared, "{} published {event}: add it to the step's `publishes![]`", T::NAME);
             }
@@ -286,11 +292,14 @@ struct Steps<S>(Vec<TestedStep<S>>);
 impl<S: Saga> StepVisitor<S> for Steps<S> {
     fn pure<T: PureStep<Saga = S>>(&mut self) {
         let declared = T::PUBLISHES.names();
-        self.0.push(TestedStep { consumes: EventType::of::<T::Event>(), declared, run: SagaTest::run::<T> });
+        let mut contracts = DeclaredContracts::default();
+        contracts.add(None, T::PUBLISHES);
+        self.0.push(TestedStep { consumes: EventType::of::<T::Event>(), declared, contracts, run: SagaTest::run::<T> });
     }
 
     fn with_tx<T: TxStep<Saga = S>>(&mut self) {
         let run: Run<S> = |_, _, _, _| bail!("{} takes a `Tx`: test it with a `TestBed`", T::NAME);
-        self.0.push(TestedStep { consumes: EventType::of::<T::Event>(), declared: None, run });
+        let contracts = DeclaredContracts::default();
+        self.0.push(TestedStep { consumes: EventType::of::<T::Event>(), declared: None, contracts, run });
     }
 }

@@ -17,6 +17,7 @@ mod crash;
 mod cron;
 mod database_settings;
 mod dead_letters;
+mod declared;
 mod delivery;
 mod embedded;
 mod end_to_end;

@@ -153,9 +153,10 @@ impl Tx {
     /// that have not upgraded still receive the event, and none receives its consequences first.
     ///
     /// # Errors
-    /// [`PublishError`] when the event belongs to another service, violates the JSON profile or a size limit, has a key that
-    /// cannot be a header value, would be more than [`HOPS_MAX`](envelope::HOPS_MAX) hops from its root, is published from
-    /// a batch (use [`Tx::publish_for`] there), or has a key that is held after a rollback of the database.
+    /// [`PublishError`] when the event belongs to another service, is not in the handler's `publishes![]`, violates its schema,
+    /// the JSON profile or a size limit, has a key that cannot be a header value, would be more than
+    /// [`HOPS_MAX`](envelope::HOPS_MAX) hops from its root, is published from a batch (use [`Tx::publish_for`] there), or has a
+    /// key that is held after a rollback of the database.
     pub fn publish<E: Event>(&mut self, event: &E) -> Result<Uuid, PublishError> {
         let newest = Self::metadata::<E>(&self.context, event.key(), &self.next_lineage(None))?;
         self.publish_as(event, newest)
@@ -202,22 +203,33 @@ impl Tx {
         newest
             .extensions
             .extend(self.repeat.gave_up.clone().map(|error| (envelope::headers::CE_GAVEUP.to_owned(), error)));
-        let (id, staged) = Self::versions(event, &newest)?;
+        let (id, staged) = Self::versions(&self.context, event, &newest)?;
         if !self.repeat.is_compared {
             repeat::refuse_held(&self.context, &staged)?;
         }
         Ok((id, staged))
     }
 
-    fn versions<E: Event>(event: &E, newest: &Metadata) -> Result<(Uuid, Vec<StagedEvent>), PublishError> {
+    fn versions<E: Event>(
+        context: &ServiceContext,
+        event: &E,
+        newest: &Metadata,
+    ) -> Result<(Uuid, Vec<StagedEvent>), PublishError> {
+        let stage = |metadata: &Metadata, body: Vec<u8>| {
+            let major = metadata.event_type.major;
+            match context.contracts.get().and_then(|contracts| contracts.problem(E::NAME, major, &body)) {
+                Some(problem) => Err(PublishError::Invalid(problem)),
+                None => StagedEvent::new(metadata, body),
+            }
+        };
         let mut staged = Vec::with_capacity(E::TWINS.len() + 1);
         for twin in E::TWINS {
             let event_type = EventType { major: twin.major(), ..newest.event_type.clone() };
             let id = ids::of_major(newest.occurrence(), twin.major());
             let metadata = Metadata { id, event_type, revision: twin.revision(), ..newest.clone() };
-            staged.push(StagedEvent::new(&metadata, twin.encode(event)?)?);
+            staged.push(stage(&metadata, twin.encode(event)?)?);
         }
-        staged.push(StagedEvent::new(newest, envelope::encode(event)?)?);
+        staged.push(stage(newest, envelope::encode(event)?)?);
         Ok((newest.id, staged))
     }
 
@@ -249,6 +261,11 @@ impl Tx {
     ) -> Result<Metadata, PublishError> {
         if E::DOMAIN != context.name {
             return Err(PublishError::ForeignFact { domain: E::DOMAIN, service: context.name });
+        }
+        let emitter = lineage.emitter.split_once('/').map_or(lineage.emitter, |(_, name)| name);
+        if context.contracts.get().is_some_and(|contracts| !contracts.allows::<E>(emitter)) {
+            let event = EventType::of::<E>().qualified_name();
+            return Err(PublishError::Undeclared { emitter: emitter.to_owned(), event });
         }
         Self::metadata_of(context, EventType::of::<E>(), E::REVISION, key, lineage)
     }

@@ -81,7 +81,7 @@ impl Publisher {
     /// while a database that has gone back in time is being recovered.
     pub async fn publish<E: Event>(&self, tx: &mut Transaction<'_, Postgres>, event: &E) -> Result<Uuid, OutboxError> {
         let newest = self.as_root(None, |lineage| Tx::metadata::<E>(&self.context, event.key(), lineage))?;
-        let (id, staged) = Tx::versions(event, &newest)?;
+        let (id, staged) = Tx::versions(&self.context, event, &newest)?;
         admit_request(&self.context).await?;
         repeat::refuse_held(&self.context, &staged)?;
         sandboxed::check(tx).await?;

@@ -115,6 +115,6 @@ pub(super) fn stage<E: Event>(
     lineage: &Lineage<'_>,
 ) -> Result<(Uuid, Waiting), PublishError> {
     let metadata = Tx::metadata::<E>(context, event.key(), lineage)?;
-    let (id, versions) = Tx::versions(event, &metadata)?;
+    let (id, versions) = Tx::versions(context, event, &metadata)?;
     Ok((id, Waiting { metadata, versions }))
 }

@@ -77,7 +77,7 @@ impl Renewal {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn renewals_replay_when_their_start_has_expired_and_the_end_overtook_the_last() {
     let (world, trip_id) = (World::start().await, Uuid::from_u128(1));
-    let running = world.run(service().saga::<Renewal>()).await;
+    let running = world.run(service().saga::<Renewal>().event::<TripRequested>()).await;
     running.publish(&[TripRequested { trip_id }]).await.unwrap();
     world.until_acknowledged(1).await;
     execute(world.pool(), "update mesh.scheduled set due_at = now()").await;
@@ -142,7 +142,7 @@ async fn act_on_timer(world: &World, trip_id: Uuid, kind: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_operators_acts_are_carried_out_at_their_place_in_a_replay() {
     let (world, trip_id) = (World::start().await, Uuid::from_u128(1));
-    let running = world.run(service().saga::<Rounds>()).await;
+    let running = world.run(service().saga::<Rounds>().event::<TripRequested>()).await;
     running.publish(&[TripRequested { trip_id }]).await.unwrap();
     world.until_count("select count(*) from mesh.inbox", 1).await;
     for ((field, value), steps) in [("count", "10"), ("guest", r#""Lovelace""#)].into_iter().zip(2..) {

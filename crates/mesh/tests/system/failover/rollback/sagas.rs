@@ -17,6 +17,7 @@ struct RequestTrip;
 
 impl Operation for RequestTrip {
     const NAME: &'static str = "request-trip";
+    const PUBLISHES: mesh::Publishes = mesh::publishes![TripRequested];
     const ONLY_PUBLISHES: bool = true;
     type Path = ();
     type Body = NoBody;
