@@ -39,7 +39,7 @@ fn orders(schema: &Value) -> Value {
         "subscribers": [{ "name": "index", "event": placed, "attempts": 3, "reads": { "type": "object" } }],
         "sagas": [{ "name": "order", "personal": ["phone"], "steps": [{ "name": "order-on-placed", "event": placed, "reads": { "type": "object" } }] }],
         "operations": [{ "name": "place", "route": "POST /orders", "publishes": [placed] }],
-        "crons": [{ "name": "restock", "schedule": "0 6 * * *", "publishes": [placed] }],
+        "crons": [{ "name": "restock", "schedule": "0 6 * * *", "latest_only": true, "publishes": [placed] }],
         "flows": [{ "name": "order", "entry": "orders.order_placed", "terminal": ["orders.order_placed"], "steps": [] }],
     })
 }

@@ -74,7 +74,7 @@ pub struct StartRequest {
 /// The progress of a rebuild.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rebuild {
-    /// Counts the subscriber's rebuilds, from 1.
+    /// Counts the subscriber's rebuilds, from 1. Run 0 fills a new subscriber, without a reset.
     pub run: u32,
     /// Its state.
     pub state: State,

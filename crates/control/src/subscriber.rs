@@ -26,6 +26,20 @@ pub struct PauseRequest {
 pub struct Subscribers {
     /// In the order of their registration.
     pub subscribers: Vec<Subscriber>,
+    /// The work that the service could not make up.
+    #[serde(default)]
+    pub omissions: Vec<Omission>,
+}
+
+/// Events that a new read model could not get, or cron runs that were too many to be made up.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Omission {
+    /// The subscriber or the cron schedule.
+    pub name: String,
+    /// The missing work, as a sentence.
+    pub detail: String,
+    /// When the service found out.
+    pub recorded_at: Timestamp,
 }
 
 /// The state of one subscriber, across replicas.

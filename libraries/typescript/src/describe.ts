@@ -89,6 +89,7 @@ export function describe<Db>(registry: Registry<Db>): unknown {
       name: cron.name,
       schedule: cron.schedule,
       time_zone: cron.timeZone,
+      latest_only: cron.latestOnly ? true : undefined,
       publishes: publishes(cron),
     })),
     publishers: Object.fromEntries(publishers.map((publisher) => [publisher.name, publishes(publisher)])),

@@ -72,6 +72,7 @@ export interface TableOptions {
 export interface Cron extends Emitter {
   readonly schedule: string;
   readonly timeZone: string;
+  readonly latestOnly: boolean;
   readonly run: (effects: never, due: Date) => unknown;
 }
 

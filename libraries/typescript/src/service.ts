@@ -21,6 +21,8 @@ import type { Call, CallOptions, Delivery, GiveUpOptions, PublishOptions, Subscr
 export interface CronOptions<Declared extends AnyEvent> extends PublishOptions<Declared> {
   /** The IANA time zone of the schedule. The default is UTC. */
   timeZone?: string;
+  /** Makes up only the latest of the runs that were missed. By default they are made up in order, up to the latest 1,000. */
+  latestOnly?: boolean;
 }
 
 /** A service. The names of its parts are stored with their work, so a renamed part is a new one. */
@@ -168,7 +170,8 @@ export class Service<Db> {
     run: (effects: Publishing<NoInfer<Declared>>, due: Date) => undefined | void,
   ): void {
     const emitter = this.registry.emitter("cron schedule", name, options, run);
-    this.registry.crons.set(name, { ...emitter, schedule, timeZone: options.timeZone ?? "UTC", run });
+    const { timeZone = "UTC", latestOnly = false } = options;
+    this.registry.crons.set(name, { ...emitter, schedule, timeZone, latestOnly, run });
   }
 
   /**

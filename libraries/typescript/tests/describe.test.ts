@@ -34,7 +34,7 @@ await test("the description has every part, with full types and no empty keys", 
   mesh
     .saga("order", z.object({ parts: join(), name: personal(z.string()).optional() }))
     .on(Paid, { key: "id" }, nothing);
-  mesh.cron("daily", "@daily", {}, nothing);
+  mesh.cron("daily", "@daily", { latestOnly: true }, nothing);
   mesh.publisher("import", [PlacedV1]);
   mesh.flow({ name: "order", entry: Placed, ends: [Paid], steps: [{ after: Placed, expect: [Paid], within: "1m" }] });
 
@@ -79,7 +79,7 @@ await test("the description has every part, with full types and no empty keys", 
     subscribers: [{ name: "list", event: v2, older_majors: [1], reads: second, publishes: [], ...policy }],
     sagas: [{ name: "order", version: 1, personal: ["name"], steps: [step] }],
     operations: [{ ...operation, publishes: [v1, v2], personal: ["phone"] }],
-    crons: [{ name: "daily", schedule: "@daily", time_zone: "UTC", publishes: [] }],
+    crons: [{ name: "daily", schedule: "@daily", time_zone: "UTC", latest_only: true, publishes: [] }],
     publishers: { import: [v1] },
     flows: [{ name: "order", entry: "shop.placed", terminal: ["bank.paid"], steps: [expected] }],
     personal: ["phone"],

@@ -1,4 +1,6 @@
 //! Publishes an event on a cron schedule. Every replica ticks, and the one that advances the row in `mesh.cron` publishes.
+//!
+//! The row advances by one run in each transaction, so missed runs are made up in their order, and a crash loses none.
 
 mod schedule;
 
@@ -23,10 +25,16 @@ use super::tx::untyped::UntypedEvent;
 use crate::base::context::ServiceContext;
 use crate::base::pending::Pending;
 use crate::outbox::PublishError;
-use schedule::Schedule;
+use schedule::{DueRuns, Schedule};
 
 /// How often a replica compares the schedule with the database's clock.
 const PERIOD: Duration = Duration::from_millis(500);
+
+/// The most missed runs that are made up. Without a limit, a wrong clock or a long-dormant schedule could flood the stream.
+const MADE_UP_MAX: usize = 1_000;
+
+/// The most runs that one tick publishes, since a stopping process waits for its tick.
+const RUNS_PER_TICK: usize = 50;
 
 type Publish = dyn Fn(&mut Tx, Timestamp) -> Result<(), PublishError> + Send + Sync;
 
@@ -36,6 +44,20 @@ pub(crate) struct Cron {
     /// The builder cannot fail, so an error waits here for [`validate`].
     schedule: Result<Schedule, String>,
     source: Source,
+    /// Whether a missed run is replaced by a later one.
+    pub(crate) latest_only: bool,
+}
+
+/// One change of a schedule's row.
+struct Advance {
+    now: OffsetDateTime,
+    /// The next run as it was read.
+    from: Option<OffsetDateTime>,
+    to: OffsetDateTime,
+    /// The run to publish. A new or changed schedule has none.
+    run: Option<Timestamp>,
+    /// Names the runs before `run` that are not made up.
+    omission: Option<String>,
 }
 
 /// The maker of a run's events.
@@ -67,15 +89,17 @@ impl Cron {
         event: impl Fn(Timestamp) -> E + Send + Sync + 'static,
     ) -> Self {
         let publish = Box::new(move |tx: &mut Tx, due| tx.publish_due(&event(due), due));
-        Self { name, schedule: Schedule::parse(pattern, time_zone), source: Source::Typed { major: E::MAJOR, publish } }
+        let source = Source::Typed { major: E::MAJOR, publish };
+        Self { name, schedule: Schedule::parse(pattern, time_zone), source, latest_only: false }
     }
 
     pub(crate) fn remote(
         program: &Arc<dyn Program>,
-        RemoteCron { name, schedule, time_zone, publishes }: RemoteCron,
+        RemoteCron { name, schedule, time_zone, publishes, latest_only }: RemoteCron,
     ) -> Self {
         let endpoint = Endpoint::new(program, "crons", name, Policy::DEFAULT.timeout);
-        Self { name, schedule: Schedule::parse(&schedule, &time_zone), source: Source::Remote { endpoint, publishes } }
+        let source = Source::Remote { endpoint, publishes };
+        Self { name, schedule: Schedule::parse(&schedule, &time_zone), source, latest_only }
     }
 
     /// Ticks until the process stops.
@@ -87,7 +111,8 @@ impl Cron {
                 if context.latest_poll.shows(|pending| cron.runs_later(pending)) {
                     return Ok(Progress::Idle);
                 }
-                cron.tick(&pool, &context).await.map(|_| Progress::Idle)
+                let next = cron.tick(&pool, &context).await?;
+                Ok(if next.is_some() { Progress::Idle } else { Progress::More })
             }
         };
         let ticks = timer::repeat(name, PERIOD, tick, Arc::clone(mesh.context()), mesh.lifecycle().soft().clone());
@@ -100,8 +125,12 @@ impl Cron {
         pending.later_runs.iter().any(|(name, stored)| name == self.name && Some(*stored) == next)
     }
 
-    /// Publishes the latest run that is due, if any, and returns the time of the next.
-    pub(crate) async fn tick(&self, pool: &PgPool, context: &Arc<ServiceContext>) -> Result<OffsetDateTime, Failure> {
+    /// Publishes runs that are due. Returns the time of the next run, or `None` if further runs are due already.
+    pub(crate) async fn tick(
+        &self,
+        pool: &PgPool,
+        context: &Arc<ServiceContext>,
+    ) -> Result<Option<OffsetDateTime>, Failure> {
         // `updated_at` keeps a clock that was set back from repeating a run.
         let row = sqlx::query!(
             r#"
@@ -115,38 +144,70 @@ impl Cron {
         let next = schedule.next_after(row.now)?;
         // A stored time after `next` is that of an earlier build's schedule.
         if row.next_at.is_some_and(|stored| row.now < stored && stored <= next) {
-            return Ok(next);
+            return Ok(Some(next));
         }
-        let run = schedule.latest(row.now)?;
-        let id = self.run_id(context, run.into());
-        let is_due = row.next_at.is_some_and(|stored| stored <= run);
-        let answered = if is_due { self.ask(id, run.into()).await? } else { Vec::new() };
+        let limit = if self.latest_only { 1 } else { MADE_UP_MAX };
+        let due = row.next_at.map(|stored| schedule.due(stored, row.now, limit)).transpose()?;
+        let DueRuns { runs, left_out_from } = due.unwrap_or_default();
+        let mut advance = Advance { now: row.now, from: row.next_at, to: next, run: None, omission: None };
+        let Some(first) = runs.first() else {
+            self.advance(pool, context, &advance).await?;
+            return Ok(Some(next));
+        };
+        advance.omission =
+            left_out_from.filter(|_| !self.latest_only).map(|from| omission(from.into(), (*first).into()));
+        for (index, run) in runs.iter().enumerate().take(RUNS_PER_TICK) {
+            advance.run = Some((*run).into());
+            advance.to = runs.get(index + 1).copied().unwrap_or(next);
+            if !self.advance(pool, context, &advance).await? {
+                return Ok(Some(next));
+            }
+            if let Some(omission) = advance.omission.take() {
+                tracing::error!(schedule = self.name, "{omission}");
+            }
+            advance.from = Some(advance.to);
+        }
+        Ok((runs.len() <= RUNS_PER_TICK).then_some(next))
+    }
+
+    /// Moves the row and publishes the run, with one commit. Returns false if another replica was first, or a recovery is under way.
+    async fn advance(&self, pool: &PgPool, context: &Arc<ServiceContext>, advance: &Advance) -> Result<bool, Failure> {
+        let id = self.run_id(context, advance.run.unwrap_or(advance.now.into()));
+        let answered = match advance.run {
+            Some(run) => self.ask(id, run).await?,
+            None => Vec::new(),
+        };
         let major = match &self.source {
             Source::Typed { major, .. } => *major,
             Source::Remote { .. } => answered.first().map_or(1, |event| event.newest.event_type.major),
         };
-        let Some(mut tx) = timer::begin_tick(pool, context, self.name, id).await? else { return Ok(next) };
+        let Some(mut tx) = timer::begin_tick(pool, context, self.name, id).await? else { return Ok(false) };
         // A rollback of the database brings an old row back, and the recovery records the runs since then as sent.
         let claim = sqlx::query_scalar!(
             r#"
             insert into mesh.cron as c (name, next_at, updated_at) values ($1, $2, $3)
-            on conflict (name) do update set next_at = $2, updated_at = $3 where c.next_at = $4
+            on conflict (name) do update
+            set next_at = $2, updated_at = $3, omission = coalesce($6, c.omission),
+                omitted_at = case when $6::text is null then c.omitted_at else $3 end
+            where c.next_at = $4
             returning not exists (select from mesh.outbox_sent where event_id = $5) as "is_new!"
             "#,
             self.name,
-            next,
-            row.now,
-            row.next_at,
+            advance.to,
+            advance.now,
+            advance.from,
             ids::of_major(id, major),
+            advance.omission.as_deref(),
         );
-        let is_ours = claim.fetch_optional(&mut *tx).await? == Some(true);
-        match &self.source {
-            _ if !(is_ours && is_due) => {}
-            Source::Typed { publish, .. } => publish(&mut tx, run.into())?,
-            Source::Remote { .. } => answered.into_iter().try_for_each(|it| tx.publish_untyped_due(it, run.into()))?,
+        let is_new = claim.fetch_optional(&mut *tx).await?;
+        if let Some(run) = advance.run.filter(|_| is_new == Some(true)) {
+            match &self.source {
+                Source::Typed { publish, .. } => publish(&mut tx, run)?,
+                Source::Remote { .. } => answered.into_iter().try_for_each(|it| tx.publish_untyped_due(it, run))?,
+            }
         }
         tx.commit().await?;
-        Ok(next)
+        Ok(is_new.is_some())
     }
 
     /// Asks a program for the events of a run, before the transaction begins.
@@ -171,6 +232,12 @@ impl Cron {
         let seed = Builder::from_unix_timestamp_millis(run.unix_millis().unsigned_abs(), &[0; 10]).into_uuid();
         ids::derive(seed, &format!("{}/{}", context.name, self.name), 0)
     }
+}
+
+fn omission(from: Timestamp, resumed: Timestamp) -> String {
+    format!(
+        "more than {MADE_UP_MAX} runs were missed, so those from {from} on were left out, and it resumed with {resumed}"
+    )
 }
 
 impl fmt::Debug for Cron {

@@ -80,7 +80,8 @@ pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
     const SHARES_TRANSACTIONS: bool = true;
 
     /// Whether `meshctl subscribers rebuild` may call [`reset`](Self::reset) and deliver the whole stream again. Set it only
-    /// for a handler that does nothing but write to its own tables.
+    /// for a handler that does nothing but write to its own tables. When such a subscriber is new, it first gets the events that
+    /// the stream still holds.
     const REBUILDS: bool = false;
 
     /// The name of the read model that it fills together with other subscribers. They are rebuilt as one: every reset hook among

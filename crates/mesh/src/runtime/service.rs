@@ -211,9 +211,12 @@ impl Service {
     /// Publishes `event(due)` at the times of a cron `pattern` in an IANA `time_zone`, once among all replicas. Needs the
     /// feature `cron`. `name` is persistent, like a subscriber's. Start-up fails if the pattern or the zone is invalid.
     ///
-    /// Of the runs that were missed while no replica ran, the latest is published. A fixed time that daylight saving skips runs
-    /// when the gap ends, and one that it repeats runs the first time. A pattern with a `*` or a step in its hour, minute or
-    /// second follows the clock instead: it does not run in the gap, and runs in both repeated hours.
+    /// Runs that were missed while no replica ran are made up in order. Of more than 1,000, the older ones are left out, and
+    /// `meshctl doctor` names them. [`Service::cron_latest_only`] makes up one run only.
+    ///
+    /// A fixed time that daylight saving skips runs when the gap ends, and one that it repeats runs the first time. A pattern with
+    /// a `*` or a step in its hour, minute or second follows the clock instead: it does not run in the gap, and runs in both
+    /// repeated hours.
     ///
     /// The pattern is [croner's](https://docs.rs/croner): five fields, or six with the seconds first, with `L` for the last day
     /// and names such as `@daily`. A new or changed schedule begins with its next run. Replicas check twice a second, by the
@@ -230,6 +233,24 @@ impl Service {
     ) -> Self {
         self.declared.actions.push((name, publishes![E]));
         self.add_cron(Cron::new(name, pattern, time_zone, event));
+        self
+    }
+
+    /// Like [`Service::cron`], but publishes only the latest of the runs that were missed. That suits a run which does all the
+    /// work that is due, such as a poll.
+    #[cfg(feature = "cron")]
+    #[must_use]
+    pub fn cron_latest_only<E: Contract>(
+        mut self,
+        name: &'static str,
+        pattern: &str,
+        time_zone: &str,
+        event: impl Fn(envelope::Timestamp) -> E + Send + Sync + 'static,
+    ) -> Self {
+        self.declared.actions.push((name, publishes![E]));
+        let mut cron = Cron::new(name, pattern, time_zone, event);
+        cron.latest_only = true;
+        self.add_cron(cron);
         self
     }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::Context;
 use axum::Router;
 use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
 
 use super::cli::{self, Invocation};
 use crate::admin::control::{self, Control};
@@ -290,8 +291,11 @@ pub(super) fn spawn<S: DeadLetterStore>(
     let delivery =
         Delivery::new(inbox, Arc::clone(context), config.newer_version_wait).until(soft).paced(*role == Role::Serve);
     let store = S::new(registry, delivery.clone());
-    lifecycle.spawn_essential("operations", Arc::clone(&store).run_operations(soft.clone()));
-    lifecycle.spawn_essential("releases", Arc::clone(&store).run_releases(soft.clone()));
+    let admitted = rebuilder.as_ref().filter(|_| *role == Role::Serve).map(|rebuilder| rebuilder.admitted.clone());
+    let operations = Arc::clone(&store).run_operations(soft.clone());
+    lifecycle.spawn_essential("operations", once_admitted(admitted.clone(), soft.clone(), operations));
+    let releases = Arc::clone(&store).run_releases(soft.clone());
+    lifecycle.spawn_essential("releases", once_admitted(admitted.clone(), soft.clone(), releases));
     let handler = Control {
         context: Arc::clone(context),
         lifecycle: lifecycle.clone(),
@@ -305,8 +309,18 @@ pub(super) fn spawn<S: DeadLetterStore>(
     if !consumed.is_empty() {
         let (readiness, concurrency) = (lifecycle.readiness().clone(), config.concurrency as usize);
         let consumer = Consumer::new(context.name, Arc::clone(broker), consumed, delivery, readiness, concurrency);
-        lifecycle.spawn_essential("consumer", consumer.run(soft.clone()));
+        lifecycle.spawn_essential("consumer", once_admitted(admitted, soft.clone(), consumer.run(soft.clone())));
     }
+}
+
+/// Holds back a task that runs deliveries until the fills of new read models are recorded.
+async fn once_admitted(admitted: Option<CancellationToken>, soft: CancellationToken, task: impl Future<Output = ()>) {
+    if let Some(admitted) = admitted
+        && soft.run_until_cancelled(admitted.cancelled()).await.is_none()
+    {
+        return;
+    }
+    task.await;
 }
 
 /// Fails start-up if the durable consumer is missing or has drifted. An unreachable broker does not fail it.

@@ -61,8 +61,13 @@ impl TestBed {
     #[cfg(feature = "cron")]
     async fn tick_crons(&self, mut until: OffsetDateTime) -> anyhow::Result<OffsetDateTime> {
         for cron in &self.crons {
-            let next = cron.tick(self.pool(), self.mesh.context()).await;
-            until = until.min(next.map_err(|failure| anyhow::anyhow!("{failure}"))?);
+            let next = loop {
+                let ticked = cron.tick(self.pool(), self.mesh.context()).await;
+                if let Some(next) = ticked.map_err(|failure| anyhow::anyhow!("{failure}"))? {
+                    break next;
+                }
+            };
+            until = until.min(next);
         }
         Ok(until)
     }

@@ -6,13 +6,17 @@ use mesh::testing::{Running, TestBed};
 
 use crate::fixtures::schedules::{Struck, striking, struck};
 use crate::probe::service;
-use crate::world::{World, database};
+use crate::world::{World, count, database};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
 /// Runs a schedule for some hours of 2027, and returns all runs in the database. Times are `MM-DDThh:mm` in UTC.
 async fn runs(pool: &sqlx::PgPool, pattern: &str, from: &str, hours: u32) -> Vec<String> {
-    let bed = TestBed::new(striking(pattern), pool.clone());
+    runs_of(striking(pattern), pool, from, hours).await
+}
+
+async fn runs_of(service: mesh::Service, pool: &sqlx::PgPool, from: &str, hours: u32) -> Vec<String> {
+    let bed = TestBed::new(service, pool.clone());
     bed.set_time(format!("2027-{from}:00.000Z").parse().unwrap());
     bed.advance(HOUR * hours).await.unwrap();
     bed.published::<Struck>().await.unwrap().into_iter().map(|(_, event)| event.at[5..16].to_owned()).collect()
@@ -33,14 +37,41 @@ async fn daylight_saving_neither_skips_nor_repeats_a_fixed_time() {
 }
 
 #[tokio::test]
-async fn only_the_latest_missed_run_is_published_and_a_changed_schedule_adds_none() {
+async fn runs_that_were_missed_across_daylight_saving_are_made_up_once() {
+    for (from, until, expected) in [
+        ("03-27T00:00", "03-30T00:00", ["03-27T01:30", "03-28T01:00", "03-29T00:30"]),
+        ("10-30T00:00", "11-02T00:00", ["10-30T00:30", "10-31T00:30", "11-01T01:30"]),
+    ] {
+        let database = database().await;
+        runs(database.pool(), "30 2 * * *", from, 0).await;
+        assert_eq!(runs(database.pool(), "30 2 * * *", until, 0).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn missed_runs_are_made_up_in_order_and_a_changed_schedule_adds_none() {
     let database = database().await;
     let pool = database.pool();
-    assert_eq!(runs(pool, "0 3 * * *", "01-01T12:00", 1).await.len(), 0, "nothing was missed before the first start");
-    assert_eq!(runs(pool, "0 3 * * *", "01-09T12:00", 1).await, ["01-09T02:00"]);
-    assert_eq!(runs(pool, "0 3 * * *", "01-09T01:00", 2).await.len(), 1, "the clock was set back");
-    assert_eq!(runs(pool, "0 5 * * *", "01-09T13:00", 24).await[1..], ["01-10T04:00"]);
-    assert_eq!(runs(pool, "0 * * * *", "01-10T13:30", 1).await[2..], ["01-10T14:00"]);
+    assert_eq!(runs(pool, "0 3 * * *", "01-06T12:00", 1).await.len(), 0, "nothing was missed before the first start");
+    assert_eq!(runs(pool, "0 3 * * *", "01-09T12:00", 1).await, ["01-07T02:00", "01-08T02:00", "01-09T02:00"]);
+    assert_eq!(runs(pool, "0 3 * * *", "01-09T01:00", 2).await.len(), 3, "the clock was set back");
+    assert_eq!(runs(pool, "0 5 * * *", "01-09T13:00", 24).await[3..], ["01-10T04:00"]);
+    assert_eq!(runs(pool, "0 * * * *", "01-10T13:30", 1).await[4..], ["01-10T14:00"]);
+    let latest_only = service().cron_latest_only("strike", "0 * * * *", "UTC", struck);
+    assert_eq!(runs_of(latest_only, pool, "01-11T13:30", 0).await[5..], ["01-11T13:00"]);
+    assert_eq!(count(pool, "select count(omission) from mesh.cron").await, 0);
+}
+
+/// From 00:01 to 17:00, 1,020 runs are missed.
+#[tokio::test]
+async fn runs_beyond_the_limit_are_left_out_and_recorded() {
+    let database = database().await;
+    let pool = database.pool();
+    runs(pool, "* * * * *", "01-01T00:00", 0).await;
+    let expected = (21..=1_020).map(|minute| format!("01-01T{:02}:{:02}", minute / 60, minute % 60));
+    assert_eq!(runs(pool, "* * * * *", "01-01T17:00", 0).await, Vec::from_iter(expected));
+    let omission: String = sqlx::query_scalar("select omission from mesh.cron").fetch_one(pool).await.unwrap();
+    assert!(omission.contains("from 2027-01-01T00:01") && omission.contains("with 2027-01-01T00:21"), "{omission}");
 }
 
 #[tokio::test]

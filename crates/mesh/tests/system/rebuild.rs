@@ -120,7 +120,7 @@ async fn a_read_model_is_rebuilt_as_one_in_stream_order_and_its_parked_deliverie
         let raw = message(&Answered { id: id(key), n }, id(1_000 + n)).unwrap();
         world.publish(&raw, &format!("answer {n}")).await;
     };
-    // The second subscriber is added later, so it has had neither these events nor the first run.
+    // The second subscriber is added later, so it has not had the first run, and fills itself with these events.
     assert_eq!(rig.rebuild(1).await["state"], "finished");
     for n in 1..=20 {
         rig.publish(n.into(), n, 0).await;
@@ -129,6 +129,8 @@ async fn a_read_model_is_rebuilt_as_one_in_stream_order_and_its_parked_deliverie
     world.until_acknowledged(40).await;
     first.stop().await.unwrap();
     let second = world.run(service().subscribe(AnswerRow).subscribe(OpenRow)).await;
+    world.until_count("select count(*) from mesh.rebuild where run = 0 and state = 'finished'", 1).await;
+    assert_eq!(rig.numbers().await, Vec::from_iter((1..=20).map(|n| n * 100)));
     let preview = rig.operator.ask("rebuild.preview", json!({ "subscriber": "rows" })).await;
     assert_eq!([&preview["messages"], &preview["subscribers"]], [&json!(40), &json!(["answer", "list"])]);
 

@@ -12,6 +12,7 @@ mod examine;
 mod expected;
 mod finding;
 mod library;
+mod omissions;
 mod order;
 mod replies;
 mod route;

@@ -15,7 +15,7 @@ impl Observer {
     /// # Errors
     /// When there is none of this name, or its service does not answer.
     pub async fn subscriber(&self, service: &str, name: &str) -> Result<SubscriberState, Error> {
-        let Subscribers { subscribers } = self.ask(service, Endpoint::SubscriberList.name(), &json!({})).await?;
+        let Subscribers { subscribers, .. } = self.ask(service, Endpoint::SubscriberList.name(), &json!({})).await?;
         let found = subscribers.into_iter().find(|subscriber| subscriber.name == name);
         found
             .map(|found| state(service, found))

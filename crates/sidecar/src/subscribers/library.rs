@@ -71,6 +71,8 @@ pub struct Cron {
     pub schedule: String,
     /// The time zone in which the expression is read.
     pub time_zone: String,
+    /// Whether only the latest of the missed runs is made up.
+    pub latest_only: bool,
 }
 
 #[derive(Deserialize)]
@@ -103,6 +105,8 @@ pub(super) struct OperationTable {
 pub(super) struct CronTable {
     schedule: Spanned<String>,
     time_zone: Option<String>,
+    #[serde(default)]
+    latest_only: bool,
     #[serde(default)]
     pub(super) publishes: Vec<Spanned<String>>,
 }
@@ -223,5 +227,10 @@ pub(super) fn requests(file: &File) -> Result<BTreeMap<String, Requests>, Locate
 pub(super) fn cron((key, table): (&Spanned<String>, &CronTable)) -> Result<Cron, Located> {
     let (schedule, time_zone) = (table.schedule.get_ref(), table.time_zone.as_deref().unwrap_or("UTC"));
     mesh::remote::check_schedule(schedule, time_zone).map_err(|problem| (table.schedule.span(), problem))?;
-    Ok(Cron { name: name(key)?, schedule: schedule.clone(), time_zone: time_zone.to_owned() })
+    Ok(Cron {
+        name: name(key)?,
+        schedule: schedule.clone(),
+        time_zone: time_zone.to_owned(),
+        latest_only: table.latest_only,
+    })
 }

@@ -150,6 +150,7 @@ class Redo(Handler):
 class Cron(Handler):
     schedule: str
     time_zone: str
+    latest_only: bool
 
 
 @dataclass(frozen=True)

@@ -85,7 +85,9 @@ class Registry(Generic[Db]):
             sagas=[_saga(saga, steps) for saga, steps in sagas.items()],
             operations=[_operation(it) for it in self._operations()],
             crons=[
-                _emitter(it, schedule=it.schedule, time_zone=it.time_zone) for it in emitters if isinstance(it, Cron)
+                _emitter(it, schedule=it.schedule, time_zone=it.time_zone, latest_only=it.latest_only or None)
+                for it in emitters
+                if isinstance(it, Cron)
             ],
             publishers={it.name: _types(it.publishes) for it in emitters if type(it) is Emitter},
             requests={it.name: offer for it in emitters if type(it) is Emitter and (offer := self._requests(it.name))},

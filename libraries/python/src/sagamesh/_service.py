@@ -271,20 +271,23 @@ class Service(Registry[Db]):
         return declare
 
     def cron(
-        self, schedule: str, *, time_zone: str = "UTC", name: str | None = None
+        self, schedule: str, *, time_zone: str = "UTC", latest_only: bool = False, name: str | None = None
     ) -> Callable[[Callable[[Effects[P], datetime], Done]], Callable[[Effects[P], datetime], Done]]:
         """Declares a function `(effects: Effects[...], due: datetime)`, whose events are published once a run.
 
         `schedule` is a cron pattern, such as `"0 18 * * MON-FRI"`, in the IANA zone `time_zone`. `due` is in UTC. A run
         can only publish. It has no transaction, so it can be `def` or `async def` with any adapter. The stored `name`
         defaults to the function's, with dashes.
+
+        Runs that were missed are made up in order, up to the latest 1,000. With `latest_only`, only the latest is.
         """
 
         def declare(function: Callable[[Effects[P], datetime], Done]) -> Callable[[Effects[P], datetime], Done]:
             publishes, others = signature(function, Effects)
             if len(others) != 1:
                 raise DeclarationError(f"{function.__qualname__}: give it one more parameter, `due: datetime`")
-            self._register(Cron(name or dashed(function.__name__), publishes, function, schedule, time_zone))
+            stored_name = name or dashed(function.__name__)
+            self._register(Cron(stored_name, publishes, function, schedule, time_zone, latest_only))
             return function
 
         return declare

@@ -86,7 +86,7 @@ impl<S: DeadLetterStore> Control<S> {
             Endpoint::Capture => self.capture(read(body)?).await,
             Endpoint::Replay if self.replayer.in_sandbox => encode(&self.replayer.step_and_publish(read(body)?).await),
             Endpoint::Replay => Err(Refused::NotFound("this process is not in a sandbox".to_owned())),
-            Endpoint::SubscriberList => self.reply(subscribers::list(store).await?),
+            Endpoint::SubscriberList => self.reply(subscribers::list(store, self.mesh.as_ref().map(Mesh::pool)).await?),
             Endpoint::SubscriberPause => {
                 self.reply(subscribers::pause(store, read(body)?, self.context.clock.now()).await?)
             }

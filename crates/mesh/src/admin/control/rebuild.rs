@@ -5,9 +5,8 @@ use envelope::Timestamp;
 
 use super::request::Refused;
 use super::subscribers::{named, require_record};
-use crate::admin::rebuild::{Rebuilder, page};
+use crate::admin::rebuild::Rebuilder;
 use crate::store::operation::sanitize_reason;
-use crate::store::postgres::erasure::gaps;
 use crate::store::postgres::rebuild::model::ReadModel;
 use crate::store::postgres::rebuild::run;
 
@@ -34,28 +33,19 @@ pub(super) async fn preview(rebuilder: &Rebuilder, request: ShowRequest) -> Resu
     }
     let (stream, failed) = (&rebuilder.stream, |error| Refused::failed(&error));
     let state = stream.state().await.map_err(failed)?;
-    let (mut all, mut messages) = (0, 0);
-    for event in model.events() {
-        all += stream.count(&page::filter(&event)).await.map_err(failed)?;
-    }
+    let all = rebuilder.count(&model).await.map_err(|error| Refused::failed(&*error))?;
+    let mut messages = 0;
     for version in model.reads() {
         messages += stream.count(&format!("evt.{version}.*")).await.map_err(failed)?;
     }
-    let (pool, mut deleted) = (rebuilder.pool(), stream.deleted().await.map_err(failed)?);
-    let unexpired_from = gaps::unexpired_from(pool, state.first_sequence).await?;
-    deleted.extend(unexpired_from..state.first_sequence);
-    let types = Vec::from_iter(model.reads().iter().map(ToString::to_string));
-    let gaps = Gaps {
-        erased: gaps::erased(pool, &types, state.created, unexpired_from).await?,
-        unknown: gaps::unrecorded(pool, state.created, &deleted).await?.len() as u64,
-    };
+    let (lost, gaps) = rebuilder.missing(&model, &state).await.map_err(|error| Refused::failed(&*error))?;
     let preview = Preview {
         event: model.events().join(", "),
         messages,
         other_versions: all.saturating_sub(messages),
-        lost: unexpired_from.saturating_sub(1),
+        lost,
         reaches_back_to: state.first_stored_at.map(Timestamp::from_offset),
-        latest: run::show(pool, &model).await?,
+        latest: run::show(rebuilder.pool(), &model).await?,
     };
     let subscribers = model.subscribers.iter().map(|subscriber| subscriber.name()).collect();
     Ok(Previewed { messages: PreviewWithGaps { preview, gaps: Some(gaps) }, subscribers })

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use control::explain::Delivered;
-use control::subscriber::{PAUSED, Pause, PauseRequest, Subscriber, Subscribers};
+use control::subscriber::{Omission, PAUSED, Pause, PauseRequest, Subscriber, Subscribers};
 use envelope::Timestamp;
+use sqlx::PgPool;
 
 use super::request::Refused;
 use crate::delivery::dead_letter::refusal::AUTO_RETRIED;
@@ -32,12 +33,31 @@ pub(super) fn require_record(who: &str, reason: &str) -> Result<(), Refused> {
     Ok(())
 }
 
-pub(super) async fn list(store: &impl DeadLetterStore) -> Result<Subscribers, Refused> {
+pub(super) async fn list(store: &impl DeadLetterStore, pool: Option<&PgPool>) -> Result<Subscribers, Refused> {
     let mut subscribers = Vec::new();
     for subscriber in store.registry().iter() {
         subscribers.push(show(store, subscriber.name()).await?);
     }
-    Ok(Subscribers { subscribers })
+    let omissions = match pool {
+        Some(pool) => omissions(pool).await?,
+        None => Vec::new(),
+    };
+    Ok(Subscribers { subscribers, omissions })
+}
+
+/// A later rebuild ends a read model's omission, because the operator has then accepted what is missing.
+async fn omissions(pool: &PgPool) -> sqlx::Result<Vec<Omission>> {
+    let select = sqlx::query!(
+        r#"
+        select subscriber as "name!", omission as "detail!", requested_at as "recorded_at!"
+        from mesh.rebuild where run = 0 and omission is not null
+        union all
+        select name, omission, omitted_at from mesh.cron where omission is not null
+        order by 1
+        "#
+    );
+    let rows = select.fetch_all(pool).await?.into_iter();
+    Ok(rows.map(|row| Omission { name: row.name, detail: row.detail, recorded_at: row.recorded_at.into() }).collect())
 }
 
 async fn show(store: &impl DeadLetterStore, name: &str) -> Result<Subscriber, Refused> {

@@ -4,12 +4,14 @@
 //! everything that the subscribers have handled lies before the stream's end. The rebuild applies the stream up to there, and the
 //! parked deliveries follow.
 
-pub(super) mod page;
+mod fill;
+mod page;
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
+use control::rebuild::Gaps;
 use futures_util::future::join_all;
 use sqlx::PgPool;
 use tokio::sync::Notify;
@@ -18,7 +20,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::delivery::{Delivery, Incoming, Outage, Registry};
 use crate::nats::Broker;
-use crate::nats::stream::{Consumption, Stream};
+use crate::nats::stream::{Consumption, Stream, StreamState};
+use crate::store::postgres::erasure::gaps;
 use crate::store::postgres::rebuild::apply::{Applier, Feed};
 use crate::store::postgres::rebuild::model::ReadModel;
 use crate::store::postgres::rebuild::run::{self, Run};
@@ -50,17 +53,20 @@ pub(crate) struct Rebuilder {
     pub(super) stream: Stream,
     /// Notified when a rebuild has been recorded.
     pub(super) started: Notify,
+    /// Cancelled once every new subscriber of a read model is recorded. Until then, this replica must run no delivery.
+    pub(crate) admitted: CancellationToken,
     delivery: Delivery<SqlInbox>,
 }
 
 impl Rebuilder {
     pub(crate) fn new(inbox: SqlInbox, registry: Registry, broker: &Arc<Broker>) -> Arc<Self> {
         let context = Arc::clone(&inbox.context);
-        let stream = Stream::new(Arc::clone(broker), context.name, Consumption::Nobody);
+        let stream = Stream::new(Arc::clone(broker), context.name, Consumption::Subscribers);
         Arc::new(Self {
             registry,
             stream,
             started: Notify::new(),
+            admitted: CancellationToken::new(),
             delivery: Delivery::new(inbox, context, Duration::ZERO),
         })
     }
@@ -69,9 +75,32 @@ impl Rebuilder {
         &self.delivery.inbox.pool
     }
 
-    /// Works on recorded rebuilds until `soft` is cancelled.
+    /// The number of messages that have expired from the stream, and the gaps that the read model may have among the others.
+    pub(super) async fn missing(&self, model: &ReadModel, state: &StreamState) -> anyhow::Result<(u64, Gaps)> {
+        let mut deleted = self.stream.deleted().await?;
+        let unexpired_from = gaps::unexpired_from(self.pool(), state.first_sequence).await?;
+        deleted.extend(unexpired_from..state.first_sequence);
+        let types = Vec::from_iter(model.reads().iter().map(ToString::to_string));
+        let gaps = Gaps {
+            erased: gaps::erased(self.pool(), &types, state.created, unexpired_from).await?,
+            unknown: gaps::unrecorded(self.pool(), state.created, &deleted).await?.len() as u64,
+        };
+        Ok((unexpired_from.saturating_sub(1), gaps))
+    }
+
+    /// The number of the stream's messages of the read model's events, in any major version.
+    pub(super) async fn count(&self, model: &ReadModel) -> anyhow::Result<u64> {
+        let mut count = 0;
+        for event in model.events() {
+            count += self.stream.count(&page::filter(&event)).await?;
+        }
+        Ok(count)
+    }
+
+    /// Records the fills of new subscribers, and then works on recorded rebuilds until `soft` is cancelled.
     pub(crate) async fn run(self: Arc<Self>, soft: CancellationToken) {
-        let models = Vec::from_iter(ReadModel::all(&self.registry).filter(|model| model.refusal().is_none()));
+        let models = Vec::from_iter(ReadModel::all(&self.registry).filter(ReadModel::fills_itself));
+        soft.run_until_cancelled(self.admit_all(&models)).await;
         join_all(models.iter().map(|model| self.follow(model, &soft)).collect::<Vec<_>>()).await;
         soft.cancelled().await;
     }
@@ -92,17 +121,19 @@ impl Rebuilder {
 
     /// Takes the next step of the read model's rebuild, if there is one and no other replica is at it.
     async fn work(&self, model: &ReadModel, stop: &CancellationToken) -> anyhow::Result<()> {
-        let Some(run) = Run::due(self.pool(), model).await? else { return Ok(()) };
-        if !run.is_whole {
+        let due = Run::due(self.pool(), model).await?;
+        let Some(run) = due.filter(|run| run.is_fill() || model.refusal().is_none()) else { return Ok(()) };
+        // A subscriber has joined the read model since the run was recorded.
+        if !run.is_fill() && run.subscribers != model.names {
             return Ok(run::start_over(self.pool(), model).await?);
         }
-        let applier = Applier { inbox: self.delivery.inbox.clone(), model: model.clone(), run };
+        let applier = Applier { inbox: self.delivery.inbox.clone(), model: model.only(run.subscribers.clone()), run };
         let mut ended = Ok(());
         let step = async {
             ended =
                 if applier.run.is_reset { self.feed(&applier, stop).await } else { self.reset(&applier, stop).await };
         };
-        lease::hold_during(&applier.inbox, model.leader(), stop, step).await?;
+        lease::hold_during(&applier.inbox, applier.model.leader(), stop, step).await?;
         if let Err(error) = &ended {
             applier.run.record_error(self.pool(), &format!("{error:#}"), false).await?;
         }
@@ -142,8 +173,9 @@ impl Rebuilder {
             let (applied, following) = tokio::join!(join_all(applying), read(page.next));
             let has_failed = applied.into_iter().collect::<Result<Vec<bool>, _>>()?.contains(&false);
             serial_pages = if has_failed { AFTER_FAILURE } else { serial_pages.saturating_sub(1) };
-            if self.is_stream_replaced(run).await? {
-                return Ok(run::start_over(self.pool(), &applier.model).await?);
+            let state = self.stream.state().await?;
+            if is_stream_replaced(run, &state) {
+                return Ok(self.start_over(applier, &state).await?);
             }
             if stop.is_cancelled() || !run.advance(self.pool(), page.next).await? {
                 return Ok(());
@@ -156,13 +188,12 @@ impl Rebuilder {
         }
     }
 
-    /// Whether the run's sequences have lost their meaning.
-    async fn is_stream_replaced(&self, run: &Run) -> anyhow::Result<bool> {
-        let state = self.stream.state().await?;
-        // The database stores less than the server's nanoseconds.
-        let is_same =
-            run.stream_created.is_some_and(|created| (created - state.created).abs() < Duration::from_millis(1));
-        Ok(!is_same || state.last_sequence < run.last_sequence)
+    async fn start_over(&self, applier: &Applier, stream: &StreamState) -> sqlx::Result<()> {
+        if applier.run.is_fill() {
+            crate::store::postgres::rebuild::fill::start_over(self.pool(), &applier.model, stream).await
+        } else {
+            run::start_over(self.pool(), &applier.model).await
+        }
     }
 
     /// Splits the events that the consumer would deliver into lanes, so that each key stays in one.
@@ -180,6 +211,13 @@ impl Rebuilder {
         }
         Ok(lanes)
     }
+}
+
+/// Whether the run's sequences have lost their meaning.
+fn is_stream_replaced(run: &Run, state: &StreamState) -> bool {
+    // The database stores less than the server's nanoseconds.
+    let is_same = run.stream_created.is_some_and(|created| (created - state.created).abs() < Duration::from_millis(1));
+    !is_same || state.last_sequence < run.last_sequence
 }
 
 /// Applies events in their order. Returns false if a shared transaction failed.

@@ -69,6 +69,8 @@ pub struct RemoteCron {
     pub time_zone: String,
     /// The events that it may publish.
     pub publishes: Vec<envelope::EventType>,
+    /// Whether only the latest of the missed runs is made up.
+    pub latest_only: bool,
 }
 
 /// A recorded request to an application's own route, as a replay sends it.

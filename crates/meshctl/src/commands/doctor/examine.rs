@@ -20,8 +20,8 @@ use serde_json::Value;
 use super::checks;
 use super::expected::{Expected, Local};
 use super::{
-    Check, Finding, State, accounts, certificates, connections, contracts, dead_letters, library, order, replies,
-    route, space, subscribers,
+    Check, Finding, State, accounts, certificates, connections, contracts, dead_letters, library, omissions, order,
+    replies, route, space, subscribers,
 };
 use crate::commands::outbox;
 
@@ -242,6 +242,9 @@ async fn examine_service(
         }
     };
     found.push(outbox);
+    if endpoints.contains(Endpoint::SubscriberList.name()) {
+        found.extend(omissions::check(broker, service).await);
+    }
     if probe {
         found.push(route::probe(broker, service).await);
     }

@@ -94,6 +94,8 @@ pub(super) enum Finding {
     SkippedEventsUnknown,
     /// Events were acknowledged without being delivered to a declared subscriber.
     EventsSkipped,
+    /// A new read model lacks events that the stream no longer had, or too many cron runs were missed to make up all.
+    WorkOmitted,
     /// A service's dead letters cannot be listed.
     DeadLettersUnknown,
     /// A service has parked or dead deliveries.

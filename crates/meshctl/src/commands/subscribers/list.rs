@@ -91,7 +91,13 @@ impl fmt::Display for Listed {
             };
             rows.push([service.clone(), name.clone(), "-".to_owned(), parked.to_string(), state]);
         }
-        f.write_str(&table("", rows))
+        f.write_str(&table("", rows))?;
+        for reply in &self.services {
+            for omission in &reply.content.omissions {
+                write!(f, "\n{}/{}: {}", reply.service, Escaped(&omission.name), Escaped(&omission.detail))?;
+            }
+        }
+        Ok(())
     }
 }
 

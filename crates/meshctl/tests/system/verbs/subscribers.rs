@@ -33,6 +33,9 @@ async fn a_subscriber_is_paused_rehearsed_resumed_and_rebuilt() {
     let database =
         testkit::database("orders", |url: String| async move { migrate(&service(), &url).await }).await.unwrap();
     sqlx::raw_sql("create table decline as select 100 as n").execute(database.pool()).await.unwrap();
+    let omitted = "insert into mesh.cron (name, next_at, updated_at, omission, omitted_at)
+                   values ('close-day', now(), now(), 'runs were left out', now())";
+    sqlx::raw_sql(omitted).execute(database.pool()).await.unwrap();
     let mut config = Config::new(database.url().parse().unwrap(), nats.url());
     config.process.listen = ([127, 0, 0, 1], 0).into();
     config.process.nats_creds = Some(nats.creds_file("orders").unwrap().into());
@@ -46,6 +49,8 @@ async fn a_subscriber_is_paused_rehearsed_resumed_and_rebuilt() {
     for (line, expected, code) in [
         ("subscribers list orders", "1       paused by kim", 0),
         ("doctor", "warning  subscribers of orders: its consumer does not declare list-declines,", 1),
+        ("doctor", "warning  orders/close-day: runs were left out", 1),
+        ("subscribers list orders", "orders/close-day: runs were left out", 0),
         ("dead redrive --service orders --rehearse", "would publish orders.order_cancelled.v1: {", 0),
         ("subscribers resume orders cancel-declined-order", "is running", 0),
         ("subscribers resume orders nobody", "there is no subscriber \"nobody\"", 1),

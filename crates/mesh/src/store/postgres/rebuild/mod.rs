@@ -5,6 +5,7 @@
 //! is killed and however often the stream holds the event.
 
 pub(crate) mod apply;
+pub(crate) mod fill;
 pub(crate) mod model;
 mod remote;
 pub(crate) mod run;

@@ -14,7 +14,7 @@ pub(crate) struct ReadModel {
     /// In the order in which they get an event that several consume.
     pub(crate) subscribers: Vec<Arc<dyn ErasedSubscriber>>,
     /// Their names, sorted. The first one holds the lease and the count of dead letters.
-    pub(super) names: Vec<String>,
+    pub(crate) names: Vec<String>,
 }
 
 impl ReadModel {
@@ -33,6 +33,23 @@ impl ReadModel {
     pub(crate) fn all(registry: &Registry) -> impl Iterator<Item = Self> {
         let models = registry.iter().map(|subscriber| (Self::of(registry, subscriber), subscriber.name()));
         models.filter(|(model, subscriber)| model.leader() == *subscriber).map(|(model, _)| model)
+    }
+
+    /// The part that these subscribers fill. `names` is sorted and not empty.
+    pub(crate) fn only(&self, names: Vec<String>) -> Self {
+        let mut subscribers = self.subscribers.clone();
+        subscribers.retain(|subscriber| names.iter().any(|name| name == subscriber.name()));
+        Self { name: self.name, subscribers, names }
+    }
+
+    /// Whether a new subscriber of it gets the stream's earlier events: it is marked as a read model, and has no other effect.
+    pub(crate) fn fills_itself(&self) -> bool {
+        self.subscribers.iter().all(|subscriber| {
+            let is_marked = subscriber.options().rebuilds || subscriber.options().read_model.is_some();
+            is_marked
+                && !subscriber.kind().calls_outside()
+                && subscriber.published_names().is_none_or(|it| it.is_empty())
+        })
     }
 
     pub(crate) fn leader(&self) -> &str {

@@ -87,7 +87,7 @@ async fn has_unapplied(inbox: &SqlInbox, run: &Run, subscriber: &str, events: &[
         r#"
         select exists (select from unnest($2::uuid[]) as id
                        where not exists (select from mesh.inbox where event_id = id and subscriber = $1
-                                           and (rebuild >= $3 or no_effect = 'dead_letter') offset 0)) as "has_unapplied!"
+                                           and (coalesce(rebuild, 0) >= $3 or no_effect = 'dead_letter') offset 0)) as "has_unapplied!"
         "#,
         subscriber,
         events,

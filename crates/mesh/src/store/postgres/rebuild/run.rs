@@ -12,10 +12,9 @@ use crate::store::operation::sanitize_reason;
 /// A rebuild that has work to do.
 #[derive(Debug, Clone)]
 pub(crate) struct Run {
-    subscribers: Vec<String>,
+    /// Those of the read model's subscribers that the run was recorded for, in the order of their names.
+    pub(crate) subscribers: Vec<String>,
     pub(super) number: i32,
-    /// False if a subscriber has joined the read model since the run was recorded.
-    pub(crate) is_whole: bool,
     pub(crate) is_reset: bool,
     pub(crate) stream_created: Option<OffsetDateTime>,
     pub(crate) next_sequence: u64,
@@ -80,25 +79,29 @@ impl Run {
         let select = sqlx::query!(
             r#"
             select run, state = 'feeding' as "is_reset!", stream_created, next_sequence, last_sequence,
-                   cardinality($1::text[]) = (select count(*) from mesh.rebuild o
-                                              where o.subscriber = any ($1) and (o.run, o.state, o.requested_at)
-                                                    = (r.run, r.state, r.requested_at)) as "is_whole!"
+                   array(select o.subscriber from mesh.rebuild o
+                         where o.subscriber = any ($1) and (o.run, o.state, o.requested_at) = (r.run, r.state, r.requested_at)
+                         order by o.subscriber collate "C") as "subscribers!"
             from mesh.rebuild r
             where subscriber = any ($1) and state in ('resetting', 'feeding')
               and not exists (select from mesh.subscriber where name = any ($1) and paused_at is not null)
-            limit 1
+            order by run desc, requested_at limit 1
             "#,
             &model.names,
         );
         Ok(select.fetch_optional(pool).await?.map(|row| Self {
-            subscribers: model.names.clone(),
+            subscribers: row.subscribers,
             number: row.run,
-            is_whole: row.is_whole,
             is_reset: row.is_reset,
             stream_created: row.stream_created,
             next_sequence: row.next_sequence.unsigned_abs(),
             last_sequence: row.last_sequence.unsigned_abs(),
         }))
+    }
+
+    /// Whether it fills new subscribers, and so resets nothing.
+    pub(crate) fn is_fill(&self) -> bool {
+        self.number == 0
     }
 
     /// Records that everything before `next` is applied, which may finish the run. Returns false if it is paused or replaced.

@@ -28,16 +28,18 @@ async fn a_lost_request_and_its_delivery_are_redone_with_their_context() {
 async fn a_cron_run_that_the_database_lost_is_not_published_again() {
     let (bed, running) = Bed::with(service(), |_| {}).await;
     running.stop().await.unwrap();
-    execute(bed.world.pool(), "insert into mesh.cron values ('strike', '2020-01-01', '2019-01-01')").await;
+    let two_missed =
+        "insert into mesh.cron values ('strike', date_trunc('second', now()) - interval '2 years', '2019-01-01')";
+    execute(bed.world.pool(), two_missed).await;
     let replica = bed.lagging().await;
     let running = bed.world.run(striking("@yearly")).await;
-    bed.world.until_count("select count(*) from mesh.outbox_sent", 1).await;
+    bed.world.until_count("select count(*) from mesh.outbox_sent", 2).await;
 
     bed.fail_over(replica).await;
     bed.world.until_count("select count(*) from mesh.cron where next_at > now()", 1).await;
     // The key's version counts every publish, also one that the broker would deduplicate.
     let published = bed.world.count("select sum(version)::bigint from mesh.key_version").await;
-    assert_eq!([bed.world.count(NOTICED).await, bed.world.count(LETTERS).await, published], [1, 0, 1]);
+    assert_eq!([bed.world.count(NOTICED).await, bed.world.count(LETTERS).await, published], [1, 0, 2]);
     running.stop().await.unwrap();
 }
 
