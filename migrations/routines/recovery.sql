@@ -47,7 +47,7 @@ declare
     ticket   constant jsonb := delivery;
     root     constant uuid := ticket ->> 'root';
     first    constant uuid := ticket #>> '{redo,events,0,id}';
-    -- The stream has only digests of the `Idempotency-Key` and of the request, which `mesh.claim_key` looks for too.
+    -- The stream has only digests of the `Idempotency-Key` and of the request, which `mesh.claim_scoped_key` looks for too.
     restored constant text := 'restored ' || split_part(ticket ->> 'digest', '.', 1);
     setting  text;
 begin
@@ -60,7 +60,8 @@ begin
        or exists (select from mesh.outbox where event_id = first union all select from mesh.outbox_sent where event_id = first) then
         return 'null';
     end if;
-    delete from mesh.idempotency i where i.operation = ticket ->> 'subscriber' and i.key = restored;
+    delete from mesh.idempotency i
+    where i.operation = ticket ->> 'subscriber' and i.key = restored and i.scope in ('', split_part(ticket ->> 'digest', '.', 3));
     perform mesh.await_apply();
     setting := set_config('mesh.request', jsonb_build_object(
         'key', restored, 'fingerprint', encode(convert_to(split_part(ticket ->> 'digest', '.', 2), 'UTF8'), 'hex'))::text, true);

@@ -98,6 +98,7 @@ declare
     inherited   jsonb;
     problem     text;
     fingerprint bytea;
+    caller      text;
     claim       record;
     key         text;
     digest      text;
@@ -124,7 +125,9 @@ begin
         -- `jsonb` sorts the fields, so neither their order nor the spacing counts.
         fingerprint := sha256(convert_to(jsonb_build_array(
             split_part(sent.route, ' ', 1), sent.operation, nullif(sent.path, '{}'), sent.body::jsonb, inherited)::text, 'UTF8'));
-        claim := mesh.claim_key(sent.operation, sent.idempotency_key, fingerprint);
+        -- An older library sends no `credentials`, and names no user although it may have one.
+        caller := case when sent.credentials is not null then jsonb_build_array(inherited, sent.user_id)::text end;
+        claim := mesh.claim_scoped_key(sent.operation, sent.idempotency_key, fingerprint, caller, sent.credentials);
         if claim.answer is not null then
             answer := claim.answer;
             return;
@@ -152,15 +155,18 @@ comment on function mesh.admit_request is
     'Claims the key of a request and returns its ticket, or else the answer that it gets without running';
 
 -- Takes an `Idempotency-Key` as the runtime does. `answer` is null if the key is new; it is then locked until the transaction ends.
-create or replace function mesh.claim_key(operation text, header text, fingerprint bytea, out key text, out digest text, out answer text)
+-- `caller` is any text that tells callers apart. Without one, the key is that of all callers, as it is for an older build.
+create or replace function mesh.claim_scoped_key(
+    operation text, header text, fingerprint bytea, caller text, credentials text, out key text, out digest text, out answer text)
 language plpgsql set search_path = pg_catalog, pg_temp as $$
 #variable_conflict use_variable
 declare
     malformed constant text := 'must be 1 to 255 visible ASCII characters';
-    reused    constant text := 'was used for a request that differs in its path or body, or in its context';
     lock      text;
+    scope     text;
+    restored  text;
+    is_locked boolean;
     stored    mesh.idempotency;
-    headers   jsonb;
 begin
     key := btrim(header, ' ' || chr(9));
     if starts_with(key, '"') then
@@ -171,30 +177,57 @@ begin
         return;
     end if;
     lock := concat_ws(chr(31), 'mesh/http', operation, key);
-    digest := mesh.digest(convert_to(lock, 'UTF8')) || '.' || mesh.digest(convert_to(lock, 'UTF8') || fingerprint);
-    if not pg_try_advisory_xact_lock(hashtextextended(lock, 0)) then
+    scope := mesh.digest(convert_to(lock || chr(31) || caller, 'UTF8'));
+    digest := concat_ws('.', mesh.digest(convert_to(lock, 'UTF8')), mesh.digest(convert_to(lock, 'UTF8') || fingerprint), scope, credentials);
+    -- The shared lock keeps out an older build, which locks the key for all callers.
+    is_locked := case when scope is null then pg_try_advisory_xact_lock(hashtextextended(lock, 0))
+                      else pg_try_advisory_xact_lock_shared(hashtextextended(lock, 0))
+                           and pg_try_advisory_xact_lock(hashtextextended(scope, 0)) end;
+    if not is_locked then
         answer := mesh.problem(409, 'request-in-progress',
                                'a request with this Idempotency-Key is still running; its reply can be had by repeating it');
         return;
     end if;
     -- Recovery stores the key of a lost request under its digest. With `in`, a plan from an empty table might read all keys.
-    select i.* into stored
-    from (values (key), ('restored ' || split_part(digest, '.', 1))) as wanted (spelling),
-         lateral (select * from mesh.idempotency i where i.operation = operation and i.key = wanted.spelling offset 0) as i;
-    if not found then
-        return;
-    elsif stored.fingerprint not in (fingerprint, convert_to(split_part(digest, '.', 2), 'UTF8')) then
-        answer := mesh.problem(422, 'idempotency-key-reused', 'this Idempotency-Key ' || reused, 'Idempotency-Key', reused);
-        return;
+    restored := 'restored ' || split_part(digest, '.', 1);
+    if scope is null then
+        select i.* into stored
+        from (values (key), (restored)) as wanted (spelling),
+             lateral (select * from mesh.idempotency i where i.operation = operation and i.key = wanted.spelling offset 0) as i;
+    else
+        select i.* into stored
+        from (values (key, scope), (key, ''), (restored, scope), (restored, '')) as wanted (spelling, owner),
+             lateral (select * from mesh.idempotency i
+                      where i.operation = operation and i.key = wanted.spelling and i.scope = wanted.owner offset 0) as i;
+    end if;
+    if found then
+        answer := mesh.stored_answer(stored, fingerprint, digest, credentials);
+    end if;
+end
+$$;
+
+-- The answer to a request whose key is stored: the stored reply if it is the same request, and otherwise a refusal.
+create or replace function mesh.stored_answer(stored mesh.idempotency, fingerprint bytea, digest text, credentials text) returns text
+language plpgsql stable as $$
+declare
+    reused  constant text := 'was used for a request with another path, body or credentials';
+    refusal jsonb;
+    headers jsonb;
+begin
+    if stored.fingerprint not in (fingerprint, convert_to(split_part(digest, '.', 2), 'UTF8'))
+       or stored.scope <> '' and stored.credentials <> credentials then
+        refusal := mesh.problem(422, 'idempotency-key-reused', 'this Idempotency-Key ' || reused, 'Idempotency-Key', reused);
+        -- An older build took its fingerprint with the secrets in it, which a library sends only when it is told so.
+        return refusal || case when stored.scope = '' then jsonb '{"unscoped": true}' else '{}' end;
     end if;
     select jsonb_object_agg(pair ->> 0, pair -> 1) into headers from jsonb_array_elements(stored.headers::jsonb) as pair;
-    answer := '{"replayed":true,"reply":{' || concat_ws(',',
+    return '{"replayed":true,"reply":{' || concat_ws(',',
         '"status":' || stored.status, '"location":' || (headers -> 'location')::text,
         '"awaiting":' || (headers -> 'mesh-awaited-key')::text, '"body":' || nullif(convert_from(stored.body, 'UTF8'), '')) || '}}';
 end
 $$;
 
--- One half of the header `ce-requestdigest`.
+-- One part of the header `ce-requestdigest`.
 create or replace function mesh.digest(bytes bytea) returns text language sql immutable strict
 return translate(encode(substr(sha256(bytes), 1, 16), 'base64'), '+/=', '-_');
 
@@ -257,8 +290,10 @@ begin
         perform mesh.record_silent_request(ticket, (ticket ->> 'flow')::uuid, request ->> 'record');
     end if;
     if request ->> 'key' is not null then
-        insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body)
-        values (ticket ->> 'subscriber', request ->> 'key', decode(request ->> 'fingerprint', 'hex'), (ticket ->> 'root')::uuid,
+        insert into mesh.idempotency (operation, key, scope, credentials, fingerprint, root_id, status, headers, body)
+        values (ticket ->> 'subscriber', request ->> 'key',
+                coalesce(split_part(ticket ->> 'digest', '.', 3), ''), split_part(ticket ->> 'digest', '.', 4),
+                decode(request ->> 'fingerprint', 'hex'), (ticket ->> 'root')::uuid,
                 status::smallint, mesh.reply_headers(reply ->> 'location', reply ->> 'awaiting', body),
                 convert_to(coalesce(body, ''), 'UTF8'));
     end if;
@@ -279,8 +314,9 @@ begin
     where case when ticket ? 'record' and m.place not in (select e.place from unnest(effects) e where e.action = 'publish')
                then member ->> 'flow' is not null end;
 
-    insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body)
-    select ticket ->> 'subscriber', ticket ->> 'key', decode(ticket ->> 'fingerprint', 'hex'), (ticket ->> 'root')::uuid,
+    insert into mesh.idempotency (operation, key, scope, credentials, fingerprint, root_id, status, headers, body)
+    select ticket ->> 'subscriber', ticket ->> 'key', split_part(ticket ->> 'digest', '.', 3), split_part(ticket ->> 'digest', '.', 4),
+           decode(ticket ->> 'fingerprint', 'hex'), (ticket ->> 'root')::uuid,
            -- The column refuses the null that a bad status becomes.
            case when head.status ~ '^[2-5][0-9][0-9]$' then head.status::smallint end,
            mesh.reply_headers(head.location, head.awaiting, reply.body), convert_to(coalesce(reply.body, ''), 'UTF8')

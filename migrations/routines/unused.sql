@@ -27,3 +27,9 @@ create or replace function mesh.first_event(root uuid, effects json) returns tab
     where root is not null and effect ->> 'do' = 'publish' limit 1
 $$;
 comment on function mesh.first_event is 'Unused, except by a batch that is running during the upgrade from 0.3.0';
+
+create or replace function mesh.claim_key(operation text, header text, fingerprint bytea, out key text, out digest text, out answer text)
+language sql set search_path = pg_catalog, pg_temp as $$
+    select * from mesh.claim_scoped_key(operation, header, fingerprint, null, null)
+$$;
+comment on function mesh.claim_key is 'Unused, except by a request that is running during the upgrade from 0.5.0';

@@ -14,7 +14,9 @@ pub(crate) const USAGE: Usage = Usage {
         "shares_transactions",
         "recorded",
         "personal",
+        "secret",
         "context",
+        "user",
         "outcome",
         "wait",
         "is_backlogged",
@@ -42,6 +44,7 @@ pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<To
     let (declaration, hooks) = (arguments.declaration(), hooks(&arguments));
     let flags = ["only_publishes", "shares_transactions", "recorded"].map(|option| arguments.flag(option));
     let personal = arguments.item("personal", |names| quote!(const PERSONAL: &'static [&'static str] = &#names;));
+    let secret = arguments.item("secret", |names| quote!(const SECRET: &'static [&'static str] = &#names;));
     let wait = arguments.item("wait", |wait| quote!(const WAIT: ::core::time::Duration = #wait;));
     let reply = future(quote!(::mesh::http::Reply), quote!(::mesh::http::Problem));
     let items = quote! {
@@ -50,6 +53,7 @@ pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<To
         #declaration
         #(#flags)*
         #personal
+        #secret
         #wait
         #hooks
 
@@ -68,6 +72,10 @@ fn hooks(arguments: &Arguments) -> TokenStream {
         let context = quote!(::core::result::Result<::mesh::FlowContext, #problem>);
         quote!(fn context(&self, #request: &::mesh::http::RequestHead) -> #context { #hook(#request) })
     });
+    let user = arguments.item("user", |hook| {
+        let user = quote!(::core::result::Result<::core::option::Option<::std::string::String>, #problem>);
+        quote!(fn user(&self, #request: &::mesh::http::RequestHead) -> #user { #hook(#request) })
+    });
     let outcome = arguments.item("outcome", |hook| {
         let reply = future(quote!(::core::option::Option<::mesh::http::Reply>), &problem);
         quote!(fn outcome(&self, #tx: &mut ::mesh::Tx, #key: &str) -> #reply { #hook(#tx, #key) })
@@ -76,5 +84,5 @@ fn hooks(arguments: &Arguments) -> TokenStream {
         let answer = future(quote!(bool), quote!(::mesh::derived::SqlError));
         quote!(fn is_backlogged(&self, #pool: &::mesh::derived::PgPool) -> #answer { #hook(#pool) })
     });
-    quote!(#context #outcome #is_backlogged)
+    quote!(#context #user #outcome #is_backlogged)
 }

@@ -43,7 +43,7 @@ impl<'a> Command<'a> {
     pub(crate) fn new(arguments: &'a Explore, project: &'a Project, status: Status) -> anyhow::Result<Self> {
         let checks = Checks::read(project)?;
         arguments.load.iter().try_for_each(|load| load.check(project))?;
-        Output::new(&arguments.output, true)?;
+        Output::new(&arguments.output)?;
         let services = Services::new();
         Ok(Self { arguments, project, status, checks, services, flows: Vec::new(), races: None, saved: None })
     }
@@ -137,7 +137,7 @@ impl<'a> Command<'a> {
             gaps: Vec::new(),
         };
         header.add_writer(Header::BY_REPLAY);
-        let mut output = Output::new(&self.arguments.output, header.pseudonyms.is_empty())?;
+        let mut output = Output::new(&self.arguments.output)?;
         output.add(failure)?;
         output.finish(&header).map(|_| self.arguments.output.clone())
     }

@@ -241,8 +241,8 @@ pub use contracts_derive::call;
 /// | argument | sets, of the [`Operation`](http::Operation) |
 /// |---|---|
 /// | `"cancel-trip"`, `publishes![A, B]` | `NAME` and `PUBLISHES` |
-/// | `only_publishes = true`, `shares_transactions = true`, `recorded = false`, `personal = ["phone"]`, `wait = Duration::from_secs(10)` | that constant; optional |
-/// | `context = f`, `outcome = f`, `is_backlogged = f` | that method, to a function with its parameters but `self`; optional |
+/// | `only_publishes = true`, `shares_transactions = true`, `recorded = false`, `personal = ["phone"]`, `secret = ["pin"]`, `wait = Duration::from_secs(10)` | that constant; optional |
+/// | `context = f`, `user = f`, `outcome = f`, `is_backlogged = f` | that method, to a function with its parameters but `self`; optional |
 ///
 /// # Examples
 /// ```

@@ -22,6 +22,7 @@ pub mod protocol;
 mod pseudonyms;
 mod report;
 mod run;
+pub mod secrets;
 pub mod silent;
 pub mod state;
 

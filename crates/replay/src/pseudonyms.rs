@@ -112,7 +112,7 @@ impl Pseudonyms {
 
     /// A UUID, an IP address, a date and a number keep their type. Anything else keeps its length, its punctuation and the kind
     /// of each character, so that it passes the usual formats and patterns of a schema.
-    fn of(&self, value: &str) -> String {
+    pub(crate) fn of(&self, value: &str) -> String {
         if let Some(id) = Uuid::try_parse(value).ok().filter(|_| value.len() == 36) {
             let mut noise = self.noise(id.as_bytes());
             let bytes = std::array::from_fn(|_| noise.next().unwrap_or_default());

@@ -7,6 +7,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use crate::escape::plain;
+use crate::secrets;
 use crate::{Delivery, Difference, Ending, Flow, GapCause, Header, Missing, Replayed, Services, StoredEvent, compare};
 
 /// Further differences that the text lists after the first.
@@ -69,7 +70,7 @@ impl FlowReport {
             missing: Vec::from_iter(missing),
             reproduced: differences.is_empty(),
             varying: Vec::from_iter(captured.notes().varying),
-            remarks: Vec::new(),
+            remarks: requests_that_lack_a_secret(captured, replayed),
             differences,
             captured: rows(captured),
             replayed: rows(&replayed.flow),
@@ -96,6 +97,19 @@ impl FlowReport {
         }
         lines
     }
+}
+
+fn requests_that_lack_a_secret(captured: &Flow, replayed: &Replayed) -> Vec<String> {
+    let remark = |id: &Uuid| {
+        let event = captured.event(*id)?;
+        let requests = captured.sections(event.service()).requests;
+        let record = requests.iter().find(|record| record["mesh.event"] == id.to_string())?;
+        let operation = format!("{}/{}", event.service(), event.emitter());
+        secrets::has_string(record, secrets::REDACTED).then(|| {
+            format!("{operation} refused its request, which lacks a secret, so its events are those of the file")
+        })
+    };
+    replayed.not_run.iter().filter_map(remark).collect()
 }
 
 fn rows(flow: &Flow) -> Vec<Row> {

@@ -101,6 +101,8 @@ pub struct Replayed {
     pub(crate) published_in: HashMap<Uuid, usize>,
     /// Why a service could not redo an event, by its id.
     pub(crate) not_redone: HashMap<Uuid, String>,
+    /// The first events of the transactions that their service was asked to redo, and that came from the capture instead.
+    pub(crate) not_run: Vec<Uuid>,
     /// The silent requests that have failed, each with its error.
     pub(crate) refused: Vec<(SilentRequest, String)>,
 }
@@ -261,6 +263,9 @@ impl<S: Sandbox> Run<'_, S> {
         match reply.map_err(RunError::Sandbox)? {
             Reply::Failed(why) => drop(self.replayed.not_redone.insert(event.id(), why)),
             Reply::Unknown => {
+                if matches!(step.action, Action::Redo) {
+                    self.replayed.not_run.push(event.id());
+                }
                 for event in plan::transaction_of(self.captured, event) {
                     self.sandbox.inject(event).await.map_err(RunError::Sandbox)?;
                 }

@@ -16,12 +16,11 @@ pub struct Output {
     path: PathBuf,
     flows: BufWriter<File>,
     counts: Counts,
-    is_private: bool,
 }
 
 impl Output {
-    /// Creates the file's folder, and fails early if the path is not writable. A private file is readable only by its owner.
-    pub fn new(path: &Path, is_private: bool) -> anyhow::Result<Self> {
+    /// Creates the file's folder, and fails early if the path is not writable. The file will be readable only by its owner.
+    pub fn new(path: &Path) -> anyhow::Result<Self> {
         if path.exists() && !path.is_file() {
             return Err(Failure::usage(format!("cannot write {}: it is not a regular file", path.display())));
         }
@@ -29,7 +28,7 @@ impl Output {
         let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
         std::fs::create_dir_all(folder_of(&path)).map_err(|error| unwritable(&path, &error))?;
         let flows = tempfile::tempfile_in(folder_of(&path)).map_err(|error| unwritable(&path, &error))?;
-        Ok(Self { path, flows: BufWriter::new(flows), counts: Counts::default(), is_private })
+        Ok(Self { path, flows: BufWriter::new(flows), counts: Counts::default() })
     }
 
     /// Appends a flow. Nothing appears at the path before [`Self::finish`].
@@ -39,10 +38,10 @@ impl Output {
 
     /// Puts the whole file in place, with this header, and returns the counts of what it holds.
     pub fn finish(self, header: &Header) -> anyhow::Result<Counts> {
-        let Self { path, flows, counts, is_private } = self;
+        let Self { path, flows, counts } = self;
         let write = || -> io::Result<()> {
             let mut flows = flows.into_inner()?;
-            let mode = Permissions::from_mode(if is_private { 0o600 } else { 0o666 });
+            let mode = Permissions::from_mode(0o600);
             let mut whole = tempfile::Builder::new().permissions(mode).tempfile_in(folder_of(&path))?;
             write_header(&mut whole, header)?;
             flows.rewind()?;

@@ -83,7 +83,8 @@ pub(crate) fn kind(declared: &Subscribers, subscriber: &Subscriber) -> Kind {
 
 pub(crate) fn new(declared: Subscribers, program: LibraryProgram, subscribers: Vec<RemoteSubscriber>) -> Library {
     let Subscribers { operations, crons, mut publishers, requests, .. } = declared;
-    let operation = |Operation { name, only_publishes, .. }| RemoteOperation { name: name.leak(), only_publishes };
+    let operation =
+        |Operation { name, only_publishes, secret, .. }| RemoteOperation { name: name.leak(), only_publishes, secret };
     let cron = |Cron { name, schedule, time_zone, latest_only }| {
         let publishes = publishers.remove(&name).unwrap_or_default();
         RemoteCron { name: name.leak(), schedule, time_zone, publishes, latest_only }

@@ -4,23 +4,26 @@ import asyncio
 import random
 from collections.abc import Iterator
 from datetime import timedelta
-from types import ModuleType
+from functools import partial
+from types import ModuleType, SimpleNamespace
 from typing import Annotated, Any
 
+import flask
 import pytest
 from django.core.asgi import get_asgi_application
 from django.http import Http404
 from django.test import override_settings
 from django.views.decorators.csrf import csrf_exempt
-from fastapi import Depends, FastAPI, Header, HTTPException
-from pydantic import BaseModel, Field
+from fastapi import Depends, FastAPI, Header, HTTPException, Request
+from pydantic import BaseModel, Field, Secret, SecretStr
 
-from sagamesh import DeclarationError, Problem, Reply, Service
+from sagamesh import DeclarationError, Personal, Problem, Reply, Service
 from sagamesh._operations import dumps_with_raw, wait_seconds
 from sagamesh.asgi import application
 from sagamesh.django import Django, urls
 from sagamesh.django import Tx as DjangoTx
 from sagamesh.fastapi import mount
+from sagamesh.flask import mount as mount_into_flask
 from sagamesh.psycopg import Psycopg, Tx
 from sagamesh.testing import Bed, StartBed
 from shop import Answer, Expired, Ordered, Stocked, committed, delivery, post, send
@@ -71,6 +74,97 @@ def test_a_repeated_request_gets_the_first_reply_and_another_body_is_refused(sta
     assert (again.body, again.headers["idempotency-replayed"], again.published) == (first.body, "true", [])
     assert (other.status, other.body["type"]) == (422, "urn:mesh:problem:idempotency-key-reused")
     assert committed(bed) == (0, 1, 1)
+
+
+class Door(BaseModel):
+    code: SecretStr | None = Field(alias="doorCode")
+
+
+class Account(BaseModel):
+    password: Personal[str]
+    doors: list[Door]
+
+
+ACCOUNT = b'{"password": "hush-1", "doors": [{"doorCode": "hush-2"}], "answer": "hush-3", "price": 1.10}'
+
+
+def accounts() -> Service[Any]:
+    mesh = Service("shop", Psycopg())
+
+    @mesh.operation("POST /accounts/{name}/{code}", secret=["answer"], batch=8)
+    def sign_up(tx: Tx[Ordered], name: str, code: Secret[int], account: Account) -> dict[str, Any]:
+        assert (code.get_secret_value(), account.password[:4]) == (4711004711, "hush")
+        tx.publish(Ordered(name=name))
+        return {"api_key": "hush-4"} if name == "vault" else {"id": tx.derive_id("account")}
+
+    return mesh
+
+
+async def sign_up(app: Any, name: str = "ann", body: bytes = ACCOUNT, **headers: str) -> Answer:
+    return await send(app, f"POST /accounts/{name}/4711004711", body, {"idempotency-key": name, **headers})
+
+
+def test_a_key_belongs_to_its_caller_and_no_secret_is_stored(start_bed: StartBed) -> None:
+    def authenticate(request: Request, login: Annotated[str | None, Header()] = None) -> None:
+        request.state.user = login and {"id": login}
+
+    def status(body: bytes = ACCOUNT, **headers: str) -> tuple[int, bool]:
+        answer = asyncio.run(sign_up(app, "ann", body, **headers))
+        return answer.status, "idempotency-replayed" in answer.headers
+
+    async def burst() -> list[Answer]:
+        return await asyncio.gather(*(sign_up(app, "vault", login=f"user-{n}") for n in range(6)))
+
+    bed, app = start_bed(mesh := accounts()), FastAPI()
+    mount(app, mesh, dependencies=[Depends(authenticate)])
+    done, repeated, refused = (200, False), (200, True), (422, False)
+    assert [status(authorization=it) for it in ("hush-5", "hush-5", "hush-6")] == [done, repeated, refused]
+    assert status(ACCOUNT.replace(b"hush-1", b"hush-7"), authorization="hush-5") == refused
+    assert [status(login="ada", cookie=it) for it in ("a=1", "a=2")] == [done, repeated]
+    assert [it.json for it in asyncio.run(burst())] == [{"api_key": "hush-4"}] * 6
+    assert [it.status for it in asyncio.run(burst())] == [409] * 6
+    assert committed(bed) == (0, 0, 8)
+    stored = str(
+        bed.sql("select request from mesh.request union all select encode(body, 'escape') from mesh.idempotency")
+    )
+    assert ("hush" in stored, "4711004711" in stored, '"price":1.10' in stored) == (False, False, True), stored
+
+
+def test_a_key_holds_between_this_library_and_one_that_names_no_caller(start_bed: StartBed) -> None:
+    def claim_as_before(name: str) -> str:
+        fields = {"operation": "sign-up", "route": "POST /accounts/{name}/{code}", "idempotency_key": name}
+        request = dumps_with_raw({**fields, "path": {"name": name, "code": "4711004711"}}, "body", ACCOUNT.decode())
+        return f"select mesh.claim_request('{request}')"
+
+    bed, app = start_bed(mesh := accounts()), application(mesh)
+    bed.sql(claim_as_before("old") + """; select mesh.apply('{"effects": [[]], "reply": {"status": 201}}')""")
+    assert asyncio.run(sign_up(app, "old", authorization="hush-5")).status == 201
+    assert asyncio.run(sign_up(app, "old", ACCOUNT.replace(b"hush-1", b"hush-7"))).status == 422
+    assert asyncio.run(sign_up(app, "new", authorization="hush-5")).status == 200
+    assert "seed" not in bed.sql(claim_as_before("new"))[0][0]
+
+
+def test_flask_and_django_name_their_users(start_bed: StartBed, django_shop: tuple[Any, Bed, list[Any]]) -> None:
+    def log_in(view: Any) -> Any:
+        async def logged_in(request: Any, **path: str) -> Any:
+            request.user = SimpleNamespace(pk=request.headers["login"], is_authenticated=True)
+            return await view(request, **path)
+
+        return logged_in
+
+    mesh, _, patterns = django_shop
+    patterns += urls(mesh, decorators=[csrf_exempt, log_in])
+    logins = ("ada", "bob", "ada")
+    answers = [order(get_asgi_application(), "pen", login=it, idempotency_key="k") for it in logins]
+    assert [(it.status, "idempotency-replayed" in it.headers) for it in answers] == [(204, False)] * 2 + [(204, True)]
+
+    start_bed(mesh := accounts())
+    app = flask.Flask("shop")
+    app.before_request(lambda: setattr(flask.g, "user", flask.request.headers["login"]))
+    mount_into_flask(app, mesh)
+    post_as = partial(app.test_client().post, "/accounts/ann/4711004711", data=ACCOUNT, content_type="application/json")
+    ada, bob, again = (post_as(headers={"login": it, "idempotency-key": "k"}).json for it in logins)
+    assert ada == again != bob
 
 
 def test_a_refused_or_failed_request_changes_nothing(start_bed: StartBed) -> None:

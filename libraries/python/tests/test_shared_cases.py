@@ -14,13 +14,15 @@ from urllib.parse import unquote
 import psycopg
 import pytest
 
+from sagamesh._credentials import digest
 from sagamesh._durations import duration_of
 from sagamesh._failures import is_busy
 from sagamesh._flows import describe_flow
 from sagamesh._probe import Probe
-from sagamesh._record import Received, Recording, encode_record
+from sagamesh._record import Received, encode_record
 from sagamesh._samples import choices, variants
 from sagamesh._savepoints import _split
+from sagamesh._secrets import Secrets
 from sagamesh._sharing import Sharing
 from sagamesh._sql import tokens
 from sagamesh._statements import is_plain
@@ -107,8 +109,22 @@ def test_the_record_of_a_request(case: Case) -> None:
     segments = [unquote(it) for it in case["path"].split("/")[1:]]
     body = case["body"].encode()
     received = Received("POST", segments, case["parameters"], case["query"], case["content_type"], body)
-    record = encode_record(received, None, Recording(case["personal"], case["secret"]))
+    record = encode_record(received, None, Secrets(case["personal"], case["secret"]))
     assert (record and {name: json.loads(record)[name] for name in case["stored"] or {}}) == case["stored"]
+
+
+def test_the_names_of_secrets_and_the_replies_that_hold_one() -> None:
+    cases = read("secret-cases.json")
+    for name, when in cases["names"]:
+        found = (Secrets().is_secret(name), Secrets(personal=[name]).is_secret(name))
+        assert found == (when != "never", when == "always"), name
+    for body, has_secret in cases["replies"]:
+        assert Secrets().is_in(body) == has_secret, body
+
+
+@each_case("secret-cases.json", "credentials")
+def test_the_digests_of_credentials(case: Case) -> None:
+    assert digest("salt", case["headers"], case["secrets"]) == case["digest"]
 
 
 @each_case("sharing-cases.json", "cases")

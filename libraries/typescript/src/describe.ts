@@ -83,7 +83,7 @@ export function describe<Db>(registry: Registry<Db>): unknown {
       publishes: publishes(operation),
       recorded: operation.options.recorded ?? true,
       only_publishes: operation.options.onlyPublishes ?? false,
-      personal: [operation.body, operation.options.path].flatMap((type) => (type ? personalFields(type) : [])),
+      ...operation.secrets(),
     })),
     crons: crons.map((cron) => ({
       name: cron.name,

@@ -14,6 +14,7 @@ import { recordingRows } from "./found-rows.ts";
 import type { Hint } from "./hint.ts";
 import { toReply, type ReplyData } from "./reply.ts";
 import type { Pattern } from "./route.ts";
+import { replyToStore, type Secrets } from "./secrets.ts";
 import type { PublishOptions } from "./subscriber.ts";
 import { runHandler, runHook, type Claim } from "./tx.ts";
 
@@ -25,6 +26,8 @@ export interface RequestHead {
   readonly raw: unknown;
 }
 
+type UserId = string | number | null | undefined;
+
 export interface OperationOptions<Db, Declared extends AnyEvent, Path> extends PublishOptions<Declared> {
   /**
    * The name under which the requests are stored. The default derives from the route, as in `post-orders-id-cancel`, so
@@ -33,8 +36,17 @@ export interface OperationOptions<Db, Declared extends AnyEvent, Path> extends P
   name?: string;
   /** Checks and converts the parameters of the path. A request that fails it gets 400. */
   path?: z.ZodType<Path>;
-  /** Takes the flow's context from the request. Throw a `Problem` to refuse it. */
+  /**
+   * Takes the flow's context from the request. Throw a `Problem` to refuse it. Each context has `Idempotency-Key`s of
+   * its own, so leave out values that change with each retry.
+   */
   context?: (request: RequestHead) => Context | Promise<Context>;
+  /**
+   * Returns the id of the request's user, if it has one. Each user has `Idempotency-Key`s of their own, and may repeat
+   * a request with renewed credentials. The default is the user whom your authentication has left in `request.user` or
+   * `request.auth`. Without a user, a repeated key must come with the same credentials, or it gets 422.
+   */
+  user?: (request: RequestHead) => UserId | Promise<UserId>;
   /**
    * Answers a client that sends `Prefer: wait=N`, and waits for at most 60 seconds. Return the reply for the key that
    * you gave to `Reply.awaiting`, or undefined while there is none. The function runs in a transaction that is rolled
@@ -49,6 +61,16 @@ export interface OperationOptions<Db, Declared extends AnyEvent, Path> extends P
   onlyPublishes?: boolean;
   /** With false, the requests are not stored, and cannot be replayed. The default is true. */
   recorded?: boolean;
+  /**
+   * The fields that get pseudonyms in a capture, besides those that are marked with `personal()`. List a field of the
+   * request or the reply here to store it although it is named like a secret.
+   */
+  personal?: readonly string[];
+  /**
+   * The fields and the path's parameters that are never stored, besides those that are named like a password or a
+   * token. A reply with a secret is not stored, so a repeated request gets 409.
+   */
+  secret?: readonly string[];
   /**
    * Lets up to this many requests share a transaction, but never more than 128. The default is 1, whatever the
    * service's `batch` is.
@@ -70,6 +92,8 @@ export interface Operation<Db> extends Emitter {
   readonly body: z.ZodType;
   readonly options: OperationOptions<Db, AnyEvent, unknown>;
   readonly handle: (tx: never, body: never, path: never) => unknown;
+  /** The personal and the secret fields of its requests, by their options and by their types. */
+  readonly secrets: () => Secrets;
   /** The option `wait`. */
   readonly waitSeconds: number;
   /** The last read of an outcome in each lane. */
@@ -85,6 +109,9 @@ export interface Submission {
   context: Context;
   traceparent?: string;
   idempotency_key?: string;
+  user_id?: string;
+  /** The digest of its secrets, and of its credentials unless it has a user. It comes with a key. */
+  credentials?: string;
   rerun?: string;
 }
 
@@ -95,8 +122,10 @@ export interface Accepted<Db> {
   readonly operation: Operation<Db>;
   readonly context: Context;
   readonly hasKey: boolean;
-  /** The argument of `mesh.claim_request`. */
+  /** The argument of `mesh.claim_request`, without the request's secrets. */
   readonly claim: string;
+  /** The argument for a key that an older build has stored, with a fingerprint of the secrets too. */
+  readonly unscopedClaim: string | undefined;
   /** Gives each run its own arguments, since a handler may change what it gets. */
   readonly input: () => { readonly body: unknown; readonly path: unknown };
 }
@@ -107,6 +136,9 @@ export interface Executed {
   /** Present if the handler has run in a transaction of its own. */
   handlerMs?: number;
 }
+
+/** The result of `mesh.claim_request`. */
+type Claimed = { seed: string } | (Executed & { unscoped?: true });
 
 const RUNS_MAX = 3;
 /** The pause before another run, before jitter. */
@@ -119,15 +151,16 @@ export function lostRace(error: unknown): "unique key" | "serialization" | undef
   return ["40001", "40P01", "55P03"].includes(code) ? "serialization" : undefined;
 }
 
-/** Runs the handler of a claimed request. */
+/** Runs the handler of a claimed request. `stored` is the reply for a repeated one. */
 export async function handleRequest<Db>(
   claim: Claim<Db>,
   { operation, context, input, claim: submitted }: Accepted<Db>,
-): Promise<{ effects: Effect[]; reply: ReplyData; flow: string | undefined }> {
+): Promise<{ effects: Effect[]; reply: ReplyData; stored: ReplyData; flow: string | undefined }> {
   const [{ handle }, { body, path }] = [operation, input()];
   const run = () => runHandler(claim, operation, context, (tx) => handle(tx as never, body as never, path as never));
   const { result, effects, flow } = await recordingRows(claim, operation, () => recordedInput(submitted), run);
-  return { effects, reply: toReply(result), flow };
+  const reply = toReply(result);
+  return { effects, reply, stored: replyToStore(operation.secrets(), reply), flow };
 }
 
 /** The path and the body in the argument of `mesh.claim_request`, unless the request is not recorded. */
@@ -141,13 +174,16 @@ export async function execute<Db>(request: Accepted<Db>): Promise<Executed> {
   const { database } = request;
   let hasEffects = false;
   const run: Work<Db, Executed> = async (db) => {
-    const claim: { seed: string } | Executed = await call(database, db, "claim_request", request.claim);
+    let claim: Claimed = await call(database, db, "claim_request", request.claim);
+    if ("unscoped" in claim && request.unscopedClaim) {
+      claim = await call<Db, Claimed>(database, db, "claim_request", request.unscopedClaim);
+    }
     if ("reply" in claim) return new Rollback(claim);
     const startedAt = performance.now();
-    const { effects, reply } = await handleRequest({ database, db, seed: claim.seed }, request);
+    const { effects, reply, stored } = await handleRequest({ database, db, seed: claim.seed }, request);
     const handlerMs = performance.now() - startedAt;
     hasEffects = effects.length > 0;
-    await call(database, db, "apply", JSON.stringify({ effects: [effects], reply }));
+    await call(database, db, "apply", JSON.stringify({ effects: [effects], reply: stored }));
     return { reply, handlerMs };
   };
   for (let runs = 1; ; runs++) {

@@ -3,7 +3,9 @@
 import { call, Rollback, TIMEOUT_MS, transactInTime, type Database } from "./database.ts";
 import { contextOf, type Emitter, type Envelope, type RequestTx } from "./effects.ts";
 import { checkEvents, consumedVersions, decode, qualifiedName, typeOf, type AnyEvent, type Data } from "./event.ts";
+import type { Operation } from "./operation.ts";
 import { toReply } from "./reply.ts";
+import { replyToStore } from "./secrets.ts";
 import type { Posted } from "./subscriber.ts";
 import { runHandler } from "./tx.ts";
 
@@ -70,7 +72,8 @@ export function runRedo<Db>(database: Database<Db>, { emitter, event, run }: Red
       run({ ...tx, envelope } as never, body as never),
     );
     // A publisher has no reply, so its redo may return anything.
-    const reply = toReply("route" in emitter ? result : undefined);
+    const secrets = "route" in emitter ? (emitter as Operation<Db>).secrets() : undefined;
+    const reply = secrets ? replyToStore(secrets, toReply(result)) : toReply(undefined);
     await call(database, db, "apply", JSON.stringify({ effects: [effects], reply }));
     return undefined;
   });

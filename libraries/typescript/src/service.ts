@@ -15,6 +15,8 @@ import { redoable, type Redoable } from "./redo.ts";
 import { Registry, type ServiceOptions, type TableOptions } from "./registry.ts";
 import { parseRoute, pathOf, type PathOf, type Route } from "./route.ts";
 import { Saga } from "./saga.ts";
+import { personalFields } from "./schema.ts";
+import type { Secrets } from "./secrets.ts";
 import type { SagaOptions } from "./state.ts";
 import type { Call, CallOptions, Delivery, GiveUpOptions, PublishOptions, SubscriberOptions } from "./subscriber.ts";
 
@@ -96,7 +98,8 @@ export class Service<Db> {
 
   /**
    * Handles an HTTP request in one transaction. A request that is repeated with its `Idempotency-Key` gets the first
-   * response, and has no second effect. Requests are recorded, so that `meshctl replay` and `explore` can run them.
+   * response, and has no second effect. Requests are recorded without their secrets, so that `meshctl replay` and
+   * `explore` can run them.
    *
    * The route is like `"POST /trips/{id}/cancel"`, and its parameters are the handler's third argument. For a request
    * without a body, pass `z.undefined()` as `body`.
@@ -138,7 +141,13 @@ export class Service<Db> {
     const lanes = [Promise.resolve(), Promise.resolve()];
     const runBatched = batchRequests(registry, registry.batchOf(route, { batch: options.batch ?? 1 }));
     const waitSeconds = Math.min(milliseconds(options.wait ?? 0) / 1000, WAIT_SECONDS_MAX);
-    const operation = { ...emitter, route, pattern, body, options, handle, waitSeconds, lanes, runBatched };
+    let found: Secrets | undefined;
+    // The fields of a recursive type cannot be read while it is being declared.
+    const secrets = () => {
+      const marked = () => [body, options.path].flatMap((type) => (type ? personalFields(type) : []));
+      return (found ??= { personal: [...marked(), ...(options.personal ?? [])], secret: options.secret });
+    };
+    const operation = { ...emitter, route, pattern, body, options, handle, secrets, waitSeconds, lanes, runBatched };
     registry.operations.set(name, operation);
     return redoable({}, operation, registry.redos);
   }

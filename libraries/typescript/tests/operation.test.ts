@@ -3,7 +3,9 @@ import { test } from "node:test";
 
 import { z } from "zod";
 
-import { event, Problem, Reply } from "../src/index.ts";
+import { userIdOf } from "../src/http/credentials.ts";
+import { event, personal, Problem, Reply, type RequestHead } from "../src/index.ts";
+import type { Submission } from "../src/operation.ts";
 import { postgresError, recorded, send } from "./harness.ts";
 
 const Order = z.object({ id: z.string(), lines: z.array(z.object({ count: z.int() })).optional() });
@@ -31,6 +33,7 @@ await test("a request is claimed as it came, and its reply is stored with its ef
     body: { id: "k", more: 1 },
     context: { tenant: "a/b" },
     idempotency_key: '"i"',
+    credentials: "",
     traceparent: TRACE,
   };
   const effect = { do: "publish", type: "shop.placed.v1", revision: 1, key: "k", data: { id: "k" } };
@@ -39,6 +42,36 @@ await test("a request is claimed as it came, and its reply is stored with its ef
     { apply: { effects: [[effect]], reply: { status: 201, location: "/orders/k", body: { shop: "a/b" } } } },
     "commit",
   ]);
+});
+
+await test("a claim names its user or has a digest of its credentials, and nothing has a secret", async () => {
+  const { mesh, log } = recorded();
+  const user = ({ headers }: RequestHead) => headers.login?.toString();
+  const Account = z.object({ password: personal(z.string()), card_token: personal(z.string()), pin: z.int() });
+  mesh.operation("POST /accounts/{token}", Account, { user, secret: ["pin"] }, (_, body, path) => ({
+    api_key: `${body.password} ${body.pin} ${path.token}`,
+  }));
+  const account = { password: "hush-1", card_token: "kept", pin: 4711004711 };
+  const callers: Record<string, string>[] = [
+    { authorization: "hush-2" },
+    { authorization: "hush-3" },
+    { authorization: "hush-2", login: "ada" },
+    { authorization: "hush-3", login: "ada" },
+  ];
+  for (const headers of callers) {
+    const response = await send(mesh, "POST /accounts/hush-4", account, { "idempotency-key": "k", ...headers });
+    assert.deepEqual(response.body, { api_key: "hush-1 4711004711 hush-4" });
+  }
+  const claims = (log as { claim_request?: Submission }[]).flatMap((entry) => entry.claim_request ?? []);
+  assert.deepEqual(
+    claims.map((claim) => claim.user_id),
+    [undefined, undefined, "ada", "ada"],
+  );
+  assert.equal(new Set(claims.map((claim) => claim.credentials)).size, 3);
+  assert.deepEqual(claims[0]?.body, { password: "redacted", card_token: "kept", pin: "redacted" });
+  assert.doesNotMatch(JSON.stringify(log), /hush|4711004711/);
+  const requests = [{ user: { id: 7 } }, { auth: { sub: "ada" } }, { user: { name: "Ada" } }, { user: false }];
+  assert.deepEqual(requests.map(userIdOf), ["7", "ada", undefined, undefined]);
 });
 
 await test("a bad request gets a problem that says what and where, and begins no transaction", async () => {

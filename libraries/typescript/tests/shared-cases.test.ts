@@ -16,8 +16,10 @@ import { isFull } from "../src/connection/outside.ts";
 import { savepointStatements } from "../src/connection/savepoints.ts";
 import { event } from "../src/event.ts";
 import { describeFlow } from "../src/flow.ts";
+import { digest } from "../src/http/credentials.ts";
 import { encodeRecord } from "../src/http/record.ts";
 import { choices, variants, type Schema } from "../src/samples.ts";
+import { holdsSecret, isSecret } from "../src/secrets.ts";
 import { tokens } from "../src/sql.ts";
 import { postgresError, random, stopClock } from "./harness.ts";
 import { startServer } from "./server.ts";
@@ -47,6 +49,11 @@ interface Files {
   "plain-statements.json": { plain: string[]; not_plain: string[] };
   "record-cases.json": { usual: Request; cases: (Partial<Request> & { name: string; stored: object | null })[] };
   "sample-cases.json": Record<"choices" | "variants", { schema: Schema; value?: unknown; values: unknown[] }[]>;
+  "secret-cases.json": {
+    names: [string, string][];
+    replies: [unknown, boolean][];
+    credentials: { name: string; headers: Record<string, string>; secrets: [string, string][]; digest: string }[];
+  };
   "sharing-cases.json": { cases: { name: string; most: number; calls: Call[] }[] };
   "silence-cases.json": {
     errors: { code: string; message: string; is_busy: boolean }[];
@@ -131,6 +138,16 @@ await test("the record of a request", async () => {
     const record = JSON.parse(text ?? "null") as object | null;
     assert.deepEqual(record, stored && { ...record, ...stored }, name);
   }
+});
+
+await test("secrets and credentials", async () => {
+  const { names, replies, credentials } = read("secret-cases.json");
+  for (const [name, when] of names) {
+    const found = [isSecret({}, name), isSecret({ personal: [name] }, name)];
+    assert.deepEqual(found, [when !== "never", when === "always"], name);
+  }
+  for (const [body, hasSecret] of replies) assert.equal(holdsSecret({}, body), hasSecret, JSON.stringify(body));
+  for (const it of credentials) assert.equal(await digest("salt", it.headers, it.secrets), it.digest, it.name);
 });
 
 function sampleOf(ending: Ending, size: number): Sample {

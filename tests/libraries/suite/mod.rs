@@ -33,6 +33,7 @@ pub(crate) async fn keeps_every_guarantee(probe: &Probe, replica: &mut Replica) 
     requests::the_outcome_has_the_trace_and_the_context_of_its_request(replica).await;
     requests::a_failed_request_leaves_nothing(probe, replica).await;
     requests::one_idempotency_key_has_one_effect(probe, replica).await;
+    requests::a_key_belongs_to_its_caller_and_no_secret_is_stored(probe, replica).await;
     requests::a_wait_that_runs_out_gets_the_usual_reply(probe, replica).await;
     deliveries::a_duplicate_has_no_effect(probe, replica).await;
     deliveries::a_failure_after_a_write_leaves_nothing(probe, replica).await;

@@ -55,11 +55,24 @@ pub(crate) async fn one_idempotency_key_has_one_effect(probe: &Probe, replica: &
     assert_eq!(executed, 1);
 
     replica.expect(422, "/work", &headers, work("other", "ok")).await;
-    replica.expect(422, "/work", &[key, ("x-tenant", "other")], body()).await;
     let outcome = replica.expect(200, "/work", &[key, ("prefer", "wait=60")], body()).await;
     assert_eq!(outcome.body["id"], "once");
     probe.assert_stored("once", DONE_ONCE).await;
     probe.assert_stored("other", "|").await;
+}
+
+/// Follows [`one_idempotency_key_has_one_effect`], whose key it uses.
+pub(super) async fn a_key_belongs_to_its_caller_and_no_secret_is_stored(probe: &Probe, replica: &Replica) {
+    let key = ("idempotency-key", "once");
+    replica.expect(422, "/work", &[key, ("authorization", "Bearer another")], work("once", "ok")).await;
+    replica.expect(202, "/work", &[key, ("x-tenant", "other")], work("of-another-tenant", "ok")).await;
+    probe.until_stored("of-another-tenant", DONE_ONCE).await;
+    let with_secret = |password| json!({ "id": "with-secret", "how": "ok", "password": password });
+    for (status, password) in [(202, "hush"), (202, "hush"), (422, "hush!")] {
+        replica.expect(status, "/work", &[("idempotency-key", "secret")], with_secret(password)).await;
+    }
+    probe.until_stored("with-secret", DONE_ONCE).await;
+    assert_eq!(probe.value("select count(*) from mesh.request where request ~ 'hush'").await, "0");
 }
 
 /// As in Rust, an operation runs three times before its client gets a conflict.

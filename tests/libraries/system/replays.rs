@@ -1,5 +1,7 @@
 //! Replays and explores flows of the probe, on its right code and with the two bugs that `PROBE_BUG` switches on.
 
+use std::os::unix::fs::PermissionsExt;
+
 use rig::execute;
 use serde_json::json;
 
@@ -12,6 +14,7 @@ use crate::suite::{DJANGO, DRIZZLE, SQLALCHEMY, loans, orders};
 async fn capture(probe: &Probe, keys: &str) -> Vec<String> {
     probe.until("select count(*) from mesh.outbox", 0).await;
     probe.project.expect(0, &format!("capture {keys} --output flow.jsonl")).await;
+    assert_eq!(std::fs::metadata(probe.project.path("flow.jsonl")).unwrap().permissions().mode() & 0o077, 0);
     let replayed = probe.project.expect(0, "replay flow.jsonl").await.out;
     assert!(replayed.contains("flow.jsonl: the same"), "{replayed}");
     let explored = probe.project.expect(0, "explore flow.jsonl").await.out;
@@ -101,10 +104,13 @@ async fn a_view_of_django_replays_past_its_login_with_its_serial_key_and_only_in
     let record = probe.value("select request from mesh.request").await;
     assert!(record.contains("+49 170 555") && !record.contains("s3cr3t") && !record.contains("cccc"), "{record}");
 
+    let stored_earlier =
+        r#"update mesh.request set request = replace(request, '"phone"', '"password":"hunter2","phone"')"#;
+    execute(&probe.pool, stored_earlier).await;
     assert_eq!(capture(&probe, "4711").await, ["probe/audit"]);
     let file = probe.project.read("flow.jsonl");
     assert!(file.contains("800 web form 42 acme "), "{file}");
-    for absent in ["170 555", "Bob Jones", "west"] {
+    for absent in ["170 555", "Bob Jones", "west", "hunter2"] {
         assert!(!file.contains(absent), "{absent}: {file}");
     }
 }

@@ -32,8 +32,8 @@ pub struct NoBody {}
 pub(super) struct Parsed<T> {
     /// The typed value.
     pub(super) value: T,
-    /// The canonical JSON: sorted fields, no whitespace, no unnecessary escapes.
-    pub(super) canonical: String,
+    /// The JSON. Its text is canonical: sorted fields, no whitespace, no unnecessary escapes.
+    pub(super) json: Value,
 }
 
 /// Reads the whole body.
@@ -70,15 +70,15 @@ pub(super) fn parse<T: DeserializeOwned>(headers: &HeaderMap, bytes: &[u8]) -> R
     if bytes.is_empty() {
         let value = serde_json::from_str("{}")
             .map_err(|_| Problem::bad_request("the body is empty, expected a JSON object"))?;
-        return Ok(Parsed { value, canonical: "{}".to_owned() });
+        return Ok(Parsed { value, json: Value::Object(serde_json::Map::new()) });
     }
     check_encoding(headers)?;
     check_content_type(headers)?;
     profile::check_within(bytes, super::BODY_BYTES_MAX).map_err(|error| broken_profile(&error, bytes))?;
     let value = serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_slice(bytes)).map_err(mistyped)?;
     // serde_json sorts maps by key unless its feature `preserve_order` is enabled, which the build checks.
-    let canonical = serde_json::from_slice::<Value>(bytes).map_err(Problem::internal)?.to_string();
-    Ok(Parsed { value, canonical })
+    let json = serde_json::from_slice(bytes).map_err(Problem::internal)?;
+    Ok(Parsed { value, json })
 }
 
 /// Rejects compressed bodies explicitly, so that they are not reported as malformed JSON.

@@ -80,8 +80,15 @@ pub trait Operation: Send + Sync + 'static {
     const ONLY_PUBLISHES: bool = false;
 
     /// Whether the path and the body of a request that publishes an event or continues a flow are stored, for as long as events,
-    /// so that a replay can run it again. Turn it off when they hold a secret, such as a password or a card number.
+    /// so that a replay can run it again. Their [secrets](Operation::SECRET) are left out.
     const RECORDED: bool = true;
+
+    /// The fields of the body and of the reply, and the path's parameters, that are never stored.
+    ///
+    /// You need not list a field that is named like a password, a secret, a token or an API key. Nor need you list a field of the
+    /// request whose type is one of the crate `secrecy`, unless it is inside a newtype, a flattened struct, or an enum that is
+    /// untagged or has `#[serde(tag)]`. To keep a field that is only named like a secret, list it as [personal](Operation::PERSONAL).
+    const SECRET: &'static [&'static str] = &[];
 
     /// The body's fields and the path's parameters that get pseudonyms in a capture, besides the personal fields of events.
     ///
@@ -109,13 +116,24 @@ pub trait Operation: Send + Sync + 'static {
 
     /// The request's context, such as its tenant. Its events inherit it, as do all that they cause; [`Tx::context`] reads it.
     ///
-    /// A repeated `Idempotency-Key` must come with the same context, or it gets 422, so that no tenant receives another's reply.
-    /// Leave out values that change with each retry. A context that is over its [limits](FlowContext::check) gets 400.
+    /// Each context has `Idempotency-Key`s of its own, so leave out values that change with each retry. A context that is over its [limits](FlowContext::check) gets 400.
     ///
     /// # Errors
     /// The response to a request that lacks a value, or may not use it.
     fn context(&self, _request: &RequestHead) -> Result<FlowContext, Problem> {
         Ok(FlowContext::new())
+    }
+
+    /// The id of the user who sent the request, as your middleware has left it in the [extensions](RequestHead::parts). It is asked
+    /// only for a request with an `Idempotency-Key`.
+    ///
+    /// Each user has keys of their own, and may repeat a request with renewed credentials. Without a user, a repeated key must come
+    /// with the same credentials, such as `Authorization` and cookies, or it gets 422.
+    ///
+    /// # Errors
+    /// The response to a request whose user cannot be told.
+    fn user(&self, _request: &RequestHead) -> Result<Option<String>, Problem> {
+        Ok(None)
     }
 
     /// The reply to a request that waits, with `Prefer: wait=N` or by [`WAIT`](Operation::WAIT), or `None` while the outcome is

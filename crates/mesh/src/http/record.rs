@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::body::Body;
-use axum::extract::{MatchedPath, RawPathParams, Request};
+use axum::extract::{MatchedPath, Request};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
 use envelope::FlowContext;
@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
+use super::secrets::Input;
 use crate::Tx;
 
-/// All that an operation gets of a request, but its context, which the events carry. Field names are prefixed, so that a capture
+/// All that an operation gets of a request, but its secrets and its context. Field names are prefixed, so that a capture
 /// mistakes none for a personal field.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Record {
@@ -30,11 +31,11 @@ pub(crate) struct Record {
 
 impl Record {
     /// The stored form of a request whose body is empty or valid JSON.
-    pub(super) fn encode(parts: &Parts, path: &RawPathParams, body: &[u8]) -> serde_json::Result<String> {
+    pub(super) fn encode(parts: &Parts, Input { path, body }: &Input<'_>) -> serde_json::Result<String> {
         let pattern = parts.extensions.get().map_or(parts.uri.path(), MatchedPath::as_str);
         serde_json::to_string(&Self {
             route: format!("{} {pattern}", parts.method),
-            path: path.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            path: path.iter().cloned().collect(),
             body: if body.is_empty() { None } else { Some(serde_json::from_slice(body)?) },
         })
     }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::Problem;
+use super::problem::MEDIA_TYPE;
 pub(super) use crate::handler::tx::StoredReply as Rendered;
 use crate::handler::tx::Tx;
 
@@ -14,6 +15,8 @@ use crate::handler::tx::Tx;
 pub(super) const AWAITED_KEY: HeaderName = HeaderName::from_static("mesh-awaited-key");
 
 /// The response to a request whose transaction commits. It is stored with its idempotency key in the transaction that did the work.
+///
+/// A reply with a [secret](super::Operation::SECRET) is not stored. A repeated request then gets a 409 that says that it was done.
 #[derive(Debug)]
 pub struct Reply {
     status: StatusCode,
@@ -84,6 +87,13 @@ impl Reply {
 }
 
 impl Rendered {
+    /// A problem that is stored in place of a reply.
+    pub(super) fn of_problem(problem: &Problem) -> Self {
+        let headers = vec![(header::CONTENT_TYPE.as_str().to_owned(), MEDIA_TYPE.to_owned())];
+        let body = serde_json::to_vec(&problem.document()).unwrap_or_default().into();
+        Self { status: problem.status().as_u16(), headers, body }
+    }
+
     /// The reply as it is sent.
     pub(super) fn into_response(self) -> Response {
         match self.build() {

@@ -12,9 +12,10 @@ use tracing::Instrument;
 
 use super::admission::Admission;
 use super::call::{Call, MAY_BE_DONE};
-use super::idempotency::{Claim, Key, fingerprint};
+use super::idempotency::{Caller, Claim, Key};
 use super::operation::Operation;
 use super::record::Record;
+use super::secrets::{Input, Redacted};
 use super::shared::{self, Member};
 use super::wait::{self, Wait, Waiters};
 use super::{Path, Problem, RequestHead, Rerun, body, transaction};
@@ -77,12 +78,20 @@ async fn accept<O: Operation>(
     let wait = Wait::of::<O>(&parts.headers, &context);
     let key = Key::from_headers(&parts.headers)?;
     let body = body::parse::<O::Body>(&parts.headers, &bytes)?;
-    let claim = key.map(|key| Claim {
-        operation: O::NAME,
-        key,
-        fingerprint: fingerprint(parts.method.as_str(), O::NAME, &raw, &body.canonical, &context),
-    });
-    let record = (O::RECORDED && mesh.records_requests).then(|| Record::encode(parts, &raw, &bytes));
+    let parameters = raw.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    let input = Input { path: parameters, body: bytes[..].into() };
+    let keyed = key.map(|key| (key, body.json.to_string()));
+    let redacted = Redacted::of::<O>(&input, body.json).map_err(Problem::internal)?;
+    let claim = match keyed {
+        Some((key, canonical)) => {
+            let user = route.operation.user(&head)?;
+            let caller = Caller { parts, context: &context, user: user.as_deref() };
+            Some(Claim::new(O::NAME, key, &caller, (&input.path, &canonical), redacted.as_ref()))
+        }
+        None => None,
+    };
+    let recorded = redacted.as_ref().map_or(&input, |redacted| &redacted.input);
+    let record = (O::RECORDED && mesh.records_requests).then(|| Record::encode(parts, recorded));
     let record = record.transpose().map_err(Problem::internal)?;
     let (root_id, handler_time) = (mesh.context().clock.draw_id(), HandlerTime::default());
     let call = Call { path, body: body.value, context, claim, record, root_id, handler_time };

@@ -10,10 +10,10 @@ use tokio::sync::oneshot;
 use tracing::{Instrument, Span};
 
 use super::call::{Call, MAY_BE_DONE, undo};
-use super::idempotency::{self, Claim, Key, KeyState};
+use super::idempotency::{self, Claim, KeyState};
 use super::operation::Operation;
 use super::reply::Rendered;
-use super::{Problem, record, transaction};
+use super::{Problem, record, secrets, transaction};
 use crate::base::gathering::Gathering;
 use crate::base::sharing::Sample;
 use crate::base::{failpoints, metrics};
@@ -113,7 +113,9 @@ async fn work<O: Operation>(
     let done: Vec<_> = members
         .iter()
         .zip(&replies)
-        .filter_map(|(member, reply)| Some((member.call.claim.as_ref()?, member.call.root_id, reply.as_ref()?)))
+        .filter_map(|(Member { call, .. }, reply)| {
+            Some((call.claim.as_ref()?, call.root_id, secrets::reply_to_store::<O>(reply.as_ref()?)))
+        })
         .collect();
     idempotency::store_all(tx, O::NAME, &done).await?;
     record::store(tx).await?;
@@ -125,14 +127,14 @@ async fn execute_all<O: Operation>(
     operation: &O,
     tx: &mut Tx,
     members: &[Member<O>],
-    mut new_keys: HashSet<Key>,
+    mut new_keys: HashSet<String>,
     watchdog: &Watchdog,
 ) -> Result<Vec<Option<Rendered>>, Problem> {
     let too_slow = || Problem::unavailable("a request took too long to share its transaction");
     let mut replies = Vec::with_capacity(members.len());
     for Member { call, span, .. } in members {
         // Remove each key as it is used, so that a second request with the same key counts as a repeat.
-        if call.claim.as_ref().is_some_and(|claim| !new_keys.remove(&claim.key)) {
+        if call.claim.as_ref().is_some_and(|claim| !new_keys.remove(&claim.scope)) {
             replies.push(None);
             continue;
         }

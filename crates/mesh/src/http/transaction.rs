@@ -10,7 +10,7 @@ use super::idempotency::{self, Claim, KeyState};
 use super::operation::Operation;
 use super::problem::Race;
 use super::reply::Rendered;
-use super::{Problem, record};
+use super::{Problem, record, secrets};
 use crate::base::{clock, failpoints, metrics};
 use crate::postgres::errors::is_outage;
 use crate::{Mesh, Tx};
@@ -83,7 +83,7 @@ async fn work<O: Operation>(operation: &O, tx: &mut Tx, call: &Call<O>) -> Resul
     }
     let reply = call.execute(operation, tx).await?;
     if let Some(claim) = &call.claim {
-        idempotency::store(tx, claim, call.root_id, &reply).await?;
+        idempotency::store(tx, claim, call.root_id, &secrets::reply_to_store::<O>(&reply)).await?;
     }
     record::store(tx).await?;
     Ok(Outcome::Done(reply))

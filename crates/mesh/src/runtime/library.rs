@@ -1,5 +1,9 @@
 //! Registers what a program on a library declares.
 
+use std::sync::Arc;
+
+use serde_json::Value;
+
 use super::service::Service;
 use crate::handler::remote::library::Library;
 use crate::http::remote::RemoteOperations;
@@ -17,6 +21,10 @@ impl Service {
             self.add_cron(crate::handler::cron::Cron::remote(&program, cron));
         }
         self.only_publishing.extend(library.operations.iter().filter(|it| it.only_publishes).map(|it| it.name));
+        for operation in &library.operations {
+            let secret = operation.secret.clone();
+            self.secrets.insert(operation.name, Arc::new(move |_: &Value| secret.clone()));
+        }
         let (operations, recorded_publishers) = (library.operations, library.recorded_publishers);
         self.remote_operations = Some(RemoteOperations { program, operations, recorded_publishers });
         self

@@ -1,5 +1,6 @@
 //! The service builder: subscribers, HTTP operations and timers. A service's `main` consists only of this.
 
+use std::collections::HashMap;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use axum::Router;
 use contracts::{Contract, Flow, Publishes, publishes};
 use futures_util::future::BoxFuture;
+use replay::secrets::Secrets;
 use sqlx::migrate::Migrator;
 
 use super::description::{Declarations, describe};
@@ -31,6 +33,7 @@ use crate::handler::saga::outline::SagaOutline;
 use crate::handler::subscriber::{BatchSubscriber, Subscriber};
 use crate::handler::timer::{self, Timer};
 use crate::http::remote::RemoteOperations;
+use crate::http::secrets::DeclaredSecrets;
 use crate::http::{self, Operation};
 use crate::postgres::declaring::DeclaredEvents;
 use crate::store::postgres::SqlInbox;
@@ -75,6 +78,8 @@ pub struct Service {
     pub(crate) records_requests: bool,
     /// The personal fields of requests and captured tables.
     pub(super) personal: Vec<&'static str>,
+    /// The secret fields of each operation's requests.
+    pub(super) secrets: HashMap<&'static str, DeclaredSecrets>,
     /// The events that a sidecar's program offers to operators.
     pub(super) remote_offers: Vec<RemoteOffer>,
     /// The operations with [`Operation::ONLY_PUBLISHES`].
@@ -117,6 +122,7 @@ impl Service {
             tables: Vec::new(),
             records_requests: true,
             personal: Vec::new(),
+            secrets: HashMap::new(),
             remote_offers: Vec::new(),
             only_publishing: Vec::new(),
             timer_names: Vec::new(),
@@ -282,10 +288,13 @@ impl Service {
     pub fn operation<O: Operation>(mut self) -> Self {
         self.declared.actions.push((O::NAME, O::PUBLISHES));
         self.personal.extend(O::PERSONAL);
+        self.secrets.insert(O::NAME, Arc::new(http::secrets::declared::<O>));
         // Only the route names a path parameter that is not a struct's field.
         let of_path = || fields::of::<O::Path>().filter(|names| !names.is_empty() || size_of::<O::Path>() == 0);
         let known = || Some(&fields::of::<O::Body>()? | &of_path()?);
-        self.declared.mistakes.extend(fields::mistake(&format!("the operation {}", O::NAME), O::PERSONAL, known));
+        // A name like that of a secret may be listed for the reply, whose fields are unknown.
+        let personal: Vec<_> = O::PERSONAL.iter().copied().filter(|name| !Secrets::default().is_secret(name)).collect();
+        self.declared.mistakes.extend(fields::mistake(&format!("the operation {}", O::NAME), &personal, known));
         self.only_publishing.extend(O::ONLY_PUBLISHES.then_some(O::NAME));
         self
     }
@@ -360,6 +369,7 @@ impl Service {
             restorer: Restorer::default(),
             sagas: self.sagas.clone(),
             makes_calls: self.registry.makes_calls(),
+            secrets: self.secrets.clone(),
         };
         replayer.timers = self.timer_names.iter().map(ToString::to_string).collect();
         if in_sandbox {

@@ -55,8 +55,8 @@ async fn context_passes_through_schedules_calls_batches_and_a_redrive() {
     let running = world.run(service).await;
     assert_eq!(futures_util::future::join_all((10..30).map(|tenant| open(&running, tenant, tenant))).await, [204; 20]);
     assert_eq!(
-        [open(&running, 10, 10).await, open(&running, 11, 10).await, open(&running, "x", 1).await],
-        [204, 422, 400]
+        [open(&running, 10, 10).await, open(&running, 11, 11).await, open(&running, "x", 1).await],
+        [204, 204, 400]
     );
 
     world.until_count("select count(*) from mesh.dead_letter", 1).await;

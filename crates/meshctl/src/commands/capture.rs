@@ -8,8 +8,11 @@ mod select;
 mod spool;
 
 use std::fmt;
+use std::fs::Permissions;
 use std::io::Read;
 use std::num::NonZeroUsize;
+use std::os::fd::AsFd;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -24,6 +27,7 @@ use envelope::Timestamp;
 use project::Project;
 use project::permissions::OPERATOR;
 use replay::file::Counts;
+use replay::secrets::Secrets;
 use replay::{Flow, Gap, Header, Pseudonyms};
 use sandbox::output::Output;
 use serde::Serialize;
@@ -52,7 +56,7 @@ pub struct Capture {
     /// The file to write, or - for standard output
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
-    /// Do not replace personal fields with pseudonyms
+    /// Do not replace personal fields with pseudonyms; secrets are removed all the same
     #[arg(long)]
     raw: bool,
     /// Search the whole stream for a named flow's events on other keys, however long that takes
@@ -97,9 +101,20 @@ impl Capture {
         let folder = tempfile::tempdir().context("cannot make a temporary folder")?;
         let captured = capture(&broker, &wanted, personal, &folder.path().join("capture")).await?;
         let mut file = std::fs::File::open(&captured.file)?;
+        protect_redirected_output();
         std::io::copy(&mut file, &mut std::io::stdout()).context("cannot write to standard output")?;
         say(Captured { file: self.output, ..captured });
         Ok(Outcome::Yes)
+    }
+}
+
+/// Makes a file that the shell has opened as standard output readable only by its owner.
+fn protect_redirected_output() {
+    let Ok(output) = std::io::stdout().as_fd().try_clone_to_owned().map(std::fs::File::from) else { return };
+    if output.metadata().is_ok_and(|it| it.is_file())
+        && let Err(error) = output.set_permissions(Permissions::from_mode(0o600))
+    {
+        say(format_args!("others may be able to read the output, whose permissions cannot be changed: {error}"));
     }
 }
 
@@ -108,7 +123,7 @@ pub(crate) async fn personal_fields(broker: &Broker, project: Option<&Project>) 
     Ok(declarations::of_mesh(broker, project).await?.personal_fields.into_iter().collect())
 }
 
-/// Captures flows into a file. If `personal` is `None`, no field is pseudonymised.
+/// Captures flows into a file. If `personal` is `None`, no field is pseudonymised. Secrets are always removed.
 pub(crate) async fn capture(
     broker: &Broker,
     wanted: &Wanted,
@@ -116,11 +131,17 @@ pub(crate) async fn capture(
     file: &Path,
 ) -> anyhow::Result<Captured> {
     if personal.as_ref().is_some_and(Vec::is_empty) {
-        say("the catalogue marks no field as personal, so nothing is replaced; personal.json names such fields");
+        say("the catalogue marks no field as personal, so none gets a pseudonym; personal.json names such fields");
     }
-    let mut output = Output::new(file, personal.is_none())?;
+    let mut output = Output::new(file)?;
     let (found, services) = tokio::join!(wanted.read(broker), Services::discover(broker));
     let (mut spool, services) = (found?, services?);
+    let kept = match &personal {
+        Some(fields) => fields.clone(),
+        // Without a catalogue, every field that is named like a secret counts as one.
+        None => personal_fields(broker, None).await.unwrap_or_default(),
+    };
+    let secrets = Secrets { personal: kept.into_iter().collect(), ..Secrets::default() };
     let fields = personal.unwrap_or_default();
     let pseudonyms = Pseudonyms::new(secret()?, fields.clone());
     let (builds, gaps) = Default::default();
@@ -133,6 +154,7 @@ pub(crate) async fn capture(
         for mut found in batch {
             restore_to = restore_to.into_iter().chain(found.flow.restore_time()).min();
             note_incident(&mut found.flow, wanted);
+            secrets.apply(&mut found.flow, &pseudonyms);
             let leaves_a_name = pseudonyms.leaves_a_name(&found.flow);
             pseudonyms.apply(&mut found.flow).map_err(|why| {
                 Failure::usage(format!(

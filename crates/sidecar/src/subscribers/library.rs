@@ -1,6 +1,6 @@
 //! The parts of `subscribers.toml` that need the libraries' protocol: sagas, requests, cron schedules, batches and rebuilds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
 use std::ops::Range;
 
@@ -49,6 +49,8 @@ pub struct Operation {
     /// Whether it does nothing but publish, so that recovery after a failover needs only its events.
     pub only_publishes: bool,
     pub(crate) personal: Vec<String>,
+    /// The fields that a capture leaves out of its requests.
+    pub(crate) secret: BTreeSet<String>,
 }
 
 /// The ways in which the requests of a named publisher can be repeated.
@@ -98,6 +100,8 @@ pub(super) struct OperationTable {
     only_publishes: bool,
     #[serde(default)]
     personal: Vec<String>,
+    #[serde(default)]
+    secret: BTreeSet<String>,
 }
 
 #[derive(Deserialize)]
@@ -199,8 +203,13 @@ pub(super) fn step(saga: &str, key: &Spanned<String>, table: &Table, service: &s
 
 pub(super) fn operation((key, table): (&Spanned<String>, &OperationTable)) -> Result<Operation, Located> {
     check_route(&table.route)?;
-    let OperationTable { only_publishes, personal, .. } = table;
-    Ok(Operation { name: name(key)?, only_publishes: *only_publishes, personal: personal.clone() })
+    let OperationTable { only_publishes, personal, secret, .. } = table;
+    Ok(Operation {
+        name: name(key)?,
+        only_publishes: *only_publishes,
+        personal: personal.clone(),
+        secret: secret.clone(),
+    })
 }
 
 pub(super) fn check_route(text: &Spanned<String>) -> Result<(), Located> {

@@ -9,7 +9,7 @@ from pydantic_core import core_schema
 from ._effects import Emitter
 from ._events import Event, consumed_versions, info
 from ._handlers import Consumer, Operation, Subscriber
-from ._personal import has_unnamed_mark, is_personal, personal_fields
+from ._personal import has_unnamed_mark, personal_fields
 from ._problems import Problem, contract_problems, try_type
 from ._saga import SagaStep
 from ._stored import adapter_of, to_body, to_stored
@@ -66,11 +66,6 @@ def describe_event(event: type[Event]) -> dict[str, Any]:
         sample=sample,
         problems=[*problems, *contract_problems(event)],
     )
-
-
-def personal_of_request(operation: Operation) -> list[str]:
-    in_body = personal_fields(operation.body.annotation, in_request=True) if operation.body else []
-    return [*in_body, *(it.name for it in operation.path_parameters if is_personal(it.annotation))]
 
 
 def describe_types(emitters: Iterable[Emitter]) -> dict[str, Any]:

@@ -74,7 +74,8 @@ async def redo(database: Database[Any], redo: Redo, cloud_event: dict[str, Any])
             async with handling(database, db, redo, UUID(claim["seed"]), Envelope(cloud_event)) as tx:
                 with continued(cloud_event):
                     reply = encode_reply(await invoke(redo.function, tx, event_of(redo, cloud_event)))
-            await call(database, db, "apply", json.dumps({"effects": [tx._end()], "reply": reply}))
+            stored = redo.operation.secrets.reply_to_store(reply) if redo.operation else encode_reply(None)
+            await call(database, db, "apply", json.dumps({"effects": [tx._end()], "reply": stored}))
     return Response(204)
 
 

@@ -17,6 +17,8 @@ from ._effects import Effects, Emitter, GaveUp, Tx
 from ._errors import DeclarationError
 from ._events import Event, info
 from ._http import Request
+from ._personal import is_personal, personal_fields
+from ._secrets import BODY, Secrets, secret_fields
 
 PLACEHOLDER = re.compile(r"\{(\w+)\}")
 _ROUTE = re.compile(r"(POST|PUT|PATCH|DELETE) (/[^\s?{}<>]*(?:\{\w+\}[^\s?{}<>]*)*)")
@@ -144,6 +146,8 @@ class Redo(Handler):
     """Repeats a lost request whose first event was `event`. It has the name and events of that request's handler."""
 
     event: type[Event]
+    operation: "Operation | None"
+    """A named publisher has none, and no reply."""
 
 
 @dataclass(frozen=True)
@@ -164,11 +168,26 @@ class Operation(Batchable):
     only_publishes: bool
     recorded: bool
     wait_seconds: float
+    user: Callable[[Request], object] | None
+    declared: Secrets
+    """The options `personal` and `secret`."""
     outcome_reads: Semaphore = field(default_factory=lambda: Semaphore(_OUTCOME_READS_MAX))
 
     @property
     def route(self) -> str:
         return f"{self.method} {self.path}"
+
+    @cached_property
+    def secrets(self) -> Secrets:
+        """The personal and the secret fields of its requests, by their options and by their types."""
+        personal = [*self.declared.personal, *(it.name for it in self.path_parameters if is_personal(it.annotation))]
+        secret = list(self.declared.secret)
+        for parameter in self.path_parameters:
+            secret += secret_fields(parameter.annotation, parameter.name)
+        if self.body:
+            personal = personal_fields(self.body.annotation, in_request=True) + personal
+            secret += secret_fields(self.body.annotation, BODY)
+        return Secrets(personal, secret)
 
     @cached_property
     def path_pattern(self) -> re.Pattern[str]:

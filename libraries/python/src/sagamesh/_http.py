@@ -26,6 +26,8 @@ class Request:
     """The address of the connection's other end."""
     native: Any = None
     """Your framework's request, or the ASGI scope or WSGI environ, with what your authentication has left there."""
+    user_id: str | None = None
+    """The id of the user whom the framework has authenticated. It is set only with an `Idempotency-Key`."""
 
     def header(self, name: str) -> str:
         """The value of a header. A request without it gets 400."""
@@ -36,7 +38,7 @@ class Request:
 
 @dataclass(frozen=True)
 class Reply:
-    """An operation's response. It commits with the work, and a repeated request gets it again."""
+    """An operation's response. It commits with the work, and a repeated request gets it unless it has a secret."""
 
     status: int
     body: Any = None
@@ -90,6 +92,16 @@ class Problem(Exception):
         only = "".join(f"{name}: {fault}" for name, fault in errors.items())
         return cls(422, only if len(errors) == 1 else f"{len(errors)} fields of the request are invalid", errors)
 
+    def document(self) -> dict[str, Any]:
+        """The body of the response."""
+        status = self.status
+        kind = _PROBLEM_TYPES.get(status, status.name.lower().replace("_", "-"))
+        body: dict[str, Any] = {"type": f"urn:mesh:problem:{kind}", "title": status.phrase, "status": status.value}
+        body["detail"] = self.detail
+        if self.errors:
+            body["errors"] = [{"field": name, "detail": fault} for name, fault in self.errors.items()]
+        return body
+
 
 @dataclass(frozen=True)
 class Response:
@@ -120,13 +132,8 @@ class Response:
 
     @classmethod
     def of_problem(cls, problem: Problem) -> Self:
-        status = problem.status
-        kind = _PROBLEM_TYPES.get(status, status.name.lower().replace("_", "-"))
-        body: dict[str, Any] = {"type": f"urn:mesh:problem:{kind}", "title": status.phrase, "status": status.value}
-        body["detail"] = problem.detail
-        if problem.errors:
-            body["errors"] = [{"field": name, "detail": fault} for name, fault in problem.errors.items()]
-        return cls.of_reply({"status": status.value, "body": body, "retry_after": 1 if status == 503 else None})
+        retry_after = 1 if problem.status == 503 else None
+        return cls.of_reply({"status": problem.status.value, "body": problem.document(), "retry_after": retry_after})
 
     def with_header(self, name: str, value: object) -> Self:
         return replace(self, headers={**self.headers, name: str(value)})

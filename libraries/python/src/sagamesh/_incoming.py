@@ -13,7 +13,8 @@ from weakref import WeakValueDictionary
 from ._database import Database
 from ._health import sandbox_trouble
 from ._http import Request
-from ._record import Received, Recording, encode_record
+from ._record import Received, encode_record
+from ._secrets import Secrets
 from ._signature import is_direct
 
 recorded_publishers: WeakValueDictionary[str, Database[Any]] = WeakValueDictionary()
@@ -75,7 +76,7 @@ class Incoming:
         """Leaves the request to the next block, after one that has published nothing."""
         self._is_taken = False
 
-    def record(self, recording: Recording) -> str | None:
+    def record(self, recording: Secrets) -> str | None:
         received = None if self.rerun else self._receive()
         return encode_record(received, self.caller.id, recording) if received else None
 

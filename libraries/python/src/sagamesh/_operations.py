@@ -9,7 +9,8 @@ import re
 import time
 from collections.abc import Mapping
 from contextvars import Context, copy_context
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
+from decimal import Decimal
 from functools import partial
 from typing import Any
 from uuid import UUID, uuid4
@@ -20,6 +21,7 @@ from pydantic_core import from_json
 from ._attempt import HangUp
 from ._batch import Member
 from ._batcher import Batcher
+from ._credentials import digest
 from ._database import InThread, Rollback, call, in_context, invoke, run
 from ._effects import Tx
 from ._errors import Reject, RetryAfter, faults, summary
@@ -32,6 +34,7 @@ from ._patience import limit
 from ._registry import Registry
 from ._requests import REQUESTS_MAX, SHARED_BODY_BYTES_MAX, Joined, share
 from ._sandbox import OutsideSandbox
+from ._secrets import BODY, exact_json
 from ._threads import spares, workers
 from ._tracing import continued, log_failure, traceparent
 from ._tx import handling, transaction
@@ -68,6 +71,18 @@ class Host:
     """Django needs none, because under ASGI it cancels the view of a client that has left."""
 
 
+@dataclass(frozen=True)
+class Input:
+    """The path's parameters and the body's text, as the database gets them."""
+
+    path: Mapping[str, str]
+    body: str
+    has_secrets: bool = False
+    credentials: str | None = None
+    """The digest of its secrets, and of its credentials unless it has a user. It comes with an `Idempotency-Key`."""
+    user_id: str | None = None
+
+
 @dataclass
 class Invocation:
     """One request to an operation, from a client or from a replay."""
@@ -82,6 +97,9 @@ class Invocation:
     committed: Tx[Any, Any] | None = None
     _is_committing: bool = False
     _handler_seconds: float = 0
+    _input: Input | None = None
+    _reply: dict[str, Any] = field(default_factory=dict)
+    """The handler's last reply, which may not be the one that is stored."""
 
     async def respond(self) -> Response:
         try:
@@ -132,12 +150,13 @@ class Invocation:
     async def _gather(self) -> Any:
         """Settles the request in a batch if others wait too, and otherwise alone."""
         arguments, body = self._arguments()
-        variables = await self._run(self._take_context()) if self.operation.context else copy_context()
-        joined = Joined(variables.run(self._claim, body), Member(partial(self._work, arguments, body), variables))
+        has_hook = self.operation.context or self.operation.user
+        given, variables = await (self._run(self._prepare(body)) if has_hook else self._prepare(body))
+        joined = Joined(variables.run(self._claim, given), Member(partial(self._work, arguments, given), variables))
         with _batcher(self.service, self.operation).joined(joined) as waiting:
             await waiting.turn
             if joined.reply is not None:
-                return {"reply": joined.reply}
+                return {"reply": self._reply}
             if joined.may_be_done and "idempotency-key" not in self.request.headers:
                 raise Problem(503, _MAY_BE_DONE)
             unused = (arguments, body) if waiting.lone_run else None
@@ -177,38 +196,61 @@ class Invocation:
         is_chosen = isinstance(error, (Problem, Reject, RetryAfter, *self.host.answered_errors)) and not is_of_database
         return not is_chosen and sqlstate(error) in (_UNIQUE_VIOLATION, *_LOST_RACES)
 
-    async def _take_context(self) -> Context:
-        """Returns the context variables, which the operation's `context` function may have set too."""
+    async def _prepare(self, body: str) -> tuple[Input, Context]:
+        """Also returns the context variables, which the operation's functions `context` and `user` may have set."""
         if self.context is None and self.operation.context:
             self.context = await invoke(self.operation.context, self.request)
-        return copy_context()
+        if self._input is None:
+            self._input = await self._redact(body)
+        return self._input, copy_context()
 
-    def _claim(self, body: str) -> str:
+    async def _redact(self, body: str) -> Input:
+        operation, request = self.operation, self.request
+        record = {"mesh.path": dict(self.path), BODY: json.loads(body, parse_float=Decimal)}
+        secrets = operation.secrets.redact(record)
+        stored = Input(record["mesh.path"], exact_json(record[BODY]) if secrets else body, bool(secrets))
+        if (key := request.headers.get("idempotency-key")) is None:
+            return stored
+        user = await invoke(operation.user, request) if operation.user else request.user_id
+        if not isinstance(user, str | int | UUID | None):
+            raise TypeError(f"`user` of {operation.name} has returned a {type(user).__name__}: return its id")
+        # A key may be quoted, and is the same key then.
+        salt = operation.name + re.sub(r'["\\\s]', "", key)
+        credentials = digest(salt, request.headers if user is None else {}, secrets)
+        return replace(stored, credentials=credentials, user_id=None if user is None else str(user))
+
+    def _claim(self, given: Input, *, is_recorded: bool = True) -> str:
         operation = self.operation
         fields = {
             "operation": operation.name,
             "route": operation.route,
-            "path": dict(self.path),
+            "path": dict(given.path),
             "context": dict(self.context or {}),
             "traceparent": traceparent() or self.request.headers.get("traceparent"),
             "idempotency_key": self.request.headers.get("idempotency-key"),
-            "recorded": operation.recorded,
+            "user_id": given.user_id,
+            "credentials": given.credentials,
+            "recorded": operation.recorded and is_recorded,
             "rerun": self.rerun,
         }
         # The body goes as the client wrote it, so that a decimal keeps its digits.
-        return dumps_with_raw(fields, "body", body)
+        return dumps_with_raw(fields, "body", given.body)
 
     async def _commit(self, arguments: dict[str, Any], body: str) -> Any:
         database, self._is_committing = self.service.database, False
-        await self._take_context()
-        request = self._claim(body)
+        given, _ = await self._prepare(body)
+        request = self._claim(given)
         try:
             async with transaction(database) as db:
                 claim = await call(database, db, "claim_request", request)
+                if claim.get("unscoped") and given.has_secrets:
+                    # An older build has stored the key, with a fingerprint of the secrets too.
+                    request = self._claim(Input(self.path, body), is_recorded=False)
+                    claim = await call(database, db, "claim_request", request)
                 if "reply" in claim:
                     raise Rollback(claim)
                 began = time.perf_counter()
-                tx, reply = await self._handle(arguments, body, db, UUID(claim["seed"]), is_alone=True)
+                tx, reply = await self._handle(arguments, given, db, UUID(claim["seed"]), is_alone=True)
                 self._handler_seconds = time.perf_counter() - began
                 await call(database, db, "apply", json.dumps({"effects": [tx._end()], "reply": reply}))
                 self._is_committing = True
@@ -217,24 +259,25 @@ class Invocation:
         self.committed = tx
         if tx._effects:
             self.service._hint.send()
-        return {"reply": reply}
+        return {"reply": self._reply}
 
-    async def _work(self, arguments: dict[str, Any], body: str, db: Any, seed: UUID, _: None) -> dict[str, Any]:
-        tx, reply = await self._handle(arguments, body, db, seed, is_alone=False)
+    async def _work(self, arguments: dict[str, Any], given: Input, db: Any, seed: UUID, _: None) -> dict[str, Any]:
+        tx, reply = await self._handle(arguments, given, db, seed, is_alone=False)
         return {"effects": tx._end(), "reply": reply} | ({} if tx._flow is None else {"flow": tx._flow})
 
     async def _handle(
-        self, arguments: dict[str, Any], body: str, db: Any, seed: UUID, *, is_alone: bool
-    ) -> tuple[Tx[Any, Any], dict[str, Any]]:
+        self, arguments: dict[str, Any], given: Input, db: Any, seed: UUID, *, is_alone: bool
+    ) -> tuple[Tx[Any, Any], Mapping[str, Any]]:
+        """Runs the handler, and returns the reply to store."""
         database, operation = self.service.database, self.operation
         found = None
         if operation.recorded:
-            found = await find_rows(self.service, db, lambda: f"[{json.dumps(dict(self.path))},{body}]")
+            found = await find_rows(self.service, db, lambda: f"[{json.dumps(dict(given.path))},{given.body}]")
         async with handling(database, db, operation, seed, context=self.context, continues_flow=is_alone) as tx:
-            reply = encode_reply(await invoke(operation.function, tx, **arguments))
+            self._reply = encode_reply(await invoke(operation.function, tx, **arguments))
         if found:
             await record_rows(self.service, db, seed, found, tx._end())
-        return tx, reply
+        return tx, operation.secrets.reply_to_store(self._reply)
 
     async def _wait(self, key: str, seconds: float) -> Response | None:
         deadline, interval, reads = time.monotonic() + seconds, 0.02, self.operation.outcome_reads

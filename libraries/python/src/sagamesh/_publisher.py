@@ -10,9 +10,9 @@ from ._database import call, drive
 from ._effects import Db, Emitter, Publishes, Tx
 from ._found_rows import find_rows, record_rows
 from ._incoming import current
-from ._record import Recording
 from ._registry import Registry
 from ._sandbox import refuse_other_database
+from ._secrets import Secrets
 from ._tracing import traceparent
 from ._tx import handling
 
@@ -20,7 +20,7 @@ from ._tx import handling
 class Publisher(Generic[Db, Publishes]):
     """A name under which existing code publishes. `Service.publisher` makes one."""
 
-    def __init__(self, service: Registry[Db], emitter: Emitter, recording: Recording | None = None) -> None:
+    def __init__(self, service: Registry[Db], emitter: Emitter, recording: Secrets | None = None) -> None:
         self._service, self._emitter, self._recording = service, emitter, recording
 
     def within(self, db: Db, *, context: Mapping[str, str] | None = None) -> "Block[Db, Publishes]":
@@ -62,7 +62,7 @@ async def publishing(
     db: Db,
     emitter: Emitter,
     context: Mapping[str, str] | None,
-    recording: Recording | None = None,
+    recording: Secrets | None = None,
 ) -> AsyncIterator[Tx[Db, Any]]:
     await refuse_other_database(db)
     database, incoming = service.database, current.get()

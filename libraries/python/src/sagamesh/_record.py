@@ -8,30 +8,7 @@ from email import message_from_bytes, policy
 from typing import Any
 from urllib.parse import parse_qsl
 
-from ._errors import DeclarationError
-
-_CREDENTIAL = re.compile(r"passw|passphrase|secret|csrf|credential|authorization|(token|api.?key)$", re.IGNORECASE)
-_REDACTED = "redacted"
-
-
-@dataclass(frozen=True)
-class Recording:
-    """The fields of a publisher's requests that need care."""
-
-    personal: Sequence[str]
-    secret: Sequence[str]
-
-    def __post_init__(self) -> None:
-        if isinstance(self.personal, str) or isinstance(self.secret, str):
-            raise DeclarationError("`personal` and `secret` of a publisher are lists of names: add the brackets")
-
-    def is_secret(self, name: str) -> bool:
-        return name in self.secret or (name not in self.personal and _CREDENTIAL.search(name) is not None)
-
-    def redacted(self, value: Any) -> Any:
-        if isinstance(value, dict):
-            return {name: _REDACTED if self.is_secret(name) else self.redacted(it) for name, it in value.items()}
-        return [self.redacted(it) for it in value] if isinstance(value, list) else value
+from ._secrets import REDACTED, Secrets
 
 
 @dataclass(frozen=True)
@@ -48,7 +25,7 @@ class Received:
     body: bytes
 
 
-def encode_record(received: Received, caller: object, recording: Recording) -> str | None:
+def encode_record(received: Received, caller: object, recording: Secrets) -> str | None:
     """The record as JSON, or `None` for a request that cannot be sent again, such as an upload."""
     parameters = {name: str(value) for name, value in received.parameters.items()}
     secrets = [value for name, value in parameters.items() if recording.is_secret(name)]
@@ -58,13 +35,14 @@ def encode_record(received: Received, caller: object, recording: Recording) -> s
     try:
         record = {
             "mesh.method": received.method,
-            "mesh.segments": [_REDACTED if it and it in hidden else it for it in received.segments],
+            "mesh.segments": [REDACTED if it and it in hidden else it for it in received.segments],
             "mesh.path": parameters,
             "mesh.query": _url_decoded(received.query),
             **({} if caller is None else {"mesh.caller": str(caller)}),
             **({"mesh.media_type": media_type, "mesh.body": _decoded(media_type, received)} if received.body else {}),
         }
-        return json.dumps(recording.redacted(record), allow_nan=False, separators=(",", ":"))
+        recording.redact(record)
+        return json.dumps(record, allow_nan=False, separators=(",", ":"))
     except Exception:
         # The route has accepted the request, so its record must not fail it.
         return None

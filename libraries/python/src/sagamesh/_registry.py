@@ -10,7 +10,7 @@ from typing import Any, Generic
 from weakref import WeakKeyDictionary
 
 from ._batcher import Batcher
-from ._contracts import describe_event, describe_types, event_schema, personal_of_request, present
+from ._contracts import describe_event, describe_types, event_schema, present
 from ._database import Database, Db
 from ._effects import Emitter
 from ._errors import DeclarationError
@@ -18,8 +18,8 @@ from ._events import Event, check_name, consumed_versions, info, published_versi
 from ._handlers import Consumer, Cron, Operation, Redo, Subscriber, check_batch
 from ._hint import Hint
 from ._personal import personal_fields
-from ._record import Recording
 from ._saga import Saga, SagaStep
+from ._secrets import Secrets
 
 PROTOCOL = 1
 # The release of this library, which `meshctl sync` and `meshctl doctor` compare with the sidecar's.
@@ -37,7 +37,7 @@ class Registry(Generic[Db]):
         self._emitters: dict[str, Emitter] = {}
         self._redos: list[Redo] = []
         self._flows: list[dict[str, Any]] = []
-        self._recordings: dict[str, Recording] = {}
+        self._recordings: dict[str, Secrets] = {}
         self._routes: dict[str, str] = {}
         self._tables: list[dict[str, Any]] = []
         self._batchers: WeakKeyDictionary[AbstractEventLoop, dict[str, Batcher[Any]]] = WeakKeyDictionary()
@@ -184,5 +184,5 @@ def _saga(saga: type[Saga], steps: list[SagaStep]) -> dict[str, Any]:
 
 
 def _operation(it: Operation) -> dict[str, Any]:
-    personal = personal_of_request(it)
-    return _emitter(it, route=it.route, recorded=it.recorded, only_publishes=it.only_publishes, personal=personal)
+    fields = {"personal": it.secrets.personal, "secret": it.secrets.secret}
+    return _emitter(it, route=it.route, recorded=it.recorded, only_publishes=it.only_publishes, **fields)

@@ -32,9 +32,9 @@ from ._handlers import (
 from ._http import Request
 from ._incoming import recorded_publishers
 from ._publisher import Publisher
-from ._record import Recording
 from ._registry import Registry
 from ._saga import S, steps_of
+from ._secrets import Secrets
 from ._state import load
 from ._tx import handlers_db, transaction
 
@@ -188,10 +188,13 @@ class Service(Registry[Db]):
         *,
         name: str | None = None,
         context: Callable[[Request], Mapping[str, str]] | None = None,
+        user: Callable[[Request], object] | None = None,
         outcome: Callable[[Tx[Db], str], Any] | None = None,
         wait: timedelta | str = "0s",
         only_publishes: bool = False,
         recorded: bool = True,
+        personal: Sequence[str] = (),
+        secret: Sequence[str] = (),
         batch: int | None = None,
     ) -> Callable[[Callable[Concatenate[Tx[Db, P], Rest], Result]], Callable[Concatenate[Tx[Db, P], Rest], Result]]:
         """Declares an endpoint whose writes, events and reply commit once for each `Idempotency-Key`.
@@ -214,7 +217,11 @@ class Service(Registry[Db]):
             route: Such as `"POST /trips/{trip_id}/cancel"`.
             name: Its stored name. The default is the function's, with dashes.
             context: Takes the flow's context, such as its tenant, from the request. Read `request.header("x-tenant")`,
-                or `request.native` for what your authentication has left there.
+                or `request.native` for what your authentication has left there. Each context has keys of its own, so
+                leave out values that change with each retry.
+            user: Returns the id of the request's user, or `None`. Each user has keys of their own, and may repeat a
+                request with renewed credentials. The default is the user whom your framework has authenticated.
+                Without a user, a repeated key must come with the same credentials, or it gets 422.
             outcome: A function `(tx, key)` for a client that sends `Prefer: wait=N`, and waits for at most 60 seconds.
                 It returns the reply, or `None` until there is one. Name the key with `Reply.awaiting`. For a flow that
                 has failed, return a reply with any status, or raise a `Problem` with a status below 500.
@@ -222,7 +229,12 @@ class Service(Registry[Db]):
                 back. No connection is held in between.
             wait: How long a request without that header waits for its outcome, such as `"10s"`.
             only_publishes: It writes no row and schedules nothing, so recovery can redo it from its events.
-            recorded: Whether its requests are stored for captures.
+            recorded: Whether its requests are stored for captures. Their secrets are left out.
+            personal: The fields that get pseudonyms in a capture, besides those of the type `Personal`. List a field
+                of the request or the reply here to store it although it is named like a secret.
+            secret: The fields and the path's parameters that are never stored, besides those of a type such as
+                `SecretStr`, and those that are named like a password or a token. A reply with a secret is not stored,
+                so a repeated request gets 409.
             batch: Lets up to this many requests share a transaction, as a subscriber's deliveries do, but at most 128.
                 Without it each has its own, whatever the service's `batch`. Only requests that arrive during another's
                 transaction wait. After a failure each request runs again alone, so do not set it if the function acts
@@ -237,7 +249,8 @@ class Service(Registry[Db]):
             publishes, others = signature(function, Tx)
             common = (name or dashed(function.__name__), publishes, function, *route_of(function, route, others))
             seconds = required_duration(wait, f"`wait` of {route}", DeclarationError).total_seconds()
-            self._register(Operation(*common, context, outcome, only_publishes, recorded, seconds, batch=batch))
+            options = (context, outcome, only_publishes, recorded, seconds, user, Secrets(personal, secret))
+            self._register(Operation(*common, *options, batch=batch))
             return function
 
         return declare
@@ -265,7 +278,7 @@ class Service(Registry[Db]):
                     raise DeclarationError(f"{function.__qualname__}: {emitter.name} does not publish {event.__name__}")
                 if any((it.name, it.event) == (emitter.name, event) for it in self._redos):
                     raise DeclarationError(f"{emitter.name} has two redos from {event.__name__}: keep one")
-                self._redos.append(Redo(emitter.name, emitter.publishes, function, event))
+                self._redos.append(Redo(emitter.name, emitter.publishes, function, event, operation))
             return function
 
         return declare
@@ -329,7 +342,7 @@ class Service(Registry[Db]):
         if route:
             self._routes[name] = route
         if recorded:
-            self._recordings[name] = Recording(personal, secret)
+            self._recordings[name] = Secrets(personal, secret)
             recorded_publishers[name] = self.database
         return Publisher(self, emitter, self._recordings.get(name))
 

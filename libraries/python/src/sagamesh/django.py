@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext
+from dataclasses import replace
 from functools import partial
 from typing import Any, TypeAlias
 
@@ -23,6 +24,7 @@ from ._adapter import Adapter
 from ._address import configured_url, for_libpq, password_file, with_defaults
 from ._batch import log_running_alone
 from ._connections import observing, text_of
+from ._credentials import id_of
 from ._database import drive
 from ._django_recording import record_requests
 from ._django_threads import in_spare_thread
@@ -238,7 +240,7 @@ def urls(service: Registry[Any], *, decorators: Sequence[Callable[[Any], Any]] =
     """The sidecar's routes and the operations, for the root `urlpatterns`. Call it after the handlers are declared.
 
     `CsrfViewMiddleware` and `LoginRequiredMiddleware` let the sidecar pass, and apply to operations. Under WSGI, a
-    client that waits for an outcome holds a worker.
+    client that waits for an outcome holds a worker. An `Idempotency-Key` belongs to `request.user`.
 
     Args:
         decorators: Wrap each operation's async view, outermost first, such as `login_required` or `csrf_exempt`. The
@@ -270,7 +272,11 @@ def _view(service: Registry[Any], operations: dict[str, Operation]) -> Any:
         operation = operations[request.method]
         if (operation.batch or 1) > 1:
             log_running_alone(operation, "under Django's URLs, each request has its own thread and connection")
-        return _send(await Invocation(service, operation, parameters, _receive(request), _HOST).respond())
+        received = _receive(request)
+        if "idempotency-key" in received.headers and hasattr(request, "user"):
+            # Django loads the user when it is first read.
+            received = replace(received, user_id=await sync_to_async(lambda: id_of(request.user))())
+        return _send(await Invocation(service, operation, parameters, received, _HOST).respond())
 
     return view
 

@@ -26,6 +26,8 @@ def mount(
 ) -> None:
     """Adds the sidecar's routes and the operations. Call it after the handlers are declared.
 
+    An `Idempotency-Key` belongs to `request.user`, or else to what a dependency has left in `request.state.user`.
+
     Args:
         prefix: Comes before the path of each operation.
         dependencies: Run before each operation, as for authentication. The sidecar's routes are checked by their

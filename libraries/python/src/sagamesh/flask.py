@@ -1,13 +1,16 @@
 """Mounts a service into a Flask application."""
 
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from importlib import import_module
 from typing import Any
 from wsgiref.types import StartResponse, WSGIEnvironment
 
-from flask import Flask, Response, request
+from flask import Flask, Response, g, request
 from werkzeug.exceptions import HTTPException, RequestEntityTooLarge
 
 from . import _http
+from ._credentials import id_of
 from ._handlers import PLACEHOLDER, Operation
 from ._operations import Host, Invocation
 from ._registry import Registry
@@ -24,6 +27,8 @@ def mount(
 
     Every handler runs in the application's context. It must write through `tx.db`, because another session, such as
     that of Flask-SQLAlchemy, would commit apart from its events.
+
+    An `Idempotency-Key` belongs to Flask-Login's `current_user`, or else to `g.user`.
 
     Args:
         prefix: Comes before the path of each operation.
@@ -50,8 +55,10 @@ def mount(
 
 def _view(app: Flask, service: Registry[Any], operation: Operation) -> Callable[..., Response]:
     def view(**path: str) -> Response:
+        user_id = _user_id(app) if "idempotency-key" in request.headers else None
+
         async def answer(received: _http.Request, host: Host) -> _http.Response:
-            return await Invocation(service, operation, path, received, host).respond()
+            return await Invocation(service, operation, path, replace(received, user_id=user_id), host).respond()
 
         handled = (it for it in app.error_handler_spec[None][None] if it is not Exception)
         host = Host(answered_errors=(HTTPException, *handled))
@@ -61,3 +68,8 @@ def _view(app: Flask, service: Registry[Any], operation: Operation) -> Callable[
         return Response(response.body, response.status, response.headers)
 
     return view
+
+
+def _user_id(app: Flask) -> str | None:
+    logged_in = id_of(import_module("flask_login").current_user) if hasattr(app, "login_manager") else None
+    return logged_in or id_of(g.get("user"))

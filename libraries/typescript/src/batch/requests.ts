@@ -58,14 +58,17 @@ function runAlone<Db>({ request, scope, answer }: Member<Db>): Promise<Sample> {
 
 async function runTogether<Db>(registry: Registry<Db>, members: [Member<Db>, ...Member<Db>[]]): Promise<Sample> {
   const { database, operation, hint } = members[0].request;
+  const replies: ReplyData[] = [];
   const batch: Batch<Db> = {
     part: operation,
     claim: ["claim_requests", `[${members.map(({ request }) => request.claim).join()}]`],
     withinMs: limit(WITHIN_MS),
-    handle(claim, index) {
+    async handle(claim, index) {
       const { request, scope } = members[index] as Member<Db>;
       // The request may still run alone, so its context has to stay as it is.
-      return scope.runInAsyncScope(() => inOwnContext(() => handleRequest(claim, request)));
+      const ran = await scope.runInAsyncScope(() => inOwnContext(() => handleRequest(claim, request)));
+      replies[index] = ran.reply;
+      return { effects: ran.effects, reply: ran.stored, flow: ran.flow };
     },
   };
   let handled: (Handled | undefined)[] = [];
@@ -88,8 +91,7 @@ async function runTogether<Db>(registry: Registry<Db>, members: [Member<Db>, ...
   }
   if (handled.some((member) => member?.outcome.effects.length)) hint.send();
   for (const [index, member] of members.entries()) {
-    const outcome = handled[index]?.outcome;
-    if (outcome) member.answer({ reply: outcome.reply as ReplyData });
+    if (handled[index]) member.answer({ reply: replies[index] as ReplyData });
     else void runAlone(member);
   }
   return handled.flatMap((member) => member?.ms ?? []);

@@ -6,10 +6,12 @@ import { BadKey, Reject, RetryAfter } from "../errors.ts";
 import { LostCommit, Outage, serverError } from "../failure.ts";
 import { explain, fieldErrors } from "../json.ts";
 import { awaitOutcome, lostRace, waitSeconds } from "../operation.ts";
-import type { Accepted, Executed, Operation, Submission } from "../operation.ts";
+import type { Accepted, Executed, Operation, RequestHead, Submission } from "../operation.ts";
 import type { Registry } from "../registry.ts";
 import { Problem } from "../reply.ts";
+import { redact } from "../secrets.ts";
 import { traced } from "../trace.ts";
+import { digest, userIdOf } from "./credentials.ts";
 import { header, json, parseJson, readBody, type Request, type Response } from "./message.ts";
 import { BODY_BYTES_MAX } from "./record.ts";
 
@@ -22,21 +24,48 @@ function parseInput<Db>(operation: Operation<Db>, submission: Submission) {
   return { body: body.data, path: path ? path.data : submission.path };
 }
 
-/** Throws a problem if the body or the path is invalid. */
-export function accept<Db>(registry: Registry<Db>, operation: Operation<Db>, submission: Submission): Accepted<Db> {
-  const [database, { name, route, options }] = [registry.database(), operation];
-  const claim = JSON.stringify({ operation: name, route, recorded: options.recorded ?? true, ...submission });
+/** Throws a problem if the body or the path is invalid. Only a request with an `Idempotency-Key` needs its `head`. */
+export async function accept<Db>(
+  registry: Registry<Db>,
+  operation: Operation<Db>,
+  submission: Submission,
+  head?: RequestHead,
+): Promise<Accepted<Db>> {
+  const { name, route, options } = operation;
   const unused = [parseInput(operation, submission)];
+  const { json, removed } = redact(operation.secrets(), { "mesh.path": submission.path, "mesh.body": submission.body });
+  const key = submission.idempotency_key;
+  const caller = head && key !== undefined ? await identify(operation, head, key, removed) : {};
+  const fields = { operation: name, route, recorded: options.recorded ?? true, ...submission };
+  const unscopedClaim = removed.length > 0 ? JSON.stringify({ ...fields, recorded: false }) : undefined;
+  const redacted = unscopedClaim === undefined ? undefined : (JSON.parse(json) as Record<string, unknown>);
+  const input = redacted && { path: redacted["mesh.path"], body: redacted["mesh.body"] };
+  const claim = JSON.stringify({ ...fields, ...input, ...caller });
   return {
-    database,
+    database: registry.database(),
     hint: registry.hint,
     operation,
     context: submission.context,
-    hasKey: submission.idempotency_key !== undefined,
+    hasKey: key !== undefined,
     claim,
+    unscopedClaim,
     // Zod passes some values on without a copy, so the first run may have changed `submission`.
-    input: () => unused.pop() ?? parseInput(operation, JSON.parse(claim) as Submission),
+    input: () => unused.pop() ?? parseInput(operation, JSON.parse(unscopedClaim ?? claim) as Submission),
   };
+}
+
+async function identify<Db>(
+  { name, options }: Operation<Db>,
+  head: RequestHead,
+  key: string,
+  secrets: [string, string][],
+): Promise<Pick<Submission, "user_id" | "credentials">> {
+  const user = options.user ? await options.user(head) : userIdOf(head.raw);
+  if (typeof user === "object" && user !== null) throw new TypeError(`\`user\` of ${name} must return an id`);
+  const user_id = user?.toString();
+  // A key may be quoted, and is the same key then.
+  const salt = name + key.replace(/["\\\s]/g, "");
+  return { user_id, credentials: await digest(salt, user_id === undefined ? head.headers : {}, secrets) };
 }
 
 export function render({ reply, replayed }: Executed, headers: Record<string, string> = {}): Response {
@@ -126,11 +155,13 @@ export async function serveOperation<Db>(
   try {
     const bytes = await readBody(request, BODY_BYTES_MAX);
     const [body, path] = [bytes.length > 0 ? parseBody(request, bytes) : absentBody(operation), parameters()];
-    const context = (await operation.options.context?.({ headers, path, raw: request.raw })) ?? {};
+    const head = { headers, path, raw: request.raw };
+    const context = (await operation.options.context?.(head)) ?? {};
     const idempotency_key = header(request, "idempotency-key");
-    const executed = await traced("request", operation.name, headers as object, (traceparent) =>
-      submit(accept(registry, operation, { path, body, context, idempotency_key, traceparent }), bytes.length),
-    );
+    const executed = await traced("request", operation.name, headers as object, async (traceparent) => {
+      const submission = { path, body, context, idempotency_key, traceparent };
+      return submit(await accept(registry, operation, submission, head), bytes.length);
+    });
     const preferred = waitSeconds(header(request, "prefer") ?? "");
     const [key, seconds] = [executed.reply.awaiting, preferred ?? operation.waitSeconds];
     const reply = key && seconds ? await outcomeOf(registry, operation, key, context, seconds) : undefined;

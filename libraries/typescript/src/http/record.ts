@@ -1,13 +1,12 @@
 // Turns a request to one of the application's own routes into the record from which a replay sends it again.
 
 import { isObject } from "../json.ts";
+import { isSecret, redact, REDACTED } from "../secrets.ts";
 
 export const BODY_BYTES_MAX = 256 * 1024;
 
 const FORM = "application/x-www-form-urlencoded";
 const MULTIPART = "multipart/form-data";
-const CREDENTIAL = /passw|passphrase|secret|csrf|credential|authorization|(token|api.?key)$/i;
-const REDACTED = "redacted";
 
 export interface PublisherOptions {
   /** The route in which it publishes, such as `"POST /webhook"`. Tools name it when a flow waits for such a request. */
@@ -43,11 +42,9 @@ export interface Received {
 
 /** The record as JSON. It is undefined for a request that cannot be sent again, such as an upload. */
 export async function encodeRecord(received: Received, options: PublisherOptions): Promise<string | undefined> {
-  const { personal = [], secret = [] } = options;
-  const isSecret = (name: string) => secret.includes(name) || (CREDENTIAL.test(name) && !personal.includes(name));
   const [, path = "", query = ""] = /^\/([^?]*)\??(.*)$/s.exec(received.url) ?? [];
   const parameters = isObject(received.parameters) ? received.parameters : {};
-  const secrets = Object.entries(parameters).flatMap(([name, value]) => (isSecret(name) ? value : []));
+  const secrets = Object.entries(parameters).flatMap(([name, value]) => (isSecret(options, name) ? value : []));
   // A value with a slash is either one escaped segment or several.
   const hidden = secrets.map(String).flatMap((value) => [value, ...value.split("/")]);
   const mediaType = received.contentType.replace(/;.*/s, "").trim().toLowerCase();
@@ -61,7 +58,7 @@ export async function encodeRecord(received: Received, options: PublisherOptions
       "mesh.caller": received.caller,
       ...(received.body.length > 0 && { "mesh.media_type": mediaType, "mesh.body": await decode(mediaType, received) }),
     };
-    return JSON.stringify(record, (name, value: unknown) => (isSecret(name) ? REDACTED : value));
+    return redact(options, record).json;
   } catch {
     // The route has accepted the request, so its record must not fail it.
     return undefined;

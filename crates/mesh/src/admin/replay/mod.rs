@@ -219,11 +219,10 @@ impl<I: Records> Replayer<I> {
             let is_redone = act::replay(pool, &self.delivery.context, &self.state.sagas, event).await?;
             return Ok(if is_redone { Reply::Done } else { Reply::Unknown });
         }
-        let is_refusal = |problem: &Problem| problem.status().is_client_error();
         match self.run_again(pool, event).await {
             Ok(Redo::Done) => Ok(Reply::Done),
             Ok(Redo::Unknown) => Ok(Reply::Unknown),
-            Err(error) if error.downcast_ref().is_some_and(is_refusal) => Err(error.context(REFUSED)),
+            Err(error) if is_client_error(&error) => Err(error.context(REFUSED)),
             Err(error) => Err(error),
         }
     }
@@ -240,13 +239,26 @@ impl<I: Records> Replayer<I> {
             tx.rollback().await?;
             redone?;
         }
-        let Some(json) = requests::find(pool, event).await? else { return Ok(Redo::Unknown) };
-        if let Ok(record) = serde_json::from_str::<RouteRecord>(&json) {
+        let Some(found) = requests::find(pool, event).await? else { return Ok(Redo::Unknown) };
+        match self.send_again(pool, &found.json, event).await {
+            // The refusal says nothing about the code, just as that of a request without its credentials.
+            Err(error) if found.lacks_secret && (is_client_error(&error) || error.to_string() == REFUSED) => {
+                Ok(Redo::Unknown)
+            }
+            Err(error) if found.lacks_secret => {
+                Err(error.context("the request failed, with placeholders for its secrets"))
+            }
+            sent => sent,
+        }
+    }
+
+    async fn send_again(&self, pool: &PgPool, json: &str, event: &StoredEvent) -> anyhow::Result<Redo> {
+        if let Ok(record) = serde_json::from_str::<RouteRecord>(json) {
             let Some(program) = &self.remote else { return Ok(Redo::Unknown) };
-            requests::prepare_serial_key(pool, &json, &event.metadata().key).await?;
+            requests::prepare_serial_key(pool, json, &event.metadata().key).await?;
             return program.rerun_route(&self.delivery.context, &record, event).await;
         }
-        let record: Record = serde_json::from_str(&json)?;
+        let record: Record = serde_json::from_str(json)?;
         match &self.remote {
             Some(program) => program.rerun(&self.delivery.context, &record, event).await,
             None => Rerun::send(&self.routes, &record, event).await,
@@ -301,4 +313,8 @@ impl<I: Records> Replayer<I> {
             }
         }
     }
+}
+
+fn is_client_error(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(|problem: &Problem| problem.status().is_client_error())
 }

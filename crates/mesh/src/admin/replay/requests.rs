@@ -1,11 +1,16 @@
 //! Recorded requests in a capture.
 
+use std::collections::HashMap;
+
 use envelope::json::Json;
+use replay::secrets::{fill_in, redact};
 use replay::{StoredEvent, state};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sqlx::PgPool;
 use uuid::Uuid;
+
+use crate::http::secrets::DeclaredSecrets;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct CapturedRequest {
@@ -21,7 +26,14 @@ pub(super) struct CapturedRequest {
 }
 
 /// Lists the requests that started or joined a flow.
-pub(super) async fn export(pool: &PgPool, service: &str, flow: &[StoredEvent]) -> anyhow::Result<Vec<CapturedRequest>> {
+///
+/// A field may have been stored before its operation declared it as secret. `meshctl capture` removes those that it knows by name.
+pub(super) async fn export(
+    pool: &PgPool,
+    service: &str,
+    flow: &[StoredEvent],
+    secrets: &HashMap<&str, DeclaredSecrets>,
+) -> anyhow::Result<Vec<CapturedRequest>> {
     let published: Vec<Uuid> = flow.iter().filter(|event| event.service() == service).map(StoredEvent::id).collect();
     let flow_ids: Vec<Uuid> = flow.iter().map(|event| event.metadata().correlation_id).collect();
     let select = sqlx::query!(
@@ -35,7 +47,12 @@ pub(super) async fn export(pool: &PgPool, service: &str, flow: &[StoredEvent]) -
     );
     let mut captured = Vec::new();
     for row in select.fetch_all(pool).await? {
-        let record = state::from_json(&Json::parse(row.request.as_bytes())?);
+        let mut record = state::from_json(&Json::parse(row.request.as_bytes())?);
+        let emitter = flow.iter().find(|event| event.id() == row.event_id).map(StoredEvent::emitter);
+        if let Some(declared) = emitter.or(record["mesh.operation"].as_str()).and_then(|name| secrets.get(name)) {
+            let names = declared(&serde_json::from_str(&row.request)?);
+            redact(&mut record, &|name| names.contains(name));
+        }
         captured.push(CapturedRequest { event_id: row.event_id, at: row.at, record });
     }
     Ok(captured)
@@ -54,10 +71,21 @@ pub(super) async fn import(pool: &PgPool, requests: Vec<CapturedRequest>) -> sql
     Ok(())
 }
 
+/// A record as a replay sends it.
+pub(super) struct Found {
+    pub(super) json: String,
+    /// Whether it has a placeholder for a secret.
+    pub(super) lacks_secret: bool,
+}
+
 /// The record of the request whose first event is `event`.
-pub(super) async fn find(pool: &PgPool, event: &StoredEvent) -> sqlx::Result<Option<String>> {
+pub(super) async fn find(pool: &PgPool, event: &StoredEvent) -> anyhow::Result<Option<Found>> {
     let select = sqlx::query_scalar!("select request from mesh.request where event_id = $1", event.id());
-    select.fetch_optional(pool).await
+    let Some(json) = select.fetch_optional(pool).await? else { return Ok(None) };
+    let mut record = state::from_json(&Json::parse(json.as_bytes())?);
+    let body = Json::parse(&event.raw().body).unwrap_or_default();
+    let lacks_secret = fill_in(&mut record, &state::from_json(&body));
+    Ok(Some(Found { json: state::to_json(&record).to_string(), lacks_secret }))
 }
 
 /// Lets a request draw its captured key again. A key that is a number, and that the client has not sent, is most likely the serial

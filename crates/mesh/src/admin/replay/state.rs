@@ -1,5 +1,6 @@
 //! Exports and imports a service's state for one flow: its requests, rows, calls and sagas, and what its `Replay` adds.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use anyhow::Context;
@@ -17,6 +18,7 @@ use super::{calls, records, requests, sagas};
 use crate::base::context::ServiceContext;
 use crate::handler::replayable::ErasedReplay;
 use crate::handler::saga::outline::SagaOutline;
+use crate::http::secrets::DeclaredSecrets;
 
 /// The kinds of state that a service has, besides its recorded requests.
 #[derive(Default)]
@@ -26,6 +28,8 @@ pub(crate) struct State {
     pub(crate) restorer: Restorer,
     pub(crate) sagas: Vec<SagaOutline>,
     pub(crate) makes_calls: bool,
+    /// By the name of the operation.
+    pub(crate) secrets: HashMap<&'static str, DeclaredSecrets>,
 }
 
 impl State {
@@ -42,7 +46,7 @@ impl State {
     ) -> anyhow::Result<(Option<Value>, Vec<String>)> {
         let (mut sections, mut lacks) = (Sections::default(), Vec::new());
         sections.failures = encode(&records::failures(pool, context.name, flow).await?)?;
-        let requests = requests::export(pool, context.name, flow).await?;
+        let requests = requests::export(pool, context.name, flow, &self.secrets).await?;
         sections.requests = encode(&requests)?;
         if !self.tables.is_empty() {
             let bodies = flow.iter().filter_map(|event| Json::parse(&event.raw().body).ok());

@@ -1,5 +1,6 @@
 //! A program that speaks the libraries' protocol, which `docs/library-protocol.md` describes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,12 +50,14 @@ pub struct Library {
 }
 
 /// An operation that the program serves itself.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct RemoteOperation {
     /// See [`Operation::NAME`](crate::http::Operation::NAME).
     pub name: &'static str,
     /// See [`Operation::ONLY_PUBLISHES`](crate::http::Operation::ONLY_PUBLISHES).
     pub only_publishes: bool,
+    /// See [`Operation::SECRET`](crate::http::Operation::SECRET).
+    pub secret: BTreeSet<String>,
 }
 
 /// A cron schedule whose events the program makes.

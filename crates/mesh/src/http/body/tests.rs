@@ -45,9 +45,9 @@ fn the_canonical_form_ignores_formatting() {
     .unwrap();
     assert_eq!(one.value.lines, [Line { quantity: 2, unit_price: 1999 }]);
     assert_eq!(one.value, two.value);
-    assert_eq!(one.canonical, two.canonical);
+    assert_eq!(one.json.to_string(), two.json.to_string());
     let other = parse_json::<Order>(r#"{"currency":"EUR","lines":[{"quantity":3,"unit_price":1999}]}"#).unwrap();
-    assert_ne!(one.canonical, other.canonical);
+    assert_ne!(one.json.to_string(), other.json.to_string());
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn only_json_in_utf8_is_taken() {
 fn an_operation_without_a_body_takes_nothing_or_an_empty_object() {
     let none = parse::<NoBody>(&HeaderMap::new(), b"").unwrap();
     let empty = parse_json::<NoBody>("{ }").unwrap();
-    assert_eq!(none.canonical, empty.canonical);
+    assert_eq!(none.json.to_string(), empty.json.to_string());
     assert_eq!(parse_json::<NoBody>(r#"{"reason":"x"}"#).unwrap_err().status(), 422);
     assert_eq!(parse::<Order>(&HeaderMap::new(), b"").unwrap_err().status(), 400);
 }
@@ -134,8 +134,8 @@ fn is_typed(body: &[u8]) -> bool {
     match parse::<Order>(&json_headers("application/json"), body) {
         Ok(parsed) => {
             assert!(!parsed.value.currency.contains('\0'), "{shown}");
-            let again = parse_json::<Order>(&parsed.canonical).unwrap();
-            assert_eq!((again.value, again.canonical), (parsed.value, parsed.canonical));
+            let again = parse_json::<Order>(&parsed.json.to_string()).unwrap();
+            assert_eq!((again.value, again.json), (parsed.value, parsed.json));
             true
         }
         Err(problem) => {

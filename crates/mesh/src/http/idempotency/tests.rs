@@ -1,4 +1,4 @@
-//! Tests idempotency keys. The libraries claim theirs with the SQL function `mesh.claim_key`, so the cases run on that too.
+//! Tests idempotency keys. The libraries claim theirs with the SQL function `mesh.claim_scoped_key`, so the cases run on that too.
 
 use std::sync::Arc;
 
@@ -21,7 +21,14 @@ fn key(values: &[&str]) -> Result<Option<String>, u16> {
 
 /// Requests with the same `body` have the same fingerprint.
 fn request(operation: &'static str, key: &str, body: u8) -> Claim {
-    Claim { operation, key: Key(key.to_owned()), fingerprint: [body; 32] }
+    request_of(("ada", "token"), operation, key, body)
+}
+
+fn request_of((caller, credentials): (&str, &str), operation: &'static str, key: &str, body: u8) -> Claim {
+    let key = Key(key.to_owned());
+    let scope = scope(&lock(operation, &key), caller);
+    let credentials = credentials.to_owned();
+    Claim { operation, key, scope, fingerprint: [body; 32], unscoped_fingerprint: [body; 32], credentials }
 }
 
 #[derive(FromRow)]
@@ -35,9 +42,10 @@ struct ClaimedInSql {
 
 async fn claim_in_sql(db: &mut PgConnection, request: &Claim) -> ClaimedInSql {
     let select = "select key, digest, (answer::jsonb #> '{reply,status}')::int as status, answer::jsonb #> '{reply,body}' as body
-                  from mesh.claim_key($1, $2, $3)";
+                  from mesh.claim_scoped_key($1, $2, $3, $4, $5)";
+    let caller = ["ada", "bob"].into_iter().find(|caller| scope(&request.lock(), caller) == request.scope);
     let query = sqlx::query_as(select).bind(request.operation).bind(&request.key.0).bind(request.fingerprint);
-    query.fetch_one(db).await.unwrap()
+    query.bind(caller).bind(&request.credentials).fetch_one(db).await.unwrap()
 }
 
 #[test]
@@ -85,9 +93,13 @@ async fn a_key_gets_the_same_answer_alone_in_a_batch_and_in_sql() {
     store(&mut earlier, &request("open", "answered", 1), Uuid::nil(), &reply).await.unwrap();
     earlier.repeat.reply = Some(reply.clone());
     restore(&mut earlier, "open", Uuid::max(), &request("open", "lost", 1).digest()).await.unwrap();
+    let older = "insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body)
+                 values ('open', 'older', $1, gen_random_uuid(), 201, '[]', '7')";
+    sqlx::query(older).bind([1_u8; 32]).execute(&mut *earlier).await.unwrap();
     earlier.commit().await.unwrap();
     let mut running = begin().await;
     claim(&mut running, &request("open", "held", 1)).await.unwrap();
+    sqlx::query("select from mesh.claim_key('open', 'held-by-older', '')").execute(&mut *running).await.unwrap();
 
     let mut tx = begin().await;
     for (request, expected) in [
@@ -100,10 +112,18 @@ async fn a_key_gets_the_same_answer_alone_in_a_batch_and_in_sql() {
         (request("close", "answered", 1), KeyState::New),
         (request("open", "lost", 1), KeyState::Reply(reply.clone())),
         (request("open", "lost", 2), KeyState::OtherRequest),
+        (request_of(("bob", "token"), "open", "held", 1), KeyState::New),
+        (request_of(("bob", "token"), "open", "answered", 1), KeyState::New),
+        (request_of(("bob", "token"), "open", "lost", 1), KeyState::New),
+        (request_of(("ada", "other"), "open", "answered", 1), KeyState::OtherRequest),
+        (request_of(("ada", "other"), "open", "lost", 1), KeyState::OtherRequest),
+        (request("open", "held-by-older", 1), KeyState::Running),
+        (request("open", "older", 1), KeyState::Reply(reply.clone())),
+        (request("open", "older", 2), KeyState::OtherRequest),
     ] {
         assert_eq!(claim(&mut tx, &request).await.unwrap(), expected, "{request:?}");
         let new_keys = claim_new(&mut tx, request.operation, &[&request]).await.unwrap();
-        assert_eq!(new_keys.contains(&request.key), expected == KeyState::New, "{request:?}");
+        assert_eq!(new_keys.contains(&request.scope), expected == KeyState::New, "{request:?}");
 
         let answer = match expected {
             KeyState::New => None,

@@ -1,7 +1,6 @@
 //! Writes a capture anew: with the results of a replay, or only with new notes.
 
 use std::collections::HashMap;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use replay::{Flow, Header, Notes, Services};
@@ -20,7 +19,7 @@ pub(super) struct Update<'a> {
 
 impl<'a> Update<'a> {
     pub(super) fn new(source: &'a Source, header: Header) -> anyhow::Result<Self> {
-        let output = Output::new(&source.path, header.pseudonyms.is_empty())?;
+        let output = Output::new(&source.path)?;
         Ok(Self { file: &source.path, output, header, emptied: None })
     }
 
@@ -46,7 +45,7 @@ pub(super) fn write_notes(source: &Source, notes: &HashMap<Uuid, Notes>) -> anyh
     let Some(header) = source.header.as_ref().filter(|_| source.path.is_file()) else { return Ok(false) };
     let permissions = source.path.metadata()?.permissions();
     anyhow::ensure!(!permissions.readonly(), "it is read-only");
-    let mut output = Output::new(&source.path, permissions.mode() & 0o044 == 0)?;
+    let mut output = Output::new(&source.path)?;
     for part in source.parts()? {
         for mut flow in part?.flows {
             notes.get(&flow.id).into_iter().for_each(|notes| flow.set_notes(notes));

@@ -1,0 +1,52 @@
+// Finds secrets by the names of their fields, and keeps them out of the database.
+//
+// The runtime and the other library have the same rules. `libraries/secret-cases.json` tests all three.
+
+import { Problem, type ReplyData } from "./reply.ts";
+
+export const REDACTED = "redacted";
+
+const PASSWORD = /(password|passwd|passphrase|pwd)(hash|digest)?$/;
+const CREDENTIAL =
+  /passw|passphrase|secret|csrf|credential|authorization|(pwd|token|apikey|privatekey|cardnumber|cvv|cvc|otp)(hash|digest)?$/;
+/** The last word of a field that only describes a secret, such as `password_changed_at`. */
+const DESCRIBING = [/[_-](at|id|method|state|status|type)$/i, /^[^_-]*(At|Id|Method|State|Status|Type)$/];
+
+/** The declarations that add to the names which are secret by themselves, or take from them. */
+export interface Secrets {
+  readonly personal?: readonly string[];
+  readonly secret?: readonly string[];
+}
+
+/** A personal field is kept for its pseudonym, unless it is a password. */
+export function isSecret({ personal, secret }: Secrets, name: string): boolean {
+  if (secret?.includes(name)) return true;
+  const letters = name.replace(/[^a-zA-Z]/g, "").toLowerCase();
+  if (personal?.includes(name)) return PASSWORD.test(letters);
+  // Vault calls a credential `secret_id`.
+  return CREDENTIAL.test(letters) && (letters.endsWith("secretid") || !DESCRIBING.some((word) => word.test(name)));
+}
+
+/** The JSON of `value` without its secret fields, and the name and the JSON of each. A null or a flag stays. */
+export function redact(secrets: Secrets, value: object): { json: string; removed: [string, string][] } {
+  const removed: [string, string][] = [];
+  const json = JSON.stringify(value, (name, field: unknown) => {
+    if (field === undefined || field === null || typeof field === "boolean" || !isSecret(secrets, name)) return field;
+    removed.push([name, JSON.stringify(field)]);
+    return REDACTED;
+  });
+  return { json, removed };
+}
+
+/** Whether a secret field has text in it. A number or a flag, such as a count of tokens, gives nothing away. */
+export function holdsSecret(secrets: Secrets, value: unknown, isInSecret = false): boolean {
+  if (typeof value !== "object" || value === null) return isInSecret && typeof value === "string" && value !== "";
+  return Object.entries(value).some(([name, it]) => holdsSecret(secrets, it, isInSecret || isSecret(secrets, name)));
+}
+
+/** A reply with a secret is sent only once. A repeated request is told so, and can still wait for the outcome. */
+export function replyToStore(secrets: Secrets, reply: ReplyData): ReplyData {
+  if (!holdsSecret(secrets, reply.body)) return reply;
+  const problem = Problem.conflict("the request was done, and its reply was not stored because it held a secret");
+  return { status: problem.status, body: problem.toJSON(), awaiting: reply.awaiting };
+}
