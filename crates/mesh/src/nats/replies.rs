@@ -37,6 +37,8 @@ pub(crate) struct Cluster {
 
 #[derive(Deserialize)]
 pub(crate) struct Sequences {
+    #[serde(default)]
+    pub(crate) consumer_seq: u64,
     pub(crate) stream_seq: u64,
 }
 

@@ -17,6 +17,10 @@
 //! `max_age` may be reported as incompletely recovered, as may one that restarts just after a message was deleted by hand. Keys
 //! that published in an unchecked span reuse their sequence numbers.
 //!
+//! A database without a checkpoint cannot be compared. If the consumer has acknowledged anything, that database is not the one
+//! which the service has worked on, and all work waits for a person. Redoing the whole stream would repeat every outside call, on
+//! what may be a mistyped address.
+//!
 //! # Deliveries
 //!
 //! A delivery that published nothing is handled again in the order of its key. It has no original time, so the events that it
@@ -115,6 +119,12 @@ enum RecoveryError {
     NotOurs,
     #[error("waiting for a restore of the database to finish: {0}")]
     Restoring(String),
+    #[error(
+        "the service has handled events before, and this database knows nothing of them: correct MESH_DATABASE_URL, or restore a \
+         whole backup with the schema `mesh`. To go on without their effects, run in this database: \
+         update mesh.history set incarnation = mesh.incarnation(), lineage = mesh.lineage()"
+    )]
+    Replaced,
 }
 
 /// The recovery task of one process.
@@ -239,7 +249,7 @@ impl Recovery {
         compared
     }
 
-    /// Loads the record, unless the database is still being restored.
+    /// Loads the record, unless the database is still being restored, or has taken the place of the service's own.
     async fn load(&self) -> Result<Record, RecoveryError> {
         let loaded = self.sessions.run(async |db| record::load(db).await).await;
         if let Ok(record) = &loaded {
@@ -251,7 +261,21 @@ impl Recovery {
             self.lifecycle.readiness().set_recovering(true);
             return Err(RecoveryError::Restoring(sign));
         }
-        Ok(loaded?)
+        let record = loaded?;
+        if record.is_new() && self.has_handled_events().await {
+            self.lifecycle.readiness().set_recovery_problem(RecoveryError::Replaced.to_string());
+            return Err(RecoveryError::Replaced);
+        }
+        Ok(record)
+    }
+
+    /// Whether the service has acknowledged a delivery. A first start must not depend on NATS, so no answer counts as no. A program
+    /// with its own client may acknowledge before its relay first starts.
+    async fn has_handled_events(&self) -> bool {
+        if self.stream.is_consumed_externally() {
+            return false;
+        }
+        matches!(self.stream.consumer().await, Ok(Some(consumer)) if consumer.ack_floor.consumer_seq > 0)
     }
 
     /// Passes the recorded state of the last rollback to the metrics, the readiness check and the set of held keys.

@@ -34,6 +34,11 @@ impl Record {
         self.rollback.as_ref().is_some_and(|rollback| rollback.recovered_at.is_none())
     }
 
+    /// Whether nothing shows that the service has ever worked on this database.
+    pub(super) fn is_new(&self) -> bool {
+        self.checkpoint.is_none() && !self.is_verified && !self.is_restart
+    }
+
     pub(super) fn held(&self) -> u64 {
         self.rollback.as_ref().map_or(0, |rollback| rollback.held)
     }

@@ -65,8 +65,8 @@ pub(crate) struct Readiness(Arc<Mutex<State>>);
 #[derive(Debug)]
 struct State {
     draining: bool,
-    /// The database was rolled back and has not been recovered yet.
-    recovering: bool,
+    /// Why the database, which lacks some of the service's work, cannot be used yet.
+    recovery: Option<String>,
     /// The program behind a sidecar hangs.
     program_needs_restart: bool,
     /// Those of a sidecar and its program's library, as of the latest check of the program.
@@ -80,7 +80,7 @@ impl Default for State {
     fn default() -> Self {
         let applies = |check| !matches!(check, Check::Buckets | Check::Program);
         let checks = Check::ALL.map(|check| CheckState { applies: applies(check), ..CheckState::default() });
-        Self { draining: false, recovering: false, program_needs_restart: false, versions: None, checks }
+        Self { draining: false, recovery: None, program_needs_restart: false, versions: None, checks }
     }
 }
 
@@ -139,7 +139,13 @@ impl Readiness {
     }
 
     pub(crate) fn set_recovering(&self, recovering: bool) {
-        self.lock().recovering = recovering;
+        let detail = "the database has gone back in time; what it lost is being redone";
+        self.lock().recovery = recovering.then(|| detail.to_owned());
+    }
+
+    /// Like [`Self::set_recovering`], for a database that needs a person.
+    pub(crate) fn set_recovery_problem(&self, problem: String) {
+        self.lock().recovery = Some(problem);
     }
 
     pub(crate) fn set_versions(&self, versions: Option<Versions>) {
@@ -175,11 +181,10 @@ impl Readiness {
                 detail: failure.map(|failure| failure.reason),
             });
         }
-        if state.recovering {
-            let detail = Some("the database has gone back in time; what it lost is being redone".to_owned());
-            checks.push(CheckReport { name: "recovery".to_owned(), ok: false, detail });
+        if state.recovery.is_some() {
+            checks.push(CheckReport { name: "recovery".to_owned(), ok: false, detail: state.recovery.clone() });
         }
-        Report { ready: ready && !state.recovering, checks }
+        Report { ready: ready && state.recovery.is_none(), checks }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

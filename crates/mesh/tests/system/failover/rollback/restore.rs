@@ -164,6 +164,28 @@ async fn recovery_waits_until_a_dump_is_loaded_and_has_its_keys() {
 }
 
 #[tokio::test]
+async fn a_service_that_has_handled_events_works_on_a_new_database_only_once_that_is_accepted() {
+    let world = World::start().await;
+    let running = start(&world).await;
+    bill(&world, 1, 0).await;
+    world.until_acknowledged(1).await;
+    running.stop().await.unwrap();
+    let world = World::around(world.nats).await;
+    execute(world.pool(), "create table due (id uuid, outcome text)").await;
+    bill(&world, 2, 0).await;
+
+    let running = world.run(wallet()).await;
+
+    until_reported(&world, "this database knows nothing of them", true).await;
+    until_status(running.address(), "/readyz", 503).await;
+    assert_eq!(world.count("select count(*) from mesh.inbox").await, 0);
+    execute(world.pool(), "update mesh.history set incarnation = mesh.incarnation(), lineage = mesh.lineage()").await;
+    world.until_count("select count(*) from mesh.inbox", 1).await;
+    until_status(running.address(), "/readyz", 200).await;
+    running.stop().await.unwrap();
+}
+
+#[tokio::test]
 async fn commits_lost_in_a_crash_that_the_postmaster_survives_are_redone() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync().asynchronous_commit()).await.unwrap();
     let world = World::on(&postgres).await;
