@@ -31,11 +31,6 @@ fn structured_type(headers: &HeaderMap) -> Option<String> {
     media_type.starts_with("application/cloudevents").then_some(media_type)
 }
 
-/// Whether the headers say that the body holds events.
-pub(crate) fn are_announced(headers: &HeaderMap) -> bool {
-    structured_type(headers).is_some() || headers.contains_key("ce-type")
-}
-
 /// Reads no event, one in binary or structured mode, or a batch.
 pub(crate) fn read(headers: &HeaderMap, body: &[u8]) -> anyhow::Result<Vec<ReplyEvent>> {
     if let Some(encoding) = encoding(headers).filter(|_| !body.is_empty()) {

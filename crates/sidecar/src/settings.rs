@@ -96,7 +96,7 @@ fn table(CapturedTable { name, keys, personal, as_found }: CapturedTable) -> Tab
 impl Sender {
     fn remote(&self, kind: Kind, subscriber: Subscriber) -> anyhow::Result<RemoteSubscriber> {
         let Subscriber { name, event, older_majors, address, publishes, mode, options, .. } = subscriber;
-        // The events in any other subscriber's reply are not published, so they must not fail its delivery.
+        // Any other subscriber may answer with whatever it likes, such as a provider's own JSON.
         let expects_events = mode == Mode::Reply && !publishes.is_empty();
         let webhook = self.webhook(&name, address, options.policy, expects_events)?;
         let (is_sandboxed, mut transport) = (webhook.is_own_program, Box::new(webhook) as Box<dyn Transport>);

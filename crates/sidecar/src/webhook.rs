@@ -38,7 +38,7 @@ pub(crate) struct Webhook {
     pub(crate) is_own_program: bool,
     /// That of the service's own program, outside a replay.
     pub(crate) health: Option<Arc<ProgramHealth>>,
-    /// Whether the body of a successful reply must hold events. Otherwise they are read only to warn of them.
+    /// Whether the body of a successful reply must hold events. Otherwise they are read only so that none is dropped unnoticed.
     pub(crate) expects_events: bool,
 }
 
@@ -164,14 +164,11 @@ impl Webhook {
     }
 
     async fn interpret(&self, response: Response) -> Result<Vec<ReplyEvent>, Failure> {
-        let status = response.status();
-        if status.is_success() && self.expects_events {
-            return events_of(response).await;
+        if !response.status().is_success() {
+            return verdict(response).await.map(|()| Vec::new());
         }
-        if status.is_success() && events::are_announced(response.headers()) {
-            return Ok(events_of(response).await.unwrap_or_default());
-        }
-        verdict(response).await.map(|()| Vec::new())
+        let events = events_of(response).await;
+        if self.expects_events { events } else { Ok(events.unwrap_or_default()) }
     }
 }
 

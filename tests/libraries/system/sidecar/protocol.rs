@@ -209,6 +209,19 @@ async fn a_slow_huge_or_malformed_reply_costs_only_its_delivery() {
                         where headers::jsonb @> '[["ce-ctxregion", "eu"]]'"#;
     until(&world.pool, attributed, r#"shelf {"key":"shelf"}"#).await;
     assert!(sidecar.log_tail(10_000).contains("the attribute `priority`"));
+
+    assert!(sidecar.shutdown(PATIENCE).await.success());
+    without_publishes_only_a_reply_with_an_event_fails(&world).await;
+}
+
+async fn without_publishes_only_a_reply_with_an_event_fails(world: &Scripted) {
+    world.project.replace("apps/notes/subscribers.toml", r#"publishes = ["notes.note_taken.v1"]"#, "");
+    let _sidecar = world.sidecar();
+    let handled: i64 = sqlx::query_scalar("select count(*) from mesh.inbox").fetch_one(&world.pool).await.unwrap();
+    world.publish(&["malformed", "foreign", "echo", "forgotten"]).await;
+    until(&world.pool, "select count(*) from mesh.inbox", handled + 4).await;
+    until(&world.pool, DEAD_LETTERS, "forgotten rejected 1").await;
+    assert_details(world, &[("forgotten", "`notes.note_taken.v1` is not in the subscriber's `publishes`")]).await;
 }
 
 #[tokio::test]

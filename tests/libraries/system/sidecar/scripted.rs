@@ -158,6 +158,8 @@ async fn answer(State(script): State<Arc<Script>>, uri: Uri, headers: HeaderMap,
         "huge" => {
             Body::from_stream(futures_util::stream::repeat(Ok::<_, Infallible>(" ".repeat(65_536)))).into_response()
         }
+        "foreign" => json!({ "type": "message.sent", "data": {} }).to_string().into_response(),
+        "echo" => event.to_string().into_response(),
         "malformed" => "<html>".into_response(),
         "null" => json!({ "type": event_type, "data": { "key": null } }).to_string().into_response(),
         _ if event["delivery"].is_null() => {

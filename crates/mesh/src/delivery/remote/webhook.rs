@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use envelope::FlowContext;
+use envelope::{EventType, FlowContext};
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -65,8 +65,12 @@ impl Webhook {
     }
 
     /// The part of a reply that is published. The log names the rest.
-    fn published(&self, replied: Vec<ReplyEvent>) -> Vec<StoredEvent> {
-        if !replied.is_empty() && (!self.replies() || self.subscriber.publishes.is_empty()) {
+    fn published(&self, mut replied: Vec<ReplyEvent>) -> Vec<StoredEvent> {
+        if self.subscriber.publishes.is_empty() {
+            // What remains is rejected as undeclared, so that it can be redriven once it is in `publishes`.
+            replied.retain(|reply| self.is_new_event(&reply.event.event_type));
+        }
+        if !replied.is_empty() && !self.replies() {
             self.warn_once("its events, which need `mode = \"reply\"` and `publishes`");
             return Vec::new();
         }
@@ -74,6 +78,12 @@ impl Webhook {
             self.warn_once(&format!("the attribute `{:.40}`", name.escape_debug().to_string()));
         }
         replied.into_iter().map(StoredEvent::from).collect()
+    }
+
+    /// Whether a reply's `type` is meant for the mesh. Another system's JSON may have such a field too, or echo the request.
+    fn is_new_event(&self, name: &str) -> bool {
+        let consumed = self.subscriber.event.qualified_name();
+        name.parse::<EventType>().is_ok_and(|event_type| event_type.qualified_name() != consumed)
     }
 
     fn warn_once(&self, part: &str) {
