@@ -96,6 +96,8 @@ async fn a_flow_that_outlives_the_stream_is_judged_by_the_index_and_not_accused_
     assert!(shown["state"] == "stuck" && shown["facts"][0]["data"] == created.body, "{}", shown["state"]);
     assert_eq!(json!([stuck["groups"][0]["keys"], stuck["flows"], stuck["begun_earlier"]]), json!([["old"], 1, 1]));
     assert_eq!(keys(&listed), ["idle", "old"]);
+    let of_any_age = run(&mesh, "flows stuck").await;
+    assert_eq!(json!([of_any_age["flows"], of_any_age["begun_earlier"]]), json!([2, 0]));
     assert!([captured, downloaded].iter().all(|file| file.contains(&created.metadata.id.to_string())));
 
     process.kill9().await;

@@ -29,7 +29,7 @@ use search::{Bounds, Search, Selection, Starters};
 const PAGE: usize = 50;
 
 /// Says why `flows stuck` may report more flows than have that state.
-const BEYOND_STUCK: &str = "`meshctl flows stuck` looks back a day. It also reports flows that are late, wait for a \
+const BEYOND_STUCK: &str = "`meshctl flows stuck` checks flows of any age. It also reports flows that are late, wait for a \
                             paused or stopped subscriber, or have gone on beside a dead letter";
 
 /// The filters that select flows.

@@ -29,12 +29,17 @@ use super::uncovered::{self, Uncovered, is_uncovered};
 use super::unhandled::{self, Unhandled};
 use super::waiting::{Liveness, Seen};
 
+/// The start of a window that has all flows. A stuck flow has no new events, so it would drop out of any shorter one.
+fn beginning_of_time() -> Timestamp {
+    Timestamp::from_offset(time::OffsetDateTime::UNIX_EPOCH)
+}
+
 /// The arguments of `flows stuck`.
 #[derive(Debug, Clone, Args)]
 pub struct Stuck {
-    /// Only flows with an event or a dead letter since then: 15m, 2h, 7d, or an instant like 2026-01-31T09:30:00Z
-    #[arg(long, value_name = "TIME", default_value = "24h")]
-    pub(super) since: Since,
+    /// Only flows with an event or a dead letter since then: 15m, 2h, 7d, or an instant like 2026-01-31T09:30:00Z [default: all flows]
+    #[arg(long, value_name = "TIME")]
+    pub(super) since: Option<Since>,
     /// Only what flows wait for in this service
     #[arg(long)]
     pub(super) service: Option<String>,
@@ -157,7 +162,7 @@ impl Stuck {
     fn filter(&self, kinds: &Kinds, services: &[ServiceEntry], now: Timestamp) -> Filter {
         let states = FlowState::ALL.into_iter().filter(|state| state.is_open() || *state == FlowState::Undeclared);
         Filter {
-            since: self.since.before(now),
+            since: self.since.map_or_else(beginning_of_time, |since| since.before(now)),
             includes_earlier: true,
             states: states.map(|state| state.to_string()).collect(),
             anomalous: false,
@@ -320,13 +325,16 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let since = self.since;
-        let began = if self.has_earlier { "began or went on" } else { "began" };
+        let window = |began: &str| match self.since == beginning_of_time() {
+            true => String::new(),
+            false => format!(" that {began} since {}", self.since),
+        };
+        let reported = window(if self.has_earlier { "began or went on" } else { "began" });
         let held_up = self.flows - self.on_time;
         let uncovered: usize = self.uncovered.iter().map(|group| group.flows.count).sum();
         if self.is_fine() && self.unchecked.is_empty() {
-            let checked = if self.beginning_expired > 0 { " and could be checked" } else { "" };
-            writeln!(f, "every flow that began since {since}{checked} is on time")?;
+            let checked = if self.beginning_expired > 0 { ", as far as it could be checked" } else { "" };
+            writeln!(f, "every flow{} is on time{checked}", window("began"))?;
         }
         for (count, finding) in [
             (held_up, "held up"),
@@ -336,8 +344,8 @@ impl fmt::Display for Report {
         ] {
             match count {
                 0 => {}
-                1 => writeln!(f, "1 flow that {began} since {since} is {finding}")?,
-                _ => writeln!(f, "{count} flows that {began} since {since} are {finding}")?,
+                1 => writeln!(f, "1 flow{reported} is {finding}")?,
+                _ => writeln!(f, "{count} flows{reported} are {finding}")?,
             }
         }
         self.stopped.iter().try_for_each(|stopped| writeln!(f, "{stopped}"))?;

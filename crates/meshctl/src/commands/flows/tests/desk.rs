@@ -125,8 +125,8 @@ fn report(rows: &[Row], reply: &Result<Value, Silence>, open: bool) -> Report {
     for request in survey.requests().into_values().flatten() {
         survey.add("desk", &request, reply.clone().map(|reply| serde_json::from_value(reply).unwrap()));
     }
-    let command = Stuck { since: "1h".parse().unwrap(), service: None, open };
-    let mut report = Report::new(command.since.before(at(1_000)), at(1_000));
+    let command = Stuck { since: Some("1h".parse().unwrap()), service: None, open };
+    let mut report = Report::new(command.since.unwrap().before(at(1_000)), at(1_000));
     command.add(&mut report, &open_flows, &survey.waits(at(1_000)), &closed, HashMap::new());
     report
 }

@@ -68,7 +68,7 @@ fn why(timeline: &Timeline, evidence: &Sight) -> Vec<Why> {
 }
 
 fn command(open: bool) -> Stuck {
-    Stuck { since: "1h".parse().unwrap(), service: None, open }
+    Stuck { since: Some("1h".parse().unwrap()), service: None, open }
 }
 
 /// A paid order that is not late yet.
@@ -93,7 +93,7 @@ fn report(command: &Stuck, flows: &[Timeline], inventory: &Sight, blocked: &[Blo
         }
         requests.iter().for_each(|request| survey.add(&service, request, Ok(reply.clone())));
     }
-    let mut report = Report::new(command.since.before(at(40_000)), at(40_000));
+    let mut report = Report::new(command.since.unwrap().before(at(40_000)), at(40_000));
     command.add(&mut report, flows, &survey.waits(at(40_000)), &[], [].into());
     report
 }
