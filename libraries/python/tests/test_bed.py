@@ -73,6 +73,22 @@ def test_a_saga_with_sql_runs_in_the_bed_and_not_in_memory(start_bed: StartBed) 
         SagaTest(Tally).deliver(pen, Stocked(name="pen"))
 
 
+def test_a_saga_without_sql_runs_in_the_bed_beside_a_subscriber(start_bed: StartBed) -> None:
+    mesh = Service("shop", Psycopg())
+
+    @mesh.subscriber()
+    def stock(tx: Tx[Stocked], event: Ordered) -> None:
+        tx.publish(Stocked(name=event.name))
+
+    @mesh.saga
+    class Reminder(Saga):
+        @step()
+        def ordered(self, effects: Effects[Expired], event: Ordered) -> None:
+            effects.publish(Expired(name=event.name))
+
+    assert start_bed(mesh).deliver(Ordered(name="pen")).published == [Stocked(name="pen"), Expired(name="pen")]
+
+
 def test_a_request_takes_a_context_and_only_committed_events_are_shown(start_bed: StartBed) -> None:
     mesh = Service("shop", Psycopg())
 
@@ -117,9 +133,9 @@ def test_the_events_that_start_a_flow_are_shown(start_bed: StartBed) -> None:
     saga.deliver(Ordered(name="pen"))
     assert (saga.published_names, saga.started) == (["stocked", "stocked"], [Stocked(name="next")])
     bed = start_bed(mesh)
-    assert bed.deliver(Ordered(name="pen")).started == [Stocked(name="next")]
+    assert bed.deliver(Ordered(name="pen")).started == [Stocked(name="next")] * 2
     headers = "select headers like '%ce-startedby%', strpos(headers, mesh.flow_id('next')::text) > 0"
-    assert bed.sql(f"{headers} from mesh.outbox") == [(True, True)]
+    assert bed.sql(f"{headers} from mesh.outbox where partition_key = 'next'") == [(True, True)] * 2
 
 
 def test_explore_fails_outside_a_project(tmp_path: Path) -> None:

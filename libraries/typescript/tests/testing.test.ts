@@ -112,14 +112,14 @@ await test("the test kit", async (t) => {
     assert.deepEqual([saga.state("first")?.is_paid, saga.scheduled(Expired)], [false, [{ id: "first" }]]);
   });
 
-  await t.test("runs a saga with SQL in the bed, and any other in memory", async () => {
+  await t.test("runs every saga in the bed, and none with SQL in memory", async () => {
     const pen = { id: "pen" };
     await bed.deliver(Ordered, pen);
-    assert.deepEqual((await bed.deliver(Ordered, pen)).scheduled(Expired), [pen]);
+    assert.deepEqual((await bed.deliver(Ordered, pen)).scheduled(Expired), [pen, pen]);
     await bed.deliver(Paid, pen);
     assert.deepEqual(await rows("select count from item where id = 'pen'"), [[2]]);
     assert.deepEqual(await bed.state(withSql, "pen"), { count: 2, is_paid: true });
-    assert.equal(await bed.state(pure, "pen"), undefined);
+    assert.deepEqual(await bed.state(pure, "pen"), { count: 2, is_paid: true });
     assert.deepEqual(await rows("select from mesh.scheduled"), []);
     assert.throws(() => new SagaTest(withSql).deliver(Paid, pen), /with-sql-on-paid runs SQL.*TestBed/);
   });
@@ -152,9 +152,10 @@ await test("the test kit", async (t) => {
     const saga = new SagaTest(waitlist).deliver(Freed, { id: "seat" });
     assert.deepEqual(saga.publishedNames, ["held", "held"]);
     assert.deepEqual(saga.started(Held), [{ id: "next" }]);
-    assert.deepEqual((await bed.deliver(Freed, { id: "seat" })).started(Held), [{ id: "next" }]);
+    assert.deepEqual((await bed.deliver(Freed, { id: "seat" })).started(Held), [{ id: "next" }, { id: "next" }]);
     const headers = "headers like '%ce-startedby%', strpos(headers, mesh.flow_id('next')::text) > 0";
-    assert.deepEqual(await rows(`select ${headers} from mesh.outbox where partition_key = 'next'`), [[true, true]]);
+    const started = await rows(`select distinct ${headers} from mesh.outbox where partition_key = 'next'`);
+    assert.deepEqual(started, [[true, true]]);
   });
 
   await t.test("explores no other project than the test's", async () => {

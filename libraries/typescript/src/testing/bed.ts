@@ -97,17 +97,12 @@ export class TestBed<Db> {
     return new TestBed(registry, database, () => database.close().finally(server.stop));
   }
 
-  /**
-   * Runs every subscriber and call of the event, each as a new delivery, and the steps of each saga that has one with
-   * SQL. It throws what a handler throws.
-   */
+  /** Runs every subscriber, call and saga step of the event, each as a new delivery. It throws what a handler throws. */
   async deliver<E extends AnyEvent>(event: E, data: Input<E>, context?: Context): Promise<Published> {
     const { service, subscribers, steps } = this.#registry;
     const occurrence = occurrenceOf({ event, data }, service, context);
-    const stored = [...steps.values()].filter(({ saga }) => saga.steps.some((step) => step.hasTransaction));
-    const deliveries = deliveriesOf(occurrence, [...subscribers.values(), ...stored]);
-    if (deliveries.length === 0)
-      throw new Error(`${service} has no subscriber of ${occurrence.type}; test a saga without SQL with SagaTest`);
+    const deliveries = deliveriesOf(occurrence, [...subscribers.values(), ...steps.values()]);
+    if (deliveries.length === 0) throw new Error(`${service} has no subscriber of ${occurrence.type}`);
     const committed: Committed = { effects: [] };
     for (const { consumer, posted } of deliveries) await this.#handle(consumer, posted, committed);
     return new Published(service, committed.effects);
@@ -173,7 +168,7 @@ export class TestBed<Db> {
     return new Published(service, runCron(cron, due));
   }
 
-  /** The stored state of a saga that runs in the bed. It is undefined until a step has changed it. */
+  /** The stored state of a saga. It is undefined until a step has changed it. */
   state<State>(saga: Saga<State, Db>, key: string | number): Promise<State | undefined> {
     const [database, { service }] = [this.#database, this.#registry];
     return this.transaction((db) => runHook({ database, db }, service, () => saga.read(key)));

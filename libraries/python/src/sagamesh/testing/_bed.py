@@ -67,15 +67,12 @@ class Bed:
         self._thread.start()
 
     def deliver(self, event: Event, *, to: str | None = None, context: Mapping[str, str] | None = None) -> Result:
-        """Runs the subscribers and outside calls of `event`, or the handler named `to`, each in a transaction.
+        """Runs the subscribers, outside calls and saga steps of `event`, or the handler named `to`.
 
-        A handler's error passes to the test, after the rollback. The steps of a saga run too if one of them has SQL.
-        Other sagas run in a `SagaTest`.
+        Each has a transaction of its own. A handler's error passes to the test, after the rollback.
         """
         handlers = [it for it in self._service._emitters.values() if isinstance(it, Consumer)]
-        with_sql = {it.saga for it in handlers if isinstance(it, SagaStep) and it.has_transaction}
-        usual = [it for it in handlers if not isinstance(it, SagaStep) or it.saga in with_sql]
-        consumers = [it for it in handlers if it.name == to] if to else usual
+        consumers = [it for it in handlers if it.name == to] if to else handlers
         return self._deliver(consumers, event, context, f"subscriber named {to}" if to else "subscriber")
 
     def give_up(self, event: Event, error: str, *, context: Mapping[str, str] | None = None) -> Result:
