@@ -164,10 +164,27 @@ async fn undos_in_the_wrong_sequence_break_a_stated_rule() {
 async fn a_signup_undoes_its_stages_in_reverse_and_waits_for_each_undo() {
     let project = copy_of("tests/projects/signup").await;
     project.expect(0, "sync").await;
+    demo_requests_make_only_the_allowed_calls(&project).await;
     let report = project.json(0, "explore --strict").await;
     let made = checks(&report, "made");
     assert!(made.contains(&"before") && made.contains(&"undos"), "{report:#}");
     assert_eq!(report["events_not_reached"], json!([]));
+}
+
+/// Each call of the signup notes its name in a file. The first one is allowed, and the second is not.
+async fn demo_requests_make_only_the_allowed_calls(project: &Project) {
+    let settings = project.read("explore.json");
+    let program = project.read("hosting.py");
+    let noting = "    print(type(event).__name__, file=open('called', 'a'), flush=True)\n    return True";
+    project.write("hosting.py", &program.replace("    return True", noting));
+    set(project, "real_calls", json!(["hosting/register-domain"]));
+
+    let refused = project.expect(2, "explore").await.err;
+    assert!(refused.contains(r#""real_calls": ["hosting/create-mailboxes"]"#), "{refused}");
+    assert_eq!(project.read("called"), "SignupReceived\n");
+
+    project.write("explore.json", &settings);
+    project.write("hosting.py", &program);
 }
 
 #[tokio::test]

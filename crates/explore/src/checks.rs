@@ -32,6 +32,8 @@ const INSERT_EVENTS: &str = "insert into flow_event select * from unnest($1, $2,
 pub(crate) struct Checks {
     pub(crate) judge: Judge,
     pub(crate) calls: Calls,
+    /// The outside calls that are really made for the demo requests.
+    pub(crate) real_calls: BTreeSet<String>,
     pub(crate) roles: Graph,
     /// The names of the project's services.
     pub(crate) services: Vec<String>,
@@ -96,6 +98,7 @@ impl Checks {
     fn new(judge: Judge, settings: Settings, key_fields: BTreeMap<String, String>) -> Self {
         Self {
             calls: Calls::new(settings.calls),
+            real_calls: settings.real_calls,
             roles: judge.kinds.graph().clone(),
             services: Vec::new(),
             before: settings.before,

@@ -92,7 +92,8 @@ impl<'a> Command<'a> {
     async fn captures(&self, demo: impl Demo) -> anyhow::Result<Vec<(PathBuf, Capture)>> {
         if self.arguments.files.is_empty() {
             self.status.set("running the demo requests");
-            return Ok(vec![("the demo".into(), demo(self.project, !self.arguments.no_build).await?)]);
+            let capture = demo(self.project, !self.arguments.no_build, self.checks.real_calls.clone()).await?;
+            return Ok(vec![("the demo".into(), capture)]);
         }
         let contracts = Contracts::of(self.project, &self.checks.judge.catalogue)?;
         let read = |file: &PathBuf| {

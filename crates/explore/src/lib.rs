@@ -29,6 +29,7 @@ mod stalls;
 mod steps;
 mod stream_order;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -85,13 +86,14 @@ pub struct Explore {
     with: With,
 }
 
-/// Runs the demo requests of a project, and captures their flows.
-pub trait Demo: AsyncFnOnce(&Project, bool) -> anyhow::Result<Capture> {}
+/// Runs the demo requests of a project, and captures their flows. It is told whether to build the project first, and which outside
+/// calls it may make.
+pub trait Demo: AsyncFnOnce(&Project, bool, BTreeSet<String>) -> anyhow::Result<Capture> {}
 
-impl<F: AsyncFnOnce(&Project, bool) -> anyhow::Result<Capture>> Demo for F {}
+impl<F: AsyncFnOnce(&Project, bool, BTreeSet<String>) -> anyhow::Result<Capture>> Demo for F {}
 
 impl Explore {
-    /// Explores the flows and prints the report. Without files, `demo` captures them, and is told whether to build the project first.
+    /// Explores the flows and prints the report. Without files, `demo` captures them.
     ///
     /// # Errors
     /// A usage error for a mistake in a file or an argument; unreachable if the sandbox fails, or after an interrupt.

@@ -22,6 +22,8 @@ pub(crate) struct Settings {
     pub(crate) thorough: bool,
     /// Results of outside calls, by `<service>/<subscriber>`.
     pub(crate) calls: BTreeMap<String, Vec<Json>>,
+    /// The outside calls that are really made for the demo requests, as `<service>/<subscriber>`.
+    pub(crate) real_calls: BTreeSet<String>,
     /// The effects and undos that may occur more than once for a key.
     pub(crate) repeatable: BTreeSet<String>,
     /// For an event, those that it must come before.
@@ -61,6 +63,7 @@ impl Settings {
             for (first, later) in theirs.before {
                 all.before.entry(first).or_default().extend(later);
             }
+            all.real_calls.extend(theirs.real_calls);
             all.deadlines.extend(theirs.deadlines);
             all.answers.extend(theirs.answers);
             all.same_key.extend(theirs.same_key);

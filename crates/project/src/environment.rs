@@ -1,11 +1,11 @@
 //! Builds the environment variables that a project's services start with.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::path::Path;
 
 use anyhow::Context;
-use replay::protocol::SANDBOX_VARIABLE;
+use replay::protocol::{REAL_CALLS_VARIABLE, SANDBOX_VARIABLE};
 
 use crate::Service;
 use crate::connections::Pools;
@@ -53,12 +53,31 @@ impl Service {
         self.pools.into_iter().flat_map(Pools::variables).map(|(name, size)| (name.into(), size.into()))
     }
 
-    /// For `replay`: an environment without external addresses, inherited or from `env`, except those in `replay_env`.
+    /// For `replay`.
     pub fn sandbox_environment(&self, data: &Path) -> anyhow::Result<Vec<(OsString, OsString)>> {
+        let mut env = self.isolated_environment(data)?;
+        env.push((SANDBOX_VARIABLE.into(), "replay".into()));
+        Ok(env)
+    }
+
+    /// For the demo requests of `explore`. Only a service with one of the `real_calls` gets the addresses and keys of `dev`.
+    pub fn exploring_environment(
+        &self,
+        data: &Path,
+        real_calls: &BTreeSet<String>,
+    ) -> anyhow::Result<Vec<(OsString, OsString)>> {
+        let prefix = format!("{}/", self.name);
+        let own = Vec::from_iter(real_calls.iter().map(String::as_str).filter(|call| call.starts_with(&prefix)));
+        let mut env = if own.is_empty() { self.isolated_environment(data)? } else { self.dev_environment(data)? };
+        env.push((REAL_CALLS_VARIABLE.into(), own.join(",").into()));
+        Ok(env)
+    }
+
+    /// An environment without external addresses, inherited or from `env`, except those in `replay_env`.
+    fn isolated_environment(&self, data: &Path) -> anyhow::Result<Vec<(OsString, OsString)>> {
         let inherited = FOR_A_SANDBOX.iter().filter_map(|name| Some((name.into(), std::env::var_os(name)?)));
-        let fixed = PROXIES.map(|name| (name, NOWHERE)).into_iter().chain([(SANDBOX_VARIABLE, "replay")]);
         let own = self.env.iter().filter(|(name, value)| !is_address(name, value)).chain(&self.replay_env);
-        let given = inherited.chain(fixed.map(|(name, value)| (name.into(), value.into())));
+        let given = inherited.chain(PROXIES.map(|name| (name.into(), NOWHERE.into())));
         given.map(Ok).chain(own.map(|variable| expanded(variable, data))).collect()
     }
 

@@ -14,6 +14,11 @@ pub const SANDBOX_VARIABLE: &str = "MESH_SANDBOX";
 /// Holds the name of a service's database in a sandbox. The service refuses to work on any other.
 #[doc(hidden)]
 pub const SANDBOX_DATABASE_VARIABLE: &str = "MESH_SANDBOX_DATABASE";
+/// Set while `explore` runs the demo requests. It lists the only outside calls that are made, as `<service>/<subscriber>` with commas
+/// between them.
+pub const REAL_CALLS_VARIABLE: &str = "SAGAMESH_REAL_CALLS";
+/// The error of any other call.
+pub const CALL_NOT_ALLOWED: &str = "explore has not been allowed to make this outside call";
 /// Flows in one [`CaptureRequest`].
 pub const FLOWS_MAX: usize = 200;
 /// How a [`Reply::Failed`] begins when an operation has refused its request, with a status of 400 to 499.

@@ -50,6 +50,8 @@ pub struct ServiceContext {
     /// Set for a service with a database, before it publishes.
     pub(crate) contracts: OnceLock<DeclaredContracts>,
     pub(crate) undeclared: Undeclared,
+    /// The only outside calls that may be made, while `explore` runs the demo requests.
+    pub(crate) real_calls: Option<String>,
 }
 
 impl ServiceContext {
@@ -76,6 +78,7 @@ impl ServiceContext {
             recorded_tables: OnceLock::new(),
             contracts: OnceLock::new(),
             undeclared: Undeclared::default(),
+            real_calls: std::env::var(replay::protocol::REAL_CALLS_VARIABLE).ok(),
         })
     }
 

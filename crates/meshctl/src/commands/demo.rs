@@ -1,10 +1,12 @@
 //! `demo`: starts a project, sends its requests and prints each flow. For the shop these are four orders that end in four
 //! ways, with a check that money and stock agree. It ends by capturing one flow and replaying it.
 
+mod calls;
 mod events;
 mod requests;
 mod timers;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -84,18 +86,24 @@ impl DemoMesh for DevMesh {
 }
 
 fn options(logs: &Path, declaration: Folders, build: bool) -> Options {
-    Options { data: None, logs: logs.to_owned(), replicas: 1, declaration, build, demo_data: true }
+    Options { data: None, logs: logs.to_owned(), replicas: 1, declaration, build, demo_data: true, real_calls: None }
 }
 
-/// Runs the demo's requests on a mesh of their own, and captures all their flows.
-pub(crate) async fn capture_all(project: &Project, build: bool) -> anyhow::Result<::replay::Capture> {
+/// Runs the demo's requests on a mesh of their own, and captures all their flows. It fails at an outside call that is not among the
+/// `real_calls`.
+pub(crate) async fn capture_all(
+    project: &Project,
+    build: bool,
+    real_calls: BTreeSet<String>,
+) -> anyhow::Result<::replay::Capture> {
     requests::check(project)?;
     let folder = testkit::scratch::dir("demo")?;
-    let mesh = DevMesh::start_project(project, &options(folder.path(), Folders::default(), build)).await?;
+    let options = Options { real_calls: Some(real_calls), ..options(folder.path(), Folders::default(), build) };
+    let mesh = DevMesh::start_project(project, &options).await?;
     let flows = if project.demo.is_shop() {
         shop::run_demo(&mesh).await?.flows
     } else {
-        requests::send_all(project, &mesh).await?.flows
+        calls::unless_refused(project, &mesh, requests::send_all(project, &mesh)).await?.flows
     };
     anyhow::ensure!(!flows.is_empty(), "no demo request published an event");
     let capture = captured(&mesh, project, &flows).await?;

@@ -211,6 +211,7 @@ impl Dev {
             declaration: self.folders.clone(),
             build: !self.no_build,
             demo_data: !self.empty,
+            real_calls: None,
         }
     }
 }

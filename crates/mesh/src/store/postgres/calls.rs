@@ -47,6 +47,9 @@ pub(super) async fn make(
     call: &mut dyn PreparedCall,
 ) -> Result<Called, Failure> {
     let (pool, event_id, subscriber) = (&inbox.pool, delivery.incoming.id(), delivery.subscriber);
+    if !call.is_sandboxed() {
+        check_allowed(inbox, subscriber)?;
+    }
     // A rolled-back database may have lost the count of a call that was made.
     let is_recovery = inbox.database.worker == Worker::Recovery;
     let first = if is_recovery { 2 } else { 1 };
@@ -87,6 +90,15 @@ pub(super) async fn make(
     };
     conclude(call, key, stored);
     Ok(Called::Done)
+}
+
+/// Rejects a call that `explore` may not make for its demo requests. The dead letter tells it which one they have reached.
+pub(super) fn check_allowed(inbox: &SqlInbox, subscriber: &str) -> Result<(), Failure> {
+    let Some(allowed) = &inbox.context.real_calls else { return Ok(()) };
+    if allowed.split(',').any(|call| call.split_once('/') == Some((inbox.context.name, subscriber))) {
+        return Ok(());
+    }
+    Err(Failure::Reject(anyhow!(replay::protocol::CALL_NOT_ALLOWED)))
 }
 
 /// The limits at which the call gives up. A recovery repeats decisions and makes none, and in a replay no time passes.

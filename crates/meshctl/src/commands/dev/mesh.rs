@@ -1,6 +1,6 @@
 //! Runs a complete mesh as child processes: NATS, PostgreSQL and the services.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -37,6 +37,8 @@ pub struct Options {
     pub build: bool,
     /// Whether to create the shop's demo customers and products.
     pub demo_data: bool,
+    /// For `explore`, the only outside calls that are made, as `<service>/<subscriber>`.
+    pub real_calls: Option<BTreeSet<String>>,
 }
 
 /// A running mesh. Its processes end when it is dropped or this process ends, even by a crash.
@@ -87,7 +89,7 @@ impl DevMesh {
         let operator_creds = nats.creds_file(OPERATOR)?.to_owned();
         let mut mesh = Self { replicas: Vec::new(), nats, postgres, home, operator_creds };
         mesh.declare(&submission).await?;
-        mesh.start_services(launches, options.replicas).await?;
+        mesh.start_services(launches, options).await?;
         if options.demo_data && project.demo.is_shop() {
             demo_data::fill_running(mesh.target()).await.context("cannot fill in the demo data")?;
         }
@@ -101,7 +103,7 @@ impl DevMesh {
         let launches = programs::find(other).await?;
         self.nats.replace_users(&with_users(NatsOptions::new(), whole, &submission)).await?;
         self.declare(&submission).await?;
-        self.start_services(launches, options.replicas).await
+        self.start_services(launches, options).await
     }
 
     pub(super) async fn declare(&self, submission: &Submission) -> anyhow::Result<()> {
@@ -114,15 +116,15 @@ impl DevMesh {
         Ok(())
     }
 
-    async fn start_services(&mut self, launches: Vec<Launch>, replicas: usize) -> anyhow::Result<()> {
+    async fn start_services(&mut self, launches: Vec<Launch>, options: &Options) -> anyhow::Result<()> {
         let names: Vec<&str> = launches.iter().map(|launch| launch.service.name.as_str()).collect();
         say(format_args!("starting {}", names.join(", ")));
-        let plans = try_join_all(launches.into_iter().map(|launch| self.prepare(launch))).await?;
+        let plans = try_join_all(launches.into_iter().map(|launch| self.prepare(launch, options))).await?;
         let http = probes()?;
         let mut starts = Vec::new();
         for plan in plans {
             let mut relays = Vec::new();
-            for index in 0..replicas {
+            for index in 0..options.replicas {
                 let port = Port::take(plan.launch.service.port.filter(|_| index == 0))?;
                 let replica = Plan { index, ..plan.clone() };
                 relays.extend(replica.sidecar(&port)?);
@@ -140,10 +142,14 @@ impl DevMesh {
     }
 
     /// Creates and migrates the service's database, if it has one.
-    async fn prepare(&self, launch: Launch) -> anyhow::Result<Plan> {
+    async fn prepare(&self, launch: Launch, options: &Options) -> anyhow::Result<Plan> {
         let name = launch.service.name.clone();
+        let env = match &options.real_calls {
+            Some(real_calls) => launch.service.exploring_environment(self.home.files(), real_calls)?,
+            None => launch.service.dev_environment(self.home.files())?,
+        };
         let mut plan = Plan {
-            env: launch.service.dev_environment(self.home.files())?,
+            env,
             launch,
             index: 0,
             is_relay: false,

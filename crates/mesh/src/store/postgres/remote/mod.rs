@@ -172,6 +172,9 @@ async fn post(
     if inbox.is_replaying && !remote.subscriber().is_sandboxed {
         return Err(Failure::Reject(anyhow!("a replay posts only to the program that it starts: make `url` a path")));
     }
+    if !remote.subscriber().is_sandboxed {
+        calls::check_allowed(inbox, execution.name)?;
+    }
     let ticket = ticket::encode(inbox, execution, remote, server, purpose)?;
     let posted = remote.post(calls::key(inbox, execution.incoming.id(), execution.name), &ticket, sending).await;
     // A request that has failed may have committed too.
