@@ -53,6 +53,7 @@ begin
         id := ticket ->> 'occurrence';
         if id = any (claimed) then
             claimed := array_remove(claimed, id);
+            setting := mesh.remember_delivery(ticket);
             seeds[place] := '{"seed":"' || mesh.seed_of(ticket) || '"}';
             if (ticket ->> 'attempt')::bigint > 1 then
                 delete from mesh.delivery_attempt where event_id = id and subscriber = name;
@@ -156,6 +157,7 @@ begin
         setting := set_config('mesh.delivery', 'false', true);
         return false;
     end if;
+    setting := mesh.remember_delivery(ticket);
     if (ticket ->> 'attempt')::bigint > 1 then
         delete from mesh.delivery_attempt where event_id = occurrence and subscriber = name;
     end if;

@@ -78,7 +78,7 @@ $$;
 create or replace function mesh.spellings(key text) returns text[] language sql immutable
 return case when mesh.is_hyphenated_uuid(key) then array[key, lower(key), upper(key)] else array[key] end;
 
--- The id of the flow that begins with a key, as in `envelope::ids::flow`. It returns null for null without being `strict`, because the
+-- The id that a key's flow has without a kind, as in `envelope::ids::flow`. It returns null for null without being `strict`, because the
 -- planner does not inline a strict function that has `coalesce`.
 create or replace function mesh.flow_id(key text) returns uuid language sql stable
 return coalesce(mesh.parse_uuid(key), mesh.uuid_of(mesh.sha1(

@@ -28,6 +28,7 @@ begin
         on conflict do nothing;
         if found then
             setting := mesh.await_apply();
+            setting := mesh.remember_delivery(ticket);
             setting := set_config('mesh.deliveries', set_config('mesh.delivery', line, true), true);
             if current_setting('idle_in_transaction_session_timeout') = '0' then
                 setting := set_config('idle_in_transaction_session_timeout', ticket ->> 'timeout_ms', true);
@@ -115,6 +116,7 @@ declare
     occurrence  uuid;
     id          uuid;
     more        text[];
+    headers     text;
     setting     text;
 begin
     if (sent."do" = 'publish' and num_nonnulls(sent.older, sent.context, sent.delay_ms, sent.due_at) = 0 and sent.starts_flow is not true
@@ -143,8 +145,11 @@ begin
         more := case when ticket ? 'digest' then array[['ce-requestdigest', ticket ->> 'digest']] end;
         setting := set_config('mesh.delivery', (ticket || jsonb_build_object('id', id))::text, true);
     end if;
-    return mesh.insert_event(id, sent.type, sent.key, mesh.bucket(sent.key), mesh.spell_headers(
-        id, occurrence, sent.type, revision, sent.key, flow, emitter, hops, caused_by, traceparent, more), sent.data::text);
+    headers := mesh.spell_headers(id, occurrence, sent.type, revision, sent.key, flow, emitter, hops, caused_by, traceparent, more);
+    if root is not null or sent.is_entry then
+        headers := mesh.join_effect(headers, ticket, sent);
+    end if;
+    return mesh.insert_event(id, sent.type, sent.key, mesh.bucket(sent.key), headers, sent.data::text);
 end
 $$;
 

@@ -254,7 +254,7 @@ begin
     elsif flow is null or key = '' then
         perform mesh.refuse(format('%L is not the key of a flow', key));
     end if;
-    setting := set_config('mesh.delivery', (ticket || jsonb_build_object('flow', flow))::text, true);
+    setting := set_config('mesh.delivery', (ticket || jsonb_build_object('flow', flow, 'continues', key))::text, true);
     return 'null';
 end
 $$;
@@ -309,7 +309,8 @@ begin
     order by e.place, e.ordinality
     on conflict do nothing;
 
-    perform mesh.record_silent_request(ticket, mesh.flow_id(member ->> 'flow'), ticket ->> 'record')
+    perform mesh.record_silent_request(ticket || jsonb_build_object('continues', member -> 'flow'), mesh.flow_id(member ->> 'flow'),
+                                       ticket ->> 'record')
     from unnest(tickets, members) with ordinality as m (ticket, member, place)
     where case when ticket ? 'record' and m.place not in (select e.place from unnest(effects) e where e.action = 'publish')
                then member ->> 'flow' is not null end;
@@ -362,7 +363,8 @@ declare
         'mesh.operation', ticket -> 'subscriber', 'mesh.context', coalesce(ticket -> 'inherited', '{}'));
 begin
     insert into mesh.request (event_id, flow_id, request, recorded_at)
-    values ((ticket ->> 'root')::uuid, flow, left(record, -1) || ',' || substr(added, 2), clock_timestamp())
+    values ((ticket ->> 'root')::uuid, coalesce(mesh.continued_flow(ticket ->> 'continues', null), flow),
+            left(record, -1) || ',' || substr(added, 2), clock_timestamp())
     on conflict do nothing;
 end
 $$;

@@ -141,10 +141,12 @@ declare
 begin
     emitter := staged.emitter;
     id := staged.id;
-    flow := staged.flow;
     caused_by := staged.caused_by;
     bucket := staged.bucket;
-    headers := staged.headers;
+    headers := mesh.join_flow(staged.headers, event_type, key, body::text,
+                              case when ticket ? 'root' or caused_by is null then 'request' else 'reaction' end,
+                              ticket ->> 'continues', null, false);
+    flow := mesh.header_flow(headers);
 end
 $$;
 
@@ -189,13 +191,13 @@ begin
     if sent.starts_flow then
         -- A request that continues no flow is in that of its first event.
         newest.headers := mesh.in_own_flow(newest.headers, sent.key, coalesce((ticket ->> 'flow')::uuid, mesh.flow_id(first_key)));
-        staged.flow := mesh.flow_id(sent.key);
     end if;
+    newest.headers := mesh.join_effect(newest.headers, ticket, sent);
     if sent.older is not null then
         versions := array(select mesh.older_version(ticket, newest, older) from json_array_elements(sent.older) as older);
     end if;
     return row(place, sent."do", split_part(sent.type, '.', 1) || '.' || split_part(sent.type, '.', 2), sent.key, versions || newest,
-               due, staged.flow, staged.caused_by, staged.emitter, true)::mesh.effect;
+               due, mesh.header_flow(newest.headers), staged.caused_by, staged.emitter, true)::mesh.effect;
 end
 $$;
 comment on function mesh.stage_effect is 'Checks one effect of a library, and gives each version of its event an id and headers';
@@ -225,7 +227,7 @@ begin
             ordinal := 0;
             first_event := null;
             if listed.flow is not null and ticket ? 'root' then
-                ticket := ticket || jsonb_build_object('flow', mesh.flow_id(listed.flow));
+                ticket := ticket || jsonb_build_object('flow', mesh.flow_id(listed.flow), 'continues', listed.flow);
             end if;
         elsif first_event.id is not null and not ticket ? 'id' then
             -- A request's first event causes the later ones.

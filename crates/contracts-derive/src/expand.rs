@@ -17,6 +17,7 @@ pub(crate) fn event(input: &DeriveInput) -> Result<TokenStream> {
     // With the span of the type, a key that is not `Display` is reported at its field.
     let key_text = quote_spanned!(key.ty.span()=> ::std::string::ToString::to_string);
     let personal = fields.iter().filter(|field| field.personal).map(|field| &field.json_name);
+    let is_entry = roles.iter().any(|role| matches!(role, Role::Plain("Entry")));
     let outcomes = roles.iter().map(outcome);
     let marks = marks.iter().map(|mark| format_ident!("{mark}"));
     let upcasts = upcasts.iter().map(|(from, with)| quote!((#from, #with)));
@@ -30,6 +31,8 @@ pub(crate) fn event(input: &DeriveInput) -> Result<TokenStream> {
             const LIFTS: &'static [(u16, ::contracts::derived::Lift)] = &[#(#upcasts),*];
             const TWINS: &'static [::contracts::derived::Twin<Self>] =
                 &[#(::contracts::derived::Twin::of::<#also_published>()),*];
+            const KEY_FIELD: ::std::option::Option<&'static str> = ::std::option::Option::Some(#key_name);
+            const IS_ENTRY: bool = #is_entry;
 
             fn key(&self) -> ::std::string::String {
                 #key_text(&self.#key_ident)

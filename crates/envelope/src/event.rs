@@ -61,6 +61,10 @@ pub trait Event: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Older major versions that are dual-published while they still have consumers, the oldest first. Publishing the
     /// event publishes these too.
     const TWINS: &'static [Twin<Self>] = &[];
+    /// The field that holds the [key](Self::key). Its name tells order 1 from user 1. By default it is looked up in each body.
+    const KEY_FIELD: Option<&'static str> = None;
+    /// Whether it begins a flow.
+    const IS_ENTRY: bool = false;
 
     /// The ordering key: the entity that the event is about. Order is guaranteed between events of one key.
     fn key(&self) -> String;

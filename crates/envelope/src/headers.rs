@@ -43,6 +43,8 @@ pub const CE_SCHEDULED: &str = "ce-scheduled";
 pub const CE_DUETIME: &str = "ce-duetime";
 /// On an event that starts a flow of its own, the id of its cause's flow. It is not inherited. Readers see it as an extension.
 pub const CE_STARTEDBY: &str = "ce-startedby";
+/// On a subscriber's entry event about another key, the id of that key's flow. It is not inherited. Readers see it as an extension.
+pub const CE_KEYFLOW: &str = "ce-keyflow";
 /// On the events that a call publishes when it gives up, its last error. It is not inherited. Readers see it as an extension.
 pub const CE_GAVEUP: &str = "ce-gaveup";
 /// Precedes the name of each value of a [`FlowContext`](crate::FlowContext). Readers see those as extensions.

@@ -5,9 +5,11 @@
 //! position among those that the handler publishes. The leading 48 bits are the millisecond of the flow's root, which
 //! keeps database indexes in time order.
 
+use std::ops::RangeInclusive;
+
 use sha1_smol::Sha1;
 use sha2::{Digest, Sha256};
-use uuid::{Builder, Uuid};
+use uuid::{Builder, Uuid, Version};
 
 /// Domain separators for the hash, so that no label can produce the id of an event.
 const EVENT_FAMILY: &[u8] = b"mesh.event.1";
@@ -19,6 +21,9 @@ const SOURCE_FAMILY: &[u8] = b"mesh.source.1";
 const FLOW_PREFIX: &[u8] = b"urn:mesh:flow:";
 /// Frozen: with another prefix, inboxes would not recognise the events that they have seen.
 const FOREIGN_PREFIX: &[u8] = b"urn:mesh:event:";
+
+/// The last six bytes of a flow's id, which tell user 1 from order 1.
+const KIND_BITS: u128 = (1 << 48) - 1;
 
 /// The id of event number `ordinal` (from 0) that `emitter` publishes while it handles the event `cause`.
 ///
@@ -44,16 +49,40 @@ pub fn of_major(occurrence: Uuid, major: u16) -> Uuid {
     }
 }
 
-/// The id of the flow that starts from `key`, which its events carry as `ce-correlationid`.
+/// The id of the flow that starts from `key`, without the kind of the key.
 ///
 /// A UUID is its own flow id. Any other key, such as a booking code, gets the UUIDv5 of `urn:mesh:flow:<key>` in the URL
-/// namespace, which every language's UUID library can compute. Either way a later request about the key joins the same flow.
+/// namespace. A service replaces the last six bytes of that with the kind, so compare a flow with a key by [`is_flow_of`].
 ///
 /// ```
 /// assert_eq!(envelope::ids::flow("BK-7Q2X").to_string(), "c8567ccf-e62e-5ef9-bbcf-b28ef1515996");
 /// ```
 pub fn flow(key: &str) -> Uuid {
     key.parse().unwrap_or_else(|_| v5(FLOW_PREFIX, key))
+}
+
+/// The ids of all flows that start from the same key as `flow`, such as those of user 1 and of order 1.
+pub fn namesakes(flow: Uuid) -> RangeInclusive<Uuid> {
+    let kind = if flow.get_version() == Some(Version::Sha1) { KIND_BITS } else { 0 };
+    Uuid::from_u128(flow.as_u128() & !kind)..=Uuid::from_u128(flow.as_u128() | kind)
+}
+
+/// The lowest id among the [`namesakes`] of a flow, which stands for all of them.
+pub fn first_namesake(flow: Uuid) -> Uuid {
+    *namesakes(flow).start()
+}
+
+/// Whether a flow starts from this key, whatever its kind.
+pub fn is_flow_of(flow_id: Uuid, key: &str) -> bool {
+    key.parse().map_or_else(|_| namesakes(flow_id).contains(&v5(FLOW_PREFIX, key)), |id: Uuid| id == flow_id)
+}
+
+/// The id that a flow of the key `old` has with the key `new`, and the same kind.
+pub fn with_key(flow_id: Uuid, old: &str, new: &str) -> Uuid {
+    if flow_id == flow(old) || Uuid::try_parse(new).is_ok() {
+        return flow(new);
+    }
+    Uuid::from_u128(flow(new).as_u128() & !KIND_BITS | flow_id.as_u128() & KIND_BITS)
 }
 
 /// The id under which the mesh knows the event `id` of another producer.

@@ -175,6 +175,13 @@ impl Metadata {
         self.extension(headers::CE_STARTEDBY)?.parse().ok()
     }
 
+    /// The flow that starts from the event's key. If its headers do not show the kind of the key, this is the id without a kind.
+    pub fn flow_of_key(&self) -> Uuid {
+        let named = self.extension(headers::CE_KEYFLOW).and_then(|id| id.parse().ok());
+        let flow = named.unwrap_or(self.correlation_id);
+        if ids::is_flow_of(flow, &self.key) { flow } else { ids::flow(&self.key) }
+    }
+
     /// Whether it may be a further event of a request that has published under several keys. Its cause is then the
     /// request's first event, which is in the flow of another key.
     ///
@@ -187,7 +194,7 @@ impl Metadata {
         is_derived
             && self.hops == 1
             && !self.is_scheduled()
-            && ids::flow(&self.key) == self.correlation_id
+            && ids::is_flow_of(self.correlation_id, &self.key)
             && id != ids::derive(cause, &self.emitter, 0)
     }
 

@@ -312,7 +312,7 @@ impl Steps {
 /// The event with which a handler has started the flow of a later request. No client knows of that flow before.
 fn start_of_linked_flow(flow: &Flow, request: &StoredEvent) -> Option<Uuid> {
     let linked = Some(request.metadata().correlation_id).filter(|id| *id != flow.id)?;
-    let first = flow.events.iter().find(|event| ids::flow(&event.metadata().key) == linked)?;
+    let first = flow.events.iter().find(|event| ids::is_flow_of(linked, &event.metadata().key))?;
     let is_earlier = first.sequence() < request.sequence() && flow.cause_of(first).is_some();
     is_earlier.then(|| first.occurrence())
 }

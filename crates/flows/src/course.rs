@@ -37,7 +37,7 @@ pub(crate) struct Course {
 impl Course {
     pub(crate) fn of(kind: &Kind, flow_id: Uuid, events: &[TimelineEvent]) -> Self {
         let entry = events.iter().find(|event| event.qualified_name() == kind.flow.entry);
-        let is_own = |key: &str| entry.is_some_and(|entry| entry.key == key) || ids::flow(key) == flow_id;
+        let is_own = |key: &str| entry.is_some_and(|entry| entry.key == key) || ids::is_flow_of(flow_id, key);
         let mut course = Self::default();
         let mut rests = Rests::new(kind, events);
         for (at, event) in events.iter().enumerate() {

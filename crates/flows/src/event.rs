@@ -58,7 +58,8 @@ impl RecordedEvent {
     pub fn without_body(mut self) -> Self {
         self.data = Value::Null;
         self.metadata.trace = None;
-        let kept = [headers::CE_SCHEDULED, headers::CE_STARTEDBY, headers::CE_GAVEUP, links::CAUSE_FLOW];
+        let kept =
+            [headers::CE_SCHEDULED, headers::CE_STARTEDBY, headers::CE_KEYFLOW, headers::CE_GAVEUP, links::CAUSE_FLOW];
         self.metadata.extensions.retain(|(name, _)| kept.contains(&name.as_str()));
         self.metadata.extensions.shrink_to_fit();
         self

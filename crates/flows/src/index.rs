@@ -41,8 +41,10 @@ pub enum Query {
     Flows(Filter, Option<FlowCursor>),
     /// An [`EventPage`] of the events of these flows.
     Events(Vec<Uuid>, Option<EventCursor>),
-    /// An [`EventPage`] of the events about this key in other flows than its own.
+    /// An [`EventPage`] of the events about this key in other flows than its own, and in its own if it has started several.
     AboutKey(String, Option<EventCursor>),
+    /// A map from each flow that this key has started to the name of its first event.
+    StartedWith(String),
     /// The [`Relations`] of these flows.
     Relations(Vec<Uuid>),
     /// A map from each of these flows to the key that started it.

@@ -83,6 +83,11 @@ impl Kinds {
         self.roles.after_end.contains(event)
     }
 
+    /// Whether an event of this name, `<domain>.<event>`, begins a flow.
+    pub fn is_entry(&self, event: &str) -> bool {
+        self.begun_by(event).is_some()
+    }
+
     /// The kind that this event begins.
     pub(super) fn begun_by(&self, event: &str) -> Option<&Kind> {
         self.kinds.iter().find(|kind| kind.flow.entry == event)

@@ -33,12 +33,12 @@ pub(crate) struct Lineage<'a> {
 impl<'a> Lineage<'a> {
     pub(crate) fn new(flow_id: Uuid, events: &'a [TimelineEvent]) -> Self {
         let names = events.iter().map(TimelineEvent::qualified_name).collect();
-        let first = events.iter().position(|event| ids::flow(&event.key) == flow_id).unwrap_or_default();
+        let first = events.iter().position(|event| ids::is_flow_of(flow_id, &event.key)).unwrap_or_default();
         let mut lineage = Self { events, names, causes: Vec::new(), keys: Vec::new(), tree: vec![(None, first)] };
         let (mut by_id, mut by_text) = (HashMap::<Uuid, usize>::new(), HashMap::new());
         for (at, event) in events.iter().enumerate() {
             let cause = event.caused_by.and_then(|id| by_id.get(&id).copied());
-            let new_key = || if ids::flow(&event.key) == flow_id { OWN } else { lineage.add_key(at, cause) };
+            let new_key = || if ids::is_flow_of(flow_id, &event.key) { OWN } else { lineage.add_key(at, cause) };
             let key = *by_text.entry(&event.key).or_insert_with(new_key);
             lineage.causes.push(cause);
             lineage.keys.push(key);

@@ -12,7 +12,7 @@
 //! Only the third rule needs the cause. A reader of one key's events, or of a scheduled event whose cause has expired, therefore
 //! still finds a linked flow's events about its own key.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use envelope::{Metadata, ids};
 use serde::{Deserialize, Serialize};
@@ -78,7 +78,7 @@ pub fn is_caused_elsewhere(metadata: &Metadata) -> bool {
 pub struct Links {
     /// The flow of each event whose header names another, by the event's id.
     moved: HashMap<Uuid, Uuid>,
-    by_flow: HashMap<Uuid, Vec<Link>>,
+    by_flow: BTreeMap<Uuid, Vec<Link>>,
     by_starter: HashMap<Uuid, Vec<Link>>,
 }
 
@@ -87,7 +87,7 @@ impl Links {
     pub fn place(&mut self, kinds: &Kinds, event: &Metadata) -> Placement {
         let header_flow = event.started_by().unwrap_or(event.correlation_id);
         let from = self.flow_of_cause(header_flow, event.causation_id);
-        let own = ids::flow(&event.key);
+        let own = event.flow_of_key();
         let starts = own != header_flow && own != from && !self.has_started(own, from) && can_start(kinds, event);
         let flow_id = if starts { own } else { self.flow_of(event.correlation_id, &event.key, event.causation_id) };
         if flow_id != event.correlation_id {
@@ -116,10 +116,14 @@ impl Links {
     /// The flow of an event that starts none, from the flow that its header names, its key and its cause. This also places what
     /// a service reports by that header, such as a scheduled event.
     pub fn flow_of(&self, header_flow: Uuid, key: &str, cause: Option<Uuid>) -> Uuid {
-        let own = ids::flow(key);
+        if ids::is_flow_of(header_flow, key) {
+            return header_flow;
+        }
         let from = self.flow_of_cause(header_flow, cause);
-        let is_linked = self.starters(own).iter().any(|link| link.header_flow == header_flow);
-        if own == header_flow || is_linked || self.has_started(own, from) { own } else { from }
+        let mut of_key = self.by_flow.range(ids::namesakes(ids::flow(key))).flat_map(|(_, links)| links);
+        let started = of_key.find(|link| link.header_flow == header_flow).map(|link| link.flow_id);
+        let mut starters = self.starters(from).iter().map(|link| link.started_by);
+        started.or_else(|| starters.find(|starter| ids::is_flow_of(*starter, key))).unwrap_or(from)
     }
 
     /// The flow of an event that was placed, from its id and the flow that its header names. This places a dead letter.
@@ -174,7 +178,7 @@ impl Links {
 
 /// Whether an event starts the flow of its key when it comes from another. A producer outside the mesh names its own flows.
 fn can_start(kinds: &Kinds, event: &Metadata) -> bool {
-    let is_entry = || kinds.begun_by(&event.event_type.qualified_name()).is_some();
+    let is_entry = || kinds.is_entry(&event.event_type.qualified_name());
     let has_flow_id = !ids::flow(&event.key).is_nil();
     has_flow_id && !event.is_external() && (event.started_by().is_some() || is_entry())
 }

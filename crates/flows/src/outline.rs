@@ -202,5 +202,5 @@ fn identity(message: &RecordedEvent) -> (Uuid, &str) {
 }
 
 fn is_about_own_key(message: &RecordedEvent) -> bool {
-    ids::flow(&message.metadata.key) == message.metadata.correlation_id
+    ids::is_flow_of(message.metadata.correlation_id, &message.metadata.key)
 }

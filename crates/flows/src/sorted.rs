@@ -1,6 +1,6 @@
 //! Sorts the events of a stream into their flows.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use envelope::ids;
 use uuid::Uuid;
@@ -13,7 +13,7 @@ use crate::{Kinds, RecordedEvent};
 pub struct Sorted {
     /// A flow also has the events that [`Timeline::of`](crate::Timeline::of) needs from other flows: those about its key, and those that it
     /// has caused.
-    pub flows: HashMap<Uuid, Vec<RecordedEvent>>,
+    pub flows: BTreeMap<Uuid, Vec<RecordedEvent>>,
     /// The links among the flows.
     pub links: Links,
 }
@@ -27,7 +27,8 @@ impl Sorted {
 
     /// Like [`Sorted::add`], for an event to which its placement has been applied.
     pub fn add_placed(&mut self, event: RecordedEvent, placement: Placement) {
-        let mut others = BTreeSet::from([ids::flow(&event.metadata.key)]);
+        let of_key = self.flows.range(ids::namesakes(ids::flow(&event.metadata.key)));
+        let mut others: BTreeSet<Uuid> = of_key.map(|(flow_id, _)| *flow_id).collect();
         others.extend(placement.link.map(|link| link.started_by).or(placement.cause_flow));
         others.remove(&placement.flow_id);
         for other in others {

@@ -170,7 +170,7 @@ impl Timeline {
 
     /// Its name for people: the key that it started from, else its id.
     pub fn name(&self) -> String {
-        let own = self.events().iter().find(|event| ids::flow(&event.key) == self.flow_id);
+        let own = self.events().iter().find(|event| ids::is_flow_of(self.flow_id, &event.key));
         own.map_or_else(|| self.flow_id.to_string(), |event| event.key.clone())
     }
 
@@ -290,7 +290,7 @@ fn misnumbered(flow_id: Uuid, events: &[TimelineEvent], elsewhere: &[RecordedEve
             match pair[1] - pair[0] {
                 0 => found.push(anomaly::repeated_number(service, pair[0])),
                 1 => {}
-                _ if ids::flow(key) != flow_id => {}
+                _ if !ids::is_flow_of(flow_id, key) => {}
                 _ => found.extend(anomaly::gaps(service, key, pair[0] + 1, pair[1] - 1, elsewhere)),
             }
         }

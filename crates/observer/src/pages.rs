@@ -85,6 +85,8 @@ async fn flow(
             page.render(StatusCode::OK, "flow.html", content)
         }
         Err(error) if error.status() == StatusCode::NOT_FOUND => no_flow(&page, &id),
+        // The key has started several flows.
+        Err(error) if error.status() == StatusCode::CONFLICT => find(&observer, &page, &id).await,
         Err(error) => page.fail(error.into()),
     }
 }
@@ -107,12 +109,17 @@ async fn search(
     if text.is_empty() {
         return page.redirect("/flows");
     }
+    find(&observer, &page, text).await
+}
+
+/// Leads to the flow that a text names, or lists them if there are several.
+async fn find(observer: &Observer, page: &Page, text: &str) -> Response {
     let matches = match observer.lookup(&page.caller, text).await {
         Ok(found) => found.matches,
         Err(error) => return page.fail(error.into()),
     };
     match matches.as_slice() {
-        [] => no_flow(&page, text),
+        [] => no_flow(page, text),
         [only] => {
             let event = text.parse::<uuid::Uuid>().ok().filter(|_| only.matched == "event");
             let anchor = event.map(|id| format!("?event={id}#event-{id}")).unwrap_or_default();

@@ -196,7 +196,7 @@ impl Flow {
     /// Whether an event is about the flow's own key, and its headers name another flow as that of its cause.
     fn comes_from_another(&self, event: &StoredEvent) -> bool {
         let metadata = event.metadata();
-        metadata.started_by().unwrap_or(metadata.correlation_id) != self.id && ids::flow(&metadata.key) == self.id
+        metadata.started_by().unwrap_or(metadata.correlation_id) != self.id && ids::is_flow_of(self.id, &metadata.key)
     }
 
     /// The events whose cause is neither in the flow nor in the one that started it, as when its beginning has expired.

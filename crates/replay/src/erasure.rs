@@ -150,5 +150,15 @@ pub fn key_id(key: &str) -> Uuid {
     envelope::ids::flow(&format!("key {key}"))
 }
 
+/// The id under which a query names the saga state with this key, if the event `occurrence` has caused its last step.
+pub fn step_id(occurrence: Uuid, key: &str) -> Uuid {
+    envelope::ids::flow(&format!("step {occurrence} {key}"))
+}
+
+/// The id under which a query names every saga state with this key.
+pub fn state_id(key: &str) -> Uuid {
+    envelope::ids::flow(&format!("state {key}"))
+}
+
 #[cfg(test)]
 mod tests;

@@ -8,7 +8,7 @@ mod rewrite;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use envelope::ids;
+use envelope::{Metadata, ids};
 use hmac::{Hmac, KeyInit, Mac};
 use serde_json::Value;
 use sha2::Sha256;
@@ -70,7 +70,7 @@ impl Pseudonyms {
             *id = occurrences.get(&*id).copied().unwrap_or(*id);
         }
         flow.id = match flow.events.first().map(StoredEvent::metadata) {
-            Some(first) if is_linked => ids::flow(&first.key),
+            Some(first) if is_linked => first.flow_of_key(),
             first => first.map_or(flow.id, |first| first.correlation_id),
         };
         Ok(())
@@ -101,11 +101,15 @@ impl Pseudonyms {
         let metadata = flow.events.iter().map(StoredEvent::metadata);
         let keys = metadata.flat_map(|it| it.extensions.iter().map(|(_, value)| value).chain([&it.key]));
         let keys: Vec<_> = keys.map(|key| (key.clone(), rewriter.text(key, Scope::Key))).collect();
+        let named = |it: &Metadata| [it.correlation_id, it.flow_of_key()].into_iter().chain(it.started_by());
+        let flows: BTreeSet<_> = flow.events.iter().map(StoredEvent::metadata).flat_map(named).collect();
         // The id of a flow that starts from a value is a hash of it, which a guess could be tested against.
         for (old, new) in keys.into_iter().chain(pseudonyms).filter(|(old, new)| old != new) {
-            let id = ids::flow(&old).to_string();
-            rewriter.values.insert(&id);
-            rewriter.pseudonyms.entry(id).or_insert_with(|| ids::flow(&new).to_string());
+            let of_key = flows.iter().copied().filter(|flow| ids::is_flow_of(*flow, &old));
+            for id in of_key.chain([ids::flow(&old)]) {
+                rewriter.values.insert(&id.to_string());
+                rewriter.pseudonyms.entry(id.to_string()).or_insert_with(|| ids::with_key(id, &old, &new).to_string());
+            }
         }
         rewriter
     }

@@ -10,7 +10,7 @@ from typing import Any
 import psycopg
 import pytest
 
-from sagamesh import Call, Effects, Reject, Saga, Service, step
+from sagamesh import Call, Effects, Event, Reject, Saga, Service, step
 from sagamesh.psycopg import Psycopg, Tx
 from sagamesh.testing import SagaTest, StartBed, explore
 from shop import Expired, Ordered, Stocked
@@ -115,6 +115,40 @@ def test_a_request_takes_a_context_and_only_committed_events_are_shown(start_bed
     assert bed.sql(f"{headers} from mesh.outbox order by seq") == [(True, True), (True, False)]
 
 
+def test_things_with_equal_keys_have_their_own_flows_and_contexts(start_bed: StartBed) -> None:
+    mesh = Service("shop", Psycopg())
+
+    class Registered(Event, service="shop", key="id", entry=True):
+        id: int
+
+    class Paid(Event, service="shop", key="order_id", entry=True):
+        user_id: int
+        order_id: int
+
+    class Returned(Event, service="shop", key="order_id"):
+        order_id: int
+
+    @mesh.operation("POST /users")
+    def register(tx: Tx[Registered]) -> None:
+        tx.publish(Registered(id=1))
+
+    @mesh.operation("POST /orders", context=lambda _: {"tenant": "acme"})
+    def pay(tx: Tx[Paid]) -> None:
+        tx.publish(Paid(user_id=1, order_id=1))
+
+    @mesh.operation("POST /returns")
+    def give_back(tx: Tx[Returned]) -> None:
+        tx.publish(Returned(order_id=1))
+
+    bed = start_bed(mesh)
+    for route in ["POST /users", "POST /orders", "POST /returns"]:
+        bed.request(route)
+    user, order, later = bed.sql("select mesh.header_flow(headers), headers ~ 'acme' from mesh.outbox order by seq")
+    assert (later, later[1]) == (order, True)
+    assert user[0] != order[0]
+    assert bed.sql("select count(*) from mesh.entry_kind") == [(2,)]
+
+
 def test_the_events_that_start_a_flow_are_shown(start_bed: StartBed) -> None:
     mesh = Service("shop", Psycopg())
 
@@ -134,7 +168,7 @@ def test_the_events_that_start_a_flow_are_shown(start_bed: StartBed) -> None:
     assert (saga.published_names, saga.started) == (["stocked", "stocked"], [Stocked(name="next")])
     bed = start_bed(mesh)
     assert bed.deliver(Ordered(name="pen")).started == [Stocked(name="next")] * 2
-    headers = "select headers like '%ce-startedby%', strpos(headers, mesh.flow_id('next')::text) > 0"
+    headers = "select headers like '%ce-startedby%', strpos(headers, left(mesh.flow_id('next')::text, 23)) > 0"
     assert bed.sql(f"{headers} from mesh.outbox where partition_key = 'next'") == [(True, True)] * 2
 
 

@@ -78,11 +78,16 @@ export interface Tx<Db, Declared extends AnyEvent = never> extends Effects<Decla
 
 /** The transaction of an operation or a named publisher. */
 export interface RequestTx<Db, Declared extends AnyEvent = never> extends Tx<Db, Declared> {
-  /** Puts this request's events into the flow that began with this key, or has this id, as a webhook's answer needs. */
+  /**
+   * Puts this request's events into the flow that began with this key, or has this id, as a webhook's answer needs.
+   *
+   * The events get that flow's context. If the service knows several flows with this key, and no field of the event
+   * shows which is meant, the request fails. Put the kind before the key then, as in `"order 1"`.
+   */
   continueFlow(key: string | number): void;
 }
 
-type Staged = Version & { key: string; older?: Version[]; context?: Context };
+type Staged = Version & { key: string; key_field: string; is_entry?: true; older?: Version[]; context?: Context };
 
 /** An effect as the protocol has it. */
 export type Effect =
@@ -139,7 +144,8 @@ export function recorder(emitter: Emitter, seed: string, inherited: Context = {}
     // The declared one has the downcasts.
     const declared = publishes.find((other) => typeOf(other, service) === type);
     if (!declared) throw new Reject(`${name} published ${type}: add it to its \`publishes\``);
-    return { ...encode(declared, data, service, causeKey), ...(added && { context: added }) };
+    const role = { key_field: declared.options.key, ...(declared.options.entry && { is_entry: true as const }) };
+    return { ...encode(declared, data, service, causeKey), ...role, ...(added && { context: added }) };
   };
 
   const effects: Effects<AnyEvent> = {

@@ -288,7 +288,7 @@ await each("a webhook that is a form continues its flow from the application's o
   const url = `http://127.0.0.1:${(listening.address() as AddressInfo).port}/webhook`;
   const body = new URLSearchParams({ order: name, id: `${name}/paid` });
   assert.equal((await fetch(url, { method: "POST", body }).finally(() => listening.close())).status, 204);
-  const inFlow = "select from mesh.outbox where strpos(headers, mesh.flow_id($1)::text) > 0";
+  const inFlow = "select from mesh.outbox where strpos(headers, left(mesh.flow_id($1)::text, 23)) > 0";
   assert.equal((await direct.query(inFlow, [name])).rowCount, 1);
   assert.deepEqual(await committed(), { rows: [], events: ["paid"] });
 });

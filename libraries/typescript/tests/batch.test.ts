@@ -231,7 +231,7 @@ await test("a request in a batch continues its flow", async () => {
   const [{ special, post, together }, [a = "", b = "", flow = ""]] = [bench(orms.pg), ids(3)];
   special.set(b, (tx) => (tx as RequestTx<unknown>).continueFlow(flow));
   await together(() => [post(a), post(b)]);
-  const joined = "select partition_key from mesh.outbox where strpos(headers, mesh.flow_id($1)::text) > 0";
+  const joined = "select partition_key from mesh.outbox where strpos(headers, left(mesh.flow_id($1)::text, 23)) > 0";
   assert.deepEqual([await transactions([a, b]), await column(joined, flow)], [[0, 0], [b]]);
 });
 

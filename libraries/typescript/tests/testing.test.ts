@@ -73,6 +73,17 @@ const waitlist = mesh.saga("waitlist", order).on(Freed, { publishes: [Held] }, (
 });
 mesh.subscriber("pass-on", Freed, { publishes: [Held] }, (tx) => tx.startFlow(Held, { id: "next" }));
 
+const Registered = event("registered", z.object({ id: z.int() }), { key: "id", entry: true });
+const Bought = event("bought", z.object({ user_id: z.int(), order_id: z.int() }), { key: "order_id" });
+const Returned = event("returned", z.object({ order_id: z.int() }), { key: "order_id" });
+mesh.operation("POST /users", z.undefined(), { publishes: [Registered] }, (tx) => tx.publish(Registered, { id: 1 }));
+mesh.operation("POST /purchases", z.undefined(), { publishes: [Bought], context: () => ({ tenant: "acme" }) }, (tx) =>
+  tx.publish(Bought, { user_id: 1, order_id: 1 }),
+);
+mesh.operation("POST /returns", z.undefined(), { publishes: [Returned] }, (tx) =>
+  tx.publish(Returned, { order_id: 1 }),
+);
+
 const Stalled = named("stalled");
 mesh.call("stall", Stalled, { timeout: "10ms" }, async ({ signal }) => {
   await once(signal, "abort");
@@ -148,12 +159,21 @@ await test("the test kit", async (t) => {
     ]);
   });
 
+  await t.test("gives things with equal keys their own flows and contexts", async () => {
+    for (const route of ["POST /users", "POST /purchases", "POST /returns"]) await bed.request(route);
+    const flows = "select mesh.header_flow(headers), headers ~ 'acme' from mesh.outbox where partition_key = '1'";
+    const [user, purchase, later] = await rows(`${flows} order by seq`);
+    assert.deepEqual(later, [purchase?.[0], true]);
+    assert.notEqual(user?.[0], purchase?.[0]);
+    assert.deepEqual(await rows("select count(*)::int from mesh.entry_kind"), [[1]]);
+  });
+
   await t.test("shows the events that start a flow", async () => {
     const saga = new SagaTest(waitlist).deliver(Freed, { id: "seat" });
     assert.deepEqual(saga.publishedNames, ["held", "held"]);
     assert.deepEqual(saga.started(Held), [{ id: "next" }]);
     assert.deepEqual((await bed.deliver(Freed, { id: "seat" })).started(Held), [{ id: "next" }, { id: "next" }]);
-    const headers = "headers like '%ce-startedby%', strpos(headers, mesh.flow_id('next')::text) > 0";
+    const headers = "headers like '%ce-startedby%', strpos(headers, left(mesh.flow_id('next')::text, 23)) > 0";
     const started = await rows(`select distinct ${headers} from mesh.outbox where partition_key = 'next'`);
     assert.deepEqual(started, [[true, true]]);
   });

@@ -45,7 +45,7 @@ pub(super) async fn a_webhook_continues_the_flow_and_finds_its_saga(probe: &Prob
     probe.until(&in_flow, 4).await;
     let linked = format!(
         r#"select count(*) from mesh.outbox_sent where strpos(headers, '"ce-startedby","{flow}"') > 0
-           and strpos(headers, '"ce-correlationid","' || mesh.flow_id('policy-{id}')) > 0"#
+           and strpos(headers, '"ce-correlationid","' || left(mesh.flow_id('policy-{id}')::text, 23)) > 0"#
     );
     probe.until(&linked, 1).await;
     assert_eq!(

@@ -94,7 +94,7 @@ impl Incident {
 
 /// Checks that the part of a report about the flow of `key` has each of `texts`.
 fn assert_reports(report: &str, key: &str, texts: &[&str]) {
-    let (_, from) = report.split_once(&format!("flow {}", envelope::ids::flow(key))).unwrap();
+    let (_, from) = report.split_once(&format!("flow {:.23}", envelope::ids::flow(key).to_string())).unwrap();
     let part = from.split("\nflow").next().unwrap();
     for text in texts {
         assert!(part.contains(text), "{key} lacks {text:?}:\n{report}");

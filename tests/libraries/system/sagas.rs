@@ -18,8 +18,53 @@ async fn each_cron_run_is_published_once(probe: &Probe) {
     assert_eq!(probe.value(&format!("select ({once}, {due}) {runs}")).await, "(t,t)");
 }
 
+/// The flow of a key's first event of this name.
+async fn flow_of(probe: &Probe, event: &str, key: &str) -> String {
+    let sent = format!("from mesh.outbox_sent where event_type ~ '{event}' and partition_key = '{key}'");
+    probe.until(&format!("select count(*) > 0 {sent}"), true).await;
+    probe.value(&format!("select mesh.header_flow(headers) {sent} order by seq limit 1")).await
+}
+
+/// Continues with the open order `other`.
+async fn a_parcel_with_the_key_of_an_order_is_erased_alone(probe: &Probe, replica: &Replica, api: &observer::Api) {
+    replica.expect(202, "/parcels/other/weight", &[], json!({ "grams": 1_000 })).await;
+    let order = flow_of(probe, "order_placed", "other").await;
+    let parcel = flow_of(probe, "parcel_weighed", "other").await;
+    let listed = probe.project.expect(2, "flows show other").await.err;
+    assert!(
+        listed.contains(&format!("{order}  begins with probe.order_placed")) && listed.contains(&parcel),
+        "{listed}"
+    );
+    api.until_text("/flows/other", &[&order, &parcel]).await;
+    let shown = probe.project.expect(0, &format!("flows show {order}")).await.out;
+    assert!(!shown.contains("ParcelWeighed"), "{shown}");
+
+    probe.project.expect(0, &format!("erase --flow {parcel} --force --yes")).await;
+    assert_eq!(probe.value("select count(*) from mesh.saga_state where key = 'other'").await, "1");
+    assert_eq!(probe.value(&format!("select count(*) from mesh.flow where flow_id = '{parcel}'")).await, "0");
+    probe.project.until_printed("flows show other", "probe/order other, running").await;
+
+    probe.project.expect(0, "erase --flow other --force --yes").await;
+    assert_eq!(probe.value("select count(*) from mesh.saga_state where key = 'other'").await, "0");
+}
+
+/// The row makes both requests use the id that earlier releases derived.
+async fn a_flow_of_two_things_is_erased_only_by_its_id(probe: &Probe, replica: &Replica) {
+    execute(&probe.pool, "insert into mesh.flow (flow_id, keeps_id) values (mesh.flow_id('mixed'), true)").await;
+    begin(probe, replica, "mixed").await;
+    replica.expect(202, "/parcels/mixed/weight", &[], json!({ "grams": 1_000 })).await;
+    let flow = flow_of(probe, "parcel_weighed", "mixed").await;
+    let erase = format!("erase --value {} --force --yes", phone("mixed"));
+    let refusal = probe.project.expect(1, &erase).await.err;
+    assert!(refusal.contains(&format!("{flow} has probe.order_placed and probe.parcel_weighed")), "{refusal}");
+    assert_eq!(probe.value("select count(*) from mesh.saga_state where key = 'mixed'").await, "1");
+    probe.project.expect(0, &format!("{erase} --mixed {flow}")).await;
+}
+
 /// A new project keeps a key's order across subscribers, so the dead letter of `do-work` holds back `note-weight`.
 async fn the_tools_name_the_delivery_that_blocks_a_key(probe: &Probe, replica: &Replica, api: &observer::Api) {
+    // The work and the parcel have one flow, as in a mesh that was upgraded meanwhile.
+    execute(&probe.pool, "insert into mesh.flow (flow_id, keeps_id) values (mesh.flow_id('held'), true)").await;
     replica.expect(202, "/work", &[], json!({ "id": "held", "how": "reject" })).await;
     replica.expect(202, "/parcels/held/weight", &[], json!({ "grams": 1_000 })).await;
     probe.until("select count(*) from mesh.dead_letter where partition_key = 'held'", 2).await;
@@ -78,7 +123,7 @@ async fn a_saga_shows_in_the_tools_meets_its_deadline_and_is_erased() {
     assert_eq!(shown["sagas"][0]["state"]["parts"], join, "{shown}");
     let (code, text) = probe.project.until_printed("flows show late", "probe/order late, running: {").await;
     assert!(code == 0 && !text.contains(&phone("late")), "{text}");
-    let page = format!("flows/{}", envelope::ids::flow("late"));
+    let page = format!("flows/{}", flow_of(&probe, "order_placed", "late").await);
     let state =
         |flow: &Value| serde_json::from_str::<Value>(flow["sagas"][0]["state"].as_str().unwrap_or("0")).unwrap();
     api.until(&page, |flow| state(flow) == json!({ "phone": phone("late"), "parts": join })).await;
@@ -101,6 +146,8 @@ async fn a_saga_shows_in_the_tools_meets_its_deadline_and_is_erased() {
     probe.project.expect(0, &format!("erase --value {} --yes", phone("late"))).await;
     assert_eq!([copies("late").await, copies("other").await], ["(f,f,f)", "(t,t,t)"]);
     probe.project.expect(1, "flows show late").await;
+    a_parcel_with_the_key_of_an_order_is_erased_alone(&probe, &replica, &api).await;
+    a_flow_of_two_things_is_erased_only_by_its_id(&probe, &replica).await;
     the_tools_name_the_delivery_that_blocks_a_key(&probe, &replica, &api).await;
     an_act_is_queued_behind_the_dead_letter_until_its_redrive(&probe, &api).await;
     each_cron_run_is_published_once(&probe).await;

@@ -15,12 +15,13 @@ use uuid::fmt::Hyphenated;
 use crate::calls::{differences, rewrite};
 use crate::runner::Task;
 
-const RENAMED_HEADERS: [&str; 7] = [
+const RENAMED_HEADERS: [&str; 8] = [
     headers::CE_ID,
     headers::CE_OCCURRENCEID,
     headers::CE_CAUSATIONID,
     headers::CE_CORRELATIONID,
     headers::CE_STARTEDBY,
+    headers::CE_KEYFLOW,
     headers::CE_SUBJECT,
     headers::CE_PARTITIONKEY,
 ];
@@ -63,7 +64,8 @@ impl<'a> Renaming<'a> {
                 Ok(id) => derived_key(first, id, number).unwrap_or_else(|| new_id(id, "copy", number)).to_string(),
                 Err(_) => next_key(key, number),
             };
-            renaming.words.insert(ids::flow(key).to_string(), ids::flow(&new).to_string());
+            let flow_id = first.metadata().flow_of_key();
+            renaming.words.insert(flow_id.to_string(), ids::with_key(flow_id, key, &new).to_string());
             renaming.words.insert(key.clone(), new);
             renaming.key_fields.extend(key_field_of_request(flow, first));
         }

@@ -77,7 +77,7 @@ fn details(flow_id: Uuid, done: &Done) -> Vec<String> {
         Done::Corrected { key, changes, .. } => (key, changes.iter().map(change).collect()),
         _ => return Vec::new(),
     };
-    let other_key = (ids::flow(key) != flow_id).then(|| format!("about {key}"));
+    let other_key = (!ids::is_flow_of(flow_id, key)).then(|| format!("about {key}"));
     other_key.into_iter().chain(rest).collect()
 }
 

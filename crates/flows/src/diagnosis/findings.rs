@@ -97,7 +97,7 @@ fn together(flow_id: Uuid, inquiry: &Inquiry<'_>, group: &[Finding<'_>]) -> Diag
         };
     } else {
         let keys: BTreeSet<&str> = group.iter().map(|finding| finding.key).collect();
-        diagnosis.keys = keys.into_iter().filter(|key| ids::flow(key) != flow_id).map(str::to_owned).collect();
+        diagnosis.keys = keys.into_iter().filter(|key| !ids::is_flow_of(flow_id, key)).map(str::to_owned).collect();
     }
     diagnosis
 }

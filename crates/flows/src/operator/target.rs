@@ -41,7 +41,7 @@ impl Target {
 
     /// The flow that has these events, in stream order.
     pub fn of_events(flow_id: Uuid, events: &[Metadata]) -> Self {
-        let own = events.iter().find(|event| ids::flow(&event.key) == flow_id);
+        let own = events.iter().find(|event| ids::is_flow_of(flow_id, &event.key));
         let known = |event: &Metadata| Event {
             id: event.id,
             occurrence_id: event.occurrence(),

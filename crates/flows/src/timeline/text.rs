@@ -66,7 +66,7 @@ impl<'a> Text<'a> {
         let likenesses = events.iter().map(|event| {
             let is_folded = self.is_folded && !open.contains(&event.id) && !event.is_act();
             let likeness = is_folded.then_some((&event.event_type, event.publisher(), &event.because_of));
-            (likeness, ids::flow(&event.key) == self.timeline.flow_id)
+            (likeness, ids::is_flow_of(self.timeline.flow_id, &event.key))
         });
         let row = |group: Vec<usize>| self.row(&Vec::from_iter(group.into_iter().map(|at| &events[at])));
         fold_rounds(likenesses).into_iter().map(row).collect()
@@ -81,7 +81,7 @@ impl<'a> Text<'a> {
         }
         let mut name = format!("{}{}", "  ".repeat(first.depth), display_name(first.qualified_name()));
         let keys = events.iter().map(|event| event.key.as_str());
-        let keys: BTreeSet<&str> = keys.filter(|key| ids::flow(key) != self.timeline.flow_id).collect();
+        let keys: BTreeSet<&str> = keys.filter(|key| !ids::is_flow_of(self.timeline.flow_id, key)).collect();
         let keys = (!keys.is_empty()).then(|| format!("[{}]", (self.mask)(&some_of(keys.into_iter(), 1))));
         let phrase = events.iter().all(|event| event.phrase == first.phrase).then(|| first.phrase.clone());
         let about = Vec::from_iter(keys.into_iter().chain(phrase)).join(" ");

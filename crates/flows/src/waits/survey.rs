@@ -159,7 +159,7 @@ impl<'a> Survey<'a> {
                 continue;
             };
             let publisher = self.links.flow_of(header_flow, &event.key, row.caused_by);
-            for flow_id in BTreeSet::from([publisher, ids::flow(&event.key)]) {
+            for flow_id in BTreeSet::from([publisher, ids::flow(&event.key)].map(ids::first_namesake)) {
                 self.outbox.entry(flow_id).or_default().push(event.clone());
             }
         }
@@ -172,7 +172,8 @@ impl<'a> Survey<'a> {
             }
         }
         if !reply.is_complete {
-            self.incomplete.extend(request.keys.iter().map(|key| (ids::flow(key), service.to_owned())));
+            let flows = request.keys.iter().map(|key| ids::first_namesake(ids::flow(key)));
+            self.incomplete.extend(flows.map(|flow| (flow, service.to_owned())));
         }
     }
 
@@ -184,7 +185,7 @@ impl<'a> Survey<'a> {
         Case {
             timeline,
             scheduled: self.scheduled.get(&flow_id).cloned().unwrap_or_default(),
-            outbox: self.outbox.get(&flow_id).into_iter().chain(by_key).flatten().collect(),
+            outbox: self.outbox.get(&ids::first_namesake(flow_id)).into_iter().chain(by_key).flatten().collect(),
             joins: joins.of(timeline),
             started,
             unfinished: started.iter().filter(|link| !self.finished.contains(&link.flow_id)).collect(),
@@ -201,7 +202,11 @@ impl<'a> Survey<'a> {
                 timeline.expected.first().map(|step| &step.owner).or(timeline.events().first().map(|it| &it.service));
             return Some(unknown(service?, "not all events of the flow were read"));
         }
-        let service = self.links.header_flows(timeline.flow_id).iter().find_map(|flow| self.incomplete.get(flow))?;
+        let service = self
+            .links
+            .header_flows(timeline.flow_id)
+            .iter()
+            .find_map(|flow| self.incomplete.get(&ids::first_namesake(*flow)))?;
         Some(unknown(service, "the service may have more unsent events: it has many, or runs an earlier release"))
     }
 }
@@ -253,7 +258,7 @@ fn requests(kinds: &Kinds, links: &Links, timelines: &[Timeline]) -> BTreeMap<St
 fn in_chunks(events: &[Uuid], mut keys: Vec<String>) -> Vec<ExplainRequest> {
     // A key stands for its flow, whose scheduled events would otherwise be listed twice.
     let mut flows = HashSet::new();
-    keys.retain(|key| flows.insert(ids::flow(key)));
+    keys.retain(|key| flows.insert(ids::first_namesake(ids::flow(key))));
     let of_events = |events: &[Uuid]| ExplainRequest { events: events.to_vec(), keys: Vec::new() };
     let mut requests: Vec<ExplainRequest> = events.chunks(EVENTS_MAX).map(of_events).collect();
     for keys in keys.chunks(KEYS_MAX) {

@@ -125,7 +125,7 @@ impl Silent {
             service: delivery.service.to_owned(),
             subscriber: delivery.reaction.subscriber.clone(),
             event: delivery.event.qualified_name().to_owned(),
-            key: (ids::flow(key) != flow_id).then(|| key.clone()),
+            key: (!ids::is_flow_of(flow_id, key)).then(|| key.clone()),
             reason: match cause {
                 Cause::NothingEmitted { reason, .. } => reason.clone(),
                 Cause::DeadLetter { state, .. } => Some(state.clone()),

@@ -179,6 +179,7 @@ mod tests {
 
     fn staged(id: u128, event_type: &str, body: &str) -> StagedEvent {
         StagedEvent {
+            joining: None,
             bucket_group: 0,
             event_id: Uuid::from_u128(id),
             subject: String::new(),

@@ -5,16 +5,20 @@ use std::collections::HashMap;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::StagedEvent;
 use super::handover::OutboxPosition;
+use super::{StagedEvent, flows};
 
 /// Inserts the events of one transaction, in order. Returns their positions, in the same order.
 ///
 /// The upsert of `key_version` takes the row lock of each key (in key order, so that two transactions cannot deadlock on
 /// it) before any `seq` is drawn; the sort by position comes after that join. For one key, `seq` order is therefore lock
 /// order, which is commit order.
-pub(crate) async fn insert(connection: &mut PgConnection, events: &[StagedEvent]) -> sqlx::Result<Vec<OutboxPosition>> {
-    match events {
+pub(crate) async fn insert(
+    connection: &mut PgConnection,
+    events: &mut [StagedEvent],
+) -> sqlx::Result<Vec<OutboxPosition>> {
+    flows::join(connection, events).await?;
+    match &*events {
         [event] => insert_one(connection, event).await,
         _ => insert_many(connection, events).await,
     }

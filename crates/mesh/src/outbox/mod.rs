@@ -1,8 +1,10 @@
 //! The transactional outbox: staging and inserting events, and the relay, scheduler and reconciler that work on its tables.
 
+pub(crate) mod flows;
 pub(crate) mod handover;
 pub(crate) mod held;
 mod insert;
+pub(crate) mod joining;
 pub(crate) mod reconcile;
 pub(crate) mod relay;
 pub(crate) mod report;

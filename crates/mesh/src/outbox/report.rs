@@ -23,7 +23,8 @@ pub(crate) async fn unpublished(pool: &PgPool, keys: &[String]) -> sqlx::Result<
         SEARCHED_BY_FLOW_MAX
     );
     let is_short = is_short.fetch_one(pool).await?;
-    let flows: Vec<String> = keys.iter().map(|key| ids::flow(key).to_string()).collect();
+    // The ids of a key's flows differ only after these characters.
+    let flows: Vec<String> = keys.iter().map(|key| format!("{:.23}", ids::flow(key).to_string())).collect();
     let select = sqlx::query!(
         r#"
         select event_id as "event_id!", event_type as "event_type!", partition_key as "key!", dead as "dead!",
@@ -39,7 +40,7 @@ pub(crate) async fn unpublished(pool: &PgPool, keys: &[String]) -> sqlx::Result<
         cross join lateral (
             select left(coalesce(nullif(split_part(headers, '["ce-startedby","', 2), ''),
                                  split_part(headers, '["ce-correlationid","', 2)), 36) as flow) of_headers
-        where partition_key = any ($1) or ($2 and flow = any ($3))
+        where partition_key = any ($1) or ($2 and left(flow, 23) = any ($3))
         order by created_at limit $4
         "#,
         keys,
@@ -60,8 +61,15 @@ pub(crate) async fn unpublished(pool: &PgPool, keys: &[String]) -> sqlx::Result<
         flow_id: row.flow.parse().ok(),
         caused_by: row.cause.parse().ok(),
     });
-    let rows = select.fetch_all(pool).await?;
+    let mut rows = select.fetch_all(pool).await?;
     let is_complete = is_short && (rows.len() as i64) < LISTED_MAX;
+    let is_wanted = |row: &OutboxRow| {
+        let has_key = |key: &String| {
+            *key == row.event.key || row.flow_id.is_some_and(|id| ids::namesakes(id).contains(&ids::flow(key)))
+        };
+        keys.iter().any(has_key)
+    };
+    rows.retain(is_wanted);
     Ok((rows, is_complete))
 }
 

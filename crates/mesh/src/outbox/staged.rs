@@ -6,6 +6,8 @@ use envelope::{
 };
 use uuid::Uuid;
 
+use super::joining::Joining;
+
 /// Why an event was refused before it reached the database. A retry gives the same error.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -91,6 +93,8 @@ pub(crate) struct StagedEvent {
     /// JSON array of `[name, value]`.
     pub(crate) headers: String,
     pub(crate) payload: Vec<u8>,
+    /// Present until [`flows::join`](super::flows::join) has completed the headers, if it has to.
+    pub(crate) joining: Option<Joining>,
 }
 
 /// Bytes that the relay adds on the wire: the three headers from columns, id, expected stream, span, and the marks of an
@@ -111,6 +115,7 @@ impl StagedEvent {
             subject: subject.as_str().to_owned(),
             headers: serde_json::to_string(&headers)?,
             payload,
+            joining: None,
         })
     }
 }

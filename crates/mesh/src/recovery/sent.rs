@@ -8,6 +8,7 @@ use time::OffsetDateTime;
 use crate::handler::tx::{REQUEST_DIGEST, Tx};
 use crate::http::idempotency;
 use crate::nats::STREAM;
+use crate::outbox::flows;
 use crate::outbox::{self, held::Published};
 use crate::postgres::task_lease::{Task, TaskLease};
 
@@ -49,6 +50,7 @@ pub(super) fn published(event: &StoredEvent) -> Published {
 /// so it is dropped or renumbered.
 pub(super) async fn record(connection: &mut PgConnection, fence: &Fence, event: &StoredEvent) -> sqlx::Result<()> {
     let (raw, metadata) = (event.raw(), event.metadata());
+    flows::remember(connection, &[metadata]).await?;
     let stored: Vec<_> =
         raw.headers.iter().filter(|(name, _)| name != headers::CE_TIME && name != headers::CE_SEQUENCE).collect();
     sqlx::query!(

@@ -8,11 +8,10 @@ use mesh::remote::Kind;
 use mesh::testing::{SagaTest, TestBed, message};
 use mesh::{ParkReason, PublishError, Verdict};
 use serde_json::{Value, json};
-use sqlx::PgPool;
 use uuid::Uuid;
 
 use crate::fixtures::library::on_library;
-use crate::fixtures::links::{STARTED, StartAnother};
+use crate::fixtures::links::{STARTED, StartAnother, apply_as};
 use crate::fixtures::schedules::Struck;
 use crate::fixtures::tenant::{TENANT, of_tenant};
 use crate::probe::{Answered, Opened, opened, service};
@@ -67,22 +66,6 @@ async fn take_published(bed: &TestBed) -> Vec<Metadata> {
     published.into_iter().map(comparable).collect()
 }
 
-/// Runs `mesh.apply` as a library does, under the ticket of a delivery or a request.
-async fn apply(pool: &PgPool, mut ticket: Value, effects: Value) -> sqlx::Result<()> {
-    let common = json!({
-        "service": "probe", "subscriber": "played", "emitter": "played@1", "publishes": ["probe.answered.v1"],
-        "outer": "",
-    });
-    ticket.as_object_mut().unwrap().extend(common.as_object().unwrap().clone());
-    let mut tx = pool.begin().await?;
-    let claim =
-        "select set_config('mesh.delivery', $1, true), set_config('mesh.deliveries', $1, true), mesh.await_apply()";
-    sqlx::query(claim).bind(ticket.to_string()).execute(&mut *tx).await?;
-    let work = json!({ "effects": [effects] }).to_string();
-    sqlx::query("select mesh.apply($1)").bind(work).execute(&mut *tx).await?;
-    tx.commit().await
-}
-
 fn delivery(hops: u16) -> Value {
     json!({ "id": CAUSE, "occurrence": CAUSE, "flow": STARTER, "hops": hops, "inherited": { "ce-ctxtenant": "5" } })
 }
@@ -109,7 +92,7 @@ async fn a_started_flow_has_the_same_headers_from_rust_a_librarys_step_and_mesh_
     assert_eq!(first.context(TENANT), Ok(5));
     in_library.deliver_message(cause(3), false).await;
     assert_eq!(take_published(&in_library).await, expected);
-    apply(pool, delivery(3), json!([effect(STARTED, true)])).await.unwrap();
+    apply_as(pool, delivery(3), json!([effect(STARTED, true)])).await.unwrap();
     assert_eq!(take_published(&in_rust).await, expected);
 
     for bed in [&in_rust, &in_library] {
@@ -118,7 +101,7 @@ async fn a_started_flow_has_the_same_headers_from_rust_a_librarys_step_and_mesh_
         assert_eq!(take_published(bed).await, []);
     }
     for (hops, key, error) in [(HOPS_MAX, STARTED, "33 hops"), (0, Uuid::nil(), "the nil UUID")] {
-        let refused = apply(pool, delivery(hops), json!([effect(key, true)])).await.unwrap_err().to_string();
+        let refused = apply_as(pool, delivery(hops), json!([effect(key, true)])).await.unwrap_err().to_string();
         assert!(refused.contains(error), "{refused}");
     }
 }
@@ -130,7 +113,7 @@ async fn a_step_starts_a_flow_and_no_other_event_names_a_starter() {
     bed.deliver_message(cause(0), false).await;
     let published = bed.published::<Struck>().await.unwrap().into_iter().map(|(metadata, _)| metadata);
     assert_eq!(flows(&Vec::from_iter(published)), [(STARTED, Some(STARTER)), (STARTER, None)]);
-    apply(bed.pool(), delivery(0), json!([effect(STARTED, true), effect(STARTER, true)])).await.unwrap();
+    apply_as(bed.pool(), delivery(0), json!([effect(STARTED, true), effect(STARTER, true)])).await.unwrap();
     assert_eq!(flows(&take_published(&bed).await), [(STARTED, Some(STARTER)), (STARTER, None)]);
 
     let mut test = SagaTest::<Waitlist>::new();
@@ -168,7 +151,7 @@ async fn a_request_starts_flows_from_the_one_that_it_continues_or_else_from_its_
         bed.tick(&Arc::new(Webhook { continues })).await.unwrap();
         assert_eq!(flows(&take_published(&bed).await), expected);
         let ticket = json!({ "root": CAUSE, "flow": continues });
-        apply(bed.pool(), ticket, json!([effect(own, false), effect(STARTED, true)])).await.unwrap();
+        apply_as(bed.pool(), ticket, json!([effect(own, false), effect(STARTED, true)])).await.unwrap();
         assert_eq!(flows(&take_published(&bed).await), expected);
     }
 }

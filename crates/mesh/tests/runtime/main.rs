@@ -23,6 +23,7 @@ mod embedded;
 mod end_to_end;
 #[expect(dead_code, reason = "the system tests use the rest")]
 mod fixtures;
+mod flows;
 mod foreign;
 mod functions;
 mod give_up;

@@ -92,7 +92,8 @@ async fn every_key_gets_the_same_flow_and_subject_as_in_the_runtime() {
         let headers: Vec<(String, String)> = serde_json::from_str(&headers).unwrap();
         let lines = headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let read = Metadata::from_headers(lines.chain([("ce-time", "2026-01-31T09:30:00.000Z")])).unwrap();
-        assert_eq!((read.correlation_id, &read.key, id.get_version_num()), (ids::flow(&key), &key, 7));
+        assert!(ids::is_flow_of(read.correlation_id, &key), "{key}");
+        assert_eq!((&read.key, id.get_version_num()), (&key, 7));
         let bucket = bucket(&key);
         assert_eq!((subject, u32::from(group.unsigned_abs())), (format!("evt.{TYPE}.{bucket}"), bucket / 4));
     }

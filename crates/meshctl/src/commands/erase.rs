@@ -1,6 +1,7 @@
 //! `erase`: removes a personal value, or flows, from every store of the mesh.
 
 mod events;
+mod mixed;
 mod report;
 mod side_streams;
 mod stores;
@@ -19,11 +20,12 @@ use client::declarations;
 use client::operation;
 use client::selection::Selection;
 use project::permissions::OPERATOR;
-use replay::erasure::{Order, Plan, Query, Request, Search};
+use replay::erasure::{Order, Plan, Query, Request, Search, state_id};
+use uuid::Uuid;
 
 use crate::commands::flows::name::FlowName;
 use report::Report;
-use stores::Stores;
+use stores::{Stores, Survey};
 
 /// The longest requester and reason.
 const RECORDED_CHARS_MAX: usize = 500;
@@ -52,6 +54,9 @@ pub(crate) struct Erase {
     /// Also erase open flows and unfinished work; they are neither finished nor compensated
     #[arg(long)]
     force: bool,
+    /// Erase this flow whole, although it holds several things that have the same key; may be repeated
+    #[arg(long, value_name = "FLOW_ID")]
+    mixed: Vec<Uuid>,
     /// Leave out a service that is gone, or mesh-observer in a mesh without one; may be repeated
     #[arg(long, value_name = "SERVICE")]
     skip: Vec<String>,
@@ -65,7 +70,14 @@ impl Erase {
         let broker = Broker::connect(&selection.resolve()?, OPERATOR).await?;
         let declarations = declarations::of_mesh(&broker, selection.project()?.as_ref()).await?;
         let stores = Stores::discover(&broker, &declarations, &self.skip).await?;
+        for name in &self.flow {
+            let name = name.look_up(&broker).await?;
+            plan.query.flows.insert(name.id());
+            // A saga's state outlives the events, and the key can mean nothing else.
+            plan.query.events.extend(name.unknown_key().map(state_id));
+        }
         let survey = stores.survey_whole_flows(&mut plan).await?;
+        self.refuse_mixed_flows(&survey)?;
         for id in self.also.iter().filter(|id| !survey.sightings.chosen.contains_key(*id)) {
             say(format_args!("--also {} is none of the similar texts, and selects nothing", Escaped(id)));
         }
@@ -98,11 +110,25 @@ impl Erase {
         Ok(Outcome::from_answer(report.is_complete()))
     }
 
+    fn refuse_mixed_flows(&self, survey: &Survey) -> anyhow::Result<()> {
+        let mut mixed = survey.events.beginnings.mixed();
+        mixed.retain(|flow, _| !self.mixed.contains(flow));
+        if mixed.is_empty() {
+            return Ok(());
+        }
+        let lines: Vec<String> = mixed.iter().map(|(flow, events)| format!("\n  {flow} has {events}")).collect();
+        bail!(
+            "nothing was erased, because these flows hold several things with one key, which may be other people's:{}\n\
+             Read each with `meshctl flows show FLOW_ID`. Once none of it is needed any more, add --mixed FLOW_ID to erase all of it",
+            lines.concat()
+        );
+    }
+
     /// Reads and checks the flags.
     fn plan(&self) -> anyhow::Result<Plan> {
         let given = self.value.as_deref().map(value::checked).transpose().map_err(Failure::usage)?;
         let value = given.or(self.value_file.as_deref().map(value::of_file).transpose()?);
-        let query = Query { value, flows: self.flow.iter().map(FlowName::id).collect(), ..Query::default() };
+        let query = Query { value, ..Query::default() };
         let request = Request { query, order: None, cursor: None };
         for (flag, text) in [("--who", &self.order.who), ("--because", &self.because)] {
             if text.chars().count() > RECORDED_CHARS_MAX || Search::new(&request)?.resembles(text) {

@@ -8,6 +8,7 @@ mod groups;
 pub(crate) mod index;
 mod linked;
 pub(crate) mod list;
+mod look_up;
 mod moved;
 pub mod name;
 mod oldest;

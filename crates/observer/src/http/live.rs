@@ -68,7 +68,7 @@ impl Listener {
                 }
                 changed = self.changes.recv() => {
                     self.has_changed |= match (changed, self.flow) {
-                        (Ok(Changed::Flows(flows)), Some(flow)) => flows.contains(&flow),
+                        (Ok(Changed::Flows(flows)), Some(flow)) => flows.iter().any(|changed| ids::namesakes(flow).contains(changed)),
                         // Also when notifications were missed.
                         _ => true,
                     };

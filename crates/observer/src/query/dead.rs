@@ -65,12 +65,16 @@ impl Observer {
         self.require_nats()?;
         let subscribing = self.services().services.into_iter().filter(|service| !service.subscribers.is_empty());
         let services = filter.service.clone().map_or_else(|| subscribing.map(|it| it.name).collect(), |one| vec![one]);
-        let flows = match filter.flow {
+        let flow = match &filter.flow {
+            Some(name) => Some(self.flow_named(name).await?),
+            None => None,
+        };
+        let flows = match flow {
             Some(flow) => self.store.header_flows(flow).await?.into_iter().map(Some).collect(),
             None => vec![None],
         };
         let asked: Vec<_> =
-            services.iter().map(|it| timeout(LIST_TIMEOUT, self.dead_page(it, &flows, filter))).collect();
+            services.iter().map(|it| timeout(LIST_TIMEOUT, self.dead_page(it, &flows, flow, filter))).collect();
         let pages = join_all(asked).await;
         let (mut letters, mut more, mut unavailable) = (Vec::new(), Vec::new(), Vec::new());
         for (service, page) in services.iter().cloned().zip(pages) {
@@ -88,7 +92,13 @@ impl Observer {
     }
 
     /// One service's dead letters, newest first. It knows them by the flows of their headers, and `None` stands for any.
-    async fn dead_page(&self, service: &str, flows: &[Option<Uuid>], filter: &DeadFilter) -> Result<Page, Error> {
+    async fn dead_page(
+        &self,
+        service: &str,
+        flows: &[Option<Uuid>],
+        wanted_flow: Option<Uuid>,
+        filter: &DeadFilter,
+    ) -> Result<Page, Error> {
         let mut all = Page { letters: Vec::new(), next_cursor: None };
         for flow in flows {
             let wanted = json!({ "subscriber": filter.subscriber, "flow": flow });
@@ -98,7 +108,7 @@ impl Observer {
             all.next_cursor = all.next_cursor.max(page.next_cursor);
         }
         self.place(&mut all.letters).await;
-        all.letters.retain(|letter| filter.flow.is_none() || letter.flow_id == filter.flow);
+        all.letters.retain(|letter| wanted_flow.is_none() || letter.flow_id == wanted_flow);
         Ok(all)
     }
 

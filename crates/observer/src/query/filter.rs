@@ -3,10 +3,8 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
-use envelope::ids;
 use flows::{FlowState, Since, Wait, display_name};
 use utoipa::IntoParams;
-use uuid::Uuid;
 
 use crate::clock;
 use crate::error::Error;
@@ -34,7 +32,7 @@ pub struct FlowFilter {
     pub(super) context: Option<String>,
     /// The flow that started it, by its id or key.
     #[param(value_type = Option<String>)]
-    pub(super) started_by: Option<Uuid>,
+    pub(super) started_by: Option<String>,
     /// Whether the flow has an anomaly.
     anomalous: Option<bool>,
     /// Started then or later: `15m`, `2h`, `7d`, or an instant in RFC 3339.
@@ -61,7 +59,7 @@ pub struct DeadFilter {
     pub(super) subscriber: Option<String>,
     /// The flow, by its id or by the key that it started from.
     #[param(value_type = Option<String>)]
-    pub(super) flow: Option<Uuid>,
+    pub(super) flow: Option<String>,
     /// Continues the list of `service`.
     pub(super) cursor: Option<i64>,
 }
@@ -88,7 +86,7 @@ impl FlowFilter {
                     return Err(Error::invalid(&name, "only one value can be given"));
                 }
                 "context" => filter.context = Some(context_pair(&value)?),
-                "started_by" => filter.started_by = Some(ids::flow(&value)),
+                "started_by" => filter.started_by = Some(value),
                 "anomalous" => filter.anomalous = Some(parse(&name, &value)?),
                 "since" => filter.since = Some(parse(&name, &value)?),
                 "until" => filter.until = Some(parse(&name, &value)?),
@@ -137,7 +135,7 @@ impl DeadFilter {
             match name.as_str() {
                 "service" => filter.service = Some(service_name(&value)?.to_owned()),
                 "subscriber" => filter.subscriber = Some(value),
-                "flow" => filter.flow = Some(ids::flow(&value)),
+                "flow" => filter.flow = Some(value),
                 "cursor" => filter.cursor = Some(value.parse().map_err(|_| bad_cursor(&value))?),
                 _ => return Err(unknown(&name, "service, subscriber, flow, cursor")),
             }

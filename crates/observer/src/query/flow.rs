@@ -6,7 +6,7 @@ use std::time::Duration;
 use control::act::Record;
 use control::explain::Redrive;
 use control::saga::SagaState;
-use envelope::{Timestamp, ids};
+use envelope::Timestamp;
 use flows::acts::Recorded;
 use flows::{Delivered, Timeline, TimelineEvent, Waits, display_name};
 use uuid::Uuid;
@@ -91,8 +91,8 @@ impl Observer {
         name: &str,
         paging: &Paging,
     ) -> Result<TimelinePage, Error> {
-        let (status, model, flow_id) = (self.status(), self.model(), ids::flow(name.trim()));
-        let now = clock::now();
+        let flow_id = self.flow_named(name).await?;
+        let (status, model, now) = (self.status(), self.model(), clock::now());
         let read_to = self.store.checkpoint().await?.stream_sequence;
         let flow = self.store.derived(&[flow_id], &model.kinds, now).await?.pop().ok_or_else(|| not_found(name))?;
         let mut page = self.page(&flow, paging, version).await?;
@@ -172,10 +172,12 @@ impl Observer {
     /// # Errors
     /// When there is no such flow, or the stream cannot be read or no longer has it.
     pub async fn capture(&self, name: &str) -> Result<(Uuid, Vec<u8>), Error> {
-        let flow = self.store.flows(&[ids::flow(name.trim())]).await?.pop().ok_or_else(|| not_found(name))?;
+        let flow = self.store.flows(&[self.flow_named(name).await?]).await?.pop().ok_or_else(|| not_found(name))?;
         self.require_nats()?;
         let _permit = self.captures.acquire().await;
-        match self.mesh.capture(&flow.key, &self.model().declarations.personal_fields).await {
+        // A key is found faster in the stream than an id is, but it may have started other flows too.
+        let name = if self.flow_named(&flow.key).await.is_ok() { flow.key.clone() } else { flow.flow_id.to_string() };
+        match self.mesh.capture(&name, &self.model().declarations.personal_fields).await {
             Ok(file) => Ok((flow.flow_id, file)),
             Err(error) => Err(Error::Unavailable(without_key(&format!("{error:#}"), &flow.key, flow.flow_id))),
         }

@@ -61,8 +61,12 @@ impl Observer {
         &self,
         filter: &FlowFilter,
         limit: usize,
-    ) -> sqlx::Result<(Vec<FlowRecord>, Vec<Counted>)> {
+    ) -> Result<(Vec<FlowRecord>, Vec<Counted>), Error> {
         let now = clock::now();
+        let started_by = match &filter.started_by {
+            Some(name) => Some(self.flow_named(name).await?),
+            None => None,
+        };
         let mut snapshot = self.store.snapshot().await?;
         let categories = snapshot.categories().await?;
         let ids: Vec<i64> = categories.iter().filter(|it| filter.matches(&it.category)).map(|it| it.id).collect();
@@ -73,12 +77,25 @@ impl Observer {
         };
         let before = filter.cursor.map_or(until, |cursor| cursor.min(until));
         let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-        let flows = match (filter.started_by, filter.context.as_deref()) {
+        let flows = match (started_by, filter.context.as_deref()) {
             (Some(starter), context) => snapshot.page_started_by(starter, context, &ids, since, before, limit).await?,
             (None, Some(pair)) => snapshot.page_in_context(pair, &ids, since, before, limit).await?,
             (None, None) => snapshot.page(&ids, since, before, limit).await?,
         };
         Ok((flows, categories))
+    }
+
+    /// The id of the flow with this id or key, whether or not it is stored.
+    pub(super) async fn flow_named(&self, name: &str) -> Result<Uuid, Error> {
+        let name = name.trim();
+        match self.store.started_with(name).await?.as_slice() {
+            [] => Ok(ids::flow(name)),
+            [only] => Ok(*only),
+            several => {
+                let ids: Vec<String> = several.iter().map(Uuid::to_string).collect();
+                Err(Error::Refused(format!("several flows have this key, so name one by its id: {}", ids.join(", "))))
+            }
+        }
     }
 
     /// The flows that a flow id, an event id or a key belongs to.
@@ -90,7 +107,7 @@ impl Observer {
         if query.is_empty() {
             return Err(Error::invalid("q", "give a flow id, an event id or a key"));
         }
-        let mut found = vec![("flow", ids::flow(query))];
+        let mut found: Vec<_> = self.store.started_with(query).await?.into_iter().map(|flow| ("flow", flow)).collect();
         let id = Uuid::try_parse(query).ok();
         if let Some(id) = id {
             found.extend(self.store.flow_of_event(id).await?.map(|flow| ("event", flow)));

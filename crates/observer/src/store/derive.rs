@@ -105,7 +105,7 @@ pub(super) async fn each(
     .await?;
     for (flow_id, key) in anomalous {
         let mut rows = events::range(connection, flow_id, 0, MESSAGES_MAX as u32).await?;
-        rows.extend(neighbours::about_key(connection, &key).await?);
+        rows.extend(neighbours::about_key(connection, flow_id, &key).await?);
         short(flow_id, without_bodies(&rows)).into_iter().for_each(&mut take);
     }
     let mut remainder = Remainder::default();
@@ -166,8 +166,10 @@ impl Outlined {
         } else {
             (self.sample(connection).await?, false)
         };
-        if let Some(key) = sample.iter().map(|it| it.metadata.key.clone()).find(|key| ids::flow(key) == self.flow_id) {
-            sample.extend(without_bodies(&neighbours::about_key(connection, &key).await?));
+        if let Some(key) =
+            sample.iter().map(|it| it.metadata.key.clone()).find(|key| ids::is_flow_of(self.flow_id, key))
+        {
+            sample.extend(without_bodies(&neighbours::about_key(connection, self.flow_id, &key).await?));
         }
         sample.extend(starts);
         let Some(mut timeline) = self.outline.timeline(self.flow_id, sample, kinds, now) else { return Ok(None) };
@@ -207,7 +209,7 @@ impl Outlined {
         };
         let mut older = Vec::from_iter(self.sample(connection).await?.into_iter().filter(is_older));
         // Their own answers are not in the sample, so they count as events about the whole flow, which any answer closes.
-        let own = older.iter().map(|it| it.metadata.key.clone()).find(|key| ids::flow(key) == self.flow_id);
+        let own = older.iter().map(|it| it.metadata.key.clone()).find(|key| ids::is_flow_of(self.flow_id, key));
         let own = own.unwrap_or_else(|| self.flow_id.to_string());
         for event in &mut older {
             (event.metadata.key, event.metadata.causation_id) = (own.clone(), None);

@@ -58,7 +58,7 @@ impl Row {
 
 /// The column `other_key` of an event that has been placed.
 pub(super) fn other_key(metadata: &Metadata) -> Option<String> {
-    (ids::flow(&metadata.key) != metadata.correlation_id).then(|| storable(&metadata.key))
+    (!ids::is_flow_of(metadata.correlation_id, &metadata.key)).then(|| storable(&metadata.key))
 }
 
 /// Inserts messages to which their placements have been applied.

@@ -1,5 +1,7 @@
 //! The queries behind [`flows::index`].
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use envelope::Timestamp;
@@ -78,12 +80,30 @@ impl Store {
         up_to: u64,
     ) -> sqlx::Result<EventPage> {
         let (_, stream_sequence) = cursor.unwrap_or_default();
+        let mut namesakes = self.started_with(key).await?;
+        if namesakes.len() == 1 {
+            namesakes.clear();
+        }
         let query = sqlx::query_as(
-            "select * from observer.event where other_key = $1 and stream_sequence > $2 and stream_sequence <= $3
+            "(select * from observer.event where other_key = $1 and stream_sequence > $2 and stream_sequence <= $3
+              order by stream_sequence limit $4)
+             union all
+             select * from observer.event where flow_id = any ($5) and other_key is null and stream_sequence > $2 and stream_sequence <= $3
              order by stream_sequence limit $4",
         );
         let query = query.bind(storable(key)).bind(signed(stream_sequence)).bind(signed(up_to));
-        event_page(query.bind(i64::from(PAGE_EVENTS)).fetch(&self.pool)).await
+        event_page(query.bind(i64::from(PAGE_EVENTS)).bind(namesakes).fetch(&self.pool)).await
+    }
+
+    /// The flows that a key has started, each with the name of its first event.
+    pub(crate) async fn first_events_of_key(&self, key: &str) -> sqlx::Result<BTreeMap<Uuid, String>> {
+        let query = sqlx::query_as::<_, Row>(
+            "select e.* from unnest($1::uuid[]) as wanted (id) cross join lateral (
+                 select * from observer.event where flow_id = wanted.id order by stream_sequence limit 1
+             ) e",
+        );
+        let rows = query.bind(self.started_with(key).await?).fetch_all(&self.pool).await?;
+        Ok(rows.iter().filter_map(|row| Some((row.flow_id, row.metadata()?.event_type.qualified_name()))).collect())
     }
 }
 

@@ -75,9 +75,15 @@ async fn restore(connection: &mut PgConnection, events: &[(u64, &Metadata)]) -> 
 }
 
 async fn starters(executor: impl PgExecutor<'_>, flows: &[Uuid]) -> sqlx::Result<Vec<Json<Link>>> {
-    let query =
-        sqlx::query_scalar("select content from observer.link where flow_id = any ($1) order by stream_sequence");
-    query.bind(flows).fetch_all(executor).await
+    // An event may not show the kind of its key, so the links of the flows' namesakes are read too.
+    let wanted: BTreeSet<(Uuid, Uuid)> = flows.iter().map(|flow| ids::namesakes(*flow).into_inner()).collect();
+    let (firsts, lasts): (Vec<Uuid>, Vec<Uuid>) = wanted.into_iter().unzip();
+    let query = sqlx::query_scalar(
+        "select l.content from unnest($1::uuid[], $2::uuid[]) as wanted (first, last)
+         cross join lateral (select content, stream_sequence from observer.link where flow_id between first and last offset 0) l
+         order by l.stream_sequence",
+    );
+    query.bind(firsts).bind(lasts).fetch_all(executor).await
 }
 
 async fn moved(executor: impl PgExecutor<'_>, events: &[Uuid]) -> sqlx::Result<Moved> {

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use envelope::Timestamp;
+use envelope::{Timestamp, ids};
 use flows::RecordedEvent;
 use flows::links::Link;
 use sqlx::types::Json;
@@ -33,11 +33,29 @@ pub(super) async fn starts(
 }
 
 /// The latest messages about a flow's key that are in other flows.
-pub(super) async fn about_key(connection: &mut PgConnection, key: &str) -> sqlx::Result<Vec<Row>> {
-    about_key_before(connection, key, u64::MAX, ABOUT_KEY_MAX).await
+pub(super) async fn about_key(connection: &mut PgConnection, flow_id: Uuid, key: &str) -> sqlx::Result<Vec<Row>> {
+    let mut rows = about_key_before(&mut *connection, key, u64::MAX, ABOUT_KEY_MAX).await?;
+    // User 1 and order 1 take their sequence numbers from one counter.
+    let mut namesakes = started_with(&mut *connection, key).await?;
+    namesakes.retain(|other| *other != flow_id);
+    for other in namesakes {
+        let query = sqlx::query_as(
+            "select * from observer.event where flow_id = $1 and other_key is null order by stream_sequence desc limit $2",
+        );
+        rows.extend(query.bind(other).bind(i64::from(ABOUT_KEY_MAX)).fetch_all(&mut *connection).await?);
+    }
+    Ok(rows)
 }
 
-/// Up to `limit` such messages before the stream sequence `before`, the latest first.
+/// The flows that a key has started. For an id, that flow if it is stored.
+pub(super) async fn started_with(executor: impl PgExecutor<'_>, name: &str) -> sqlx::Result<Vec<Uuid>> {
+    let ids = name.parse().map_or_else(|_| ids::namesakes(ids::flow(name)), |id: Uuid| id..=id);
+    let query =
+        sqlx::query_scalar("select flow_id from observer.flow where flow_id between $1 and $2 order by flow_id");
+    query.bind(ids.start()).bind(ids.end()).fetch_all(executor).await
+}
+
+/// Up to `limit` messages about a key in flows that it has not started, before the stream sequence `before`, the latest first.
 pub(super) async fn about_key_before(
     executor: impl PgExecutor<'_>,
     key: &str,

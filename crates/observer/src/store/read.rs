@@ -116,6 +116,11 @@ impl Store {
         query.bind(event_id).fetch_optional(&self.pool).await
     }
 
+    /// The flows that a key has started. For an id, that flow if it is stored.
+    pub(crate) async fn started_with(&self, name: &str) -> sqlx::Result<Vec<Uuid>> {
+        neighbours::started_with(&self.pool, name).await
+    }
+
     /// The flows of the latest events about a key that they did not start from, with repeats.
     pub(crate) async fn flows_of_key(&self, key: &str) -> sqlx::Result<Vec<Uuid>> {
         sqlx::query_scalar(

@@ -57,6 +57,7 @@ async fn read(observer: &Observer, query: Query, up_to: u64) -> anyhow::Result<V
         Query::Flows(filter, cursor) => success(store.flow_page(&filter, cursor).await?),
         Query::Events(flows, cursor) => success(store.events_of_flows(&flows, cursor, up_to).await?),
         Query::AboutKey(key, cursor) => success(store.events_about_key(&key, cursor, up_to).await?),
+        Query::StartedWith(key) => success(store.first_events_of_key(&key).await?),
         Query::Relations(flows) => success(store.relations(&flows).await?),
         Query::Keys(flows) => {
             let flows = store.flows(&flows).await?;

@@ -148,7 +148,10 @@ class Effects(Generic[Publishes]):
                 f"annotate it with {type(self).__name__}[{declared}]"
             )
         encoded = _version(event)
-        encoded["key"] = key_of(encoded["data"], info(type(event)).key)
+        encoded["key_field"] = info(type(event)).key
+        encoded["key"] = key_of(encoded["data"], encoded["key_field"])
+        if "entry" in info(type(event)).outcome:
+            encoded["is_entry"] = True
         if older := older_versions(event):
             encoded["older"] = [_version(it) for it in older]
         if self._added:
@@ -205,6 +208,9 @@ class Tx(Effects[Publishes], Generic[Db, Publishes]):
 
     def continue_flow(self, key: str | int | UUID) -> None:
         """Puts this request's events into the flow that began with `key`, or has that id, as a webhook's answer needs.
+
+        The events get that flow's context. If the service knows several flows with this key, and no field of the event
+        shows which is meant, the request fails. Put the kind before the key then, as in `"order 1"`.
 
         It is for operations and named publishers: a delivery is in the flow of its event.
         """

@@ -122,8 +122,7 @@ async fn todays_failure_of_a_saga_that_has_outlived_the_stream_replays_with_and_
     incident.post("/subscriptions", json!({ "id": "new" })).await;
     api.has_read(7).await;
 
-    let download = format!("/api/v1/flows/{}/capture", envelope::ids::flow("old"));
-    project.write("observed.jsonl", &api.until_text(&download, &["probe.subscribed.v1"]).await);
+    project.write("observed.jsonl", &api.until_text("/api/v1/flows/old/capture", &["probe.subscribed.v1"]).await);
     drop(observer);
     incident.capture("old").await;
     assert!(!project.read("flow.jsonl").contains("probe.subscribed.v1"));

@@ -219,6 +219,7 @@ impl<I: Records> Replayer<I> {
             let is_redone = act::replay(pool, &self.delivery.context, &self.state.sagas, event).await?;
             return Ok(if is_redone { Reply::Done } else { Reply::Unknown });
         }
+        requests::keep_flow_id(pool, event.metadata()).await?;
         match self.run_again(pool, event).await {
             Ok(Redo::Done) => Ok(Reply::Done),
             Ok(Redo::Unknown) => Ok(Reply::Unknown),

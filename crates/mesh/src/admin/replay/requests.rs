@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use envelope::json::Json;
+use envelope::{Metadata, ids};
 use replay::secrets::{fill_in, redact};
 use replay::{StoredEvent, state};
 use serde::{Deserialize, Serialize};
@@ -86,6 +87,19 @@ pub(super) async fn find(pool: &PgPool, event: &StoredEvent) -> anyhow::Result<O
     let body = Json::parse(&event.raw().body).unwrap_or_default();
     let lacks_secret = fill_in(&mut record, &state::from_json(&body));
     Ok(Some(Found { json: state::to_json(&record).to_string(), lacks_secret }))
+}
+
+/// Lets a flow that was captured without a kind begin with the same id again.
+pub(super) async fn keep_flow_id(pool: &PgPool, event: &Metadata) -> sqlx::Result<()> {
+    if Uuid::try_parse(&event.key).is_ok() || event.correlation_id != ids::flow(&event.key) {
+        return Ok(());
+    }
+    let insert = sqlx::query!(
+        "insert into mesh.flow (flow_id, keeps_id) select $1, true where not exists (
+             select from mesh.flow where flow_id between mesh.first_namesake($1) and mesh.last_namesake($1) and flow_id <> $1)",
+        event.correlation_id
+    );
+    insert.execute(pool).await.map(drop)
 }
 
 /// Lets a request draw its captured key again. A key that is a number, and that the client has not sent, is most likely the serial

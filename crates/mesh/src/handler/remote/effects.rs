@@ -12,6 +12,7 @@ use super::library::Program;
 use crate::handler::failure::{Failure, OrReject};
 use crate::handler::tx::Tx;
 use crate::handler::tx::untyped::{UntypedEvent, UntypedVersion};
+use crate::outbox::joining::KeyRole;
 use crate::outbox::schedule::Due;
 use crate::outbox::schedule::changes::{self, Change};
 
@@ -39,6 +40,10 @@ pub(crate) struct SentEffect {
     context: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     starts_flow: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_field: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_entry: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     delay_ms: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -122,6 +127,7 @@ impl Allowed<'_> {
         }
         event.context.clone_from(&sent.context);
         event.starts_flow = sent.starts_flow;
+        event.key_role = KeyRole { field: sent.key_field.clone(), is_entry: sent.is_entry };
         Ok(event)
     }
 
@@ -143,8 +149,8 @@ pub(crate) fn is_plain(value: &str) -> bool {
 
 /// Applies effects in a transaction that handles an event.
 pub(crate) async fn apply(effects: Vec<Effect>, tx: &mut Tx) -> Result<(), Failure> {
-    let changes = stage(effects, tx)?;
-    Ok(changes::apply(tx, &changes).await?)
+    let mut changes = stage(effects, tx)?;
+    Ok(changes::apply(tx, &mut changes).await?)
 }
 
 /// Stages the published events, and returns the changes to the scheduled ones, which the caller has to apply.

@@ -152,7 +152,7 @@ impl RemoteSaga {
                 None => Handled::NoEffect("state_unchanged"),
             });
         }
-        changes::apply(tx, &changes).await?;
+        changes::apply(tx, &mut changes).await?;
         rows.respell_ended(changes::spellings);
         rows.save(tx, &self.outline, subscriber).await?;
         Ok(handled)

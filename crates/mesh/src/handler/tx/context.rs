@@ -7,6 +7,7 @@ use envelope::{ContextError, ContextKey, FlowContext};
 
 use super::{Origin, Tx};
 use crate::outbox::PublishError;
+use crate::outbox::joining::Way;
 
 impl Tx {
     /// Reads a context value of the event or request that is being handled. The events of a batch each have their own: read
@@ -53,6 +54,9 @@ impl Tx {
     pub(crate) fn replace_context(&mut self, values: FlowContext) {
         if let Origin::Root { context, .. } | Origin::Reaction { context, .. } = &mut self.origin {
             *context = values;
+        }
+        if let Origin::Reaction { way: way @ Way::Reaction, .. } = &mut self.origin {
+            *way = Way::ReactionWithContext;
         }
     }
 }

@@ -6,6 +6,7 @@ use uuid::Uuid;
 use super::Tx;
 use super::origin::{Origin, flow_of};
 use crate::outbox::PublishError;
+use crate::outbox::joining::KeyRole;
 
 impl Tx {
     /// Publishes an event as the first of a flow of its own, which has the event's key. The tools show which flow started it.
@@ -36,11 +37,15 @@ impl Tx {
     pub fn start_flow<E: Event>(&mut self, event: &E) -> Result<Uuid, PublishError> {
         let mut newest = Self::metadata::<E>(&self.context, event.key(), &self.next_lineage(None))?;
         move_to_own_flow(&mut newest, &self.origin)?;
-        self.publish_as(event, newest)
+        let joining = self.origin.starting(KeyRole::of::<E>());
+        self.publish_as(event, newest, &joining)
     }
 
     /// Puts this request's events into the flow that began with `key`, or has that id. A webhook needs this if its event has
-    /// another key than the flow that it answers.
+    /// another key than the flow that it answers. The events get that flow's context.
+    ///
+    /// If the service knows several flows with this key, and no field of the event shows which is meant, the commit fails. Put the
+    /// kind before the key then, as in `order 1`.
     ///
     /// # Errors
     /// When the transaction handles an event, has published or scheduled one already, or `key` is the nil UUID.
@@ -48,7 +53,8 @@ impl Tx {
         let has_published = self.has_published();
         match &mut self.origin {
             Origin::Root { continued, .. } if !has_published => {
-                *continued = Some(flow_of(key)?);
+                flow_of(key)?;
+                *continued = Some(key.to_owned());
                 Ok(())
             }
             _ => Err(PublishError::HasFlow),

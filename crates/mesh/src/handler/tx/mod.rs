@@ -27,6 +27,7 @@ use uuid::Uuid;
 use crate::base::context::ServiceContext;
 use crate::base::metrics;
 use crate::outbox::handover::Committed;
+use crate::outbox::joining::{Joining, KeyRole, Way};
 use crate::outbox::{self, PublishError, StagedEvent};
 use crate::postgres::errors::is_outage;
 use crate::postgres::sessions::{CHECK, Session};
@@ -140,10 +141,11 @@ impl Tx {
     /// Ids are derived from the cause. A timer that publishes in a flow more than once must pass the event that it published
     /// last: a second event with the same cause is treated as a duplicate of the first.
     ///
-    /// A [`Cause`] carries no context, so the context starts empty. Call [`Tx::set_context`] afterwards if the flow has one.
+    /// The events get the flow's context, which [`Tx::context`] does not show.
     pub fn continue_flow(&mut self, cause: Cause) {
         let context = envelope::FlowContext::new();
-        self.origin = Origin::Reaction { occurrence: cause.event_id, cause, context, due_time: None };
+        self.origin =
+            Origin::Reaction { occurrence: cause.event_id, cause, context, due_time: None, way: Way::Request };
     }
 
     /// Stages an event, which the relay sees only if the transaction commits. Returns the event's id, which is the same
@@ -159,13 +161,14 @@ impl Tx {
     /// key that is held after a rollback of the database.
     pub fn publish<E: Event>(&mut self, event: &E) -> Result<Uuid, PublishError> {
         let newest = Self::metadata::<E>(&self.context, event.key(), &self.next_lineage(None))?;
-        self.publish_as(event, newest)
+        let joining = self.origin.joining(&newest.key, KeyRole::of::<E>());
+        self.publish_as(event, newest, &joining)
     }
 
     /// Stages the next event of the transaction's own origin, with this metadata for its current version.
-    fn publish_as<E: Event>(&mut self, event: &E, newest: Metadata) -> Result<Uuid, PublishError> {
+    fn publish_as<E: Event>(&mut self, event: &E, newest: Metadata, joining: &Joining) -> Result<Uuid, PublishError> {
         let published = Cause::from(&newest);
-        let (id, staged) = self.stage_as(event, newest)?;
+        let (id, staged) = self.stage_as(event, newest, joining)?;
         if let Origin::Root { first, .. } = &mut self.origin {
             first.get_or_insert(published);
         }
@@ -194,16 +197,23 @@ impl Tx {
 
     /// Returns the event's id and its outbox rows: the dual-published versions, oldest first, then the current version.
     fn stage<E: Event>(&self, event: &E, lineage: &Lineage<'_>) -> Result<(Uuid, Vec<StagedEvent>), PublishError> {
-        self.stage_as(event, Self::metadata::<E>(&self.context, event.key(), lineage)?)
+        let newest = Self::metadata::<E>(&self.context, event.key(), lineage)?;
+        let joining = lineage.origin.joining(&newest.key, KeyRole::of::<E>());
+        self.stage_as(event, newest, &joining)
     }
 
-    fn stage_as<E: Event>(&self, event: &E, mut newest: Metadata) -> Result<(Uuid, Vec<StagedEvent>), PublishError> {
+    fn stage_as<E: Event>(
+        &self,
+        event: &E,
+        mut newest: Metadata,
+        joining: &Joining,
+    ) -> Result<(Uuid, Vec<StagedEvent>), PublishError> {
         let request = self.repeat.request_digest.as_ref().filter(|_| newest.causation_id.is_none());
         newest.extensions.extend(request.map(|digest| (REQUEST_DIGEST.to_owned(), digest.clone())));
         newest
             .extensions
             .extend(self.repeat.gave_up.clone().map(|error| (envelope::headers::CE_GAVEUP.to_owned(), error)));
-        let (id, staged) = Self::versions(&self.context, event, &newest)?;
+        let (id, staged) = Self::versions(&self.context, event, &newest, joining)?;
         if !self.repeat.is_compared {
             repeat::refuse_held(&self.context, &staged)?;
         }
@@ -214,6 +224,7 @@ impl Tx {
         context: &ServiceContext,
         event: &E,
         newest: &Metadata,
+        joining: &Joining,
     ) -> Result<(Uuid, Vec<StagedEvent>), PublishError> {
         let stage = |metadata: &Metadata, body: Vec<u8>| {
             let major = metadata.event_type.major;
@@ -230,6 +241,7 @@ impl Tx {
             staged.push(stage(&metadata, twin.encode(event)?)?);
         }
         staged.push(stage(newest, envelope::encode(event)?)?);
+        outbox::flows::mark(&mut staged, newest, joining);
         Ok((newest.id, staged))
     }
 
@@ -345,7 +357,7 @@ impl Tx {
         if self.staged.is_empty() {
             self.database.sessions.commit_after(self.inner, if last.is_empty() { &[CHECK] } else { &last }).await?;
         } else {
-            let positions = outbox::insert(&mut self.inner, &self.staged).await?;
+            let positions = outbox::insert(&mut self.inner, &mut self.staged).await?;
             // A trigger may have dropped rows; then the handover is skipped.
             let is_whole = positions.len() == self.staged.len();
             let rows = self.staged.into_iter().zip(positions).collect();

@@ -4,6 +4,7 @@ use envelope::{FlowContext, HOPS_MAX, Metadata, Timestamp, TraceContext, headers
 use uuid::Uuid;
 
 use crate::outbox::PublishError;
+use crate::outbox::joining::{Joining, KeyRole, Way};
 use crate::outbox::schedule::Due;
 
 /// The event (or the generated root of a new flow) that a transaction's events record as their cause.
@@ -32,8 +33,8 @@ pub(crate) enum Origin {
         id: Uuid,
         /// The first event, once there is one.
         first: Option<Cause>,
-        /// The flow that the request continues. Without one, each event is in the flow of its key.
-        continued: Option<Uuid>,
+        /// The key or the id of the flow that the request continues. Without one, each event is in the flow of its key.
+        continued: Option<String>,
         context: FlowContext,
     },
     /// The handling of an event, or a timer tick that continues a flow.
@@ -46,6 +47,8 @@ pub(crate) enum Origin {
         context: FlowContext,
         /// The cause's [`headers::CE_DUETIME`].
         due_time: Option<Timestamp>,
+        /// [`Way::Request`] if a timer has named the cause, as it does not know the flow's context.
+        way: Way,
     },
     /// The handling of a batch: each published event names its own cause.
     Batch,
@@ -58,6 +61,7 @@ impl From<&Metadata> for Origin {
             occurrence: metadata.occurrence(),
             context: FlowContext::of(metadata),
             due_time: metadata.extension(headers::CE_DUETIME).and_then(|time| time.parse().ok()),
+            way: Way::Reaction,
         }
     }
 }
@@ -71,10 +75,40 @@ impl Origin {
     /// The flow that the transaction is in, once it has one.
     pub(super) fn flow(&self) -> Option<Uuid> {
         match self {
-            Self::Root { continued, first, .. } => continued.or(first.as_ref().map(|first| first.correlation_id)),
+            Self::Root { continued, first, .. } => {
+                continued.as_deref().map(ids::flow).or(first.as_ref().map(|first| first.correlation_id))
+            }
             Self::Reaction { cause, .. } => Some(cause.correlation_id),
             Self::Batch => None,
         }
+    }
+
+    /// The flow that a request has named.
+    pub(super) fn continued(&self) -> Option<&str> {
+        match self {
+            Self::Root { continued, .. } => continued.as_deref(),
+            Self::Reaction { .. } | Self::Batch => None,
+        }
+    }
+
+    /// How an event of this origin comes to its flow.
+    pub(super) fn joining(&self, event_key: &str, key: KeyRole) -> Joining {
+        match self {
+            Self::Root { continued, .. } => Joining { way: Way::Request, continues: continued.clone(), key },
+            Self::Reaction { cause, way: Way::Request, .. } => {
+                // A timer that has derived the id from the key cannot know its kind.
+                let flow = cause.correlation_id;
+                let name = if flow == ids::flow(event_key) { event_key.to_owned() } else { flow.to_string() };
+                Joining { way: Way::Request, continues: Some(name), key }
+            }
+            Self::Reaction { way, .. } => Joining { way: *way, continues: None, key },
+            Self::Batch => Joining { way: Way::Reaction, continues: None, key },
+        }
+    }
+
+    /// The same for an event that is given to `start_flow`.
+    pub(super) fn starting(&self, key: KeyRole) -> Joining {
+        Joining { way: Way::Start, continues: self.continued().map(str::to_owned), key }
     }
 
     pub(super) fn context(&self) -> &FlowContext {
@@ -102,7 +136,7 @@ impl Origin {
     }
 }
 
-/// The id of the flow that begins with this key. Consumers reject an event whose correlation id is nil.
+/// The id that the flow of this key has until the database adds its kind. Consumers reject an event whose correlation id is nil.
 pub(super) fn flow_of(key: &str) -> Result<Uuid, PublishError> {
     let flow = Some(ids::flow(key)).filter(|flow| !flow.is_nil());
     flow.ok_or_else(|| PublishError::RootKey { key: key.to_owned() })
@@ -136,7 +170,7 @@ impl Lineage<'_> {
         let place = match self.origin {
             Origin::Batch => return Err(PublishError::NoCause),
             Origin::Root { id, first, continued, .. } => {
-                let correlation_id = continued.map_or_else(|| flow_of(key), Ok)?;
+                let correlation_id = flow_of(continued.as_deref().unwrap_or(key))?;
                 match first.as_ref().map(|first| first.event_id) {
                     None => FlowPosition { occurrence: *id, correlation_id, causation_id: None, hops: 0 },
                     cause => FlowPosition { occurrence: derived(*id), correlation_id, causation_id: cause, hops: 1 },

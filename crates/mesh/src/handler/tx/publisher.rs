@@ -6,12 +6,12 @@ use envelope::{Event, EventType, FlowContext};
 use sqlx::{Postgres, Transaction};
 use uuid::Uuid;
 
-use super::origin::{Lineage, Origin, flow_of};
+use super::origin::{Lineage, Origin};
 use super::scheduling::{self, OutboxError};
-use super::{Tx, admit_request, repeat};
+use super::{admit_request, repeat};
 use crate::base::context::ServiceContext;
 use crate::base::telemetry::trace;
-use crate::outbox::schedule::{self, Due};
+use crate::outbox::schedule::{self, Due, Waiting};
 use crate::outbox::{self, PublishError};
 use crate::postgres::errors::is_serialization_failure;
 use crate::postgres::sandboxed;
@@ -63,7 +63,7 @@ impl Publisher {
         Self { flow_context: context, ..self.clone() }
     }
 
-    /// Returns a publisher whose events join the flow that began with `key`, as after [`Tx::continue_flow_of`].
+    /// Returns a publisher whose events join the flow that began with `key`, as after [`Tx::continue_flow_of`](crate::Tx::continue_flow_of).
     #[must_use]
     pub fn with_flow_of(&self, key: &str) -> Self {
         Self { continued: Some(key.into()), ..self.clone() }
@@ -77,19 +77,19 @@ impl Publisher {
     /// since `tx` took its snapshot, so run the transaction again.
     ///
     /// # Errors
-    /// [`OutboxError::Refused`] for what [`Tx::publish`] refuses, which leaves `tx` usable. [`OutboxError::Database`] also
+    /// [`OutboxError::Refused`] for what [`Tx::publish`](crate::Tx::publish) refuses, which leaves `tx` usable. [`OutboxError::Database`] also
     /// while a database that has gone back in time is being recovered.
     pub async fn publish<E: Event>(&self, tx: &mut Transaction<'_, Postgres>, event: &E) -> Result<Uuid, OutboxError> {
-        let newest = self.as_root(None, |lineage| Tx::metadata::<E>(&self.context, event.key(), lineage))?;
-        let (id, staged) = Tx::versions(&self.context, event, &newest)?;
+        let (id, Waiting { metadata: newest, versions: mut staged }) =
+            self.as_root(None, |lineage| scheduling::stage(&self.context, event, lineage))?;
         admit_request(&self.context).await?;
         repeat::refuse_held(&self.context, &staged)?;
         sandboxed::check(tx).await?;
-        outbox::insert(tx, &staged).await.inspect_err(|error| explain_conflict(error, &newest.key))?;
+        outbox::insert(tx, &mut staged).await.inspect_err(|error| explain_conflict(error, &newest.key))?;
         Ok(id)
     }
 
-    /// Like [`Tx::schedule`].
+    /// Like [`Tx::schedule`](crate::Tx::schedule).
     ///
     /// # Errors
     /// As [`Publisher::publish`].
@@ -102,11 +102,11 @@ impl Publisher {
         let due = due.into();
         let (id, waiting) = self.as_root(Some(due), |lineage| scheduling::stage(&self.context, event, lineage))?;
         sandboxed::check(tx).await?;
-        schedule::insert(tx, &waiting, due).await?;
+        schedule::insert(tx, waiting, due).await?;
         Ok(id)
     }
 
-    /// Like [`Tx::cancel_scheduled`].
+    /// Like [`Tx::cancel_scheduled`](crate::Tx::cancel_scheduled).
     ///
     /// # Errors
     /// When the database fails.
@@ -128,7 +128,7 @@ impl Publisher {
         stage: impl FnOnce(&Lineage<'_>) -> Result<T, PublishError>,
     ) -> Result<T, PublishError> {
         let id = self.context.clock.draw_id();
-        let continued = self.continued.as_deref().map(flow_of).transpose()?;
+        let continued = self.continued.as_deref().map(str::to_owned);
         let origin = Origin::Root { id, first: None, continued, context: self.flow_context.clone() };
         stage(&Lineage { origin: &origin, emitter: &self.emitter, ordinal: 0, trace: trace::current_context(), due })
     }

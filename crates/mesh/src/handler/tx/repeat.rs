@@ -90,7 +90,10 @@ impl Tx {
     pub(crate) async fn record_silent_request(&mut self, id: Uuid, operation: &str, record: &str) -> sqlx::Result<()> {
         let Some(flow) = self.origin.flow() else { return Ok(()) };
         let context = serde_json::Value::from_iter(self.origin.context().headers());
-        let ticket = serde_json::json!({ "root": id, "subscriber": operation, "inherited": context }).to_string();
+        let continues = self.origin.continued();
+        let ticket =
+            serde_json::json!({ "root": id, "subscriber": operation, "inherited": context, "continues": continues });
+        let ticket = ticket.to_string();
         let insert =
             sqlx::query!("select from mesh.record_silent_request($1::text::jsonb, $2, $3)", ticket, flow, record);
         insert.execute(&mut *self.inner).await.map(drop)

@@ -8,6 +8,7 @@ use super::Tx;
 use super::origin::{Lineage, Origin};
 use crate::base::context::ServiceContext;
 use crate::outbox::PublishError;
+use crate::outbox::joining::KeyRole;
 use crate::outbox::schedule::{self, Due, Waiting};
 
 /// Why an event was not written to the database.
@@ -69,7 +70,7 @@ impl Tx {
         let (id, waiting) = stage(&self.context, event, &lineage)?;
         let due = self.counted_from_start(due);
         // Insert now instead of at the commit, so that a later cancellation in this transaction finds the row.
-        schedule::insert(self, &waiting, due).await?;
+        schedule::insert(self, waiting, due).await?;
         self.keep(Vec::new(), self.origin.seed());
         Ok(id)
     }
@@ -115,6 +116,7 @@ pub(super) fn stage<E: Event>(
     lineage: &Lineage<'_>,
 ) -> Result<(Uuid, Waiting), PublishError> {
     let metadata = Tx::metadata::<E>(context, event.key(), lineage)?;
-    let (id, versions) = Tx::versions(context, event, &metadata)?;
+    let joining = lineage.origin.joining(&metadata.key, KeyRole::of::<E>());
+    let (id, versions) = Tx::versions(context, event, &metadata, &joining)?;
     Ok((id, Waiting { metadata, versions }))
 }

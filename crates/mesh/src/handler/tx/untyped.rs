@@ -7,14 +7,16 @@ use envelope::{EventType, FlowContext, Metadata, ids};
 use super::links::move_to_own_flow;
 use super::origin::Lineage;
 use super::{Tx, repeat};
+use crate::outbox::joining::{KeyRole, Way};
 use crate::outbox::schedule::changes::Change;
 use crate::outbox::schedule::{Due, Waiting};
-use crate::outbox::{PublishError, StagedEvent};
+use crate::outbox::{PublishError, StagedEvent, flows};
 
 /// An event of the service's own domain.
 pub(crate) struct UntypedEvent {
     pub(crate) newest: UntypedVersion,
     key: String,
+    pub(crate) key_role: KeyRole,
     /// The dual-published versions, oldest first.
     pub(crate) older: Vec<UntypedVersion>,
     /// The values that it adds to the inherited context.
@@ -32,7 +34,14 @@ pub(crate) struct UntypedVersion {
 
 impl UntypedEvent {
     pub(crate) fn new(newest: UntypedVersion, key: String) -> Self {
-        Self { newest, key, older: Vec::new(), context: BTreeMap::new(), starts_flow: false }
+        Self {
+            newest,
+            key,
+            key_role: KeyRole::default(),
+            older: Vec::new(),
+            context: BTreeMap::new(),
+            starts_flow: false,
+        }
     }
 }
 
@@ -69,22 +78,30 @@ impl Tx {
     }
 
     fn stage_untyped(&self, event: UntypedEvent, lineage: &Lineage<'_>) -> Result<Waiting, PublishError> {
-        let UntypedEvent { newest, key, older, context, starts_flow } = event;
+        let UntypedEvent { newest, key, key_role, older, context, starts_flow } = event;
         let mut metadata = Self::metadata_of(&self.context, newest.event_type.clone(), newest.revision, key, lineage)?;
-        if !context.is_empty() {
+        let adds_context = !context.is_empty();
+        if adds_context {
             let added = context.into_iter().map(|(name, value)| (format!("ce-ctx{name}"), value));
             let headers: BTreeMap<_, _> = metadata.extensions.drain(..).chain(added).collect();
             metadata.extensions.extend(headers);
             FlowContext::of(&metadata).check()?;
         }
-        if starts_flow {
+        let mut joining = if starts_flow {
             move_to_own_flow(&mut metadata, lineage.origin)?;
+            lineage.origin.starting(key_role)
+        } else {
+            lineage.origin.joining(&metadata.key, key_role)
+        };
+        if adds_context && joining.way == Way::Reaction {
+            joining.way = Way::ReactionWithContext;
         }
         let stage = |UntypedVersion { event_type, revision, body }| {
             let id = ids::of_major(metadata.occurrence(), event_type.major);
             StagedEvent::new(&Metadata { id, event_type, revision, ..metadata.clone() }, body)
         };
-        let versions = older.into_iter().chain([newest]).map(stage).collect::<Result<_, _>>()?;
+        let mut versions: Vec<_> = older.into_iter().chain([newest]).map(stage).collect::<Result<_, _>>()?;
+        flows::mark(&mut versions, &metadata, &joining);
         Ok(Waiting { metadata, versions })
     }
 

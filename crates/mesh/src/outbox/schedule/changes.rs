@@ -8,6 +8,7 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::{Due, Waiting};
+use crate::outbox::flows;
 
 /// One change to the scheduled events.
 #[derive(Debug)]
@@ -28,9 +29,14 @@ pub(crate) fn spellings(key: &str) -> BTreeSet<String> {
 }
 
 /// Applies the changes as if in their order.
-pub(crate) async fn apply(connection: &mut PgConnection, changes: &[Change]) -> sqlx::Result<()> {
+pub(crate) async fn apply(connection: &mut PgConnection, changes: &mut [Change]) -> sqlx::Result<()> {
     if changes.is_empty() {
         return Ok(());
+    }
+    for change in &mut *changes {
+        if let Change::Schedule(waiting, _) = change {
+            flows::join(connection, &mut waiting.versions).await?;
+        }
     }
     let (times, delays): (Vec<_>, Vec<_>) = changes.iter().map(Change::time_and_delay).unzip();
     let effects = Vec::from_iter(changes.iter().map(Change::effect));

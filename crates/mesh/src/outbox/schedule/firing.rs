@@ -128,9 +128,9 @@ async fn take_due(connection: &mut PgConnection, keys: &[String]) -> sqlx::Resul
 }
 
 async fn publish(connection: &mut PgConnection, rows: Vec<Row>) -> sqlx::Result<()> {
-    let events: Vec<StagedEvent> = rows.into_iter().flat_map(Row::versions).collect();
+    let mut events: Vec<StagedEvent> = rows.into_iter().flat_map(Row::versions).collect();
     if !events.is_empty() {
-        outbox::insert(connection, &events).await?;
+        outbox::insert(connection, &mut events).await?;
     }
     Ok(())
 }
@@ -141,6 +141,7 @@ impl Row {
         let bucket_group = outbox::bucket_group(envelope::bucket(&key));
         let columns = event_ids.into_iter().zip(subjects).zip(event_types).zip(headers).zip(payloads);
         columns.map(move |((((event_id, subject), event_type), headers), payload)| StagedEvent {
+            joining: None,
             bucket_group,
             event_id,
             subject,

@@ -13,7 +13,7 @@ use sqlx::{PgConnection, PgPool};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::StagedEvent;
+use super::{StagedEvent, flows};
 
 /// Longer delays are capped at a thousand years, because PostgreSQL's timestamps have a limited range.
 const DELAY_MAX: Duration = Duration::from_secs(1_000 * 365 * 86_400);
@@ -67,8 +67,9 @@ pub(crate) struct Waiting {
 }
 
 /// Inserts a scheduled event. Also creates the key's version row, so that [`firing`] can skip a locked key instead of waiting.
-pub(crate) async fn insert(connection: &mut PgConnection, waiting: &Waiting, due: Due) -> sqlx::Result<()> {
-    let Waiting { metadata, versions } = waiting;
+pub(crate) async fn insert(connection: &mut PgConnection, waiting: Waiting, due: Due) -> sqlx::Result<()> {
+    let Waiting { metadata, mut versions } = waiting;
+    flows::join(connection, &mut versions).await?;
     let (at, after) = due.time_and_delay();
     let texts = |text: fn(&StagedEvent) -> &String| versions.iter().map(text).cloned().collect::<Vec<_>>();
     let ids: Vec<Uuid> = versions.iter().map(|version| version.event_id).collect();
@@ -82,13 +83,13 @@ pub(crate) async fn insert(connection: &mut PgConnection, waiting: &Waiting, due
         )
         insert into mesh.scheduled
             (due_at, event, partition_key, flow_id, cause_id, emitter, event_ids, subjects, event_types, headers, payloads)
-        values (coalesce($1, clock_timestamp() + make_interval(secs => $2)), $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)
+        values (coalesce($1, clock_timestamp() + make_interval(secs => $2)), $3, $4, mesh.header_flow(($10::text[])[1]),
+                $5, $6, $7, $8, $9, $10, $11)
         "#,
         at,
         after,
         metadata.event_type.qualified_name(),
         metadata.key,
-        metadata.correlation_id,
         metadata.causation_id,
         metadata.emitter,
         &ids,
@@ -124,12 +125,16 @@ pub(crate) async fn of_flows(pool: &PgPool, keys: &[String]) -> sqlx::Result<(Ve
     // Without the `offset`, the planner may walk the index of all due times to avoid a sort.
     let rows = sqlx::query!(
         r#"
-        select flow_id, event, partition_key, due_at, cause_id, emitter
+        select flow_id as "flow_id!", event as "event!", partition_key as "partition_key!", due_at as "due_at!", cause_id,
+               emitter as "emitter!"
         from (select flow_id, event, partition_key, due_at, cause_id, emitter from mesh.scheduled
-              where (flow_id::text <> partition_key and flow_id = any ($1))
-                 or (flow_id::text = partition_key and partition_key = any ($1::uuid[]::text[]))
+              where flow_id::text = partition_key and partition_key = any ($1::uuid[]::text[])
+              union all
+              select flow_id, event, partition_key, due_at, cause_id, emitter
+              from (select distinct mesh.first_namesake(id), mesh.last_namesake(id) from unnest($1) as id) as wanted (first, last)
+              join mesh.scheduled on flow_id::text <> partition_key and flow_id between first and last
               offset 0) s
-        order by due_at limit $2
+        order by s.due_at limit $2
         "#,
         &flows,
         LISTED_MAX,

@@ -27,6 +27,7 @@ use crate::handler::failure::Failure;
 use crate::handler::rate::Rate;
 use crate::handler::subscriber::Handled;
 use crate::handler::tx::{FoundRows, Tx};
+use crate::outbox::flows;
 use crate::postgres::errors::{database_error, is_outage};
 use crate::store::Records;
 use crate::store::operation::OperationError;
@@ -255,6 +256,7 @@ impl Execution<Letter> {
             Claim::Queued(event) => return Ok(Step::Stop(Ended::Queued(event))),
             Claim::Elsewhere => return Ok(Step::Stop(Ended::Elsewhere)),
         }
+        flows::remember(tx, self.incoming.metadata().ok().as_slice()).await?;
         failpoints::hit("consume.after_inbox_insert");
         let begun = Instant::now();
         let handled = if held::concerns(&inbox.context, &self.incoming, is_redrive) {

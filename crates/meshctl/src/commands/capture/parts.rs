@@ -228,7 +228,7 @@ fn note_missing_events(found: &mut SpooledFlow, answers: &[(&String, &Answer)], 
     let orphan = flow.orphans().next().map(|event| format!("the cause of {}", event.metadata().event_type));
     let gone = listed.iter().find(|row| flow.event(row.id).is_none()).map(|row| format!("event {}", row.id));
     let first = flow.events.first().map(StoredEvent::metadata).filter(|_| !flow.is_started_by_another());
-    let begins_late = first.filter(|it| it.sequence > 1 && ids::flow(&it.key) == flow.id);
+    let begins_late = first.filter(|it| it.sequence > 1 && ids::is_flow_of(flow.id, &it.key));
     let earlier = begins_late.map(|first| format!("what came before {}", first.event_type));
     if let Some(what) = orphan.or(gone).or(earlier) {
         found.gaps.push((GapCause::Expired, None, format!("{what} has expired, or is otherwise not in the stream")));

@@ -23,6 +23,7 @@ use uuid::Uuid;
 use super::spool::{Searched, Spool, own_subjects};
 use crate::commands::flows::index::{self, Index};
 use crate::commands::flows::list::{Selector, first_sequence};
+use crate::commands::flows::name::FlowName;
 use crate::commands::flows::read;
 use crate::commands::received::Received;
 
@@ -135,13 +136,15 @@ async fn read_with_linked(index: &Index<'_>, spool: &mut Spool, flows: &[Uuid]) 
 }
 
 async fn named(broker: &Broker, kinds: Kinds, flows: &[String], dead: &[String], all: bool) -> anyhow::Result<Spool> {
-    // Normalise ids to lower case.
-    let key = |name: &String| name.trim().parse().map_or_else(|_| name.clone(), |id: Uuid| id.to_string());
-    let mut wanted: Vec<(Uuid, String)> = flows.iter().map(key).map(|key| (ids::flow(&key), key)).collect();
+    let mut wanted: Vec<(Uuid, String)> = Vec::new();
+    for name in flows {
+        let name = name.parse::<FlowName>()?.look_up(broker).await?;
+        wanted.push((name.id(), name.key()));
+    }
     let mut letters = Vec::new();
     for name in dead {
         let (flow, letter) = dead_letter(broker, name).await?;
-        let is_own_key = ids::flow(&letter.summary.key) == flow;
+        let is_own_key = ids::is_flow_of(flow, &letter.summary.key);
         wanted.push((flow, if is_own_key { letter.summary.key.clone() } else { flow.to_string() }));
         letters.push(letter);
     }

@@ -142,7 +142,7 @@ impl Spool {
             entry.events.push((event.sequence(), self.end, bytes.len()));
             let metadata = event.metadata();
             entry.has_root |=
-                (metadata.hops, metadata.sequence) == (0, 1) && ids::flow(&metadata.key) == metadata.correlation_id;
+                (metadata.hops, metadata.sequence) == (0, 1) && ids::is_flow_of(metadata.correlation_id, &metadata.key);
             self.end += bytes.len() as u64;
         }
         Ok(())
@@ -219,6 +219,7 @@ impl Spool {
         let is_known = |flow: Uuid| self.entries.contains_key(&flow);
         value(headers::CE_CORRELATIONID).and_then(|id| id.parse().ok()).is_none_or(is_known)
             || value(headers::CE_STARTEDBY).and_then(|id| id.parse().ok()).is_some_and(is_known)
+            || value(headers::CE_KEYFLOW).and_then(|id| id.parse().ok()).is_some_and(is_known)
             || value(headers::CE_SUBJECT).map(ids::flow).is_some_and(is_known)
     }
 

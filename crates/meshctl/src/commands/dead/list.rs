@@ -58,7 +58,8 @@ struct More {
 
 impl List {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
-        let question = json!({ "filter": self.filter.members(), "limit": self.limit, "cursor": self.cursor });
+        let filter = self.filter.look_up(broker).await?;
+        let question = json!({ "filter": filter.members(), "limit": self.limit, "cursor": self.cursor });
         let asked = services::ask(broker, self.filter.service.as_deref(), Endpoint::DeadList.name(), &question).await?;
         let all = DeadLetterList::of(asked);
         format.print(&all)?;

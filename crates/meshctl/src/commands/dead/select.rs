@@ -36,8 +36,8 @@ pub(super) struct Filter {
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
     /// Only this flow, by its id or by the key that started it
-    #[arg(long, value_name = "KEY", value_parser = |name: &str| name.parse::<FlowName>().map(|name| name.id()))]
-    flow: Option<Uuid>,
+    #[arg(long, value_name = "KEY")]
+    flow: Option<FlowName>,
     /// Only this event id
     #[arg(long, value_name = "UUID")]
     event: Option<Uuid>,
@@ -85,6 +85,12 @@ impl Filter {
         self.members().is_empty() && self.service.is_none()
     }
 
+    /// The same filter, with the flow that its key has started.
+    pub(super) async fn look_up(&self, broker: &Broker) -> anyhow::Result<Self> {
+        let Some(name) = &self.flow else { return Ok(self.clone()) };
+        Ok(Self { flow: Some(name.look_up(broker).await?), ..self.clone() })
+    }
+
     /// The filter in the JSON form that services expect.
     pub(super) fn members(&self) -> Map<String, Value> {
         let texts = [
@@ -95,7 +101,7 @@ impl Filter {
             ("key", &self.key),
         ];
         let texts = texts.into_iter().filter_map(|(name, value)| Some((name, json!(value.as_ref()?))));
-        let ids = [("flow", self.flow), ("event_id", self.event)];
+        let ids = [("flow", self.flow.as_ref().map(FlowName::id)), ("event_id", self.event)];
         let ids = ids.into_iter().filter_map(|(name, value)| Some((name, json!(value?))));
         texts.chain(ids).map(|(name, value)| (name.to_owned(), value)).collect()
     }
@@ -110,12 +116,13 @@ impl Filter {
         letters: &[DeadLetterId],
         all: bool,
     ) -> anyhow::Result<(BTreeMap<String, Value>, Missing)> {
-        let named = self.by_number(letters, all)?;
+        let filter = self.look_up(broker).await?;
+        let named = filter.by_number(letters, all)?;
         if !named.is_empty() {
             return Ok((named, Missing::default()));
         }
         let found = services::find(broker, self.service.as_deref(), Endpoint::DeadPreview.name()).await?;
-        let filters = found.answered.into_keys().map(|service| (service, Value::from(self.members())));
+        let filters = found.answered.into_keys().map(|service| (service, Value::from(filter.members())));
         Ok((filters.collect(), found.missing))
     }
 

@@ -17,7 +17,7 @@ use client::target::{DevRecord, Target};
 use contracts::Roles;
 use control::act::Edit;
 use envelope::json::Json;
-use envelope::{Metadata, Subject, ids};
+use envelope::{Metadata, Subject};
 use project::Project;
 use project::nats::{Permissions, Rule, User};
 use project::permissions::{OPERATOR, inbox_prefix};
@@ -28,6 +28,7 @@ use uuid::Uuid;
 use super::sample::Sample;
 use crate::commands::flows::act::correct::assignment;
 use crate::commands::flows::exact_timeline;
+use crate::commands::flows::name::FlowName;
 
 /// The NATS user, and the emitter of the events. No service can have this name.
 const PUBLISHER: &str = "dev-publish";
@@ -73,7 +74,7 @@ impl Publish {
         for Edit { path, value } in &self.set {
             sample.set(path, &Json::parse(value.as_deref().unwrap_or("null").as_bytes())?)?;
         }
-        format.print(&publish(run, sample, self.flow.as_deref().map(ids::flow)).await?)?;
+        format.print(&publish(run, sample, self.flow.as_deref().map(str::parse).transpose()?).await?)?;
         Ok(Outcome::Yes)
     }
 }
@@ -90,7 +91,7 @@ pub(super) fn user() -> User {
 }
 
 /// Checks the event and publishes it, by default in the flow of its key.
-pub(crate) async fn publish(run: DevRecord, sample: Sample, flow: Option<Uuid>) -> anyhow::Result<Published> {
+pub(crate) async fn publish(run: DevRecord, sample: Sample, flow: Option<FlowName>) -> anyhow::Result<Published> {
     let key = sample.checked_key()?;
     let body = sample.body.to_string();
     envelope::profile::check(body.as_bytes()).map_err(|error| sample.refusal(&error.to_string()))?;
@@ -101,8 +102,9 @@ pub(crate) async fn publish(run: DevRecord, sample: Sample, flow: Option<Uuid>) 
     }
 
     let mut target = Target::of_run(run, "the dev run");
-    let flow_id = flow.unwrap_or_else(|| ids::flow(&key));
-    let metadata = metadata(&sample, &key, flow_id, cause(&target, &sample, flow_id).await?);
+    let operator = Broker::connect_with(&target, OPERATOR, || ()).await?;
+    let flow_id = flow.unwrap_or(key.parse()?).look_up(&operator).await?.id();
+    let metadata = metadata(&sample, &key, flow_id, cause(&operator, &sample, flow_id).await?);
     let mut headers = async_nats::HeaderMap::new();
     for (name, value) in metadata.to_headers().map_err(|error| sample.refusal(&error.to_string()))? {
         headers.append(name.as_str(), value.as_str());
@@ -115,9 +117,8 @@ pub(crate) async fn publish(run: DevRecord, sample: Sample, flow: Option<Uuid>) 
 }
 
 /// The flow's last event that the publisher would answer with this one. `explore` never puts an answer before its cause.
-async fn cause(target: &Target, sample: &Sample, flow_id: Uuid) -> anyhow::Result<Option<Uuid>> {
-    let operator = Broker::connect_with(target, OPERATOR, || ()).await?;
-    let Some(timeline) = exact_timeline(&operator, flow_id, &Declarations::default()).await? else { return Ok(None) };
+async fn cause(operator: &Broker, sample: &Sample, flow_id: Uuid) -> anyhow::Result<Option<Uuid>> {
+    let Some(timeline) = exact_timeline(operator, flow_id, &Declarations::default()).await? else { return Ok(None) };
     Ok(timeline.facts.iter().rfind(|event| sample.causes.contains(event.qualified_name())).map(|event| event.id))
 }
 

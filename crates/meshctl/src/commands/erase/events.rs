@@ -17,6 +17,8 @@ use replay::erasure::{self, Messages, Record, Search};
 use serde_json::json;
 use uuid::Uuid;
 
+use super::mixed::Beginnings;
+
 /// The size of the server's blocks. It rewrites one for each deleted message.
 const BLOCK_BYTES: u64 = 8 << 20;
 
@@ -30,6 +32,7 @@ pub(super) struct Events {
     flows: BTreeMap<Uuid, Vec<RecordedEvent>>,
     /// The wanted flows that have events which stay, each with the other flow that their headers name.
     entangled: BTreeSet<(Uuid, Uuid)>,
+    pub(super) beginnings: Beginnings,
     info: StreamInfo,
 }
 
@@ -53,6 +56,7 @@ impl Events {
             messages: Vec::new(),
             flows: BTreeMap::new(),
             entangled: BTreeSet::new(),
+            beginnings: Beginnings::default(),
             info,
         };
         let mut links = Links::default();
@@ -81,6 +85,7 @@ impl Events {
             let (subject, holds_value) = (message.subject.to_string(), search.is_quoted_in(&text));
             events.messages.push(Selected { sequence, subject, holds_value });
             if let Some((flow, event)) = flow.zip(event) {
+                events.beginnings.add(kinds, &event);
                 events.flows.entry(flow).or_default().push(event.without_body());
             }
         }
@@ -89,9 +94,17 @@ impl Events {
         Ok(events)
     }
 
-    /// The keys whose versions are erased too: they give the value away, and no event that stays continues their sequence.
+    /// The keys whose versions are erased too: they give the value away, and no event that stays continues their sequence. With
+    /// them come the steps by which the flows' saga states are found.
     pub(super) fn keys(&self) -> BTreeSet<Uuid> {
-        self.keys.iter().filter(|(_, is_erased)| **is_erased).map(|(id, _)| *id).collect()
+        let mut ids: BTreeSet<Uuid> =
+            self.keys.iter().filter(|(_, is_erased)| **is_erased).map(|(id, _)| *id).collect();
+        for (flow, events) in &self.flows {
+            if let Some(key) = self.beginnings.key_of(*flow) {
+                ids.extend(events.iter().map(|event| erasure::step_id(event.metadata.occurrence(), key)));
+            }
+        }
+        ids
     }
 
     /// The messages as the services record them. A malformed subject could hold the value, so it is left out.

@@ -48,8 +48,8 @@ async fn operational_events(broker: &Broker, search: &mut Search<'_>) -> anyhow:
     Ok(())
 }
 
-/// An entry of the handlers' belongs to the flow or event that its key names, or a UUID among the key's tokens. Another token
-/// proves nothing: `jo.smith` need not belong to the flow of `smith`. The operator decides about those.
+/// An entry of the handlers' belongs to the flow or event that a UUID among its key's tokens names. Another token proves
+/// nothing: the entry `1` may be about user 1 or about order 1. The operator decides about those.
 async fn bucket(broker: &Broker, name: &str, is_handlers: bool, search: &mut Search<'_>) -> anyhow::Result<()> {
     let (stream, prefix) = (format!("KV_{name}"), format!("$KV.{name}."));
     let mut scan = Scan::whole(broker, &stream).await?;
@@ -58,8 +58,9 @@ async fn bucket(broker: &Broker, name: &str, is_handlers: bool, search: &mut Sea
         let tokens = || key.split('.').chain([key]).filter(|_| is_handlers);
         let value = if is_handlers { message.payload.to_vec() } else { strings_of(&message.payload) };
         let text = [key.as_bytes(), &value].join(&0);
-        let about = tokens().filter(|token| *token == key || Uuid::try_parse(token).is_ok()).map(ids::flow).collect();
-        let named = Vec::from_iter(tokens().map(ids::flow).filter(|id| search.request.query.flows.contains(id)));
+        let about = tokens().filter_map(|token| token.parse::<Uuid>().ok()).collect();
+        let flows = &search.request.query.flows;
+        let named = Vec::from_iter(tokens().flat_map(|token| flows.range(ids::namesakes(ids::flow(token)))).copied());
         let is_selected = search.selects(&stream, &Record { about, text: &text, ..Record::default() })
             || !named.is_empty()
                 && search.is_chosen(&stream, key)

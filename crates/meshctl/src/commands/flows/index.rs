@@ -4,7 +4,7 @@
 
 mod excerpt;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
@@ -15,7 +15,7 @@ use cli_base::clock;
 use cli_base::output::{Escaped, duration, say};
 use client::broker::{ANSWER_WITHIN, Broker, RequestError};
 use client::reader::{self, Scan};
-use envelope::{Metadata, RawMessage, Subject, Timestamp, ids};
+use envelope::{Metadata, RawMessage, Subject, Timestamp};
 use flows::index::{
     EventCursor, EventPage, Filter, FlowPage, IndexedEvent, Query, Relations, Request, SUBJECT, Status,
 };
@@ -120,6 +120,11 @@ impl<'a> Index<'a> {
         Ok(all)
     }
 
+    /// The flows that a key has started, each with the name of its first event. Those of the tail are left out.
+    pub(super) async fn started_with(&self, key: &str) -> anyhow::Result<BTreeMap<Uuid, String>> {
+        self.read(Query::StartedWith(key.to_owned())).await
+    }
+
     /// The keys that started those of these flows that the index has.
     pub(super) async fn keys(&self, flows: &[Uuid]) -> anyhow::Result<HashMap<Uuid, String>> {
         let mut keys = HashMap::new();
@@ -211,5 +216,5 @@ async fn read_tail(broker: &Broker, after: u64) -> anyhow::Result<Vec<StoredEven
 
 /// The flows that an event names by its headers or its key.
 fn flows_named_by(event: &Metadata) -> impl Iterator<Item = Uuid> + use<> {
-    [event.correlation_id, ids::flow(&event.key)].into_iter().chain(event.started_by())
+    [event.correlation_id, event.flow_of_key()].into_iter().chain(event.started_by())
 }

@@ -150,10 +150,11 @@ impl Elsewhere {
     /// Those about the key of the flow that was read, in stream order. An event's copies and versions count as one.
     pub(super) fn new(reading: &Reading, kinds: &Kinds, personal_fields: &BTreeSet<String>, now: Timestamp) -> Self {
         let mut by_flow: BTreeMap<Uuid, Vec<RecordedEvent>> = BTreeMap::new();
-        for event in reading.events.iter().filter(|event| ids::flow(&event.metadata.key) == reading.flow_id) {
+        for event in reading.events.iter().filter(|event| ids::is_flow_of(reading.flow_id, &event.metadata.key)) {
             by_flow.entry(event.metadata.correlation_id).or_default().push(event.clone());
         }
-        by_flow.remove(&reading.flow_id);
+        // A flow that has merely an equal key is about something else.
+        by_flow.retain(|flow_id, _| !ids::namesakes(reading.flow_id).contains(flow_id));
         let body = |stream_sequence: u64| reading.bodies.get(&stream_sequence).cloned().unwrap_or_default();
         let mut events = Vec::new();
         for flow in by_flow.into_iter().filter_map(|(flow_id, events)| Timeline::of(flow_id, events, kinds, now)) {

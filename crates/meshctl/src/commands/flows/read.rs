@@ -63,6 +63,7 @@ pub async fn flow(broker: &Broker, flow_id: Uuid, most: u64) -> anyhow::Result<F
 /// As [`flow`].
 pub async fn named(broker: &Broker, name: &FlowName, most: u64) -> anyhow::Result<FlowEvents> {
     let declarations = declarations::of_mesh(broker, Project::find(None)?.as_ref()).await?;
+    let name = &name.look_up(broker).await?;
     let Reading { mut events, unread, .. } = around(broker, &declarations.kinds(), name, most).await?;
     events.retain(|event| event.metadata.correlation_id == name.id());
     Ok(FlowEvents { facts: events, unread })
@@ -75,7 +76,7 @@ pub(super) async fn find(
     declarations: &Declarations,
 ) -> anyhow::Result<Option<ExactTimeline>> {
     let kinds = declarations.kinds();
-    let reading = around(broker, &kinds, name, OTHER_KEYS_SCAN_MAX).await?;
+    let reading = around(broker, &kinds, &name.look_up(broker).await?, OTHER_KEYS_SCAN_MAX).await?;
     let timeline = reading.timeline(&kinds, clock::now());
     Ok(timeline.map(|timeline| ExactTimeline::new(timeline, reading.bodies, &declarations.personal_fields)))
 }
@@ -95,7 +96,7 @@ pub(super) async fn anywhere(broker: &Broker, kinds: &Kinds, name: &FlowName, mo
 pub(super) async fn around(broker: &Broker, kinds: &Kinds, name: &FlowName, most: u64) -> anyhow::Result<Reading> {
     let flow_id = name.id();
     let mut known = candidates(Scan::open(broker, &name.subjects(), since(flow_id)).await?, flow_id).await?;
-    if name.may_be_derived() && known.iter().all(|(event, _)| ids::flow(&event.metadata.key) != flow_id) {
+    if name.may_be_derived() && known.iter().all(|(event, _)| !ids::is_flow_of(flow_id, &event.metadata.key)) {
         // These events are in this bucket by chance; the flow began in another.
         known.clear();
     }
@@ -137,7 +138,7 @@ async fn candidates(mut scan: Scan, flow_id: Uuid) -> anyhow::Result<Vec<(Record
     while let Some(message) = scan.next().await? {
         // A message without an envelope belongs to no flow.
         if let Ok(event) = RecordedEvent::read(&message)
-            && (event.metadata.correlation_id == flow_id || ids::flow(&event.metadata.key) == flow_id)
+            && (event.metadata.correlation_id == flow_id || ids::is_flow_of(flow_id, &event.metadata.key))
         {
             found.push((event, exact::body(&message)));
         }

@@ -60,7 +60,7 @@ impl Reading {
 
     /// Like [`Reading::add`], for an event to which its placement has been applied.
     pub(super) fn add_placed(&mut self, event: RecordedEvent, placement: &Placement, body: impl FnOnce() -> Json) {
-        let flow_of_key = ids::flow(&event.metadata.key);
+        let flow_of_key = event.metadata.flow_of_key();
         let begins = placement.link.is_some() || event.metadata.causation_id.is_none();
         if begins && flow_of_key == placement.flow_id && Uuid::try_parse(&event.metadata.key).is_err() {
             self.make_room_for_key();
@@ -78,7 +78,7 @@ impl Reading {
     /// Whether an event is in the flow, is about its key, or was caused by it.
     pub(super) fn concerns(flow_id: Uuid, event: &RecordedEvent, placement: &Placement) -> bool {
         let came_from = placement.link.as_ref().map(|link| link.started_by).or(placement.cause_flow);
-        placement.flow_id == flow_id || ids::flow(&event.metadata.key) == flow_id || came_from == Some(flow_id)
+        placement.flow_id == flow_id || ids::is_flow_of(flow_id, &event.metadata.key) || came_from == Some(flow_id)
     }
 
     /// Forgets the keys of the flows that have had nothing to do with this one, when there are too many.

@@ -98,7 +98,7 @@ impl Show {
         let most = if self.all { u64::MAX } else { OTHER_KEYS_SCAN_MAX };
         // The time is taken first, so that a slow reading makes no step late.
         let now = clock::now();
-        let reading = read::anywhere(broker, &kinds, &self.key, most).await?;
+        let reading = read::anywhere(broker, &kinds, &self.key.look_up(broker).await?, most).await?;
         let Some(timeline) = reading.timeline(&kinds, now) else {
             return self.without_a_flow(broker, &reading, (declarations, &kinds), format).await;
         };

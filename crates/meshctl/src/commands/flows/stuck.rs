@@ -181,7 +181,7 @@ impl Stuck {
             if letters.is_empty() || reported.contains(&flow.flow_id) {
                 continue;
             }
-            if ids::flow(&flow.key) != flow.flow_id {
+            if !ids::is_flow_of(flow.flow_id, &flow.key) {
                 flow.key = flow.flow_id.to_string();
             }
             report.flows += 1;

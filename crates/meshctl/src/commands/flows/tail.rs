@@ -10,7 +10,7 @@ use client::declarations::Declarations;
 use client::reader::Following;
 use control::act;
 use envelope::json::Json;
-use envelope::{DecodeError, Timestamp, ids};
+use envelope::{DecodeError, Metadata, Timestamp, ids};
 use flows::links::{Links, Placement};
 use flows::{Kinds, RecordedEvent, acts, display_name, summary};
 use replay::personal::{PersonalValues, Scope};
@@ -97,6 +97,12 @@ impl Tail {
         format: Format,
     ) -> anyhow::Result<Outcome> {
         let flow_id = self.flow.as_ref().map(FlowName::id);
+        // A key may not have started its flow yet, so it stands for all of its flows.
+        let is_key = self.flow.as_ref().is_some_and(FlowName::is_key);
+        let is_wanted = |wanted: Uuid, placed: Uuid, event: &Metadata| {
+            let is_namesake = ids::namesakes(wanted).contains(&placed);
+            if is_namesake { is_key || placed == wanted } else { ids::is_flow_of(wanted, &event.key) }
+        };
         let filter = self.flow.filter(|flow| !flow.may_be_derived()).map_or("evt.>".to_owned(), |flow| flow.subjects());
         let mut messages = match self.all {
             true => Following::from_the_first(broker, &filter).await?,
@@ -117,7 +123,7 @@ impl Tail {
             match RecordedEvent::read(&message) {
                 Ok(event) => {
                     let placement = links.place(&kinds, &event);
-                    if flow_id.is_none_or(|flow| flow == placement.flow_id || flow == ids::flow(&event.metadata.key)) {
+                    if flow_id.is_none_or(|flow| is_wanted(flow, placement.flow_id, &event.metadata)) {
                         format.print_line(&Line::new(event, placement, exact::body(&message), declarations))?;
                         left -= 1;
                     }
@@ -141,7 +147,7 @@ impl Line {
         let mut summary = summary::of_json(&data, &event.metadata.key, personal);
         if let Some(phrase) = act::is_record(&event.metadata).then(|| acts::phrase(&event.data)).flatten() {
             summary = phrase;
-        } else if ids::flow(&event.metadata.key) != placement.flow_id {
+        } else if !ids::is_flow_of(placement.flow_id, &event.metadata.key) {
             let mut values = PersonalValues::for_masking();
             values.learn(data.to_string().as_bytes(), personal);
             summary = format!("[{}] {summary}", values.mask(&event.metadata.key, Scope::Key));
@@ -172,7 +178,7 @@ impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { stored_at, key, service, fact: event, summary, .. } = self;
         let flow_id = self.linked_flow_id.unwrap_or(self.flow_id);
-        let flow = if ids::flow(key) == flow_id { key } else { &flow_id.to_string() };
+        let flow = if ids::is_flow_of(flow_id, key) { key } else { &flow_id.to_string() };
         let line = format!("{stored_at}  {flow}  {service:<10}  {:<17}  {}", display_name(event), Escaped(summary));
         f.write_str(line.trim_end())?;
         self.starter.iter().try_for_each(|starter| write!(f, "  (started by the flow {starter})"))

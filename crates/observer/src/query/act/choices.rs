@@ -74,7 +74,7 @@ impl Observer {
             let links = self.store.starters(&flows).await?;
             let is_own = |timer: &Timer| {
                 let placed = links.flow_of(header_flow, &timer.key, None);
-                let is_of_part = placed == header_flow && ids::flow(&timer.key) != header_flow;
+                let is_of_part = placed == header_flow && !ids::is_flow_of(header_flow, &timer.key);
                 placed == target.flow_id || is_of_part && target.has_event_about(&timer.key)
             };
             all.scheduled.extend(listed.scheduled.into_iter().filter(is_own));

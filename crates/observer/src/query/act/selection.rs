@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 
-use envelope::ids;
 use flows::operator::Target;
 use uuid::Uuid;
 
@@ -20,7 +19,7 @@ impl Observer {
     pub(super) async fn select(&self, flow: Option<&str>, filter: Option<&str>) -> Result<Vec<Target>, Error> {
         let records = match (flow, filter) {
             (Some(name), None) => {
-                vec![self.store.flows(&[ids::flow(name.trim())]).await?.pop().ok_or_else(|| not_found(name))?]
+                vec![self.store.flows(&[self.flow_named(name).await?]).await?.pop().ok_or_else(|| not_found(name))?]
             }
             (None, Some(query)) => self.all_matching(query).await?,
             _ => return Err(Error::invalid("flow", "give either `flow` or `filter`")),

@@ -22,6 +22,7 @@ use crate::handler::kind::Kind;
 use crate::handler::subscriber::Handled;
 use crate::handler::tx::limits::MayHaveWaited;
 use crate::handler::tx::{Origin, Tx};
+use crate::outbox::flows;
 use crate::postgres::errors::{database_error, is_locked, is_outage};
 use crate::postgres::watchdog::{HANDLER_MAX, Watchdog};
 use parts::{Handler, Part, parts};
@@ -128,6 +129,8 @@ async fn in_transaction(
 ) -> Result<Vec<Option<Verdict>>, Broken> {
     let claimants: Vec<Claimant<'_>> = units.iter().map(claimant).collect();
     let claimed = claims::claim_all(tx, &claimants).await?;
+    let events: Vec<_> = units.iter().filter_map(|unit| unit.incoming.metadata().ok()).collect();
+    flows::remember(tx, &events).await?;
     failpoints::hit("consume.after_inbox_insert");
     let watchdog = tx.watch_handlers().await?;
     let handled = run_all(tx, units, parts_of(&claimed), undo, &watchdog).await;

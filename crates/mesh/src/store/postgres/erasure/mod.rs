@@ -106,7 +106,8 @@ impl SqlEraser {
 
     /// Searches the blocks from `block` on, and erases the selected rows if the request has an order.
     async fn visit(&self, table: &Table, block: i64, search: &mut Search<'_>) -> sqlx::Result<()> {
-        let Table { name, texts, bytes, flow, about, is_open, filter, blank } = table;
+        let Table { name, texts, bytes, flow, about, is_open, filter, blank, leads_to } = table;
+        let store = leads_to.map_or(*name, |(other, _)| other);
         let [from, until] = [block, block + BLOCKS].map(|block| format!("({block},0)"));
         let select = format!(
             "select {ROW_VERSION}, ({flow})::text, ({about})::text, {is_open},
@@ -118,15 +119,20 @@ impl SqlEraser {
         let (mut rows, mut selected) = (select.bind(&from).bind(&until).fetch(&self.0), Vec::new());
         while let Some((version, flow, about, is_open, text)) = rows.try_next().await? {
             let (flow, about) = (flow.as_deref().map(ids::flow), Vec::from_iter(about.as_deref().map(ids::flow)));
-            if search.selects(name, &Record { flow, about, is_open, text: &text }) {
+            if search.selects(store, &Record { flow, about, is_open, text: &text }) {
                 selected.push(version);
             }
         }
         drop(rows);
         if search.request.order.is_some() && !selected.is_empty() {
-            let action =
-                blank.map_or(format!("delete from mesh.{name} t"), |set| format!("update mesh.{name} t set {set}"));
-            let erase = format!("{action} where {IN_BLOCKS} and {ROW_VERSION} = any ($3)");
+            let action = match (blank, leads_to) {
+                (Some(set), _) => format!("update mesh.{name} t set {set} where"),
+                (None, Some((other, condition))) => {
+                    format!("delete from mesh.{other} e using mesh.{name} t where {condition} and")
+                }
+                (None, None) => format!("delete from mesh.{name} t where"),
+            };
+            let erase = format!("{action} {IN_BLOCKS} and {ROW_VERSION} = any ($3)");
             sqlx::query(AssertSqlSafe(erase)).bind(&from).bind(&until).bind(selected).execute(&self.0).await?;
         }
         Ok(())

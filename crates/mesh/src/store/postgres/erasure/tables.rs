@@ -18,6 +18,8 @@ pub(super) struct Table {
     pub(super) filter: &'static str,
     /// The assignments that blank a row which has to stay. Other rows are deleted.
     pub(super) blank: Option<&'static str>,
+    /// Another table, and the condition for its row `e` that is erased in place of `t`.
+    pub(super) leads_to: Option<(&'static str, &'static str)>,
 }
 
 const IS_UNSETTLED: &str =
@@ -25,13 +27,14 @@ const IS_UNSETTLED: &str =
 
 const PLAIN: Table = Table {
     name: "",
-    texts: "",
+    texts: "null",
     bytes: "''",
     flow: "null",
     about: "null",
     is_open: "false",
     filter: "true",
     blank: None,
+    leads_to: None,
 };
 
 const EVENT: Table = Table {
@@ -66,9 +69,27 @@ pub(super) const TABLES: &[Table] = &[
     // The dead letter of a held event says whether it is open.
     Table { name: "held_event", texts: "partition_key", bytes: "payload", about: "event_id", ..PLAIN },
     Table { name: "call", texts: "result, rejection, last_error", about: "event_id", is_open: IS_UNSETTLED, ..PLAIN },
-    Table { name: "saga_state", texts: "key, state", about: "key", is_open: "quiet_from is null", ..PLAIN },
+    // Another key than a UUID may stand for several things. So only the state's last step shows whose it is, by the id that
+    // `erasure::step_id` spells.
+    Table {
+        name: "saga_step",
+        about: "'step ' || event_id || ' ' || key",
+        is_open: "exists (select from mesh.saga_state e where (e.saga, e.key) = (t.saga, t.key) and e.quiet_from is null)",
+        filter: "not mesh.is_hyphenated_uuid(key)
+                 and exists (select from mesh.saga_state e where (e.saga, e.key) = (t.saga, t.key) and e.steps <= t.steps + 1)",
+        leads_to: Some(("saga_state", "(e.saga, e.key) = (t.saga, t.key)")),
+        ..PLAIN
+    },
+    Table {
+        name: "saga_state",
+        texts: "key, state",
+        about: "coalesce(mesh.parse_uuid(key)::text, 'state ' || key)",
+        is_open: "quiet_from is null",
+        ..PLAIN
+    },
     Table { name: "saga_step", texts: "key, state", about: "event_id", ..PLAIN },
     Table { name: "request", texts: "request", about: "coalesce(flow_id, event_id)", ..PLAIN },
+    Table { name: "flow", texts: "context", about: "flow_id", ..PLAIN },
     Table { name: "found_rows", texts: "tables", about: "event_id", ..PLAIN },
     // A request's key stays unless it holds the value. Otherwise a client's retry would do the work again.
     Table { name: "idempotency", texts: "key", ..PLAIN },

@@ -71,8 +71,11 @@ impl Which {
         }
         let mut seen = BTreeSet::new();
         let mut chosen = Vec::new();
-        for name in self.flows.iter().filter(|name| seen.insert(name.id())) {
-            chosen.push(Chosen::named(broker, name, declarations).await?);
+        for name in &self.flows {
+            let name = name.look_up(broker).await?;
+            if seen.insert(name.id()) {
+                chosen.push(Chosen::named(broker, &name, declarations).await?);
+            }
         }
         Ok(chosen)
     }
@@ -81,6 +84,7 @@ impl Which {
 impl Chosen {
     pub(super) async fn named(broker: &Broker, name: &FlowName, declarations: &Declarations) -> anyhow::Result<Self> {
         let kinds = declarations.kinds();
+        let name = &name.look_up(broker).await?;
         match read::anywhere(broker, &kinds, name, read::OTHER_KEYS_SCAN_MAX).await?.timeline(&kinds, clock::now()) {
             Some(timeline) => Self::of(broker, timeline, declarations).await,
             None => Ok(Self {

@@ -111,7 +111,7 @@ impl Correct {
         if let Some(name) = &self.saga {
             states.retain(|(service, state)| *name == state.saga || *name == format!("{service}/{}", state.saga));
         }
-        let is_own = |(_, state): &Found| ids::flow(&state.key) == flow.target.flow_id;
+        let is_own = |(_, state): &Found| ids::is_flow_of(flow.target.flow_id, &state.key);
         if states.iter().any(is_own) {
             states.retain(is_own);
         }

@@ -48,7 +48,7 @@ async fn with_timers(broker: &Broker, service: &str, mut flow: Chosen) -> anyhow
         let request = json!(ListRequest { flow_id });
         let choices = ask_for::<Choices>(broker, service, Endpoint::ActList.name(), &request).await;
         for timer in choices.map_err(|error| unanswered(service, error))?.scheduled {
-            if ids::flow(&timer.key) == target.flow_id || target.has_event_about(&timer.key) {
+            if ids::is_flow_of(target.flow_id, &timer.key) || target.has_event_about(&timer.key) {
                 target.timers.push(timer);
             } else {
                 target.doubtful_timers.push(timer);

@@ -85,7 +85,7 @@ impl Index<'_> {
     pub(in crate::commands::flows) async fn reading(&self, kinds: &Kinds, name: &FlowName) -> anyhow::Result<Reading> {
         let flow_id = name.id();
         let mut excerpt = self.excerpt(kinds, &[flow_id], Some(flow_id)).await?;
-        let key = excerpt.events.values().map(|(it, _)| &it.metadata.key).find(|key| ids::flow(key) == flow_id);
+        let key = excerpt.events.values().map(|(it, _)| &it.metadata.key).find(|key| ids::is_flow_of(flow_id, key));
         let key = key.cloned().unwrap_or_else(|| name.key());
         self.add_about_key(&mut excerpt, &key).await?;
 

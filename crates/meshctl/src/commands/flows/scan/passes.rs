@@ -1,6 +1,6 @@
 //! Groups the events of a long stream by flow, in several passes and bounded memory. Does no I/O.
 //!
-//! A family is a flow with all that are linked to it. A first pass counts each family's events, and notes its last. A later pass
+//! A family is a flow with all that are linked to it or have its key. A first pass counts each family's events, and notes its last. A later pass
 //! holds a family's events until that one, and then hands them out. So only the families that overlap in the stream are in
 //! memory together. One that does not fit is left for the next pass.
 
@@ -147,7 +147,7 @@ impl Passes {
     }
 
     fn family(&self, flow_id: Uuid) -> Slot {
-        let mut slot = self.nodes.hasher().hash_one(flow_id);
+        let mut slot = self.nodes.hasher().hash_one(ids::first_namesake(flow_id));
         while let Some(Node::Member { parent }) = self.nodes.get(&slot) {
             slot = *parent;
         }

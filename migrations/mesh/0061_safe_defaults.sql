@@ -1,0 +1,841 @@
+-- `cargo xtask routines` has generated this migration from migrations/routines.
+
+create or replace function mesh.claim_general(deliveries text) returns text language plpgsql
+set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan as $$
+declare
+    list     constant jsonb := case when starts_with(ltrim(deliveries), '[') then deliveries::jsonb else '[]' end;
+    size     constant integer := jsonb_array_length(list);
+    server   constant numeric := extract(epoch from pg_postmaster_start_time());
+    lines    text[];
+    ticket   jsonb;
+    tickets  jsonb[];
+    name     text;
+    is_valid boolean;
+    is_stale boolean;
+    claimed  uuid[];
+    id       uuid;
+    seeds    text[];
+    setting  text;
+begin
+    for place in 1 .. size loop
+        lines[place] := list ->> (place - 1);
+        ticket := case when starts_with(lines[place], '{') then lines[place]::jsonb end;
+        tickets[place] := ticket;
+        name := coalesce(name, ticket ->> 'subscriber');
+        is_valid := ticket ->> 'subscriber' = name and ticket ? 'occurrence' and (size = 1 or not ticket ?| '{letter,reset,redo}');
+        exit when is_valid is not true;
+        is_stale := is_stale or (ticket ->> 'server')::numeric <> server;
+    end loop;
+    if is_valid is not true then
+        raise exception 'mesh.claim_all: pass a JSON list of the attributes `delivery` of one request of the sidecar'
+            using errcode = 'invalid_parameter_value';
+    end if;
+    -- A server that has restarted or taken over since may have lost transactions, and has to be compared with the stream first.
+    claimed := case when is_stale is not true then mesh.claim_tickets(tickets, lines[1]) end;
+
+    if claimed is not null then
+        perform mesh.await_apply();
+    end if;
+    for place in 1 .. size loop
+        ticket := tickets[place];
+        id := ticket ->> 'occurrence';
+        if id = any (claimed) then
+            claimed := array_remove(claimed, id);
+            setting := mesh.remember_delivery(ticket);
+            seeds[place] := '{"seed":"' || mesh.seed_of(ticket) || '"}';
+            if (ticket ->> 'attempt')::bigint > 1 then
+                delete from mesh.delivery_attempt where event_id = id and subscriber = name;
+            end if;
+        else
+            seeds[place] := 'null';
+            lines[place] := 'false';
+        end if;
+    end loop;
+    setting := set_config('mesh.deliveries', array_to_string(lines, chr(10)), true);
+    setting := set_config('mesh.delivery', case when size = 1 then lines[1] else '"batch"' end, true);
+    -- A program that hangs would otherwise hold the claims, and block every retry, for ever.
+    if current_setting('idle_in_transaction_session_timeout') = '0' then
+        setting := set_config('idle_in_transaction_session_timeout', tickets[1] ->> 'timeout_ms', true);
+    end if;
+    return '[' || array_to_string(seeds, ',') || ']';
+end
+$$;
+
+create or replace function mesh.claim(delivery text) returns boolean language plpgsql set search_path = pg_catalog, pg_temp as $$
+declare
+    ticket     constant jsonb := case when starts_with(delivery, '{') then delivery::jsonb end;
+    occurrence constant uuid := ticket ->> 'occurrence';
+    name       constant text := ticket ->> 'subscriber';
+    is_redrive constant boolean := ticket ? 'letter';
+    setting    text;
+begin
+    if occurrence is null or name is null then
+        raise exception 'mesh.claim: pass the attribute `delivery` of the event that the sidecar has posted'
+            using errcode = 'invalid_parameter_value';
+    end if;
+    -- A server that has restarted or taken over since may have lost transactions, and has to be compared with the stream first.
+    if (ticket ->> 'server')::numeric <> extract(epoch from pg_postmaster_start_time()) then
+        setting := set_config('mesh.delivery', 'false', true);
+        return false;
+    end if;
+    setting := set_config('mesh.delivery', delivery, true);
+    if is_redrive then
+        if not mesh.reopen_dead_letter(ticket -> 'letter') then
+            setting := set_config('mesh.delivery', 'false', true);
+            return false;
+        end if;
+    end if;
+    insert into mesh.inbox (event_id, subscriber, content)
+    select occurrence, name, (ticket ->> 'content')::bigint
+    where is_redrive or not exists (select from mesh.must_wait(name, ticket ->> 'key', occurrence))
+    on conflict do nothing;
+    if not found then
+        setting := set_config('mesh.delivery', 'false', true);
+        return false;
+    end if;
+    setting := mesh.remember_delivery(ticket);
+    if (ticket ->> 'attempt')::bigint > 1 then
+        delete from mesh.delivery_attempt where event_id = occurrence and subscriber = name;
+    end if;
+    -- A program that hangs would otherwise hold the claim, and block every retry, for ever.
+    if current_setting('idle_in_transaction_session_timeout') = '0' then
+        setting := set_config('idle_in_transaction_session_timeout', ticket ->> 'timeout_ms', true);
+    end if;
+    return true;
+end
+$$;
+comment on function mesh.claim(text) is 'Claims a delivery of the sidecar, in the transaction of the caller. On false, do nothing';
+
+create or replace function mesh.with_kind(flow uuid, kind bytea) returns uuid language sql immutable
+return encode(substr(uuid_send(flow), 1, 10) || kind, 'hex')::uuid;
+grant execute on routine mesh.with_kind(uuid,bytea) to public;
+
+create or replace function mesh.first_namesake(flow uuid) returns uuid language sql immutable
+return case when get_byte(uuid_send(flow), 6) >> 4 = 5 then mesh.with_kind(flow, decode('000000000000', 'hex')) else flow end;
+grant execute on routine mesh.first_namesake(uuid) to public;
+
+create or replace function mesh.last_namesake(flow uuid) returns uuid language sql immutable
+return case when get_byte(uuid_send(flow), 6) >> 4 = 5 then mesh.with_kind(flow, decode('ffffffffffff', 'hex')) else flow end;
+grant execute on routine mesh.last_namesake(uuid) to public;
+
+create or replace function mesh.kind(noun text, service text) returns bytea language sql stable
+return substr(sha256(convert_to(noun, 'UTF8')), 1, 3)
+       || coalesce(substr(sha256(convert_to(service, 'UTF8')), 1, 3), decode('000000', 'hex'));
+grant execute on routine mesh.kind(text,text) to public;
+
+create or replace function mesh.noun_of(field text) returns text language sql immutable
+return nullif(regexp_replace(translate(lower(field collate "C"), '_-', ''), '(uuid|id|pk|key|number|code|reference|ref|name|slug)$', ''), '');
+grant execute on routine mesh.noun_of(text) to public;
+
+create or replace function mesh.kind_of_key(event_type text, key_field text, is_entry boolean) returns bytea language sql stable
+return case when mesh.noun_of(key_field) is not null then mesh.kind(mesh.noun_of(key_field), null)
+            when is_entry or strpos(split_part(event_type, '.', 2), '_') > 0
+                then mesh.kind(split_part(split_part(event_type, '.', 2), '_', 1), split_part(event_type, '.', 1))
+            else mesh.kind('', split_part(event_type, '.', 1)) end;
+grant execute on routine mesh.kind_of_key(text,text,boolean) to public;
+
+create or replace function mesh.field_holding(body text, wanted text) returns text language sql stable as $$
+    select field.key from json_each_text(body::json) with ordinality as field
+    where field.value = wanted order by lower(field.key collate "C") like '%id' desc, field.ordinality limit 1
+$$;
+grant execute on routine mesh.field_holding(text,text) to public;
+
+create or replace function mesh.find_flow(key text, plain uuid, kind bytea, is_entry boolean, is_continued boolean) returns uuid
+language plpgsql stable set search_path = pg_catalog, pg_temp set enable_seqscan = off as $$
+#variable_conflict use_variable
+declare
+    own      constant uuid := mesh.with_kind(plain, kind);
+    anywhere constant bytea := decode('000000', 'hex');
+    seen     uuid[];
+    keeps_id boolean;
+    fitting  uuid[];
+begin
+    select array_agg(distinct f.flow_id), bool_or(f.keeps_id) into seen, keeps_id
+    from mesh.flow f where f.flow_id between mesh.first_namesake(plain) and mesh.last_namesake(plain);
+    if keeps_id then
+        return plain;
+    elsif is_entry and not is_continued or own = any (seen) then
+        return own;
+    end if;
+    -- One service may call `id` what another calls `order_id`.
+    fitting := array(select id from unnest(seen) as id
+                     where substr(uuid_send(id), 11, 3) = substr(kind, 1, 3)
+                       and (is_continued or anywhere in (substr(uuid_send(id), 14), substr(kind, 4))));
+    if cardinality(fitting) = 1 then
+        return fitting[1];
+    elsif plain = any (seen) or exists (select from mesh.key_version k where k.partition_key = key and k.predates_kinds) then
+        return plain;
+    elsif is_continued then
+        return case when seen is null then coalesce(own, plain) when cardinality(seen) = 1 then seen[1] end;
+    elsif substr(kind, 4) <> anywhere and not exists (select from mesh.entry_kind e where e.kind = kind) then
+        -- Nothing says what this key is, and no flow begins with such an event. So it follows an entry event of its service.
+        fitting := array(select id from unnest(seen) as id
+                         where substr(uuid_send(id), 11) in (select e.kind from mesh.entry_kind e));
+    end if;
+    return case when cardinality(fitting) = 1 then fitting[1] else own end;
+end
+$$;
+grant execute on routine mesh.find_flow(text,uuid,bytea,boolean,boolean) to public;
+
+create or replace function mesh.continued_flow(name text, kind bytea) returns uuid language plpgsql stable
+set search_path = pg_catalog, pg_temp as $$
+declare
+    key  constant text := substr(name, strpos(name, ' ') + 1);
+    noun constant text := case when key <> name then split_part(name, ' ', 1) end;
+begin
+    if name is null then
+        return null;
+    end if;
+    return coalesce(mesh.parse_uuid(key),
+                    mesh.find_flow(key, mesh.flow_id(key), coalesce(mesh.kind(mesh.noun_of(noun), null), kind), false, true));
+end
+$$;
+grant execute on routine mesh.continued_flow(text,bytea) to public;
+
+create or replace function mesh.remember_flow(flow uuid, context jsonb) returns void language plpgsql
+set search_path = pg_catalog, pg_temp set enable_seqscan = off as $$
+#variable_conflict use_variable
+begin
+    insert into mesh.flow (flow_id, context) select flow, context
+    where not exists (select from mesh.flow f where f.flow_id = flow and (context is null or f.context @> context));
+end
+$$;
+grant execute on routine mesh.remember_flow(uuid,jsonb) to public;
+
+create or replace function mesh.remember_delivery(ticket jsonb) returns void language plpgsql as $$
+declare
+    context constant jsonb := nullif((ticket -> 'inherited') - 'ce-duetime', '{}');
+begin
+    if context is not null or substr(ticket ->> 'flow', 15, 1) = '5' and ticket ->> 'flow' <> ticket ->> 'key' then
+        perform mesh.remember_flow((ticket ->> 'flow')::uuid, context);
+    end if;
+end
+$$;
+grant execute on routine mesh.remember_delivery(jsonb) to public;
+
+create or replace function mesh.header_flow(headers text) returns uuid language sql immutable
+return left(split_part(headers, '["ce-correlationid","', 2), 36)::uuid;
+grant execute on routine mesh.header_flow(text) to public;
+
+create or replace function mesh.header_context(headers text) returns jsonb language plpgsql stable as $$
+begin
+    if strpos(headers, '["ce-ctx') = 0 then
+        return null;
+    end if;
+    return (select jsonb_object_agg(pair ->> 0, pair ->> 1) from json_array_elements(headers::json) as pair
+            where starts_with(pair ->> 0, 'ce-ctx'));
+end
+$$;
+grant execute on routine mesh.header_context(text) to public;
+
+create or replace function mesh.with_flow_context(headers text, flow uuid) returns text language plpgsql stable
+set search_path = pg_catalog, pg_temp set enable_seqscan = off as $$
+declare
+    own   constant jsonb := coalesce(mesh.header_context(headers), '{}');
+    added jsonb;
+begin
+    select jsonb_object_agg(agreed.name, agreed.value) into added
+    from (select c.key, min(c.value) from mesh.flow f, jsonb_each_text(f.context) c
+          where f.flow_id = flow and not own ? c.key group by c.key having count(distinct c.value) = 1) as agreed (name, value);
+    if added is null then
+        return headers;
+    elsif not (select c.is_valid from mesh.context_headers(own || added, null, false) c) then
+        perform mesh.refuse('with that of its flow, the context would have more than 8 values, or 512 bytes of names and values');
+    end if;
+    return left(headers, -1) || ',' || substr(array_to_json((select c.headers from mesh.context_headers(added, null, false) c))::text, 2);
+end
+$$;
+grant execute on routine mesh.with_flow_context(text,uuid) to public;
+
+create or replace function mesh.join_flow(headers text, event_type text, key text, body text, how text, continues text,
+                                          key_field text, is_entry boolean)
+returns text language plpgsql set search_path = pg_catalog, pg_temp as $$
+declare
+    staged  constant uuid := mesh.header_flow(headers);
+    is_uuid constant boolean := mesh.parse_uuid(key) is not null;
+    kind    bytea;
+    flow    uuid := staged;
+begin
+    if not is_uuid and (how <> 'reaction' or is_entry) then
+        kind := mesh.kind_of_key(event_type, coalesce(key_field, mesh.field_holding(body, key)), is_entry);
+    end if;
+    if how = 'reaction' and is_entry then
+        return mesh.with_flow_of_entry(headers, key, kind);
+    elsif how = 'request' and continues is not null then
+        flow := mesh.continued_flow(continues, case when continues = key then kind
+                                                    else mesh.kind(mesh.noun_of(mesh.field_holding(body, continues)), null) end);
+        if flow is null then
+            perform mesh.refuse(format('several flows have the key %L: say which one is continued, as in %L', continues, 'order ' || continues));
+        end if;
+    elsif kind is not null then
+        flow := mesh.find_flow(key, staged, kind, is_entry or how = 'start', false);
+        if is_entry then
+            perform mesh.remember_entry(kind);
+        end if;
+    end if;
+    headers := replace(headers, '["ce-correlationid","' || staged, '["ce-correlationid","' || flow);
+    if how = 'request' and (continues is not null or not is_entry) then
+        headers := mesh.with_flow_context(headers, flow);
+    end if;
+    if flow <> staged or kind is not null or strpos(headers, '["ce-ctx') > 0 then
+        perform mesh.remember_flow(flow, mesh.header_context(headers));
+    end if;
+    return case when how = 'reaction' then headers else mesh.with_starter(headers, flow, continues) end;
+end
+$$;
+grant execute on routine mesh.join_flow(text,text,text,text,text,text,text,boolean) to public;
+
+create or replace function mesh.join_effect(headers text, ticket jsonb, sent mesh.sent_effect) returns text language plpgsql as $$
+declare
+    how       constant text := case when sent.starts_flow then 'start' when ticket ? 'root' then 'request' else 'reaction' end;
+    continues constant text := case when ticket ? 'root' then coalesce(ticket ->> 'continues', ticket ->> 'flow') end;
+begin
+    if how = 'reaction' and sent.is_entry is not true and sent.context is null then
+        return headers;
+    end if;
+    return mesh.join_flow(headers, sent.type, sent.key, sent.data::text, how, continues, sent.key_field, coalesce(sent.is_entry, false));
+end
+$$;
+grant execute on routine mesh.join_effect(text,jsonb,mesh.sent_effect) to public;
+
+create or replace function mesh.remember_entry(kind bytea) returns void language sql as $$
+    insert into mesh.entry_kind (kind) select remember_entry.kind
+    where not exists (select from mesh.entry_kind e where e.kind = remember_entry.kind)
+$$;
+grant execute on routine mesh.remember_entry(bytea) to public;
+
+create or replace function mesh.with_flow_of_entry(headers text, key text, kind bytea) returns text language plpgsql
+set search_path = pg_catalog, pg_temp as $$
+declare
+    plain constant uuid := mesh.flow_id(key);
+    flow  constant uuid := coalesce(mesh.with_kind(plain, kind), plain);
+    cause constant uuid := mesh.header_flow(headers);
+begin
+    if mesh.first_namesake(cause) = mesh.first_namesake(plain) then
+        return headers;
+    elsif kind is not null then
+        perform mesh.remember_entry(kind);
+        headers := left(headers, -1) || ',["ce-keyflow","' || flow || '"]]';
+    end if;
+    if kind is not null or strpos(headers, '["ce-ctx') > 0 then
+        perform mesh.remember_flow(flow, mesh.header_context(headers));
+    end if;
+    return headers;
+end
+$$;
+grant execute on routine mesh.with_flow_of_entry(text,text,bytea) to public;
+
+create or replace function mesh.with_starter(headers text, flow uuid, continues text) returns text language plpgsql
+set search_path = pg_catalog, pg_temp as $$
+declare
+    staged  constant uuid := nullif(left(split_part(headers, '["ce-startedby","', 2), 36), '');
+    starter uuid := nullif(current_setting('mesh.request_flow', true), '');
+    setting text;
+begin
+    if strpos(headers, '["ce-causationid"') = 0 then
+        setting := set_config('mesh.request_flow', flow::text, true);
+    end if;
+    if staged is null then
+        return headers;
+    elsif continues is not null then
+        starter := mesh.continued_flow(continues, null);
+    elsif strpos(headers, '["mesh-hops","1"]') = 0 or mesh.first_namesake(starter) <> mesh.first_namesake(staged) then
+        starter := null;
+    end if;
+    return replace(headers, '["ce-startedby","' || staged, '["ce-startedby","' || coalesce(starter, staged));
+end
+$$;
+grant execute on routine mesh.with_starter(text,uuid,text) to public;
+
+create or replace function mesh.store_rows(event_id uuid, handler text, finding jsonb, published text) returns void language plpgsql as $$
+declare
+    by_table constant jsonb := case when published is null then finding -> 'by_table' else mesh.add_writes(finding, published) end;
+    password constant text := E'("[^"\\\\]*(?:password|passwd|passphrase|pwd)(?:.?hash|.?digest)?": )"(?:[^"\\\\]|\\\\.)*"';
+begin
+    -- The handler may have switched to a role of its own.
+    if by_table <> '{}' and has_table_privilege('mesh.found_rows', 'update') then
+        insert into mesh.found_rows as stored (event_id, handler, tables, snapshot_start, snapshot_end, started_at)
+        values (event_id, handler, regexp_replace(by_table::text, password, E'\\1"redacted"', 'gi'), (finding ->> 'snapshot')::pg_snapshot,
+                case when published is not null then pg_current_snapshot() end, (finding ->> 'at')::timestamptz)
+        on conflict on constraint found_rows_pkey do update
+        set tables = excluded.tables, transaction_id = excluded.transaction_id, snapshot_start = excluded.snapshot_start,
+            snapshot_end = excluded.snapshot_end, started_at = excluded.started_at, recorded_at = excluded.recorded_at
+        where stored.snapshot_end is null;
+    end if;
+end
+$$;
+
+create or replace function mesh.claim_all(deliveries text) returns text language plpgsql
+set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan set enable_seqscan = off as $$
+declare
+    list       constant jsonb := case when starts_with(deliveries, '["{') then deliveries::jsonb end;
+    line       constant text := case when jsonb_array_length(list) = 1 then list ->> 0 end;
+    ticket     constant jsonb := line;
+    own_name   constant text := ticket ->> 'subscriber';
+    occurrence constant text := ticket ->> 'occurrence';
+    setting    text;
+begin
+    if own_name is not null and occurrence is not null and ticket -> 'attempt' = '1'
+       and not ticket ?| '{letter,reset,rebuild,redo,rehearsal,batch}'
+       and ticket ->> 'server' = extract(epoch from pg_postmaster_start_time())::text
+       and (not ticket ? 'incarnation' or ticket ->> 'incarnation' = mesh.incarnation()) then
+        insert into mesh.inbox (event_id, subscriber, content)
+        select occurrence::uuid, own_name, (ticket ->> 'content')::bigint
+        where not exists (select from mesh.must_wait(own_name, ticket ->> 'key', occurrence::uuid))
+          and not exists (select from mesh.subscriber s where s.name = own_name and s.paused_at is not null)
+        on conflict do nothing;
+        if found then
+            setting := mesh.await_apply();
+            setting := mesh.remember_delivery(ticket);
+            setting := set_config('mesh.deliveries', set_config('mesh.delivery', line, true), true);
+            if current_setting('idle_in_transaction_session_timeout') = '0' then
+                setting := set_config('idle_in_transaction_session_timeout', ticket ->> 'timeout_ms', true);
+            end if;
+            return concat('[{"seed":"', mesh.seed_of(ticket), '"',
+                          case when ticket ? 'step' then ',"saga":' || mesh.lock_ordinary(ticket -> 'step') end, '}]');
+        end if;
+    end if;
+    return mesh.claim_general(deliveries);
+end
+$$;
+comment on function mesh.claim_all is 'Claims the deliveries of one request of the sidecar, in the transaction of the caller';
+
+create or replace function mesh.publish_ordinary(ticket jsonb, effect json) returns uuid language plpgsql as $$
+declare
+    sent        constant mesh.sent_effect := json_populate_record(null::mesh.sent_effect,
+                                                                  case when json_typeof(effect) = 'object' then effect end);
+    revision    constant integer := coalesce(sent.revision, 1);
+    service     constant text := ticket ->> 'service';
+    emitter     text := ticket ->> 'emitter';
+    handler     constant text := split_part(emitter, '@', 1);
+    root        constant uuid := ticket ->> 'root';
+    caused_by   constant uuid := ticket ->> 'id';
+    flow        uuid := ticket ->> 'flow';
+    traceparent constant text := ticket ->> 'traceparent';
+    hops        integer := 0;
+    occurrence  uuid;
+    id          uuid;
+    more        text[];
+    headers     text;
+    setting     text;
+begin
+    if (sent."do" = 'publish' and num_nonnulls(sent.older, sent.context, sent.delay_ms, sent.due_at) = 0 and sent.starts_flow is not true
+        and not ticket ?| '{inherited,gave_up}' and coalesce(current_setting('mesh.context', true), '') = ''
+        and current_setting('transaction_isolation') = 'read committed'
+        and mesh.event_problem(ticket, service, sent.type, sent.key, sent.data, emitter, revision) is null
+        and mesh.declaration_problem(sent.type, case when root is not null then handler end, sent.data) is null) is not true then
+        return null;
+    elsif root is null then
+        hops := (ticket ->> 'hops')::integer + 1;
+    else
+        flow := coalesce(flow, mesh.flow_id(sent.key));
+    end if;
+    perform from mesh.held_event limit 1;
+    if found or (hops <= 32 and flow <> '00000000-0000-0000-0000-000000000000') is not true then
+        return null;
+    end if;
+
+    -- A request's first event is counted too, although it has the request's own id.
+    occurrence := coalesce(root, (ticket ->> 'occurrence')::uuid);
+    occurrence := mesh.next_occurrence(occurrence, concat(service, '/', handler));
+    occurrence := coalesce(root, occurrence);
+    id := mesh.version_id(occurrence, substr(split_part(sent.type, '.', 3), 2)::integer);
+    emitter := concat(service, '/', emitter, case when emitter = handler then '@0' end);
+    if root is not null then
+        more := case when ticket ? 'digest' then array[['ce-requestdigest', ticket ->> 'digest']] end;
+        setting := set_config('mesh.delivery', (ticket || jsonb_build_object('id', id))::text, true);
+    end if;
+    headers := mesh.spell_headers(id, occurrence, sent.type, revision, sent.key, flow, emitter, hops, caused_by, traceparent, more);
+    if root is not null or sent.is_entry then
+        headers := mesh.join_effect(headers, ticket, sent);
+    end if;
+    return mesh.insert_event(id, sent.type, sent.key, mesh.bucket(sent.key), headers, sent.data::text);
+end
+$$;
+
+create or replace function mesh.claim_redo(delivery text) returns text language plpgsql set search_path = pg_catalog, pg_temp as $$
+declare
+    ticket   constant jsonb := delivery;
+    root     constant uuid := ticket ->> 'root';
+    first    constant uuid := ticket #>> '{redo,events,0,id}';
+    -- The stream has only digests of the `Idempotency-Key` and of the request, which `mesh.claim_scoped_key` looks for too.
+    restored constant text := 'restored ' || split_part(ticket ->> 'digest', '.', 1);
+    setting  text;
+begin
+    if root is null or first is null then
+        raise exception 'mesh.claim_redo: pass the attribute `delivery` of the sidecar''s request' using errcode = 'invalid_parameter_value';
+    end if;
+    -- A request has no row in the inbox. Its events show that it is done, once a concurrent redo has ended.
+    perform pg_advisory_xact_lock(hashtextextended('mesh/redo/' || root, 0));
+    if (ticket ->> 'server')::numeric <> (select extract(epoch from pg_postmaster_start_time()))
+       or exists (select from mesh.outbox where event_id = first union all select from mesh.outbox_sent where event_id = first) then
+        return 'null';
+    end if;
+    delete from mesh.idempotency i
+    where i.operation = ticket ->> 'subscriber' and i.key = restored and i.scope in ('', split_part(ticket ->> 'digest', '.', 3));
+    perform mesh.await_apply();
+    setting := set_config('mesh.request', jsonb_build_object(
+        'key', restored, 'fingerprint', encode(convert_to(split_part(ticket ->> 'digest', '.', 2), 'UTF8'), 'hex'))::text, true);
+    setting := set_config('mesh.delivery', delivery, true);
+    return '{"seed":"' || mesh.seed_of(ticket) || '"}';
+end
+$$;
+comment on function mesh.claim_redo is
+    'Begins the redo of a lost request, in the transaction of the caller, or returns null if it is done';
+
+create or replace function mesh.admit_request(service text, sent mesh.sent_request, out ticket jsonb, out answer text) language plpgsql as $$
+declare
+    inherited   jsonb;
+    problem     text;
+    fingerprint bytea;
+    caller      text;
+    claim       record;
+    key         text;
+    digest      text;
+    path        json;
+    recorded    text;
+begin
+    if sent.context <> '{}' then
+        select jsonb_object_agg('ce-ctx' || name, value),
+               case when not bool_and(length(name) <= 17 and name collate "C" ~ '^[a-z0-9]+$' and mesh.is_header_token(value))
+                        then 'a context value must be 1 to 128 visible ASCII characters without % and ", and its name 1 to 17 '
+                             'lower-case letters and digits'
+                    when count(*) > 8 or sum(length(name) + length(value)) > 512
+                        then 'the context may have at most 8 values, and 512 bytes of names and values' end
+        into inherited, problem from jsonb_each_text(sent.context) as _ (name, value);
+        if problem is not null and sent.route is null then
+            perform mesh.refuse(problem);
+        elsif problem is not null then
+            answer := mesh.problem(400, 'bad-request', problem);
+            return;
+        end if;
+    end if;
+
+    if sent.idempotency_key is not null and sent.rerun is null then
+        -- `jsonb` sorts the fields, so neither their order nor the spacing counts.
+        fingerprint := sha256(convert_to(jsonb_build_array(
+            split_part(sent.route, ' ', 1), sent.operation, nullif(sent.path, '{}'), sent.body::jsonb, inherited)::text, 'UTF8'));
+        -- An older library sends no `credentials`, and names no user although it may have one.
+        caller := case when sent.credentials is not null then jsonb_build_array(inherited, sent.user_id)::text end;
+        claim := mesh.claim_scoped_key(sent.operation, sent.idempotency_key, fingerprint, caller, sent.credentials);
+        if claim.answer is not null then
+            answer := claim.answer;
+            return;
+        end if;
+        key := claim.key;
+        digest := claim.digest;
+    end if;
+
+    if sent.recorded and sent.route is not null and sent.rerun is null then
+        -- The form of the runtime's `Record`. A path's parameters are text.
+        if sent.path <> '{}' then
+            path := (select json_object_agg(name, value) from jsonb_each_text(sent.path) as _ (name, value) where value is not null);
+        end if;
+        recorded := '{' || concat_ws(',', '"mesh.route":' || to_json(sent.route), '"mesh.path":' || path, '"mesh.body":' || sent.body) || '}';
+    end if;
+    ticket := jsonb_strip_nulls(jsonb_build_object(
+        'service', service, 'subscriber', sent.operation, 'emitter', sent.operation,
+        'root', coalesce(mesh.parse_uuid(sent.rerun), mesh.uuid_v7()), 'digest', digest, 'inherited', inherited,
+        'traceparent', case when length(sent.traceparent) = 55 and sent.traceparent ~ '^00-[0-9a-f]+-[0-9a-f]+-[0-9a-f][0-9a-f]$'
+                            then sent.traceparent end,
+        'key', key, 'fingerprint', encode(fingerprint, 'hex'), 'record', recorded));
+end
+$$;
+comment on function mesh.admit_request is
+    'Claims the key of a request and returns its ticket, or else the answer that it gets without running';
+
+create or replace function mesh.claim_scoped_key(
+    operation text, header text, fingerprint bytea, caller text, credentials text, out key text, out digest text, out answer text)
+language plpgsql set search_path = pg_catalog, pg_temp as $$
+#variable_conflict use_variable
+declare
+    malformed constant text := 'must be 1 to 255 visible ASCII characters';
+    lock      text;
+    scope     text;
+    restored  text;
+    is_locked boolean;
+    stored    mesh.idempotency;
+begin
+    key := btrim(header, ' ' || chr(9));
+    if starts_with(key, '"') then
+        key := regexp_replace(substring(key from E'^"((?:[^"\\\\]|\\\\["\\\\])*)"$'), E'\\\\(.)', E'\\1', 'g');
+    end if;
+    if (length(key) <= 255 and key collate "C" ~ '^[!-~]+$') is not true then
+        answer := mesh.problem(400, 'bad-request', 'Idempotency-Key ' || malformed, 'Idempotency-Key', malformed);
+        return;
+    end if;
+    lock := concat_ws(chr(31), 'mesh/http', operation, key);
+    scope := mesh.digest(convert_to(lock || chr(31) || caller, 'UTF8'));
+    digest := concat_ws('.', mesh.digest(convert_to(lock, 'UTF8')), mesh.digest(convert_to(lock, 'UTF8') || fingerprint), scope, credentials);
+    -- The shared lock keeps out an older build, which locks the key for all callers.
+    is_locked := case when scope is null then pg_try_advisory_xact_lock(hashtextextended(lock, 0))
+                      else pg_try_advisory_xact_lock_shared(hashtextextended(lock, 0))
+                           and pg_try_advisory_xact_lock(hashtextextended(scope, 0)) end;
+    if not is_locked then
+        answer := mesh.problem(409, 'request-in-progress',
+                               'a request with this Idempotency-Key is still running; its reply can be had by repeating it');
+        return;
+    end if;
+    -- Recovery stores the key of a lost request under its digest. With `in`, a plan from an empty table might read all keys.
+    restored := 'restored ' || split_part(digest, '.', 1);
+    if scope is null then
+        select i.* into stored
+        from (values (key), (restored)) as wanted (spelling),
+             lateral (select * from mesh.idempotency i where i.operation = operation and i.key = wanted.spelling offset 0) as i;
+    else
+        select i.* into stored
+        from (values (key, scope), (key, ''), (restored, scope), (restored, '')) as wanted (spelling, owner),
+             lateral (select * from mesh.idempotency i
+                      where i.operation = operation and i.key = wanted.spelling and i.scope = wanted.owner offset 0) as i;
+    end if;
+    if found then
+        answer := mesh.stored_answer(stored, fingerprint, digest, credentials);
+    end if;
+end
+$$;
+grant execute on routine mesh.claim_scoped_key(text,text,bytea,text,text) to public;
+
+create or replace function mesh.stored_answer(stored mesh.idempotency, fingerprint bytea, digest text, credentials text) returns text
+language plpgsql stable as $$
+declare
+    reused  constant text := 'was used for a request with another path, body or credentials';
+    refusal jsonb;
+    headers jsonb;
+begin
+    if stored.fingerprint not in (fingerprint, convert_to(split_part(digest, '.', 2), 'UTF8'))
+       or stored.scope <> '' and stored.credentials <> credentials then
+        refusal := mesh.problem(422, 'idempotency-key-reused', 'this Idempotency-Key ' || reused, 'Idempotency-Key', reused);
+        -- An older build took its fingerprint with the secrets in it, which a library sends only when it is told so.
+        return refusal || case when stored.scope = '' then jsonb '{"unscoped": true}' else '{}' end;
+    end if;
+    select jsonb_object_agg(pair ->> 0, pair -> 1) into headers from jsonb_array_elements(stored.headers::jsonb) as pair;
+    return '{"replayed":true,"reply":{' || concat_ws(',',
+        '"status":' || stored.status, '"location":' || (headers -> 'location')::text,
+        '"awaiting":' || (headers -> 'mesh-awaited-key')::text, '"body":' || nullif(convert_from(stored.body, 'UTF8'), '')) || '}}';
+end
+$$;
+grant execute on routine mesh.stored_answer(mesh.idempotency,bytea,text,text) to public;
+
+create or replace function mesh.continue_flow(key text) returns text language plpgsql set search_path = pg_catalog, pg_temp as $$
+declare
+    ticket  constant jsonb := nullif(current_setting('mesh.delivery', true), '');
+    flow    constant uuid := nullif(mesh.flow_id(key), '00000000-0000-0000-0000-000000000000');
+    setting text;
+begin
+    if (ticket ? 'root') is not true then
+        perform mesh.refuse('only a request can continue another flow: a delivery is in the flow of its event');
+    elsif flow is null or key = '' then
+        perform mesh.refuse(format('%L is not the key of a flow', key));
+    end if;
+    setting := set_config('mesh.delivery', (ticket || jsonb_build_object('flow', flow, 'continues', key))::text, true);
+    return 'null';
+end
+$$;
+comment on function mesh.continue_flow is 'Puts the events of the claimed request into the flow that began with this key, or has this id';
+
+create or replace function mesh.finish_request(ticket jsonb, reply json, first_event uuid) returns void language plpgsql
+set search_path = pg_catalog, pg_temp as $$
+declare
+    request constant jsonb := current_setting('mesh.request');
+    body    constant text := reply -> 'body';
+    status  constant text := reply ->> 'status';
+    missing jsonb;
+begin
+    if (status ~ '^[2-5][0-9][0-9]$') is not true then
+        raise exception 'mesh.apply: a request needs a `reply` with a `status`' using errcode = 'invalid_parameter_value';
+    end if;
+    if ticket ? 'redo' then
+        select e into missing from jsonb_array_elements(ticket #> '{redo,events}') as e
+        where not exists (select from mesh.outbox o
+                          where (o.event_id::text, o.event_type, o.partition_key) = (e ->> 'id', e ->> 'type', e ->> 'key')
+                            and convert_from(o.payload, 'UTF8')::jsonb = (e ->> 'body')::jsonb)
+        limit 1;
+        if found then
+            perform mesh.refuse(format('the stream holds %s %s, which this transaction has not published again',
+                                       missing ->> 'type', missing ->> 'id'));
+        end if;
+    end if;
+    if request ->> 'record' is not null and first_event is not null then
+        insert into mesh.request (event_id, request) values (first_event, request ->> 'record') on conflict do nothing;
+    elsif request ->> 'record' is not null and ticket ? 'flow' then
+        perform mesh.record_silent_request(ticket, (ticket ->> 'flow')::uuid, request ->> 'record');
+    end if;
+    if request ->> 'key' is not null then
+        insert into mesh.idempotency (operation, key, scope, credentials, fingerprint, root_id, status, headers, body)
+        values (ticket ->> 'subscriber', request ->> 'key',
+                coalesce(split_part(ticket ->> 'digest', '.', 3), ''), split_part(ticket ->> 'digest', '.', 4),
+                decode(request ->> 'fingerprint', 'hex'), (ticket ->> 'root')::uuid,
+                status::smallint, mesh.reply_headers(reply ->> 'location', reply ->> 'awaiting', body),
+                convert_to(coalesce(body, ''), 'UTF8'));
+    end if;
+end
+$$;
+
+create or replace function mesh.finish_requests(tickets jsonb[], members json[], effects mesh.effect[]) returns void language plpgsql as $$
+begin
+    insert into mesh.request (event_id, request)
+    select distinct on (e.place) (e.versions[1]).id, tickets[e.place] ->> 'record'
+    from unnest(effects) with ordinality e where e.action = 'publish' and tickets[e.place] ? 'record'
+    order by e.place, e.ordinality
+    on conflict do nothing;
+
+    perform mesh.record_silent_request(ticket || jsonb_build_object('continues', member -> 'flow'), mesh.flow_id(member ->> 'flow'),
+                                       ticket ->> 'record')
+    from unnest(tickets, members) with ordinality as m (ticket, member, place)
+    where case when ticket ? 'record' and m.place not in (select e.place from unnest(effects) e where e.action = 'publish')
+               then member ->> 'flow' is not null end;
+
+    insert into mesh.idempotency (operation, key, scope, credentials, fingerprint, root_id, status, headers, body)
+    select ticket ->> 'subscriber', ticket ->> 'key', split_part(ticket ->> 'digest', '.', 3), split_part(ticket ->> 'digest', '.', 4),
+           decode(ticket ->> 'fingerprint', 'hex'), (ticket ->> 'root')::uuid,
+           -- The column refuses the null that a bad status becomes.
+           case when head.status ~ '^[2-5][0-9][0-9]$' then head.status::smallint end,
+           mesh.reply_headers(head.location, head.awaiting, reply.body), convert_to(coalesce(reply.body, ''), 'UTF8')
+    from unnest(tickets, members) as _ (ticket, member),
+         json_to_record(member -> 'reply') as head (status text, location text, awaiting text),
+         cast(member #> '{reply,body}' as text) as reply (body)
+    where ticket ? 'key' and member is not null;
+end
+$$;
+
+create or replace function mesh.record_silent_request(ticket jsonb, flow uuid, record text) returns void language plpgsql
+set search_path = pg_catalog, pg_temp as $$
+declare
+    added constant text := jsonb_build_object(
+        'mesh.operation', ticket -> 'subscriber', 'mesh.context', coalesce(ticket -> 'inherited', '{}'));
+begin
+    insert into mesh.request (event_id, flow_id, request, recorded_at)
+    values ((ticket ->> 'root')::uuid, coalesce(mesh.continued_flow(ticket ->> 'continues', null), flow),
+            left(record, -1) || ',' || substr(added, 2), clock_timestamp())
+    on conflict do nothing;
+end
+$$;
+
+create or replace function mesh.stage(event_type text, key text, body json, cause jsonb, inout emitter text, revision integer,
+                                      due_at timestamptz, delay interval,
+                                      out id uuid, out flow uuid, out caused_by uuid, out bucket integer, out headers text)
+language plpgsql set search_path = pg_catalog, pg_temp set jit = off as $$
+declare
+    ticket constant jsonb := case when cause is null or cause ? 'delivery' then nullif(current_setting('mesh.delivery', true), '') end;
+    staged record := mesh.stage_under(ticket, null, event_type, key, body, cause, emitter, revision, due_at, delay);
+begin
+    emitter := staged.emitter;
+    id := staged.id;
+    caused_by := staged.caused_by;
+    bucket := staged.bucket;
+    headers := mesh.join_flow(staged.headers, event_type, key, body::text,
+                              case when ticket ? 'root' or caused_by is null then 'request' else 'reaction' end,
+                              ticket ->> 'continues', null, false);
+    flow := mesh.header_flow(headers);
+end
+$$;
+
+create or replace function mesh.stage_effect(place bigint, ticket jsonb, ordinal integer, sent mesh.sent_effect, first_key text)
+returns mesh.effect language plpgsql as $$
+declare
+    context  text;
+    delay    interval;
+    due      timestamptz;
+    staged   record;
+    newest   mesh.staged;
+    versions mesh.staged[];
+begin
+    if ticket = 'false' then
+        perform mesh.refuse('a delivery that mesh.claim_all has not claimed can have no effects');
+    elsif sent.starts_flow and sent."do" <> 'publish' then
+        perform mesh.refuse('only `publish` can have `starts_flow`');
+    elsif sent."do" = 'cancel' then
+        return row(place, sent."do", sent.event, sent.key, null, null, null, null, null, true)::mesh.effect;
+    elsif sent."do" = 'publish' and num_nonnulls(sent.delay_ms, sent.due_at) = 0 then
+        due := null;
+    elsif sent."do" = 'schedule' and num_nonnulls(sent.delay_ms, sent.due_at) = 1
+          and coalesce(sent.delay_ms between 0 and 3e13, sent.due_at between '0001-01-01Z' and '9999-12-31Z') then
+        delay := make_interval(secs => sent.delay_ms / 1000);
+        -- When a lost delivery is repeated, a delay counts from its original time.
+        due := coalesce(sent.due_at, coalesce((ticket #>> '{redo,time}')::timestamptz, clock_timestamp()) + delay);
+    else
+        perform mesh.refuse('an effect is `publish`, `cancel`, or `schedule` with a `delay_ms` from 0 or a `due_at`');
+    end if;
+
+    if sent.context is not null then
+        context := coalesce(current_setting('mesh.context', true), '');
+        perform mesh.set_context(added.key, added.value) from jsonb_each_text(sent.context) as added;
+    end if;
+    staged := mesh.stage_under(ticket, ordinal, sent.type, sent.key, sent.data, null, 'sql', coalesce(sent.revision, 1), sent.due_at, delay);
+    if sent.context is not null then
+        context := set_config('mesh.context', context, true);
+    end if;
+
+    newest := row(staged.id, sent.type, sent.key, staged.bucket, staged.headers, sent.data::text)::mesh.staged;
+    if sent.starts_flow then
+        -- A request that continues no flow is in that of its first event.
+        newest.headers := mesh.in_own_flow(newest.headers, sent.key, coalesce((ticket ->> 'flow')::uuid, mesh.flow_id(first_key)));
+    end if;
+    newest.headers := mesh.join_effect(newest.headers, ticket, sent);
+    if sent.older is not null then
+        versions := array(select mesh.older_version(ticket, newest, older) from json_array_elements(sent.older) as older);
+    end if;
+    return row(place, sent."do", split_part(sent.type, '.', 1) || '.' || split_part(sent.type, '.', 2), sent.key, versions || newest,
+               due, mesh.header_flow(newest.headers), staged.caused_by, staged.emitter, true)::mesh.effect;
+end
+$$;
+comment on function mesh.stage_effect is 'Checks one effect of a library, and gives each version of its event an id and headers';
+
+create or replace function mesh.stage_effects(tickets jsonb[], members json[]) returns mesh.effect[] language plpgsql as $$
+declare
+    is_declared constant boolean := exists (select from mesh.declaration where paused_until is null or paused_until < now());
+    listed      record;
+    place       bigint;
+    ticket      jsonb;
+    ordinal     integer;
+    first_event mesh.staged;
+    -- The emitter and the type that were last found in the declarations.
+    declared    text[];
+    effect      mesh.effect;
+    effects     mesh.effect[] := '{}';
+begin
+    for listed in
+        select member.place, outcome.flow, unnest(outcome.effects) as sent
+        from unnest(members) with ordinality as member (json, place),
+             json_to_record(member.json) as outcome (flow text, effects mesh.sent_effect[])
+    loop
+        if place is distinct from listed.place then
+            place := listed.place;
+            ticket := tickets[place];
+            ordinal := 0;
+            first_event := null;
+            if listed.flow is not null and ticket ? 'root' then
+                ticket := ticket || jsonb_build_object('flow', mesh.flow_id(listed.flow), 'continues', listed.flow);
+            end if;
+        elsif first_event.id is not null and not ticket ? 'id' then
+            -- A request's first event causes the later ones.
+            ticket := ticket || jsonb_build_object('id', first_event.id);
+        end if;
+
+        effect := mesh.stage_effect(place, ticket, ordinal, listed.sent, first_event.key);
+        if effect.action = 'cancel' then
+            effect.is_valid := effect.event collate "C" ~ '^[a-z0-9_]+[.][a-z0-9_]+$' and mesh.is_header_token(effect.key)
+                and (not is_declared or exists (select from mesh.declared_event where starts_with(event_type, effect.event || '.')));
+        else
+            ordinal := ordinal + 1;
+            if is_declared and ticket ? 'root' and declared is distinct from array[ticket ->> 'emitter', (listed.sent).type] then
+                effect.is_valid := exists (select from mesh.declared_event
+                                           where event_type = (listed.sent).type and ticket ->> 'emitter' = any (emitters));
+                declared := case when effect.is_valid then array[ticket ->> 'emitter', (listed.sent).type] end;
+            end if;
+        end if;
+        if effect.action = 'publish' and first_event.id is null then
+            first_event := effect.versions[cardinality(effect.versions)];
+        end if;
+        effects := array_append(effects, effect);
+    end loop;
+    return effects;
+end
+$$;
+comment on function mesh.stage_effects is 'Stages the effects of all members of a batch, in their order';
+
+create or replace function mesh.claim_key(operation text, header text, fingerprint bytea, out key text, out digest text, out answer text)
+language sql set search_path = pg_catalog, pg_temp as $$
+    select * from mesh.claim_scoped_key(operation, header, fingerprint, null, null)
+$$;
+comment on function mesh.claim_key is 'Unused, except by a request that is running during the upgrade from 0.5.0';
