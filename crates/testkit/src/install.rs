@@ -17,7 +17,7 @@
 //! |---|---|---|---|---|
 //! | PostgreSQL | 15 | 18.6 | yes | 18.6 |
 //! | PostgreSQL for TLS tests | 15, with TLS | 17.10 | yes | 17.10 |
-//! | nats-server | 2.14 | | | 2.15.1 |
+//! | nats-server | 2.14.6 | | | 2.15.1 |
 //! | Helm 3, Helm 4 | 3.17, any | 3.17.3, 4.2.0 | | 3.17.3, 4.3.1 |
 //! | kubectl | 1.29 | 1.34.3 | | 1.37.1 |
 //! | hadolint | 2.12 | | | 2.15.1 |
@@ -85,7 +85,7 @@ pub use version::Version;
 /// The oldest PostgreSQL that is supported.
 pub const POSTGRES_OLDEST: Version = Version::new(15, 0, 0);
 /// The oldest nats-server that is supported.
-pub const NATS_SERVER_OLDEST: Version = Version::new(2, 14, 0);
+pub const NATS_SERVER_OLDEST: Version = Version::new(2, 14, 6);
 
 const POSTGRES_FORGE: Forge<'_> =
     Forge { product: "PostgreSQL", package: "postgresql", version: "18.6", program: "postgres" };
@@ -204,7 +204,7 @@ pub async fn postgres_major(major: u32) -> Result<PostgresPrograms> {
     .await
 }
 
-/// Finds nats-server 2.14 or newer, or installs the pinned one. The answer is kept for the life of this process.
+/// Finds nats-server 2.14.6 or newer, or installs the pinned one. The answer is kept for the life of this process.
 ///
 /// # Errors
 /// [`Error::Unavailable`] with the remedy when there is none and it cannot be installed.

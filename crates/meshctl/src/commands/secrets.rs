@@ -39,6 +39,7 @@ pub(crate) enum Verb {
     /// Every subcommand prints all objects, and can be repeated. Repeat this one for a new service or bucket.
     ///
     /// Every subcommand also writes nats-server/ in the folder, with a whole configuration and the certificate for one server.
+    /// Your edits of its section `jetstream`, such as `max_file_store`, stay.
     Create {
         #[command(flatten)]
         folder: Folder,

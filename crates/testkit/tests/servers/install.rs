@@ -152,16 +152,16 @@ fn another_version_is_installed_beside_it() {
 #[test]
 fn a_server_on_the_path_is_taken_if_it_is_new_enough() {
     let machine = Machine::with_pip();
-    machine.program("nats-server", "#!/bin/sh\necho nats-server: v2.14.0\n");
+    machine.program("nats-server", "#!/bin/sh\necho nats-server: v2.14.6\n");
     let output = machine.seeker("").output().unwrap();
-    assert_eq!(found(&output), format!("2.14 {}/nats-server", machine.path("bin").display()));
+    assert_eq!(found(&output), format!("2.14.6 {}/nats-server", machine.path("bin").display()));
     assert_eq!((installing(&output), machine.calls()), (0, String::new()));
 
     let pinned = machine.seeker("").env("TESTKIT_SERVERS", "pinned").output().unwrap();
     assert!(found(&pinned).starts_with("2.15.1 "), "{pinned:?}");
 
     let chosen = machine.seeker("").env("TESTKIT_NATS_SERVER", machine.path("bin/nats-server")).output().unwrap();
-    assert!(found(&chosen).starts_with("2.14 "), "{chosen:?}");
+    assert!(found(&chosen).starts_with("2.14.6 "), "{chosen:?}");
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn a_server_that_is_too_old_is_skipped_with_the_reason() {
     let output = machine.seeker("").output().unwrap();
     assert!(found(&output).starts_with("2.15.1 "), "{output:?}");
     let printed = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(printed.contains("nats-server is 2.9.25, older than 2.14)"), "{printed}");
+    assert!(printed.contains("nats-server is 2.9.25, older than 2.14.6)"), "{printed}");
 }
 
 #[test]

@@ -12,10 +12,11 @@ use streams::{Action, Plan, Verdict};
 use super::{Check, Finding};
 use crate::commands::outbox::Outbox;
 
-/// The oldest server version with the features that the mesh uses: atomic batches with deduplication, and consumer reset.
-const OLDEST_SERVER: (u64, u64) = (2, 14);
+/// 2.14 has the features that the mesh uses: atomic batches with deduplication, and consumer reset. Its earlier patches can lose
+/// events at a power cut (nats-server#8475), and refuse them after a restart with half of the disk free (nats-server#8322).
+const OLDEST_SERVER: (u64, u64, u64) = (2, 14, 6);
 /// Older servers sync every message of an atomic batch, so batches do not speed up the relay.
-const RECOMMENDED_SERVER: (u64, u64) = (2, 15);
+const RECOMMENDED_SERVER: (u64, u64, u64) = (2, 15, 0);
 /// An event that is unpublished for longer than this is stuck, not a transient backlog.
 const STALE_SECONDS: f64 = 30.0;
 
@@ -26,24 +27,25 @@ const NAMED: &str = "fix the reported problem; see docs/errors.md";
 
 pub(super) fn version(version: &str) -> Check {
     let mut numbers = version.split(['.', '-']).map_while(|number| number.parse::<u64>().ok());
-    let found = (numbers.next().unwrap_or_default(), numbers.next().unwrap_or_default());
+    let mut next = || numbers.next().unwrap_or_default();
+    let found = (next(), next(), next());
     let detail = format!("nats-server {version}");
     if found >= RECOMMENDED_SERVER {
         return Check::ok("server version", detail);
     }
     if found >= OLDEST_SERVER {
-        let (major, minor) = RECOMMENDED_SERVER;
+        let (major, minor, _) = RECOMMENDED_SERVER;
         return Check::ok(
             "server version",
             format!("{detail}; {major}.{minor} is recommended: it syncs batches far less often"),
         );
     }
-    let (major, minor) = OLDEST_SERVER;
+    let (major, minor, patch) = OLDEST_SERVER;
     Check::failed(
         Finding::ServerTooOld,
         "server version",
         detail,
-        format!("upgrade nats-server to {major}.{minor} or newer"),
+        format!("upgrade nats-server to {major}.{minor}.{patch} or newer"),
     )
 }
 

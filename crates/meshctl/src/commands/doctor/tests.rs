@@ -19,9 +19,10 @@ fn outbox(pending: u64, oldest: f64, failed: u64) -> Outbox {
 }
 
 #[test]
-fn a_server_before_2_14_is_too_old() {
+fn a_server_before_2_14_6_is_too_old() {
     for (version, state) in [
-        ("2.14.0", State::Ok),
+        ("2.14.5", State::Failed),
+        ("2.14.6", State::Ok),
         ("2.15.1", State::Ok),
         ("3.0.0", State::Ok),
         ("2.15.0-dev", State::Ok),
@@ -30,7 +31,7 @@ fn a_server_before_2_14_is_too_old() {
         ("", State::Failed),
     ] {
         assert_eq!(checks::version(version).state, state, "{version}");
-        assert_eq!(checks::version(version).detail.contains("2.15 is recommended"), version == "2.14.0", "{version}");
+        assert_eq!(checks::version(version).detail.contains("2.15 is recommended"), version == "2.14.6", "{version}");
     }
 }
 

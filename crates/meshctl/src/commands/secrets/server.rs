@@ -1,9 +1,10 @@
 //! Writes the files of a single nats-server: its whole configuration, and its certificate. They hold no user's private key.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use cli_base::json::read_json;
 use client::seeds::write_private;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::certificates::FOR_CLIENTS;
 use super::keyring::Keyring;
@@ -17,11 +18,19 @@ pub(super) fn write(keyring: &Keyring) -> anyhow::Result<PathBuf> {
     // Monitoring has no authentication.
     config["http"] = "127.0.0.1:8222".into();
     config["tls"] = json!({ "cert_file": certificate, "key_file": key });
-    // The server's own default is a temporary folder, and a sync every two minutes.
-    config["jetstream"] = json!({ "store_dir": "data", "sync_interval": "always" });
-    write_private(&folder.join("nats-server.conf"), format!("{config:#}\n").as_bytes())?;
+    let file = folder.join("nats-server.conf");
+    config["jetstream"] = jetstream(&file)?;
+    write_private(&file, format!("{config:#}\n").as_bytes())?;
     for name in [certificate, key] {
         write_private(&folder.join(name), &renewal::read(&keyring.folder, name)?)?;
     }
     Ok(folder)
+}
+
+/// An existing file keeps this section, which has to fit the server's disk, and which a reload cannot always change.
+fn jetstream(file: &Path) -> anyhow::Result<Value> {
+    let mut existing: Value = if file.exists() { read_json(file)? } else { Value::Null };
+    // The server's own defaults are a temporary folder, a sync every two minutes, and a share of what is free at each start.
+    let new = || json!({ "store_dir": "data", "sync_interval": "always", "max_file_store": "8G" });
+    Ok(existing.get_mut("jetstream").map_or_else(new, Value::take))
 }
