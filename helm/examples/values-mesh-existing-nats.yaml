@@ -9,7 +9,8 @@ provisioning:
   consumers:
     loyalty:
       description: What gives and takes points
-      metadata: { mesh.order: across_replicas, mesh.key_order: across_subscribers }
+      # It also awards points for the payments that the stream still holds.
+      deliver_policy: all
       filter_subjects:
         - evt.payments.payment_processed.v1.*
         - evt.payments.refund_issued.v1.*

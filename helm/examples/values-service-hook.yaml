@@ -12,3 +12,10 @@ migrations:
   mode: hook
 autoscaling:
   mode: hpa
+# A deposit creates money, so it needs a token.
+extraEnv:
+  - name: PAYMENTS_API_TOKEN
+    valueFrom:
+      secretKeyRef:
+        name: api-tokens
+        key: payments

@@ -3,7 +3,7 @@
 # that enforces policies.
 #
 # Your NATS needs JetStream with `sync_interval: always`, and the mesh's users. The chart `mesh` renders those from the output of
-# `meshctl nats keys`; for a new mesh, set `authorization.accounts=separate`.
+# `meshctl nats keys`, with `authorization.accounts=separate` for a new mesh.
 global:
   nats:
     url: nats://nats.nats.svc:4222

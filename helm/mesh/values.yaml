@@ -49,7 +49,7 @@ nats:
 server:
   # -- Whether to install it. It needs `global.defaultSecrets`.
   enabled: false
-  # -- Its image, 2.14 or newer, with `nats-server` on its PATH. A name without a registry gets `global.imageRegistry`, here and in
+  # -- Its image, 2.14.6 or newer, with `nats-server` on its PATH. A name without a registry gets `global.imageRegistry`, here and in
   # `devStack`, unless the installed server already pulls from Docker Hub.
   image: nats:2.15.1
   # -- Servers: 1, 3 or 5. They spread over nodes. The stream and buckets default to as many replicas.
@@ -93,8 +93,9 @@ authorization:
   # -- Teams' users, as `meshctl nats permissions --catalogue` prints them. Each needs a key.
   users: []
   # -- `separate` gives each of these services its own NATS account; choose it for a new mesh. With `shared`, a compromised service can
-  # delete the streams. They do not move when this changes: see UPGRADING.md.
-  accounts: shared
+  # delete the streams. They do not move when this changes: see UPGRADING.md. `publicKeys` requires this value, unless Helm can read it
+  # from the installed release.
+  accounts: ""
   # -- Namespace of that ConfigMap, which must be the NATS server's. Defaults to the release's.
   namespace: ""
 
@@ -110,13 +111,13 @@ provisioning:
   mode: job
   # -- For `nack`: the `Account` resource to connect with. Defaults to the controller's own connection.
   nackAccount: ""
-  # -- Replicas of the stream and buckets: 1, 3 or 5. Defaults to `nats/`. A stream that has more keeps them.
+  # -- Replicas of the stream and buckets: 1, 3 or 5. A first install on your own NATS requires it. A stream that has more keeps them.
   streamReplicas: null
   # -- Days that the stream keeps events; 0 is without a limit. Defaults to `nats/`. The inboxes in `nats/buckets/` then keep entries at
   # least twice as long; one in `buckets` must set its own `max_age`.
   maxAgeDays: null
-  # -- Size limit of the stream in bytes, beyond which it refuses events. Defaults to `nats/`. The Job refuses to remove a limit, or to set
-  # one that is nearly reached.
+  # -- Size limit of the stream in bytes, beyond which it refuses events; -1 is without a limit. A first install on your own NATS requires
+  # it. The Job refuses to remove a limit, or to set one that is nearly reached.
   maxBytes: null
   # -- Bytes that each bucket without a `max_bytes` of its own may hold, for a NATS account that requires a limit of every stream.
   bucketMaxBytes: null
@@ -125,7 +126,8 @@ provisioning:
   # -- Shop services that are not installed, such as `notifications`. Their consumers and buckets are not created; existing ones stay.
   without: []
   # -- Teams' durable consumers by service name, in the JetStream API's format. `filter_subjects` is required; other fields default to those
-  # in `nats/consumers/`.
+  # in `nats/consumers/`. Each gets `mesh.order`, and `mesh.key_order` unless `buckets` has `inbox_NAME`; its `metadata` overrides them.
+  # A new one needs a `deliver_policy` if the stream already holds events for it, and always with `nack`.
   # The team then sets `provisioning.enabled=false` in its own release. Declare each subscriber in the consumer's `metadata`, as
   # in
   # `mesh.subscriber.award-points: '{"event":"payments.payment_processed","majors":[1]}'`.
@@ -322,11 +324,11 @@ devStack:
   # -- A project's services to install in the same release, each with a database. A value is the text of the service's file in
   # helm/values/, so pass it as `--set-file devStack.services.NAME=FILE`.
   services: {}
-  # -- Values of the chart `service` that override those files, such as `image.tag`.
+  # -- Values of the chart `service` that override those files. They need `image.tag`.
   serviceValues:
     replicaCount: 1
   nats:
-    # -- Image of the NATS server, 2.14 or newer.
+    # -- Image of the NATS server, 2.14.6 or newer.
     image: nats:2.15.1
     # -- Size of its volume. It cannot be changed later.
     storage: 2Gi

@@ -13,8 +13,8 @@ image:
   registry: ""
   # -- Image name, required. Its entry point must be the service's program.
   repository: ""
-  # -- Image tag. Defaults to 0.1.0, or to the chart's `appVersion` for an image below `event-mesh/`. In a file, quote it: YAML reads
-  # 1.0 as 1.
+  # -- Image tag. It or `digest` is required, except for an image below `event-mesh/`, which defaults to the chart's `appVersion`. In a
+  # file, quote it: YAML reads 1.0 as 1.
   tag: ""
   # -- Image digest, `sha256:` and 64 hex digits. Overrides the tag.
   digest: ""
@@ -162,7 +162,7 @@ sidecar:
   # migrated. Alembic does not, so the chart runs it through `sagamesh.alembic`, unless a shell or a script of yours starts it.
   migrate: []
   # -- The program's variables, by name. They override `extraEnvFrom`; `extraEnv` overrides them, and null removes one.
-  # `meshctl sync` copies them from `env` in mesh.toml, except for `MESH_` names and values with `{data}`.
+  # `meshctl sync` sets only the size of the library's pool here, and nothing from `env` in mesh.toml.
   env: {}
   # -- The port on which the program listens.
   port: 3000

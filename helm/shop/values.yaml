@@ -35,14 +35,14 @@ orders:
       value: "3600"
 
 payments:
-  # -- Whether it is installed.
+  # -- Whether it is installed. Outside a trial it needs PAYMENTS_API_TOKEN, in `extraEnv` or from the Secret `payments-env`.
   enabled: true
   image:
     # -- Name of its image.
     repository: event-mesh/payments
 
 inventory:
-  # -- Whether it is installed.
+  # -- Whether it is installed. Outside a trial it needs INVENTORY_API_TOKEN, in `extraEnv` or from the Secret `inventory-env`.
   enabled: true
   image:
     # -- Name of its image.

@@ -13,10 +13,19 @@
 {{- end -}}
 {{- end }}
 
-{{/* The image's tag. Only our own images follow the chart's version: a newer chart must not ask for a tag that a team never pushed. */}}
+{{/*
+The image's tag, or else the start of its digest. Only our own images follow the chart's version. Any default for a team's image would
+deploy an old build when the tag is forgotten.
+*/}}
 {{- define "mesh-common.tag" -}}
-{{- $isOurs := regexMatch "(^|/)event-mesh/|meshctl$" (.Values.image.repository | default "") -}}
-{{- include "mesh-common.text" .Values.image.tag | default (ternary .Chart.AppVersion "0.1.0" $isOurs) -}}
+{{- $image := .Values.image -}}
+{{- $tag := include "mesh-common.text" $image.tag -}}
+{{- if regexMatch "(^|/)event-mesh/|meshctl$" ($image.repository | default "") }}{{ $tag = $tag | default .Chart.AppVersion }}{{ end -}}
+{{- $tag = $tag | default ($image.digest | default "" | trimPrefix "sha256:" | trunc 12) -}}
+{{- if and $image.repository (not $tag) -}}
+{{- fail (printf "%s: image.tag or image.digest is required, to say which build of %s to deploy" .Chart.Name $image.repository) -}}
+{{- end -}}
+{{- $tag -}}
 {{- end }}
 
 {{- define "mesh-common.imagePullSecrets" -}}

@@ -40,10 +40,24 @@ the values. A user without a key cannot connect.
 {{- end -}}
 {{- end -}}
 {{- $config := dict "authorization" (dict "users" $users) -}}
-{{- if eq (toString .Values.authorization.accounts) "separate" -}}
+{{- if eq (include "mesh.accountLayout" .) "separate" -}}
 {{- $config = dict "accounts" (include "mesh.accounts" $admitted | fromJson) -}}
 {{- end -}}
 {{- $config | toPrettyJson | replace "\\u003e" ">" -}}
+{{- end }}
+
+{{/*
+`shared` or `separate`. Streams belong to their account, so an installed release keeps its layout. There is no default, because a
+tool that only renders the chart makes an installed release look new.
+*/}}
+{{- define "mesh.accountLayout" -}}
+{{- $layout := .Values.authorization.accounts -}}
+{{- if not $layout -}}
+{{- $namespace := .Values.authorization.namespace | default .Release.Namespace -}}
+{{- $installed := lookup "v1" "ConfigMap" $namespace (print (include "mesh-common.fullname" .) "-users") -}}
+{{- with dig "data" "users.conf" "" $installed }}{{ $layout = ternary "separate" "shared" (hasKey (fromJson .) "accounts") }}{{ end -}}
+{{- end -}}
+{{- required (printf "%s: authorization.accounts is required with authorization.publicKeys: set it to `separate` for a new mesh, or to `shared` if your streams are in the account $G, as they are after an install without this value" .Chart.Name) $layout -}}
 {{- end }}
 
 {{/* Permissions with what they need in the JetStream domain of `nats.url`, as `meshctl nats permissions --domain` adds it. */}}

@@ -54,8 +54,16 @@ Rendered as JSON: callers take it apart with `fromJson`.
 {{- end -}}
 {{- end -}}
 {{- range $name, $config := $provisioning.consumers -}}
-{{- $usual := dict "deliver_policy" "all" "replay_policy" "instant" "ack_policy" "explicit" "ack_wait" 30000000000 "max_deliver" -1 "max_ack_pending" 1000 "max_waiting" 64 "num_replicas" 0 -}}
+{{- $usual := dict "replay_policy" "instant" "ack_policy" "explicit" "ack_wait" 30000000000 "max_deliver" -1 "max_ack_pending" 1000 "max_waiting" 64 "num_replicas" 0 -}}
 {{- range $member, $value := $config }}{{ $_ := set $usual $member $value }}{{ end -}}
+{{- /* A stored consumer without these settings keeps no order. Only a service without a database has its inbox in a bucket. */ -}}
+{{- $order := dict "mesh.order" "across_replicas" -}}
+{{- $inbox := printf "inbox_%s" $name -}}
+{{- if not (or (hasKey ($provisioning.buckets | default dict) $inbox) (hasKey $files (printf "buckets/%s.json" $inbox))) -}}
+{{- $_ := set $order "mesh.key_order" "across_subscribers" -}}
+{{- end -}}
+{{- $metadata := $usual.metadata | default dict -}}
+{{- if ne (toString (get $metadata "mesh.control")) "none" }}{{ $_ := set $usual "metadata" (merge $metadata $order) }}{{ end -}}
 {{- $_ := set $usual "name" $name -}}
 {{- $_ := set $usual "durable_name" $name -}}
 {{- $_ := set $files (printf "consumers/%s.json" $name) $usual -}}

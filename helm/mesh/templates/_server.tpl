@@ -1,8 +1,12 @@
+{{/* A size such as 20Gi in bytes. */}}
+{{- define "mesh.bytes" -}}
+{{- $unit := get (dict "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776) (regexFind "[MGT]i$" .) -}}
+{{- mul (regexFind "^[0-9]+" . | atoi) $unit -}}
+{{- end }}
+
 {{/* The size of a server's volume in bytes. */}}
 {{- define "mesh.serverBytes" -}}
-{{- $size := .Values.server.storage -}}
-{{- $unit := get (dict "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776) (regexFind "[MGT]i$" $size) -}}
-{{- mul (regexFind "^[0-9]+" $size | atoi) $unit -}}
+{{- include "mesh.bytes" .Values.server.storage -}}
 {{- end }}
 
 {{- define "mesh.serverGuards" -}}

@@ -2,8 +2,9 @@
 {{- $of := dict "root" . "component" "dev-nats" }}
 {{- $name := include "mesh-common.devName" (dict "root" . "what" "nats") }}
 {{- $server := .Values.devStack.nats }}
+{{- $store := div (mul (include "mesh.bytes" $server.storage) 9) 10 }}
 {{- /* `meshctl doctor` knows a trial by this name, and does not fail it for having no users. */}}
-{{- $config := "server_name: mesh-trial\nport: 4222\nhttp: 8222\njetstream {\n  store_dir: /data\n  # What is acknowledged is on the disk.\n  sync_interval: always\n}\n" }}
+{{- $config := printf "server_name: mesh-trial\nport: 4222\nhttp: 8222\njetstream {\n  store_dir: /data\n  # What is acknowledged is on the disk.\n  sync_interval: always\n  max_file_store: %d\n}\n" $store }}
 {{- $users := "" }}
 {{- if .Values.authorization.publicKeys }}
 {{- $users = include "mesh.authorization" . }}

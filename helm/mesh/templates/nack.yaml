@@ -13,7 +13,10 @@
 {{- if eq $kind "Consumer" }}
 {{- $words = $consumerWords }}
 {{- $config = omit $config "name" }}
-{{- $_ := set $config "deliver_policy" (camelcase $config.deliver_policy | untitle) }}
+{{- if and (hasKey ($.Values.provisioning.consumers | default dict) $name) (not $config.deliver_policy) }}
+{{- fail (printf "%s: provisioning.consumers.%s.deliver_policy is required, because NACK does not check whether the stream has older events for it: `all` handles them, with their outside calls, and `by_start_time` with an opt_start_time skips them. An existing consumer without the value has `all`" $.Chart.Name $name) }}
+{{- end }}
+{{- $_ := set $config "deliver_policy" (camelcase ($config.deliver_policy | default "all") | untitle) }}
 {{- /* NACK drops this policy unless it has a time, so it gets the server's default. */}}
 {{- if and (eq (toString $config.priority_policy) "pinned_client") (not $config.priority_timeout) }}
 {{- $_ := set $config "priority_timeout" "2m" }}

@@ -9,6 +9,17 @@
 {{- else if ((.Values.global).devStack).enabled }}
 {{- fail (printf "%s: global.devStack.enabled brings its servers with the chart mesh, and mesh.enabled is false: set one of them otherwise" .Chart.Name) }}
 {{- end }}
+{{- /* A deposit creates money, and a restock creates goods. A trial is open anyway, like its servers. */}}
+{{- range $service := list "payments" "inventory" }}
+{{- $values := index $.Values $service }}
+{{- $variable := printf "%s_API_TOKEN" (upper $service) }}
+{{- $isOpen := and $values.enabled (not (($.Values.global).devStack).enabled) }}
+{{- range $values.extraEnv }}{{ if eq .name $variable }}{{ $isOpen = false }}{{ end }}{{ end }}
+{{- range $values.extraEnvFrom }}{{ if eq (toString (.secretRef).name) (print $service "-env") }}{{ $isOpen = false }}{{ end }}{{ end }}
+{{- if $isOpen }}
+{{- fail (printf "%s: %s needs a token, or any pod could create money or stock: set %s in %s.extraEnv, or put it into the Secret %s-env and name that in %s.extraEnvFrom" $.Chart.Name $service $variable $service $service $service) }}
+{{- end }}
+{{- end }}
 {{- /* The chart mesh refuses to remove its NATS, but cannot when it is left out. */}}
 {{- if and .Release.IsUpgrade (not .Values.mesh.enabled) (not (.Values.global).allowNatsRemoval) }}
 {{- range (lookup "v1" "ConfigMap" .Release.Namespace "").items }}

@@ -38,7 +38,7 @@ fn every_client_reads_the_nats_url_and_ca_from_its_own_secret() {
         let volume = volumes.iter().find(|volume| volume["secret"]["secretName"] == secret).unwrap();
         assert_eq!(volume["secret"]["items"][1], json!({ "key": "ca.crt", "path": "ca.crt" }));
     }
-    let named = Values::new().set("global.defaultSecrets=true,image.repository=billing").release("billing");
+    let named = Values::new().set("global.defaultSecrets=true,image.repository=billing,image.tag=1").release("billing");
     let billing = helm().template("service", &named).unwrap().text;
     assert!(billing.contains("name: billing-app\n") && billing.contains("secretName: billing-nats\n"), "{billing}");
 }
@@ -95,7 +95,7 @@ fn a_teams_user_needs_a_key_and_a_name_of_its_own() {
     let users = rendering.manifest.the("ConfigMap", "shop-mesh-users").at("/data/users.conf").as_str().unwrap();
     let expected = json!([{ "nkey": KEY, "permissions": { "publish": { "allow": ["own"] } } }]);
     assert_eq!(serde_json::from_str::<Value>(users).unwrap()["authorization"]["users"], expected);
-    let url = "nats.url=nats://nats:4222";
+    let url = "nats.url=nats://nats:4222,provisioning.mode=none";
     assert!(refusal(&[url, user, &key("payments")]).contains("the user payments is there twice"));
     assert!(refusal(&[url, user, &key("operator")]).contains("has payments, which has no key"));
 }
@@ -113,7 +113,7 @@ fn a_refusal_fails_the_release_before_it_changes_anything() {
         // When the hook runs, the release's own ServiceAccount may be missing.
         assert!(hook.pod()["serviceAccountName"].is_null());
     }
-    let notes = helm().notes("mesh", &Values::new().set("nats.url=nats://nats:4222")).unwrap();
+    let notes = helm().notes("mesh", &Values::of_a_mesh()).unwrap();
     assert!(notes.contains("logs --tail=-1 --selector"), "with a selector, kubectl prints ten lines: {notes}");
 }
 
@@ -128,7 +128,8 @@ fn only_the_job_of_a_service_gets_the_deploy_user() {
             "{workload:?}"
         );
     }
-    let values = Values::new().file("examples/loyalty/helm/values/loyalty.yaml").set("provisioning.enabled=false");
+    let values =
+        Values::new().file("examples/loyalty/helm/values/loyalty.yaml").set("image.tag=1,provisioning.enabled=false");
     assert!(helm().template("service", &values).unwrap().manifest.of("Job").is_empty());
 }
 
@@ -136,8 +137,8 @@ fn only_the_job_of_a_service_gets_the_deploy_user() {
 fn a_projects_trial_is_one_release_without_a_secret_of_the_operator() {
     let services = [("members", "examples/polyglot"), ("loyalty", "examples/loyalty")];
     let files = services.map(|(name, project)| format!("devStack.services.{name}={project}/helm/values/{name}.yaml"));
-    let line =
-        format!("template travel helm/mesh -f helm/examples/values-project-trial.yaml --set-file {}", files.join(","));
+    let trial = "-f helm/examples/values-project-trial.yaml --set devStack.serviceValues.image.tag=0.1.0";
+    let line = format!("template travel helm/mesh {trial} --set-file {}", files.join(","));
     for helm in helms() {
         let text = helm.run(&Vec::from_iter(line.split(' ')), &charts::root()).unwrap();
         let manifest = Manifest::parse(&text).unwrap();
@@ -147,7 +148,10 @@ fn a_projects_trial_is_one_release_without_a_secret_of_the_operator() {
             assert!(!text.contains(&format!("{name}-nats")) && !text.contains(&format!("{name}-deploy-nats")));
         }
     }
-    assert!(refusal(&["nats.url=nats://nats:4222", "devStack.services.a=b"]).contains("needs global.devStack.enabled"));
+    assert!(
+        refusal(&["nats.url=nats://nats:4222,provisioning.mode=none", "devStack.services.a=b"])
+            .contains("needs global.devStack.enabled")
+    );
 }
 
 #[test]

@@ -56,7 +56,7 @@ fn cases() -> Vec<(&'static str, &'static str, Values)> {
         ("service", "subscriber", example("values-subscriber.yaml").release("loyalty")),
         ("service", "production", example("values-service-keda.yaml").release("orders")),
         ("service", "hook", example("values-service-hook.yaml").release("payments")),
-        ("mesh", "least", Values::new().set("nats.url=nats://nats:4222")),
+        ("mesh", "least", Values::of_a_mesh()),
         ("mesh", "production", example("values-mesh-existing-nats.yaml").release("mesh")),
         ("mesh", "nack", nack::values()),
         ("mesh", "observer", observer::values(&observer::EVERYTHING)),
@@ -68,7 +68,7 @@ fn cases() -> Vec<(&'static str, &'static str, Values)> {
 /// The cases that `cargo xtask cluster` installs. They are rendered once, and left out of the tests that render every case many
 /// times.
 fn installed_cases() -> [(&'static str, &'static str, Values); 2] {
-    let synced = Values::new().file("examples/loyalty/helm/values/loyalty.yaml");
+    let synced = Values::new().file("examples/loyalty/helm/values/loyalty.yaml").set("image.tag=0.1.0");
     let production = Values::new().file("helm/examples/values-production.yaml");
     [
         ("service", "synced", synced.set("global.imageRegistry=registry.example.org").release("loyalty")),
@@ -106,7 +106,7 @@ fn service(set: &[&str]) -> Rendering {
 
 /// Renders the chart `mesh` with its minimal values plus `set`.
 fn mesh(set: &[&str]) -> Rendering {
-    let values = Values::new().set("nats.url=nats://nats:4222");
+    let values = Values::of_a_mesh().set("authorization.accounts=shared");
     render_once(helm(), "mesh", &set.iter().fold(values, |values, value| values.set(value)))
 }
 

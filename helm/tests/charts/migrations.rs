@@ -116,7 +116,7 @@ fn jobs_are_upgradable_and_have_a_deadline() {
         }
     }
     let name = |tag: &str| {
-        let values = Values::new().set("nats.url=nats://nats:4222").set(&format!("image.tag={tag}"));
+        let values = Values::of_a_mesh().set(&format!("image.tag={tag}"));
         job(&helm().template("mesh", &values).unwrap()).name().to_owned()
     };
     assert_ne!(name("one"), name("two"), "a static name with another pod cannot be upgraded");

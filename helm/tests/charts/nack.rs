@@ -10,7 +10,7 @@ const API: &str = "jetstream.nats.io/v1beta2";
 
 /// The chart `mesh` in a cluster where NACK is installed.
 pub(crate) fn values() -> Values {
-    Values::new().set("nats.url=nats://nats:4222").set("provisioning.mode=nack").api(API)
+    Values::of_a_mesh().set("provisioning.mode=nack").api(API)
 }
 
 fn spec(values: &Values, kind: &str, name: &str) -> Value {
@@ -57,6 +57,7 @@ fn a_resource_spells_out_every_declared_field() {
         "deliverPolicy": "byStartTime", "optStartTime": "2026-01-01T00:00:00Z", "replayPolicy": "instant",
         "ackPolicy": "explicit", "ackWait": "30000000000ns", "maxDeliver": -1, "maxAckPending": 1000, "maxWaiting": 64,
         "replicas": 0, "preventDelete": true, "account": "operator",
+        "metadata": { "mesh.order": "across_replicas", "mesh.key_order": "across_subscribers" },
     });
     assert_eq!(spec(&team, "Consumer", "loyalty"), expected);
 }
@@ -74,11 +75,13 @@ fn deleting_a_resource_keeps_its_stream_or_consumer() {
 #[test]
 fn a_missing_controller_or_unsupported_field_is_refused() {
     let render_error = |values: &Values| helm().template("mesh", values).map(drop).unwrap_err();
-    let absent = render_error(&Values::new().set("nats.url=nats://nats:4222").set("provisioning.mode=nack"));
+    let absent = render_error(&Values::of_a_mesh().set("provisioning.mode=nack"));
     // Without its control loop, the controller does not correct drift.
     assert!(absent.contains("install its chart first, with jetstream.controlLoop=true"), "{absent}");
-    let unknown = values()
-        .set("provisioning.consumers.loyalty.filter_subjects={evt.a.b.v1.*}")
+    let unstated = values().set("provisioning.consumers.loyalty.filter_subjects={evt.a.b.v1.*}");
+    assert!(render_error(&unstated).contains("provisioning.consumers.loyalty.deliver_policy is required"));
+    let unknown = unstated
+        .set("provisioning.consumers.loyalty.deliver_policy=all")
         .set("provisioning.consumers.loyalty.no_such_field=on");
     let unknown = render_error(&unknown);
     assert!(unknown.contains("consumer loyalty has no_such_field: on, for which NACK has no word"), "{unknown}");
@@ -89,6 +92,7 @@ fn a_missing_controller_or_unsupported_field_is_refused() {
 fn a_pinned_consumer_keeps_its_policy_group_and_timeout() {
     let pinned = values()
         .set("provisioning.consumers.loyalty.filter_subjects={evt.a.b.v1.*}")
+        .set("provisioning.consumers.loyalty.deliver_policy=all")
         .set("provisioning.consumers.loyalty.priority_policy=pinned_client")
         .set("provisioning.consumers.loyalty.priority_groups={one}");
     let timed = pinned.clone().set("provisioning.consumers.loyalty.priority_timeout=30000000000");

@@ -26,7 +26,7 @@ pub(super) const EVERYTHING: [&str; 11] = [
 pub(super) fn values(set: &[&str]) -> Values {
     let least =
         ["nats.url=nats://n:4222", "observer.database.existingSecret=db", "observer.auth.existingSecret=logins"];
-    least.iter().chain(set).fold(Values::new(), |values, value| values.set(value))
+    least.iter().chain(set).fold(Values::of_a_mesh(), |values, value| values.set(value))
 }
 
 fn render(set: &[&str]) -> Rendering {

@@ -19,7 +19,7 @@ fn service_notes_list_prerequisites_and_point_to_the_logs() {
 
 #[test]
 fn mesh_notes_explain_what_services_wait_for() {
-    let notes = |set: &str| helm().notes("mesh", &Values::new().set("nats.url=nats://nats:4222").set(set)).unwrap();
+    let notes = |set: &str| helm().notes("mesh", &Values::of_a_mesh().set(set)).unwrap();
     assert!(notes("provisioning.mode=job").contains("The services come next"));
     assert!(notes("provisioning.mode=none").contains("Nothing was applied, and services wait until it is"));
     let shop = Values::new().file("helm/examples/values-shop-existing-nats.yaml").set("mesh.enabled=false");

@@ -57,7 +57,7 @@ fn a_chart_that_has_lost_the_declaration_is_refused() {
     let copy = copied();
     let mesh = copy.path().join("helm/mesh");
     let render_error = |set: &str| {
-        let values = Values::new().set("nats.url=nats://nats:4222").set(set);
+        let values = Values::of_a_mesh().set(set);
         helm().template(&mesh.display().to_string(), &values).map(drop).unwrap_err()
     };
     fs::remove_file(copy.path().join("nats/stream.json")).unwrap();

@@ -26,7 +26,8 @@ fn wrapped(chart: &str, values: &Value) -> [Manifest; 2] {
 
 #[test]
 fn a_wrapped_service_is_checked_before_an_upgrade_and_by_the_pods_of_a_first_install() {
-    let values = serde_saphyr::from_str(&read("helm/values/orders.yaml").unwrap()).unwrap();
+    let mut values: Value = serde_saphyr::from_str(&read("helm/values/orders.yaml").unwrap()).unwrap();
+    values["image"]["tag"] = json!("0.1.0");
     for manifest in wrapped("service", &values) {
         assert_eq!(steps(&manifest, "pre-upgrade"), ["plan", "apply"]);
         let containers = manifest.of("Deployment")[0].containers();
@@ -50,7 +51,8 @@ fn beside_the_mesh_all_services_are_checked_before_any_applies_and_none_needs_na
 
 #[test]
 fn an_aliased_mesh_uses_the_operators_secret_and_its_parents_values() {
-    let values = json!({ "podSecurityContext": { "runAsUser": "", "fsGroup": 0 }, "image": { "tag": 20_270_102 } });
+    let mut values = json!({ "podSecurityContext": { "runAsUser": "", "fsGroup": 0 }, "image": { "tag": 20_270_102 } });
+    values["provisioning"] = json!({ "streamReplicas": 1, "maxBytes": -1 });
     for manifest in wrapped("mesh", &values) {
         let pod = manifest.of("Job")[0].pod();
         assert_eq!(pod["volumes"][1]["secret"]["secretName"], "operator-nats");

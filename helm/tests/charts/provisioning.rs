@@ -8,6 +8,7 @@ use charts::{Rendering, Values, root};
 use serde_json::{Value, json};
 use testkit::{Postgres, PostgresOptions, install};
 
+use super::api_server::{installed, upgrade};
 use super::{RUNTIME, helm, mesh};
 
 /// Sample public user keys, from the documentation of NATS and of its client.
@@ -115,6 +116,35 @@ fn a_teams_consumer_gets_the_default_fields() {
     assert_eq!(consumer, expected);
 }
 
+#[test]
+fn a_teams_consumer_keeps_each_keys_order_unless_it_opts_out_or_has_no_database() {
+    let files = mounted(&mesh(&[
+        "provisioning.consumers.mail.filter_subjects={evt.a.b.v1.*},provisioning.buckets.inbox_mail.max_age=0",
+        r"provisioning.consumers.sums.filter_subjects={evt.a.b.v1.*},provisioning.consumers.sums.metadata.mesh\.order=within_replica",
+    ]));
+    let (mail, sums) = (&files["consumers/mail.json"], &files["consumers/sums.json"]);
+    assert_eq!(mail["metadata"], json!({ "mesh.order": "across_replicas" }));
+    assert_eq!(sums["metadata"], json!({ "mesh.order": "within_replica", "mesh.key_order": "across_subscribers" }));
+    assert_eq!(mail.get("deliver_policy"), None, "the Job asks for it if the stream has older events");
+}
+
+/// Streams belong to their account, and earlier charts required none of these values.
+#[test]
+fn an_installed_release_keeps_its_accounts_and_its_stream() {
+    let file = "helm/examples/values-shop-existing-nats.yaml";
+    let key = format!("mesh.authorization.publicKeys.orders={{{}}}", KEYS[0]);
+    let unset = format!("{key},mesh.provisioning.streamReplicas=null,mesh.provisioning.maxBytes=null");
+    for (accounts, section) in [("shared", "authorization"), ("separate", "accounts")] {
+        let values = Values::new().file(file).set(&key).set(&format!("mesh.authorization.accounts={accounts}"));
+        let upgraded = upgrade(&installed(&values), "shop", file, &unset).unwrap();
+        let data = |map: &str, key: &str| -> Value {
+            upgraded.the("ConfigMap", map).at("/data")[key].as_str().unwrap().parse().unwrap()
+        };
+        assert!(data("shop-mesh-users", "users.conf")[section].is_object(), "{accounts}");
+        assert_eq!(data("shop-mesh-nats", "stream.json"), declared()["stream.json"]);
+    }
+}
+
 /// Uses the example in `services/README.md`.
 #[test]
 fn a_consumer_of_the_shop_can_begin_later() {
@@ -123,9 +153,7 @@ fn a_consumer_of_the_shop_can_begin_later() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("values.yaml");
     std::fs::write(&file, values).unwrap();
-    let mut files = mounted(
-        &helm().template("mesh", &Values::new().file(file.to_str().unwrap()).set("nats.url=nats://nats:4222")).unwrap(),
-    );
+    let mut files = mounted(&helm().template("mesh", &Values::of_a_mesh().file(file.to_str().unwrap())).unwrap());
     let consumer = files.get_mut("consumers/notifications.json").unwrap();
     consumer["description"] = declared()["consumers/notifications.json"]["description"].clone();
     let mut expected = declared();
@@ -204,7 +232,8 @@ fn trial_servers_start_independently_and_restart_on_a_change() {
         assert!(annotations.contains("checksum/"), "{annotations}");
     }
     let config = rendering.manifest.the("ConfigMap", "shop-dev-nats").at("/data/nats.conf").as_str().unwrap();
-    assert!(config.contains("sync_interval: always"), "{config}");
+    let store = format!("max_file_store: {}\n", (2_u64 << 30) * 9 / 10);
+    assert!(config.contains("sync_interval: always") && config.contains(&store), "{config}");
     // Each service gets its own database, without a password.
     for service in ["orders", "payments", "inventory"] {
         let secret = rendering.manifest.the("Secret", &format!("shop-dev-database-{service}"));
@@ -235,7 +264,7 @@ fn only_users_with_a_key_are_rendered_with_declared_permissions() {
 #[test]
 fn a_teams_user_is_added_and_a_key_without_a_user_is_refused() {
     let key = format!("authorization.publicKeys.loyalty={{{}}}", KEYS[0]);
-    let values = Values::new().set("nats.url=nats://nats:4222").set(&key);
+    let values = Values::of_a_mesh().set("authorization.accounts=separate").set(&key);
     let error = helm().template("mesh", &values).map(drop).unwrap_err();
     assert!(error.contains("has a key for loyalty, which is no user"), "{error}");
     // The output of `meshctl nats permissions --catalogue`, nested under `authorization`.

@@ -2,7 +2,7 @@
 
 use charts::Values;
 
-use super::{helm, helms, refusal};
+use super::{helm, helms, refusal, service};
 
 fn assert_refused(set: &[&str], words: &[&str]) {
     let error = refusal(set);
@@ -18,7 +18,7 @@ fn unknown_keys_are_refused_by_both_helms() {
         ("service", Values::of_a_service().set("replicas=3"), "replicas"),
         ("service", Values::of_a_service().set("image.repo=x"), "repo"),
         ("service", Values::of_a_service().set("metrics.serviceMonitor.enable=true"), "enable"),
-        ("mesh", Values::new().set("nats.url=nats://n:4222").set("provisioning.replicas=3"), "replicas"),
+        ("mesh", Values::of_a_mesh().set("provisioning.replicas=3"), "replicas"),
         ("shop", Values::new().set("global.devStack.enabled=true").set("order.enabled=false"), "order"),
         // The chart `service` is included only under its aliases.
         ("shop", Values::new().set("global.devStack.enabled=true").set("service.replicaCount=1"), "service"),
@@ -37,18 +37,37 @@ fn a_missing_required_value_is_named() {
     let error = |values: Values| helm().template("service", &values).map(drop).unwrap_err();
     let nothing = error(Values::new().set("nats.url=nats://n:4222").set("database.existingSecret=s"));
     assert!(nothing.contains("image.repository is required"), "{nothing}");
-    let no_nats = error(Values::new().set("image.repository=x").set("database.existingSecret=s"));
+    let no_nats = error(Values::new().set("image.repository=x,image.tag=1").set("database.existingSecret=s"));
     assert!(no_nats.contains("nats.url is required") && no_nats.contains("global.nats.url"), "{no_nats}");
     assert!(!no_nats.contains("devStack"), "this chart brings no servers: {no_nats}");
-    let no_database = error(Values::new().set("image.repository=x").set("nats.url=nats://n:4222"));
+    let no_database = error(Values::new().set("image.repository=x,image.tag=1").set("nats.url=nats://n:4222"));
     assert!(no_database.contains("database.existingSecret is required"), "{no_database}");
     assert!(no_database.contains("database.enabled=false"), "{no_database}");
+}
+
+/// No default suits everybody for these, and a wrong one loses events or deploys an old build.
+#[test]
+fn a_choice_without_a_safe_default_is_required() {
+    let key = format!("authorization.publicKeys.operator={{U{}}}", "A".repeat(55));
+    let shop = Values::new().file("helm/examples/values-production.yaml");
+    for (chart, values, words) in [
+        ("service", Values::of_a_service().set("image.tag="), "image.tag or image.digest is required"),
+        ("mesh", Values::of_a_mesh().set("provisioning.streamReplicas=null"), "provisioning.streamReplicas and"),
+        ("mesh", Values::of_a_mesh().set("provisioning.maxBytes=null"), "provisioning.maxBytes are required"),
+        ("mesh", Values::of_a_mesh().set(&key), "authorization.accounts is required"),
+        ("shop", shop.clone().set("payments.extraEnvFrom[0].secretRef.name=other"), "set PAYMENTS_API_TOKEN"),
+        ("shop", shop.set("inventory.extraEnvFrom[0].secretRef.name=other"), "set INVENTORY_API_TOKEN"),
+    ] {
+        let error = helm().template(chart, &values).map(drop).unwrap_err();
+        assert!(error.contains(words), "{error}");
+    }
+    service(&["image.tag=", &format!("image.digest=sha256:{}", "a".repeat(64))]);
 }
 
 /// The pods would wait forever for servers that no chart creates.
 #[test]
 fn dev_stack_is_refused_without_the_mesh_chart() {
-    let alone = Values::new().set("image.repository=x").set("global.devStack.enabled=true");
+    let alone = Values::new().set("image.repository=x,image.tag=1").set("global.devStack.enabled=true");
     let shop = Values::new().file("helm/examples/values-shop-trial.yaml").set("mesh.enabled=false");
     for (chart, values) in [("service", alone), ("shop", shop)] {
         for helm in helms() {
@@ -92,8 +111,7 @@ fn values_that_contradict_each_other_are_refused() {
 #[test]
 fn a_consumer_that_would_lose_events_is_refused() {
     let error = |set: &str| {
-        let values =
-            Values::new().set("nats.url=nats://n:4222").set("provisioning.consumers.a.filter_subjects={evt.a.b.v1.*}");
+        let values = Values::of_a_mesh().set("provisioning.consumers.a.filter_subjects={evt.a.b.v1.*}");
         helm().template("mesh", &values.set(set)).map(drop).unwrap_err()
     };
     assert!(error("provisioning.consumers.a.max_deliver=5").contains("max_deliver"));
@@ -114,7 +132,7 @@ fn a_service_whose_consumer_is_left_out_is_refused() {
     assert!(error("shop", &orders).contains("take orders from that list"));
     // Allowed when another release creates the consumers.
     helm().template("shop", &orders.set("mesh.enabled=false")).unwrap();
-    let unknown = Values::new().set("nats.url=nats://n:4222").set("provisioning.without={mails}");
+    let unknown = Values::of_a_mesh().set("provisioning.without={mails}");
     assert!(error("mesh", &unknown).contains("mails, which is no service of the shop"));
 }
 
@@ -122,7 +140,8 @@ fn a_service_whose_consumer_is_left_out_is_refused() {
 #[test]
 fn the_guards_do_not_need_the_schema() {
     let chart = charts::root().join("helm/service").display().to_string();
-    let arguments = ["template", "x", &chart, "--skip-schema-validation", "--set", "image.repository=x", "--set"];
+    let arguments =
+        ["template", "x", &chart, "--skip-schema-validation", "--set", "image.repository=x,image.tag=1", "--set"];
     for (set, word) in [
         ("nats.url=nats://n:4222,database.existingSecret=s,autoscaling.mode=keda", "monitoringEndpoint"),
         ("nats.url=nats://n:4222,database.existingSecret=s,image.digest=abc", "image.digest must be"),

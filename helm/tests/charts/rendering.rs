@@ -171,7 +171,7 @@ fn values_for_the_official_nats_chart_are_durable_and_restricted() {
     assert!(values.pointer("/container/merge/readinessProbe/initialDelaySeconds").unwrap().as_u64() >= Some(30));
     // The mounted ConfigMap and file name must match those that the chart `mesh` renders.
     let users = "authorization.publicKeys.orders={UDXU4RCSJNZOIQHZNWXHXORDPRTGNJAHAHFRGZNEEJCPQTT2M7NLCNF4}";
-    let mesh = charts::Values::new().set("nats.url=nats://nats:4222").set(users).release("mesh");
+    let mesh = charts::Values::of_a_mesh().set(users).set("authorization.accounts=separate").release("mesh");
     let mesh = helm().template("mesh", &mesh).unwrap();
     let volume = values.pointer("/podTemplate/patch/0/value").unwrap();
     let mounted = mesh.manifest.the("ConfigMap", volume["configMap"]["name"].as_str().unwrap());

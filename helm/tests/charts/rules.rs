@@ -173,8 +173,7 @@ fn mesh_wide_alerts_select_only_their_namespaces() {
 /// Kubernetes accepts an all-digit namespace, but not a label value that is a YAML number.
 #[test]
 fn a_numeric_namespace_stays_a_string() {
-    let set =
-        "image.repository=orders,nats.url=nats://n:4222,database.existingSecret=db,metrics.serviceMonitor.enabled=true";
+    let set = "image.repository=orders,image.tag=1,nats.url=nats://n:4222,database.existingSecret=db,metrics.serviceMonitor.enabled=true";
     let arguments = ["template", "orders", "helm/service", "--namespace", "2024", "--set", set, "--set", ON];
     let manifest = Manifest::parse(&helm().run(&arguments, &root()).unwrap()).unwrap();
     let groups = groups(manifest.the("PrometheusRule", "orders"));
@@ -271,8 +270,7 @@ fn the_mesh_dashboard_counts_each_services_rows_once() {
 /// Grafana legends use double braces, which Helm must not expand.
 #[test]
 fn dashboards_are_rendered_unchanged() {
-    let set =
-        Values::new().set("nats.url=nats://n:4222").set("dashboards.enabled=true").set("dashboards.labels.folder=mesh");
+    let set = Values::of_a_mesh().set("dashboards.enabled=true").set("dashboards.labels.folder=mesh");
     let rendering = helm().template("mesh", &set).unwrap();
     let maps: Vec<&Object> =
         rendering.manifest.of("ConfigMap").into_iter().filter(|map| map.name().contains("dashboard")).collect();

@@ -144,7 +144,7 @@ fn migrate_can_present_another_roles_certificate() {
 fn nats_mutual_tls_mounts_files_and_sets_their_variables() {
     let set = ["nats.tls.caSecret=nats-ca", "nats.tls.clientSecret=orders-tls", "nats.existingSecret="];
     let rendering = service(&[&set[..], &["relay.mode=deployment"]].concat());
-    let mesh = Values::new().set("nats.url=tls://nats:4222").set(set[0]).set(set[1]);
+    let mesh = Values::of_a_mesh().set("nats.url=tls://nats:4222").set(set[0]).set(set[1]);
     let mesh = super::helm().template("mesh", &mesh).unwrap();
     let [serve, relay] = ["shop", "shop-relay"].map(|name| rendering.manifest.the("Deployment", name));
     for (workload, name) in [(serve, "serve"), (relay, "relay"), (mesh.manifest.of("Job")[0], "streams")] {

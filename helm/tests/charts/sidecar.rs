@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 use super::{helm, refusal};
 
 fn values(set: &[&str]) -> Values {
-    let synced = Values::new().file("examples/polyglot/helm/values/members.yaml").release("members");
+    let synced =
+        Values::new().file("examples/polyglot/helm/values/members.yaml").set("image.tag=0.1.0").release("members");
     set.iter().fold(synced, |values, one| values.set(one))
 }
 
@@ -83,7 +84,7 @@ fn the_hook_migrates_the_schema_mesh_before_the_tables_of_the_program() {
 }
 
 #[test]
-fn a_teams_image_keeps_its_released_default_tag_while_ours_follows_the_chart() {
+fn a_teams_image_has_its_own_tag_while_ours_follows_the_chart() {
     let rendering = members(&[]);
     let containers = &rendering.manifest.of("Deployment")[0].pod()["containers"];
     assert_eq!(containers[0]["image"], concat!("event-mesh/sidecar:", env!("CARGO_PKG_VERSION")));

@@ -44,10 +44,16 @@ impl Values {
     #[must_use]
     pub fn of_a_service() -> Self {
         Self::new()
-            .set("image.repository=shop/orders")
+            .set("image.repository=shop/orders,image.tag=0.1.0")
             .set("nats.url=nats://nats:4222")
             .set("nats.existingSecret=orders-nats")
             .set("database.existingSecret=orders-database")
+    }
+
+    /// The minimal values that the chart `mesh` requires on an existing NATS. They leave the stream as `nats/` declares it.
+    #[must_use]
+    pub fn of_a_mesh() -> Self {
+        Self::new().set("nats.url=nats://nats:4222,provisioning.streamReplicas=1,provisioning.maxBytes=-1")
     }
 
     /// A values file, by its path from the root of the checkout.

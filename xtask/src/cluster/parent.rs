@@ -2,6 +2,7 @@
 
 use anyhow::ensure;
 
+use super::images::TEAM_TAG;
 use super::shell::Shell;
 use super::travel::MESHCTL;
 
@@ -11,7 +12,7 @@ async fn write(shell: &Shell, values: &str) -> anyhow::Result<()> {
         r#"mkdir -p parent/charts
         cp service-$version.tgz parent/charts
         echo '{{apiVersion: v2, name: parent, version: 1.0.0, dependencies: [{{name: service, version: "*"}}]}}' > parent/Chart.yaml
-        {{ echo 'global: {{ imageRegistry: registry.example.org }}'; echo service:; sed 's/^/  /' {values}; }} > parent/values.yaml"#
+        {{ echo 'global: {{ imageRegistry: registry.example.org }}'; echo service:; sed 's/^image:$/&\n  tag: {TEAM_TAG}/' {values} | sed 's/^/  /'; }} > parent/values.yaml"#
     );
     shell.run(&script).await.map(drop)
 }

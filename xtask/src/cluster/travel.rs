@@ -2,4 +2,4 @@
 
 pub(super) const MESHCTL: &str = "kubectl --namespace travel exec deployment/mesh-toolbox -- /app";
 pub(super) const UPGRADE_TRIPS: &str = "helm upgrade trips service-$version.tgz --namespace travel \
-    --values travel/helm/values/trips.yaml --values travel/helm/production.yaml";
+    --values travel/helm/values/trips.yaml --values travel/helm/production.yaml --set image.tag=0.1.0";

@@ -39,7 +39,7 @@ async fn the_helm_chart_configures_the_same_permissions() {
     assert!(keys.status.success(), "{keys:?}");
     let file = home.path().join("keys.json");
     std::fs::write(&file, keys.stdout).unwrap();
-    let values = Values::new().set("nats.url=nats://nats:4222").file(file.to_str().unwrap()).release("mesh");
+    let values = Values::of_a_mesh().set("authorization.accounts=shared").file(file.to_str().unwrap()).release("mesh");
     let rendered = Helm::find(HelmMajor::Four).await.unwrap().template("mesh", &values).unwrap();
     let users = rendered.manifest.the("ConfigMap", "mesh-users").at("/data/users.conf").as_str().unwrap();
     let users: Value = serde_json::from_str(users).unwrap();

@@ -41,7 +41,7 @@ async fn a_name_is_accepted_in_any_spelling_that_new_accepts() {
     // The release's name has a hyphen, and the name of the consumer that it scales on has an underscore.
     let file = world.path(&format!("{shop}/helm/values/order_history.yaml"));
     let values = Values::new().file(file.to_str().unwrap()).release("order-history").set("nats.url=nats://nats:4222");
-    let values = values.set("autoscaling.mode=keda").set("autoscaling.keda.monitoringEndpoint=nats:8222");
+    let values = values.set("image.tag=1,autoscaling.mode=keda").set("autoscaling.keda.monitoringEndpoint=nats:8222");
     let text = Helm::find(HelmMajor::Four).await.unwrap().template("service", &values).unwrap().text;
     assert!(text.contains(r#"consumer: "order_history""#), "{text}");
 }

@@ -79,7 +79,8 @@ impl Desk {
 
     /// Renders a release in the namespace `default`, and applies its ConfigMaps.
     pub(crate) fn install(&mut self, chart: &str, values: &Values) -> Manifest {
-        let manifest = self.helm.template(chart, values).unwrap().manifest;
+        let values = if chart == "service" { values.clone().set("image.tag=0.1.0") } else { values.clone() };
+        let manifest = self.helm.template(chart, &values).unwrap().manifest;
         self.apply(&manifest);
         manifest
     }

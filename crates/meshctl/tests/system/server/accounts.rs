@@ -12,7 +12,7 @@ async fn reply_subjects_do_no_damage_through_any_node_of_a_cluster() {
 
 #[tokio::test]
 async fn the_chart_derives_the_same_accounts() {
-    let mut values = Values::new().set("nats.url=nats://nats:4222,authorization.accounts=separate").release("mesh");
+    let mut values = Values::of_a_mesh().set("authorization.accounts=separate").release("mesh");
     let mut expected = accounts::of_users(&declared().users);
     for user in declared().users {
         let key = nkeys::KeyPair::new_user().public_key();
