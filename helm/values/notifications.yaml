@@ -6,12 +6,12 @@ nats:
   existingSecret: notifications-nats
 database:
   enabled: false
+# mesh.toml sets these for development only: NOTIFICATIONS_CUSTOMER_DOMAIN, NOTIFICATIONS_FILE_DIR, NOTIFICATIONS_FROM
 provisioning:
   service: "notifications"
   consumer:
     ack_policy: "explicit"
     ack_wait: 30000000000
-    deliver_policy: "all"
     description: "What customers are told"
     durable_name: "notifications"
     filter_subjects: ["evt.orders.order_cancelled.v1.*","evt.orders.order_confirmed.v1.*","evt.orders.order_created.v1.*","evt.payments.refund_issued.v1.*"]

@@ -120,10 +120,13 @@ async fn a_description_gives_every_file_and_the_same_schema_from_zod_and_pydanti
     describe(&project, "orders", "true", &orders(&changed));
     assert!(project.expect(1, "sync").await.err.contains("set `revision = 2` in its `event(...)`"));
     let warned = project.expect(0, "sync --redraft orders.order_placed").await.err;
-    assert!(warned.lines().count() == 1 && warned.contains("stays unlocked until"), "{warned}");
-    assert!(warned.trim_end().ends_with("body.note has no type: give it one"), "{warned}");
+    assert!(warned.lines().count() == 1 && warned.contains("body.note has no type: give it one"), "{warned}");
+    changed["properties"].as_object_mut().unwrap().remove("email");
+    describe(&project, "orders", "true", &orders(&changed));
+    assert!(project.expect(1, "sync").await.err.contains("orders.order_placed.v1 is released"));
+    project.write("contracts/schemas/lock.json", "{}");
     assert!(project.expect(1, "contracts schemas --lock").await.err.contains("body.note has no type"));
-    assert_eq!(read_json(&project, "contracts/schemas/lock.json"), json!({}));
+    assert!(project.expect(1, "sync").await.err.contains("orders.order_placed.v1 is released"));
 }
 
 #[tokio::test]

@@ -77,7 +77,7 @@ fn essentials(root: &Path) -> BTreeMap<String, String> {
         let name = path.strip_prefix(root).unwrap().to_str().unwrap().to_owned();
         let text = String::from_utf8(bytes).unwrap();
         let ends_with = |endings: &[&str]| endings.iter().any(|ending| name.ends_with(ending));
-        let text = if ["contracts/", "helm/", "nats/users"].iter().any(|synced| name.starts_with(synced)) {
+        let text = if ["contracts/", "helm/", "nats/"].iter().any(|synced| name.starts_with(synced)) {
             return None;
         } else if name.starts_with("vendor/") {
             text
@@ -159,7 +159,6 @@ async fn edits_names_and_line_endings_are_kept() {
     project.replace("services/hotels.py", "events=ev", "batch=1, events=ev");
     project.write("requirements.txt", &(project.read("requirements.txt") + "stripe==1\n"));
     project.write("explore.json", r#"{"thorough": false}"#);
-    project.write("nats/consumers/trips.json", r#"{"metadata": {"mesh.key_order": "within_subscriber"}}"#);
     for (path, bytes) in files(&project.root) {
         fs::write(path, format!("\u{feff}{}", String::from_utf8(bytes).unwrap().replace('\n', "\r\n"))).unwrap();
     }
@@ -174,8 +173,6 @@ async fn edits_names_and_line_endings_are_kept() {
     let requirements =
         "\u{feff}./vendor/sagamesh\r\nstripe==1\r\n# The dependencies in pyproject.toml.\r\n--editable .\r\n";
     assert_eq!(project.read("requirements.txt"), requirements);
-    let consumer = project.read("nats/consumers/trips.json");
-    assert!(consumer.contains("within_subscriber") && consumer.contains("across_replicas"), "{consumer}");
 }
 
 #[tokio::test]

@@ -38,14 +38,14 @@ pub(crate) fn with_orders(build: &str) -> Project {
     without_key_order(of_services("events", "nats", services))
 }
 
-/// Gives the project a copy of the shop's consumers without `mesh.key_order`, as in a project from before that setting.
+/// Gives the project a copy of the shop's consumers that have opted out of `mesh.key_order`.
 pub(crate) fn without_key_order(project: Project) -> Project {
     assert!(Command::new("cp").arg("-R").arg(checkout("nats")).arg(project.path("nats")).status().unwrap().success());
     project.replace("mesh.toml", &format!("{:?}", checkout("nats")), "'nats'");
     for service in ["orders", "payments", "inventory"] {
         let file = format!("nats/consumers/{service}.json");
         let mut consumer: Value = project.read(&file).parse().unwrap();
-        consumer["metadata"].as_object_mut().unwrap().remove("mesh.key_order");
+        consumer["metadata"]["mesh.key_order"] = "within_subscriber".into();
         project.write(&file, &consumer.to_string());
     }
     project

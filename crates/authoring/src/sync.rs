@@ -7,10 +7,10 @@ mod catalogue;
 mod describe;
 mod flows;
 mod handlers;
-mod helm;
+pub(crate) mod helm;
 mod library;
 mod names;
-pub(crate) mod nats;
+mod nats;
 mod needs;
 pub(crate) mod plan;
 mod release;
@@ -164,8 +164,9 @@ impl SyncFiles {
         let mut notes = removal::plan(&mut plan, project, &self.remove)?;
         let mut entries = catalogue::entries(&plan, project, services)?;
         release::check_hand_written(&plan, project, services)?;
+        schemas::lock_left_open(&mut plan, project, services)?;
         schemas::plan(&mut plan, project, services, samples)?;
-        notes.extend(schemas::lock(&mut plan, project, services, &entries, self.check)?);
+        notes.extend(schemas::lock(&mut plan, project, services, &entries)?);
         release::check_unchanged(&plan, project)?;
         let schemas = schemas::published(&plan, project, &entries)?;
         needs::plan(&mut plan, project, services, &schemas, &mut entries)?;
@@ -176,13 +177,13 @@ impl SyncFiles {
             names::check_personal(&plan, project, services)?;
         }
         notes.extend(names::check(&plan, project, services, &entries)?);
-        nats::plan(&mut plan, project, services, &entries)?;
+        notes.extend(nats::plan(&mut plan, project, services, &entries)?);
         notes.extend(handlers::plan(&mut plan, project, services, &schemas, self)?);
         sidecar::plan(&mut plan, project, &entries, &schemas)?;
         for (path, text) in types::modules(&plan, project, services)? {
             plan.set_text(path, text)?;
         }
-        helm::plan(&mut plan, project, services, &schemas, self.check)?;
+        notes.extend(helm::plan(&mut plan, project, services, &schemas, self.check)?);
         let leftovers = removal::leftovers(&plan, project)?;
         let report = Report { written: !self.check, changes: plan.changes(), leftovers };
         if report.written {

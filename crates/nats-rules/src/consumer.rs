@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::{Config, Violation, duration, flag, limit, list, text};
+use crate::{ACROSS_SUBSCRIBERS, Config, KEY_ORDER, Violation, duration, flag, limit, list, text};
 
 /// A service sends in-progress acknowledgements often enough for this `ack_wait`, but not for a shorter one.
 const ACK_WAIT_MIN: Duration = Duration::from_secs(10);
@@ -20,6 +20,21 @@ const WITHIN_REPLICA: &str = "within_replica";
 /// Whether the replicas divide the keys among themselves. A pinned consumer leaves all keys to one replica instead.
 pub fn is_ordered_across_replicas(config: &Config) -> bool {
     order(config).is_some_and(|order| order == ACROSS_REPLICAS) && list(config, "priority_groups").is_empty()
+}
+
+/// Adds the order settings that a declaration leaves out. A stored consumer without them has no such order, so every way to
+/// declare one writes them.
+pub fn add_default_order(config: &mut Config, has_database: bool) {
+    let metadata = config.entry("metadata").or_insert(Value::Null);
+    if metadata.is_null() {
+        *metadata = Config::new().into();
+    }
+    // Metadata of another type is refused when it is applied.
+    let Some(metadata) = metadata.as_object_mut() else { return };
+    metadata.entry(ORDER).or_insert(ACROSS_REPLICAS.into());
+    if has_database {
+        metadata.entry(KEY_ORDER).or_insert(ACROSS_SUBSCRIBERS.into());
+    }
 }
 
 fn order(config: &Config) -> Option<&Value> {

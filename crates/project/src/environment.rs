@@ -41,12 +41,11 @@ impl Service {
         inherited.map(Ok).chain(self.env.iter().map(|variable| expanded(variable, data))).collect()
     }
 
-    /// For `run`: the settings of `mesh.toml`, then the environment of this process. A deployment has no folder `{data}`.
+    /// For `run`: the sizes of its pools, then the environment of this process. The values of `env` are for development, and a
+    /// variable that a deployment forgets must not fall back to one.
     pub fn deployed_environment(&self) -> BTreeMap<OsString, OsString> {
-        let own =
-            self.env.iter().filter(|(_, value)| !value.contains(DATA)).map(|(name, value)| (name.into(), value.into()));
         let inherited = std::env::vars_os().filter(|(name, _)| OF_MESHCTL.iter().all(|ours| name != ours));
-        self.pool_variables().chain(own).chain(inherited).collect()
+        self.pool_variables().chain(inherited).collect()
     }
 
     fn pool_variables(&self) -> impl Iterator<Item = (OsString, OsString)> + use<> {

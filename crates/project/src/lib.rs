@@ -93,7 +93,7 @@ pub struct Service {
     pub build: Option<Vec<String>>,
     /// The sizes of its pools, if it limits its database connections.
     pub pools: Option<connections::Pools>,
-    /// Its environment variables.
+    /// Its environment variables under `dev` and in sandboxes.
     pub env: BTreeMap<String, String>,
     /// Variables that override `env` in a replay.
     pub replay_env: BTreeMap<String, String>,

@@ -225,9 +225,10 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_must_declare_its_start_position() {
-        let is_valid = |config: Value| folder::declares_start_position(config.as_object().unwrap());
+    fn a_consumer_may_not_start_by_skipping_events_in_between() {
+        let is_valid = |config: Value| folder::has_valid_start(config.as_object().unwrap());
         for valid in [
+            json!({}),
             json!({ "deliver_policy": "all" }),
             json!({ "deliver_policy": "new" }),
             json!({ "deliver_policy": "by_start_time", "opt_start_time": "2026-01-31T09:30:00Z" }),
@@ -236,7 +237,6 @@ mod tests {
             assert!(is_valid(valid.clone()), "{valid}");
         }
         for invalid in [
-            json!({}),
             json!({ "deliver_policy": "last" }),
             json!({ "deliver_policy": "last_per_subject" }),
             json!({ "deliver_policy": "by_start_time" }),

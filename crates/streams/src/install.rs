@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::gate::{self, Answer, Deployment};
 use crate::ownership::{Foreign, Ownership};
 use crate::subscribers::{self, Kept};
-use crate::{Action, Applied, Live, Plan, additions};
+use crate::{Action, Applied, Live, Plan, additions, unstated};
 
 /// How a mesh differs from what one owner declares.
 #[derive(Debug, Serialize)]
@@ -105,7 +105,8 @@ pub async fn compare(
 async fn plan_for_owner(broker: &Broker, ownership: &Ownership<'_>) -> anyhow::Result<(Report, Planned)> {
     let Ownership { submission, installed, .. } = ownership;
     let live = crate::live(broker, &submission.declaration).await?;
-    let declaration = ownership.declaration(&live)?;
+    let mut declaration = ownership.declaration(&live)?;
+    unstated::fill_in(&mut declaration, &live, installed);
     let dated = additions::dated(broker, &declaration, &live, installed).await?;
     let mut plan = crate::plan(broker, &dated).await?;
     let of_others = ownership.review(&mut plan, &live);
@@ -147,6 +148,10 @@ impl Request<'_> {
     async fn review(&self, broker: &Broker, snapshot: &Snapshot) -> anyhow::Result<(Report, Planned, Option<Entry>)> {
         let (ownership, contracts) = (self.ownership(snapshot), &self.submission.contracts);
         let (mut report, planned) = plan_for_owner(broker, &ownership).await?;
+        if matches!(self.gate, Gate::Enforced { .. }) {
+            let declared = &self.submission.declaration;
+            unstated::refuse_old_events(broker, &mut report.plan, declared, &planned.live, &snapshot.installed).await?;
+        }
         let Some(owner) = self.submission.owner.clone() else { return Ok((report, planned, None)) };
         let (before, packed) = (snapshot.installed.record(&owner), Packed::new(contracts)?);
         // Folders outside a project carry no contracts, so keep the installed ones.

@@ -21,6 +21,7 @@ mod review;
 pub mod rewind;
 mod rules;
 pub mod subscribers;
+mod unstated;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -77,9 +78,12 @@ pub enum Verb {
     /// drift. Without a catalogue entry, the entries in the consumer's file are used. A consumer with the metadata `mesh.control:
     /// none` has no runtime, and gets no entries.
     ///
-    /// A lost consumer is recreated where its `deliver_policy` says, with only the subscribers of the files. Its old position is
-    /// not saved, because after a restore that position would skip events. Each duplicate costs one inbox lookup, and new events
-    /// wait behind the duplicates.
+    /// A new consumer needs a `deliver_policy` if the stream already holds events for it. It gets `mesh.order`, and `mesh.key_order`
+    /// unless a bucket `inbox_NAME` is declared. An existing consumer keeps whichever of these three its file leaves out.
+    ///
+    /// A lost consumer is recreated where it first started, with only the subscribers of the files. Its old position is not saved,
+    /// because after a restore that position would skip events. Each duplicate costs one inbox lookup, and new events wait behind
+    /// the duplicates.
     Apply(Folders),
     /// Show how the server differs from the declarations; exits 1 if it does
     Diff(Folders),

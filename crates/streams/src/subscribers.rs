@@ -180,7 +180,7 @@ pub fn retire(config: &mut Config, name: &str, file: Option<&Config>) -> Vec<Str
 }
 
 /// A program that consumes without the runtime parks nothing, so its subscribers are not declared.
-fn has_runtime(config: &Config) -> bool {
+pub(crate) fn has_runtime(config: &Config) -> bool {
     config.get("metadata").is_none_or(should_answer)
 }
 
@@ -188,7 +188,7 @@ fn insert(config: &mut Config, name: &str, subscriber: &DeclaredSubscriber) {
     set_metadata(config, format!("{SUBSCRIBER_PREFIX}{name}"), subscriber.to_value());
 }
 
-fn set_metadata(config: &mut Config, key: String, value: Value) {
+pub(crate) fn set_metadata(config: &mut Config, key: String, value: Value) {
     let metadata = config.entry("metadata").or_insert(Value::Null);
     if metadata.is_null() {
         *metadata = json!({});
@@ -208,7 +208,7 @@ fn remove_where(config: &mut Config, is_removed: impl Fn(&str) -> bool) {
 }
 
 /// A consumer's filters; none if it receives every event.
-fn filters(config: &Config) -> Vec<String> {
+pub(crate) fn filters(config: &Config) -> Vec<String> {
     let several = list(config, "filter_subjects").iter().filter_map(Value::as_str);
     several.chain(text(config, "filter_subject")).map(str::to_owned).collect()
 }

@@ -94,9 +94,9 @@ fn each_consumers_filters_match_its_catalogue_entry() {
     for entry in reacting {
         let consumer = &consumers[&entry.service];
         assert_eq!(consumer["filter_subjects"], json!(filters(entry)), "{}", entry.service);
-        let fixed = ["ack_policy", "ack_wait", "max_deliver", "max_ack_pending", "deliver_policy"];
+        let fixed = ["ack_policy", "ack_wait", "max_deliver", "max_ack_pending"];
         let settings = json!(fixed.map(|field| &consumer[field]));
-        assert_eq!(settings, json!(["explicit", 30_000_000_000_u64, -1, 1_000, "all"]), "{}", entry.service);
+        assert_eq!(settings, json!(["explicit", 30_000_000_000_u64, -1, 1_000]), "{}", entry.service);
     }
 }
 

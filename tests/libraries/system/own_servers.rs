@@ -12,11 +12,13 @@ use crate::MESHCTL;
 use crate::suite::language::{python_project, succeeds};
 
 const TRIPS: &str = r#"
+import os, sys
 from sagamesh import Event, Service
 from sagamesh.psycopg import Psycopg, Tx
 class Asked(Event, service="trips", key="id", entry=True, end=True):
     id: str
 mesh = Service("trips", Psycopg(), schema="trips.sql")
+assert sys.argv[1:] == ["describe"] or "LAPTOP_PASSWORD" not in os.environ
 @mesh.operation("POST /trips/{id}")
 def ask(tx: Tx[Asked], id: str) -> str:
     tx.publish(Asked(id=id))
@@ -34,7 +36,7 @@ async fn trips() -> (Project, Postgres) {
     project.variables.retain(|(name, _)| *name != "MESH_WEBHOOK_SECRET");
     let commands = ["describe", "migrate"].map(|key| format!("{key} = ['python3', 'trips.py', '{key}']\n")).concat();
     let table = format!("[services.trips]\ncommand = ['python3', 'trips.py']\nsubscribers = 'trips.toml'\n{commands}");
-    project.write("mesh.toml", &format!("project.name = 'travel'\n{table}"));
+    project.write("mesh.toml", &format!("project.name = 'travel'\n{table}env.LAPTOP_PASSWORD = 'not-deployed'\n"));
     project.write("trips.py", TRIPS);
     project.write("trips.sql", "create table if not exists noted (id text)");
     project.expect(0, "sync").await;
@@ -78,9 +80,13 @@ async fn the_six_commands_of_the_manual_end_with_a_green_doctor_and_sigterm_drai
     };
 
     assert!(!expect(0, shell(&keys)).await.printed().contains("PRIVATE"));
+    let config = "keys/nats-server/nats-server.conf";
+    project.replace(config, "\"8G\"", "\"2G\"");
+    expect(0, shell(&keys)).await;
     let _server = lasting(&start_nats, "keys/nats-server");
     expect(0, shell(&database)).await;
-    http::until(&format!("http://{monitor}/varz"), |varz| varz["jetstream"]["config"]["sync_always"] == true).await;
+    let is_configured = |config: &Value| config["sync_always"] == true && config["max_storage"] == 2_u64 << 30;
+    http::until(&format!("http://{monitor}/varz"), |varz| is_configured(&varz["jetstream"]["config"])).await;
     expect(0, shell(&streams)).await;
     let service = lasting(&run, "");
     ask(&api.to_string(), "first").await;

@@ -1,6 +1,6 @@
 //! Checks whether contracts may be released. Does no I/O.
 
-pub(crate) mod house;
+mod house;
 pub(crate) mod keywords;
 pub(crate) mod references;
 mod samples;

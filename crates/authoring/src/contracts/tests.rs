@@ -429,7 +429,7 @@ fn house_rules_apply_at_every_nesting_level() {
 }
 
 #[test]
-fn a_closed_set_and_free_text_get_warnings_and_a_float_keeps_its_file_from_the_lock() {
+fn a_closed_set_and_free_text_get_warnings_and_a_float_is_an_error() {
     let contracts = Contracts::new();
     let obstacles = |schema: &Value| {
         contracts.write(&format!("schemas/{EVENT}/v1/r2.schema.json"), schema);

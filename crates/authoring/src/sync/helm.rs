@@ -1,6 +1,5 @@
 //! Generates `helm/values/`: each service's values for the chart `service`.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use cli_base::json;
@@ -26,21 +25,27 @@ const MARK: &str =
 /// The limit of a service's declarations in its values, and again of its sidecar's. Each goes into a ConfigMap, which holds 1 MiB.
 const BYTES_MAX: usize = 900_000;
 
+/// Returns a note for each service whose deployment has to set further variables.
 pub(super) fn plan(
     plan: &mut Plan,
     project: &Project,
     services: &[ServiceDescription],
     schemas: &Schemas,
     is_check: bool,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Vec<String>> {
     let contracts = plan.contracts(project)?;
+    let mut notes = Vec::new();
     for service in services {
         let name = &service.service;
         let written = read(plan, project, name)?;
         if written.as_ref().is_some_and(|written| !written.starts_with(MARK)) {
             continue;
         }
-        let head = values(&project.name, service) + &connections(project, name);
+        if written.is_some() {
+            notes.extend(variables_to_move(plan, project, name)?);
+        }
+        let reminder = variable_names(project, name).as_deref().map(reminder).unwrap_or_default();
+        let head = values(&project.name, service) + &reminder + &connections(project, name);
         let of_sidecar = sidecar(plan, project, name, schemas)?;
         let declarations = provisioning(plan, project, service, services)?;
         // Values that an earlier release has written lack the bundle, and may lack the sidecar's schemas. They still install.
@@ -52,7 +57,7 @@ pub(super) fn plan(
         check_size(name, declarations.len().max(of_sidecar.len()))?;
         plan.set_text(path(project, name), head + &of_sidecar + &declarations)?;
     }
-    Ok(())
+    Ok(notes)
 }
 
 fn check_size(service: &str, bytes: usize) -> anyhow::Result<()> {
@@ -101,7 +106,7 @@ fn connections(project: &Project, service: &str) -> String {
 
 /// Renders the values that put the sidecar beside a program in another language; nothing for other services.
 fn sidecar(plan: &Plan, project: &Project, name: &str, schemas: &Schemas) -> anyhow::Result<String> {
-    let Ok(Service { subscribers: Some(file), program: Program::Command { migrate, .. }, env, pools, .. }) =
+    let Ok(Service { subscribers: Some(file), program: Program::Command { migrate, .. }, pools, .. }) =
         project.service(name)
     else {
         return Ok(String::new());
@@ -115,27 +120,32 @@ fn sidecar(plan: &Plan, project: &Project, name: &str, schemas: &Schemas) -> any
     }
     let lines: String = text.trim().lines().map(|line| format!("    {line}").trim_end().to_owned() + "\n").collect();
     let migrate = json!(migrate.as_deref().unwrap_or_default());
-    let pool_size = pools.and_then(|pools| Some((Pools::LIBRARY_VARIABLE.to_owned(), pools.library?.to_string())));
-    let env = &pool_size.into_iter().chain(env.clone()).collect();
-    Ok(format!("sidecar:\n  of: {}\n  migrate: {migrate}\n{}  subscribers: |\n{lines}", json!(name), variables(env)))
+    let pool_size = pools.and_then(|pools| pools.library);
+    let env = pool_size.map(|size| format!("  env:\n    \"{}\": \"{size}\"\n", Pools::LIBRARY_VARIABLE));
+    let env = env.unwrap_or_default();
+    Ok(format!("sidecar:\n  of: {}\n  migrate: {migrate}\n{env}  subscribers: |\n{lines}", json!(name)))
 }
 
-/// Renders the `env` of `mesh.toml`. A comment names each variable that a pod cannot take from there.
-fn variables(env: &BTreeMap<String, String>) -> String {
-    let (mut comments, mut lines) = (String::new(), String::new());
-    for (name, value) in env {
-        let quoted = json!(name);
-        if name.starts_with("MESH_") {
-            comments +=
-                &format!("  # {quoted} is left out: the chart's own values set the variables with this prefix.\n");
-        } else if value.contains("{data}") {
-            comments +=
-                &format!("  # {quoted} is left out: a pod has no {{data}} folder, so set it in `sidecar.env`.\n");
-        } else {
-            lines += &format!("    {quoted}: {}\n", json!(value));
-        }
+/// The names in a service's `env`, if it has any. Their values are for development, and never go into the chart's.
+fn variable_names(project: &Project, service: &str) -> Option<String> {
+    let names = Vec::from_iter(project.service(service).ok()?.env.keys().map(|name| name.escape_debug().to_string()));
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+fn reminder(names: &str) -> String {
+    format!("# mesh.toml sets these for development only: {names}\n")
+}
+
+/// Tells the user to deploy the variables of a service's `env`, until `sync` has named them in the service's values.
+pub(crate) fn variables_to_move(plan: &Plan, project: &Project, service: &str) -> anyhow::Result<Option<String>> {
+    let Some(names) = variable_names(project, service) else { return Ok(None) };
+    if read(plan, project, service)?.is_some_and(|written| written.contains(&reminder(&names))) {
+        return Ok(None);
     }
-    if lines.is_empty() { comments } else { format!("{comments}  env:\n{lines}") }
+    Ok(Some(format!(
+        "`env` of {service} serves only `meshctl dev` and sandboxes. Set those of {names} that a deployment needs in your own \
+         Helm values (`extraEnv` or `extraEnvFrom`), or in the environment of `meshctl run`"
+    )))
 }
 
 /// Renders the release's NATS declarations from the project's files. JSON is valid YAML, so values need no further quoting.

@@ -4,9 +4,10 @@ use std::path::PathBuf;
 
 use cli_base::names::advice;
 use cli_base::outcome::Failure;
+use client::services::should_answer;
 use contracts::catalogue::ServiceEntry;
 use contracts::description::ServiceDescription;
-use nats_rules::{ACROSS_SUBSCRIBERS, Api, KEY_ORDER, KEY_ORDER_EXCEPT, KeyOrder};
+use nats_rules::{Api, KEY_ORDER, KEY_ORDER_EXCEPT, KeyOrder, ORDER};
 use project::Project;
 use project::nats::{Config, User, Users};
 use project::permissions::{self, OPERATOR};
@@ -19,22 +20,24 @@ const SECOND_NS: u64 = 1_000_000_000;
 /// An inbox bucket's minimum retention: well above the default stream's, so that it covers every event that can be redelivered.
 const INBOX_MAX_AGE_NS: u64 = 30 * 24 * 3600 * SECOND_NS;
 
+/// Returns a note for each existing consumer that gets an order setting.
 pub(super) fn plan(
     plan: &mut Plan,
     project: &Project,
     services: &[ServiceDescription],
     entries: &[ServiceEntry],
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Vec<String>> {
+    let mut notes = Vec::new();
     let is_described = |name: &str| services.iter().any(|service| service.service == name);
     let is_listed = |name: &str| project.services.iter().any(|service| service.name == name);
     let has_database = |name: &str| match services.iter().find(|service| service.service == name) {
         Some(described) => described.database,
         None => project.service(name).is_ok_and(|service| service.database),
     };
-    let keeps_key_order = new_consumers_keep_key_order(plan, project, has_database)?;
     for entry in entries.iter().filter(|entry| is_listed(&entry.service)) {
         let (name, path) = (&entry.service, consumer_path(project, &entry.service));
-        consumer(plan, project, entry, is_described(name), keeps_key_order && has_database(name))?;
+        consumer(plan, project, entry, is_described(name))?;
+        notes.extend(order(plan, path.clone(), has_database(name))?);
         if let Some(mistake) = plan.config(&path)?.and_then(|it| key_order_mistake(&it, entry, has_database(name))) {
             return Err(Failure::usage(format!("{}: {mistake}", path.display())));
         }
@@ -64,7 +67,10 @@ pub(super) fn plan(
         }
     }
     keep_order(&mut users, &before, |user| user.name.clone());
-    if users == before { Ok(()) } else { plan.set_json(path, &Users { users }) }
+    if users != before {
+        plan.set_json(path, &Users { users })?;
+    }
+    Ok(notes)
 }
 
 /// The JetStream domain for which `nats permissions --domain` generated the users.
@@ -73,21 +79,29 @@ fn domain(users: &[User]) -> Option<Api> {
     subjects.find_map(|subject| Api::of_domain(subject.strip_prefix("$JS.")?.split_once(".API.")?.0).ok())
 }
 
-pub(crate) fn consumer_path(project: &Project, service: &str) -> PathBuf {
+pub(super) fn consumer_path(project: &Project, service: &str) -> PathBuf {
     project.nats.join("consumers").join(format!("{service}.json"))
 }
 
-/// A project whose services all run without the setting is written for that behaviour, so its new services follow them.
-fn new_consumers_keep_key_order(
-    plan: &Plan,
-    project: &Project,
-    has_database: impl Fn(&str) -> bool,
-) -> anyhow::Result<bool> {
-    let mut existing = Vec::new();
-    for name in project.service_names().filter(|name| has_database(name)) {
-        existing.extend(plan.config(&consumer_path(project, name))?);
+/// Writes the order settings that a consumer's file lacks. Returns a note if the file is not new.
+fn order(plan: &mut Plan, path: PathBuf, has_database: bool) -> anyhow::Result<Option<String>> {
+    let Some(before) = plan.config(&path)? else { return Ok(None) };
+    let mut config = before.clone();
+    if before.get("metadata").is_none_or(should_answer) {
+        nats_rules::add_default_order(&mut config, has_database);
     }
-    Ok(existing.is_empty() || existing.iter().any(|config| KeyOrder::of(config).is_across_subscribers))
+    if config == before {
+        return Ok(None);
+    }
+    let note = path.exists().then(|| {
+        format!(
+            "{} now keeps each key's events in order: apply the service's NATS user with it. To opt out, set {ORDER} to \
+             within_replica, or {KEY_ORDER} to within_subscriber",
+            path.display()
+        )
+    });
+    plan.set_json(path, &config)?;
+    Ok(note)
 }
 
 /// Why a service cannot have the key order that its consumer asks for.
@@ -105,15 +119,9 @@ fn key_order_mistake(config: &Config, entry: &ServiceEntry, has_database: bool) 
     Some(format!("{KEY_ORDER_EXCEPT} names `{name}`, which is no subscriber of {service}: {advice}"))
 }
 
-/// Updates a consumer's filters from the catalogue, and keeps every other setting of an existing file. `keeps_key_order` is
-/// the setting of a new file.
-fn consumer(
-    plan: &mut Plan,
-    project: &Project,
-    entry: &ServiceEntry,
-    is_described: bool,
-    keeps_key_order: bool,
-) -> anyhow::Result<()> {
+/// Updates a consumer's filters from the catalogue, and keeps every other setting of an existing file. A new file does
+/// not say where the consumer starts, so that `streams apply` asks for that if the stream has older events for it.
+fn consumer(plan: &mut Plan, project: &Project, entry: &ServiceEntry, is_described: bool) -> anyhow::Result<()> {
     let (name, path) = (&entry.service, consumer_path(project, &entry.service));
     let filters = permissions::filters(entry);
     match plan.config(&path)? {
@@ -130,11 +138,10 @@ fn consumer(
             if config == before { Ok(()) } else { plan.set_json(path, &config) }
         }
         None => {
-            let mut config = json!({
+            let config = json!({
                 "name": name,
                 "durable_name": name,
                 "description": format!("The subscribers of {name}"),
-                "deliver_policy": "all",
                 "replay_policy": "instant",
                 "ack_policy": "explicit",
                 "ack_wait": 30 * SECOND_NS,
@@ -142,12 +149,8 @@ fn consumer(
                 "max_ack_pending": 1000,
                 "max_waiting": 64,
                 "num_replicas": 0,
-                "metadata": { nats_rules::ORDER: nats_rules::ACROSS_REPLICAS },
                 "filter_subjects": filters,
             });
-            if keeps_key_order {
-                config["metadata"][KEY_ORDER] = json!(ACROSS_SUBSCRIBERS);
-            }
             plan.set_json(path, &config)
         }
     }

@@ -1,8 +1,8 @@
 //! Generates `schemas/`: a schema for each revision, a first sample, and the lock file.
 //!
 //! An event is a draft, whose files are regenerated from the code, until a subscriber, operation or timer declares that it
-//! publishes the event. From then on a stream may hold it, so its files are locked. Files that fail `contracts check`
-//! stay drafts, because nothing could correct them once they are locked.
+//! publishes the event. From then on a stream may hold it, so its files are locked. That includes a schema that fails
+//! `contracts check`, because it can be deployed all the same.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,6 @@ use serde_json::Value;
 
 use super::plan::{Plan, pretty};
 use super::sample;
-use crate::contracts::check::house::lacks_a_description;
 use crate::contracts::{compatible, obstacles};
 
 /// The newest schema of each published major version.
@@ -60,35 +59,65 @@ pub(super) fn plan(
     Ok(())
 }
 
-/// Locks the files of the published major versions. Returns a warning for each one that fails `contracts check`.
+/// Locks the published schemas that an earlier release has left open, before the code can change them.
+pub(super) fn lock_left_open(
+    plan: &mut Plan,
+    project: &Project,
+    services: &[ServiceDescription],
+) -> anyhow::Result<()> {
+    let root = project.contracts.join("schemas");
+    let before: Lock = plan.json(&root.join(LOCK))?.unwrap_or_default();
+    let mut lock = before.clone();
+    let entries = plan.contracts(project)?.catalogue()?.services;
+    let is_generated = |name: &str| services.iter().any(|it| it.service == name) && !is_hand_written(project, name);
+    for entry in entries.iter().filter(|entry| is_generated(&entry.service)) {
+        for event in entry.facts.iter().filter(|event| is_published(entry, &event.event_type.qualified_name())) {
+            enter(plan, &root, &mut lock, file(&event.event_type, event.revision))?;
+        }
+    }
+    if lock == before { Ok(()) } else { plan.set_json(root.join(LOCK), &lock) }
+}
+
+/// Locks a file, if it exists.
+fn enter(plan: &Plan, root: &Path, lock: &mut Lock, name: String) -> anyhow::Result<()> {
+    if let Some(bytes) = plan.bytes(&root.join(&name))? {
+        lock.entry(name).or_insert_with(|| hash(clean(&bytes).as_bytes()));
+    }
+    Ok(())
+}
+
+/// Locks the files of the published major versions. Returns a warning for each one with a new file that fails `contracts check`.
 pub(super) fn lock(
     plan: &mut Plan,
     project: &Project,
     services: &[ServiceDescription],
     entries: &[ServiceEntry],
-    is_check: bool,
 ) -> anyhow::Result<Vec<String>> {
     let (root, (files, contracts)) = (project.contracts.join("schemas"), plan.schemas(project)?);
     let obstacles = obstacles::of(&files, &contracts)?;
     let (mut lock, mut warnings) = (contracts.locked.clone(), Vec::new());
     for event_type in services.iter().flat_map(|service| &service.events).map(|event| &event.entry.event_type) {
+        let event = event_type.qualified_name();
         let own = Vec::from_iter(obstacles.iter().filter(|it| Path::new(&it.subject).starts_with(folder(event_type))));
-        // Earlier releases left a schema unlocked for a missing description. Their projects are not out of date for that.
-        let newest = contracts.newest(&event_type.qualified_name(), event_type.major);
-        if is_check && newest.is_some_and(|file| !lock.contains_key(&file.name) && lacks_a_description(file)) {
-            continue;
+        if entries.iter().any(|entry| is_published(entry, &event)) {
+            for path in plan.files_below(&root.join(folder(event_type)))? {
+                let name = name_below(&root, &path);
+                // A wrong sample protects nobody, so it stays open to be corrected.
+                let is_wrong_sample = name.contains("/samples/") && own.iter().any(|it| it.subject == name);
+                if !is_wrong_sample {
+                    enter(plan, &root, &mut lock, name)?;
+                }
+            }
         }
         if let [first, others @ ..] = own.as_slice() {
             let more = if others.is_empty() { String::new() } else { format!(" (and {} more)", others.len()) };
-            warnings.push(format!(
-                "warning: {} stays unlocked until `meshctl contracts check` accepts it: {}{more}",
-                first.subject, first.detail
-            ));
-        } else if entries.iter().any(|entry| is_published(entry, &event_type.qualified_name())) {
-            for path in plan.files_below(&root.join(folder(event_type)))? {
-                let bytes = plan.bytes(&path)?.unwrap_or_default();
-                lock.entry(name_below(&root, &path)).or_insert_with(|| hash(clean(&bytes).as_bytes()));
-            }
+            let remedy = if lock.contains_key(&first.subject) {
+                format!(". It is locked now, so undo this sync before you correct it. {}", redraft_hint(event_type))
+            } else {
+                String::new()
+            };
+            let (file, problem) = (&first.subject, &first.detail);
+            warnings.push(format!("warning: `meshctl contracts check` refuses {file}: {problem}{more}{remedy}"));
         }
     }
     if lock != contracts.locked {

@@ -199,24 +199,16 @@ fn an_event_that_nothing_publishes_follows_the_code() {
 }
 
 #[test]
-fn a_schema_that_fails_the_check_is_locked_once_it_is_corrected_or_waived() {
+fn a_schema_that_fails_the_check_is_locked_even_if_an_earlier_release_left_it_open() {
     let mut travel = Travel::synced();
-    let is_locked = |travel: &Travel| travel.json("contracts/schemas/lock.json").to_string().contains("trip_requested");
-    let redraft = SyncFiles { redraft: vec!["trips.trip_requested".to_owned()], ..SyncFiles::default() };
-    let float = json!({ "description": "In kilos.", "type": "number" });
-    travel.requested()["schema"]["properties"]["luggage"] = float.clone();
-    travel.run(&redraft).unwrap();
-    assert!(!is_locked(&travel));
-    travel.requested()["schema"]["properties"]["luggage"]["type"] = json!("boolean");
-    travel.sync().unwrap();
-    assert!(is_locked(&travel));
-
-    travel.requested()["schema"]["properties"]["luggage"] = float;
-    fs::create_dir(travel.folder.path().join("contracts/waivers")).unwrap();
-    let waiver = "rule: house-rule\nsubject: trips.trip_requested/v1/r1.schema.json\nexpires: 9999-01-01\n";
-    travel.write("contracts/waivers/luggage.md", waiver);
-    travel.run(&redraft).unwrap();
-    assert!(is_locked(&travel));
+    travel.requested()["schema"]["properties"]["luggage"] = json!({ "description": "In kilos.", "type": "number" });
+    travel.run(&SyncFiles { redraft: vec!["trips.trip_requested".to_owned()], ..SyncFiles::default() }).unwrap();
+    let fields = travel.requested()["schema"]["properties"].as_object_mut().unwrap();
+    let renamed = fields.remove("luggage").unwrap();
+    fields.insert("baggage".to_owned(), renamed);
+    assert!(travel.refusal().contains("body.luggage"), "{}", travel.refusal());
+    travel.write("contracts/schemas/lock.json", "{}");
+    assert!(travel.refusal().contains("body.luggage"), "{}", travel.refusal());
 }
 
 #[test]
@@ -369,7 +361,8 @@ async fn the_chart_takes_the_values_with_and_without_a_database() {
     let helm = Helm::find(HelmMajor::Four).await.unwrap();
     for (service, has_database) in [("trips", true), ("flights", false)] {
         let file = travel.folder.path().join(format!("helm/values/{service}.yaml"));
-        let values = Values::new().file(file.to_str().unwrap()).set("nats.url=nats://nats:4222").release(service);
+        let values =
+            Values::new().file(file.to_str().unwrap()).set("image.tag=1,nats.url=nats://nats:4222").release(service);
         let text = helm.template("service", &values).unwrap().text;
         assert!(text.contains(&format!("travel/{service}:")) && text.contains(&format!("{service}-nats")), "{text}");
         assert_eq!(text.contains("MESH_DATABASE_URL"), has_database);

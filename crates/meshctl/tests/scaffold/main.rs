@@ -288,7 +288,10 @@ fn a_second_repository_subscribes(parent: &Path, travel: &Generated, dev: &Dev) 
 
     let diff = format!("meshctl streams diff --state-dir {}", dev.state.display());
     assert!(billing.run(1, &diff).contains("invoices"));
-    billing.run(0, &format!("meshctl streams apply --state-dir {}", dev.state.display()));
+    let apply = format!("meshctl streams apply --state-dir {}", dev.state.display());
+    assert!(billing.run(1, &apply).contains("Say where it starts"));
+    billing.replace_first("nats/consumers/invoices.json", "{", r#"{ "deliver_policy": "all","#);
+    billing.run(0, &apply);
     billing.run(0, &diff);
     travel.run(0, &diff);
 }

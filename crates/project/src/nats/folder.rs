@@ -53,7 +53,7 @@ pub(crate) fn consumers(directory: &Path) -> anyhow::Result<BTreeMap<String, Con
         } else if config.get("durable_name").and_then(Value::as_str) != Some(name) {
             Some(Failure::usage(format!("{path}: durable_name must be {name}")))
         } else {
-            (!declares_start_position(config)).then(|| Failure::usage(format!("{path}: {NO_START_POSITION}")))
+            (!has_valid_start(config)).then(|| Failure::usage(format!("{path}: {NO_START_POSITION}")))
         }
     })
 }
@@ -61,12 +61,12 @@ pub(crate) fn consumers(directory: &Path) -> anyhow::Result<BTreeMap<String, Con
 const NO_START_POSITION: &str = "deliver_policy must say where a new consumer begins: `all`, `new`, `by_start_time` with \
      opt_start_time, or `by_start_sequence` with opt_start_seq";
 
-/// Whether a consumer declares its start position. The server's default is the whole stream, which would surprise a service
-/// that sends mail. Policies that skip events in between are not accepted.
-pub(super) fn declares_start_position(config: &Config) -> bool {
+/// Whether a consumer's start position can be used. Policies that skip events in between cannot. Without a policy, `streams apply`
+/// decides whether one is needed.
+pub(super) fn has_valid_start(config: &Config) -> bool {
     let time = || config.get("opt_start_time").and_then(Value::as_str);
     match config.get("deliver_policy").and_then(Value::as_str) {
-        Some("all" | "new") => true,
+        None | Some("all" | "new") => true,
         Some("by_start_time") => time().is_some_and(|time| Timestamp::from_rfc3339(time).is_ok()),
         Some("by_start_sequence") => {
             config.get("opt_start_seq").and_then(Value::as_u64).is_some_and(|sequence| sequence > 0)

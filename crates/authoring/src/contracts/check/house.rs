@@ -1,7 +1,7 @@
 //! The mesh's rules for an event's schema: exact numbers, open objects, and a description of every field.
 //!
-//! A closed set of codes and a text without any constraint work, and are hard to change later. They get warnings. So does a missing
-//! description, because an error would keep the schema from being locked.
+//! A closed set of codes and a text without any constraint work, and are hard to change later. They get warnings, and so does a
+//! missing description.
 
 use std::collections::BTreeSet;
 
@@ -34,10 +34,6 @@ pub(super) fn check(file: &SchemaFile) -> Vec<(String, Finding)> {
     let finding =
         |(severity, detail): Problem| Finding { severity, ..Finding::error("house-rule", &file.name, detail) };
     found.into_iter().map(|(pointer, problem)| (pointer, finding(problem))).collect()
-}
-
-pub(crate) fn lacks_a_description(file: &SchemaFile) -> bool {
-    check(file).iter().any(|(_, finding)| finding.detail.ends_with(UNDESCRIBED))
 }
 
 /// Replaces the warnings about missing descriptions with the first, which counts the others. An adopted application has dozens.

@@ -20,10 +20,8 @@ pub(super) enum Step {
     Lto,
     /// .gitignore, .dockerignore and .gitattributes
     IgnoreFiles,
-    /// Order per key across replicas
-    Order,
-    /// Order per key across subscribers
-    KeyOrder,
+    /// The variables of `env` in mesh.toml, which a deployment no longer gets
+    Env,
     /// Shared transactions in Python and TypeScript
     Batch,
     /// The strict checks of `explore`
@@ -40,8 +38,7 @@ impl Step {
             Self::BuildFiles => files::build_files(draft),
             Self::Lto => crates::lto(draft),
             Self::IgnoreFiles => files::ignore_files(draft),
-            Self::Order => settings::order(draft),
-            Self::KeyOrder => settings::key_order(draft),
+            Self::Env => settings::env(draft),
             Self::Batch => batch::add(draft),
             Self::Thorough => settings::thorough(draft),
             Self::ExploreTest => files::explore_test(draft),
@@ -67,15 +64,7 @@ impl Step {
                 "Files such as .env stay out of git and out of images, so a deployed service can no longer read one.\n\
                  Replace any secret that is already in a commit or an image."
             }
-            Self::Order => {
-                "A service's replicas divide the keys, so each key's events run in order. Every replica then receives all of the\n\
-                 service's events. Apply the service's NATS user with the consumer. To opt out, write \"within_replica\"."
-            }
-            Self::KeyOrder => {
-                "A dead letter, a pause or a rate limit holds back its key for all subscribers of the service, not only its own.\n\
-                 So a cancellation cannot overtake its booking, but it waits until you redrive or discard that booking.\n\
-                 To opt out, write \"within_subscriber\", or list single subscribers in \"mesh.key_order.except\"."
-            }
+            Self::Env => "A deployment gets no variable from `env` in mesh.toml.",
             Self::Batch => {
                 "Under load, up to 256 deliveries share a transaction, which is faster. They share its `now()`, and their locks\n\
                  last until its commit. After a rollback their handlers run again, with whatever they do outside the database.\n\

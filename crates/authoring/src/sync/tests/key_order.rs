@@ -28,18 +28,19 @@ fn a_new_project_has_the_setting_and_so_do_its_later_services_with_a_database() 
 
     travel.code[0]["database"] = json!(false);
     assert_eq!(travel.key_order_of_new(FLIGHTS), Value::Null);
-    // A service that cannot have the setting says nothing about the project.
-    assert_eq!(travel.key_order_of_new(TRIPS), "across_subscribers");
 }
 
 #[test]
-fn an_existing_file_keeps_its_setting_and_a_project_without_it_stays_so() {
-    let mut travel = Travel::synced();
-    travel.edit(FLIGHTS, |config| config["metadata"] = json!({ "mesh.order": "across_replicas" }));
-    travel.consume_cancellations();
-    assert!(travel.sync().unwrap().contains(&FLIGHTS.to_owned()));
-    assert_eq!([travel.key_order(FLIGHTS), travel.key_order(TRIPS)], [Value::Null, json!("across_subscribers")]);
-    assert_eq!(travel.key_order_of_new(TRIPS), Value::Null);
+fn an_existing_file_gets_the_settings_that_it_has_not_opted_out_of() {
+    let travel = Travel::synced();
+    travel.edit(FLIGHTS, |config| config["metadata"] = json!({ "mesh.key_order": "within_subscriber" }));
+    travel.edit(TRIPS, |config| drop(config.as_object_mut().unwrap().remove("metadata")));
+    travel.sync().unwrap();
+    for (consumer, key_order) in [(FLIGHTS, "within_subscriber"), (TRIPS, "across_subscribers")] {
+        let expected = json!({ "mesh.order": "across_replicas", "mesh.key_order": key_order });
+        assert_eq!(travel.json(consumer)["metadata"], expected);
+    }
+    assert_eq!(travel.json(TRIPS).get("deliver_policy"), None, "where it starts is for its team to say");
 }
 
 #[test]

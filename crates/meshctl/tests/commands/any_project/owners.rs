@@ -72,6 +72,37 @@ async fn a_second_project_subscribes_and_neither_sees_drift() {
 }
 
 #[tokio::test]
+async fn a_new_consumer_keeps_each_keys_order_and_must_say_where_it_starts_if_there_are_older_events() {
+    const MAILER: &str = "mailer/nats/consumers/mailer.json";
+    let world = World::new(&OPERATOR).await;
+    let applied = async || ask(&world, "CONSUMER.INFO.EVT.mailer", json!({})).await;
+    let unstate = || world.edit(MAILER, |config| drop(config.as_object_mut().unwrap().remove("deliver_policy")));
+    unstate();
+    world.expect(0, "travel", "streams apply").await;
+    world.publish("BK-1", &["trips.trip_requested"], json!({})).await;
+    world.expect(0, "mailer", "streams plan").await;
+
+    world.publish("BK-2", &["trips.trip_requested", "trips.trip_confirmed"], json!({})).await;
+    for verb in ["plan", "apply"] {
+        let refusal = world.expect(1, "mailer", &format!("streams {verb}")).await.out;
+        assert!(refusal.contains("EVT already holds 1 event(s) for this new consumer"), "{refusal}");
+    }
+    assert!(applied().await["error"].is_object());
+    world.edit(MAILER, |config| config["deliver_policy"] = json!("new"));
+    world.expect(0, "mailer", "streams apply").await;
+
+    // The choice holds from then on, also for a consumer that was lost.
+    unstate();
+    world.expect(0, "mailer", "streams diff").await;
+    ask(&world, "CONSUMER.DELETE.EVT.mailer", json!({})).await;
+    world.expect(0, "mailer", "streams apply").await;
+    let config = applied().await["config"].take();
+    assert_eq!(config["deliver_policy"], "new");
+    assert_eq!(config["metadata"]["mesh.order"], "across_replicas");
+    assert_eq!(config["metadata"]["mesh.key_order"], "across_subscribers");
+}
+
+#[tokio::test]
 async fn another_owners_asset_is_changed_only_with_take_over() {
     let world = World::new(&OPERATOR).await;
     world.write("travel/nats/stream.json", &limited(1 << 20));
