@@ -10,9 +10,9 @@ use crate::fixtures::{Bare, Event};
 const PREFIX: &str = "/tools/observer";
 
 #[test]
-fn an_invalid_prefix_or_host_is_refused_with_the_name_of_its_flag() {
+fn an_invalid_prefix_or_host_or_a_public_host_without_a_login_is_refused_with_the_name_of_its_flag() {
     let prefixes = ["//example.org", "/a//b", "/a/../b", "/a b", "/a?b", "https://example.org/a", "/\\a"];
-    let hosts = ["example.org:port", "example.org:70000", "https://example.org", "example.org/a"];
+    let hosts = ["example.org:port", "example.org:70000", "https://example.org", "example.org/a", "example.org"];
     let prefixes = prefixes.into_iter().map(|value| ("--path-prefix", value));
     for (flag, value) in prefixes.chain(hosts.map(|value| ("--allowed-hosts", value))) {
         let mut command = std::process::Command::new(MESHCTL);

@@ -17,6 +17,9 @@ use crate::error::Error;
 const TOKEN_CHARS_MIN: usize = 16;
 /// The characters of a user's name that are recorded with an operation.
 const NAME_CHARS_MAX: usize = 64;
+const NO_LOGIN: &str = "no authentication is configured: set --viewer-tokens, --operator-tokens or --proxy-user-header";
+/// A proxy on this machine connects from loopback, and may replace the `Host`. These headers still show it.
+const PROXY_HEADERS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-forwarded-host", "x-real-ip"];
 
 /// A caller's permissions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -92,12 +95,15 @@ impl Access {
             operators: access.operators.iter().map(|name| name.trim().to_owned()).collect(),
             allowed_hosts: access.allowed_hosts.iter().map(host).collect::<Result<_, _>>()?,
         };
-        if !rules.authenticates() && !config.listen.ip().is_loopback() {
-            return Err(format!(
-                "{} can be reached from other machines, and no authentication is configured: set --viewer-tokens, \
-                 --operator-tokens or --proxy-user-header, or listen on 127.0.0.1",
-                config.listen
-            ));
+        if rules.authenticates() {
+            return Ok(rules);
+        }
+        if !config.listen.ip().is_loopback() {
+            let listen = config.listen;
+            return Err(format!("{listen} can be reached from other machines, and {NO_LOGIN}, or listen on 127.0.0.1"));
+        }
+        if let Some((host, _)) = rules.allowed_hosts.iter().find(|(host, _)| !is_loopback(host)) {
+            return Err(format!("--allowed-hosts: {host} can be reached from other machines, and {NO_LOGIN}"));
         }
         Ok(rules)
     }
@@ -131,14 +137,16 @@ impl Access {
     }
 
     fn allows_host(&self, host: &str) -> bool {
-        let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-        host == "localhost"
-            || address.is_ok_and(|address| address.is_loopback() || self.authenticates())
+        is_loopback(host)
+            || (address_of(host).is_some() && self.authenticates())
             || self.allowed_hosts.iter().any(|(allowed, _)| allowed == host)
     }
 
     pub(crate) fn identify(&self, peer: IpAddr, headers: &HeaderMap) -> Result<Caller, Error> {
         if !self.authenticates() {
+            if PROXY_HEADERS.iter().any(|name| headers.contains_key(*name)) {
+                return Err(Error::Forbidden(format!("the request comes through a proxy, and {NO_LOGIN}")));
+            }
             return Ok(Caller { name: "local".to_owned(), role: Role::Operator });
         }
         self.by_proxy(peer, headers).or_else(|| self.by_token(headers)).ok_or(Error::Unauthenticated)
@@ -180,6 +188,14 @@ fn host_of(authority: &str) -> Option<(String, Option<u16>)> {
     is_whole.then(|| (parsed.host().to_ascii_lowercase(), parsed.port_u16()))
 }
 
+fn address_of(host: &str) -> Option<IpAddr> {
+    host.trim_matches(['[', ']']).parse().ok()
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || address_of(host).is_some_and(|address| address.is_loopback())
+}
+
 fn digest(token: &str) -> [u8; 32] {
     Sha256::digest(token).into()
 }
@@ -211,6 +227,21 @@ mod tests {
         assert_eq!(role("10.0.4.7", &[("x-user", "kim")]), None);
         assert_eq!(role("10.0.3.7", &[("x-user", "kim"), ("x-user", "sam")]), None);
         assert_eq!(role("10.0.3.7", &[("x-user", "")]), None);
+    }
+
+    #[test]
+    fn without_a_login_nothing_is_served_to_another_machine() {
+        let with_host = |host: &str| {
+            let mut config = Config::new(([127, 0, 0, 1], 8080).into(), String::new());
+            config.access.allowed_hosts = vec![host.to_owned()];
+            Access::new(&config)
+        };
+        for host in ["flows.example.com", "10.0.3.7:8443"] {
+            assert!(with_host(host).unwrap_err().contains("set --viewer-tokens"), "{host}");
+        }
+        let local = with_host("127.0.0.1:9000").unwrap();
+        assert!(local.identify([127, 0, 0, 1].into(), &headers(&[])).is_ok());
+        assert!(local.identify([127, 0, 0, 1].into(), &headers(&[("x-forwarded-for", "10.0.3.7")])).is_err());
     }
 
     #[test]

@@ -66,7 +66,7 @@ pub struct AccessConfig {
     #[arg(long, env = "OBSERVER_OPERATORS", value_name = "NAMES", value_delimiter = ',')]
     #[arg(requires = "proxy_user_header")]
     pub operators: Vec<String>,
-    /// The host names that the observer is reached by, besides localhost, with the port if the address has one; separated by commas
+    /// The host names that the observer is reached by, besides localhost, with the port if the address has one; separated by commas. They need tokens or a trusted proxy
     #[arg(long, env = "OBSERVER_ALLOWED_HOSTS", value_name = "NAMES", value_delimiter = ',')]
     pub allowed_hosts: Vec<String>,
 }
