@@ -1,5 +1,6 @@
 //! Posts events to a program over HTTP.
 
+mod exposure;
 mod health;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

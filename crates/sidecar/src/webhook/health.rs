@@ -1,5 +1,6 @@
 //! Asks the service's own program whether it can work.
 
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, anyhow};
@@ -11,6 +12,7 @@ use reqwest::{Client, StatusCode, Url};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use uuid::Uuid;
 
+use super::exposure::exposed_address;
 use super::{EXCERPT_BYTES, Signer, address, below, connect, direct, read, signed};
 
 /// The header with which a library reports its version.
@@ -24,7 +26,7 @@ pub(crate) fn health_of(
     hint_port: Option<u16>,
 ) -> anyhow::Result<Arc<ProgramHealth>> {
     if !has_library {
-        return Ok(Arc::new(ProgramHealth::new(OfServer(program.clone()))));
+        return Ok(Arc::new(ProgramHealth::new(OfServer { url: program.clone(), is_signed: signer.is_some() })));
     }
     // No connection attempt has a limit, since a program that hangs lets them wait once its backlog is full.
     let client = direct().pool_max_idle_per_host(0).build().context("cannot make an HTTP client")?;
@@ -40,19 +42,34 @@ fn versions_with(library: LibraryVersion) -> Versions {
 
 /// A program without a library may take any request for an event, so this check sends none. It ends a new connection, and waits
 /// until the server has noticed that.
-struct OfServer(Url);
+struct OfServer {
+    url: Url,
+    is_signed: bool,
+}
+
+impl OfServer {
+    /// Without signatures, the program takes events from whoever reaches it. A library accepts only loopback then.
+    fn exposure(&self) -> Option<String> {
+        let port = self.url.port_or_known_default().filter(|_| !self.is_signed)?;
+        let address = SocketAddr::new(exposed_address(port)?, port);
+        Some(format!(
+            "it listens on {address}, where other machines can post events to it: set MESH_WEBHOOK_SECRET for the sidecar and \
+             verify the signatures in the program, or let it listen on 127.0.0.1 only"
+        ))
+    }
+}
 
 impl HealthCheck for OfServer {
     fn ask(&self) -> BoxFuture<'_, Condition> {
         Box::pin(async {
-            let mut connection = match connect(&self.0).await {
+            let mut connection = match connect(&self.url).await {
                 Ok(connection) => connection,
                 Err(error) => return Condition::Down(format!("{error:#}")),
             };
             // A reset is an answer too.
             drop(connection.shutdown().await);
             drop(connection.read(&mut [0]).await);
-            Condition::Answers
+            self.exposure().map_or(Condition::Answers, Condition::Unable)
         })
     }
 
@@ -115,7 +132,8 @@ mod tests {
     #[tokio::test]
     async fn a_program_without_a_library_gets_no_request_and_answers_by_closing_the_connection() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let check = OfServer(format!("http://{}", listener.local_addr().unwrap()).parse().unwrap());
+        let url = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
+        let check = OfServer { url, is_signed: false };
         let mut asking = check.ask();
         let serving = async {
             let (mut connection, _) = listener.accept().await.unwrap();
@@ -129,5 +147,19 @@ mod tests {
         assert_eq!((&mut asking).now_or_never(), None);
         drop(connection);
         assert_eq!(asking.await, Condition::Answers);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_program_without_a_library_that_listens_beyond_loopback_needs_signatures() {
+        let listener = TcpListener::bind("0.0.0.0:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let ask = async |is_signed| {
+            let check = OfServer { url: format!("http://127.0.0.1:{port}").parse().unwrap(), is_signed };
+            tokio::join!(check.ask(), listener.accept().map(drop)).0
+        };
+        assert_eq!(ask(true).await, Condition::Answers);
+        let unsigned = ask(false).await;
+        assert!(matches!(&unsigned, Condition::Unable(why) if why.contains("set MESH_WEBHOOK_SECRET")), "{unsigned:?}");
     }
 }
