@@ -11,6 +11,7 @@ mod clocks;
 mod erasure;
 mod hostile;
 mod kills;
+mod leaks;
 mod links;
 mod losses;
 mod mail_letters;

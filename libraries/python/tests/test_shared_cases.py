@@ -20,6 +20,7 @@ from sagamesh._failures import is_busy
 from sagamesh._flows import describe_flow
 from sagamesh._probe import Probe
 from sagamesh._record import Received, encode_record
+from sagamesh._redaction import for_log, without_secrets
 from sagamesh._samples import choices, variants
 from sagamesh._savepoints import _split
 from sagamesh._secrets import Secrets
@@ -192,3 +193,15 @@ def test_the_sessions_that_are_ended(case: Case, without_standby: str, monkeypat
         waiting = "select 1 from pg_stat_activity where query = %(statement)s and wait_event = %(wait_event)s"
         until(lambda: db.execute(waiting, case).rowcount == 1)
         assert asyncio.run(terminate(silent.info.backend_pid)) == int(case["is_ended"])
+
+
+@each_case("redaction-cases.json", "secrets")
+def test_an_error_loses_its_secrets(case: Case, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in case.get("variables", {}).items():
+        monkeypatch.setenv(name, value)
+    assert without_secrets(case["text"]) == case["expected"]
+
+
+@each_case("redaction-cases.json", "logs")
+def test_a_log_quotes_no_value_that_the_handler_was_given(case: Case) -> None:
+    assert for_log(case["text"], case["input"], "order-1") == case["expected"]

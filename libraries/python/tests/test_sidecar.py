@@ -87,7 +87,8 @@ def test_a_failure_is_logged_in_its_trace_with_its_event_and_key(caplog: pytest.
         too_new = {"event": cloud_event("crash") | attributes, "state": {}, "version": 4}
         post(mesh, "/mesh/steps/tally-on-ordered", too_new)
     fields = f'event="{event_id}" key="crash" trace="{trace_id}"'
-    assert caplog.messages == [f"ask failed {fields}", f"tally-on-ordered failed {fields}"]
+    first_lines = [message.partition("\n")[0] for message in caplog.messages]
+    assert first_lines == [f"ask failed {fields}", f"tally-on-ordered failed {fields}"]
 
 
 def test_a_handler_can_ask_for_a_later_delivery() -> None:

@@ -8,6 +8,7 @@ import { Hint } from "./hint.ts";
 import type { PublisherOptions } from "./http/record.ts";
 import type { Operation } from "./operation.ts";
 import type { Redo } from "./redo.ts";
+import { copyForLog } from "./report.ts";
 import type { SagaDefinition, Step } from "./step.ts";
 import type { PublishOptions, Subscriber } from "./subscriber.ts";
 
@@ -50,7 +51,10 @@ export interface ServiceOptions<Db> {
    * and the maximum 256. Requests share a transaction only if their operation sets `OperationOptions.batch`.
    */
   batch?: number;
-  /** Reports a failed handler or request, and why a part cannot use its `batch`; by default on the standard error. */
+  /**
+   * Reports a failed handler or request, and why a part cannot use its `batch`; by default on the standard error. It gets
+   * a copy of the error, without secrets and without the values of the event or the request.
+   */
   log?: (message: string, error: unknown) => void;
 }
 
@@ -124,8 +128,9 @@ export class Registry<Db> {
     for (const wait of this.waits) wait.abort();
   }
 
-  log(what: string, error: unknown): void {
-    (this.options.log ?? console.error)(`${this.service}: ${what}`, error);
+  /** `given` is the JSON that the handler has got, whose values are masked except for the event's `key`. */
+  log(what: string, error: unknown, given?: unknown, key?: string): void {
+    (this.options.log ?? console.error)(`${this.service}: ${what}`, copyForLog(error, given, key));
   }
 
   checkDatabase(what: string): void {

@@ -12,6 +12,7 @@ import {
   type Envelope,
 } from "./effects.ts";
 import { decode, type AnyEvent } from "./event.ts";
+import { noteState } from "./report.ts";
 import { load, save, type StateType } from "./state.ts";
 import { consume, deliverAlone, deliverTogether, type CycleOptions, type Posted } from "./subscriber.ts";
 import type { Claim } from "./tx.ts";
@@ -85,7 +86,12 @@ export function runStep(step: Step, request: StepRequest): StepAnswer {
 
 async function consumeStep<Db>(claim: Claim<Db>, step: Step, event: Posted, locked: Locked): Promise<Outcome> {
   const { state, leave } = enter(step.saga, locked.state, locked.version);
-  const effects = await consume(claim, step, event, (tx, body) => step.run(state as never, tx, body));
+  const effects = await consume(claim, step, event, (tx, body) => step.run(state as never, tx, body)).catch(
+    (error: unknown) => {
+      noteState(error, locked.state);
+      throw error;
+    },
+  );
   return { effects, saga: { key: locked.key, ...leave() } };
 }
 

@@ -66,7 +66,7 @@ export interface CallOptions<Declared extends AnyEvent = never> extends PublishO
 export interface GaveUp {
   /** The key that every attempt has sent. Use it to void or look up the call. */
   readonly idempotencyKey: string;
-  /** The last error, as one line of at most 200 bytes. */
+  /** Why it gave up, as one line that is fit for an event: the reason of a `Reject`, or else the error's name. */
   readonly error: string;
 }
 

@@ -18,6 +18,7 @@ import { event } from "../src/event.ts";
 import { describeFlow } from "../src/flow.ts";
 import { digest } from "../src/http/credentials.ts";
 import { encodeRecord } from "../src/http/record.ts";
+import { forLog, withoutSecrets } from "../src/redaction.ts";
 import { choices, variants, type Schema } from "../src/samples.ts";
 import { holdsSecret, isSecret } from "../src/secrets.ts";
 import { tokens } from "../src/sql.ts";
@@ -48,6 +49,10 @@ interface Files {
   "flow-cases.json": { deadlines: { within_ms: number; within_seconds: number }[] };
   "plain-statements.json": { plain: string[]; not_plain: string[] };
   "record-cases.json": { usual: Request; cases: (Partial<Request> & { name: string; stored: object | null })[] };
+  "redaction-cases.json": {
+    secrets: { name: string; text: string; variables?: Record<string, string>; expected: string }[];
+    logs: { name: string; text: string; input: unknown; expected: string }[];
+  };
   "sample-cases.json": Record<"choices" | "variants", { schema: Schema; value?: unknown; values: unknown[] }[]>;
   "secret-cases.json": {
     names: [string, string][];
@@ -73,6 +78,14 @@ function read<Name extends keyof Files>(name: Name): Files[Name] {
 await test("plain statements", () => {
   const cases = read("plain-statements.json");
   assert.deepEqual([...cases.plain, ...cases.not_plain].filter(isPlain), cases.plain);
+});
+
+await test("an error loses its secrets, and in a log the values that the handler was given", () => {
+  const { secrets, logs } = read("redaction-cases.json");
+  for (const { name, text, variables = {}, expected } of secrets) {
+    assert.equal(withoutSecrets(text, variables), expected, name);
+  }
+  for (const { name, text, input, expected } of logs) assert.equal(forLog(text, input, "order-1"), expected, name);
 });
 
 await test("the tokens of SQL", () => {

@@ -6,5 +6,8 @@ use clap::Parser;
 
 #[tokio::main]
 async fn main() -> ExitCode {
+    if let Some(code) = meshctl::relay::run_if_asked().await {
+        return code;
+    }
     meshctl::outcome::exit_code(meshctl::cli::Cli::parse().run().await)
 }

@@ -126,6 +126,7 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     (
         "tests",
         &[
+            "contracts",
             "envelope",
             "events",
             "mesh",

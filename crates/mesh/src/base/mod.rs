@@ -15,9 +15,11 @@ pub(crate) mod lifecycle;
 pub(crate) mod links;
 pub mod metrics;
 pub(crate) mod ops;
+pub(crate) mod panics;
 pub(crate) mod patience;
 pub(crate) mod pending;
 pub(crate) mod recorded_tables;
+pub(crate) mod redaction;
 #[cfg(test)]
 pub(crate) mod shared_cases;
 pub(crate) mod sharing;

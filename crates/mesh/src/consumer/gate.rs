@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use crate::base::clock::{SharedClock, jittered};
 use crate::base::patience;
 use crate::delivery::{ErasedSubscriber, Inbox, Outage, Registry};
+use crate::handler::failure::text_of;
 
 /// The interval between probes. Jitter shortens it by up to half, so a replica probes once or twice per second.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
@@ -87,8 +88,8 @@ async fn probe_all<I: Inbox>(inbox: &I, registry: &Registry<I::Context>) -> Resu
 /// Runs a subscriber's probe in its own task, so that a panic or a hang counts as a failed probe and probing continues.
 async fn answers<Context: 'static>(subscriber: Arc<dyn ErasedSubscriber<Context>>) -> Result<(), Outage> {
     let (name, timeout) = (subscriber.name(), subscriber.policy().timeout);
-    let mut task =
-        tokio::spawn(async move { subscriber.probe().await.map_err(|error| Outage(format!("{name}: {error:#}"))) });
+    let outage = move |error: anyhow::Error| Outage(format!("{name}: {}", text_of(&error)));
+    let mut task = tokio::spawn(async move { subscriber.probe().await.map_err(outage) });
     match tokio::time::timeout(patience::limit(timeout), &mut task).await {
         Ok(Ok(answer)) => answer,
         Ok(Err(error)) => Err(Outage(format!("{name}: {error}"))),

@@ -11,6 +11,7 @@ use super::absent;
 use super::execution::abort_late;
 use super::pacing::{Source, bounded};
 use super::{BatchError, Delivery, ErasedSubscriber, Inbox, Incoming, Next, Outage, Outcome, Unit, Verdict};
+use crate::base::panics;
 use crate::handler::kind::Kind;
 use crate::handler::tx::limits::SHARED_MAX;
 
@@ -91,13 +92,13 @@ impl<I: Inbox> Delivery<I> {
         // Spawn it, as for a single execution, so that nothing cancels the transaction and a panic is contained.
         let mut task = tokio::spawn(async move {
             let _running = running;
-            work.await
+            panics::reported(work).await
         });
         match tokio::time::timeout(timeout, &mut task).await {
             Ok(Ok(Ok(verdicts))) => verdicts,
             Ok(Ok(Err(BatchError::Outage(error)))) => vec![Some(self.unavailable(&error)); count],
             Ok(Ok(Err(BatchError::Failed(error)))) => alone(count, &error),
-            Ok(Err(panicked)) => alone(count, &panicked),
+            Ok(Err(_)) => alone(count, &"a handler panicked"),
             Err(_) => {
                 abort_late(task);
                 alone(count, &format_args!("it took longer than {timeout:?}"))

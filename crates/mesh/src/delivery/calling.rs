@@ -94,8 +94,9 @@ impl<S: CallSubscriber> Prepared for PendingCall<S> {
                 tx.repeat.gave_up = Some(gave_up.error.clone());
                 return self.calling.subscriber.give_up(tx, self.received, gave_up).await;
             }
-            let output = stored_result(self.result)?;
-            self.calling.subscriber.record(tx, self.received, output).await
+            let output = stored_result(self.result.as_deref())?;
+            let recorded = self.calling.subscriber.record(tx, self.received, output).await;
+            recorded.map_err(|failure| failure.given(self.result.as_deref().unwrap_or_default()))
         })
     }
 
@@ -104,10 +105,10 @@ impl<S: CallSubscriber> Prepared for PendingCall<S> {
     }
 }
 
-pub(super) fn stored_result<T: DeserializeOwned>(result: Option<String>) -> Result<T, Failure> {
+pub(super) fn stored_result<T: DeserializeOwned>(result: Option<&str>) -> Result<T, Failure> {
     // A dead letter prevented the call, but has since been removed. The next attempt makes the call.
     let result = result.ok_or_else(|| Failure::Conflict(anyhow!("the call has not been made yet")))?;
-    serde_json::from_str(&result)
+    serde_json::from_str(result)
         .map_err(|error| anyhow!("the stored result of the call cannot be read: {error}"))
         .or_reject()
 }

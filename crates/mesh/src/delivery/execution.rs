@@ -9,6 +9,7 @@ use tokio::task::{JoinError, JoinHandle};
 use super::{Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming, Verdict};
 use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
+use crate::base::panics;
 use crate::base::patience::HandlerTimeout;
 use crate::handler::failure::Failure;
 use crate::handler::kind::{Kind, Mode};
@@ -32,6 +33,11 @@ pub(super) async fn execute<I: Inbox>(
     loop {
         let found = delivery.inbox.find_rows(incoming).await;
         let ended = guarded(delivery, subscriber, incoming, attempt, letter).await;
+        if let Ended::Failed(failure) = &ended
+            && let Some(input) = failure.quoted_input()
+        {
+            incoming.note_quoted(input);
+        }
         // A failure rolls the handler's own record of its rows back, and a program without a library makes none.
         let is_unrecorded = match ended {
             Ended::Failed(_) => true,
@@ -83,7 +89,7 @@ pub(crate) async fn isolated(
     work: impl Future<Output = Ended> + Send + 'static,
 ) -> Ended {
     let limit = HandlerTimeout::new(timeout);
-    let mut task = tokio::spawn(tracing::Instrument::in_current_span(limit.attach(work)));
+    let mut task = tokio::spawn(tracing::Instrument::in_current_span(limit.attach(panics::reported(work))));
     match limit.wait_for(&mut task).await {
         Some(Ok(ended)) => ended,
         Some(Err(error)) => Ended::Failed(Failure::Retry(panicked(error))),

@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
-use crate::handler::failure::Failure;
+use crate::base::redaction::without_secrets;
+use crate::handler::failure::{Failure, Thrown, stack_of};
 use crate::handler::options::Options;
 use crate::handler::subscriber::Policy;
 
 /// Percent-encoded, an error of this length fits into an event's headers beside a full context.
 const ERROR_BYTES_MAX: usize = 200;
+
+/// The reason of a call that gave up after errors of which no more may be said.
+pub(crate) const NO_SUCCESS: &str = "no attempt has succeeded";
 
 /// The limits of a call that has a function for giving up.
 #[derive(Debug, Clone, Copy)]
@@ -60,6 +64,22 @@ impl Limits {
     }
 }
 
+/// The reason that a call which gives up after `failure` publishes. Every service may read it, so it has only the words with which
+/// the handler has rejected the event, or else the class of the error. The text of any other error may quote a whole request.
+pub(crate) fn reason(failure: &Failure) -> String {
+    if let Failure::Reject(error) = failure
+        && (error.is::<&str>() || error.is::<String>() || error.is::<Thrown>())
+    {
+        return without_secrets(&error.to_string());
+    }
+    // A library's stack begins with the class.
+    let class = stack_of(failure.error()).and_then(|stack| stack.lines().next());
+    match class.filter(|class| class.chars().all(|letter| letter.is_alphanumeric() || letter == '_')) {
+        Some(class) => format!("{NO_SUCCESS}, and the last has failed with {class}"),
+        None => NO_SUCCESS.to_owned(),
+    }
+}
+
 /// The result to store for a call that gives up. Its error is made fit for a header.
 pub(crate) fn result(error: &str) -> String {
     let line = error.replace(char::is_control, " ");
@@ -93,6 +113,14 @@ mod tests {
         ] {
             assert_eq!(limits.after_failure(attempt, seconds(elapsed), &failure), expected, "{attempt}: {failure}");
         }
+    }
+
+    #[test]
+    fn a_reason_has_no_text_but_that_of_a_rejection() {
+        let refused = || anyhow::Error::from(std::io::Error::other("no account 4711"));
+        assert_eq!(reason(&Failure::Retry(anyhow!("no account 4711"))), NO_SUCCESS);
+        assert_eq!(reason(&Failure::Reject(refused())), NO_SUCCESS);
+        assert_eq!(reason(&Failure::Reject(refused().context("declined"))), "declined");
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! A received message: its bytes, its envelope and its delivery metadata.
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use envelope::{DecodeError, EventType, Metadata, RawMessage, Subject, Timestamp, fingerprint, ids, peek, peek_stored};
@@ -7,6 +8,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::content::Content;
+use crate::base::redaction;
 use crate::base::sharing::HandlerTime;
 
 /// One received message.
@@ -20,6 +22,8 @@ pub(crate) struct Incoming {
     received_at: Instant,
     redelivered: bool,
     pub(crate) handler_time: HandlerTime,
+    /// The saga's state or the call's result that the last error of a handler has quoted.
+    quoted_input: Mutex<String>,
 }
 
 impl Incoming {
@@ -34,7 +38,8 @@ impl Incoming {
         let unscoped = may_be_scoped.then(|| peek(&raw.clone().unscoped()).ok()).flatten();
         let unscoped_id = unscoped.map(|metadata| metadata.occurrence()).filter(|unscoped| *unscoped != id);
         let (received_at, handler_time) = (Instant::now(), HandlerTime::default());
-        Self { raw, metadata, id, unscoped_id, stream_sequence, received_at, redelivered, handler_time }
+        let quoted_input = Mutex::default();
+        Self { raw, metadata, id, unscoped_id, stream_sequence, received_at, redelivered, handler_time, quoted_input }
     }
 
     /// The id under which earlier releases recorded the message, if it differs from [`id`](Self::id). They used an external
@@ -54,6 +59,7 @@ impl Incoming {
             id,
             unscoped_id: None,
             handler_time: HandlerTime::default(),
+            quoted_input: Mutex::default(),
             ..*self
         })
     }
@@ -99,6 +105,21 @@ impl Incoming {
     /// The event type, or else the subject, for tables and logs.
     pub(crate) fn event_type_text(&self) -> String {
         self.subject_type().map_or_else(|| self.raw.subject.clone(), |event_type| event_type.to_string())
+    }
+
+    /// The text of its handler's error as a log may have it, which is without the values that the handler was given.
+    pub(crate) fn for_log(&self, error: &str) -> String {
+        let input = [&self.raw.body[..], b" ", self.quoted_input().as_bytes()].concat();
+        redaction::for_log(error, &input, self.key())
+    }
+
+    /// Makes [`for_log`](Self::for_log) mask the values of this JSON too.
+    pub(super) fn note_quoted(&self, input: &str) {
+        input.clone_into(&mut self.quoted_input());
+    }
+
+    fn quoted_input(&self) -> MutexGuard<'_, String> {
+        self.quoted_input.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn stream_sequence(&self) -> u64 {

@@ -37,7 +37,7 @@ use tokio_util::sync::CancellationToken;
 use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
 use crate::base::errors::describe;
-use crate::handler::failure::{Failure, stack_of};
+use crate::handler::failure::{Failure, stack_of, text_of};
 use crate::handler::kind::Kind;
 use dead_letter::DeadLetter;
 use execution::execute;
@@ -248,15 +248,16 @@ impl<I: Inbox> Delivery<I> {
             Ended::Queued(_) => self.postpone(&**subscriber, incoming, attempt, &Outcome::Queued).await,
             Ended::Undecodable(error) => self.undecodable(subscriber, incoming, attempt, &error).await,
             Ended::Elsewhere => self.running_already(),
-            Ended::Outage(why) => self.unavailable(&why),
-            Ended::Failed(Failure::Outage(error)) => self.unavailable(&format_args!("{error:#}")),
+            Ended::Outage(why) => self.unavailable(&incoming.for_log(&why)),
+            Ended::Failed(Failure::Outage(error)) => self.unavailable(&incoming.for_log(&text_of(&error))),
             Ended::Failed(Failure::Reject(error)) => self.rejected(name, incoming, attempt, &error).await,
             Ended::Failed(failure) => {
                 let error = failure.to_string();
                 if let Some(delay) = failure.requested_delay() {
                     return self.postpone(&**subscriber, incoming, attempt, &Outcome::Postponed(delay, error)).await;
                 }
-                tracing::warn!(subscriber = name, event = %metadata.id, attempt, %error, "the handler failed");
+                let logged = incoming.for_log(&error);
+                tracing::warn!(subscriber = name, event = %metadata.id, attempt, error = %logged, "the handler failed");
                 self.failed(subscriber, incoming, attempt, &error, stack_of(failure.error())).await
             }
         }
@@ -265,7 +266,7 @@ impl<I: Inbox> Delivery<I> {
     async fn rejected(&self, name: &'static str, incoming: &Incoming, attempt: u32, error: &anyhow::Error) -> Verdict {
         // A stack is stored with its attempt, and the dead letter takes the attempts over.
         if let Some(stack) = stack_of(error) {
-            let detail = format!("{error:#}");
+            let detail = text_of(error);
             if let Err(outage) = self.inbox.record_failure(incoming.id(), name, attempt, &detail, Some(stack)).await {
                 return self.unavailable(&outage);
             }

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::dead_letter::{DIVERGED, DeadLetter, State};
 use super::{DeadReason, Incoming, ParkReason, Verdict};
-use crate::handler::failure::{is_diverged, publish_error};
+use crate::handler::failure::{is_diverged, publish_error, text_of};
 use crate::outbox::PublishError;
 
 /// The detail of a [queued](super::queue) delivery.
@@ -31,7 +31,7 @@ pub(crate) enum Outcome {
 impl Outcome {
     /// Classifies a handler's permanent error. A publish over the hop limit is parked as a loop.
     pub(super) fn of_rejection(error: &anyhow::Error) -> Self {
-        let detail = format!("{error:#}");
+        let detail = text_of(error);
         match publish_error(error) {
             Some(PublishError::TooManyHops { .. }) => Self::Parked(ParkReason::Loop, detail),
             _ if is_diverged(error) => Self::Diverged(detail),

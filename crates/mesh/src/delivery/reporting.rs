@@ -39,7 +39,8 @@ pub(super) fn newer_version<C>(
 
 /// Reports a new dead letter.
 pub(super) fn kept(context: &ServiceContext, letter: &DeadLetter<'_>, incoming: &Incoming) {
-    let DeadLetter { subscriber, reason, detail, .. } = *letter;
+    let DeadLetter { subscriber, reason, .. } = *letter;
+    let detail = incoming.for_log(letter.detail);
     tracing::error!(subscriber, event = %incoming.id(), reason, detail, "the delivery was dead-lettered");
     let (subscriber, event_id) = (letter.subscriber.to_owned(), letter.event_id);
     let (event_type, key) = (letter.event_type.to_owned(), letter.key.to_owned());
@@ -56,7 +57,7 @@ pub(super) fn kept(context: &ServiceContext, letter: &DeadLetter<'_>, incoming: 
             sequence,
             state: if letter.state == State::Dead { "dead" } else { "parked" },
             reason: letter.reason.to_owned(),
-            detail: letter.detail.to_owned(),
+            detail,
             attempts: letter.attempts,
         }
     };

@@ -127,8 +127,8 @@ pub trait CallSubscriber: Send + Sync + 'static {
     /// Runs in place of [`record`](Self::record) after the last attempt, a [`Failure::Reject`] or the
     /// [time limit](Self::give_up_after). It needs [`GIVES_UP`](Self::GIVES_UP).
     ///
-    /// The call is never made again. If this function fails, it gets at least ten more attempts. Publish an event here: it gets the
-    /// last error as its header `ce-gaveup`, which is all that tells of the decision if the database loses it in a failover.
+    /// The call is never made again. If this function fails, it gets at least ten more attempts. Publish an event here: it gets
+    /// [`GaveUp::error`] as its header `ce-gaveup`, which is all that tells of the decision if the database loses it in a failover.
     fn give_up(
         &self,
         _tx: &mut Tx,
@@ -168,6 +168,7 @@ pub struct Call {
 pub struct GaveUp {
     /// The [idempotency key](Call::key) that every attempt has sent. Use it to void or look up the call.
     pub key: Uuid,
-    /// The last error, as one line of at most 200 bytes.
+    /// Why it gave up, as one line of at most 200 bytes that is fit for an event. It has the message that the call has given to
+    /// [`Failure::Reject`], and never the text of another error.
     pub error: String,
 }

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use crate::base::redaction::{for_log, without_secrets};
 use crate::nats::bucket::KvError;
 use crate::outbox::PublishError;
 use crate::outbox::held::Diverged;
@@ -71,6 +72,15 @@ impl fmt::Display for Thrown {
     }
 }
 
+/// The context of an error whose text quotes a saga's state or a call's result. A log has to mask those too.
+#[derive(Debug, thiserror::Error)]
+#[error("{text}")]
+struct Quoting {
+    /// The error's whole text.
+    text: String,
+    input: String,
+}
+
 impl Failure {
     /// Asks for a retry after `delay` that uses no attempt, as a provider's `Retry-After` calls for.
     ///
@@ -90,7 +100,7 @@ impl Failure {
     /// ```
     #[must_use]
     pub fn retry_after(delay: Duration, why: impl fmt::Display) -> Self {
-        Postponed { delay: delay.clamp(DELAY_MIN, DELAY_MAX), why: format!("{why:#}") }.into()
+        Postponed { delay: delay.clamp(DELAY_MIN, DELAY_MAX), why: without_secrets(&format!("{why:#}")) }.into()
     }
 
     /// The delay of a failure that comes from [`Failure::retry_after`].
@@ -102,6 +112,26 @@ impl Failure {
     pub(crate) fn postponed(&self) -> Option<&Postponed> {
         let Self::Retry(error) = self else { return None };
         error.downcast_ref()
+    }
+
+    /// Notes the JSON that the handler was given besides its event, if the text quotes it.
+    pub(crate) fn given(self, input: &str) -> Self {
+        let text = self.to_string();
+        if for_log(&text, input.as_bytes(), "") == text {
+            return self;
+        }
+        let quoting = Quoting { text, input: input.to_owned() };
+        match self {
+            Self::Retry(error) => Self::Retry(error.context(quoting)),
+            Self::Conflict(error) => Self::Conflict(error.context(quoting)),
+            Self::Outage(error) => Self::Outage(error.context(quoting)),
+            Self::Reject(error) => Self::Reject(error.context(quoting)),
+        }
+    }
+
+    /// The JSON that [`Failure::given`] has noted.
+    pub(crate) fn quoted_input(&self) -> Option<&str> {
+        self.error().downcast_ref::<Quoting>().map(|quoting| quoting.input.as_str())
     }
 
     /// The underlying error.
@@ -122,6 +152,14 @@ impl<E: Into<anyhow::Error>> From<E> for Failure {
             _ if error.is::<envelope::ContextError>() => Self::Reject(error),
             _ => Self::Retry(error),
         }
+    }
+}
+
+/// A handler's error with its causes on one line, and without secrets. No other text of it may be stored or sent.
+pub(crate) fn text_of(error: &anyhow::Error) -> String {
+    match error.downcast_ref() {
+        Some(Quoting { text, .. }) => text.clone(),
+        None => without_secrets(&format!("{error:#}")),
     }
 }
 
@@ -147,8 +185,7 @@ pub(crate) fn is_diverged(error: &anyhow::Error) -> bool {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The alternate form prints the chain of causes on one line.
-        write!(f, "{:#}", self.error())
+        f.write_str(&text_of(self.error()))
     }
 }
 

@@ -12,6 +12,7 @@ use super::idempotency::Claim;
 use super::operation::Operation;
 use super::reply::Rendered;
 use crate::Tx;
+use crate::base::panics;
 use crate::base::sharing::HandlerTime;
 
 #[derive(Debug)]
@@ -39,7 +40,7 @@ impl<O: Operation> Call<O> {
             None => None,
         };
         let begun = Instant::now();
-        let execution = AssertUnwindSafe(operation.execute(tx, self.path.clone(), self.body.clone()));
+        let execution = AssertUnwindSafe(panics::reported(operation.execute(tx, self.path.clone(), self.body.clone())));
         let reply = execution.catch_unwind().await.unwrap_or_else(|panic| Err(Problem::panicked(panic)))?;
         self.handler_time.add(begun.elapsed());
         if let Some(record) = &self.record {

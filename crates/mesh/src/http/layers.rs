@@ -14,6 +14,7 @@ use tracing::{Instrument, Span, field};
 use super::problem::Kind;
 use super::{Problem, admin};
 use crate::base::metrics;
+use crate::base::redaction::for_log;
 use crate::base::telemetry::{conventions, trace};
 
 /// The outermost layer: one span and one measurement per request, and every error as a problem.
@@ -33,8 +34,7 @@ pub(super) async fn observe(request: Request, next: Next) -> Response {
 
 /// Creates a request's span, in the client's trace. The operational endpoints are polled often, and are not traced.
 fn span(request: &Request, operation: &str) -> Span {
-    let path = request.uri().path();
-    if admin::PATHS.contains(&path) {
+    if admin::PATHS.contains(&request.uri().path()) {
         return Span::none();
     }
     // The semantic conventions omit an unmatched route from the name, and use `_OTHER` for an unknown method.
@@ -48,7 +48,8 @@ fn span(request: &Request, operation: &str) -> Span {
         otel.name = name,
         otel.kind = "server",
         http.request.method = method,
-        url.path = path,
+        // The path itself may hold a name or a token.
+        url.path = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str),
         http.response.status_code = field::Empty,
     );
     if let Some(parent) = trace_context(request.headers()) {
@@ -87,9 +88,10 @@ async fn settle(response: Response, path: String) -> Response {
     };
     match problem.cause() {
         Some(cause) if problem.status().is_server_error() => {
-            tracing::error!(status = problem.status().as_u16(), error = %format_args!("{cause:#}"), "request failed");
+            let error = for_log(&format!("{cause:#}"), &[], "");
+            tracing::error!(status = problem.status().as_u16(), %error, "request failed");
         }
-        _ => tracing::debug!(%problem, "request refused"),
+        _ => tracing::debug!(status = problem.status().as_u16(), "request refused"),
     }
     problem.at(path).into_response()
 }

@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use tokio::time::Instant;
 use tracing::Instrument;
 
-use super::admission::Admission;
+use super::admission::{Admission, Admitted};
 use super::call::{Call, MAY_BE_DONE};
 use super::idempotency::{Caller, Claim, Key};
 use super::operation::Operation;
@@ -29,6 +29,16 @@ struct Route<O: Operation> {
     admission: Admission,
     gathering: Gathering<Member<O>>,
     waiters: Arc<Waiters>,
+}
+
+impl<O: Operation> Route<O> {
+    fn admit(self: &Arc<Self>, mesh: &Mesh) -> Result<Admitted, Problem> {
+        if self.admission.begin_asking(Instant::now()) {
+            tokio::spawn(check_backlog(Arc::clone(self), mesh.clone()));
+        }
+        let admitted = self.admission.admit(Instant::now());
+        admitted.ok_or_else(|| Problem::unavailable("the service has more work than it can do"))
+    }
 }
 
 /// A route that runs `operation` on `POST`.
@@ -68,11 +78,7 @@ async fn accept<O: Operation>(
         // Boxed, so that the future of an ordinary request stays small.
         return Box::pin(rerun.execute(&*route.operation, &mesh, path, body)).await;
     }
-    if route.admission.begin_asking(Instant::now()) {
-        tokio::spawn(check_backlog(Arc::clone(&route), mesh.clone()));
-    }
-    let admitted = route.admission.admit(Instant::now());
-    let admitted = admitted.ok_or_else(|| Problem::unavailable("the service has more work than it can do"))?;
+    let admitted = route.admit(&mesh)?;
     let head = RequestHead(parts);
     let (context, parts) = (route.operation.context(&head)?, head.parts());
     let wait = Wait::of::<O>(&parts.headers, &context);
@@ -110,8 +116,15 @@ async fn accept<O: Operation>(
     };
     // The server drops a handler when its client disconnects. A transaction must not be dropped half-way, least of all
     // during BEGIN or COMMIT, so it has a task of its own, which a drain waits for.
-    let usual = mesh.tasks().spawn(settle.in_current_span()).await.map_err(Problem::internal)??;
+    let usual = mesh.tasks().spawn(settle.in_current_span()).await.map_err(Problem::internal)?;
+    let usual = usual.map_err(|problem| problem.masking(&values_of(&raw, &bytes)))?;
     Ok(wait::respond(&route.operation, &route.waiters, &mesh, wait, usual).await)
+}
+
+/// The parameters of a request's path, and then its body, as JSON.
+fn values_of(path: &RawPathParams, body: &[u8]) -> Vec<u8> {
+    let parameters: serde_json::Value = path.iter().map(|(_, value)| value).collect();
+    [parameters.to_string().as_bytes(), body].concat()
 }
 
 async fn check_backlog<O: Operation>(route: Arc<Route<O>>, mesh: Mesh) {

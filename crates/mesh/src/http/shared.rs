@@ -77,7 +77,11 @@ async fn run<O: Operation>(operation: &O, mesh: &Mesh, members: &[Member<O>]) ->
     let replies = match work(operation, &mut tx, members).await {
         Ok(replies) => replies,
         Err(problem) => {
-            tracing::debug!(operation = O::NAME, %problem, "a shared transaction is rolled back; its requests run alone");
+            tracing::debug!(
+                operation = O::NAME,
+                status = problem.status().as_u16(),
+                "a shared transaction is rolled back; its requests run alone"
+            );
             undo(tx).await;
             return all_alone();
         }

@@ -30,7 +30,7 @@ pub(super) async fn settle<O: Operation>(operation: &O, mesh: &Mesh, call: &Call
     loop {
         match run_once(operation, mesh, call).await {
             Err(problem) if problem.race().is_some() && run < RUNS_MAX => {
-                tracing::debug!(operation = O::NAME, run, %problem, "running again");
+                tracing::debug!(operation = O::NAME, run, race = ?problem.race(), "running again");
                 tokio::time::sleep(clock::jittered(PAUSE, &*mesh.context().clock)).await;
                 run += 1;
             }

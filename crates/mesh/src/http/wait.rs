@@ -18,6 +18,7 @@ use super::operation::Operation;
 use super::reply::{AWAITED_KEY, Rendered, Reply};
 use super::transaction::REPLAYED;
 use crate::Mesh;
+use crate::base::redaction::for_log;
 
 pub(super) use waiters::Waiters;
 
@@ -63,8 +64,8 @@ impl Wait {
                 Err(problem) if problem.status().is_client_error() => return Some(problem.into_response()),
                 Err(problem) if problem.status() == StatusCode::SERVICE_UNAVAILABLE => {}
                 Err(problem) => {
-                    let error = anyhow::Error::from(problem);
-                    tracing::warn!(operation = O::NAME, error = %format_args!("{error:#}"), "the outcome cannot be read; the request gets its usual reply");
+                    let error = for_log(&format!("{:#}", anyhow::Error::from(problem)), &[], "");
+                    tracing::warn!(operation = O::NAME, %error, "the outcome cannot be read; the request gets its usual reply");
                     return None;
                 }
             }

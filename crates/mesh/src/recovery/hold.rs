@@ -68,7 +68,7 @@ pub(super) async fn with_detail(
     held::insert(&mut tx, letter, &published).await?;
     sent::restore_key(&mut tx, first).await?;
     tx.commit().await?;
-    tracing::error!(emitter = first.emitter(), key = first.metadata().key, detail, "a lost transaction is held");
+    tracing::error!(emitter = first.emitter(), key = first.metadata().key, "a lost transaction is held");
     Ok(())
 }
 

@@ -20,6 +20,7 @@ from ._found_rows import find_rows, record_rows
 from ._handlers import Consumer, Handler, Record, Redo, Subscriber
 from ._http import Response, encode_reply
 from ._registry import Registry
+from ._reports import note_state
 from ._saga import SagaStep
 from ._tracing import continued
 from ._tx import handling, transaction
@@ -132,5 +133,9 @@ async def _handle(
     if not isinstance(consumer, SagaStep):
         return {"effects": await effects_of(consumer.function)}
     state = entered(consumer, locked)
-    effects = await effects_of(partial(consumer.function, state))
+    try:
+        effects = await effects_of(partial(consumer.function, state))
+    except Exception as error:
+        note_state(error, locked.get("state"))
+        raise
     return {"effects": effects, "saga": {"key": locked["key"], **left(consumer, locked, state)}}

@@ -244,7 +244,7 @@ class GaveUp:
     idempotency_key: str
     """The key that every attempt has sent. Use it to void or look up the call."""
     error: str
-    """The last error, as one line of at most 200 bytes."""
+    """Why it gave up, as one line that is fit for an event: the reason of a `Reject`, or else the error's class."""
 
 
 def _version(event: Event) -> dict[str, Any]:

@@ -32,11 +32,12 @@ from ._handlers import Handler, Operation
 from ._http import BODY_BYTES_MAX, Problem, Request, Response, encode_reply
 from ._patience import limit
 from ._registry import Registry
+from ._reports import log_failure
 from ._requests import REQUESTS_MAX, SHARED_BODY_BYTES_MAX, Joined, share
 from ._sandbox import OutsideSandbox
 from ._secrets import BODY, exact_json
 from ._threads import spares, workers
-from ._tracing import continued, log_failure, traceparent
+from ._tracing import continued, traceparent
 from ._tx import handling, transaction
 
 _WAIT_SECONDS_MAX = 60
@@ -289,7 +290,7 @@ class Invocation:
                 except Exception as error:
                     if isinstance(error, Problem) and error.status < 500:
                         return Response.of_problem(error)
-                    log.exception("the outcome of %s failed", self.operation.name)
+                    self._log(f"the outcome of {self.operation.name}", error)
                     break
                 finally:
                     reads.release()
@@ -328,8 +329,15 @@ class Invocation:
             return Problem.conflict("something with this identity exists already")
         if code == "22023" and "is held after a rollback" in reason(error):
             return Problem.conflict("this is held after a rollback of the database, until an operator has settled it")
-        log_failure(self.operation.name, error, self.request.headers)
+        self._log(self.operation.name, error)
         return Problem(500, "the request failed inside the service")
+
+    def _log(self, name: str, error: Exception) -> None:
+        try:
+            body = json.loads(self.request.body)
+        except ValueError:
+            body = None
+        log_failure(name, error, [dict(self.path), body], self.request.headers)
 
 
 def _batcher(service: Registry[Any], operation: Operation) -> Batcher[Joined]:

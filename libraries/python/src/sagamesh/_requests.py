@@ -1,6 +1,7 @@
 """Runs the requests of one operation that share a transaction."""
 
 import asyncio
+import json
 import logging
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -12,6 +13,7 @@ from ._failures import FailedAfterCommit, Fault, fault_of, reason
 from ._handlers import Operation
 from ._patience import limit
 from ._registry import Registry
+from ._reports import log_failure
 
 REQUESTS_MAX = 128
 SHARED_BODY_BYTES_MAX = 16 * 1024
@@ -47,8 +49,11 @@ async def share(service: Registry[Any], operation: Operation, requests: Sequence
         if batch.is_committing or ((task := asyncio.current_task()) and task.cancelling()):
             raise
         return []
-    except FailedAfterCommit:
-        log.exception("%s failed after the commit of a batch", operation.name)
+    except FailedAfterCommit as error:
+        claimed = [json.loads(it.claim) for it in requests]
+        log_failure(
+            f"a hook after a batch of {operation.name}", error, [[it["path"], it["body"]] for it in claimed], {}
+        )
     except Exception as error:
         log_failed_batch(operation.name, error)
         for request in requests:

@@ -15,15 +15,17 @@ from ._effects import Emitter
 from ._errors import Reject, RetryAfter, summary
 from ._events import consumed_versions, info
 from ._failures import FailedAfterCommit, Fault, fault_of, reason, sqlstate
-from ._handlers import Cron, Handler, Operation, Record, Redo, Subscriber
+from ._handlers import Consumer, Cron, Handler, Operation, Record, Redo, Subscriber
 from ._health import health, stay_silent
 from ._http import Request, Response
 from ._operations import Host, Invocation, log
+from ._personal import personal_fields
+from ._redaction import masked, values_in, without_secrets
 from ._registry import VERSION, Registry
+from ._reports import log_failure, message_of, noted_state
 from ._saga import SagaStep
 from ._signature import refusal
 from ._stack import stack_header
-from ._tracing import log_failure
 
 # A full batch of the largest events fits.
 BATCH_BYTES_MAX = 32 * 1024 * 1024
@@ -54,7 +56,7 @@ async def answer(service: Registry[Any], kind: str, name: str, request: Request,
     try:
         return await dispatch(service, kind, name, body, request, host)
     except Exception as error:
-        return _failure(name, handler, body, error)
+        return _failure(service, name, body, error)
 
 
 async def dispatch(service: Registry[Any], kind: str, name: str, body: Any, request: Request, host: Host) -> Response:
@@ -107,7 +109,7 @@ def _reset_hooks(service: Registry[Any], name: str) -> list[Handler]:
     return [Handler(name, (), hook) for hook in hooks]
 
 
-def _failure(name: str, handler: Emitter | None, body: Any, error: Exception) -> Response:
+def _failure(service: Registry[Any], name: str, body: Any, error: Exception) -> Response:
     # The sidecar pauses all deliveries after a 503, and only this one after a 429.
     if fault_of(error) is Fault.OUTAGE:
         log.warning("%s: the database is unavailable: %s", name, reason(error))
@@ -118,31 +120,47 @@ def _failure(name: str, handler: Emitter | None, body: Any, error: Exception) ->
         # The sidecar posts each delivery alone, with no attempt used.
         log_failed_batch(name, error)
         return Response.json({"handler_ms": []})
+    request = _only(body)
+    # The sidecar logs the answer too. It masks the event's values there, and cannot know these.
+    stored = [noted_state(error), request.get("state"), request.get("result")]
+    status, text = _failed_attempt(name, service._emitters.get(name), error)
+    if any(stored):
+        text = masked(text, values_in(stored, _personal_fields(service)))
+    response = Response.text(status, without_secrets(text))
     if isinstance(error, RetryAfter):
-        return Response.text(429, str(error)).with_header("retry-after", error.seconds)
-    return _failed_attempt(name, handler, body, error).with_header("mesh-stack", stack_header(error))
+        return response.with_header("retry-after", error.seconds)
+    if status == 500:
+        cloud_event = _only(request.get("event", request))
+        given = [cloud_event.get("data"), stored]
+        log_failure(name, error, given, cloud_event, event=cloud_event.get("id"), key=cloud_event.get("subject"))
+    return response.with_header("mesh-stack", stack_header(error))
 
 
-def _failed_attempt(name: str, handler: Emitter | None, body: Any, error: Exception) -> Response:
+def _failed_attempt(name: str, handler: Emitter | None, error: Exception) -> tuple[int, str]:
+    if isinstance(error, RetryAfter):
+        return 429, str(error)
     if isinstance(error, Reject):
-        return Response.text(422, str(error))
+        return 422, str(error)
     # Another ValidationError, as for the response of another system, may pass at a retry.
     if isinstance(error, ValidationError) and handler and any(it.__name__ == error.title for it in handler.publishes):
-        return Response.text(422, f"{name} made an invalid {error.title}: {summary(error)}")
+        return 422, f"{name} made an invalid {error.title}: {summary(error)}"
     if sqlstate(error) == "22023":
-        return Response.text(422, reason(error))
-    cloud_event = _cloud_event_in(body)
-    log_failure(name, error, cloud_event, event=cloud_event.get("id"), key=cloud_event.get("subject"))
-    # An ORM's error quotes the values of its statement.
-    is_of_database = sqlstate(error) or hasattr(error, "statement")
-    detail = summary(error) if isinstance(error, ValidationError) else reason(error) if is_of_database else error
-    return Response.text(500, f"{type(error).__name__}: {detail}")
+        return 422, reason(error)
+    return 500, f"{type(error).__name__}: {message_of(error)}"
 
 
-def _cloud_event_in(body: Any) -> dict[str, Any]:
+def _personal_fields(service: Registry[Any]) -> set[str]:
+    """The names that are personal in any event that the service consumes, in a state or in a call's result."""
+    handlers = service._emitters.values()
+    events = [it.event for it in handlers if isinstance(it, Consumer)]
+    states = [it.saga for it in handlers if isinstance(it, SagaStep)]
+    results = [it.record.result.annotation for it in handlers if isinstance(it, Subscriber) and it.record]
+    return {name for annotation in [*events, *states, *results] for name in personal_fields(annotation)}
+
+
+def _only(body: Any) -> dict[str, Any]:
+    """The request in a body, which may be a list of one."""
     match body:
-        case [only]:
-            return _cloud_event_in(only)
-        case {"event": dict(cloud_event)} | dict(cloud_event):
-            return cloud_event
+        case [dict(request)] | dict(request):
+            return request
     return {}

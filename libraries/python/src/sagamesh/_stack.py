@@ -15,13 +15,23 @@ _LIBRARY = Path(__file__).parent
 def stack_header(error: BaseException) -> str:
     """The frames of the error and of its causes. Their messages are left out, because an ORM's quote values."""
     lines = [type(error).__name__, *_frames(error)]
+    for cause in chain_of(error)[1:]:
+        lines += [f"caused by {type(cause).__name__}", *_frames(cause)]
+    return b64encode("\n".join(lines).encode(errors="replace")[:_BYTES_MAX]).decode()
+
+
+def chain_of(error: BaseException) -> list[BaseException]:
+    """The error, and then its first causes. That of a task group is the error of its first task."""
+    chain = [error]
     for _ in range(_CAUSES_MAX):
         cause = error.__cause__ if error.__suppress_context__ else error.__context__
+        if isinstance(error, BaseExceptionGroup):
+            cause = error.exceptions[0]
         if cause is None:
             break
-        lines += [f"caused by {type(cause).__name__}", *_frames(cause)]
+        chain.append(cause)
         error = cause
-    return b64encode("\n".join(lines).encode(errors="replace")[:_BYTES_MAX]).decode()
+    return chain
 
 
 def _frames(error: BaseException) -> list[str]:

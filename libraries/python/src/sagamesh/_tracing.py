@@ -1,8 +1,5 @@
 """Continues traces through OpenTelemetry's API, if that is installed."""
 
-import json
-import logging
-import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from importlib.util import find_spec
@@ -36,15 +33,6 @@ def traceparent() -> str | None:
     if _IS_INSTALLED:
         TraceContextTextMapPropagator().inject(carrier)
     return carrier.get("traceparent")
-
-
-def log_failure(name: str, error: Exception, carrier: Mapping[str, Any], **fields: object) -> None:
-    """Logs a handler's stack in the trace of `carrier`. The line names that trace also without OpenTelemetry."""
-    if found := re.match(r"[0-9a-f]{2}-([0-9a-f]{32})-", str(carrier.get("traceparent") or traceparent())):
-        fields["trace"] = found[1]
-    known = "".join(f" {field}={json.dumps(value)}" for field, value in fields.items() if value)
-    with continued(carrier):
-        logging.getLogger("sagamesh").error("%s failed%s", name, known, exc_info=error)
 
 
 def _trace_id(within: Any) -> int:

@@ -3,7 +3,7 @@
 import { debuglog } from "node:util";
 
 import { findHook } from "../connection/hooks.ts";
-import { reasonOf } from "../failure.ts";
+import { serverError } from "../failure.ts";
 
 const debug = debuglog("sagamesh");
 
@@ -24,9 +24,15 @@ export function hookRefusal(database: { transaction: object }): Error | undefine
   return hook ? new Unshareable(hook) : undefined;
 }
 
+/** A member's own error may quote values. It is logged when that member runs alone. */
+function kindOf(error: unknown): string {
+  if (error instanceof Unshareable) return error.message;
+  return serverError(error)?.code ?? (error instanceof Error ? error.name : typeof error);
+}
+
 /** Logs a lasting reason once. Any other is no fault of the program, so it shows only with `NODE_DEBUG=sagamesh`. */
 export function noteAlone(service: Logging, name: string, cause: unknown): void {
-  debug("the members of a batch of %s run alone: %s", name, reasonOf(cause));
+  debug("the members of a batch of %s run alone: %s", name, kindOf(cause));
   if (!(cause instanceof Unshareable)) return;
   const [known, entry] = [logged.get(service) ?? new Set<string>(), `${name} ${cause.message}`];
   if (known.has(entry)) return;

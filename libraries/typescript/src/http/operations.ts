@@ -93,12 +93,17 @@ function whyUnavailable(error: unknown): string | undefined {
 }
 
 /** The response to a failed request. Its cause goes to the log, and not to the client. */
-export function renderFailure<Db>(registry: Registry<Db>, operation: Operation<Db>, error: unknown): Response {
+export function renderFailure<Db>(
+  registry: Registry<Db>,
+  operation: Operation<Db>,
+  error: unknown,
+  given: unknown,
+): Response {
   const respond = (problem: Problem, headers?: Record<string, string>) => json(problem.status, problem, headers);
   if (error instanceof Problem) return respond(error);
   if (error instanceof BadKey) return respond(Problem.invalid([{ field: error.field, detail: error.detail }]));
   if (lostRace(error) === "unique key") return respond(Problem.conflict("something with this identity exists already"));
-  registry.log(`${operation.route} failed:`, error);
+  registry.log(`${operation.route} failed:`, error, given);
   const [reason, seconds] = [whyUnavailable(error), error instanceof RetryAfter ? error.seconds : 1];
   if (reason) return respond(new Problem(503, reason), { "retry-after": String(seconds) });
   if (error instanceof Reject && error.message.includes("is held after a rollback")) {
@@ -152,9 +157,11 @@ export async function serveOperation<Db>(
   request: Request,
 ): Promise<Response> {
   const { headers } = request.message;
+  let given: unknown;
   try {
     const bytes = await readBody(request, BODY_BYTES_MAX);
     const [body, path] = [bytes.length > 0 ? parseBody(request, bytes) : absentBody(operation), parameters()];
+    given = [path, body];
     const head = { headers, path, raw: request.raw };
     const context = (await operation.options.context?.(head)) ?? {};
     const idempotency_key = header(request, "idempotency-key");
@@ -168,6 +175,6 @@ export async function serveOperation<Db>(
     if (!reply) return render(executed);
     return render({ ...executed, reply }, preferred ? { "preference-applied": `wait=${preferred}` } : {});
   } catch (error) {
-    return renderFailure(registry, operation, error);
+    return renderFailure(registry, operation, error, given);
   }
 }

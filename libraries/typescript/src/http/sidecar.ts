@@ -8,9 +8,12 @@ import { Reject, RetryAfter } from "../errors.ts";
 import { Outage, reasonOf } from "../failure.ts";
 import { whyUnready } from "../health.ts";
 import { execute, type Submission } from "../operation.ts";
+import { masked, valuesIn, withoutSecrets } from "../redaction.ts";
 import { findRedo, runRedo } from "../redo.ts";
 import type { Cron, Registry } from "../registry.ts";
 import { Problem } from "../reply.ts";
+import { notedState } from "../report.ts";
+import { personalFields } from "../schema.ts";
 import { deliverStep, runStep, type Step, type StepRequest } from "../step.ts";
 import { callOut, deliver, giveUp, recordResult, reset, type Posted } from "../subscriber.ts";
 import { traced } from "../trace.ts";
@@ -95,7 +98,7 @@ async function dispatch<Db>(registry: Registry<Db>, kind: string, name: string, 
     try {
       return render(await execute(await accept(registry, operation, submission)));
     } catch (error) {
-      return renderFailure(registry, operation, error);
+      return renderFailure(registry, operation, error, [path, recorded]);
     }
   }
 
@@ -128,12 +131,30 @@ export async function serveSidecar<Db>(
     const run = () => dispatch(registry, kind, name, body, request);
     return await (isList(body) ? answerList(registry, name, run) : run());
   } catch (error) {
-    if (error instanceof Reject) return text(422, error.message, stackHeader(error));
-    if (error instanceof Outage) registry.log(`${name} waits:`, error.message);
-    if (error instanceof RetryAfter) {
-      return text(error instanceof Outage ? 503 : 429, error.message, { "retry-after": String(error.seconds) });
-    }
-    registry.log(`${name} failed:`, error);
-    return text(500, reasonOf(error), stackHeader(error));
+    return failure(registry, name, error, body);
   }
+}
+
+function failure<Db>(registry: Registry<Db>, name: string, error: unknown, body: unknown): Response {
+  const request = ([body].flat()[0] ?? {}) as Partial<StepRequest & { result: unknown }>;
+  const event: Partial<Posted> = request.event ?? (request as object);
+  // The sidecar logs the answer too. It masks the event's values there, and cannot know these.
+  const stored = [notedState(error), request.state, request.result].filter(Boolean);
+  const personal = stored.length > 0 ? valuesIn(stored, personalFieldsOf(registry)) : [];
+  const reason = withoutSecrets(masked(reasonOf(error), personal));
+  if (error instanceof Reject) return text(422, reason, stackHeader(error));
+  if (error instanceof Outage) registry.log(`${name} waits:`, reason);
+  if (error instanceof RetryAfter) {
+    return text(error instanceof Outage ? 503 : 429, reason, { "retry-after": String(error.seconds) });
+  }
+  registry.log(`${name} failed:`, error, [event.data, stored], event.subject);
+  return text(500, reason, stackHeader(error));
+}
+
+/** The names that are personal in any event that the service consumes, in a state or in a call's result. */
+function personalFieldsOf<Db>({ subscribers, steps, sagas }: Registry<Db>): Set<string> {
+  const events = [...subscribers.values(), ...steps.values()].map(({ event }) => event.schema);
+  const states = [...sagas.values()].map(({ schema }) => schema);
+  const results = [...subscribers.values()].flatMap(({ recorded }) => (recorded ? [recorded.result] : []));
+  return new Set([...events, ...states, ...results].flatMap((type) => personalFields(type)));
 }

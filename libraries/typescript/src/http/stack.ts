@@ -1,6 +1,7 @@
 // Encodes an error's stack for the header `Mesh-Stack`, which the sidecar stores with a dead letter.
 
 import { isObject } from "../json.ts";
+import { framesOf } from "../report.ts";
 
 /** With the other headers, it must fit the 4 KiB that a proxy may allow. */
 const BYTES_MAX = 2400;
@@ -14,10 +15,9 @@ export function stackHeader(error: unknown): Record<string, string> {
 function linesOf(error: unknown, depth: number): string[] {
   if (!isObject(error) || typeof error.stack !== "string" || depth > CAUSES_MAX) return [];
   const name = String(error.name);
-  const frames = error.stack.replace(`: ${String(error.message)}`, "").match(/(?<=^ +)at .*/gm) ?? [];
   return [
     depth === 0 ? name : `caused by ${name}`,
-    ...frames.map((frame) => `  ${frame}`),
+    ...framesOf(error).map((frame) => `  ${frame}`),
     ...linesOf(error.cause, depth + 1),
   ];
 }

@@ -8,6 +8,7 @@ use replay::{Delivery, Ending, FailedDelivery, StoredEvent};
 use sqlx::PgPool;
 use uuid::Uuid;
 
+use crate::base::redaction::without_secrets;
 use crate::delivery::QUEUED;
 use crate::store::Records;
 
@@ -17,7 +18,8 @@ const ERROR_CHARS_MAX: usize = 1_000;
 const NON_TIMESTAMP_BITS: u128 = u128::MAX >> 48;
 
 pub(super) fn shortened(error: &str) -> String {
-    error.chars().take(ERROR_CHARS_MAX).collect()
+    // An earlier release has stored errors as they came.
+    without_secrets(error).chars().take(ERROR_CHARS_MAX).collect()
 }
 
 /// Returns the outcome and settlement time of each delivery in `wanted`, in the same order.

@@ -17,6 +17,7 @@ use super::environment::{of_the_process, resource, traces_endpoint};
 use super::otlp::{self, OtlpError};
 use crate::base::config::log_format::LogFormat;
 use crate::base::context::ServiceContext;
+use crate::base::panics;
 
 /// How long the last spans may take to flush at exit.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -43,7 +44,7 @@ pub struct Telemetry {
 }
 
 impl Telemetry {
-    /// Installs the global `tracing` subscriber. Log lines go to standard output.
+    /// Installs the global `tracing` subscriber. Log lines go to standard output, and so does the place of a handler's panic.
     ///
     /// # Errors
     /// [`TelemetryError`]; nothing is installed then.
@@ -63,6 +64,7 @@ impl Telemetry {
         let url = endpoint.as_ref().ok().and_then(Option::as_deref);
         let provider = otlp::provider(url, resource(context, &of_the_process))?;
         tracing_subscriber::registry().with(lines(format).with_filter(filter)).with(spans(&provider)).try_init()?;
+        panics::install_hook();
         if let Err(why) = endpoint {
             tracing::warn!(why, "no spans are exported");
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::DIVERGED;
 use super::signature::signature;
 use crate::delivery::{DeadReason, ParkReason};
-use crate::handler::failure::{Failure, is_diverged, stack_of};
+use crate::handler::failure::{Failure, is_diverged, stack_of, text_of};
 use crate::handler::subscriber::Policy;
 
 /// The number of consecutive failures with the same signature after which an operation stops automatically.
@@ -41,7 +41,7 @@ impl Refusal {
             Self::Failed(failure) if reason_before == DIVERGED || is_diverged(failure.error()) => {
                 ("dead", DIVERGED, failure.to_string(), None)
             }
-            Self::Failed(Failure::Reject(error)) => ("dead", DeadReason::Rejected.code(), format!("{error:#}"), None),
+            Self::Failed(Failure::Reject(error)) => ("dead", DeadReason::Rejected.code(), text_of(error), None),
             Self::Failed(failure) => match auto_retried(reason_before) {
                 Some(reason) if attempts < policy.attempts_max => {
                     ("parked", reason, failure.to_string(), Some(policy.backoff.delay(attempts)))

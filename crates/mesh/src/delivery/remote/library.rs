@@ -228,7 +228,7 @@ impl Prepared for Calling {
             if self.ending_to_record().is_some() {
                 return Err(Failure::Reject(ProgramCommits.into()));
             }
-            let answered: Answered = stored_result(self.result)?;
+            let answered: Answered = stored_result(self.result.as_deref())?;
             effects::apply(self.of.allowed().check(&answered.effects)?, tx).await?;
             Ok(Handled::Effect)
         })

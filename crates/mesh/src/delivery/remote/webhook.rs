@@ -153,7 +153,7 @@ impl PreparedCall for Replying {
 impl Prepared for Replying {
     fn run<'a>(self: Box<Self>, tx: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {
         Box::pin(async move {
-            let replied: Vec<StoredEvent> = stored_result(self.result)?;
+            let replied: Vec<StoredEvent> = stored_result(self.result.as_deref())?;
             for (event, context) in self.request.validated(&replied)? {
                 tx.replace_context(context);
                 tx.publish_untyped(event)?;

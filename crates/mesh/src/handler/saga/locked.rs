@@ -122,6 +122,12 @@ impl<S: Saga> Locked<S> {
         Ok(state)
     }
 
+    /// Notes in a step's failure the state that the step has found.
+    pub(super) fn noted(&self, key: &str, failure: Failure) -> Failure {
+        let stored = self.rows.entries.get(key).and_then(|entry| entry.row.state.as_deref());
+        failure.given(stored.unwrap_or_default())
+    }
+
     /// See [`LockedRows::put`].
     pub(super) fn put(&mut self, key: &str, event: &Metadata, state: &S) -> Result<bool, Failure> {
         let (json, state) = codec::encode(state).map_err(|error| failure(S::NAME, key, error))?;

@@ -30,7 +30,7 @@ impl<T: PureStep> BatchSubscriber for StepSubscriber<T> {
                 tx.react_to(&received.metadata);
             }
             let (mut state, mut effects) = (locked.take(key)?, Effects::new(tx.derive_id("saga")));
-            T::run(&mut state, &mut effects, received)?;
+            T::run(&mut state, &mut effects, received).map_err(|failure| locked.noted(key, failure))?;
             let is_changed = locked.put(key, &received.metadata, &state)?;
             effects.apply(tx).await?;
             handled.push(match effects.compensation {
@@ -53,7 +53,7 @@ impl<T: TxStep> Subscriber for StepSubscriber<T> {
         let key = T::key(&received.event);
         let mut locked = Locked::load(tx, std::slice::from_ref(&key)).await?;
         let mut state = locked.take(&key)?;
-        let handled = T::run(&mut state, tx, &received).await?;
+        let handled = T::run(&mut state, tx, &received).await.map_err(|failure| locked.noted(&key, failure))?;
         locked.put(&key, &received.metadata, &state)?;
         locked.save(tx, T::NAME).await?;
         Ok(handled)

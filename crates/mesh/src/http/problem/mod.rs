@@ -11,6 +11,7 @@ use envelope::ContextError;
 use serde::Serialize;
 
 use crate::PublishError;
+use crate::base::redaction::for_log;
 use crate::handler::tx::deferred::DeferError;
 use crate::handler::tx::scheduling::OutboxError;
 use crate::postgres::errors::{is_cancelled, is_conflict, is_outage};
@@ -178,6 +179,13 @@ impl Problem {
     /// The cause, for the log.
     pub(super) fn cause(&self) -> Option<&anyhow::Error> {
         self.source.as_deref()
+    }
+
+    /// Masks the values of the request's JSON `input` in the cause.
+    pub(super) fn masking(self, input: &[u8]) -> Self {
+        let Some(cause) = self.cause() else { return self };
+        let masked = for_log(&format!("{cause:#}"), input, "");
+        self.caused_by(anyhow::anyhow!(masked))
     }
 
     fn caused_by(mut self, cause: impl Into<anyhow::Error>) -> Self {

@@ -62,8 +62,13 @@ pub(super) async fn make(
         conclude(call, key, result);
         return Ok(Called::Done);
     }
-    let limited =
-        give_up::Attempt { pool, event_id, subscriber, number: delivery.attempt, limits: limits(inbox, call) };
+    let limited = give_up::Attempt {
+        pool,
+        incoming: delivery.incoming,
+        subscriber,
+        number: delivery.attempt,
+        limits: limits(inbox, call),
+    };
     let made = if inbox.is_replaying {
         let hint = if limited.limits.is_some() { replay::give_up::POSSIBLE } else { "" };
         let captured = captured(pool, &delivery).await?;

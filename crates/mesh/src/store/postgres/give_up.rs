@@ -8,13 +8,14 @@ use std::time::Duration;
 use sqlx::PgPool;
 use uuid::Uuid;
 
+use crate::delivery::Incoming;
 use crate::delivery::give_up::{self, AfterFailure, Limits};
 use crate::handler::failure::Failure;
 
 /// One attempt at a delivery that makes a call.
 pub(super) struct Attempt<'a> {
     pub(super) pool: &'a PgPool,
-    pub(super) event_id: Uuid,
+    pub(super) incoming: &'a Incoming,
     pub(super) subscriber: &'static str,
     /// The delivery's count, which leaves out the calls that were postponed or met an outage.
     pub(super) number: u32,
@@ -33,7 +34,7 @@ impl Attempt<'_> {
     /// The result to store instead of calling again, if a limit has passed since the previous attempt.
     pub(super) async fn overdue_result(&self) -> sqlx::Result<Option<String>> {
         let overdue = self.progress().await?.filter(|(limits, it)| limits.forbid(self.number, it.elapsed));
-        Ok(overdue.map(|(_, progress)| self.give_up(&progress.last_error)))
+        Ok(overdue.map(|(_, progress)| self.give_up(&progress.last_error, give_up::NO_SUCCESS)))
     }
 
     /// The result to store if this failure makes the call give up, and otherwise the failure of the delivery.
@@ -42,19 +43,20 @@ impl Attempt<'_> {
         match limits.after_failure(self.number, elapsed, &failure) {
             AfterFailure::Retry => Err(failure),
             AfterFailure::AwaitLimit(left) => Err(Failure::retry_after(left, failure)),
-            AfterFailure::GiveUp => Ok(self.give_up(&failure.to_string())),
+            AfterFailure::GiveUp => Ok(self.give_up(&failure.to_string(), &give_up::reason(&failure))),
         }
     }
 
-    fn give_up(&self, error: &str) -> String {
-        tracing::warn!(subscriber = self.subscriber, event = %self.event_id, error, "the call gives up");
-        give_up::result(error)
+    fn give_up(&self, error: &str, reason: &str) -> String {
+        let error = self.incoming.for_log(error);
+        tracing::warn!(subscriber = self.subscriber, event = %self.incoming.id(), error, "the call gives up");
+        give_up::result(reason)
     }
 
     /// None if the call cannot give up.
     async fn progress(&self) -> sqlx::Result<Option<(Limits, Progress)>> {
         let Some(limits) = self.limits else { return Ok(None) };
-        Ok(progress(self.pool, self.event_id, self.subscriber).await?.map(|progress| (limits, progress)))
+        Ok(progress(self.pool, self.incoming.id(), self.subscriber).await?.map(|progress| (limits, progress)))
     }
 }
 

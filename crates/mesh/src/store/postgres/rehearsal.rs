@@ -22,6 +22,7 @@ use super::dead_letter::record::LoadedLetter;
 use super::dead_letter::{Letter, held_order, preview};
 use super::inbox::Step;
 use super::remote::ticket::{self, Purpose};
+use crate::base::panics;
 use crate::base::patience;
 use crate::delivery::dead_letter::plan::Plan;
 use crate::delivery::remote::ProgramCommits;
@@ -72,7 +73,8 @@ impl SqlInbox {
         for &id in ids.iter().take(LETTERS_MAX) {
             let Some(loaded) = LoadedLetter::peek(tx, id).await? else { continue };
             let Some(subscriber) = registry.named(&loaded.subscriber) else { continue };
-            let ran = AssertUnwindSafe(self.rehearse_one(tx, id, &loaded, subscriber, None)).catch_unwind();
+            let ran = panics::reported(self.rehearse_one(tx, id, &loaded, subscriber, None));
+            let ran = AssertUnwindSafe(ran).catch_unwind();
             let ran = match tokio::time::timeout(patience::limit(HANDLER_TIMEOUT), ran).await {
                 Ok(Ok(ran)) => ran,
                 Ok(Err(_)) => Err(anyhow!("the handler panicked").into()),

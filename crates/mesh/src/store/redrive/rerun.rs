@@ -11,10 +11,11 @@ use crate::base::clock::jittered;
 use crate::base::errors::describe;
 use crate::base::metrics;
 use crate::base::ops::OpsEvent;
+use crate::base::redaction::MASKED;
 use crate::delivery::dead_letter::refusal::{Failed, Refusal, SPENT, is_spent, used_before};
 use crate::delivery::dead_letter::signature::signature;
 use crate::delivery::{DeadReason, Ended, ErasedSubscriber, Inbox, Incoming, ParkReason, Verdict};
-use crate::handler::failure::{Failure, Postponed};
+use crate::handler::failure::{Failure, Postponed, text_of};
 
 /// One counted execution of a dead letter.
 pub(crate) struct Rerun<'a, I: Inbox> {
@@ -88,12 +89,12 @@ impl<I: Reruns> Engine<I> {
             }
             Ended::Behind(event) | Ended::Queued(event) => Ok(Outcome::behind(event).into()),
             Ended::Elsewhere => Ok(End::Unended),
-            Ended::Outage(why) => self.outage(run, &why).await,
-            Ended::Failed(Failure::Outage(error)) => self.outage(run, &format!("{error:#}")).await,
+            Ended::Outage(why) => self.outage(run, &incoming.for_log(&why)).await,
+            Ended::Failed(Failure::Outage(error)) => self.outage(run, &incoming.for_log(&text_of(&error))).await,
             Ended::Undecodable(error) => {
                 let reason =
                     if error.is_newer() { ParkReason::NewerVersion } else { ParkReason::Undecodable(error.reason()) };
-                self.refuse(run, Refusal::Parked(reason, describe(&error))).await
+                self.record(run, self.failed(run, &Refusal::Parked(reason, describe(&error))), Some(incoming)).await
             }
             Ended::Failed(failure) => {
                 if let Some(postponed) = failure.postponed() {
@@ -103,7 +104,7 @@ impl<I: Reruns> Engine<I> {
                 if inbox.may_still_settle(run, self.delivery.until_ended(incoming, run.subscriber.name())).await? {
                     return Ok(End::Unended);
                 }
-                self.refuse(run, Refusal::Failed(failure)).await
+                self.record(run, self.failed(run, &Refusal::Failed(failure)), Some(incoming)).await
             }
         }
     }
@@ -148,27 +149,46 @@ impl<I: Reruns> Engine<I> {
 
     /// Gives the dead letter the state, reason and retry time that follow from `refusal`.
     pub(crate) async fn refuse(&self, run: &Rerun<'_, I>, refusal: Refusal) -> Result<End, I::Error> {
+        self.fail(run, self.failed(run, &refusal)).await
+    }
+
+    fn failed(&self, run: &Rerun<'_, I>, refusal: &Refusal) -> Failed {
         let mut failed = refusal.to_failed(run.subscriber.name(), run.reason, run.attempt, run.subscriber.policy());
         failed.retry_after = failed.retry_after.map(|after| jittered(after, &*self.context().clock));
-        self.fail(run, failed).await
+        failed
     }
 
     pub(crate) async fn fail(&self, run: &Rerun<'_, I>, failed: Failed) -> Result<End, I::Error> {
+        self.record(run, failed, None).await
+    }
+
+    /// Records and reports a failure, whose text may quote `incoming`.
+    async fn record(
+        &self,
+        run: &Rerun<'_, I>,
+        mut failed: Failed,
+        incoming: Option<&Incoming>,
+    ) -> Result<End, I::Error> {
         let subscriber = run.subscriber.name();
+        let logged = incoming.map_or_else(|| failed.detail.clone(), |incoming| incoming.for_log(&failed.detail));
+        if logged != failed.detail {
+            // An operation keeps its last signature, and belongs to no flow that could be erased.
+            failed.signature = signature(subscriber, &logged.replace(MASKED, "#"));
+        }
         tracing::warn!(
             letter = run.id,
             subscriber,
             event = %run.event_id,
             attempt = run.attempt,
             reason = failed.reason,
-            error = failed.detail,
+            error = logged,
             "a dead letter failed again"
         );
         if !self.delivery.inbox.fail(run, &failed).await? {
             return Ok(End::Unended);
         }
         metrics::redrive_failed(subscriber);
-        self.emit(OpsEvent::redrive_failed(subscriber, run.event_id, run.job, &failed.detail));
+        self.emit(OpsEvent::redrive_failed(subscriber, run.event_id, run.job, &logged));
         Ok(Outcome::Failed { detail: failed.detail, signature: failed.signature }.into())
     }
 

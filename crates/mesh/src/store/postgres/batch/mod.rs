@@ -43,8 +43,8 @@ pub(crate) enum Broken {
     Database(#[from] sqlx::Error),
     #[error("a handler took longer than {0:?}")]
     TimedOut(Duration),
-    /// A handler failed, and without savepoints that aborts the whole transaction.
-    #[error("a handler failed: {0}")]
+    /// A handler failed, and without savepoints that aborts the whole transaction. Its error is logged when it runs alone.
+    #[error("a handler failed")]
     Failed(Failure),
 }
 
@@ -236,7 +236,7 @@ pub(crate) async fn run(tx: &mut Tx, part: Part, units: &[Unit], undo: Undo) -> 
         (_, Ok(handled)) => Ok(Ran::Handled(handled)),
         (Undo::All, Err(failure)) => Err(Broken::Failed(failure)),
         (Undo::Part, Err(failure)) => {
-            tracing::debug!(subscriber = name, error = %failure, "a handler failed in a shared transaction; it runs alone");
+            tracing::debug!(subscriber = name, "a handler failed in a shared transaction; it runs alone");
             tx.roll_back_part().await?;
             let blocked =
                 database_error(failure.error()).is_some_and(is_locked) || failure.error().is::<MayHaveWaited>();

@@ -55,8 +55,8 @@ async fn claimed_by_program(inbox: &SqlInbox, units: &[Unit], endpoint: &Endpoin
         Ok(times) => {
             listed.iter().zip(times).for_each(|(claim, time)| units[claim.unit].incoming.handler_time.add(time));
         }
-        Err(error) => {
-            tracing::debug!(%error, count = listed.len(), "a list has failed; its deliveries are posted alone");
+        Err(_) => {
+            tracing::debug!(count = listed.len(), "a list has failed; its deliveries are posted alone");
         }
     }
     wake_relay(inbox, &*listed[0].remote);
@@ -97,7 +97,8 @@ async fn committed_here(
     let asked = inbox.ask(Arc::clone(&steps).ask_all(&deliveries, &inbox.pool, inbox.context.name).map(Ok)).await;
     let asked = asked.map_err(|Outage(why)| BatchError::Outage(why))?;
     let AskedList { places, asked, turns: _turns } =
-        asked.map_err(|failure| BatchError::Failed(failure.to_string()))?;
+        // The error may quote values, and is logged when its step runs alone.
+        asked.map_err(|_| BatchError::Failed("a step failed".to_owned()))?;
     let listed = Vec::from_iter(places.iter().map(|&place| units[place].clone()));
     let one_part = |claimed: &[bool]| {
         let (units, asked) = asked.into_iter().enumerate().filter(|(index, _)| claimed[*index]).unzip();
