@@ -122,3 +122,48 @@ async fn an_invalid_body_claims_no_key() {
     assert_eq!((status, &problem["errors"][0]["field"]), (StatusCode::UNPROCESSABLE_ENTITY, &json!("amount")));
     assert_eq!(shop.add("/tallies/a", "k-1").send().await.unwrap().status(), StatusCode::CREATED);
 }
+
+/// Sends a request with secrets under the key `k`, and returns its status and whether it was replayed.
+async fn sign_up(shop: &Shop, tally: &str, headers: &[(&str, &str)], password: &str) -> (u16, bool) {
+    let doors = r#"{"1": null, "2": {"pin": "hush-1"}}"#;
+    let json = format!(r#"{{"doors": {doors}, "password": "{password}", "answer": "hush-2", "price": 1.10}}"#);
+    let request = shop.post(&format!("/accounts/{tally}")).header("content-type", "application/json").body(json);
+    let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+    let response = request.header("idempotency-key", "k").send().await.unwrap();
+    (response.status().as_u16(), response.headers().contains_key(REPLAYED))
+}
+
+#[tokio::test]
+async fn a_key_belongs_to_its_caller_and_no_secret_is_stored() {
+    const DONE: (u16, bool) = (201, false);
+    const REPEATED: (u16, bool) = (201, true);
+    const REFUSED: (u16, bool) = (422, false);
+    let shop = Shop::open().await;
+    let token = ("authorization", "Bearer hush-3");
+    let other_token = ("authorization", "Bearer hush-4");
+    for (headers, password, expected) in [
+        (vec![token], "hush-5", DONE),
+        (vec![token], "hush-5", REPEATED),
+        (vec![token], "hush-6", REFUSED),
+        (vec![other_token], "hush-5", REFUSED),
+        (vec![token, ("cookie", "session=1")], "hush-5", REFUSED),
+        (vec![], "hush-5", REFUSED),
+        (vec![other_token, ("x-shop", "other")], "hush-5", DONE),
+        (vec![token, ("x-login", "ada")], "hush-5", DONE),
+        (vec![other_token, ("x-login", "ada")], "hush-5", REPEATED),
+    ] {
+        assert_eq!(sign_up(&shop, "a", &headers, password).await, expected, "{headers:?} {password}");
+    }
+    let users = ["bob", "cyd", "dan", "eve"].map(|user| [("x-login", user)]);
+    assert_eq!(join_all(users.iter().map(|user| sign_up(&shop, "a", user, "hush-5"))).await, [DONE; 4]);
+    assert_eq!(shop.value("a").await, 7);
+
+    for expected in [(200, false), (409, true)] {
+        assert_eq!(sign_up(&shop, "vault", &[("x-login", "fay")], "hush-5").await, expected);
+    }
+    assert_eq!(shop.value("vault").await, 1);
+    let stored = "select concat((select string_agg(request, '') from mesh.request),
+                                (select string_agg(i::text || encode(body, 'escape'), '') from mesh.idempotency i))";
+    let stored: String = sqlx::query_scalar(stored).fetch_one(shop.bed.pool()).await.unwrap();
+    assert!(!stored.contains("hush") && stored.contains(r#""price":1.10"#), "{stored}");
+}

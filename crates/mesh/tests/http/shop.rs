@@ -1,5 +1,6 @@
 //! The test service: one table of tallies that requests add to.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -8,10 +9,12 @@ use std::time::Duration;
 use axum::Router;
 use axum::routing::get;
 use envelope::Event;
-use mesh::http::{NoBody, Operation, Path, Problem, Reply, post, put};
+use mesh::http::{NoBody, Operation, Path, Problem, Reply, RequestHead, post, put};
+use mesh::prelude::{ContextKey, FlowContext};
 use mesh::testing::TestBed;
 use mesh::{Mesh, Service, Tx};
 use reqwest::{Client, RequestBuilder, StatusCode};
+use secrecy::{ExposeSecret, SecretString};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sqlx::migrate::{Migration, MigrationType, Migrator};
@@ -22,6 +25,8 @@ use tokio::sync::{Notify, Semaphore};
 use uuid::Uuid;
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+
+const SHOP: ContextKey<String> = ContextKey::new("shop");
 
 const TABLES: &str = "
     create table tally (name text primary key, value bigint not null);
@@ -85,6 +90,35 @@ impl Operation for Add {
     async fn execute(&self, tx: &mut Tx, name: String, body: Amount) -> Result<Reply, Problem> {
         add(tx, &name, body.amount).await
     }
+}
+
+/// Adds for a tenant and a user, if the request names them. Its body has secrets, and so has its reply for the tally `vault`.
+#[mesh::operation("sign-up", shares_transactions = true, secret = ["answer"], context = tenant, user = user)]
+async fn sign_up(tx: &mut Tx, Path(name): Path<String>, body: Account) -> Result<Reply, Problem> {
+    let reply =
+        add(tx, &name, body.doors.values().flatten().map(|door| i64::from(door.pin.expose_secret().len() == 6)).sum())
+            .await?;
+    Ok(if name == "vault" { Reply::ok(&json!({ "api_key": "hush-key" })) } else { reply })
+}
+
+#[derive(Debug, Clone, Deserialize)]
+struct Account {
+    doors: BTreeMap<u32, Option<Door>>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+struct Door {
+    pin: SecretString,
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "the signature of the hook")]
+fn user(request: &RequestHead) -> Result<Option<String>, Problem> {
+    Ok(request.header("x-login").ok())
+}
+
+fn tenant(request: &RequestHead) -> Result<FlowContext, Problem> {
+    let shop: String = request.header("x-shop").unwrap_or_else(|_| "main".to_owned());
+    Ok(FlowContext::new().with(SHOP, &shop)?)
 }
 
 /// Adds in a transaction that other requests may share, and then refuses if the tally is called `closed`.
@@ -293,6 +327,7 @@ fn routes(gate: &Arc<Gate>, runs: &Arc<AtomicU32>) -> Router<Mesh> {
     Router::new()
         .route("/tallies/{name}", post(Add).get(read))
         .route("/together/{name}", post(AddTogether))
+        .route("/accounts/{name}", post(SignUp))
         .route("/deferred/{name}", post(AddDeferred))
         .route("/slow/{name}", put(AddSlowly(Arc::clone(gate))).merge(post(AddSlowly(Arc::clone(gate)))))
         .route("/stumble/{code}", post(Stumble(Arc::clone(runs))))

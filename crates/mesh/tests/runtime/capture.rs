@@ -8,6 +8,7 @@ use mesh::prelude::*;
 use mesh::testing::TestBed;
 use mesh::{StoredEvent, Table};
 use replay::protocol::{CaptureReply, CaptureRequest};
+use replay::secrets::Secrets;
 use replay::{Flow, Header, Pseudonyms, file};
 use serde_json::{Value, json};
 use sqlx::PgConnection;
@@ -54,7 +55,8 @@ pub(crate) async fn replay_on(bed: &TestBed, flow: &Flow) -> anyhow::Result<()> 
 }
 
 const TABLES: &str = "
-    create table rate (id integer generated always as identity primary key, cents numeric not null);
+    create table rate (id integer generated always as identity primary key, cents numeric not null,
+                       password_hash text default 'hush-1', api_key uuid unique default gen_random_uuid(), totp bytea default 'hush');
     create table room (name text primary key, rate_id integer not null references rate, label text generated always as (upper(name)) stored);
     create table stay (id uuid primary key, room text not null references room, guest text not null, cents_seen integer);";
 
@@ -64,10 +66,14 @@ struct Book;
 impl Operation for Book {
     const NAME: &'static str = "book";
     const PERSONAL: &'static [&'static str] = &["guest"];
+    const SECRET: &'static [&'static str] = &["pin"];
     type Path = String;
     type Body = Value;
 
     async fn execute(&self, tx: &mut Tx, room: String, body: Value) -> Result<Reply, Problem> {
+        if body["pin"].is_string() {
+            return Err(Problem::bad_request("a pin is a number"));
+        }
         let (id, insert) = (tx.derive_id("stay"), sqlx::query("insert into stay values ($1, $2, $3)"));
         insert.bind(id).bind(room).bind(body["guest"].as_str()).execute(&mut **tx).await?;
         tx.publish(&Opened { id, n: 0 })?;
@@ -131,13 +137,31 @@ async fn replay(flow: &Flow) -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_runs_again_with_pseudonyms_on_the_rows_that_it_names() {
-    let mut flow = booked(hotel(), "").await;
+    let stored_earlier =
+        r#"update mesh.request set request = replace(request, '"guest"', '"password":"hush-2","guest"')"#;
+    let mut flow = booked(hotel(), stored_earlier).await;
     assert_eq!(hotel().description()["personal"], json!(["guest"]));
-    Pseudonyms::new([7; 32], ["guest".to_owned()]).apply(&mut flow).unwrap();
+    let pseudonyms = Pseudonyms::new([7; 32], ["guest".to_owned()]);
+    let api_key = |flow: &Flow| flow.sections(SERVICE).tables[1]["mesh.rows"][0]["api_key"].clone();
+    let real_key = api_key(&flow);
+    Secrets::default().apply(&mut flow, &pseudonyms);
+    assert_ne!(api_key(&flow), real_key);
+    pseudonyms.apply(&mut flow).unwrap();
     let state = replay::state::to_json(&flow.states[SERVICE]).to_string();
-    let has = ["Hypatia", "attic", "90.000000000000000000001", "mesh.as_of"].map(|text| state.contains(text));
-    assert_eq!(has, [false, false, true, true], "{state}");
+    let has = ["Hypatia", "attic", "90.000000000000000000001", "mesh.as_of", "hush", "68757368"]
+        .map(|text| state.contains(text));
+    assert_eq!(has, [false, false, true, true, false, false], "{state}");
     replay(&flow).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_that_is_refused_for_lack_of_its_secret_is_taken_from_the_capture() {
+    let stored_earlier = r#"update mesh.request set request = replace(request, '"guest"', '"pin":4711,"guest"')"#;
+    let flow = booked(hotel(), stored_earlier).await;
+    assert_eq!(flow.sections(SERVICE).requests[0]["mesh.body"]["pin"], "redacted");
+    // The subscriber gets the request's event, and misses only the row.
+    let report = replay(&flow).await.unwrap_err().to_string();
+    assert!(report.contains("no rows returned") && report.contains("which lacks a secret"), "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -12,7 +12,8 @@ use crate::probe::{Answered, Opened, SERVICE, service};
 use crate::world::{World, execute};
 
 const TABLES: &str = "
-    create table account (n integer primary key, owner text not null, balance integer not null, price integer not null);
+    create table account (n integer primary key, owner text not null, balance integer not null, price integer not null,
+                          password_hash text default 'hush');
     create table purchase (number serial primary key, id uuid not null unique);";
 
 /// Takes this fee from an account, and inserts a row whose key is only in its event.
@@ -96,6 +97,8 @@ async fn a_wrong_decision_from_an_old_balance_replays_and_its_fix_is_not_undone(
     execute(world.pool(), "update account set balance = 5000, price = 1").await;
     let burst = futures_util::future::join_all((0..12).map(|_| buy(running.address()))).await;
     world.until_count("select count(*) from mesh.outbox_sent", 27).await;
+
+    assert_eq!(world.count("select count(*) from mesh.found_rows where tables ~ 'hush'").await, 0);
 
     let pseudonyms = Pseudonyms::new([7; 32], ["owner".to_owned()]);
     let mut flows = Vec::new();
