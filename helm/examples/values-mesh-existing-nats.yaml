@@ -12,8 +12,8 @@ provisioning:
       # It also awards points for the payments that the stream still holds.
       deliver_policy: all
       filter_subjects:
-        - evt.payments.payment_processed.v1.*
-        - evt.payments.refund_issued.v1.*
+        - evt.payments.payment_processed.*.*
+        - evt.payments.refund_issued.*.*
 dashboards:
   enabled: true
 metrics:

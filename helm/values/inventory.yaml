@@ -14,7 +14,7 @@ provisioning:
     deliver_policy: "all"
     description: "What reserves and releases"
     durable_name: "inventory"
-    filter_subjects: ["evt.orders.order_cancelled.v1.*","evt.orders.order_created.v1.*","evt.payments.payment_processed.v1.*"]
+    filter_subjects: ["evt.orders.order_cancelled.*.*","evt.orders.order_created.*.*","evt.payments.payment_processed.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

@@ -14,7 +14,7 @@ provisioning:
     ack_wait: 30000000000
     description: "What customers are told"
     durable_name: "notifications"
-    filter_subjects: ["evt.orders.order_cancelled.v1.*","evt.orders.order_confirmed.v1.*","evt.orders.order_created.v1.*","evt.payments.refund_issued.v1.*"]
+    filter_subjects: ["evt.orders.order_cancelled.*.*","evt.orders.order_confirmed.*.*","evt.orders.order_created.*.*","evt.payments.refund_issued.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

@@ -14,7 +14,7 @@ provisioning:
     deliver_policy: "all"
     description: "What ends an order"
     durable_name: "orders"
-    filter_subjects: ["evt.inventory.inventory_reserved.v1.*","evt.payments.payment_declined.v1.*","evt.payments.refund_issued.v1.*"]
+    filter_subjects: ["evt.inventory.inventory_reserved.*.*","evt.payments.payment_declined.*.*","evt.payments.refund_issued.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

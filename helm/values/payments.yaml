@@ -14,7 +14,7 @@ provisioning:
     deliver_policy: "all"
     description: "What charges and refunds"
     durable_name: "payments"
-    filter_subjects: ["evt.inventory.inventory_failed.v1.*","evt.inventory.inventory_failed.v2.*","evt.orders.order_cancelled.v1.*","evt.orders.order_created.v1.*"]
+    filter_subjects: ["evt.inventory.inventory_failed.*.*","evt.orders.order_cancelled.*.*","evt.orders.order_created.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

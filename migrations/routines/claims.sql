@@ -4,11 +4,13 @@
 -- `mesh.delivery` is the ticket from which `mesh.stage` takes an event's cause, and `mesh.deliveries` has one ticket a line.
 
 -- The condition of a claim, for the runtime and for programs in other languages. It has a row if a new delivery may not be claimed
--- yet, because its key is blocked or its subscriber is being rebuilt. It returns a set, so that the planner inlines it.
+-- yet, because its key is blocked or its subscriber is being rebuilt. It returns a set and is declared stable, so that the planner
+-- inlines it. Call it only in order to claim: it marks the dead letters that the delivery overtakes.
 create or replace function mesh.must_wait(subscriber text, key text, event_id uuid) returns setof boolean language sql stable as $$
     select true
-    where exists (select from mesh.blocked(subscriber, key, event_id))
-       or exists (select from mesh.rebuild r where r.subscriber = must_wait.subscriber and r.state in ('resetting', 'feeding'))
+    where exists (select from mesh.rebuild r where r.subscriber = must_wait.subscriber and r.state in ('resetting', 'feeding'))
+       or case when exists (select from mesh.dead_letter d where d.partition_key = key and d.discarded_at is null offset 0)
+               then mesh.waits_or_overtakes(subscriber, key, event_id) end
 $$;
 
 -- The general path of `mesh.claim_all`.
@@ -131,6 +133,7 @@ declare
     occurrence constant uuid := ticket ->> 'occurrence';
     name       constant text := ticket ->> 'subscriber';
     is_redrive constant boolean := ticket ? 'letter';
+    may_run    boolean;
     setting    text;
 begin
     if occurrence is null or name is null then
@@ -144,14 +147,12 @@ begin
     end if;
     setting := set_config('mesh.delivery', delivery, true);
     if is_redrive then
-        if not mesh.reopen_dead_letter(ticket -> 'letter') then
-            setting := set_config('mesh.delivery', 'false', true);
-            return false;
-        end if;
+        may_run := mesh.reopen_dead_letter(ticket -> 'letter');
+    else
+        may_run := not exists (select from mesh.must_wait(name, ticket ->> 'key', occurrence));
     end if;
     insert into mesh.inbox (event_id, subscriber, content)
-    select occurrence, name, (ticket ->> 'content')::bigint
-    where is_redrive or not exists (select from mesh.must_wait(name, ticket ->> 'key', occurrence))
+    select occurrence, name, (ticket ->> 'content')::bigint where may_run
     on conflict do nothing;
     if not found then
         setting := set_config('mesh.delivery', 'false', true);
@@ -161,6 +162,10 @@ begin
     if (ticket ->> 'attempt')::bigint > 1 then
         delete from mesh.delivery_attempt where event_id = occurrence and subscriber = name;
     end if;
+    -- A statement that claims and writes is whole, also in autocommit.
+    if ticket ? 'without_library' and current_query() !~* '^\s*(with|insert|update|delete|merge)\M' then
+        perform mesh.watch_claim(occurrence, name);
+    end if;
     -- A program that hangs would otherwise hold the claim, and block every retry, for ever.
     if current_setting('idle_in_transaction_session_timeout') = '0' then
         setting := set_config('idle_in_transaction_session_timeout', ticket ->> 'timeout_ms', true);
@@ -169,6 +174,34 @@ begin
 end
 $$;
 comment on function mesh.claim(text) is 'Claims a delivery of the sidecar, in the transaction of the caller. On false, do nothing';
+
+-- Has `mesh.note_lone_claim` run at the commit, as the query of a held cursor. The cursor stays in the session until its next claim.
+-- The update has to be the claim's last write.
+create or replace function mesh.watch_claim(occurrence uuid, name text) returns void language plpgsql as $$
+declare
+    earlier refcursor := 'mesh_watches_claim';
+begin
+    if exists (select from pg_catalog.pg_cursors c where c.name = 'mesh_watches_claim') then
+        close earlier;
+    end if;
+    update mesh.inbox set is_claimed_alone = false where event_id = occurrence and subscriber = name;
+    execute 'declare mesh_watches_claim cursor with hold for select mesh.note_lone_claim($1, $2)' using occurrence, name;
+end
+$$;
+
+-- Marks a claim whose transaction has written nothing after it, as in autocommit. If the program then fails, its work may be undone.
+-- PostgreSQL numbers the statements of a transaction that write, and a row has that number as `cmin`. So the first update learns
+-- whether any statement has written since `mesh.watch_claim` did.
+create or replace function mesh.note_lone_claim(occurrence uuid, name text) returns void language plpgsql
+set search_path = pg_catalog, pg_temp set plan_cache_mode = force_generic_plan as $$
+declare
+    claimed_by constant bigint := (select cmin::text::bigint from mesh.inbox where event_id = occurrence and subscriber = name);
+begin
+    update mesh.inbox set is_claimed_alone = false where event_id = occurrence and subscriber = name;
+    update mesh.inbox set is_claimed_alone = true
+    where event_id = occurrence and subscriber = name and cmin::text::bigint = claimed_by + 1;
+end
+$$;
 
 -- A program that takes the attribute from the event in SQL, or passes it as JSON, has a JSON string.
 create or replace function mesh.claim(delivery anynonarray) returns boolean language sql
@@ -254,8 +287,9 @@ $$;
 
 -- Tells the sidecar the state of deliveries before and after it posts them. It is volatile, so that a query which has waited for a
 -- merge of partitions sees the rows that moved.
-create or replace function mesh.look_up(event_ids uuid[], subscribers text[], keys text[])
-returns table (is_settled boolean, has_dead_letter boolean, is_rebuilding boolean, server text) language plpgsql volatile
+create or replace function mesh.look_up_claims(event_ids uuid[], subscribers text[], keys text[])
+returns table (is_settled boolean, is_claimed_alone boolean, content bigint, has_dead_letter boolean, is_rebuilding boolean, server text)
+language plpgsql volatile
 set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan set enable_seqscan = off as $$
 declare
     rebuilding constant text[] := array(select subscriber from mesh.rebuild where state in ('resetting', 'feeding'));
@@ -264,21 +298,22 @@ begin
     if cardinality(event_ids) = 1 then
         -- A query that knows the id when it starts opens one partition of the inbox, and not all of them.
         return query
-        select state.*, subscribers[1] = any (rebuilding), server from mesh.delivery_state(event_ids[1], subscribers[1], keys[1]) as state;
+        select state.*, subscribers[1] = any (rebuilding), server from mesh.claim_state(event_ids[1], subscribers[1], keys[1]) as state;
     else
         return query
         select state.*, delivery.subscriber = any (rebuilding), server
         from unnest(event_ids, subscribers, keys) with ordinality as delivery (event_id, subscriber, key, position),
-             mesh.delivery_state(delivery.event_id, delivery.subscriber, delivery.key) as state
+             mesh.claim_state(delivery.event_id, delivery.subscriber, delivery.key) as state
         order by delivery.position;
     end if;
 end
 $$;
 
--- The part of `mesh.look_up` for one delivery, which the planner inlines. `is_settled` is null if the inbox has no row.
-create or replace function mesh.delivery_state(event_id uuid, subscriber text, key text)
-returns table (is_settled boolean, has_dead_letter boolean) language sql stable as $$
-    select (select i.no_effect is distinct from 'dead_letter' from mesh.inbox i
-            where i.event_id = delivery_state.event_id and i.subscriber = delivery_state.subscriber),
-           exists (select from mesh.blocked(subscriber, key, event_id))
+-- The part of `mesh.look_up_claims` for one delivery, which the planner inlines. `is_settled` is null if the inbox has no row.
+create or replace function mesh.claim_state(event_id uuid, subscriber text, key text)
+returns table (is_settled boolean, is_claimed_alone boolean, content bigint, has_dead_letter boolean) language sql stable as $$
+    select claim.*, exists (select from mesh.blocked(subscriber, key, event_id))
+    from (select) as delivery
+    left join lateral (select i.no_effect is distinct from 'dead_letter', i.is_claimed_alone, i.content from mesh.inbox i
+                       where i.event_id = claim_state.event_id and i.subscriber = claim_state.subscriber offset 0) as claim on true
 $$;

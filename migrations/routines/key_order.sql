@@ -1,4 +1,4 @@
--- Finds the dead letter or parked delivery that a later delivery of its key has to wait for.
+-- Finds the dead letter or parked delivery that a later delivery of its key has to wait for, and marks those that it overtakes.
 
 -- Has a row if a new delivery has an obstacle. PostgreSQL inlines this function, so a key without dead letters costs one index
 -- lookup.
@@ -62,5 +62,58 @@ begin
         order by head.stream_sequence, head.id
         limit 1;
     end if;
+end
+$$;
+
+-- Whether a new delivery has an obstacle. If it has none, it is about to be claimed, and overtakes the dead letters of its key.
+create or replace function mesh.waits_or_overtakes(subscriber text, key text, event_id uuid) returns boolean language plpgsql
+set search_path = pg_catalog, pg_temp as $$
+#variable_conflict use_variable
+begin
+    if (mesh.obstacle(subscriber, key, event_id)).behind is not null then
+        return true;
+    end if;
+    if not exists (select from mesh.inbox i where i.event_id = event_id and i.subscriber = subscriber) then
+        perform mesh.overtake(subscriber, key, event_id, null);
+    end if;
+    return false;
+end
+$$;
+
+create or replace function mesh.overtake_by_letter() returns trigger language plpgsql set search_path = pg_catalog, pg_temp as $$
+begin
+    perform mesh.overtake(old.subscriber, old.partition_key, old.event_id, old.stream_sequence);
+    return null;
+end
+$$;
+
+-- Marks the earlier dead letters of a key that a delivery does not wait for, because their subscribers are out of the key's order. If such
+-- a subscriber was only absent, they wait for a person when it is back. `stream_sequence` is null for a new delivery.
+create or replace function mesh.overtake(subscriber text, key text, event_id uuid, stream_sequence bigint) returns void language plpgsql
+set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = off set jit = off
+set plan_cache_mode = force_generic_plan as $$
+#variable_conflict use_variable
+declare
+    other  text;
+    letter record;
+begin
+    for other in
+        select s.name from mesh.subscriber s
+        where not s.keeps_key_order and s.name <> '' and strpos(s.name, '@') = 0
+          and exists (select from mesh.subscriber own where own.name = subscriber and own.keeps_key_order)
+    loop
+        for letter in
+            select d.id, d.overtaken_by from mesh.dead_letter d
+            where d.subscriber = other and d.partition_key = key and d.state <> 'discarded' and d.reason <> 'diverged'
+              and d.stream_sequence < coalesce(stream_sequence, 9223372036854775807) and d.event_id <> event_id
+            order by d.stream_sequence desc, d.id desc
+        loop
+            -- The ones before it were marked with it, so a long backlog is not read again.
+            exit when letter.overtaken_by is not null;
+            -- A subscriber that has opted out may be running it, and must hold up nobody.
+            update mesh.dead_letter d set overtaken_by = event_id
+            where d.id = (select l.id from mesh.dead_letter l where l.id = letter.id for update skip locked);
+        end loop;
+    end loop;
 end
 $$;

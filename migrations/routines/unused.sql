@@ -33,3 +33,33 @@ language sql set search_path = pg_catalog, pg_temp as $$
     select * from mesh.claim_scoped_key(operation, header, fingerprint, null, null)
 $$;
 comment on function mesh.claim_key is 'Unused, except by a request that is running during the upgrade from 0.5.0';
+
+create or replace function mesh.look_up(event_ids uuid[], subscribers text[], keys text[])
+returns table (is_settled boolean, has_dead_letter boolean, is_rebuilding boolean, server text) language plpgsql volatile
+set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan set enable_seqscan = off as $$
+declare
+    rebuilding constant text[] := array(select subscriber from mesh.rebuild where state in ('resetting', 'feeding'));
+begin
+    server := extract(epoch from pg_postmaster_start_time());
+    if cardinality(event_ids) = 1 then
+        -- A query that knows the id when it starts opens one partition of the inbox, and not all of them.
+        return query
+        select state.*, subscribers[1] = any (rebuilding), server from mesh.delivery_state(event_ids[1], subscribers[1], keys[1]) as state;
+    else
+        return query
+        select state.*, delivery.subscriber = any (rebuilding), server
+        from unnest(event_ids, subscribers, keys) with ordinality as delivery (event_id, subscriber, key, position),
+             mesh.delivery_state(delivery.event_id, delivery.subscriber, delivery.key) as state
+        order by delivery.position;
+    end if;
+end
+$$;
+comment on function mesh.look_up is 'Unused, except by the sidecars of 0.5.0 and earlier';
+
+create or replace function mesh.delivery_state(event_id uuid, subscriber text, key text)
+returns table (is_settled boolean, has_dead_letter boolean) language sql stable as $$
+    select (select i.no_effect is distinct from 'dead_letter' from mesh.inbox i
+            where i.event_id = delivery_state.event_id and i.subscriber = delivery_state.subscriber),
+           exists (select from mesh.blocked(subscriber, key, event_id))
+$$;
+comment on function mesh.delivery_state is 'Unused, except by the sidecars of 0.5.0 and earlier';

@@ -15,8 +15,6 @@ use crate::{run, shop};
 /// The order id and the event id that every case in the corpus uses.
 const ORDER: &str = "01999c3e-5a40-7c1d-9a52-6f1d0c9b7e11";
 const EVENT: &str = "01999c3e-5a40-8d77-b0a1-3c4d5e6f7081";
-/// A future major version. It reaches services whose durable consumers already subscribe to it.
-const NEWER: &str = "evt.orders.order_cancelled.v2.*";
 /// The subscribers of `OrderCreated` and `OrderCancelled`: service and name.
 const CREATED: [(&str, &str); 2] = [("payments", "charge-customer"), ("inventory", "note-order")];
 const CANCELLED: [(&str, &str); 2] = [("payments", "refund-cancelled-order"), ("inventory", "release-stock")];
@@ -54,7 +52,7 @@ struct Case {
 #[test]
 fn hostile_messages_are_dead_lettered_and_an_operator_clears_them() -> Result<()> {
     run(async {
-        let shop = shop("hostile").extra_subjects([NEWER]).env("MESH_NEWER_VERSION_WAIT_SECONDS", "1").start().await?;
+        let shop = shop("hostile").env("MESH_NEWER_VERSION_WAIT_SECONDS", "1").start().await?;
         let workload = Workload::prepare(&shop).await?;
         let (placed, ()) = tokio::try_join!(workload.place_many(&shop, 12, 1), publish(&shop))?;
         shop.end(&placed).await?;

@@ -138,8 +138,9 @@ async fn adds_a_consumer(broker: &Broker, candidate: &ContractFiles, known: &[Co
 /// Whether the service's consumer exists with matching filters. The name is not enough: many projects have a `payments`.
 async fn has_consumer(broker: &Broker, entry: &ServiceEntry) -> bool {
     let Ok(info) = broker.consumer_info(STREAM, &entry.service).await else { return false };
-    let mut live = info.filters();
+    let mut live = Vec::from_iter(info.filters().into_iter().map(nats_rules::in_any_version));
     live.sort_unstable();
+    live.dedup();
     live == permissions::filters(entry)
 }
 

@@ -69,8 +69,7 @@ pub struct Reaction {
     pub on: String,
     /// The major version that it reads.
     pub majors: Vec<u16>,
-    /// Older major versions that it upcasts. Its durable consumer receives them too, so that events stored before the
-    /// newer version existed are not skipped.
+    /// Older major versions that it upcasts. An event that exists only in another version becomes a dead letter.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lifts: Vec<u16>,
     /// The events that it may publish, `<domain>.<event>`.

@@ -18,7 +18,7 @@ pub struct Preview {
     pub event: String,
     /// Its messages in the stream, in the major versions that the subscriber reads.
     pub messages: u64,
-    /// Its messages in other major versions, which are left out.
+    /// Its messages in other major versions. Each becomes a dead letter, unless its event also has a version that is read.
     pub other_versions: u64,
     /// Messages of any event that have left the start of the stream, other than by an erasure.
     pub lost: u64,

@@ -132,7 +132,7 @@ impl DecodeError {
             Self::SubjectMismatch { .. } => "subject_mismatch",
             Self::UnexpectedType { .. } => "unexpected_type",
             Self::NewerMajor { .. } => "newer_major",
-            Self::NoLift { .. } => "no_lift",
+            Self::NoLift { .. } => "no_upcast",
             Self::LiftFailed { .. } => "lift_failed",
             Self::BadBody(_) => "bad_body",
         }

@@ -104,6 +104,14 @@ pub fn covers(filter: &str, subject: &str) -> bool {
     tokens.next().is_none()
 }
 
+/// Widens the filter for one major version of an event, `evt.DOMAIN.EVENT.vMAJOR.*`, to all of them. Other filters stay as they are.
+pub fn in_any_version(filter: &str) -> String {
+    match filter.split('.').collect::<Vec<_>>()[..] {
+        ["evt", domain, event, _, "*"] => format!("evt.{domain}.{event}.*.*"),
+        _ => filter.to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::covers;

@@ -17,7 +17,9 @@ use serde_json::{Map, Value};
 
 pub use api::Api;
 pub use bucket::{bucket, forgets_at_restart};
-pub use consumer::{ACROSS_REPLICAS, ORDER, add_default_order, consumer, covers, is_ordered_across_replicas};
+pub use consumer::{
+    ACROSS_REPLICAS, ORDER, add_default_order, consumer, covers, in_any_version, is_ordered_across_replicas,
+};
 pub use credentials::jwt_and_seed;
 pub use space::{Forecast, Usage};
 pub use subscribers::{

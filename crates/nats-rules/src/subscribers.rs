@@ -88,7 +88,12 @@ impl DeclaredSubscriber {
         entries(config).filter_map(|(name, value)| Some((name.to_owned(), Self::parse(value)?))).collect()
     }
 
-    /// The consumer filters that deliver its events.
+    /// The consumer filter that delivers its event in every major version.
+    pub fn filter(&self) -> String {
+        format!("evt.{}.*.*", self.event)
+    }
+
+    /// The filters for the major versions that it reads. A consumer of an earlier release has only these.
     pub fn filters(&self) -> Vec<String> {
         self.majors.iter().map(|major| format!("evt.{}.v{major}.*", self.event)).collect()
     }

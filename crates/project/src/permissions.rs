@@ -51,13 +51,10 @@ pub fn extend_to_domain(users: &mut Users, domain: &Api) {
     }
 }
 
-/// The sorted subject filters of a service's consumer, one for each event and major version that it consumes.
+/// The sorted subject filters of a service's consumer, one for each event that it consumes. They cover every major version,
+/// because a publisher that is rolled back publishes only an older one.
 pub fn filters(entry: &ServiceEntry) -> Vec<String> {
-    let mut subjects: Vec<String> = entry
-        .reactions
-        .iter()
-        .flat_map(|reaction| reaction.types().map(|consumed| format!("evt.{consumed}.*")))
-        .collect();
+    let mut subjects: Vec<String> = entry.reactions.iter().map(|reaction| format!("evt.{}.*.*", reaction.on)).collect();
     subjects.sort();
     subjects.dedup();
     subjects

@@ -64,8 +64,11 @@ impl Ownership<'_> {
         }
         for (name, config) in &mut declaration.consumers {
             // Another owner may still apply with an earlier release, and that is no difference to refuse.
-            let is_left = !self.claims_asset(AssetKind::Consumer, name, live)
-                && live.consumers.get(name).is_some_and(|living| DeclaredSubscriber::all(living).is_empty());
+            let of_other = live.consumers.get(name).filter(|_| !self.claims_asset(AssetKind::Consumer, name, live));
+            let is_left = of_other.is_some_and(|living| DeclaredSubscriber::all(living).is_empty());
+            if !of_other.is_some_and(subscribers::selects_versions) {
+                subscribers::deliver_any_version(config);
+            }
             subscribers::derive(config, catalogue.iter().find(|entry| entry.service == *name && !is_left));
         }
         Ok(declaration)

@@ -114,10 +114,10 @@ fn judge_filters(live: &Value, declared: &Value) -> Verdict {
     note(effects.join("; "))
 }
 
-/// The strings in `from` that are not in `in_`.
-fn missing<'a>(from: &'a Value, in_: &Value) -> Vec<&'a str> {
+/// The subjects in `from` that none in `in_` covers.
+fn missing<'a>(from: &'a Value, in_: &'a Value) -> Vec<&'a str> {
     let texts = |value: &'a Value| value.as_array().into_iter().flatten().filter_map(Value::as_str);
-    let has = |text: &str| in_.as_array().is_some_and(|items| items.iter().any(|item| item == text));
+    let has = |text: &str| texts(in_).any(|filter| nats_rules::covers(filter, text));
     texts(from).filter(|text| !has(text)).collect()
 }
 

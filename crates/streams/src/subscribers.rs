@@ -13,7 +13,7 @@ use client::declarations::Installed;
 use client::services::should_answer;
 use contracts::catalogue::{Reaction, ServiceEntry};
 use envelope::Timestamp;
-use nats_rules::{AWAITED_PREFIX, DeclaredSubscriber, KeyOrder, SUBSCRIBER_PREFIX, covers, list, text};
+use nats_rules::{AWAITED_PREFIX, DeclaredSubscriber, KeyOrder, SUBSCRIBER_PREFIX, covers, in_any_version, list, text};
 use project::nats::{AssetKind, Config, Declaration};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -54,6 +54,18 @@ pub(crate) fn derive(config: &mut Config, entry: Option<&ServiceEntry>) {
     }
 }
 
+/// Has a consumer deliver every major version of its events, also if its file is an earlier release's or is written by hand.
+pub(crate) fn deliver_any_version(config: &mut Config) {
+    if has_runtime(config) {
+        widen(config, filters(config).iter().map(|filter| in_any_version(filter)).collect());
+    }
+}
+
+/// Whether a consumer has a filter for a single major version.
+pub(crate) fn selects_versions(config: &Config) -> bool {
+    filters(config).iter().any(|filter| in_any_version(filter) != *filter)
+}
+
 /// Adds what the server has and no file can: each subscriber's `since`, until when it is awaited, and the subscribers that the
 /// files lack. Those are no longer awaited, so a rollback releases the keys that wait for them.
 pub(crate) fn merged(mut declaration: Declaration, live: &Live) -> Declaration {
@@ -73,7 +85,7 @@ pub(crate) fn merged(mut declaration: Declaration, live: &Live) -> Declaration {
                 Some(_) => {}
                 None => {
                     insert(config, &name, &living);
-                    widen(config, living.filters());
+                    widen(config, vec![living.filter()]);
                 }
             }
         }
@@ -165,11 +177,14 @@ impl Added {
 /// the removed filters.
 pub fn retire(config: &mut Config, name: &str, file: Option<&Config>) -> Vec<String> {
     let mut others = DeclaredSubscriber::all(config);
-    let own = others.remove(name).map(|subscriber| subscriber.filters()).unwrap_or_default();
+    let own = others.remove(name).map(|subscriber| subscriber.filter());
     remove_where(config, |declared| declared == name);
     let mut needed = file.map(filters).unwrap_or_default();
     needed.extend(others.values().flat_map(DeclaredSubscriber::filters));
-    let is_unused = |filter: &String| own.contains(filter) && !needed.iter().any(|needed| covers(filter, needed));
+    let is_unused = |filter: &String| {
+        let filter = in_any_version(filter);
+        own.as_ref() == Some(&filter) && !needed.iter().any(|needed| covers(&filter, needed))
+    };
     let (removed, remaining): (Vec<String>, Vec<String>) = filters(config).into_iter().partition(is_unused);
     // A consumer without filters would receive every event.
     if remaining.is_empty() {

@@ -130,7 +130,7 @@ impl World {
             let events =
                 events.map(|(event, part)| json!({ "type": format!("{event}.v1"), "revision": 1, "outcome": [part] }));
             let own = reactions.iter().filter(|reaction| reaction.0 == *service);
-            let filters: Vec<String> = own.clone().map(|reaction| format!("evt.{}.v1.*", reaction.2)).collect();
+            let filters: Vec<String> = own.clone().map(|reaction| format!("evt.{}.*.*", reaction.2)).collect();
             let own =
                 own.map(|(_, name, on, emits)| json!({ "subscriber": name, "on": on, "majors": [1], "emits": emits }));
             let entry =

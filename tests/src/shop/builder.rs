@@ -190,13 +190,6 @@ impl ShopBuilder {
         self
     }
 
-    /// Adds these subjects to the filter of every service's durable consumer.
-    #[must_use]
-    pub fn extra_subjects(mut self, subjects: impl IntoIterator<Item = &'static str>) -> ShopBuilder {
-        self.declarations.extra_subjects.extend(subjects);
-        self
-    }
-
     /// Lets nothing expire for ten years: streams and buckets have no `max_age`, and the databases keep their rows for the
     /// longest time that can be configured.
     #[must_use]

@@ -40,7 +40,7 @@ impl Shop {
         while let Some(durable) = durables.try_next().await? {
             let filters = &durable.config.filter_subjects;
             let is_subscribed =
-                |subject: &str| filters.iter().any(|filter| subject.starts_with(filter.trim_end_matches('*')));
+                |subject: &str| filters.iter().any(|filter| subject.starts_with(filter.trim_end_matches("*.*")));
             let events = stored.iter().filter(|stored| is_subscribed(&stored.subject)).count();
             let delivered = usize::try_from(durable.delivered.consumer_sequence)?;
             counts.push(Deliveries { service: durable.name, events, delivered });

@@ -48,8 +48,6 @@ pub(super) struct Layout {
 pub(super) struct Declarations {
     /// Overrides the `ack_wait` of every durable consumer.
     pub(super) ack_wait: Option<Duration>,
-    /// Additional filter subjects for every durable consumer.
-    pub(super) extra_subjects: Vec<&'static str>,
     /// The services with a database lack `mesh.key_order`.
     pub(super) without_key_order: bool,
     /// Also declares the consumer and buckets of the notifications service.
@@ -404,9 +402,6 @@ fn declare(directory: &Path, declarations: &Declarations) -> Result<()> {
         {
             metadata.remove("mesh.key_order");
         }
-        let filters = consumer["filter_subjects"].as_array_mut();
-        let filters = filters.ok_or_else(|| anyhow!("the consumer of {service} has no filters"))?;
-        filters.extend(declarations.extra_subjects.iter().map(|subject| json!(subject)));
         std::fs::write(consumers.join(file), consumer.to_string())?;
     }
     Ok(())

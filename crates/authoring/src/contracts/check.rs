@@ -87,7 +87,7 @@ pub(super) fn missed_versions(folder: &ContractFolder, versions: &Versions) -> V
         }
         let detail = format!(
             "it does not upcast version {major} of {event}, which is not retired: the events that the stream holds only in \
-             that version do not reach it"
+             that version become its dead letters"
         );
         for entry in &folder.catalogue.services {
             for reaction in entry.reactions.iter().filter(|reaction| reaction.on == event) {

@@ -88,7 +88,7 @@ impl Travel {
 fn generated_files_pass_the_check_and_sync_is_idempotent() {
     let travel = Travel::synced();
     assert_eq!(check::all(&[ContractFolder::read(&travel.folder.path().join("contracts")).unwrap()]), []);
-    assert_eq!(travel.json("nats/consumers/flights.json")["filter_subjects"], json!(["evt.trips.trip_requested.v1.*"]));
+    assert_eq!(travel.json("nats/consumers/flights.json")["filter_subjects"], json!(["evt.trips.trip_requested.*.*"]));
     assert_eq!(travel.json("contracts/personal.json"), json!({ "fields": ["traveller"] }));
     assert_eq!(travel.json("contracts/flows.json")[0]["steps"][1]["owner"], "trips");
     assert_eq!(travel.sync().unwrap(), [""; 0]);
@@ -119,7 +119,7 @@ fn hand_edited_settings_are_kept() {
     let changed = travel.sync().unwrap();
     let config = travel.json(consumer);
     assert_eq!((&config["ack_wait"], &config["deliver_policy"]), (&json!(5), &json!("new")));
-    assert_eq!(config["filter_subjects"], json!(["evt.flights.flight_booked.v1.*", "evt.flights.flight_refused.v1.*"]));
+    assert_eq!(config["filter_subjects"], json!(["evt.flights.flight_booked.*.*", "evt.flights.flight_refused.*.*"]));
     assert_eq!(travel.json("contracts/personal.json")["fields"], json!(["passport", "traveller"]));
     assert!(!changed.iter().any(|path| path == need || path == "helm/values/trips.yaml"), "{changed:?}");
 }
@@ -244,7 +244,7 @@ fn hand_written_entries_stay_and_get_their_consumer_and_user() {
     let changed =
         ["contracts/asyncapi.json", "contracts/handlers.lock.json", "nats/consumers/audit.json", "nats/users.json"];
     assert_eq!(travel.sync().unwrap(), changed);
-    assert_eq!(travel.json("nats/consumers/audit.json")["filter_subjects"], json!(["evt.trips.trip_cancelled.v1.*"]));
+    assert_eq!(travel.json("nats/consumers/audit.json")["filter_subjects"], json!(["evt.trips.trip_cancelled.*.*"]));
     assert_eq!(travel.json("nats/users.json")["users"][2]["name"], "audit");
 }
 
@@ -298,7 +298,7 @@ fn the_output_of_nats_consumer_info_keeps_its_settings_and_follows_the_code() {
     let config = travel.json(consumer);
     assert_eq!(
         (&config["filter_subjects"], &config["max_waiting"]),
-        (&json!(["evt.trips.trip_cancelled.v1.*"]), &json!(64))
+        (&json!(["evt.trips.trip_cancelled.*.*"]), &json!(64))
     );
 }
 

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::Consumer;
 use super::message::Pending;
 use super::work::report;
-use crate::delivery::{Delivered, Delivery, Inbox, Waiting};
+use crate::delivery::{Delivered, Delivery, Inbox, Verdict, Waiting};
 
 /// Replicas that do not divide the buckets do not know their number. Each acts as if it had half of the window.
 const BUCKETS_IF_UNDIVIDED: usize = ordering::BUCKETS / 2;
@@ -40,8 +40,17 @@ pub(super) async fn park<I: Inbox>(delivery: &Delivery<I>, backlogs: &[Vec<Pendi
             return false;
         }
     };
-    for (Waiting { subscriber, incoming, .. }, verdict) in waiting.iter().zip(verdicts) {
-        report(delivery, subscriber, incoming, &Delivered { verdict, attempt: 0 });
+    let subscribers = Vec::from_iter(backlogs.iter().flatten().flat_map(|pending| &pending.open));
+    for (((subscriber, _), Waiting { incoming, .. }), mut verdict) in
+        subscribers.into_iter().zip(&waiting).zip(verdicts)
+    {
+        if verdict == Verdict::Duplicate {
+            verdict = delivery.check_duplicate(&**subscriber, incoming).await;
+        }
+        if !verdict.is_settled() {
+            return false;
+        }
+        report(delivery, subscriber.name(), incoming, &Delivered { verdict, attempt: 0 });
     }
     true
 }

@@ -123,7 +123,11 @@ impl<I: Inbox> Reader<I> {
     async fn run(self, wanted: watch::Receiver<Instant>, started_at: Instant) {
         let subscribers: Vec<&'static str> = self.registry.iter().map(|subscriber| subscriber.name()).collect();
         let keep_order = self.delivery.inbox.keep_key_order(&subscribers, &self.delivery.order_setting);
-        tokio::join!(self.read_when_wanted(wanted, started_at), keep_order);
+        tokio::join!(
+            self.read_when_wanted(wanted, started_at),
+            keep_order,
+            self.delivery.review_unread(&self.registry)
+        );
     }
 
     async fn read_when_wanted(&self, mut wanted: watch::Receiver<Instant>, mut valid_until: Instant) {
@@ -183,6 +187,7 @@ impl<I: Inbox> Reader<I> {
             let unserved = awaited_since(name).filter(|_| !self.readiness.report().ready);
             metrics::subscriber_awaited(name, unserved.unwrap_or_default());
         }
-        self.delivery.order_setting.declare(DeclaredOrder { key_order: KeyOrder::of(config), awaited }).await;
+        let absent = absent.iter().map(|subscriber| subscriber.name()).collect();
+        self.delivery.order_setting.declare(DeclaredOrder { key_order: KeyOrder::of(config), absent, awaited }).await;
     }
 }

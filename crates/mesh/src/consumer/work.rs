@@ -58,14 +58,14 @@ async fn work_on<I: Inbox>(
             continue;
         }
         let span = span(delivery.context.name, subscriber.name(), &incoming);
-        let delivered = delivery.deliver_gathered(&subscriber, &incoming, &mut next).instrument(span.clone()).await;
+        let mut delivered = delivery.deliver_gathered(&subscriber, &incoming, &mut next).instrument(span.clone()).await;
+        if delivered.verdict == Verdict::Duplicate {
+            delivered.verdict = delivery.check_duplicate(&*subscriber, &incoming).await;
+        }
         if matches!(delivered.verdict, Verdict::Retry(_) | Verdict::Parked(_) | Verdict::Dead(_)) {
             conventions::failed(&span, delivered.verdict.label());
         }
         report(delivery, subscriber.name(), &incoming, &delivered);
-        if delivered.verdict == Verdict::Duplicate {
-            report_duplicate(delivery, subscriber.name(), &incoming).await;
-        }
         if let Verdict::Retry(retry) = &delivered.verdict {
             answer = answer.and(retry);
             open.push((subscriber, next));
@@ -168,25 +168,6 @@ fn span(service: &'static str, subscriber: &str, incoming: &Incoming) -> tracing
     }
     conventions::process(&span, service, &incoming.raw().subject, incoming.metadata().ok());
     span
-}
-
-/// Distinguishes a duplicate from a different event with the same id, which the subscriber never sees. Only duplicates pay for
-/// this lookup, and they never share a transaction.
-async fn report_duplicate<I: Inbox>(delivery: &Delivery<I>, subscriber: &'static str, incoming: &Incoming) {
-    let first = delivery.inbox.content(incoming.id(), subscriber).await.ok().flatten();
-    if first.is_some_and(|first| first.contradicts(incoming.content())) {
-        metrics::id_conflict(subscriber);
-        tracing::error!(
-            subscriber,
-            fact = incoming.event_type_text(),
-            event = %incoming.id(),
-            sequence = incoming.stream_sequence(),
-            "an event id was used again for other content; the second event is not handled"
-        );
-    } else {
-        metrics::duplicate(subscriber);
-        delivery.context.ops.duplicate(subscriber);
-    }
 }
 
 /// Logs a verdict and updates its metrics.

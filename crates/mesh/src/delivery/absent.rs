@@ -40,7 +40,8 @@ impl Absent {
         let mut leaked = LEAKED.lock().unwrap_or_else(PoisonError::into_inner);
         let name = leaked.get(name).copied().unwrap_or_else(|| name.to_owned().leak());
         leaked.insert(name);
-        Some(Self(Declaration::new(name, Kind::Absent, event, Vec::new())))
+        let older_majors = declared.majors.iter().copied().filter(|major| *major < event.major).collect();
+        Some(Self(Declaration::new(name, Kind::Absent, event, older_majors)))
     }
 }
 

@@ -33,9 +33,8 @@ impl<I: Inbox> Delivery<I> {
         incoming: &Incoming,
         next: Next,
     ) -> bool {
-        let plain = incoming.metadata().is_ok_and(|metadata| {
-            metadata.hops <= HOPS_MAX && metadata.event_type.major <= subscriber.event_type().major
-        });
+        let plain = incoming.metadata().is_ok_and(|metadata| metadata.hops <= HOPS_MAX)
+            && !subscriber.lacks_version_of(incoming);
         let is_held = self.context.history.held().keys.contains(incoming.key());
         I::SHARES
             && plain

@@ -1,12 +1,12 @@
 //! A digest of an event's content, to distinguish a duplicate from a different event with the same id.
 //!
-//! Every delivery computes it, so it is a single, non-cryptographic pass over the body that allocates nothing. It only reports
-//! mistakes and decides nothing. Like [`envelope::fingerprint`], it ignores formatting: field order, white space, escapes,
+//! Every delivery computes it, so it is a single, non-cryptographic pass over the body that allocates nothing. It finds
+//! mistakes, not forgeries. Like [`envelope::fingerprint`], it ignores formatting: field order, white space, escapes,
 //! `1.0` for `1`, and a null field for an absent one. Digests are stored, so the function must not change.
 
 use std::fmt;
 
-use envelope::RawMessage;
+use envelope::{EventType, RawMessage};
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 
 /// The number of bits that digest the key and body. The rest of the 64 digest the type and its major version.
@@ -24,6 +24,12 @@ impl Content {
         let body = serde_json::from_slice(&body).unwrap_or_else(|_| Digest(hash(b'b', &body)));
         let data = pair(hash(b's', key.as_bytes()), body.0) >> (u64::BITS - DATA_BITS);
         Self((hash(b't', event_type.as_bytes()) << DATA_BITS | data).cast_signed())
+    }
+
+    /// Whether it is the digest of an event of this type and major version.
+    pub(crate) fn is_of(self, event_type: &EventType) -> bool {
+        let of_type = hash(b't', format!("evt.{event_type}").as_bytes()) << DATA_BITS;
+        self.0 >> DATA_BITS == of_type.cast_signed() >> DATA_BITS
     }
 
     /// Whether the two cannot be the same event. Two major versions of one occurrence differ by design.

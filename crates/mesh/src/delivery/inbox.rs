@@ -90,6 +90,16 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
     /// Stores a delivery as a dead letter. Returns false if it is already settled or dead-lettered.
     fn dead_letter(&self, letter: &DeadLetter<'_>) -> impl Future<Output = Result<bool, Outage>> + Send;
 
+    /// Has a parked delivery handle this version of its event, in place of one that the subscriber does not read. If that was all
+    /// that it waited for, it runs by itself.
+    fn replace_unread(&self, subscriber: &str, readable: &Incoming) -> impl Future<Output = Result<(), Outage>> + Send;
+
+    /// Some of the messages that an earlier release has parked for lack of an upcast, without looking for another version.
+    fn unreviewed(&self, subscriber: &str) -> impl Future<Output = Result<Vec<Arc<Incoming>>, Outage>> + Send;
+
+    /// Takes a dead letter out of the [`unreviewed`](Self::unreviewed) ones.
+    fn mark_as_reviewed(&self, event_id: Uuid, subscriber: &str) -> impl Future<Output = Result<(), Outage>> + Send;
+
     /// Claims the delivery, runs the handler, settles the delivery.
     fn run(
         self,

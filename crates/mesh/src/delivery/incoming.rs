@@ -19,6 +19,7 @@ pub(crate) struct Incoming {
     id: Uuid,
     unscoped_id: Option<Uuid>,
     stream_sequence: u64,
+    stored_at: Timestamp,
     received_at: Instant,
     redelivered: bool,
     pub(crate) handler_time: HandlerTime,
@@ -39,7 +40,18 @@ impl Incoming {
         let unscoped_id = unscoped.map(|metadata| metadata.occurrence()).filter(|unscoped| *unscoped != id);
         let (received_at, handler_time) = (Instant::now(), HandlerTime::default());
         let quoted_input = Mutex::default();
-        Self { raw, metadata, id, unscoped_id, stream_sequence, received_at, redelivered, handler_time, quoted_input }
+        Self {
+            raw,
+            metadata,
+            id,
+            unscoped_id,
+            stream_sequence,
+            stored_at,
+            received_at,
+            redelivered,
+            handler_time,
+            quoted_input,
+        }
     }
 
     /// The id under which earlier releases recorded the message, if it differs from [`id`](Self::id). They used an external
@@ -48,10 +60,17 @@ impl Incoming {
         self.unscoped_id
     }
 
-    /// The same message under its [unscoped id](Self::unscoped_id), if that is `recorded`. A delivery that began under that
-    /// id ends under it, so that its stored call, its idempotency key and the ids of its events stay the same.
+    /// The id under which the message is recorded if another event has used its id before.
+    pub(crate) fn conflict_id(&self) -> Uuid {
+        ids::derive_named(self.id, "conflict", &self.content().0.to_string())
+    }
+
+    /// The same message under its [unscoped id](Self::unscoped_id) or its [conflict id](Self::conflict_id), if that is `recorded`.
+    /// A delivery that began under that id ends under it, so that its stored call, its idempotency key and the ids of its events
+    /// stay the same.
     pub(crate) fn recorded_as(&self, recorded: Uuid) -> Option<Self> {
-        let id = self.unscoped_id.filter(|id| *id == recorded)?;
+        let is_other_id = self.unscoped_id == Some(recorded) || (recorded != self.id && recorded == self.conflict_id());
+        let id = is_other_id.then_some(recorded)?;
         let metadata = self.metadata.clone().map(|it| Metadata { occurrence_id: (id != it.id).then_some(id), ..it });
         Some(Self {
             raw: self.raw.clone(),
@@ -124,6 +143,11 @@ impl Incoming {
 
     pub(crate) fn stream_sequence(&self) -> u64 {
         self.stream_sequence
+    }
+
+    /// When the stream stored the message or, for a dead letter, when that was stored.
+    pub(crate) fn stored_at(&self) -> Timestamp {
+        self.stored_at
     }
 
     /// The time since this process received the message. A restart resets it, which only lengthens a wait and avoids comparing

@@ -7,6 +7,7 @@ pub(crate) mod batch;
 mod calling;
 pub(crate) mod content;
 pub(crate) mod dead_letter;
+mod duplicates;
 pub(crate) mod execution;
 pub(crate) mod give_up;
 mod held;
@@ -21,11 +22,12 @@ mod poison;
 pub(crate) mod queue;
 pub(crate) mod registry;
 pub(crate) mod remote;
-mod reporting;
+pub(crate) mod reporting;
 mod running;
 mod setting;
 mod unscoped;
 mod verdict;
+pub(crate) mod versions;
 mod waiting;
 
 use std::sync::Arc;
@@ -39,6 +41,7 @@ use crate::base::context::ServiceContext;
 use crate::base::errors::describe;
 use crate::handler::failure::{Failure, stack_of, text_of};
 use crate::handler::kind::Kind;
+use crate::nats::stream::Stream;
 use dead_letter::DeadLetter;
 use execution::execute;
 use order::KeyOrder;
@@ -74,6 +77,8 @@ pub(crate) struct Delivery<I> {
     pub(crate) context: Arc<ServiceContext>,
     /// How long a version that this build does not know may wait for a deployment before it is parked.
     newer_version_wait: Duration,
+    /// Where the other [versions] of an event are looked for. Tests and replays have no stream.
+    stream: Option<Arc<Stream>>,
     pub(crate) running: Executions,
     soft: CancellationToken,
     /// Deliveries that are suspected of crashing the process.
@@ -92,7 +97,19 @@ impl<I: Inbox> Delivery<I> {
         let (held, order) = (HeldMessages::default(), KeyOrder::default());
         let soft = CancellationToken::new();
         let (pacing, order_setting) = (Pacing::default(), OrderSetting::default());
-        Self { inbox, context, newer_version_wait, running, soft, suspects, held, order, pacing, order_setting }
+        Self {
+            inbox,
+            context,
+            newer_version_wait,
+            stream: None,
+            running,
+            soft,
+            suspects,
+            held,
+            order,
+            pacing,
+            order_setting,
+        }
     }
 
     /// Delivers one message to one subscriber.
@@ -119,9 +136,10 @@ impl<I: Inbox> Delivery<I> {
             // A second execution would occupy another connection while it waits for the first one's claim.
             return not_begun(self.running_already());
         }
-        if let Some(verdict) = self.newer_version(subscriber, incoming).await {
-            return not_begun(verdict);
-        }
+        let incoming = &match self.choose_version(&**subscriber, incoming).await {
+            Ok(incoming) => incoming,
+            Err(verdict) => return not_begun(verdict),
+        };
         // Take the permit before counting the attempt, so that a crash costs queued deliveries no attempt.
         let retried = (*next != Next::First).then_some(&**incoming);
         let Some(_permit) = self.call_permit(&**subscriber, retried).await else {
@@ -184,6 +202,11 @@ impl<I: Inbox> Delivery<I> {
         if self.is_running(incoming, subscriber.name()) {
             return Ended::Elsewhere;
         }
+        let readable = match self.readable_version(&**subscriber, incoming).await {
+            Ok(readable) => readable.map(Arc::new),
+            Err(Outage(why)) => return Ended::Outage(why),
+        };
+        let incoming = readable.as_ref().unwrap_or(incoming);
         if let Err(ended) = self.pace(&**subscriber, incoming, Source::Parked).await {
             return ended;
         }
@@ -372,6 +395,11 @@ impl<I: Inbox> Delivery<I> {
         Self { soft: soft.clone(), ..self }
     }
 
+    /// Lets deliveries look in the stream for another version of their event.
+    pub(crate) fn with_stream(self, stream: Stream) -> Self {
+        Self { stream: Some(Arc::new(stream)), ..self }
+    }
+
     /// Whether an execution of the delivery has begun in this process and not ended.
     pub(crate) fn is_running(&self, incoming: &Incoming, subscriber: &'static str) -> bool {
         self.running.contains(incoming.id(), subscriber)
@@ -387,37 +415,5 @@ impl<I: Inbox> Delivery<I> {
     /// false if the process stops first.
     pub(crate) async fn until_ended(&self, incoming: &Incoming, subscriber: &'static str) -> bool {
         self.soft.run_until_cancelled(self.running.ended(incoming.id(), subscriber)).await.is_some()
-    }
-}
-
-/// The delay before a message of an unknown version is checked again.
-const NEWER_VERSION_DELAY: Duration = Duration::from_secs(5);
-
-impl<I: Inbox> Delivery<I> {
-    /// Handles a major version that this build does not know, judging by the headers alone. The delivery is deferred without
-    /// using an attempt. It is parked if no newer build takes it within the window, or if too many messages already wait here.
-    /// If an older dual-published version was already handled, it is a duplicate and blocks nothing.
-    pub(super) async fn newer_version(
-        &self,
-        subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
-        incoming: &Incoming,
-    ) -> Option<Verdict> {
-        let (got, known) = (incoming.metadata().ok()?.event_type.major, subscriber.event_type().major);
-        if got <= known {
-            return None;
-        }
-        match self.inbox.is_concluded(incoming.id(), subscriber.name()).await {
-            Ok(true) => return Some(Verdict::Duplicate),
-            Ok(false) => {}
-            Err(error) => return Some(self.unavailable(&error)),
-        }
-        if incoming.waited() < self.newer_version_wait && !self.held.are_too_many() {
-            let after = jittered(NEWER_VERSION_DELAY, &*self.context.clock);
-            reporting::newer_version(&self.context, &**subscriber, incoming, after);
-            return Some(Verdict::Retry(Retry { after, cause: RetryCause::NewerVersion }));
-        }
-        let error = DecodeError::NewerMajor { got, known };
-        let outcome = Outcome::Parked(ParkReason::NewerVersion, error.to_string());
-        Some(self.dead_letter(subscriber.name(), incoming, 0, &outcome).await)
     }
 }

@@ -127,6 +127,13 @@ impl<Context> dyn ErasedSubscriber<Context> + '_ {
         majors.into_iter().map(|major| EventType { major, ..event.clone() }).collect()
     }
 
+    /// Whether the message has a major version that the subscriber does not read.
+    pub(crate) fn lacks_version_of(&self, incoming: &Incoming) -> bool {
+        let Declaration { event, older_majors, .. } = self.declaration();
+        let major = incoming.metadata().map(|metadata| metadata.event_type.major);
+        major.is_ok_and(|major| major != event.major && !older_majors.contains(&major))
+    }
+
     pub(crate) fn body_schema(&self) -> Option<serde_json::Value> {
         (self.declaration().body_schema)()
     }

@@ -38,7 +38,7 @@ pub(super) fn newer_version<C>(
 }
 
 /// Reports a new dead letter.
-pub(super) fn kept(context: &ServiceContext, letter: &DeadLetter<'_>, incoming: &Incoming) {
+pub(crate) fn kept(context: &ServiceContext, letter: &DeadLetter<'_>, incoming: &Incoming) {
     let DeadLetter { subscriber, reason, .. } = *letter;
     let detail = incoming.for_log(letter.detail);
     tracing::error!(subscriber, event = %incoming.id(), reason, detail, "the delivery was dead-lettered");

@@ -9,13 +9,15 @@ use tokio::sync::watch;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct DeclaredOrder {
     pub(crate) key_order: KeyOrder,
-    /// The subscribers that this build lacks and a rollout is about to bring. They have their place in the order already.
+    /// The declared subscribers that this build lacks.
+    pub(crate) absent: Vec<&'static str>,
+    /// Those of them that a rollout is about to bring. They have their place in the order already.
     pub(crate) awaited: Vec<&'static str>,
 }
 
 impl From<KeyOrder> for DeclaredOrder {
     fn from(key_order: KeyOrder) -> Self {
-        Self { key_order, awaited: Vec::new() }
+        Self { key_order, ..Self::default() }
     }
 }
 
@@ -49,6 +51,11 @@ impl OrderSetting {
 
     pub(crate) fn enforced(&self) -> KeyOrder {
         self.stored.borrow().key_order.clone()
+    }
+
+    /// Whether the subscriber keeps a key's order with the others; `None` until the consumer has been read.
+    pub(crate) fn includes(&self, subscriber: &str) -> Option<bool> {
+        self.declared.borrow().as_ref().map(|declared| declared.key_order.includes(subscriber))
     }
 
     /// Whether the subscriber has opted out, so that not even its retries and its backlog may hold up the others.

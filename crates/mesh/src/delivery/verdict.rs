@@ -18,7 +18,7 @@ pub enum Verdict {
     NoEffect(&'static str),
     /// Settled by an earlier delivery.
     Duplicate,
-    /// No subscriber of this service consumes the event type.
+    /// No subscriber of this service consumes the event type, or the subscriber gets the event in another major version.
     Foreign,
     /// Not settled; try again after the delay.
     Retry(Retry),
@@ -44,7 +44,7 @@ pub enum RetryCause {
     Failure,
     /// The database, or something else that every delivery needs, could not be reached; no attempt is used up.
     Outage,
-    /// This build does not know the event's version yet; no attempt is used up.
+    /// This build does not read the event's version, and a build or a version may be about to come; no attempt is used up.
     NewerVersion,
     /// An execution that timed out, or one in another process, is still running; or this delivery is a suspected poison
     /// message (it was interrupted repeatedly) and another one is running. No attempt is used up.
@@ -74,6 +74,12 @@ pub enum DeadReason {
     Rejected,
     /// Every attempt failed.
     AttemptsExhausted,
+    /// An earlier event had the same id and other content.
+    IdConflict,
+    /// A later event of its key was handled while no replica had its subscriber.
+    Overtaken,
+    /// A program committed its claim without its work, and did not report success.
+    ClaimedAlone,
 }
 
 impl Verdict {
@@ -163,6 +169,9 @@ impl DeadReason {
         match self {
             Self::Rejected => "rejected",
             Self::AttemptsExhausted => "attempts_exhausted",
+            Self::IdConflict => "id_conflict",
+            Self::Overtaken => "overtaken",
+            Self::ClaimedAlone => "claimed_alone",
         }
     }
 }

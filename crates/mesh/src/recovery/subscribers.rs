@@ -30,10 +30,9 @@ impl<'a> Subscribers<'a> {
         Ok(Self { registry: own.with_absent(&absent), key_order: KeyOrder::of(&config), absent, sagas })
     }
 
-    /// The subject filters of all their events.
+    /// The subject filters of all their events, in every major version.
     pub(super) fn filters(&self) -> BTreeSet<String> {
-        let read = self.registry.iter().flat_map(|it| it.reads()).map(|read| format!("evt.{read}.*"));
-        read.chain(self.absent.values().flat_map(DeclaredSubscriber::filters)).collect()
+        self.registry.iter().map(|it| format!("evt.{}.*.*", it.event_type().qualified_name())).collect()
     }
 
     /// The names of those that are steps of sagas.

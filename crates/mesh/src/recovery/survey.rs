@@ -14,6 +14,7 @@ use super::checkpoint::Checkpoint;
 use super::subscribers::{Subscribers, delivery};
 use super::{RecoveryError, letters};
 use crate::delivery::Incoming;
+use crate::delivery::versions::find_readable;
 use crate::nats::stream::{ConsumerPosition, Stream, StreamState};
 use crate::store::postgres::claims;
 use crate::store::postgres::erasure::gaps;
@@ -139,6 +140,13 @@ impl Surveyor<'_> {
         Ok(missed)
     }
 
+    /// Whether the subscriber gets the message's event in another major version.
+    async fn has_readable_version(&self, subscriber: &str, message: &Incoming) -> Result<bool, RecoveryError> {
+        let subscriber = self.subscribers.registry.named(subscriber);
+        let Some(subscriber) = subscriber.filter(|it| it.lacks_version_of(message)) else { return Ok(false) };
+        Ok(find_readable(self.stream, &**subscriber, message).await?.is_some())
+    }
+
     /// The first sequence after the checkpoint. Another stream, such as a mirror that has taken over, is searched by time.
     async fn start(&self, checkpoint: &Checkpoint, state: &StreamState) -> Result<u64, RecoveryError> {
         if checkpoint.is_in(state) {
@@ -204,7 +212,11 @@ impl Surveyor<'_> {
                     Some(standing).filter(|_| !ids(message).any(|id| concluded.contains(&(id, name.to_owned()))))
                 };
                 if !self.stream.is_consumed_externally() {
-                    missed.extend(self.subscribers.deliveries(message, standing));
+                    for delivery in self.subscribers.deliveries(message, standing) {
+                        if !self.has_readable_version(delivery.subscriber, message).await? {
+                            missed.push(delivery);
+                        }
+                    }
                 } else if message.metadata().is_ok() {
                     // The id under which the program records an invalid event is unknown.
                     missed.extend(standing(EXTERNAL).map(|standing| delivery(message, EXTERNAL, standing)));

@@ -288,8 +288,10 @@ pub(super) fn spawn<S: DeadLetterStore>(
         let stream = Stream::new(Arc::clone(broker), context.name, Consumption::Nobody);
         lifecycle.spawn_essential("stream", stream_health::watch(stream, soft.clone()));
     }
-    let delivery =
-        Delivery::new(inbox, Arc::clone(context), config.newer_version_wait).until(soft).paced(*role == Role::Serve);
+    let delivery = Delivery::new(inbox, Arc::clone(context), config.newer_version_wait)
+        .with_stream(Stream::new(Arc::clone(broker), context.name, Consumption::Nobody))
+        .until(soft)
+        .paced(*role == Role::Serve);
     let store = S::new(registry, delivery.clone());
     let admitted = rebuilder.as_ref().filter(|_| *role == Role::Serve).map(|rebuilder| rebuilder.admitted.clone());
     let operations = Arc::clone(&store).run_operations(soft.clone());

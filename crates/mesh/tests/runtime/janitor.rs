@@ -209,7 +209,7 @@ async fn a_look_up_that_waits_for_a_merge_sees_the_rows_that_moved() {
     execute(pool, settled(id, 1)).await;
     let mut janitor = pool.begin().await.unwrap();
     sqlx::query(MERGE).execute(&mut *janitor).await.unwrap();
-    let look_up = "select is_settled from mesh.look_up(array[$1::uuid], '{answer-opened}', '{key}')";
+    let look_up = "select is_settled from mesh.look_up_claims(array[$1::uuid], '{answer-opened}', '{key}')";
     let commit = async {
         let waiting =
             "select count(*) from pg_stat_activity where wait_event_type = 'Lock' and datname = current_database()";

@@ -1,14 +1,16 @@
 //! Tests events that reuse an id with different content, and the trace headers on the wire.
 
 use mesh::testing::message;
+use serde_json::json;
 use uuid::Uuid;
 
+use crate::fixtures::operator::Operator;
 use crate::probe::{Act, AnswerOpened, Opened, service};
 use crate::world::{World, execute, metrics};
 
 /// No other test in this process reuses an id with different content, so the metric counts only this test.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reused_id_with_different_content_is_counted_and_has_no_effect() {
+async fn a_reused_id_with_different_content_is_a_dead_letter_that_can_be_redriven() {
     let world = World::start().await;
     let opened = |id: u128, n| message(&Opened { id: Uuid::from_u128(id), n }, Uuid::from_u128(id)).unwrap();
     // These form a backlog, and so share a transaction; the third is rejected on its own.
@@ -32,6 +34,17 @@ async fn a_reused_id_with_different_content_is_counted_and_has_no_effect() {
     let metrics = metrics(&running).await;
     assert!(metrics.contains("inbox_id_conflicts_total{subscriber=\"answer-opened\"} 2\n"), "{metrics}");
     assert_eq!(world.count("select count(*) from effect").await, 2);
+
+    let operator = Operator::of(&world).await;
+    assert_eq!(operator.letters(json!({ "reason": "id_conflict" })).await.len(), 2);
+    let ended = operator.redrive(json!({ "key": Uuid::from_u128(1) }), 1).await;
+    assert_eq!(ended["outcomes"], json!({ "redriven": 1 }), "{ended}");
+    world.until_published().await;
+    world.publish(&opened(1, 2), "a duplicate of the second event").await;
+    // The second event's answer has an id of its own, so the stream has not taken it for a duplicate.
+    world.until_acknowledged(11).await;
+    assert_eq!(world.count("select count(*) from effect").await, 3);
+    assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 2);
     running.stop().await.unwrap();
 }
 

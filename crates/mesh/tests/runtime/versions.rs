@@ -3,6 +3,7 @@
 mod heard;
 mod kept;
 mod said;
+mod unread;
 
 use envelope::{Event, Lift, Metadata, Older, RawMessage, Subject, Twin, ids};
 use mesh::testing::{TestBed, message};

@@ -41,8 +41,8 @@ fn the_catalogue_replaces_a_files_entries_unless_the_service_has_no_runtime() {
 #[test]
 fn a_kept_subscriber_gets_its_filter_without_an_overlap() {
     let cases: [(&[&str], &[&str], usize); 4] = [
-        (&["evt.a.c.v1.*"], &["evt.a.c.v1.*", "evt.a.b.v1.*"], 1),
-        (&["evt.a.b.v1.7"], &["evt.a.b.v1.*"], 1),
+        (&["evt.a.c.v1.*"], &["evt.a.c.v1.*", "evt.a.b.*.*"], 1),
+        (&["evt.a.b.v1.7"], &["evt.a.b.*.*"], 1),
         (&["evt.a.>"], &["evt.a.>"], 0),
         (&[], &[], 0),
     ];

@@ -14,7 +14,7 @@ provisioning:
     deliver_policy: "all"
     description: "What gives points and takes them back"
     durable_name: "loyalty"
-    filter_subjects: ["evt.payments.payment_processed.v1.*","evt.payments.refund_issued.v1.*"]
+    filter_subjects: ["evt.payments.payment_processed.*.*","evt.payments.refund_issued.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

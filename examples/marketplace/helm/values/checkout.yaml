@@ -14,7 +14,7 @@ provisioning:
     deliver_policy: "all"
     description: "The subscribers of checkout"
     durable_name: "checkout"
-    filter_subjects: ["evt.checkout.cancellation_requested.v1.*","evt.checkout.order_aborted.v1.*","evt.checkout.order_accepted.v1.*","evt.checkout.order_expired.v1.*","evt.checkout.order_placed.v1.*","evt.payouts.payout_declined.v1.*","evt.payouts.payout_sent.v1.*","evt.sellers.part_accepted.v1.*","evt.sellers.part_refused.v1.*"]
+    filter_subjects: ["evt.checkout.cancellation_requested.*.*","evt.checkout.order_aborted.*.*","evt.checkout.order_accepted.*.*","evt.checkout.order_expired.*.*","evt.checkout.order_placed.*.*","evt.payouts.payout_declined.*.*","evt.payouts.payout_sent.*.*","evt.sellers.part_accepted.*.*","evt.sellers.part_refused.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

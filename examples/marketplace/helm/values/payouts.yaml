@@ -14,7 +14,7 @@ provisioning:
     deliver_policy: "all"
     description: "The subscribers of payouts"
     durable_name: "payouts"
-    filter_subjects: ["evt.checkout.payout_requested.v1.*","evt.checkout.reversal_requested.v1.*"]
+    filter_subjects: ["evt.checkout.payout_requested.*.*","evt.checkout.reversal_requested.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

@@ -14,7 +14,7 @@ provisioning:
     deliver_policy: "all"
     description: "The subscribers of sellers"
     durable_name: "sellers"
-    filter_subjects: ["evt.checkout.part_offered.v1.*","evt.checkout.part_withdrawn.v1.*","evt.payouts.payout_reversed.v1.*","evt.payouts.payout_sent.v1.*"]
+    filter_subjects: ["evt.checkout.part_offered.*.*","evt.checkout.part_withdrawn.*.*","evt.payouts.payout_reversed.*.*","evt.payouts.payout_sent.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

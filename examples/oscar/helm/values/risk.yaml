@@ -30,7 +30,7 @@ provisioning:
     deliver_policy: "all"
     description: "The subscribers of risk"
     durable_name: "risk"
-    filter_subjects: ["evt.shop.order_placed.v1.*"]
+    filter_subjects: ["evt.shop.order_placed.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

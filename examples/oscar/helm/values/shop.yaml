@@ -40,7 +40,7 @@ provisioning:
     deliver_policy: "all"
     description: "The subscribers of shop"
     durable_name: "shop"
-    filter_subjects: ["evt.risk.order_approved.v1.*","evt.risk.order_refused.v1.*"]
+    filter_subjects: ["evt.risk.order_approved.*.*","evt.risk.order_refused.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

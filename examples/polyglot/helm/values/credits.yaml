@@ -32,7 +32,7 @@ provisioning:
     deliver_policy: "all"
     description: "The subscribers of credits"
     durable_name: "credits"
-    filter_subjects: ["evt.members.member_activated.v1.*","evt.members.member_joined.v1.*"]
+    filter_subjects: ["evt.members.member_activated.*.*","evt.members.member_joined.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

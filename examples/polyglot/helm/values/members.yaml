@@ -40,7 +40,7 @@ provisioning:
     deliver_policy: "all"
     description: "The subscribers of members"
     durable_name: "members"
-    filter_subjects: ["evt.credits.credit_granted.v1.*"]
+    filter_subjects: ["evt.credits.credit_granted.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

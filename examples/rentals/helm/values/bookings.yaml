@@ -14,7 +14,7 @@ provisioning:
     deliver_policy: "all"
     description: "The subscribers of bookings"
     durable_name: "bookings"
-    filter_subjects: ["evt.bookings.booking_expired.v1.*","evt.cards.card_charged.v1.*","evt.cards.card_declined.v1.*"]
+    filter_subjects: ["evt.bookings.booking_expired.*.*","evt.cards.card_charged.*.*","evt.cards.card_declined.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

@@ -14,7 +14,7 @@ provisioning:
     deliver_policy: "all"
     description: "The subscribers of cards"
     durable_name: "cards"
-    filter_subjects: ["evt.bookings.booking_cancelled.v1.*","evt.bookings.booking_requested.v1.*","evt.cards.refund_requested.v1.*"]
+    filter_subjects: ["evt.bookings.booking_cancelled.*.*","evt.bookings.booking_requested.*.*","evt.cards.refund_requested.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

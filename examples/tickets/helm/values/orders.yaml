@@ -111,7 +111,7 @@ provisioning:
     deliver_policy: "all"
     description: "The subscribers of orders"
     durable_name: "orders"
-    filter_subjects: ["evt.orders.cancellation_requested.v1.*","evt.orders.order_approved.v1.*","evt.orders.order_expired.v1.*","evt.orders.order_placed.v1.*","evt.payments.payment_received.v1.*","evt.seats.seats_held.v1.*","evt.seats.seats_released.v1.*","evt.seats.sold_out.v1.*"]
+    filter_subjects: ["evt.orders.cancellation_requested.*.*","evt.orders.order_approved.*.*","evt.orders.order_expired.*.*","evt.orders.order_placed.*.*","evt.payments.payment_received.*.*","evt.seats.seats_held.*.*","evt.seats.seats_released.*.*","evt.seats.sold_out.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

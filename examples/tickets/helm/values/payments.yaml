@@ -56,7 +56,7 @@ provisioning:
     deliver_policy: "all"
     description: "The subscribers of payments"
     durable_name: "payments"
-    filter_subjects: ["evt.orders.payment_requested.v1.*","evt.orders.payment_unneeded.v1.*","evt.seats.tickets_voided.v1.*"]
+    filter_subjects: ["evt.orders.payment_requested.*.*","evt.orders.payment_unneeded.*.*","evt.seats.tickets_voided.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

@@ -64,7 +64,7 @@ provisioning:
     deliver_policy: "all"
     description: "The subscribers of seats"
     durable_name: "seats"
-    filter_subjects: ["evt.orders.order_cancelled.v1.*","evt.orders.order_confirmed.v1.*","evt.orders.order_placed.v1.*","evt.seats.concert_cancelled.v1.*"]
+    filter_subjects: ["evt.orders.order_cancelled.*.*","evt.orders.order_confirmed.*.*","evt.orders.order_placed.*.*","evt.seats.concert_cancelled.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

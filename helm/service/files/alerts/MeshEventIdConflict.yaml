@@ -1,5 +1,5 @@
 alert: {{ .alert }}
 expr: sum by (subscriber) (increase(inbox_id_conflicts_total{ {{- .select -}} }[30m])) > 0
 annotations:
-  summary: "{{ .name }} skipped an event whose id was used before for other content: {{ `{{ $labels.subscriber }}` }}."
+  summary: "{{ .name }} dead-lettered an event whose id was used before for other content: {{ `{{ $labels.subscriber }}` }}."
   runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/{{ .alert }}.md

@@ -389,7 +389,7 @@ tests:
               namespace: default
               subscriber: confirm
             exp_annotations:
-              summary: "orders skipped an event whose id was used before for other content: confirm."
+              summary: "orders dead-lettered an event whose id was used before for other content: confirm."
               runbook_url: docs/runbooks/MeshEventIdConflict.md
   # MeshBackgroundWorkFailing
   - interval: 1m

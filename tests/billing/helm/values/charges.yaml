@@ -14,7 +14,7 @@ provisioning:
     deliver_policy: "all"
     description: "The subscribers of charges"
     durable_name: "charges"
-    filter_subjects: ["evt.subscriptions.charge_requested.v1.*"]
+    filter_subjects: ["evt.subscriptions.charge_requested.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

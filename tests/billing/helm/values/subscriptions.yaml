@@ -14,7 +14,7 @@ provisioning:
     deliver_policy: "all"
     description: "The subscribers of subscriptions"
     durable_name: "subscriptions"
-    filter_subjects: ["evt.charges.card_charged.v1.*","evt.charges.card_declined.v1.*","evt.charges.card_verified.v1.*","evt.charges.transfer_received.v1.*","evt.subscriptions.cancellation_requested.v1.*","evt.subscriptions.invoice_issued.v1.*","evt.subscriptions.invoice_written_off.v1.*","evt.subscriptions.renewal_due.v1.*","evt.subscriptions.subscription_activated.v1.*","evt.subscriptions.subscription_requested.v1.*"]
+    filter_subjects: ["evt.charges.card_charged.*.*","evt.charges.card_declined.*.*","evt.charges.card_verified.*.*","evt.charges.transfer_received.*.*","evt.subscriptions.cancellation_requested.*.*","evt.subscriptions.invoice_issued.*.*","evt.subscriptions.invoice_written_off.*.*","evt.subscriptions.renewal_due.*.*","evt.subscriptions.subscription_activated.*.*","evt.subscriptions.subscription_requested.*.*"]
     max_ack_pending: 1000
     max_deliver: -1
     max_waiting: 64

@@ -99,7 +99,20 @@ async fn the_status_and_the_claim_decide_and_a_program_that_is_down_uses_no_atte
     world.program.is_fixed.store(false, Ordering::SeqCst);
     a_closed_connection_costs_only_a_poison_event_its_attempts(&world).await;
     a_failure_after_a_committed_claim_is_reported(&world, &sidecar).await;
+    a_failure_after_a_claim_in_autocommit_is_a_dead_letter(&world).await;
     sql_functions_take_the_types_that_publish_casts(&world).await;
+}
+
+async fn a_failure_after_a_claim_in_autocommit_is_a_dead_letter(world: &Scripted) {
+    let written = "select string_agg(key, ' ' order by key) from note where n is null";
+    let letters = "select string_agg(partition_key, ' ') from mesh.dead_letter where reason = 'claimed_alone'";
+    world.publish(&["autocommit", "lucky", "transaction"]).await;
+    until(&world.pool, "select count(*) from mesh.inbox where failed_after_claim", 3).await;
+    until(&world.pool, written, "lucky transaction").await;
+    until(&world.pool, letters, "autocommit").await;
+    world.project.expect(0, "dead redrive --service notes --reason claimed_alone --yes --because checked").await;
+    until(&world.pool, written, "autocommit lucky transaction").await;
+    until(&world.pool, "select count(*) from mesh.inbox where is_claimed_alone", 0).await;
 }
 
 async fn sql_functions_take_the_types_that_publish_casts(world: &Scripted) {

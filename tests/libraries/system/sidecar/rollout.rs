@@ -130,7 +130,7 @@ async fn added_subscribers_get_every_event_through_a_rollback_until_they_are_ret
     .await;
     until(pool, PARKED, KEYS).await;
     let config = rollout.consumer().await.cached_info().config.clone();
-    assert_eq!(config.filter_subjects, ["evt.notes.note_requested.v1.*"]);
+    assert_eq!(config.filter_subjects, ["evt.notes.note_requested.*.*"]);
     let is_declared = |name: &str| config.metadata.contains_key(&format!("mesh.subscriber.{name}"));
     assert_eq!(["take-note", "count-request", "file-note"].map(is_declared), [true, true, false]);
 }

@@ -115,6 +115,25 @@ impl Script {
             .await
             .map(drop)
     }
+
+    /// Claims and writes in statements of their own, in one transaction or in autocommit. The first attempt fails after the first
+    /// commit.
+    async fn claim_and_write(&self, event: &Value, key: &str) -> sqlx::Result<StatusCode> {
+        let mut connection = self.pool.acquire().await?;
+        let is_transaction = key == "transaction";
+        if is_transaction {
+            sqlx::query("begin").execute(&mut *connection).await?;
+        }
+        sqlx::query("select mesh.claim($1)").bind(event["delivery"].as_str()).execute(&mut *connection).await?;
+        let fails = key != "lucky" && event["attempt"] == 1;
+        if is_transaction || !fails {
+            sqlx::query("insert into note (key) values ($1)").bind(key).execute(&mut *connection).await?;
+        }
+        if is_transaction {
+            sqlx::query("commit").execute(&mut *connection).await?;
+        }
+        Ok(if fails { StatusCode::INTERNAL_SERVER_ERROR } else { StatusCode::OK })
+    }
 }
 
 /// Ends the connection's task without an answer, and without the message of a panic.
@@ -137,6 +156,7 @@ async fn answer(State(script): State<Arc<Script>>, uri: Uri, headers: HeaderMap,
             script.commit(&event, event_type).await.unwrap();
             close_connection()
         }
+        "autocommit" | "lucky" | "transaction" => script.claim_and_write(&event, key).await.unwrap().into_response(),
         "poison" => close_connection(),
         "unavailable" => StatusCode::SERVICE_UNAVAILABLE.into_response(),
         "gzip" => ([("content-encoding", "gzip")], [0x1f_u8, 0x8b]).into_response(),

@@ -95,7 +95,7 @@ fn upcasts(event: &FactNode, name: &str, reaction: &Reaction) -> Vec<Finding> {
     for major in event.majors.iter().filter(|major| **major < read && !reaction.lifts.contains(major)) {
         let detail = format!(
             "it reads version {read} of {} and does not upcast version {major}: the events of builds that know no newer one, \
-             stored or new, do not reach it",
+             stored or new, become its dead letters",
             reaction.on
         );
         findings.push(Finding::error("unlifted-major", name, detail));

@@ -18,7 +18,8 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::delivery::{Delivery, Incoming, Outage, Registry};
+use crate::delivery::versions::find_readable;
+use crate::delivery::{Delivery, ErasedSubscriber, Incoming, Outage, Registry};
 use crate::nats::Broker;
 use crate::nats::stream::{Consumption, Stream, StreamState};
 use crate::store::postgres::erasure::gaps;
@@ -196,14 +197,23 @@ impl Rebuilder {
         }
     }
 
+    /// Whether the subscriber gets this message. It does get one that it cannot read, as a dead letter, if the event has no other version.
+    async fn is_fed(&self, subscriber: &dyn ErasedSubscriber, event: &Incoming) -> Result<bool, Outage> {
+        let is_subscribed = event.subject_type().is_some_and(|it| it.same_event(subscriber.event_type()));
+        if !is_subscribed || !subscriber.lacks_version_of(event) {
+            return Ok(is_subscribed);
+        }
+        let readable = find_readable(&self.stream, subscriber, event).await;
+        Ok(readable.map_err(|error| Outage(error.to_string()))?.is_none())
+    }
+
     /// Splits the events that the consumer would deliver into lanes, so that each key stays in one.
     async fn lanes(&self, applier: &Applier, events: Vec<Incoming>, count: u32) -> Result<Vec<Vec<Feed>>, Outage> {
-        let readers = Vec::from_iter(applier.model.subscribers.iter().map(|it| (it, it.reads())));
         let (mut lanes, hasher) = (vec![Vec::new(); count as usize], RandomState::new());
         for event in events.into_iter().map(Arc::new) {
             let lane = &mut lanes[(hasher.hash_one(event.key()) % u64::from(count)) as usize];
-            for (subscriber, versions) in &readers {
-                if event.subject_type().is_some_and(|version| versions.contains(&version)) {
+            for subscriber in &applier.model.subscribers {
+                if self.is_fed(&**subscriber, &event).await? {
                     let recorded = self.delivery.as_recorded(subscriber.name(), &event).await?;
                     lane.push((Arc::clone(subscriber), recorded.unwrap_or_else(|| Arc::clone(&event))));
                 }

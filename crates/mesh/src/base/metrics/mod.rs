@@ -7,9 +7,8 @@
 //!
 //! - `key_sequence_gap_total` is a lower bound, because each process compares only what it has handled since its start. Lost events
 //!   show in `reconcile_republished_total`, since a subscriber sees only some event types of a key.
-//! - `inbox_id_conflicts_total` compares an 8-byte digest of key and data that ignores JSON formatting. The event is logged as an error,
-//!   and not handled. Conflicts are missed across major versions, with dead letters of a service without a database, and within the
-//!   stream's duplicate window.
+//! - `inbox_id_conflicts_total` compares an 8-byte digest of key and data that ignores JSON formatting. The event becomes a dead
+//!   letter. Conflicts are missed across major versions, and within the stream's duplicate window.
 //! - `database_oldest_transaction_seconds` is sampled every 30 seconds, and the session is logged once it is a minute old. Without
 //!   `pg_read_all_stats`, another role's transaction is timed from when it was first seen. Prepared transactions and replication slots
 //!   are not checked.

@@ -135,9 +135,9 @@ metrics! {
     ProcessFiles: Gauge "process_open_fds" []
         "Open file descriptors of the process";
     IdConflicts: Counter "inbox_id_conflicts_total" ["subscriber"]
-        "Deliveries that were skipped because their event id had been settled with other content; not among the duplicates";
+        "Deliveries that became dead letters because their event id had been settled with other content; not among the duplicates";
     FailedAfterClaim: Counter "inbox_failed_after_claim_total" ["subscriber"]
-        "Deliveries whose program failed although its claim was committed. They are not retried, so their work may be incomplete";
+        "Deliveries whose program failed after it had committed its claim and its work. They are not retried";
     BackgroundFailing: Gauge "background_task_failing" ["task"]
         "1 while a background task or a timer has failed three times or more in a row, else 0";
     RolledBack: Gauge "database_rolled_back" []

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use uuid::Uuid;
+
 use super::DIVERGED;
 use super::signature::signature;
 use crate::delivery::{DeadReason, ParkReason};
@@ -29,6 +31,8 @@ pub(crate) struct Failed {
 pub(crate) enum Refusal {
     Parked(ParkReason, String),
     Failed(Failure),
+    /// This later event of its key has been handled. The next redrive runs it nevertheless.
+    Overtaken(Uuid),
 }
 
 impl Refusal {
@@ -37,6 +41,13 @@ impl Refusal {
     pub(crate) fn to_failed(&self, subscriber: &str, reason_before: &str, attempts: u32, policy: Policy) -> Failed {
         let (state, reason, detail, retry_after) = match self {
             Self::Parked(reason, detail) => ("parked", reason.code(), detail.clone(), None),
+            Self::Overtaken(later) => {
+                let detail = format!(
+                    "the later event {later} of its key was handled while no replica had this subscriber; \
+                     redrive it if its effect is still wanted, or else discard it"
+                );
+                ("dead", DeadReason::Overtaken.code(), detail, None)
+            }
             // It stays listed as diverged for as long as its key is held.
             Self::Failed(failure) if reason_before == DIVERGED || is_diverged(failure.error()) => {
                 ("dead", DIVERGED, failure.to_string(), None)
@@ -52,7 +63,7 @@ impl Refusal {
         let signature = signature(subscriber, &detail);
         let stack = match self {
             Self::Failed(failure) => stack_of(failure.error()).map(str::to_owned),
-            Self::Parked(..) => None,
+            Self::Parked(..) | Self::Overtaken(_) => None,
         };
         Failed { state, reason, detail, stack, retry_after, signature }
     }

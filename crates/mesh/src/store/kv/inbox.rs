@@ -16,7 +16,7 @@ use crate::base::context::ServiceContext;
 use crate::base::failpoints;
 use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
-use crate::delivery::{Attempts, Begun, Ended, Execution, Inbox, Next, Outage, Prepared, Verdict};
+use crate::delivery::{Attempts, Begun, Ended, Execution, Inbox, Incoming, Next, Outage, Prepared, Verdict};
 use crate::handler::kv::Kv;
 use crate::handler::rate::Rate;
 use crate::handler::subscriber::Handled;
@@ -215,7 +215,22 @@ impl Inbox for KvInbox {
     }
 
     async fn content(&self, event_id: Uuid, subscriber: &'static str) -> Result<Option<Content>, Outage> {
-        Ok(self.entry(event_id, subscriber).await?.and_then(|entry| entry.content))
+        match self.entry(event_id, subscriber).await?.and_then(|entry| entry.content) {
+            Some(settled) => Ok(Some(settled)),
+            None => Ok(self.letters.kept(event_id, subscriber).await?.map(|kept| kept.content())),
+        }
+    }
+
+    async fn replace_unread(&self, subscriber: &str, readable: &Incoming) -> Result<(), Outage> {
+        Ok(self.letters.release_unread(readable.id(), subscriber).await?)
+    }
+
+    async fn unreviewed(&self, subscriber: &str) -> Result<Vec<Arc<Incoming>>, Outage> {
+        Ok(self.letters.unreviewed(subscriber).await?)
+    }
+
+    async fn mark_as_reviewed(&self, event_id: Uuid, subscriber: &str) -> Result<(), Outage> {
+        Ok(self.letters.mark_as_reviewed(event_id, subscriber).await?)
     }
 
     async fn attempts(&self, event_id: Uuid, subscriber: &'static str) -> Result<Attempts, Outage> {

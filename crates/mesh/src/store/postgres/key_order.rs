@@ -1,7 +1,8 @@
 //! Keeps `mesh.subscriber.keeps_key_order` equal to the service's setting. `mesh.earlier_of_key` enforces the order by it.
 //!
 //! Each replica confirms its own subscribers again and again, and those that a rollout is about to bring. One that nobody confirms
-//! is taken out of the order: its deliveries cannot run, and would hold back their keys for good.
+//! is taken out of the order: its deliveries cannot run, and would hold back their keys for good. `mesh.overtake` then marks those that
+//! later events pass, and they wait for a person when the subscriber is back.
 
 use std::time::Duration;
 
@@ -51,13 +52,16 @@ pub(super) async fn keep(inbox: &SqlInbox, subscribers: &[&'static str], setting
 async fn store(
     inbox: &SqlInbox,
     subscribers: &[&'static str],
-    DeclaredOrder { key_order: order, awaited }: &DeclaredOrder,
+    DeclaredOrder { key_order: order, absent, awaited }: &DeclaredOrder,
     confirmations: &mut u32,
 ) -> Result<(), Outage> {
     let included: Vec<&str> = subscribers.iter().chain(awaited).copied().filter(|name| order.includes(name)).collect();
     let began = Instant::now();
     if !included.is_empty() {
         inbox.ask(confirm(inbox, &included)).await?;
+    }
+    if order.is_across_subscribers && !absent.is_empty() {
+        inbox.ask(list(inbox, absent)).await?;
     }
     *confirmations = if began.elapsed() < CONFIRM_EVERY { confirmations.saturating_add(1) } else { 0 };
     let lapses_after = (*confirmations >= CONFIRMATIONS_BEFORE_LAPSE).then(|| patience::limit(LAPSES_AFTER));
@@ -75,6 +79,16 @@ async fn confirm(inbox: &SqlInbox, included: &[&str]) -> sqlx::Result<()> {
         included as &[&str],
     );
     inbox.database.sessions.run(async |db| upsert.execute(db).await).await?;
+    Ok(())
+}
+
+/// Gives absent subscribers the row by which `mesh.overtake` finds them, even if they have never been in the order.
+async fn list(inbox: &SqlInbox, absent: &[&str]) -> sqlx::Result<()> {
+    let insert = sqlx::query!(
+        "insert into mesh.subscriber (name) select unnest($1::text[]) order by 1 on conflict do nothing",
+        absent as &[&str],
+    );
+    inbox.database.sessions.run(async |db| insert.execute(db).await).await?;
     Ok(())
 }
 

@@ -83,6 +83,11 @@ impl<I: Reruns> Engine<I> {
             return self.refuse(run, Refusal::Failed(anyhow!(SPENT).into())).await;
         }
         match self.delivery.redeliver(run.subscriber, incoming, run.attempt, run.letter).await {
+            // The claim has removed the dead letter, and the store has made a new one.
+            Ended::Settled(Verdict::Dead(reason)) => {
+                let detail = reason.code().to_owned();
+                Ok(Outcome::Failed { signature: signature(run.subscriber.name(), &detail), detail }.into())
+            }
             Ended::Settled(verdict) => {
                 inbox.remove(run, &verdict).await?;
                 Ok(self.settled(run, &verdict).into())

@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::ledger::{self, Audit, Cancel, Confirm, PARKED, expect, handled, publish};
 use crate::fixtures::kv::probe as without_database;
 use crate::fixtures::kv::world::KvWorld;
+use crate::fixtures::operator::Operator;
 use crate::probe::{Opened, SERVICE, opened, service};
 use crate::world::{PATIENCE, execute, metrics};
 
@@ -97,7 +98,22 @@ async fn a_subscriber_has_its_place_in_the_order_while_it_is_awaited_or_a_replic
     execute(world.pool(), "update mesh.subscriber set seen_at = '-infinity' where name = 'cancel'").await;
     expect(&world, 1, &["confirm", "cancel"], [1, 2, 3, 5]).await;
     assert_eq!(world.count(PARKED).await, 1);
+    // Key 2 is overtaken by a delivery that was never parked. Nothing overtakes the last event of key 3.
+    publish(&world, 2, (2, 3)).await;
+    publish(&world, 3, (1, 2)).await;
+    expect(&world, 2, &["confirm"], [3]).await;
+    world.until_count(PARKED, 3).await;
     old.stop().await.unwrap();
+
+    let new = world.run(old_build().subscribe(Cancel)).await;
+    expect(&world, 3, &["confirm", "cancel"], [1, 2]).await;
+    let operator = Operator::of(&world).await;
+    operator.until_reasons(&["overtaken", "overtaken"]).await;
+    assert_eq!(handled(&world, 2, &["cancel"]).await, [0; 0]);
+    operator.redrive(json!({}), 1).await;
+    expect(&world, 1, &["cancel"], [2, 4]).await;
+    expect(&world, 2, &["cancel"], [2]).await;
+    new.stop().await.unwrap();
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use crate::fixtures::kv::probe::{always, script, service};
 use crate::fixtures::kv::world::KvWorld;
+use crate::fixtures::operator::Operator;
 use crate::probe::{Act, opened};
 use crate::world::{PATIENCE, until_open};
 
@@ -106,7 +107,7 @@ async fn a_service_without_a_database_reports_readiness_status_and_metrics() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reused_id_with_different_content_is_counted_as_a_conflict() {
+async fn a_reused_id_with_different_content_is_a_dead_letter_that_can_be_redriven() {
     let world = KvWorld::start().await;
     let subscriber = always();
     let running = world.run(service(subscriber.clone())).await;
@@ -117,5 +118,14 @@ async fn a_reused_id_with_different_content_is_counted_as_a_conflict() {
     let metrics = reqwest::get(format!("http://{}/metrics", running.address())).await.unwrap().text().await.unwrap();
     assert!(metrics.contains("inbox_id_conflicts_total{subscriber=\"send-note\"} 1\n"), "{metrics}");
     assert_eq!(subscriber.entries().len(), 1);
+    let operator = Operator::on(&world.nats).await;
+    operator.until_reasons(&["id_conflict"]).await;
+    // The next event waits behind that dead letter, and its id is reused too.
+    for (n, copy) in [(3, "parked"), (4, "conflict with a parked one")] {
+        world.publish(&opened(1, n), Uuid::from_u128(2), copy).await;
+    }
+    operator.until_reasons(&["id_conflict", "behind", "id_conflict"]).await;
+    operator.redrive(json!({}), 1).await;
+    assert_eq!(subscriber.runs(), [(1, 1), (2, 1), (3, 1), (4, 1)]);
     running.stop().await.unwrap();
 }

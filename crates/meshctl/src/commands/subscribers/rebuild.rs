@@ -148,7 +148,11 @@ impl fmt::Display for Previewed {
         }
         write!(f, "the stream holds {messages} messages of {event}")?;
         if *other_versions > 0 {
-            write!(f, "\n{other_versions} more are left out: the subscriber does not read their major version")?;
+            write!(
+                f,
+                "\n{other_versions} more have a major version that the subscriber does not read; \
+                 each becomes a dead letter, unless it was also published in a version that it reads"
+            )?;
         }
         if *lost > 0 {
             write!(f, "\nthe stream no longer reaches back to its start: its first {lost} messages are gone")?;

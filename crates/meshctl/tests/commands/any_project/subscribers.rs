@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 const ENTRY: &str = "travel/contracts/catalogue/hotels.json";
 const CONSUMER: &str = "travel/nats/consumers/hotels.json";
-const REQUESTED: &str = "evt.trips.trip_requested.v1.*";
-const FAILED: &str = "evt.trips.trip_failed.v1.*";
+const REQUESTED: &str = "evt.trips.trip_requested.*.*";
+const FAILED: &str = "evt.trips.trip_failed.*.*";
 
 async fn ask(world: &World, subject: &str, question: &Value) -> Value {
     let client = world.nats.admin().await.unwrap();
@@ -102,7 +102,10 @@ async fn a_consumer_of_an_earlier_release_is_no_drift_and_its_subscribers_are_ad
     world.expect(0, "travel", "streams apply").await;
     deliver(&world, "BK-1").await;
     let mut config = ask(&world, "CONSUMER.INFO.EVT.hotels", &json!({})).await["config"].take();
+    let one_version = "evt.trips.trip_requested.v1.*";
     config["metadata"] = json!({});
+    config["filter_subjects"] = json!([one_version]);
+    world.edit(CONSUMER, |config| config["filter_subjects"] = json!([one_version]));
     ask(&world, "CONSUMER.CREATE.EVT.hotels", &json!({ "stream_name": "EVT", "config": config })).await;
     let diff = world.expect(0, "travel", "streams diff").await.out;
     assert!(
@@ -113,6 +116,8 @@ async fn a_consumer_of_an_earlier_release_is_no_drift_and_its_subscribers_are_ad
     assert!(of_another_owner.contains("consumer hotels: as declared"), "{of_another_owner}");
 
     add_subscribers(&world);
-    world.expect(0, "travel", "streams apply").await;
+    world.edit(CONSUMER, |config| config["filter_subjects"] = json!([one_version, FAILED]));
+    let applied = world.expect(0, "travel", "streams apply").await.out;
+    assert!(!applied.contains("not delivered any more"), "{applied}");
     assert_eq!(declared(&world).await, with_added());
 }

@@ -135,7 +135,7 @@ impl StoredEntry<Letter> {
     }
 
     /// Returns a copy for rewriting, which preserves the id and time of the first write.
-    fn again(&self) -> Letter {
+    pub(super) fn again(&self) -> Letter {
         Letter { first: Some(self.first()), ..self.value.clone() }
     }
 

@@ -8,6 +8,7 @@
 mod counted;
 mod letter;
 mod message;
+mod unread;
 
 use std::collections::HashMap;
 

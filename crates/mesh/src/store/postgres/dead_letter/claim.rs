@@ -207,6 +207,18 @@ impl Letter {
         .await?;
         Ok(())
     }
+
+    /// Corrects the outcome of a redrive whose claim has committed, and whose program has then failed.
+    pub(crate) async fn revoke(&self, connection: &mut PgConnection, detail: &str) -> sqlx::Result<()> {
+        let Some(Item { operation_id, position }) = self.item else { return Ok(()) };
+        let update = sqlx::query!(
+            "update mesh.operation_item set outcome = 'failed', detail = $3 where operation_id = $1 and position = $2",
+            operation_id,
+            position,
+            super::text(detail),
+        );
+        update.execute(connection).await.map(drop)
+    }
 }
 
 async fn insert_claim(connection: &mut PgConnection, incoming: &Incoming, subscriber: &str) -> sqlx::Result<bool> {

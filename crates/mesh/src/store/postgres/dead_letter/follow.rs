@@ -131,7 +131,7 @@ async fn followers(pool: &PgPool, backlog: &str, key: &str) -> sqlx::Result<Vec<
         r#"
         select d.id as "id!", subscriber as "subscriber!", tenant, attempts as "attempts!", event_id as "event_id!",
                reason as "reason!", subject as "subject!", headers as "headers!", payload as "payload!",
-               stream_sequence as "stream_sequence!", parked_at as "parked_at!",
+               stream_sequence as "stream_sequence!", parked_at as "parked_at!", overtaken_by,
                coalesce((history -> -1 ->> 'attempt')::integer, 0) as "ended!", holds_key as "holds_key!",
                state = 'parked' and reason in ('behind', 'retrying') and is_queued = ($1 = '')
                and coalesce(retry_at <= now(), true)
@@ -179,6 +179,7 @@ async fn followers(pool: &PgPool, backlog: &str, key: &str) -> sqlx::Result<Vec<
             payload: row.payload,
             stream_sequence: row.stream_sequence,
             kept_at: row.parked_at,
+            overtaken_by: row.overtaken_by,
         },
     });
     Ok(follower.collect())

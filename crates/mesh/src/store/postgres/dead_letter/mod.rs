@@ -18,6 +18,7 @@ pub(super) mod record;
 pub(crate) mod redrive;
 mod release;
 mod rerun;
+pub(super) mod unread;
 
 use envelope::RawMessage;
 use sqlx::PgExecutor;

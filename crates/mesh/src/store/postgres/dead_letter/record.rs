@@ -27,6 +27,8 @@ pub(crate) struct LoadedLetter {
     pub(super) payload: Vec<u8>,
     pub(super) stream_sequence: i64,
     pub(super) kept_at: OffsetDateTime,
+    /// A later event of its key that did not wait for it.
+    pub(super) overtaken_by: Option<Uuid>,
 }
 
 impl LoadedLetter {
@@ -36,7 +38,7 @@ impl LoadedLetter {
             LoadedLetter,
             r#"
             select event_id, subscriber, partition_key as key, reason, attempts + 1 as "attempts!", subject, headers, payload,
-                   stream_sequence, parked_at as kept_at
+                   stream_sequence, parked_at as kept_at, overtaken_by
             from mesh.dead_letter where id = $1
             "#,
             id,
@@ -99,7 +101,7 @@ impl Letter {
             update mesh.dead_letter d set attempts = d.attempts + case when $3 then 0 else 1 end
             from locked where d.id = locked.id
             returning d.event_id, d.subscriber, d.partition_key as key, d.reason, d.attempts, d.subject, d.headers, d.payload,
-                      d.stream_sequence, d.parked_at as kept_at
+                      d.stream_sequence, d.parked_at as kept_at, d.overtaken_by
             "#,
             self.id,
             subscribers,
@@ -155,6 +157,7 @@ impl Letter {
                     retry_at = clock_timestamp() + make_interval(secs => $5), retry_delay = $5,
                     attempts = greatest(d.attempts, $11), is_queued = d.is_queued and coalesce($5 <= $12, false),
                     holds_key = d.holds_key and coalesce($5 <= $12, false),
+                    overtaken_by = case when $3 <> 'overtaken' then d.overtaken_by end,
                     history = (d.history #- '{-1,stack}') || jsonb_build_array(jsonb_build_object(
                         'attempt', greatest(d.attempts, $11), 'at', clock_timestamp(), 'error', $4::text, 'build', $6::text,
                         'operation', $7::uuid, 'stack', $13::text))

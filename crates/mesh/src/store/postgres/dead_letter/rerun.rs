@@ -38,6 +38,14 @@ impl Redriver {
             attempt: loaded.attempts.unsigned_abs(),
             job: letter.item.map(|item| item.operation_id),
         };
+        if let Some(later) = loaded.overtaken_by {
+            match self.engine.delivery.order_setting.includes(subscriber.name()) {
+                Some(true) => return self.engine.refuse(&run, Refusal::Overtaken(later)).await,
+                // It has opted out of the order.
+                Some(false) => {}
+                None => return Ok(End::Unended),
+            }
+        }
         match incoming {
             Ok(incoming) => self.engine.rerun(&run, &incoming).await,
             Err(error) => {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
+use crate::delivery::content::Content;
 use crate::delivery::{Incoming, Outage};
 use crate::store::postgres::SqlInbox;
 
@@ -16,6 +17,10 @@ const GATHER_FOR: Duration = Duration::from_millis(2);
 pub(super) enum State {
     Open,
     Settled,
+    /// Its claim was committed without any work, and no answer of success is on record.
+    ClaimedAlone,
+    /// Another event with the same id has the claim.
+    Conflicting,
     /// It is a dead letter, or its key has one.
     Blocked,
     /// Its subscriber is being rebuilt.
@@ -97,8 +102,9 @@ pub(super) async fn find_all(inbox: &SqlInbox, deliveries: &[(&Incoming, &str)])
     let keys: Vec<&str> = deliveries.iter().map(|(incoming, _)| incoming.key()).collect();
     let select = sqlx::query!(
         r#"
-        select is_settled, has_dead_letter as "has_dead_letter!", is_rebuilding as "is_rebuilding!", server as "server!"
-        from mesh.look_up($1, $2, $3)
+        select is_settled, is_claimed_alone, content, has_dead_letter as "has_dead_letter!", is_rebuilding as "is_rebuilding!",
+               server as "server!"
+        from mesh.look_up_claims($1, $2, $3)
         "#,
         &ids,
         &subscribers as &[&str],
@@ -108,8 +114,11 @@ pub(super) async fn find_all(inbox: &SqlInbox, deliveries: &[(&Incoming, &str)])
     let rows = inbox.ask(rows).await?;
     // Connecting reveals a rollback of the database, so this check follows the query.
     inbox.require_verified()?;
-    let answers = rows.into_iter().map(|row| {
+    let answers = rows.into_iter().zip(deliveries).map(|(row, (incoming, _))| {
+        let is_of_other_event = row.content.is_some_and(|first| Content(first).contradicts(incoming.content()));
         let state = match (row.is_settled, row.has_dead_letter) {
+            (Some(true), _) if is_of_other_event => State::Conflicting,
+            (Some(true), _) if row.is_claimed_alone == Some(true) => State::ClaimedAlone,
             (Some(true), _) => State::Settled,
             _ if row.is_rebuilding => State::Rebuilding,
             (None, false) => State::Open,

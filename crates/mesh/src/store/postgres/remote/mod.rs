@@ -1,8 +1,10 @@
 //! Runs a delivery that another program claims in its own transaction, with `mesh.claim`.
 //!
-//! The inbox decides, not the reply: a delivery is settled if and only if its claim is found committed.
+//! The inbox decides, not the reply: a delivery is settled if and only if its claim is found committed. The exception is
+//! a claim that was [committed alone](lone_claim).
 
 pub(super) mod list;
+mod lone_claim;
 pub(super) mod lookup;
 mod request;
 pub(super) mod shortcut;
@@ -68,6 +70,9 @@ pub(super) async fn run(
         return Ok(Ended::Failed(Postponed { delay: Duration::ZERO, why: pause.to_string() }.into()));
     }
     let before = look_up(inbox, &execution).await?;
+    if before.state == State::ClaimedAlone {
+        return lone_claim::keep(inbox, &execution, "no answer to an earlier request is on record").await;
+    }
     if before.state != State::Open || letter.is_some() || may_be_held() {
         // Claim as for any handler, and roll back. So duplicates, order and held keys have one set of rules.
         let trial = Execution { incoming: incoming.clone(), ..execution };
@@ -80,7 +85,8 @@ pub(super) async fn run(
     let mut posted = post(if redo.is_some() { Sending::Redo } else { Sending::Usual }).await;
     let mut after = look_up(inbox, &execution).await?;
     // The lookup comes first: a program that claimed and then crashed would answer the resend with success.
-    if ClosedConnection::ended(&posted) && after.state != State::Settled && after.server == before.server {
+    let is_claimed = matches!(after.state, State::Settled | State::ClaimedAlone);
+    if ClosedConnection::ended(&posted) && !is_claimed && after.server == before.server {
         posted = post(Sending::Resend).await;
         after = look_up(inbox, &execution).await?;
     }
@@ -105,6 +111,9 @@ async fn conclude(
 ) -> Result<Ended, Outage> {
     let Execution { name, ref incoming, attempt, letter } = *execution;
     Ok(match (after.state, posted) {
+        (State::Conflicting, _) => Ended::Settled(Verdict::Duplicate),
+        (State::ClaimedAlone, Err(failure)) => lone_claim::keep(inbox, execution, &failure.to_string()).await?,
+        (State::ClaimedAlone, Ok(_)) => lone_claim::confirm(inbox, execution).await?,
         (State::Settled, posted) => {
             // After an outage the program has not had this request, so the claim is that of another.
             let may_be_partial =
@@ -130,8 +139,8 @@ async fn conclude(
     })
 }
 
-/// The claim stands, because a retry could repeat an effect. But a program whose driver commits each statement has then lost the
-/// rest of its work, and only a person can tell.
+/// The claim was committed with work, so it stands: a retry would repeat that. The program may have had more to do after its commit,
+/// which only a person can tell.
 async fn report_failure_after_claim(
     inbox: &SqlInbox,
     Execution { name, incoming, .. }: &Execution<Letter>,
@@ -139,8 +148,8 @@ async fn report_failure_after_claim(
 ) -> Result<(), Outage> {
     tracing::warn!(
         subscriber = name, event = %incoming.id(), error = %failure,
-        "the program failed after its claim was committed, so the delivery is not retried and its work may be incomplete: \
-         call `mesh.claim` in the transaction that does the work, not in autocommit"
+        "the program failed after it had committed its claim and its work, so the delivery is not retried: \
+         do all of the work in the transaction that calls `mesh.claim`"
     );
     metrics::failed_after_claim(name, 1);
     let mark = sqlx::query!(

@@ -31,6 +31,9 @@ struct Ticket<'a> {
     timeout_ms: u128,
     server: &'a str,
     attempt: u32,
+    /// Such a program may commit its claim apart from its work, so `mesh.claim` watches for that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    without_library: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     letter: Option<Letter>,
     id: Uuid,
@@ -126,6 +129,7 @@ pub(in crate::store::postgres) fn encode(
         timeout_ms: patience::limit(subscriber.options.policy.timeout).as_millis(),
         server,
         attempt: *attempt,
+        without_library: !subscriber.kind.is_of_library(),
         letter: *letter,
         id: metadata.id,
         occurrence: incoming.id(),

@@ -75,9 +75,6 @@ pub(super) fn read_version_2(world: &World) {
         entry["reactions"][0]["majors"] = json!([2]);
         entry["reactions"][0]["lifts"] = json!([1]);
     });
-    world.edit("mailer/nats/consumers/mailer.json", |config| {
-        config["filter_subjects"] = json!(["evt.trips.trip_confirmed.v1.*", "evt.trips.trip_confirmed.v2.*"]);
-    });
 }
 
 pub(super) async fn operator(world: &World) -> Broker {

@@ -67,6 +67,7 @@ declare
     occurrence constant uuid := ticket ->> 'occurrence';
     name       constant text := ticket ->> 'subscriber';
     is_redrive constant boolean := ticket ? 'letter';
+    may_run    boolean;
     setting    text;
 begin
     if occurrence is null or name is null then
@@ -80,14 +81,12 @@ begin
     end if;
     setting := set_config('mesh.delivery', delivery, true);
     if is_redrive then
-        if not mesh.reopen_dead_letter(ticket -> 'letter') then
-            setting := set_config('mesh.delivery', 'false', true);
-            return false;
-        end if;
+        may_run := mesh.reopen_dead_letter(ticket -> 'letter');
+    else
+        may_run := not exists (select from mesh.must_wait(name, ticket ->> 'key', occurrence));
     end if;
     insert into mesh.inbox (event_id, subscriber, content)
-    select occurrence, name, (ticket ->> 'content')::bigint
-    where is_redrive or not exists (select from mesh.must_wait(name, ticket ->> 'key', occurrence))
+    select occurrence, name, (ticket ->> 'content')::bigint where may_run
     on conflict do nothing;
     if not found then
         setting := set_config('mesh.delivery', 'false', true);
@@ -97,6 +96,10 @@ begin
     if (ticket ->> 'attempt')::bigint > 1 then
         delete from mesh.delivery_attempt where event_id = occurrence and subscriber = name;
     end if;
+    -- A statement that claims and writes is whole, also in autocommit.
+    if ticket ? 'without_library' and current_query() !~* '^\s*(with|insert|update|delete|merge)\M' then
+        perform mesh.watch_claim(occurrence, name);
+    end if;
     -- A program that hangs would otherwise hold the claim, and block every retry, for ever.
     if current_setting('idle_in_transaction_session_timeout') = '0' then
         setting := set_config('idle_in_transaction_session_timeout', ticket ->> 'timeout_ms', true);
@@ -105,6 +108,54 @@ begin
 end
 $$;
 comment on function mesh.claim(text) is 'Claims a delivery of the sidecar, in the transaction of the caller. On false, do nothing';
+
+create or replace function mesh.watch_claim(occurrence uuid, name text) returns void language plpgsql as $$
+declare
+    earlier refcursor := 'mesh_watches_claim';
+begin
+    if exists (select from pg_catalog.pg_cursors c where c.name = 'mesh_watches_claim') then
+        close earlier;
+    end if;
+    update mesh.inbox set is_claimed_alone = false where event_id = occurrence and subscriber = name;
+    execute 'declare mesh_watches_claim cursor with hold for select mesh.note_lone_claim($1, $2)' using occurrence, name;
+end
+$$;
+grant execute on routine mesh.watch_claim(uuid,text) to public;
+
+create or replace function mesh.note_lone_claim(occurrence uuid, name text) returns void language plpgsql
+set search_path = pg_catalog, pg_temp set plan_cache_mode = force_generic_plan as $$
+declare
+    claimed_by constant bigint := (select cmin::text::bigint from mesh.inbox where event_id = occurrence and subscriber = name);
+begin
+    update mesh.inbox set is_claimed_alone = false where event_id = occurrence and subscriber = name;
+    update mesh.inbox set is_claimed_alone = true
+    where event_id = occurrence and subscriber = name and cmin::text::bigint = claimed_by + 1;
+end
+$$;
+grant execute on routine mesh.note_lone_claim(uuid,text) to public;
+
+create or replace function mesh.look_up_claims(event_ids uuid[], subscribers text[], keys text[])
+returns table (is_settled boolean, is_claimed_alone boolean, content bigint, has_dead_letter boolean, is_rebuilding boolean, server text)
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan set enable_seqscan = off as $$
+declare
+    rebuilding constant text[] := array(select subscriber from mesh.rebuild where state in ('resetting', 'feeding'));
+begin
+    server := extract(epoch from pg_postmaster_start_time());
+    if cardinality(event_ids) = 1 then
+        -- A query that knows the id when it starts opens one partition of the inbox, and not all of them.
+        return query
+        select state.*, subscribers[1] = any (rebuilding), server from mesh.claim_state(event_ids[1], subscribers[1], keys[1]) as state;
+    else
+        return query
+        select state.*, delivery.subscriber = any (rebuilding), server
+        from unnest(event_ids, subscribers, keys) with ordinality as delivery (event_id, subscriber, key, position),
+             mesh.claim_state(delivery.event_id, delivery.subscriber, delivery.key) as state
+        order by delivery.position;
+    end if;
+end
+$$;
+grant execute on routine mesh.look_up_claims(uuid[],text[],text[]) to public;
 
 create or replace function mesh.with_kind(flow uuid, kind bytea) returns uuid language sql immutable
 return encode(substr(uuid_send(flow), 1, 10) || kind, 'hex')::uuid;
@@ -364,6 +415,58 @@ begin
     end if;
 end
 $$;
+
+create or replace function mesh.waits_or_overtakes(subscriber text, key text, event_id uuid) returns boolean language plpgsql
+set search_path = pg_catalog, pg_temp as $$
+#variable_conflict use_variable
+begin
+    if (mesh.obstacle(subscriber, key, event_id)).behind is not null then
+        return true;
+    end if;
+    if not exists (select from mesh.inbox i where i.event_id = event_id and i.subscriber = subscriber) then
+        perform mesh.overtake(subscriber, key, event_id, null);
+    end if;
+    return false;
+end
+$$;
+grant execute on routine mesh.waits_or_overtakes(text,text,uuid) to public;
+
+create or replace function mesh.overtake_by_letter() returns trigger language plpgsql set search_path = pg_catalog, pg_temp as $$
+begin
+    perform mesh.overtake(old.subscriber, old.partition_key, old.event_id, old.stream_sequence);
+    return null;
+end
+$$;
+
+create or replace function mesh.overtake(subscriber text, key text, event_id uuid, stream_sequence bigint) returns void language plpgsql
+set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = off set jit = off
+set plan_cache_mode = force_generic_plan as $$
+#variable_conflict use_variable
+declare
+    other  text;
+    letter record;
+begin
+    for other in
+        select s.name from mesh.subscriber s
+        where not s.keeps_key_order and s.name <> '' and strpos(s.name, '@') = 0
+          and exists (select from mesh.subscriber own where own.name = subscriber and own.keeps_key_order)
+    loop
+        for letter in
+            select d.id, d.overtaken_by from mesh.dead_letter d
+            where d.subscriber = other and d.partition_key = key and d.state <> 'discarded' and d.reason <> 'diverged'
+              and d.stream_sequence < coalesce(stream_sequence, 9223372036854775807) and d.event_id <> event_id
+            order by d.stream_sequence desc, d.id desc
+        loop
+            -- The ones before it were marked with it, so a long backlog is not read again.
+            exit when letter.overtaken_by is not null;
+            -- A subscriber that has opted out may be running it, and must hold up nobody.
+            update mesh.dead_letter d set overtaken_by = event_id
+            where d.id = (select l.id from mesh.dead_letter l where l.id = letter.id for update skip locked);
+        end loop;
+    end loop;
+end
+$$;
+grant execute on routine mesh.overtake(text,text,uuid,bigint) to public;
 
 create or replace function mesh.claim_all(deliveries text) returns text language plpgsql
 set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan set enable_seqscan = off as $$
@@ -839,3 +942,49 @@ language sql set search_path = pg_catalog, pg_temp as $$
     select * from mesh.claim_scoped_key(operation, header, fingerprint, null, null)
 $$;
 comment on function mesh.claim_key is 'Unused, except by a request that is running during the upgrade from 0.5.0';
+
+create or replace function mesh.look_up(event_ids uuid[], subscribers text[], keys text[])
+returns table (is_settled boolean, has_dead_letter boolean, is_rebuilding boolean, server text) language plpgsql volatile
+set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan set enable_seqscan = off as $$
+declare
+    rebuilding constant text[] := array(select subscriber from mesh.rebuild where state in ('resetting', 'feeding'));
+begin
+    server := extract(epoch from pg_postmaster_start_time());
+    if cardinality(event_ids) = 1 then
+        -- A query that knows the id when it starts opens one partition of the inbox, and not all of them.
+        return query
+        select state.*, subscribers[1] = any (rebuilding), server from mesh.delivery_state(event_ids[1], subscribers[1], keys[1]) as state;
+    else
+        return query
+        select state.*, delivery.subscriber = any (rebuilding), server
+        from unnest(event_ids, subscribers, keys) with ordinality as delivery (event_id, subscriber, key, position),
+             mesh.delivery_state(delivery.event_id, delivery.subscriber, delivery.key) as state
+        order by delivery.position;
+    end if;
+end
+$$;
+comment on function mesh.look_up is 'Unused, except by the sidecars of 0.5.0 and earlier';
+
+create or replace function mesh.must_wait(subscriber text, key text, event_id uuid) returns setof boolean language sql stable as $$
+    select true
+    where exists (select from mesh.rebuild r where r.subscriber = must_wait.subscriber and r.state in ('resetting', 'feeding'))
+       or case when exists (select from mesh.dead_letter d where d.partition_key = key and d.discarded_at is null offset 0)
+               then mesh.waits_or_overtakes(subscriber, key, event_id) end
+$$;
+
+create or replace function mesh.delivery_state(event_id uuid, subscriber text, key text)
+returns table (is_settled boolean, has_dead_letter boolean) language sql stable as $$
+    select (select i.no_effect is distinct from 'dead_letter' from mesh.inbox i
+            where i.event_id = delivery_state.event_id and i.subscriber = delivery_state.subscriber),
+           exists (select from mesh.blocked(subscriber, key, event_id))
+$$;
+comment on function mesh.delivery_state is 'Unused, except by the sidecars of 0.5.0 and earlier';
+
+create or replace function mesh.claim_state(event_id uuid, subscriber text, key text)
+returns table (is_settled boolean, is_claimed_alone boolean, content bigint, has_dead_letter boolean) language sql stable as $$
+    select claim.*, exists (select from mesh.blocked(subscriber, key, event_id))
+    from (select) as delivery
+    left join lateral (select i.no_effect is distinct from 'dead_letter', i.is_claimed_alone, i.content from mesh.inbox i
+                       where i.event_id = claim_state.event_id and i.subscriber = claim_state.subscriber offset 0) as claim on true
+$$;
+grant execute on routine mesh.claim_state(uuid,text,text) to public;
