@@ -49,7 +49,7 @@ $$;
 create or replace function mesh.saga_lock(saga text, key text) returns bigint language sql stable
 return hashtextextended(concat_ws('/', 'mesh/saga', saga, key), 0);
 
--- It follows `mesh.apply`, because an ended state is kept until after the last event that the step has scheduled.
+-- It follows `mesh.apply`, because `quiet_from` lies after the last event that the step has scheduled.
 create or replace function mesh.save_saga(key text, state text, version text, ended text) returns text language plpgsql
 set search_path = pg_catalog, pg_temp as $$
 begin

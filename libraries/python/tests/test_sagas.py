@@ -92,23 +92,13 @@ def test_a_deadline_comes_at_its_time_and_only_for_a_saga_that_has_not_ended() -
     assert (state := test.state("second")) and state.parts.has_failed
 
 
-def test_an_ended_state_is_forgotten_28_days_after_its_last_step_or_scheduled_event() -> None:
-    test, keys = SagaTest(Restock), ["ended", "stepped-later", "scheduling", "running"]
-
-    def kept(**after: int) -> list[str]:
-        test.advance(timedelta(**after))
-        return [key for key in keys if test.state(key)]
-
-    test.deliver(*(Expired(name=key) for key in keys[:3]), Answered(name="pen", order="running"))
-    test.deliver(Ordered(name="scheduling"))
-    test.advance(timedelta(days=1))
-    test.deliver(Stocked(name="stepped-later"))
-    assert kept(days=27) == keys
-    assert kept(seconds=1) == keys[1:]
-    assert kept(hours=1) == ["stepped-later", "running"]
-    test.retention = timedelta(days=90)
-    assert kept(days=62) == ["stepped-later", "running"]
-    assert kept(days=1) == ["running"]
+def test_an_ended_state_is_never_forgotten() -> None:
+    test = SagaTest(Restock)
+    test.deliver(Expired(name="pen"))
+    test.advance(timedelta(days=1000))
+    state = test.state("pen")
+    assert state is not None
+    assert state.has_ended()
 
 
 def test_only_a_uuid_is_one_key_in_either_case() -> None:

@@ -9,7 +9,7 @@ import { toStored } from "./stored.ts";
 const STATE_BYTES_MAX = 128 * 1024;
 
 export interface SagaOptions<State> {
-  /** When this becomes true, the saga's scheduled events are cancelled, and its state is removed some weeks later. */
+  /** When this becomes true, the saga's scheduled events are cancelled. Its state stays, for late events. */
   endsWhen?: (state: State) => boolean;
   /** The field of every event that selects the state, instead of the event's key. */
   key?: string;

@@ -10,7 +10,7 @@ import type { ClientBase } from "pg";
 import { z } from "zod";
 
 import { postgres } from "../src/adapters/pg.ts";
-import { event, Reject, service, type Duration, type Tx } from "../src/index.ts";
+import { event, Reject, service, type Tx } from "../src/index.ts";
 import { explore, SagaTest, TestBed } from "../src/testing/index.ts";
 
 const named = <Name extends string>(name: Name) => event(name, z.object({ id: z.string() }), { key: "id" });
@@ -102,18 +102,9 @@ await rows("create table item (id text primary key, count integer)");
 await test("the test kit", async (t) => {
   t.after(() => bed.stop().finally(() => rmSync(project, { recursive: true })));
 
-  await t.test("forgets an ended state 28 days after its last step or scheduled event", () => {
-    const [saga, keys] = [new SagaTest(pure), ["ended", "stepped-later", "scheduling", "running"]];
-    const kept = (later: Duration) => (saga.advance(later), keys.filter((key) => saga.state(key)));
-    for (const id of keys.slice(0, 3)) saga.deliver(Paid, { id });
-    for (const id of keys.slice(2)) saga.deliver(Ordered, { id });
-    saga.advance("1d").deliver(Paid, { id: "stepped-later" });
-    assert.deepEqual(kept("27d"), keys);
-    assert.deepEqual(kept("1s"), keys.slice(1));
-    assert.deepEqual(kept("1h"), ["stepped-later", "running"]);
-    saga.retention = "90d";
-    assert.deepEqual(kept("62d"), ["stepped-later", "running"]);
-    assert.deepEqual(kept("1d"), ["running"]);
+  await t.test("never forgets an ended state", () => {
+    const saga = new SagaTest(pure).deliver(Paid, { id: "ended" });
+    assert.notEqual(saga.advance("1000d").state("ended"), undefined);
   });
 
   await t.test("takes only a UUID for one key in either case", () => {

@@ -18,20 +18,15 @@ use crate::outbox::schedule::Due;
 
 /// Eight events have 40,320 orders.
 const PERMUTED_MAX: usize = 8;
-/// The inbox's retention in a service with the default stream.
-const RETENTION: Duration = Duration::from_hours(28 * 24);
 
 /// Runs a [saga](macro@crate::saga) without a database or a broker, on a clock that starts at the Unix epoch.
 ///
-/// As in a service, states and events pass through JSON, the saga consumes its own events, its end cancels what it had
-/// scheduled, and an ended state is forgotten in time. A step that takes a `Tx` needs a [`TestBed`](super::TestBed).
+/// As in a service, states and events pass through JSON, the saga consumes its own events, and its end cancels what it had
+/// scheduled. A step that takes a `Tx` needs a [`TestBed`](super::TestBed).
 #[derive(Debug)]
 pub struct SagaTest<S> {
     steps: Arc<[TestedStep<S>]>,
     states: BTreeMap<String, S>,
-    /// For each ended state, the time of its last step or its last scheduled event.
-    quiet_from: BTreeMap<String, OffsetDateTime>,
-    retention: Duration,
     published: Vec<Encoded>,
     /// Ordered by time.
     scheduled: VecDeque<(OffsetDateTime, Encoded)>,
@@ -86,15 +81,14 @@ impl<S: Saga> SagaTest<S> {
     }
 
     fn with(steps: Arc<[TestedStep<S>]>) -> Self {
-        let (states, quiet_from, published, scheduled) = Default::default();
-        let (retention, now) = (RETENTION, OffsetDateTime::UNIX_EPOCH);
-        Self { steps, states, quiet_from, retention, published, scheduled, now, delivered: 0 }
-    }
-
-    /// Keeps an ended state for this long after its last step, instead of 28 days. In a service, this is the
-    /// retention of the inbox.
-    pub fn set_retention(&mut self, retention: Duration) {
-        self.retention = retention;
+        Self {
+            steps,
+            states: BTreeMap::new(),
+            published: Vec::new(),
+            scheduled: VecDeque::new(),
+            now: OffsetDateTime::UNIX_EPOCH,
+            delivered: 0,
+        }
     }
 
     /// Delivers up to eight events in every order, and calls `check` on each result. Any order can occur: services answer
@@ -149,8 +143,7 @@ impl<S: Saga> SagaTest<S> {
         self.propagate(event)
     }
 
-    /// Moves the clock, publishes and delivers the scheduled events as they fall due, and forgets the ended
-    /// states whose [retention](SagaTest::set_retention) is over.
+    /// Moves the clock, and publishes and delivers the scheduled events as they fall due.
     ///
     /// # Errors
     /// As [`SagaTest::deliver`].
@@ -159,16 +152,16 @@ impl<S: Saga> SagaTest<S> {
         while let Some((due, event)) = self.scheduled.front().filter(|(due, _)| *due <= until).cloned() {
             undelayed = if due > self.now { 0 } else { undelayed + 1 };
             ensure!(undelayed < u16::MAX, "the saga loops on {}", event.event_type);
-            self.move_to(due);
+            self.now = due;
             self.scheduled.pop_front();
             self.published.push(event.clone());
             self.propagate(event)?;
         }
-        self.move_to(until);
+        self.now = until;
         Ok(())
     }
 
-    /// The state of `key`; `None` before its first step, and once it is forgotten.
+    /// The state of `key`; `None` before its first step.
     pub fn state(&self, key: impl std::fmt::Display) -> Option<&S> {
         self.states.get(&key.to_string())
     }
@@ -195,17 +188,6 @@ impl<S: Saga> SagaTest<S> {
     #[must_use]
     pub fn scheduled<E: Event>(&self) -> Vec<E> {
         self.scheduled.iter().filter_map(|(_, event)| event.decode()).collect()
-    }
-
-    /// Removes the states that the janitor of a service would have removed by then.
-    fn move_to(&mut self, now: OffsetDateTime) {
-        self.now = now;
-        let is_over = |key: &String, quiet_from: &mut OffsetDateTime| {
-            now - *quiet_from > self.retention && !self.scheduled.iter().any(|(_, event)| event.key == *key)
-        };
-        for (key, _) in self.quiet_from.extract_if(.., is_over) {
-            self.states.remove(&key);
-        }
     }
 
     fn propagate(&mut self, event: Encoded) -> anyhow::Result<()> {
@@ -253,12 +235,6 @@ impl<S: Saga> SagaTest<S> {
             self.scheduled.retain(|(_, event)| event.key != key);
         }
         effects.list.into_iter().try_for_each(|effect| self.apply(effect))?;
-        if state.has_ended() {
-            let last = self.scheduled.iter().rfind(|(_, event)| event.key == key);
-            self.quiet_from.insert(key.clone(), last.map_or(self.now, |(due, _)| *due));
-        } else {
-            self.quiet_from.remove(&key);
-        }
         self.states.insert(key, state);
         Ok(())
     }

@@ -242,21 +242,20 @@ async fn a_round_reads_no_rows_that_are_still_needed() {
         insert into mesh.request (event_id, request, recorded_at) select id, '', at from aged;
         insert into mesh.found_rows (event_id, handler, tables, recorded_at) select id, 's', '', at from aged;
         insert into mesh.call (event_id, subscriber, attempts, called_at) select id, 's', 1, at from aged;
-        insert into mesh.saga_state (saga, key, quiet_from) select 's', n, at from aged;
         insert into mesh.saga_step (event_id, subscriber, saga, key, version, steps, handled_at)
         select id, 's', 's', n, 1, 1, at from aged;
         insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body, created_at)
         select 'o', n, '', id, 201, '[]', '', at from aged;
-        analyze mesh.inbox, mesh.request, mesh.found_rows, mesh.call, mesh.saga_state, mesh.saga_step, mesh.idempotency";
+        analyze mesh.inbox, mesh.request, mesh.found_rows, mesh.call, mesh.saga_step, mesh.idempotency";
     execute(world.pool(), rows).await;
     let running = Running::start(service(), config(&world)).await.unwrap();
-    world.until_count("select count(*) from mesh.saga_state where saga = 's' and key = '1'", 0).await;
+    world.until_count("select count(*) from mesh.saga_step where handled_at < now() - interval '29 days'", 0).await;
     // A session reports its statistics when it ends.
     running.stop().await.unwrap();
     world
         .until_count(
             "select count(*) from pg_stat_user_tables where schemaname = 'mesh' and n_tup_ins = 3000 and n_tup_del = 1",
-            7,
+            6,
         )
         .await;
     let scanned = "select relname::text from pg_stat_user_tables

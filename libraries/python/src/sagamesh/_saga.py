@@ -52,7 +52,7 @@ class Saga(BaseModel):
         cls.__saga__ = SagaInfo(name or dashed(cls.__name__), version, key, upcasts or {})
 
     def has_ended(self) -> bool:
-        """Override it to end the saga: what it has scheduled is cancelled, and the state is removed in time."""
+        """Override it to end the saga: what it has scheduled is cancelled. Its state stays, for late events."""
         return False
 
 

@@ -26,16 +26,14 @@ function* orders<Item>(items: readonly Item[]): Generator<Item[]> {
 
 /**
  * Runs a saga without a database or a broker, on a clock that starts at the Unix epoch. As in a service, states and events pass
- * through JSON, the saga consumes its own events, its end cancels what it had scheduled, and an ended state is
- * forgotten in time. `scheduled` gives what is still due. A step with SQL needs a `TestBed`.
+ * through JSON, the saga consumes its own events, and its end cancels what it had scheduled.
+ * `scheduled` gives what is still due. A step with SQL needs a `TestBed`.
  */
 export class SagaTest<State> extends Published {
-  /** How long an ended state is kept after its last step. In a service, this is the retention of the inbox. */
-  retention: Duration = "28d";
   readonly #saga: SagaDefinition;
   readonly #states = new Map<string, unknown>();
-  /** For each ended state, the time of its last step or its last scheduled event. */
-  readonly #quietFrom = new Map<string, number>();
+  /** The keys of the ended states. */
+  readonly #ended = new Set<string>();
   readonly #due = new Map<Scheduled, number>();
   #now = 0;
   #delivered = 0;
@@ -77,7 +75,7 @@ export class SagaTest<State> extends Published {
     return this;
   }
 
-  /** Moves the clock, delivers the scheduled events as they fall due, and forgets ended states in time. */
+  /** Moves the clock, and delivers the scheduled events as they fall due. */
   advance(by: Duration): this {
     const until = this.#now + milliseconds(by);
     for (let undelayed = 0; ;) {
@@ -86,34 +84,20 @@ export class SagaTest<State> extends Published {
       const [effect, due] = next;
       undelayed = due > this.#now ? 0 : undelayed + 1;
       if (undelayed > UNDELAYED_MAX) throw new Error(`the saga loops on ${nameOf(effect)}`);
-      this.#moveTo(due);
+      this.#now = due;
       this.#unschedule((other) => other === effect);
       const { delay_ms: _delay, due_at: _due, ...occurrence } = effect;
       this.effects.push({ ...occurrence, do: "publish" });
       this.#propagate(occurrence);
     }
-    this.#moveTo(until);
+    this.#now = until;
     return this;
   }
 
-  /** The state of a key. It is undefined until a step has changed it, and once it is forgotten. */
+  /** The state of a key. It is undefined until a step has changed it. */
   state(key: string | number): State | undefined {
     const json = this.#states.get(lowerUuid(String(key)));
     return json ? (load(this.#saga, json, this.#saga.version) as State) : undefined;
-  }
-
-  #dueTimes(key: string): number[] {
-    return [...this.#due].flatMap(([effect, due]) => (lowerUuid(effect.key) === key ? [due] : []));
-  }
-
-  /** Removes the states that the janitor of a service would have removed by then. */
-  #moveTo(now: number): void {
-    this.#now = now;
-    for (const [key, quietFrom] of this.#quietFrom) {
-      if (now - quietFrom <= milliseconds(this.retention) || this.#dueTimes(key).length > 0) continue;
-      this.#quietFrom.delete(key);
-      this.#states.delete(key);
-    }
   }
 
   #propagate(first: Occurrence): void {
@@ -140,10 +124,10 @@ export class SagaTest<State> extends Published {
     const request = { event, key, state: this.#states.get(key) ?? null, version, seed: uuidV5(event.id, step.name) };
     const { state, ended, effects } = runStep(step, request);
     if (state !== null) this.#states.set(key, state);
-    if (ended && !this.#quietFrom.has(key)) this.#unschedule((other) => lowerUuid(other.key) === key);
+    if (ended && !this.#ended.has(key)) this.#unschedule((other) => lowerUuid(other.key) === key);
     for (const effect of effects) this.#apply(effect, occurrence.context);
-    if (ended) this.#quietFrom.set(key, Math.max(this.#now, ...this.#dueTimes(key)));
-    else this.#quietFrom.delete(key);
+    if (ended) this.#ended.add(key);
+    else this.#ended.delete(key);
     return effects;
   }
 

@@ -44,8 +44,7 @@ fn a_transfer_cancels_dunning_and_a_second_payment_is_owed_back() -> anyhow::Res
     test.deliver(&InvoiceIssued { invoice_id, subscription_id: ID, email: monthly().email, cents: 900 })?;
     test.deliver(&CardDeclined { invoice_id })?;
     test.deliver(&TransferReceived { invoice_id })?;
-    // After 28 days the paid invoice is forgotten, and a second payment would count as its first.
-    test.advance(27 * DAY)?;
+    test.advance(400 * DAY)?;
     test.deliver(&TransferReceived { invoice_id })?;
     assert_eq!(test.published_names(), ["charge_requested", "payment_overdue", "invoice_paid", "refund_owed"]);
     Ok(())

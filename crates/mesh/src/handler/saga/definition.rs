@@ -31,7 +31,7 @@ pub trait Saga: Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The JSON names of the fields that hold personal data, beyond those that events mark.
     const PERSONAL: &'static [&'static str] = &[];
 
-    /// Whether the saga has ended. Its steps still run for late events, until the state is removed.
+    /// Whether the saga has ended. Its steps still run for late events, since the state is kept.
     fn has_ended(&self) -> bool {
         false
     }

@@ -18,7 +18,7 @@ pub(crate) struct Row {
 pub(crate) struct Changes<'a> {
     pub(crate) saga: &'static str,
     pub(crate) subscriber: &'static str,
-    /// The saga's subscribers that find a state by another field than their event's key.
+    /// The saga's subscribers that find a state by another field than their event's key. Only the janitor of 0.5.0 reads it.
     pub(crate) keyed_by_field: Vec<&'static str>,
     /// The new rows, and whether each has ended.
     pub(crate) rows: Vec<(&'a Row, bool)>,

@@ -1,7 +1,9 @@
-//! Removes expired data: published events, settled deliveries, requests and their replies, attempts and ended sagas.
+//! Removes expired data: published events, settled deliveries, requests and their replies, and attempts.
 //!
 //! The janitor drops whole partitions where it can, and otherwise deletes rows in bounded batches. It never removes anything
 //! that waits for an operator. It waits for a lock only briefly, and leaves locked data for the next round.
+//!
+//! The state of an ended saga never expires. Its key can come up in a new event at any time, which would start the saga again.
 //!
 //! The inbox has daily partitions only in a database that is older than migration 0038, which explains why they are merged.
 
@@ -135,7 +137,6 @@ impl Janitor {
             (RecordKind::Attempts, inbox),
             (RecordKind::Calls, inbox),
             (RecordKind::SagaSteps, inbox),
-            (RecordKind::EndedSagas, inbox),
         ];
         let (mut removed, mut refused) = (Removed::All, None);
         for (kind, retention) in tables {

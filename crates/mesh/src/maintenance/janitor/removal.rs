@@ -24,7 +24,6 @@ pub(super) enum RecordKind {
     Attempts,
     Calls,
     SagaSteps,
-    EndedSagas,
     Discarded,
     Operations,
     TenantRates,
@@ -42,7 +41,6 @@ impl RecordKind {
             Self::Attempts => "delivery_attempt",
             Self::Calls => "call",
             Self::SagaSteps => "saga_step",
-            Self::EndedSagas => "saga_state",
             Self::Discarded => "dead_letter",
             Self::Operations => "operation",
             Self::TenantRates => "subscriber",
@@ -91,7 +89,6 @@ pub(super) async fn delete(pool: &PgPool, kind: RecordKind, retention: Duration,
         RecordKind::Attempts => attempts(seconds, most),
         RecordKind::Calls => calls(seconds, most),
         RecordKind::SagaSteps => saga_steps(seconds, most),
-        RecordKind::EndedSagas => ended_sagas(seconds, most),
         RecordKind::Discarded => discarded(seconds, most),
         RecordKind::Operations => operations(seconds, most),
         RecordKind::TenantRates => tenant_rates(seconds, most),
@@ -179,27 +176,6 @@ fn saga_steps(seconds: f64, most: i64) -> Delete {
         "#,
         seconds,
         most
-    )
-}
-
-/// Deletes the states of ended sagas, except those that a dead letter or an unpublished event may still lead to.
-/// `offset 0` makes the planner look up each key, and not read the scheduled events of all resting flows.
-fn ended_sagas(seconds: f64, most: i64) -> Delete {
-    sqlx::query!(
-        r#"
-        delete from mesh.saga_state where ctid = any (array(
-            select ctid from mesh.saga_state s
-            where quiet_from < now() - make_interval(secs => $1)
-              and not exists (select from mesh.dead_letter d where d.partition_key = s.key and d.state <> 'discarded')
-              and not exists (select from mesh.dead_letter d where d.subscriber = any (s.keyed_by_field) and d.state <> 'discarded')
-              and not exists (select from mesh.outbox_dead where partition_key = s.key)
-              and not exists (select from mesh.scheduled where partition_key = s.key offset 0)
-            order by quiet_from limit $2
-            for update skip locked
-        ))
-        "#,
-        seconds,
-        most,
     )
 }
 

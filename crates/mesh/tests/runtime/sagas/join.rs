@@ -45,31 +45,6 @@ fn a_deadline_fires_on_time_unless_the_saga_has_ended() {
     assert!(trips.state(late).unwrap().has_ended());
 }
 
-#[test]
-fn an_ended_state_is_forgotten_28_days_after_its_last_step_or_scheduled_event() {
-    let (mut trips, keys) = (SagaTest::<Trip>::new(), [1, 2, 3, 4].map(Uuid::from_u128));
-    let [ended, stepped_later, scheduling, running] = keys;
-    let kept = |trips: &mut SagaTest<Trip>, after: Duration| {
-        trips.advance(after).unwrap();
-        keys.map(|key| trips.state(key).is_some())
-    };
-    let (day, second) = (Duration::from_hours(24), Duration::from_secs(1));
-    for trip_id in [ended, stepped_later, scheduling] {
-        trips.deliver(&FlightRefused { trip_id }).unwrap();
-    }
-    trips.deliver(&TripRequested { trip_id: scheduling }).unwrap();
-    trips.deliver(&FlightBooked { trip_id: running }).unwrap();
-    trips.advance(day).unwrap();
-    trips.deliver(&HotelBooked { trip_id: stepped_later }).unwrap();
-
-    assert_eq!(kept(&mut trips, day * 27), [true; 4]);
-    assert_eq!(kept(&mut trips, second), [false, true, true, true]);
-    assert_eq!(kept(&mut trips, Duration::from_mins(15)), [false, true, false, true]);
-    trips.set_retention(day * 90);
-    assert_eq!(kept(&mut trips, day * 62), [false, true, false, true]);
-    assert_eq!(kept(&mut trips, day), [false, false, false, true]);
-}
-
 #[tokio::test]
 async fn stored_state_gives_the_same_result_in_every_order_with_duplicates() {
     let database = database().await;

@@ -1,4 +1,4 @@
-//! The life of a stored state: upgrades, limits and removal.
+//! The life of a stored state: upgrades, limits and its end.
 
 use mesh::prelude::*;
 use mesh::testing::{Running, SagaTest, TestBed};
@@ -99,29 +99,21 @@ fn a_test_without_a_database_names_what_it_cannot_run() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_ended_state_is_removed_only_when_no_event_can_reach_it() {
+async fn an_ended_saga_does_not_start_again_after_the_janitor_has_run() {
     let mut expiring = stream();
     expiring["max_age"] = json!(86_400_000_000_000_u64);
     let world = World::declared(&expiring, &durable()).await;
-    let bed = TestBed::new(service().saga::<Trip>().saga::<Tally>(), world.pool().clone());
-    let [old, running, dead_lettered, scheduled, recent] = [1, 2, 3, 4, 5].map(Uuid::from_u128);
-    for trip_id in [old, dead_lettered, scheduled, recent] {
-        bed.deliver(&FlightRefused { trip_id }).await.unwrap();
-    }
-    bed.deliver(&FlightBooked { trip_id: running }).await.unwrap();
-    bed.deliver(&TripRequested { trip_id: scheduled }).await.unwrap();
-    bed.deliver(&added(9, "account", "done.")).await.unwrap();
-    rejection(&bed, added(dead_lettered.as_u128(), "account", "!!")).await;
+    let bed = TestBed::new(service().saga::<Trip>(), world.pool().clone());
+    let trip_id = Uuid::from_u128(1);
+    bed.deliver(&FlightRefused { trip_id }).await.unwrap();
     execute(world.pool(), "update mesh.saga_state set quiet_from = quiet_from - interval '1 year'").await;
     execute(world.pool(), "update mesh.saga_step set handled_at = handled_at - interval '1 year'").await;
-    bed.deliver(&HotelRefused { trip_id: recent }).await.unwrap();
-    execute(world.pool(), "update mesh.saga_state set quiet_from = quiet_from - interval '47 hours'").await;
 
     let janitor = world.run(service()).await;
-    world.until_count("select count(*) from mesh.saga_state", 5).await;
-    assert!(Trip::load(world.pool(), &old.to_string()).await.unwrap().is_none());
-    assert_eq!(world.count("select count(*) from mesh.saga_step").await, 1);
+    world.until_count("select count(*) from mesh.saga_step", 0).await;
     janitor.stop().await.unwrap();
+    bed.deliver(&HotelRefused { trip_id }).await.unwrap();
+    assert_eq!(bed.published::<TripCancelled>().await.unwrap().len(), 1);
 
     let refused = Running::start(service().saga::<Tally>().saga::<Lines>(), world.config()).await.unwrap_err();
     assert_eq!(refused.to_string(), "two sagas are named tally: rename one");

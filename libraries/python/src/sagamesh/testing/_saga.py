@@ -26,21 +26,15 @@ _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 class SagaTest(Published, Generic[S]):
     """Runs a saga without a database, on a clock that starts at the Unix epoch.
 
-    As in a service, states and events pass through JSON, the saga consumes its own events, its end cancels what it
-    has scheduled, and an ended state is forgotten in time. An error of a step passes to the test. A step with SQL
-    needs a `Bed`.
+    As in a service, states and events pass through JSON, the saga consumes its own events, and its end cancels what it
+    has scheduled. An error of a step passes to the test. A step with SQL needs a `Bed`.
     """
-
-    retention = timedelta(days=28)
-    """How long an ended state is kept after its last step. In a service, this is the retention of the inbox."""
 
     def __init__(self, saga: type[S]) -> None:
         super().__init__()
         self.now = datetime.fromtimestamp(0, UTC)
         self._saga, self._steps = saga, steps_of(saga)
         self._states: dict[str, Any] = {}
-        # For each ended state, the time of its last step or its last scheduled event.
-        self._quiet_from: dict[str, datetime] = {}
         self._scheduled: list[tuple[datetime, str, Event, Mapping[str, str]]] = []
         self._delivered = 0
 
@@ -67,21 +61,21 @@ class SagaTest(Published, Generic[S]):
                 raise ValueError(f"{self._saga.__name__} has no step for {info(type(event)).type}")
 
     def advance(self, by: timedelta | str) -> None:
-        """Moves the clock, delivers the scheduled events as they fall due, and forgets ended states in time."""
+        """Moves the clock, and delivers the scheduled events as they fall due."""
         until, undelayed = self.now + required_duration(by, "the argument of `advance`"), 0
         while self._scheduled and self._scheduled[0][0] <= until:
             due, _, event, context = self._scheduled[0]
             undelayed = 0 if due > self.now else undelayed + 1
             if undelayed > _UNDELAYED_MAX:
                 raise AssertionError(f"the saga loops on {type(event).__name__}")
-            self._move_to(due)
+            self.now = due
             del self._scheduled[0]
             self.published.append(event)
             self._propagate(event, context)
-        self._move_to(until)
+        self.now = until
 
     def state(self, key: str | int | UUID) -> S | None:
-        """The state of `key`; `None` until a step has changed it, and once it is forgotten."""
+        """The state of `key`; `None` until a step has changed it."""
         stored = self._states.get(_lower_uuid(str(key)))
         return None if stored is None else load(self._saga, stored, self._saga.__saga__.version)
 
@@ -89,17 +83,6 @@ class SagaTest(Published, Generic[S]):
     def scheduled(self) -> list[Event]:
         """The events that are still scheduled, earliest first."""
         return [event for _, _, event, _ in self._scheduled]
-
-    def _due_times(self, key: str) -> list[datetime]:
-        return [due for due, other, _, _ in self._scheduled if other == key]
-
-    def _move_to(self, now: datetime) -> None:
-        """Removes the states that the janitor of a service would have removed by then."""
-        self.now = now
-        for key, quiet_from in list(self._quiet_from.items()):
-            if now - quiet_from > self.retention and not self._due_times(key):
-                del self._quiet_from[key]
-                self._states.pop(key, None)
 
     def _propagate(self, first: Event, context: Mapping[str, str]) -> bool:
         """Returns whether a step has consumed `first`."""
@@ -135,10 +118,6 @@ class SagaTest(Published, Generic[S]):
             inherited = {**context, **effect.json.get("context", {})}
             if now := self._apply(effect, inherited):
                 published.append((now, inherited))
-        if state.has_ended():
-            self._quiet_from[key] = max(self._due_times(key), default=self.now)
-        else:
-            self._quiet_from.pop(key, None)
         return published
 
     def _apply(self, effect: Effect, context: Mapping[str, str]) -> Event | None:
