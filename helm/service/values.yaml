@@ -210,7 +210,7 @@ config:
   outboxSentRetentionDays: null
   # -- Days that the inbox remembers handled events. -> MESH_INBOX_RETENTION_DAYS
   inboxRetentionDays: null
-  # -- Days that an event can still be redriven after it has left the stream. -> MESH_REDRIVE_HORIZON_DAYS
+  # -- Days that the inbox recognises a duplicate of an event that has left the stream. -> MESH_REDRIVE_HORIZON_DAYS
   redriveHorizonDays: null
   # -- Days that the reply to a request with an Idempotency-Key is kept. -> MESH_IDEMPOTENCY_RETENTION_DAYS
   idempotencyRetentionDays: null

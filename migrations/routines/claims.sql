@@ -256,8 +256,12 @@ begin
       and (d.state <> 'discarded' or exists (select from mesh.operation_item i
                                              where i.operation_id = redrive and i.position = item and i.outcome is null))
     for update of d skip locked;
-    delete from mesh.inbox where event_id = locked.event_id and subscriber = locked.subscriber and no_effect = 'dead_letter';
     if not found then
+        return false;
+    end if;
+    -- The mark of an old dead letter has expired. Any other row shows that the delivery is settled.
+    delete from mesh.inbox where event_id = locked.event_id and subscriber = locked.subscriber and no_effect = 'dead_letter';
+    if exists (select from mesh.inbox where event_id = locked.event_id and subscriber = locked.subscriber) then
         return false;
     end if;
     -- Arms `mesh.refuse_divergence`. `mesh.publish` removes such a dead letter with the last of its held events.

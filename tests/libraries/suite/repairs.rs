@@ -12,6 +12,10 @@ pub(crate) async fn a_rehearsal_commits_nothing_and_a_redrive_once(probe: &Probe
     assert!(failed.contains("the probe refuses"), "{failed}");
 
     execute(&probe.pool, "insert into probe_row (kind, key, note) values ('fixed', 'reject', 'yes')").await;
+    // The dead letter is older than the inbox's retention.
+    let expire = "delete from mesh.inbox where event_id in (select event_id from mesh.dead_letter where partition_key = 'reject')
+                  and no_effect = 'dead_letter'";
+    execute(&probe.pool, expire).await;
     let rehearsed = probe.project.expect(0, &format!("{redrive} --rehearse")).await.out;
     assert!(rehearsed.contains("work_done") || rehearsed.contains("WorkDone"), "{rehearsed}");
     probe.assert_stored("reject", "fixed request | work_requested").await;

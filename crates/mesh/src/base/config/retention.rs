@@ -24,7 +24,8 @@ pub struct RetentionArguments {
     #[arg(long, env = "MESH_INBOX_RETENTION_DAYS", value_name = "DAYS", global = true)]
     pub inbox_retention_days: Option<String>,
 
-    /// How long an event can be redriven manually after it has left the stream, in days [default: 14]
+    /// How long the inbox recognises a duplicate of an event that has left the stream, in days; dead letters can be redriven
+    /// at any age [default: 14]
     #[arg(long, env = "MESH_REDRIVE_HORIZON_DAYS", value_name = "DAYS", global = true)]
     pub redrive_horizon_days: Option<String>,
 
@@ -47,7 +48,7 @@ pub struct Retention {
     pub outbox_sent: Duration,
     /// Settled deliveries; `None` retains them for as long as an event can be redelivered.
     pub inbox: Option<Duration>,
-    /// How long an event can be redriven manually after it has left the stream.
+    /// How long the inbox recognises a duplicate of an event that has left the stream.
     pub redrive_horizon: Duration,
     /// Replies to requests with an `Idempotency-Key`.
     pub idempotency: Duration,

@@ -19,8 +19,6 @@ pub(crate) struct Known {
     pub(crate) attempts: i32,
     /// It matches the operator's filter.
     pub(crate) picked: bool,
-    /// The inbox has a row for it.
-    pub(crate) remembered: bool,
     /// The inbox row shows the delivery as settled, not as dead-lettered.
     pub(crate) settled: bool,
     /// Its subscriber keeps a key's order together with others.
@@ -35,7 +33,6 @@ pub(crate) struct Plan {
     pub(crate) included: usize,
     pub(crate) discarded: usize,
     pub(crate) already_settled: usize,
-    pub(crate) too_old: usize,
     pub(crate) unknown_subscribers: BTreeMap<String, usize>,
     pub(crate) blocked: usize,
 }
@@ -72,7 +69,7 @@ impl Plan {
             included: self.included,
             discarded: self.discarded,
             already_settled: self.already_settled + missing,
-            too_old: self.too_old,
+            too_old: 0,
             unknown_subscribers: self.unknown_subscribers,
             blocked: self.blocked,
             more,
@@ -117,9 +114,6 @@ impl Plan {
         } else if !subscribers.contains(row.subscriber.as_str()) {
             *self.unknown_subscribers.entry(row.subscriber.clone()).or_default() += 1;
             walk.is_blocked = !row.is_discarded();
-        } else if !row.remembered {
-            self.too_old += 1;
-            walk.is_blocked = !row.is_discarded();
         } else {
             self.already_settled += usize::from(row.settled);
             self.included += usize::from(!row.picked);
@@ -156,7 +150,6 @@ mod tests {
             reason: reason.to_owned(),
             attempts: 1,
             picked: false,
-            remembered: true,
             settled: false,
             keeps_key_order: false,
         }
@@ -202,11 +195,11 @@ mod tests {
 
     #[test]
     fn an_excluded_dead_letter_blocks_only_its_key() {
-        let old = Known { remembered: false, ..picked(letter(1, "a", "rejected")) };
         let renamed = Known { subscriber: "bill".to_owned(), ..picked(letter(2, "a", "rejected")) };
-        let rows = [old, renamed, letter(3, "a", "behind"), picked(letter(4, "b", "rejected"))];
+        let behind = Known { subscriber: "bill".to_owned(), ..letter(3, "a", "behind") };
+        let rows = [renamed, behind, picked(letter(4, "b", "rejected"))];
         let plan = redrive(&rows);
-        assert_eq!((plan.members, plan.too_old, plan.blocked), (vec![4], 1, 1));
+        assert_eq!((plan.members, plan.blocked), (vec![4], 1));
         assert_eq!(plan.unknown_subscribers, BTreeMap::from([("bill".to_owned(), 1)]));
     }
 
@@ -215,8 +208,6 @@ mod tests {
         let discarded = |row: Known| Known { state: "discarded".to_owned(), ..row };
         let rows = [picked(discarded(letter(1, "a", "rejected"))), picked(letter(2, "a", "rejected"))];
         assert_eq!(redrive(&rows), Plan { members: vec![1, 2], discarded: 1, ..Plan::default() });
-        let old = Known { remembered: false, ..rows[0].clone() };
-        assert_eq!(redrive(&[old, rows[1].clone()]), Plan { members: vec![2], too_old: 1, ..Plan::default() });
     }
 
     #[test]

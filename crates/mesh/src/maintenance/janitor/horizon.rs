@@ -39,7 +39,7 @@ impl std::fmt::Display for InboxTooShort {
 }
 
 /// Returns how long a settled delivery is retained; `None` means forever. An event may be redelivered for as long as the stream
-/// retains it, and redriven manually for some time after. An event that the stream loses just before it expires is republished,
+/// retains it, and sent again by hand for some time after. An event that the stream loses just before it expires is republished,
 /// and retained for the same time again.
 ///
 /// # Errors

@@ -99,8 +99,6 @@ pub(super) enum Requeue {
     Elsewhere,
     /// A process died during this attempt, which was for the same operation.
     Interrupted(u32),
-    /// The inbox entry has expired, so a duplicate could not be detected.
-    Forgotten,
 }
 
 /// The result of trying to claim a delivery.
@@ -219,12 +217,12 @@ pub(super) fn remember(history: &mut Vec<FailedAttempt>, failure: FailedAttempt)
 }
 
 /// Decides whether a dead letter may be rerun, and as which execution. `counted` is the dead letter's attempt count, and
-/// `lapsed` is as in [`begin`].
+/// `lapsed` is as in [`begin`]. An old dead letter has no entry any more, and neither has one that this build reads under another id.
 ///
 /// A claim that another process abandoned during an operation is not taken over blindly: its effect may have happened, so an
 /// operator decides. An automatic retry is counted and tried again, like any delivery.
 pub(super) fn requeue(found: Option<&Entry>, counted: u32, instance: Uuid, redrive: Redrive, lapsed: bool) -> Requeue {
-    let Some(entry) = found else { return Requeue::Forgotten };
+    let Some(entry) = found else { return Requeue::Write(Entry::redriven(counted + 1, instance, redrive)) };
     let next = || Requeue::Write(Entry::redriven(entry.attempt.max(counted) + 1, instance, redrive));
     match (entry.state, entry.redrive) {
         (State::Settled, _) => Requeue::Settled,
@@ -235,20 +233,6 @@ pub(super) fn requeue(found: Option<&Entry>, counted: u32, instance: Uuid, redri
             Requeue::Interrupted(entry.attempt)
         }
         (State::Claimed, _) => next(),
-    }
-}
-
-/// Like [`requeue`], for a delivery whose id differs from that of its dead letter, and which may therefore have no entry.
-pub(super) fn requeue_renamed(
-    found: Option<&Entry>,
-    counted: u32,
-    instance: Uuid,
-    redrive: Redrive,
-    lapsed: bool,
-) -> Requeue {
-    match requeue(found, counted, instance, redrive, lapsed) {
-        Requeue::Forgotten => Requeue::Write(Entry::redriven(counted + 1, instance, redrive)),
-        found => found,
     }
 }
 

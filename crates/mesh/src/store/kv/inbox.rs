@@ -344,6 +344,8 @@ pub(in crate::store::kv) struct Requeued {
     /// The dead letter's attempt count.
     pub(in crate::store::kv) counted: u32,
     pub(in crate::store::kv) redrive: Redrive,
+    /// A missing entry has yet to be written, and has not expired.
+    pub(in crate::store::kv) awaits_mark: bool,
 }
 
 impl KvInbox {
@@ -353,21 +355,23 @@ impl KvInbox {
         delivery: Requeued,
         mut admits: impl FnMut(u32) -> bool,
     ) -> Result<Requeue, KvError> {
-        let Requeued { subscriber, event_id, read_as, counted, redrive } = delivery;
-        let decide = if read_as == event_id { entry::requeue } else { entry::requeue_renamed };
+        let Requeued { subscriber, event_id, read_as, counted, redrive, awaits_mark } = delivery;
         if read_as != event_id {
             match self.state(event_id, subscriber).await? {
-                None => return Ok(Requeue::Forgotten),
+                None if awaits_mark => return Ok(Requeue::Elsewhere),
                 Some(State::Settled) => return Ok(Requeue::Settled),
-                Some(_) => {}
+                _ => {}
             }
         }
         let key = entry_key(read_as, subscriber);
         for _ in 0..RACES_MAX {
             let found = self.entries.get::<Entry>(&key).await?;
+            if awaits_mark && read_as == event_id && found.is_none() {
+                return Ok(Requeue::Elsewhere);
+            }
             let lapsed = self.lapsed((read_as, subscriber), found.as_ref());
             let value = found.as_ref().map(|found| &found.value);
-            match decide(value, counted, self.context.instance, redrive, lapsed) {
+            match entry::requeue(value, counted, self.context.instance, redrive, lapsed) {
                 Requeue::Write(entry) => {
                     if !admits(entry.attempt) {
                         return Ok(Requeue::Elsewhere);

@@ -63,7 +63,7 @@ impl SqlInbox {
             tx.rollback().await?;
             letters
         };
-        let left_out = plan.too_old + plan.blocked + plan.unknown_subscribers.values().sum::<usize>();
+        let left_out = plan.blocked + plan.unknown_subscribers.values().sum::<usize>();
         letters.map(|letters| Rehearsal { not_run: plan.members.len() - letters.len(), letters, left_out })
     }
 

@@ -12,7 +12,7 @@ on_both_stores!(
     a_token_is_valid_only_for_the_previewed_set,
     a_retry_after_the_preview_invalidates_the_token,
     a_repeated_operation_request_runs_once,
-    a_dead_letter_whose_inbox_entry_expired_is_not_redriven,
+    a_dead_letter_is_redriven_once_after_its_inbox_entry_has_expired,
     the_list_is_paged_and_an_invalid_request_is_explained,
 );
 
@@ -100,19 +100,27 @@ async fn a_repeated_operation_request_runs_once(store: Store<'_>) {
     running.stop().await;
 }
 
-/// A duplicate could no longer be detected.
-async fn a_dead_letter_whose_inbox_entry_expired_is_not_redriven(store: Store<'_>) {
-    let running = store.run_until_dead_lettered(&Fault::new().rejecting(), &[(1, 1), (1, 2)], 2).await;
-    let expired = id(1, 1);
-    match store {
-        Store::Postgres(world) => {
-            execute(world.pool(), format!("delete from mesh.inbox where event_id = '{expired}'")).await;
+async fn a_dead_letter_is_redriven_once_after_its_inbox_entry_has_expired(store: Store<'_>) {
+    let fault = Fault::new();
+    let subscriber = fault.rejecting();
+    let running = store.run_until_dead_lettered(&subscriber, &[(1, 1), (1, 2)], 2).await;
+    for expired in [id(1, 1), id(1, 2)] {
+        match store {
+            Store::Postgres(world) => {
+                execute(world.pool(), format!("delete from mesh.inbox where event_id = '{expired}'")).await;
+            }
+            Store::Buckets(world) => world.purge("inbox_probe", &format!("send-note.{expired}")).await,
         }
-        Store::Buckets(world) => world.purge("inbox_probe", &format!("send-note.{expired}")).await,
     }
-    let preview = store.operator().await.preview("redrive", json!({})).await;
-    assert_eq!((&preview["eligible"], &preview["too_old"], &preview["blocked"]), (&json!(0), &json!(1), &json!(1)));
-    assert_eq!(preview["token"], json!(null), "there is nothing to do");
+    fault.fix();
+    let operator = store.operator().await;
+    let preview = operator.preview("redrive", json!({})).await;
+    assert_eq!(preview["eligible"], 2, "{preview}");
+    operator.ask("dead.redrive", Operator::order(&preview, 1)).await;
+    store.until_left(0).await;
+    store.deliver_again(1, 1).await;
+    assert_eq!(subscriber.runs(), [(1, 2), (2, 1)]);
+    store.assert_committed(1, &[1, 2]).await;
     running.stop().await;
 }
 

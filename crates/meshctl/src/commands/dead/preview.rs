@@ -39,7 +39,7 @@ impl fmt::Display for Preview {
             (set.included, "of them included as earlier or later deliveries of the same keys"),
             (set.discarded, "of them discarded before"),
             (set.already_settled, settled),
-            (set.too_old, "too old: the inbox no longer has their records"),
+            (set.too_old, "too old for this service's release: upgrade it"),
             (set.blocked, "blocked by a dead letter of the same key that cannot be redriven"),
         ] {
             if count > 0 {
@@ -109,7 +109,7 @@ mod tests {
 payments: 9 to redrive
   2 of them included as earlier or later deliveries of the same keys
   1 settled already
-  1 too old: the inbox no longer has their records
+  1 too old for this service's release: upgrade it
   4 of `bill`, which no running build has";
         assert_eq!(preview.to_string(), expected);
         assert_eq!(preview.refused(), 5);

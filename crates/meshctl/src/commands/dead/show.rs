@@ -84,7 +84,7 @@ impl fmt::Display for Shown {
             writeln!(f, "  {} of the same key wait behind it", details.behind_count)?;
         }
         if !details.can_be_redriven {
-            writeln!(f, "  too old to be redriven: the inbox no longer has its record")?;
+            writeln!(f, "  too old to be redriven by this service's release: upgrade it")?;
         }
         writeln!(f, "\nattempts:")?;
         for attempt in details.history.as_array().into_iter().flatten() {

@@ -111,7 +111,7 @@ fn a_redrive_is_decided_for_every_entry_state() {
     let other = Redrive::Operation(Uuid::from_u128(8));
     // the entry, what an operation gets before and after a claim has lapsed, what an automatic retry gets likewise
     let table = [
-        (None, [Requeue::Forgotten, Requeue::Forgotten], [Requeue::Forgotten, Requeue::Forgotten]),
+        (None, [write(1, OPERATION), write(1, OPERATION)], [write(1, Redrive::Automatic), write(1, Redrive::Automatic)]),
         (
             Some(entry(DeadLettered, 3, OTHER)),
             [write(4, OPERATION), write(4, OPERATION)],
@@ -158,8 +158,7 @@ fn a_redrive_is_decided_for_every_entry_state() {
         write(6, OPERATION),
         "the dead letter's attempt count applies"
     );
-    assert_eq!(requeue_renamed(None, 5, ME, OPERATION, false), write(6, OPERATION));
-    assert_eq!(requeue_renamed(Some(&entry(Settled, 1, OTHER)), 5, ME, OPERATION, false), Requeue::Settled);
+    assert_eq!(requeue(None, 5, ME, OPERATION, false), write(6, OPERATION));
 }
 
 #[test]

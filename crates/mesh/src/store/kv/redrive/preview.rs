@@ -70,7 +70,6 @@ impl KvRedriver {
                 reason: reason.clone(),
                 attempts: i32::try_from(*attempts).unwrap_or(i32::MAX),
                 picked: is_picked(letter),
-                remembered: entry.is_some(),
                 settled: entry.is_some_and(|entry| entry.state == State::Settled),
                 keeps_key_order: false,
             }

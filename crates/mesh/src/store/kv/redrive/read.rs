@@ -26,7 +26,6 @@ pub(crate) async fn show(inbox: &KvInbox, id: i64) -> Result<Option<Details>, Kv
     let letters = inbox.letters().all().await?;
     let Some(letter) = letters.iter().find(|letter| letter.id() == id) else { return Ok(None) };
     let Letter { event_id, subscriber, message, history, build, .. } = &letter.value;
-    let is_remembered = inbox.state(*event_id, subscriber).await?.is_some();
     let raw = inbox.letters().raw(*event_id, subscriber, message).await?;
     let raw = raw.unwrap_or_else(|corrupt| RawMessage {
         subject: corrupt.to_string(),
@@ -52,7 +51,7 @@ pub(crate) async fn show(inbox: &KvInbox, id: i64) -> Result<Option<Details>, Kv
         waits_for: before.map(|other| other.value.event_id),
         behind_count: i64::try_from(behind.len()).unwrap_or(i64::MAX),
         behind: behind.into_iter().take(usize::try_from(BEHIND_MAX).unwrap_or(usize::MAX)).collect(),
-        can_be_redriven: is_remembered,
+        can_be_redriven: true,
     }))
 }
 

@@ -9,7 +9,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::anyhow;
 use envelope::{RawMessage, Timestamp};
 use uuid::Uuid;
 
@@ -19,7 +18,7 @@ use crate::base::errors::describe;
 use crate::base::{failpoints, metrics};
 use crate::delivery::dead_letter::refusal::{Failed, Refusal};
 use crate::delivery::{Attempts, ErasedSubscriber, Incoming, ParkReason, Verdict};
-use crate::handler::failure::{Failure, Postponed};
+use crate::handler::failure::Postponed;
 use crate::handler::kv::Kv;
 use crate::nats::bucket::{KvError, StoredEntry};
 use crate::store::kv::KvInbox;
@@ -84,8 +83,10 @@ impl KvRedriver {
         read_as: Uuid,
     ) -> Result<End, KvError> {
         let Letter { event_id, attempts: counted, ref partition_key, ref reason, .. } = stored.value;
-        let requeued = Requeued { subscriber: subscriber.name(), event_id, read_as, counted, redrive };
         let job = if let Redrive::Operation(job) = redrive { Some(job) } else { None };
+        // A dead letter is written before its mark in the inbox, and the mark may be missing until the message is redelivered.
+        let awaits_mark = job.is_none() && self.now().as_offset() - stored.kept_at() < REMEMBERED;
+        let requeued = Requeued { subscriber: subscriber.name(), event_id, read_as, counted, redrive, awaits_mark };
         let (id, key) = (stored.id(), partition_key);
         let run = |attempt| Rerun { id, letter: (), subscriber, event_id, read_as, key, reason, attempt, job };
         // The permit is held until the run has ended.
@@ -100,15 +101,6 @@ impl KvRedriver {
         match self.inbox().requeue(requeued, admits).await? {
             Requeue::Settled => self.letters().remove(&stored.value.name()).await.map(|()| Outcome::Settled.into()),
             Requeue::Elsewhere => Ok(End::Busy),
-            // A dead letter is written before its mark in the inbox, and the mark may be missing until the message is
-            // redelivered.
-            Requeue::Forgotten if job.is_none() && self.now().as_offset() - stored.kept_at() < REMEMBERED => {
-                Ok(End::Busy)
-            }
-            Requeue::Forgotten => {
-                let forgotten = anyhow!("the inbox does not remember this delivery any more");
-                self.engine.refuse(&run(counted + 1), Refusal::Failed(Failure::Reject(forgotten))).await
-            }
             // Whether its effect happened is unknown.
             Requeue::Interrupted(attempt) => self.engine.fail(&run(attempt), interruption()).await,
             Requeue::Write(entry) => {

@@ -1,6 +1,5 @@
 //! Claims a dead letter inside its handler's transaction.
 
-use anyhow::anyhow;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
@@ -39,8 +38,8 @@ impl Letter {
 
     /// Replaces the dead letter and its inbox row with a new claim. This takes effect only if the transaction commits.
     ///
-    /// # Errors
-    /// A rejection if the inbox row has expired, because a duplicate could not be detected.
+    /// The inbox row may have expired. The dead letter alone shows that the delivery has had no effect, because the transaction
+    /// of that effect removes it.
     pub(crate) async fn claim(
         &self,
         connection: &mut PgConnection,
@@ -62,18 +61,14 @@ impl Letter {
         if let Some(event) = self.earlier(connection, subscriber, incoming, &keys, locked.stream_sequence).await? {
             return Ok(Claim::Behind(event));
         }
-        let was_remembered = self.remove(connection).await?;
+        self.remove(connection).await?;
         let is_claimed = insert_claim(connection, incoming, subscriber).await?;
         // Ask after writing to the inbox: a rebuild waits only for the transactions that have done so.
         if claims::is_being_rebuilt(connection, subscriber).await? {
             return Ok(Claim::Elsewhere);
         }
         failpoints::hit("redrive.after_requeue");
-        match (was_remembered, is_claimed) {
-            (true, true) => Ok(Claim::Claimed),
-            (_, false) => Ok(Claim::Duplicate),
-            (false, true) => Err(Failure::Reject(anyhow!("the inbox does not remember this delivery any more"))),
-        }
+        Ok(if is_claimed { Claim::Claimed } else { Claim::Duplicate })
     }
 
     /// Does all of [`Letter::claim`] in one statement if nothing is in the way, as in a backlog. Otherwise it changes nothing.
@@ -172,9 +167,9 @@ impl Letter {
         .await
     }
 
-    /// Removes the dead letter, and returns whether the inbox still marked the delivery as dead-lettered.
-    async fn remove(&self, connection: &mut PgConnection) -> sqlx::Result<bool> {
-        let marks = sqlx::query!(
+    /// Removes the dead letter, and its mark in the inbox.
+    async fn remove(&self, connection: &mut PgConnection) -> sqlx::Result<()> {
+        sqlx::query!(
             r#"
             with removed as (
                 delete from mesh.dead_letter where id = $1 returning event_id, subscriber
@@ -186,7 +181,7 @@ impl Letter {
         )
         .execute(connection)
         .await?;
-        Ok(marks.rows_affected() == 1)
+        Ok(())
     }
 
     /// Records the outcome in the handler's transaction, so that the operation reports a redrive if and only if it committed.

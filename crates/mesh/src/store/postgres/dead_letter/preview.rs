@@ -62,7 +62,6 @@ pub(crate) async fn known(pool: &PgPool, filter: &Filter) -> sqlx::Result<Vec<Kn
         )
         select d.id, d.subscriber, d.partition_key as key, d.state, d.reason, d.attempts,
                p.id is not null as "picked!",
-               i.event_id is not null as "remembered!",
                i.event_id is not null and i.no_effect is distinct from 'dead_letter' as "settled!",
                d.subscriber in (select name from mesh.subscriber where keeps_key_order) as "keeps_key_order!"
         from keys k

@@ -53,9 +53,7 @@ pub(crate) async fn show(pool: &PgPool, id: i64) -> sqlx::Result<Option<Details>
                (select e.event_id from mesh.dead_letter e
                 where e.subscriber = d.subscriber and e.partition_key = d.partition_key and e.state <> 'discarded'
                   and (e.stream_sequence, e.id) < (d.stream_sequence, d.id)
-                order by e.stream_sequence desc, e.id desc limit 1) as waits_for,
-               exists (select from mesh.inbox i
-                       where i.event_id = d.event_id and i.subscriber = d.subscriber) as "remembered!"
+                order by e.stream_sequence desc, e.id desc limit 1) as waits_for
         from mesh.dead_letter d
         where d.id = $1
         "#,
@@ -94,7 +92,7 @@ pub(crate) async fn show(pool: &PgPool, id: i64) -> sqlx::Result<Option<Details>
         waits_for,
         behind_count: behind.first().map_or(0, |first| first.1),
         behind: behind.into_iter().map(|(event, _)| event).collect(),
-        can_be_redriven: row.remembered,
+        can_be_redriven: true,
     }))
 }
 
