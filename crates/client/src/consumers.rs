@@ -59,8 +59,15 @@ impl Listed {
     /// # Errors
     /// Unreachable, with the names of the missing consumers.
     pub fn has_all_of(&self, declaration: &Declaration) -> anyhow::Result<()> {
-        let declared = self.missing.iter().filter(|name| declaration.consumers.contains_key(*name));
-        let silent: Vec<&str> = declared.map(String::as_str).collect();
+        self.has_all_that(|name| declaration.consumers.contains_key(name))
+    }
+
+    /// Like [`Listed::has_all_of`], for the names that `is_declared` accepts.
+    ///
+    /// # Errors
+    /// Unreachable, with the names of the missing consumers.
+    pub fn has_all_that(&self, is_declared: impl Fn(&str) -> bool) -> anyhow::Result<()> {
+        let silent: Vec<&str> = self.missing.iter().map(String::as_str).filter(|name| is_declared(name)).collect();
         if silent.is_empty() {
             return Ok(());
         }

@@ -84,6 +84,8 @@ endpoints! {
     ActPreview = "act.preview",
     /// Carries an act out.
     ActApply = "act.apply",
+    /// Lets the service go on after events that it may have missed.
+    GapAccept = "gap.accept",
 }
 
 impl Endpoint {

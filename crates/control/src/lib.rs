@@ -13,6 +13,7 @@ mod compat;
 pub mod dead;
 pub mod endpoint;
 pub mod explain;
+pub mod gap;
 pub mod heartbeat;
 pub mod holdup;
 pub mod operation;

@@ -6,6 +6,8 @@ use std::fmt;
 use envelope::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::gap::Gap;
+
 /// The state of one process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
@@ -27,6 +29,9 @@ pub struct StatusReply {
     /// Absent unless the process is the sidecar of a program, of release 0.4.0 or later.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub versions: Option<Versions>,
+    /// Present while the process delivers nothing, because it may have missed events.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gap: Option<Gap>,
 }
 
 /// The versions of a sidecar and of its program's library.

@@ -7,6 +7,7 @@ mod api;
 mod bucket;
 mod consumer;
 mod credentials;
+pub mod retention;
 mod space;
 mod subscribers;
 

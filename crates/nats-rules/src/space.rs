@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::{duration, limit};
+use crate::{duration, limit, retention};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const DAY: Duration = Duration::from_secs(86_400);
@@ -55,7 +55,8 @@ impl Usage {
             capacity: limit(config, "max_bytes").into_iter().chain(by_count).min(),
             message_bytes,
             last_sequence: info["state"]["last_seq"].as_u64()?,
-            max_age: duration(config, "max_age"),
+            // An extension grows with the wait of a consumer, so nothing expires while it lasts.
+            max_age: duration(config, "max_age").filter(|_| retention::extension(config).is_zero()),
             age: (now - time("created")?).try_into().unwrap_or_default(),
             now,
         })

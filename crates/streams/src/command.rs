@@ -85,6 +85,10 @@ impl Streams {
     pub async fn run(self, target: &Target, project: Option<&Project>, format: Format) -> anyhow::Result<Outcome> {
         let folders = match &self.verb {
             Verb::Plan(folders) | Verb::Diff(folders) | Verb::Apply(folders) => folders,
+            Verb::Retain => return self.patience.retry(async || retain(target, format).await).await,
+            Verb::AcceptGap(accept) => {
+                return accept.clone().run(&Broker::connect(target, OPERATOR).await?, format).await;
+            }
             Verb::Rewind(rewind) => return rewind.clone().run(&Broker::connect(target, OPERATOR).await?, format).await,
         };
         self.patience.retry(async || self.attempt(folders, target, project, format).await).await
@@ -116,6 +120,11 @@ impl Streams {
         let is_diff = matches!(self.verb, Verb::Diff(_));
         Ok(Outcome::from_answer(if is_diff { report.is_clean() } else { !report.is_refused() }))
     }
+}
+
+async fn retain(target: &Target, format: Format) -> anyhow::Result<Outcome> {
+    format.print(&crate::retention::retain(&Broker::connect(target, OPERATOR).await?).await?)?;
+    Ok(Outcome::Yes)
 }
 
 /// Accepts an empty text too, which is how a template leaves a variable unset.

@@ -5,6 +5,7 @@
 //!
 //! This crate is a part of `meshctl`, and has no stable interface of its own.
 
+mod accept_gap;
 mod account;
 mod additions;
 mod command;
@@ -17,6 +18,7 @@ mod ownership;
 mod patience;
 pub mod plan;
 mod requirements;
+pub mod retention;
 mod review;
 pub mod rewind;
 mod rules;
@@ -40,6 +42,7 @@ use project::nats::{Config, Declaration};
 use serde::Serialize;
 use serde_json::Value;
 
+pub use accept_gap::AcceptGap;
 pub use command::Streams;
 pub use install::{Stored, compare, install};
 pub use plan::{Action, AssetKind, AssetPlan, Live, Plan};
@@ -97,6 +100,17 @@ pub enum Verb {
     /// `--to start` gives the service the stream's whole history. If you use a bare `nats consumer reset` instead of this command, stop
     /// the service first.
     Rewind(Rewind),
+    /// Keep events for as long as a declared consumer needs them; run it every hour, as the chart `mesh` does
+    ///
+    /// Three days before a waiting event would expire, this raises the stream's `max_age`, and that of the inbox buckets. Once the
+    /// consumer has caught up or is retired, it lowers them to their declarations. Services keep their inboxes and their published
+    /// events longer meanwhile. The longer age is no drift, and `apply` leaves it.
+    Retain,
+    /// Let a service go on that has stopped delivering, because events may have expired before it read them
+    ///
+    /// `doctor` names the span of time. The events do not come back, so make up for them first. The service records the span, who
+    /// accepted it and why. This also does what `retain` does, so that no more events expire while the service resumes.
+    AcceptGap(AcceptGap),
 }
 
 /// The folder with the NATS declarations.
@@ -167,9 +181,9 @@ pub async fn plan(broker: &Broker, declaration: &Declaration) -> anyhow::Result<
     review::plan(broker, &effective(declaration, &live), &live).await
 }
 
-/// The configurations to send: the declared ones, with the replicas and the subscribers that the server keeps.
+/// The configurations to send: the declared ones, with the replicas, the retention and the subscribers that the server keeps.
 fn effective(declaration: &Declaration, live: &Live) -> Declaration {
-    subscribers::merged(copies::kept(&fields::normalised(declaration), live), live)
+    subscribers::merged(retention::kept(copies::kept(&fields::normalised(declaration), live), live), live)
 }
 
 /// Applies the declaration, or changes nothing if any change would lose data.

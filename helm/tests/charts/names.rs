@@ -110,7 +110,7 @@ fn the_longest_release_has_valid_and_distinct_names() {
         let manifest = super::render_once(helm(), chart, &with_longest_release(values)).manifest;
         let mut seen = BTreeSet::new();
         for object in manifest.objects() {
-            let limit = if ["Job", "StatefulSet"].contains(&object.kind()) { 52 } else { 63 };
+            let limit = if ["CronJob", "Job", "StatefulSet"].contains(&object.kind()) { 52 } else { 63 };
             let limit = if object.kind() == "Secret" { 253 } else { limit };
             assert!(object.name().len() <= limit, "{chart}, {case}: {object:?}");
             assert!(seen.insert((object.kind(), object.name())), "{chart}, {case}: {object:?} is there twice");

@@ -171,7 +171,10 @@ fn pod_labels_and_annotations_are_on_every_pod() {
             service(&[team, "relay.mode=deployment", "migrations.mode=hook"]),
             &["Deployment", "Deployment", "Job", "Pod"][..],
         ),
-        (mesh(&[team, "global.devStack.enabled=true"]), &["Job", "Job", "Pod", "StatefulSet", "StatefulSet"]),
+        (
+            mesh(&[team, "global.devStack.enabled=true"]),
+            &["CronJob", "Job", "Job", "Pod", "StatefulSet", "StatefulSet"],
+        ),
     ];
     for (rendering, expected) in cases {
         let mut kinds: Vec<&str> = rendering.manifest.workloads().map(Object::kind).collect();
@@ -186,7 +189,11 @@ fn pod_labels_and_annotations_are_on_every_pod() {
 
 /// The metadata of a workload's pod.
 fn metadata(workload: &Object) -> &Value {
-    workload.at(if workload.kind() == "Pod" { "/metadata" } else { "/spec/template/metadata" })
+    workload.at(match workload.kind() {
+        "Pod" => "/metadata",
+        "CronJob" => "/spec/jobTemplate/spec/template/metadata",
+        _ => "/spec/template/metadata",
+    })
 }
 
 /// Strict YAML parsers, including ours, refuse a duplicate key; lenient ones would let the team's label override a selector

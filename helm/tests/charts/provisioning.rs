@@ -86,6 +86,18 @@ fn the_age_of_the_stream_is_in_nanoseconds() {
     );
 }
 
+#[test]
+fn unread_events_are_retained_every_hour_with_the_key_of_the_job() {
+    let manifest = mesh(&[]).manifest;
+    let (retain, apply) = (manifest.of("CronJob")[0], manifest.of("Job")[0]);
+    assert_eq!(retain.at("/spec/schedule"), "17 * * * *");
+    let container = retain.container("streams");
+    assert_eq!(container["args"], json!(["streams", "retain", "--wait", "300"]));
+    let of_apply = apply.container("streams")["env"].as_array().unwrap();
+    assert_eq!(container["env"].as_array().unwrap()[..], of_apply[..of_apply.len() - 1], "all but the owner");
+    assert!(mesh(&["provisioning.mode=nack"]).manifest.of("CronJob").is_empty());
+}
+
 /// A service without a database refuses to start if its inbox expires while an event can still be redelivered.
 #[test]
 fn inbox_retention_is_at_least_twice_the_age_of_the_stream() {

@@ -81,6 +81,7 @@ impl Object {
     pub fn pod(&self) -> &Value {
         match self.kind() {
             "Pod" => self.at("/spec"),
+            "CronJob" => self.at("/spec/jobTemplate/spec/template/spec"),
             _ => self.at("/spec/template/spec"),
         }
     }

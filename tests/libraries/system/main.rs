@@ -20,6 +20,7 @@ mod own_servers;
 mod packages;
 mod released;
 mod replays;
+mod retention;
 mod sagas;
 mod sidecar;
 mod starts;

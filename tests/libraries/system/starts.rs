@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 use testkit::ChildProcess;
 use tokio::net::TcpListener;
 
-const CHARGE: &str = "subscribers.charge = { event = 'shop.placed.v1', url = '/charge' }\n";
+pub(crate) const CHARGE: &str = "subscribers.charge = { event = 'shop.placed.v1', url = '/charge' }\n";
 
 /// Starts a program that answers every request, and returns its address.
-async fn program() -> String {
+pub(crate) async fn program() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async { axum::serve(listener, axum::Router::new().fallback(async || "")).await });

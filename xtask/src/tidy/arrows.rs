@@ -39,7 +39,7 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
         "crates/client",
         &["cli-base", "contracts", "control", "envelope", "flows", "mesh", "nats-rules", "project", "replay"],
     ),
-    ("crates/streams", &["cli-base", "client", "contracts", "envelope", "flows", "nats-rules", "project"]),
+    ("crates/streams", &["cli-base", "client", "contracts", "control", "envelope", "flows", "nats-rules", "project"]),
     // `testkit` only in tests.
     ("crates/sidecar", &["cli-base", "contracts", "control", "envelope", "mesh", "replay", "testkit"]),
     (

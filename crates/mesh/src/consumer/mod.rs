@@ -11,6 +11,7 @@ mod backlog;
 mod catch_up;
 mod declarations;
 mod durable;
+mod gaps;
 mod gate;
 mod message;
 mod peers;
@@ -38,6 +39,7 @@ use crate::delivery::{Delivery, Inbox, Registry};
 use crate::nats::{Broker, answers};
 use ack_batch::AckBatch;
 use declarations::Declarations;
+use gaps::Gaps;
 use gate::Gate;
 use message::{Arrived, Pending};
 use pin::Pin;
@@ -70,6 +72,7 @@ pub(crate) struct Consumer<I: Inbox> {
     registry: Registry<I::Context>,
     delivery: Delivery<I>,
     declarations: Declarations<I::Context>,
+    gaps: Gaps,
     readiness: Readiness,
     gate: Arc<Gate>,
     lanes: Lanes<Pending<I::Context>>,
@@ -106,6 +109,12 @@ impl<I: Inbox> Consumer<I> {
                 Arc::clone(&broker),
                 registry.clone(),
                 delivery.clone(),
+                readiness.clone(),
+            ),
+            gaps: Gaps::watch(
+                delivery.inbox.clone(),
+                Arc::clone(&delivery.context),
+                Arc::clone(&broker),
                 readiness.clone(),
             ),
             broker,
@@ -159,6 +168,7 @@ impl<I: Inbox> Consumer<I> {
                 () = self.gate.opened(), if !self.gate.is_open() => {}
                 () = context.history.verified(), if !is_verified => {}
                 () = self.declarations.until_current(), if !is_declared => {}
+                () = self.gaps.looked() => {}
                 () = context.links.back(), if self.is_paused => (self.is_paused, self.last_message) = (false, Instant::now()),
                 _ = progress.tick() => {
                     self.keep_alive().await;
@@ -175,6 +185,7 @@ impl<I: Inbox> Consumer<I> {
         }
         self.update_share(true).await;
         self.leave_pull().await;
+        self.gaps.finish().await;
     }
 
     async fn follow(&mut self, next: NextStep) {
@@ -194,6 +205,7 @@ impl<I: Inbox> Consumer<I> {
         self.last_message = Instant::now();
         self.empty_pulls = 0;
         self.declarations.note_arrival(&message.subject, self.last_message);
+        self.gaps.note_arrival(self.last_message);
         let arrived = match Arrived::new(message, self.name) {
             Ok(arrived) => arrived,
             Err(error) => return tracing::error!(%error, "ignored a message that is not from the durable consumer"),

@@ -152,7 +152,9 @@ impl<I: Inbox> Consumer<I> {
 
     /// Whether this replica has a use for more messages.
     pub(super) fn wants_more(&self) -> bool {
-        !self.is_paused && self.replica.as_ref().is_none_or(|replica| replica.share.buckets() > 0)
+        !self.is_paused
+            && self.gaps.may_pull()
+            && self.replica.as_ref().is_none_or(|replica| replica.share.buckets() > 0)
     }
 
     /// Rebuilds a pull that receives nothing although the server reports pending messages, or whose consumer now asks for

@@ -159,7 +159,7 @@ async fn deliver<I: Inbox>(delivery: Delivery<I>, mut messages: Messages<I::Cont
 impl<I: Inbox> Consumer<I> {
     pub(super) fn start_workers(&mut self) {
         let Some(declared) = self.declarations.current() else { return };
-        while self.gate.is_open() && self.delivery.context.history.is_verified() {
+        while self.gate.is_open() && self.gaps.may_start() && self.delivery.context.history.is_verified() {
             let mut backlogs = self.lanes.start_parking(|pending| pending.may_queue(&self.delivery));
             backlogs.iter_mut().flatten().for_each(|pending| pending.add_absent(&declared.absent));
             if !backlogs.is_empty() {

@@ -14,7 +14,7 @@ use super::content::Content;
 use super::dead_letter::DeadLetter;
 use super::registry::Prepared;
 use super::verdict::Outage;
-use super::{Attempts, ErasedSubscriber, Incoming, Next, OrderSetting, Outcome, Verdict, Waiting};
+use super::{Attempts, ErasedSubscriber, Incoming, Next, OrderSetting, Outcome, ReadPosition, Verdict, Waiting};
 use crate::handler::failure::Failure;
 use crate::handler::rate::Rate;
 use crate::handler::tx::{FoundRows, Tx};
@@ -169,6 +169,15 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
     ) -> impl Future<Output = Result<Option<Duration>, Outage>> + Send {
         async { Ok(None) }
     }
+
+    /// How far the service has settled the stream, if that was ever stored.
+    fn read_position(&self) -> impl Future<Output = Result<Option<ReadPosition>, Outage>> + Send;
+
+    /// Stores the position, unless a later one is stored.
+    fn store_read_position(&self, position: ReadPosition) -> impl Future<Output = Result<(), Outage>> + Send;
+
+    /// The sequence at which a stream that starts at `first` would start if nothing had been erased from it.
+    fn unexpired_from(&self, first: u64) -> impl Future<Output = Result<u64, Outage>> + Send;
 
     /// Checks that the store is available.
     fn probe(&self) -> impl Future<Output = Result<(), Outage>> + Send;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use async_nats::jetstream::stream::{DiscardPolicy, RetentionPolicy};
 use envelope::{RawMessage, Timestamp};
+use nats_rules::{Config, duration, limit, retention, text};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -53,6 +53,10 @@ pub(crate) struct StreamState {
     pub(crate) last_stored_at: OffsetDateTime,
     /// How long the stream keeps a message; `None` is for ever.
     pub(crate) max_age: Option<Duration>,
+    /// The part of `max_age` that is beyond the declared one, while a consumer is far behind.
+    pub(crate) extension: Duration,
+    /// By the server's clock.
+    pub(crate) read_at: OffsetDateTime,
     /// Whether messages are removed only by age, as declared, and not to make room or because they were consumed.
     pub(crate) only_ages: bool,
     pub(crate) consumer: Option<ConsumerPosition>,
@@ -304,19 +308,12 @@ fn unavailable(why: impl std::fmt::Display) -> StreamError {
 struct StreamInfo {
     #[serde(with = "rfc3339")]
     created: OffsetDateTime,
-    config: Limits,
+    #[serde(default, with = "rfc3339::option")]
+    ts: Option<OffsetDateTime>,
+    config: Config,
     state: Contents,
     #[serde(default)]
     cluster: Cluster,
-}
-
-#[derive(Deserialize)]
-struct Limits {
-    retention: RetentionPolicy,
-    discard: DiscardPolicy,
-    /// In nanoseconds; 0 is for ever.
-    max_age: u64,
-    max_msgs_per_subject: i64,
 }
 
 #[derive(Deserialize)]
@@ -338,7 +335,7 @@ struct Contents {
 
 impl StreamState {
     fn of(stream: &StreamInfo, consumer: Option<&ConsumerInfo>) -> Result<Self, StreamError> {
-        let StreamInfo { created, config, state, cluster } = stream;
+        let StreamInfo { created, ts, config, state, cluster } = stream;
         // A server of a cluster that has just restarted can answer before the consumer's leader, with a position of zero.
         // Recovery would conclude that nothing was delivered, and so that no delivery was lost.
         if !cluster.replicas.is_empty() && consumer.is_some_and(|consumer| consumer.cluster.leader.is_none()) {
@@ -350,10 +347,12 @@ impl StreamState {
             first_stored_at: (state.messages > 0).then_some(state.first_ts),
             last_sequence: state.last_seq,
             last_stored_at: state.last_ts,
-            max_age: (config.max_age > 0).then(|| Duration::from_nanos(config.max_age)),
-            only_ages: config.retention == RetentionPolicy::Limits
-                && config.discard == DiscardPolicy::New
-                && config.max_msgs_per_subject <= 0,
+            max_age: duration(config, "max_age"),
+            extension: retention::extension(config),
+            read_at: ts.unwrap_or(state.last_ts),
+            only_ages: text(config, "retention") == Some("limits")
+                && text(config, "discard") == Some("new")
+                && limit(config, "max_msgs_per_subject").is_none(),
             consumer: consumer.map(ConsumerPosition::of),
         })
     }
@@ -392,6 +391,8 @@ pub(crate) fn stream_of(first: u64, last: u64) -> StreamState {
         last_sequence: last,
         last_stored_at: at(last),
         max_age: None,
+        extension: Duration::ZERO,
+        read_at: at(last),
         only_ages: true,
         consumer: None,
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use control::dead::{Details, Filter, Page, Preview};
 use control::explain::{Blocked, Delivered};
+use control::gap::Acceptance;
 use control::operation::{Action, Overview, Progress, StartRequest};
 use control::rehearsal::Rehearsal;
 use control::subscriber::Pause;
@@ -37,6 +38,9 @@ pub(crate) trait Records: Inbox {
         subscriber: &str,
         pause: Option<&Pause>,
     ) -> impl Future<Output = Result<(), OperationError>> + Send;
+
+    /// Records for good that an operator has accepted a gap.
+    fn record_gap(&self, acceptance: &Acceptance) -> impl Future<Output = Result<(), OperationError>> + Send;
 
     /// Counts a subscriber's parked deliveries.
     fn parked(&self, subscriber: &str) -> impl Future<Output = Result<u64, OperationError>> + Send;

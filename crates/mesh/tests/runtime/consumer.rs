@@ -2,6 +2,7 @@
 
 mod durable;
 mod effects;
+mod gaps;
 mod key_order;
 mod late;
 mod ledger;

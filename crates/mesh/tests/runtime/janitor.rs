@@ -122,6 +122,23 @@ async fn expired_rows_are_removed_and_waiting_dead_letters_stay() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_inbox_and_the_sent_events_follow_an_extended_stream() {
+    let world = world().await;
+    let jetstream = world.jetstream().await;
+    let mut extended = jetstream.get_stream(mesh::STREAM).await.unwrap().cached_info().config.clone();
+    extended.metadata.insert("mesh.retention.declared_age".to_owned(), extended.max_age.as_nanos().to_string());
+    extended.max_age = 30 * DAY;
+    jetstream.update_stream(extended).await.unwrap();
+    execute(world.pool(), [sent(29), sent(31), settled(id_of(59, 1), 59), settled(id_of(61, 2), 61)].concat()).await;
+    let mut config = config(&world);
+    config.retention.inbox = Some(28 * DAY);
+    let running = Running::start(service(), config).await.unwrap();
+    world.until_count("select count(*) from mesh.inbox", 1).await;
+    assert_eq!(world.count("select count(*) from mesh.outbox_sent").await, 1);
+    running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn attempt_counts_of_handled_deliveries_are_removed() {
     let world = world().await;
     let counted = "insert into mesh.inbox (event_id, subscriber) select event_id, subscriber from mesh.dead_letter;

@@ -15,6 +15,7 @@ mod library;
 mod omissions;
 mod order;
 mod replies;
+mod retention;
 mod route;
 mod skipped;
 mod space;

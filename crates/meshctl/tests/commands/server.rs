@@ -6,6 +6,7 @@ mod declarations;
 mod fixtures;
 mod misdirection;
 mod replies;
+mod retention;
 
 use async_nats::jetstream::consumer::PullConsumer;
 use fixtures::{

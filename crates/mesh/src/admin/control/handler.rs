@@ -18,7 +18,7 @@ use serde::Serialize;
 
 use super::acts::Acts;
 use super::request::{Refused, read};
-use super::{blockers, holdups, joins, outbox, rebuild, sagas, subscribers};
+use super::{blockers, gaps, holdups, joins, outbox, rebuild, sagas, subscribers};
 use crate::admin::rebuild::Rebuilder;
 use crate::admin::replay::Replayer;
 use crate::base::context::ServiceContext;
@@ -95,6 +95,9 @@ impl<S: DeadLetterStore> Control<S> {
             Endpoint::RebuildStart => self.reply(rebuild::start(rebuilder()?, read(body)?).await?),
             Endpoint::RebuildShow => self.reply(rebuild::show(rebuilder()?, read(body)?).await?),
             Endpoint::DeadRehearse => self.reply(store.rehearse(&read::<RehearseRequest>(body)?.filter).await?),
+            Endpoint::GapAccept => {
+                self.reply(gaps::accept(store.records(), self.lifecycle.readiness(), read(body)?).await?)
+            }
             Endpoint::ActList if self.mesh.is_none() => self.reply(Choices::default()),
             Endpoint::ActList => self.reply(self.acts()?.list(read(body)?).await?),
             Endpoint::ActPreview => self.reply(self.acts()?.preview(read(body)?).await?),
@@ -142,7 +145,11 @@ impl<S: DeadLetterStore> Control<S> {
             });
         }
         let versions = self.lifecycle.readiness().versions();
-        StatusReply { status: Status { readiness, database_connections }, versions }
+        StatusReply {
+            status: Status { readiness, database_connections },
+            versions,
+            gap: self.lifecycle.readiness().gap(),
+        }
     }
 
     async fn explain(&self, ExplainRequest { events, keys }: ExplainRequest) -> Result<ExplainReply, Refused> {

@@ -3,6 +3,7 @@
 
 mod acts;
 mod blockers;
+mod gaps;
 mod handler;
 mod holdups;
 mod joins;

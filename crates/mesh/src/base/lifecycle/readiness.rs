@@ -3,10 +3,14 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use control::gap::Gap;
 use control::status::{CheckReport, Report, Versions};
 use tokio::time::Instant;
 
 use crate::base::metrics;
+
+/// The name of the check that fails while the service may have missed events.
+const GAP: &str = "gap";
 
 /// Something that must hold before traffic is sent to a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -67,6 +71,8 @@ struct State {
     draining: bool,
     /// Why the database, which lacks some of the service's work, cannot be used yet.
     recovery: Option<String>,
+    /// The events that the service may have missed. It stays ready, since only its deliveries wait.
+    gap: Option<Gap>,
     /// The program behind a sidecar hangs.
     program_needs_restart: bool,
     /// Those of a sidecar and its program's library, as of the latest check of the program.
@@ -80,7 +86,7 @@ impl Default for State {
     fn default() -> Self {
         let applies = |check| !matches!(check, Check::Buckets | Check::Program);
         let checks = Check::ALL.map(|check| CheckState { applies: applies(check), ..CheckState::default() });
-        Self { draining: false, recovery: None, program_needs_restart: false, versions: None, checks }
+        Self { draining: false, recovery: None, gap: None, program_needs_restart: false, versions: None, checks }
     }
 }
 
@@ -148,6 +154,16 @@ impl Readiness {
         self.lock().recovery = Some(problem);
     }
 
+    /// Returns the gap that was set before.
+    pub(crate) fn set_gap(&self, gap: Option<Gap>) -> Option<Gap> {
+        metrics::check(GAP, gap.is_none());
+        std::mem::replace(&mut self.lock().gap, gap)
+    }
+
+    pub(crate) fn gap(&self) -> Option<Gap> {
+        self.lock().gap
+    }
+
     pub(crate) fn set_versions(&self, versions: Option<Versions>) {
         self.lock().versions = versions;
     }
@@ -180,6 +196,9 @@ impl Readiness {
                 ok: failure.is_none(),
                 detail: failure.map(|failure| failure.reason),
             });
+        }
+        if let Some(gap) = state.gap {
+            checks.push(CheckReport { name: GAP.to_owned(), ok: false, detail: Some(gap.to_string()) });
         }
         if state.recovery.is_some() {
             checks.push(CheckReport { name: "recovery".to_owned(), ok: false, detail: state.recovery.clone() });

@@ -109,7 +109,7 @@ metrics! {
     SequenceGaps: Counter "key_sequence_gap_total" ["subscriber"]
         "Events that were settled after a later event of the same key and had been missing until then";
     ReadinessCheck: Gauge "readiness_check" ["check"]
-        "1 while the check passes: schema, database, broker, buckets, consumer, program. Some may fail temporarily in a ready process";
+        "1 while the check passes: schema, database, broker, buckets, consumer, program, gap. Some may fail temporarily in a ready process";
     BrokerConnected: Gauge "broker_connected" []
         "1 while the connection to NATS is responsive, else 0";
     BrokerReconnects: Counter "broker_reconnects_total" []

@@ -13,6 +13,7 @@ mod removal;
 use std::sync::Arc;
 use std::time::Duration;
 
+use nats_rules::Config;
 use sqlx::PgPool;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -124,12 +125,15 @@ impl Janitor {
             return Ok(Removed::All);
         };
         let Retention { outbox_sent, idempotency, discarded, .. } = self.retention;
-        let inbox = self.inbox_retention().await;
+        let stream = self.stream_config().await;
+        let inbox = stream.as_ref().and_then(|stream| self.inbox_retention(stream));
+        // The events that the stream keeps for a consumer may have to be published again too.
+        let outbox_sent = stream.as_ref().map(|stream| outbox_sent + nats_rules::retention::extension(stream));
         let tables = [
-            (RecordKind::OutboxSent, Some(outbox_sent)),
+            (RecordKind::OutboxSent, outbox_sent),
             (RecordKind::Idempotency, Some(idempotency)),
-            (RecordKind::Requests, Some(outbox_sent)),
-            (RecordKind::FoundRows, Some(outbox_sent)),
+            (RecordKind::Requests, outbox_sent),
+            (RecordKind::FoundRows, outbox_sent),
             (RecordKind::Discarded, Some(discarded)),
             (RecordKind::Operations, Some(discarded)),
             (RecordKind::TenantRates, Some(TENANT_RATES_KEPT_FOR)),
@@ -205,29 +209,29 @@ impl Janitor {
         if self.soft.is_cancelled() || held != Some(lease) { Err(RoundError::NotOurs) } else { Ok(()) }
     }
 
-    /// Returns the current inbox retention; `None` if it is unknown or unlimited.
-    ///
-    /// The stream's `max_age` may have been raised since start-up, so it is read again and overrides a shorter setting.
-    async fn inbox_retention(&self) -> Option<Duration> {
+    /// Reads the stream's configuration, whose `max_age` may have been raised since start-up; `None` if it is unknown.
+    async fn stream_config(&self) -> Option<Config> {
         if !self.broker.events().is_connected() {
             return None;
         }
-        let age = match stream_age(&self.broker).await {
-            Ok(age) => age,
-            Err(why) => {
-                metrics::janitor_failed("stream");
-                tracing::warn!(
-                    why,
-                    "nothing is removed from the inbox: how long the stream keeps an event is not known"
-                );
-                return None;
-            }
-        };
-        inbox_retention(self.retention.inbox, age, self.retention.redrive_horizon).unwrap_or_else(|error| {
+        let config = stream_config(&self.broker).await.inspect_err(|why| {
+            metrics::janitor_failed("stream");
+            tracing::warn!(
+                why,
+                "nothing is removed from the inbox or the outbox: how long the stream keeps an event is not known"
+            );
+        });
+        config.ok()
+    }
+
+    /// Returns the current inbox retention, which overrides a shorter setting; `None` if it is unlimited.
+    fn inbox_retention(&self, stream: &Config) -> Option<Duration> {
+        if let Err(error) = check_setting(self.retention, stream) {
             metrics::janitor_failed("retention");
             tracing::error!(%error, "the inbox is kept longer than configured");
-            error.needed
-        })
+        }
+        inbox_retention(self.retention.inbox, nats_rules::duration(stream, "max_age"), self.retention.redrive_horizon)
+            .unwrap_or_else(|error| error.needed)
     }
 }
 
@@ -240,8 +244,8 @@ pub(crate) async fn check(retention: Retention, broker: &Broker) -> Result<(), I
     if retention.inbox.is_none() || !broker.events().is_connected() {
         return Ok(());
     }
-    match stream_age(broker).await {
-        Ok(age) => inbox_retention(retention.inbox, age, retention.redrive_horizon).map(drop),
+    match stream_config(broker).await {
+        Ok(stream) => check_setting(retention, &stream),
         Err(why) => {
             tracing::warn!(why, "the retention of the inbox cannot be checked yet");
             Ok(())
@@ -249,9 +253,13 @@ pub(crate) async fn check(retention: Retention, broker: &Broker) -> Result<(), I
     }
 }
 
-/// Returns the stream's `max_age`; `None` means forever.
-async fn stream_age(broker: &Broker) -> Result<Option<Duration>, String> {
+/// The setting only has to suit the declared age. The service that an extension waits for must be able to start.
+fn check_setting(retention: Retention, stream: &Config) -> Result<(), InboxTooShort> {
+    inbox_retention(retention.inbox, nats_rules::retention::declared_age(stream), retention.redrive_horizon).map(drop)
+}
+
+async fn stream_config(broker: &Broker) -> Result<Config, String> {
     let stream = broker.connection().jetstream.get_stream(STREAM).await;
     let stream = stream.map_err(|error| format!("stream {STREAM}: {error}"))?;
-    Ok(Some(stream.cached_info().config.max_age).filter(|age| !age.is_zero()))
+    Ok(serde_json::json!(stream.cached_info().config).as_object().cloned().unwrap_or_default())
 }

@@ -250,9 +250,7 @@ impl Reconciler {
         lease: TaskLease,
     ) -> Result<(), TickError> {
         let now = state::begin(self.sessions.pool(), cause).await?;
-        let kept = stream_state.max_age.map_or(self.settings.kept, |age| age.min(self.settings.kept));
-        let expired = now.checked_sub(kept.try_into().unwrap_or(time::Duration::MAX));
-        let expired = expired.unwrap_or(OffsetDateTime::UNIX_EPOCH);
+        let expired = expired_before(now, self.settings.kept, &stream_state);
         let mut comparison = Comparison {
             pool: self.sessions.pool(),
             context: &self.context,
@@ -308,6 +306,17 @@ impl Reconciler {
         );
         Ok(state::fail(self.sessions.pool(), progress, &error.to_string()).await?)
     }
+}
+
+/// The time before which a sent event may be missing from the stream. `kept` is the retention of `outbox_sent`.
+fn expired_before(now: OffsetDateTime, kept: Duration, stream: &StreamState) -> OffsetDateTime {
+    let before = |age: Duration| {
+        now.checked_sub(age.try_into().unwrap_or(time::Duration::MAX)).unwrap_or(OffsetDateTime::UNIX_EPOCH)
+    };
+    let usual = stream.max_age.map_or(kept, |age| age.saturating_sub(stream.extension).min(kept));
+    // An extension does not bring back what had expired before it.
+    let oldest = stream.first_stored_at.unwrap_or(now);
+    oldest.max(before(usual.saturating_add(stream.extension))).min(before(usual))
 }
 
 fn log(cause: Cause, progress: Progress) {

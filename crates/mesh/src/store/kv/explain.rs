@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use control::explain::{Blocked, Blocker, Delivered};
+use control::gap::Acceptance;
 use control::subscriber::{PAUSED, Pause};
 use sqlx::PgPool;
 use uuid::Uuid;
@@ -111,6 +112,10 @@ impl Records for KvInbox {
 
     async fn set_pause(&self, subscriber: &str, pause: Option<&Pause>) -> Result<(), OperationError> {
         Ok(self.pacing.set_pause(subscriber, pause).await?)
+    }
+
+    async fn record_gap(&self, acceptance: &Acceptance) -> Result<(), OperationError> {
+        Ok(super::read_position::record(self.letters().bucket(), acceptance).await?)
     }
 
     async fn parked(&self, subscriber: &str) -> Result<u64, OperationError> {

@@ -11,12 +11,14 @@ use super::dead_letters::Letters;
 use super::entry::{self, Begin, Claim, Entry, FailedAttempt, Redrive, Requeue, State};
 use super::pacing::KvPacing;
 use super::standing::RevisionAges;
-use super::{DEAD, INBOX};
+use super::{DEAD, INBOX, read_position};
 use crate::base::context::ServiceContext;
 use crate::base::failpoints;
 use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
-use crate::delivery::{Attempts, Begun, Ended, Execution, Inbox, Incoming, Next, Outage, Prepared, Verdict};
+use crate::delivery::{
+    Attempts, Begun, Ended, Execution, Inbox, Incoming, Next, Outage, Prepared, ReadPosition, Verdict,
+};
 use crate::handler::kv::Kv;
 use crate::handler::rate::Rate;
 use crate::handler::subscriber::Handled;
@@ -313,6 +315,18 @@ impl Inbox for KvInbox {
 
     async fn reserve_start(&self, subscriber: &str, rate: Rate, within: Duration) -> Result<Option<Duration>, Outage> {
         Ok(self.pacing.reserve_start(subscriber, rate, within).await?)
+    }
+
+    async fn read_position(&self) -> Result<Option<ReadPosition>, Outage> {
+        Ok(read_position::load(self.letters.bucket()).await?)
+    }
+
+    async fn store_read_position(&self, position: ReadPosition) -> Result<(), Outage> {
+        Ok(read_position::store(self.letters.bucket(), position).await?)
+    }
+
+    async fn unexpired_from(&self, first: u64) -> Result<u64, Outage> {
+        Ok(read_position::unexpired_from(self.letters.bucket(), first).await?)
     }
 
     async fn probe(&self) -> Result<(), Outage> {

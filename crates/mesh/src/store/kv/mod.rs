@@ -20,6 +20,7 @@ pub(crate) mod erasure;
 pub(crate) mod explain;
 pub(crate) mod inbox;
 mod pacing;
+mod read_position;
 pub(crate) mod redrive;
 mod standing;
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::explain::{Blocked, Delivered};
+use control::gap::Acceptance;
 use control::subscriber::Pause;
 use futures_util::FutureExt;
 use sqlx::PgPool;
@@ -15,14 +16,14 @@ use super::batch::{self};
 use super::calls::{self, Called};
 use super::claims::{self, Claim};
 use super::dead_letter::{self, Letter};
-use super::{SqlInbox, explain, found_rows, held, key_order, pacing};
+use super::{SqlInbox, erasure, explain, found_rows, held, key_order, pacing, read_position};
 use crate::base::failpoints;
 use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
 use crate::delivery::registry::Prepared;
 use crate::delivery::{
-    Attempts, BatchError, Begun, Ended, Execution, Inbox, Incoming, Next, OrderSetting, Outage, Outcome, Unit, Verdict,
-    Waiting,
+    Attempts, BatchError, Begun, Ended, Execution, Inbox, Incoming, Next, OrderSetting, Outage, Outcome, ReadPosition,
+    Unit, Verdict, Waiting,
 };
 use crate::handler::failure::Failure;
 use crate::handler::rate::Rate;
@@ -181,6 +182,18 @@ impl Inbox for SqlInbox {
         self.ask(super::give_up::time_left(&self.pool, event_id, subscriber, limit)).await
     }
 
+    async fn read_position(&self) -> Result<Option<ReadPosition>, Outage> {
+        self.ask(read_position::load(&self.pool)).await
+    }
+
+    async fn store_read_position(&self, position: ReadPosition) -> Result<(), Outage> {
+        self.ask(read_position::store(&self.pool, position)).await
+    }
+
+    async fn unexpired_from(&self, first: u64) -> Result<u64, Outage> {
+        self.ask(erasure::gaps::unexpired_from(&self.pool, first)).await
+    }
+
     async fn probe(&self) -> Result<(), Outage> {
         self.ask(sqlx::query_scalar!("select 1 as one").fetch_one(&self.pool)).await?;
         Ok(())
@@ -324,6 +337,10 @@ impl Records for SqlInbox {
 
     async fn set_pause(&self, subscriber: &str, pause: Option<&Pause>) -> Result<(), OperationError> {
         Ok(pacing::set_pause(&self.pool, subscriber, pause).await?)
+    }
+
+    async fn record_gap(&self, acceptance: &Acceptance) -> Result<(), OperationError> {
+        Ok(read_position::record(&self.pool, acceptance).await?)
     }
 
     async fn parked(&self, subscriber: &str) -> Result<u64, OperationError> {

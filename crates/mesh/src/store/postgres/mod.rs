@@ -23,6 +23,7 @@ pub(crate) mod inbox;
 mod key_order;
 pub(crate) mod lease;
 mod pacing;
+mod read_position;
 pub(crate) mod rebuild;
 mod rehearsal;
 mod remote;

@@ -106,14 +106,16 @@ async fn an_ended_saga_does_not_start_again_after_the_janitor_has_run() {
     let bed = TestBed::new(service().saga::<Trip>(), world.pool().clone());
     let trip_id = Uuid::from_u128(1);
     bed.deliver(&FlightRefused { trip_id }).await.unwrap();
+    assert_eq!(bed.published::<TripCancelled>().await.unwrap().len(), 1);
     execute(world.pool(), "update mesh.saga_state set quiet_from = quiet_from - interval '1 year'").await;
     execute(world.pool(), "update mesh.saga_step set handled_at = handled_at - interval '1 year'").await;
 
     let janitor = world.run(service()).await;
     world.until_count("select count(*) from mesh.saga_step", 0).await;
+    world.until_published().await;
     janitor.stop().await.unwrap();
     bed.deliver(&HotelRefused { trip_id }).await.unwrap();
-    assert_eq!(bed.published::<TripCancelled>().await.unwrap().len(), 1);
+    assert!(bed.published::<TripCancelled>().await.unwrap().is_empty(), "the trip is cancelled once");
 
     let refused = Running::start(service().saga::<Tally>().saga::<Lines>(), world.config()).await.unwrap_err();
     assert_eq!(refused.to_string(), "two sagas are named tally: rename one");

@@ -21,7 +21,7 @@ use super::checks;
 use super::expected::{Expected, Local};
 use super::{
     Check, Finding, State, accounts, certificates, connections, contracts, dead_letters, library, omissions, order,
-    replies, route, space, subscribers,
+    replies, retention, route, space, subscribers,
 };
 use crate::commands::outbox;
 
@@ -80,7 +80,7 @@ pub(super) async fn all(
         found.extend(contracts::check(&broker, &expected.installed).await);
     }
     if info.is_ok() {
-        found.push(space::check(&broker, stream, async { varz(monitor_url?).await.ok() }).await);
+        found.extend(stored(&broker, stream, monitor_url).await);
     }
     let consumers = declaration.consumers.iter().filter(|_| is_there);
     let deliveries = join_all(consumers.map(|(service, config)| pulling(&broker, stream, service, config)));
@@ -91,6 +91,21 @@ pub(super) async fn all(
     found.extend(deliveries);
     found.extend(services);
     Ok(found)
+}
+
+/// Checks the stream's space, and the consumers for which it keeps events.
+async fn stored(broker: &Broker, stream: &str, monitor_url: Option<&str>) -> Vec<Check> {
+    let retained = streams::retention::inspect(broker).await;
+    let kept_for = retained.as_ref().ok().filter(|it| it.is_extended).map_or(&[][..], |it| &it.behind);
+    let mut found = vec![space::check(broker, stream, kept_for, async { varz(monitor_url?).await.ok() }).await];
+    match &retained {
+        Ok(retained) => found.extend(retention::abandoned(retained)),
+        Err(error) => {
+            let detail = format!("cannot be read: {error:#}");
+            found.push(Check::skipped(Finding::RetentionUnknown, format!("retention of {stream}"), detail));
+        }
+    }
+    found
 }
 
 fn is_token(target: &Target) -> bool {
@@ -226,6 +241,7 @@ async fn examine_service(
     let has_failed = replicas.state == State::Failed;
     let mut found = vec![replicas];
     let answers = answers.as_deref().unwrap_or_default();
+    found.extend(retention::gap(service, answers));
     found.extend(library::check(service, answers));
     found.extend(order::check(broker, service, answers.len()).await);
     if endpoints.contains(Endpoint::DeadList.name()) {

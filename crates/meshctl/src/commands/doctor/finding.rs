@@ -58,6 +58,12 @@ pub(super) enum Finding {
     StreamFilling,
     /// The stream is full, so events wait in the outboxes.
     StreamFull,
+    /// The age of the consumers' waiting events cannot be read.
+    RetentionUnknown,
+    /// A consumer's events have waited for nearly the stream's declared age, or longer.
+    ConsumerAbandoned,
+    /// Events may have expired before a service read them, so it delivers nothing.
+    EventsExpired,
     /// The consumer's state cannot be read.
     DeliveryUnseen,
     /// Events are pending and no replica pulls them.

@@ -6,8 +6,9 @@ use anyhow::Context;
 use client::broker::Broker;
 use nats_rules::{Forecast, Usage};
 use serde_json::{Value, json};
+use streams::retention::Behind;
 
-use super::{Check, Finding};
+use super::{Check, Finding, retention};
 
 /// The same thresholds as in the alert `MeshStreamFilling`.
 const WARN_AHEAD: Duration = Duration::from_secs(7 * 86_400);
@@ -15,12 +16,22 @@ const WARN_USED: f64 = 0.9;
 const REMEDY: &str = "give it more space, or keep events for fewer days (docs/runbooks/MeshStreamFilling.md)";
 
 /// `varz` is the monitoring endpoint's reply. Only it shows the server's own limit, which ends a stream that has none.
-pub(super) async fn check(broker: &Broker, stream: &str, varz: impl Future<Output = Option<Value>>) -> Check {
+/// `kept_for` are the consumers for which the stream keeps events longer than declared.
+pub(super) async fn check(
+    broker: &Broker,
+    stream: &str,
+    kept_for: &[Behind],
+    varz: impl Future<Output = Option<Value>>,
+) -> Check {
     let name = format!("space of {stream}");
-    match measure(broker, stream, varz).await {
+    let mut check = match measure(broker, stream, varz).await {
         Ok((usage, forecast)) => judge(name, &usage, forecast),
         Err(error) => Check::skipped(Finding::SpaceUnknown, name, format!("cannot be forecast: {error:#}")),
+    };
+    for behind in kept_for {
+        check.detail = format!("{}; nothing expires while {behind}: {}", check.detail, retention::remedy(behind));
     }
+    check
 }
 
 async fn measure(

@@ -111,7 +111,11 @@ fn a_redrive_is_decided_for_every_entry_state() {
     let other = Redrive::Operation(Uuid::from_u128(8));
     // the entry, what an operation gets before and after a claim has lapsed, what an automatic retry gets likewise
     let table = [
-        (None, [write(1, OPERATION), write(1, OPERATION)], [write(1, Redrive::Automatic), write(1, Redrive::Automatic)]),
+        (
+            None,
+            [write(1, OPERATION), write(1, OPERATION)],
+            [write(1, Redrive::Automatic), write(1, Redrive::Automatic)],
+        ),
         (
             Some(entry(DeadLettered, 3, OTHER)),
             [write(4, OPERATION), write(4, OPERATION)],

@@ -134,6 +134,39 @@ end
 $$;
 grant execute on routine mesh.note_lone_claim(uuid,text) to public;
 
+create or replace function mesh.reopen_dead_letter(letter jsonb) returns boolean language plpgsql
+set search_path = pg_catalog, pg_temp as $$
+declare
+    redrive   constant uuid := letter #>> '{item,operation_id}';
+    item      constant integer := letter #>> '{item,position}';
+    locked    record;
+begin
+    select d.id, d.event_id, d.subscriber into locked from mesh.dead_letter d
+    where d.id = (letter ->> 'id')::bigint
+      and (d.state <> 'discarded' or exists (select from mesh.operation_item i
+                                             where i.operation_id = redrive and i.position = item and i.outcome is null))
+    for update of d skip locked;
+    if not found then
+        return false;
+    end if;
+    -- The mark of an old dead letter has expired. Any other row shows that the delivery is settled.
+    delete from mesh.inbox where event_id = locked.event_id and subscriber = locked.subscriber and no_effect = 'dead_letter';
+    if exists (select from mesh.inbox where event_id = locked.event_id and subscriber = locked.subscriber) then
+        return false;
+    end if;
+    -- Arms `mesh.refuse_divergence`. `mesh.publish` removes such a dead letter with the last of its held events.
+    update mesh.held_event set stream_sequence = stream_sequence
+    where letter_event_id = locked.event_id and subscriber = locked.subscriber;
+    if not found then
+        delete from mesh.dead_letter where id = locked.id;
+    end if;
+    update mesh.operation_item set outcome = 'redriven', detail = null, ended_at = clock_timestamp()
+    where operation_id = redrive and position = item;
+    update mesh.operation set failures_in_row = 0, last_signature = null where operation_id = redrive;
+    return true;
+end
+$$;
+
 create or replace function mesh.look_up_claims(event_ids uuid[], subscribers text[], keys text[])
 returns table (is_settled boolean, is_claimed_alone boolean, content bigint, has_dead_letter boolean, is_rebuilding boolean, server text)
 language plpgsql volatile
