@@ -321,7 +321,7 @@ async fn mesh_publish_inherits_the_context_and_set_context_adds_to_it_until_the_
         .await
         .unwrap();
     publish(&mut db, event, with(cause(8), "ce-duetime", "2026-01-31T09:30:00.000Z")).await.unwrap();
-    publish(&mut db, event, None).await.unwrap();
+    publish(&mut db, [TYPE, "of-another-flow", &body], None).await.unwrap();
     let published = TestBed::new(service(), database.pool().clone()).published::<Answered>().await.unwrap();
     let extensions: Vec<Value> = published.into_iter().map(|(it, _)| it.extensions.into_iter().collect()).collect();
     let expected = [
