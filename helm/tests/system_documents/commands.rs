@@ -41,7 +41,7 @@ fn prepare(directory: &Path, helm: &Path) {
     fs::create_dir(directory.join("sites")).unwrap();
     fs::write(directory.join("sites/site-two.nk"), "SU\n").unwrap();
     let key = "UAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
-    let keys = json!({ "authorization": { "publicKeys": { "orders": [key] }, "accounts": "shared" }, "provisioning": { "mode": "none" } });
+    let keys = json!({ "authorization": { "publicKeys": { "orders": [key] } } });
     fs::write(directory.join("keys.json"), keys.to_string()).unwrap();
 }
 

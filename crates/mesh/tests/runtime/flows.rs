@@ -162,6 +162,12 @@ async fn in_rust_too_a_later_request_gets_the_flow_of_its_thing_and_its_context(
         assert_eq!((event.correlation_id, event.context(TENANT).ok()), (order.correlation_id, Some(5)));
     }
 
+    let region: ContextKey<String> = ContextKey::new("region");
+    let in_europe = of_tenant(5).with(region, &"eu".to_owned()).unwrap();
+    publish(&bed, &api.with_context(in_europe), &Paid { user_id: 1, order_id: 2 }).await;
+    let of_another_tenant = publish(&bed, &api.with_context(of_tenant(9)), &Returned { order_id: 2 }).await;
+    assert_eq!(FlowContext::of(&of_another_tenant), of_tenant(9));
+
     // This service has only handled an event of the flow. The ids of other teams' flows have their kind.
     let theirs = ids::with_key(user.correlation_id, "1", "77");
     bed.deliver_message(of_flow(theirs, 6), false).await;
