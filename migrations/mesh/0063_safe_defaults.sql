@@ -320,7 +320,10 @@ declare
 begin
     select jsonb_object_agg(agreed.name, agreed.value) into added
     from (select c.key, min(c.value) from mesh.flow f, jsonb_each_text(f.context) c
-          where f.flow_id = flow and not own ? c.key group by c.key having count(distinct c.value) = 1) as agreed (name, value);
+          where f.flow_id = flow and not own ? c.key
+            -- A context that contradicts the request's own may be another tenant's.
+            and not exists (select from jsonb_each_text(own) o where o.value <> f.context ->> o.key)
+          group by c.key having count(distinct c.value) = 1) as agreed (name, value);
     if added is null then
         return headers;
     elsif not (select c.is_valid from mesh.context_headers(own || added, null, false) c) then

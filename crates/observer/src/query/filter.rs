@@ -209,7 +209,7 @@ mod tests {
         let mut random = fastrand::Rng::with_seed(1);
         for _ in 0..1_000 {
             let started_at = clock::at(random.i64(..) >> random.u32(0..40));
-            let at = ListPosition { started_at, flow_id: Uuid::from_u128(random.u128(..)) };
+            let at = ListPosition { started_at, flow_id: uuid::Uuid::from_u128(random.u128(..)) };
             assert_eq!(FlowFilter::parse(&format!("cursor={}", cursor(at))).unwrap().cursor, Some(at));
         }
     }
