@@ -54,6 +54,8 @@ pub(super) fn service(settings: Settings) -> Service {
         .every(PERIOD, deadline::OrderDeadline::default())
         .every(PERIOD, deadline::WatchOverdueFlows)
         .routes(http::routes(settings))
+        .operation::<http::PlaceOrder>()
+        .operation::<http::CancelOrder>()
         .openapi(http::openapi())
 }
 
