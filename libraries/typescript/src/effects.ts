@@ -87,7 +87,7 @@ export interface RequestTx<Db, Declared extends AnyEvent = never> extends Tx<Db,
   continueFlow(key: string | number): void;
 }
 
-type Staged = Version & { key: string; key_field: string; is_entry?: true; older?: Version[]; context?: Context };
+type Staged = Version & { key: string; key_field?: string; is_entry?: true; older?: Version[]; context?: Context };
 
 /** An effect as the protocol has it. */
 export type Effect =

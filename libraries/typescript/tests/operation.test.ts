@@ -11,6 +11,7 @@ import { postgresError, recorded, send } from "./harness.ts";
 const Order = z.object({ id: z.string(), lines: z.array(z.object({ count: z.int() })).optional() });
 const Placed = event("placed", Order, { key: "id" });
 const TRACE = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+const effect = { do: "publish", type: "shop.placed.v1", revision: 1, key: "k", key_field: "id", data: { id: "k" } };
 
 await test("a request is claimed as it came, and its reply is stored with its effects", async () => {
   const { mesh, log } = recorded();
@@ -36,7 +37,6 @@ await test("a request is claimed as it came, and its reply is stored with its ef
     credentials: "",
     traceparent: TRACE,
   };
-  const effect = { do: "publish", type: "shop.placed.v1", revision: 1, key: "k", data: { id: "k" } };
   assert.deepEqual(log, [
     { claim_request: { operation: "place", route: "PUT /shops/{shop}", recorded: true, ...request } },
     { apply: { effects: [[effect]], reply: { status: 201, location: "/orders/k", body: { shop: "a/b" } } } },
@@ -200,6 +200,6 @@ await test("a publisher adds its events to the application's transaction", async
   await mesh.publisher("import", [Placed]).within("db", (tx) => tx.publish(Placed, { id: "k" }), { tenant: "acme" });
   assert.deepEqual(log, [
     { claim_request: { operation: "import", recorded: false, context: { tenant: "acme" } } },
-    { apply: { effects: [[{ do: "publish", type: "shop.placed.v1", revision: 1, key: "k", data: { id: "k" } }]] } },
+    { apply: { effects: [[effect]] } },
   ]);
 });

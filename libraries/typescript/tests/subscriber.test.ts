@@ -41,12 +41,13 @@ await test("a delivery is a claim, the handler and an apply if it is new, and a 
     type: "shop.weighed.v2",
     revision: 1,
     key: "c",
+    key_field: "id",
     data: { id: "c", grams: 2000 },
     older,
     context: { region: "eu" },
   };
   const effects = [
-    [{ do: "publish", type: "shop.done.v1", revision: 1, key: "a", data: { id: "a", count: 1 } }],
+    [{ do: "publish", type: "shop.done.v1", revision: 1, key: "a", key_field: "id", data: { id: "a", count: 1 } }],
     [
       { do: "cancel", event: "shop.done", key: "c" },
       { do: "schedule", ...scheduled, delay_ms: 90_000 },
@@ -201,9 +202,8 @@ await test("a call and a cron schedule answer with their effects, without a tran
   mesh.cron("daily", "@daily", { publishes: [Done] }, (effects, due) =>
     effects.publish(Done, { id: "k", note: due.toISOString() }),
   );
-  const answer = (note: string) => ({
-    effects: [{ do: "publish", type: "shop.done.v1", revision: 1, key: "k", data: { id: "k", note, count: 1 } }],
-  });
+  const done = { do: "publish", type: "shop.done.v1", revision: 1, key: "k", key_field: "id" };
+  const answer = (note: string) => ({ effects: [{ ...done, data: { id: "k", note, count: 1 } }] });
   assert.deepEqual((await send(mesh, PATH, ASKED, { "webhook-id": "w1" })).body, answer("w1"));
   assert.deepEqual(
     (await send(mesh, "POST /mesh/crons/daily", { due: "2027-01-04T18:00:00Z" })).body,
