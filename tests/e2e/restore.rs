@@ -85,8 +85,8 @@ fn open_orders_in_a_backup_end_as_before_instead_of_timing_out() -> Result<()> {
         restore_backup(&shop, Service::Orders).await?;
         let answer = shop.nats().admin().await?.request("$JS.API.CONSUMER.DELETE.EVT.orders", "".into()).await?;
         ensure!(serde_json::from_slice::<Value>(&answer.payload)?["success"] == true, "{answer:?}");
-        meshctl(&shop, &["streams", "apply"]).await?;
         let servers = shop.servers();
+        meshctl(&shop, &["streams", "apply", "--dir", &servers.declarations().to_string_lossy()]).await?;
         // Simulate a backup that is older than the deadlines, which are one hour in this shop.
         let age = "update flow_state set deadline_at = deadline_at - interval '1 day' where stage = 'open'";
         servers.execute(Service::Orders, age.to_owned()).await?;
