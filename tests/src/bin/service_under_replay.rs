@@ -104,6 +104,7 @@ struct NoTombstone;
 impl Subscriber for NoTombstone {
     type Event = OrderCancelled;
     const NAME: &'static str = RefundCancelledOrder::NAME;
+    const PUBLISHES: mesh::Publishes = RefundCancelledOrder::PUBLISHES;
 
     async fn handle(&self, tx: &mut Tx, received: Received<OrderCancelled>) -> Result<Handled, Failure> {
         if store::lock(tx, received.event.order_id).await?.is_none() {
