@@ -140,7 +140,7 @@ async fn apply_all(connection: &mut PgConnection, service: &Migrator) -> Result<
 /// A concurrent index waits for every older transaction of the database, even for one that reads other tables. Nobody uses the
 /// tables of a first migration yet, so there the index is built the ordinary way. The checksum stays that of the file.
 fn build_index_at_once(migration: &mut Migration) {
-    let ordinary = migration.sql.as_str().replace("create index concurrently", "create index");
+    let ordinary = migration.sql.as_str().replace(" index concurrently", " index");
     migration.sql = AssertSqlSafe(ordinary).into_sql_str();
 }
 
