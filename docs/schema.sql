@@ -6,9 +6,9 @@ create type mesh.effect as (place bigint, action text, event text, key text, ver
 
 create domain mesh.event_type as text;
 
-create type mesh.sent_effect as (do text, type text, revision integer, key text, data json, older json, context jsonb, delay_ms numeric, due_at timestamp with time zone, event text, starts_flow boolean);
+create type mesh.sent_effect as (do text, type text, revision integer, key text, data json, older json, context jsonb, delay_ms numeric, due_at timestamp with time zone, event text, starts_flow boolean, key_field text, is_entry boolean);
 
-create type mesh.sent_request as (operation text, route text, path jsonb, body json, context jsonb, traceparent text, idempotency_key text, recorded boolean, rerun text);
+create type mesh.sent_request as (operation text, route text, path jsonb, body json, context jsonb, traceparent text, idempotency_key text, recorded boolean, rerun text, user_id text, credentials text);
 
 create type mesh.staged as (id uuid, event_type text, key text, bucket integer, headers text, body text);
 
@@ -41,6 +41,9 @@ create table mesh.cron (
     name text not null,
     next_at timestamp with time zone not null,
     updated_at timestamp with time zone not null,
+    -- The latest missed runs that were too many to be made up
+    omission text,
+    omitted_at timestamp with time zone,
     constraint cron_pkey PRIMARY KEY (name)
 );
 
@@ -78,6 +81,8 @@ create table mesh.dead_letter (
     tenant bigint,
     -- A retry that its lane would have waited for. While it is parked, later events of its key are queued
     holds_key boolean not null default false,
+    -- A later event of its key that was handled while its subscriber was out of the key order
+    overtaken_by uuid,
     constraint dead_letter_delivery_key UNIQUE (event_id, subscriber),
     constraint dead_letter_discarded_check CHECK (((state = 'discarded'::text) = (discarded_at IS NOT NULL))),
     constraint dead_letter_pkey PRIMARY KEY (id),
@@ -108,6 +113,7 @@ CASE
     WHEN is_queued THEN ''::text
     ELSE subscriber
 END), partition_key) WHERE ((reason = ANY (ARRAY['behind'::text, 'retrying'::text])) AND (state = 'parked'::text) AND (retry_at IS NULL));
+CREATE TRIGGER dead_letter_overtakes AFTER DELETE ON mesh.dead_letter FOR EACH ROW WHEN ((old.state <> 'discarded'::text)) EXECUTE FUNCTION mesh.overtake_by_letter();
 
 -- Has a row if the service may publish only what mesh.declared_event lists
 create table mesh.declaration (
@@ -137,6 +143,11 @@ create table mesh.delivery_attempt (
     constraint delivery_attempt_pkey PRIMARY KEY (event_id, subscriber)
 );
 
+-- The kinds of the flows that entry events of this service have begun
+create table mesh.entry_kind (
+    kind bytea not null
+);
+
 -- Events that recovery must not take for lost, if the stream still holds them
 create table mesh.erased_event (
     event_id uuid not null,
@@ -162,6 +173,16 @@ create table mesh.erasure (
     requested_at timestamp with time zone not null default now(),
     constraint erasure_pkey PRIMARY KEY (erasure_id)
 );
+
+-- The flows that this service has seen, if they have a context or their key is no UUID
+create table mesh.flow (
+    flow_id uuid not null,
+    -- The headers of one context that its events have had
+    context jsonb,
+    -- Only in a replay: it was captured with an id that has no kind, which its entry event gets again
+    keeps_id boolean not null default false
+);
+CREATE INDEX flow_by_id ON mesh.flow USING btree (flow_id);
 
 -- Rows as a delivery or a request found and left them, kept as long as the published events
 create table mesh.found_rows (
@@ -212,6 +233,10 @@ create table mesh.history (
     -- Changes from then to unchecked_until may be lost without a trace. Set both to null when that is dealt with
     unchecked_from timestamp with time zone,
     unchecked_until timestamp with time zone,
+    -- How far the service has settled the stream. Events that expire beyond it are a gap
+    read_position jsonb,
+    -- The gaps that operators have accepted, each with who and why
+    accepted_gaps jsonb not null default '[]'::jsonb,
     constraint history_only_row_check CHECK (only_row),
     constraint history_pkey PRIMARY KEY (only_row)
 );
@@ -226,7 +251,11 @@ create table mesh.idempotency (
     headers text not null,
     body bytea not null,
     created_at timestamp with time zone not null default now(),
-    constraint idempotency_pkey PRIMARY KEY (operation, key)
+    -- Digest of the key, the context and the user; empty when an older build wrote the row, which then holds for every caller
+    scope text not null default ''::text,
+    -- Salted digest of the secrets of the request, and of its credentials unless it had a user
+    credentials text,
+    constraint idempotency_pkey PRIMARY KEY (operation, key, scope)
 );
 CREATE INDEX idempotency_created_at ON mesh.idempotency USING btree (created_at);
 
@@ -243,6 +272,8 @@ create table mesh.inbox (
     rebuild integer,
     -- The program failed although its claim was committed, so its work may be incomplete
     failed_after_claim boolean,
+    -- A program committed the claim without any work, and has not reported success yet
+    is_claimed_alone boolean,
     constraint inbox_pkey PRIMARY KEY (event_id, subscriber)
 ) partition by RANGE (event_id);
 CREATE INDEX inbox_settled_at ON ONLY mesh.inbox USING brin (settled_at) WITH (pages_per_range='32', autosummarize='on');
@@ -251,6 +282,8 @@ CREATE INDEX inbox_settled_at ON ONLY mesh.inbox USING brin (settled_at) WITH (p
 create table mesh.key_version (
     partition_key text not null,
     version bigint not null,
+    -- The key was in use before flow ids had a kind, so its flow may have an id without one
+    predates_kinds boolean not null default false,
     constraint key_version_pkey PRIMARY KEY (partition_key)
 );
 
@@ -403,6 +436,7 @@ CREATE INDEX outbox_sent_event_id ON ONLY mesh.outbox_sent USING btree (event_id
 -- The latest rebuild of each subscriber. No delivery is claimed while it is resetting or feeding
 create table mesh.rebuild (
     subscriber text not null,
+    -- Run 0 fills a new subscriber: it resets nothing, and applies only what the inbox lacks
     run integer not null default 1,
     state text not null default 'resetting'::text,
     -- The tables were reset, by this run or an earlier one, and are not yet filled again
@@ -417,6 +451,8 @@ create table mesh.rebuild (
     -- Events that became dead letters instead of being applied
     set_aside bigint not null default 0,
     error text,
+    -- What the stream no longer had for run 0
+    omission text,
     constraint rebuild_pkey PRIMARY KEY (subscriber),
     constraint rebuild_state_check CHECK ((state = ANY (ARRAY['resetting'::text, 'feeding'::text, 'finished'::text, 'failed'::text])))
 );

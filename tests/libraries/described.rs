@@ -121,7 +121,7 @@ async fn a_description_gives_every_file_and_the_same_schema_from_zod_and_pydanti
     assert!(project.expect(1, "sync").await.err.contains("set `revision = 2` in its `event(...)`"));
     let warned = project.expect(0, "sync --redraft orders.order_placed").await.err;
     assert!(warned.lines().count() == 1 && warned.contains("body.note has no type: give it one"), "{warned}");
-    changed["properties"].as_object_mut().unwrap().remove("email");
+    changed["properties"].as_object_mut().unwrap().remove("note");
     describe(&project, "orders", "true", &orders(&changed));
     assert!(project.expect(1, "sync").await.err.contains("orders.order_placed.v1 is released"));
     project.write("contracts/schemas/lock.json", "{}");

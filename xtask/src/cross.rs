@@ -40,6 +40,7 @@ mod tests {
             readers.map(|(path, _)| path).collect::<Vec<_>>(),
             [
                 "crates/mesh/src/base/metrics/usage.rs",
+                "crates/sidecar/src/webhook/exposure.rs",
                 "crates/testkit/src/disk.rs",
                 "crates/testkit/src/process/limits.rs"
             ],
