@@ -1,10 +1,10 @@
 //! Computes the changes that would make the server match `nats/`. Does no I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use cli_base::output::Escaped;
-use nats_rules::{SUBSCRIBER_PREFIX, Violation};
+use nats_rules::{SUBSCRIBER_PREFIX, Violation, in_any_version};
 pub use project::nats::AssetKind;
 use project::nats::{Config, Declaration};
 use serde::Serialize;
@@ -185,16 +185,29 @@ impl AssetPlan {
         }
     }
 
-    /// Whether the update only declares the subscribers that a consumer of an earlier release already delivers to.
+    /// Whether the update only declares the subscribers that a consumer of an earlier release already delivers to, and
+    /// gives them every major version of their events.
     pub fn only_adopts(&self) -> bool {
         let adopts = |change: &FieldChange| {
-            change.field.starts_with(SUBSCRIBER_PREFIX) && change.live.is_null() && change.declared["since"].is_null()
+            let declares = change.field.starts_with(SUBSCRIBER_PREFIX)
+                && change.live.is_null()
+                && change.declared["since"].is_null();
+            declares || change.only_widens_versions()
         };
         self.changes.iter().any(adopts) && self.changes.iter().all(|change| adopts(change) || change.is_remark())
     }
 }
 
 impl FieldChange {
+    /// Whether the filters stay those of the same events, and come to cover all of their major versions.
+    fn only_widens_versions(&self) -> bool {
+        fn filters(value: &Value) -> impl Iterator<Item = &str> {
+            value.as_array().into_iter().flatten().filter_map(Value::as_str)
+        }
+        let widened: BTreeSet<String> = filters(&self.live).map(in_any_version).collect();
+        self.field == "filter_subjects" && widened == filters(&self.declared).map(str::to_owned).collect()
+    }
+
     /// Whether it is a note about a field that an update leaves as it is.
     fn is_remark(&self) -> bool {
         matches!(self.verdict, Verdict::Note { .. }) && (self.live == self.declared || self.field == "pause_until")

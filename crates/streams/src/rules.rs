@@ -103,7 +103,11 @@ fn judge_consumer(field: &str, live: &Value, declared: &Value) -> Verdict {
 
 fn judge_filters(live: &Value, declared: &Value) -> Verdict {
     let mut effects = Vec::new();
-    let added = missing(declared, live);
+    let mut added = missing(declared, live);
+    // The other major versions of an event that the consumer has are nearly always copies.
+    let before = live.as_array().into_iter().flatten().filter_map(Value::as_str);
+    let widened = Vec::from_iter(before.map(nats_rules::in_any_version));
+    added.retain(|filter| !widened.iter().any(|widened| widened == filter));
     if !added.is_empty() {
         effects.push(format!("events under {} that were stored before the change are not delivered unless the service consumes them again (`meshctl streams rewind`)", added.join(", ")));
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use rig::{execute, until};
 use site::{Code, Replica, Site};
+use sqlx::PgPool;
 
 const ORDER_EVERY: Duration = Duration::from_secs(1);
 
@@ -60,6 +61,7 @@ async fn run(code: Code, pinned_call: &str, pinned_saga: &str) {
     };
     let ((), (first, replicas)) = tokio::join!(traffic, deployments);
 
+    let operator = tokio::spawn(release_overtaken(site.pool.clone()));
     // Both builds still run, so nothing is left waiting. In turn: renamed, split in two, removed, moved, and replaced.
     for work in ["charge", "bill", "mail", "audit", "ship", "count"] {
         until_done_once(&site, work, 1).await;
@@ -72,8 +74,20 @@ async fn run(code: Code, pinned_call: &str, pinned_saga: &str) {
     until(&site.pool, &format!("select count(*) from orders where id >= {first} and id not in ({with_all_steps})"), 0)
         .await;
     until(&site.pool, "select count(*) from mesh.dead_letter", 0).await;
+    operator.abort();
     for replica in replicas {
         replica.stop().await;
+    }
+}
+
+/// Each build lacks subscribers of the other, so later events overtake some of their deliveries. This lets those run, as an operator
+/// would. A redrive would reach only one of the two builds.
+async fn release_overtaken(pool: PgPool) {
+    let release = "update mesh.dead_letter set state = 'parked', reason = 'retrying' where reason = 'overtaken'";
+    let mut pace = tokio::time::interval(Duration::from_millis(100));
+    loop {
+        pace.tick().await;
+        execute(&pool, release).await;
     }
 }
 

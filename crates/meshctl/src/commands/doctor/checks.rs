@@ -123,8 +123,8 @@ pub(super) fn declared(plan: &Plan) -> Vec<Check> {
                 },
                 Action::Create => Check::failed(Finding::AssetMissing, name, "missing", "run `meshctl streams apply`"),
                 Action::Update if asset.only_adopts() => {
-                    let (detail, remedy) = ("does not declare its subscribers yet", "run `meshctl streams apply`");
-                    Check::warning(Finding::AssetDrifted, name, detail, remedy)
+                    let detail = "does not declare its subscribers yet, or does not deliver every major version";
+                    Check::warning(Finding::AssetDrifted, name, detail, "run `meshctl streams apply`")
                 }
                 Action::Update => {
                     let fields: Vec<&str> = asset.changes.iter().map(|change| change.field.as_str()).collect();
