@@ -85,6 +85,7 @@ fn every_argument_is_a_command_that_exists() {
                         let of_pods = read("crates/meshctl/src/commands/pod.rs").unwrap();
                         assert!(of_pods.contains(&format!("\n    {}", variant(subcommand))), "{title}: {subcommand}");
                     }
+                    ["streams", "retain", ..] => assert!(of_meshctl.contains("\n    Retain,"), "{title}"),
                     ["streams", subcommand, "--dir" | "--project", ..] => {
                         assert!(
                             of_meshctl.contains(&format!("\n    {}(Folders),", variant(subcommand))),

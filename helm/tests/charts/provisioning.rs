@@ -95,7 +95,7 @@ fn unread_events_are_retained_every_hour_with_the_key_of_the_job() {
     assert_eq!(container["args"], json!(["streams", "retain", "--wait", "300"]));
     let of_apply = apply.container("streams")["env"].as_array().unwrap();
     assert_eq!(container["env"].as_array().unwrap()[..], of_apply[..of_apply.len() - 1], "all but the owner");
-    assert!(mesh(&["provisioning.mode=nack"]).manifest.of("CronJob").is_empty());
+    assert!(helm().template("mesh", &super::nack::values()).unwrap().manifest.of("CronJob").is_empty());
 }
 
 /// A service without a database refuses to start if its inbox expires while an event can still be redelivered.

@@ -38,8 +38,10 @@ async fn a_released_python_program_runs_on_todays_sidecar_and_library() {
         upgrade_library(&probe.project).await;
         let (released, today) =
             (probe.project.read("library/tests/exports.txt"), exports(Language::Python, &probe.project).await);
-        let [released, today] = [&released, &today].map(|names| BTreeSet::from_iter(names.lines()));
+        let [mut released, today] = [&released, &today].map(|names| BTreeSet::from_iter(names.lines()));
         assert!(released.contains("sagamesh.Join.done"), "{released:?}");
+        // An ended state no longer expires. The upgrade steps say so.
+        released.remove("sagamesh.testing.SagaTest.retention");
         assert_eq!(&released - &today, BTreeSet::new(), "these names of {} are gone", archive.display());
         goes_on_after_a_restart(&probe, &mut replica).await;
     }

@@ -117,8 +117,8 @@ impl World {
         let store = self.jetstream().await.get_key_value("dead_notifications").await.unwrap();
         let keys: Vec<String> = store.keys().await.unwrap().try_collect().await.unwrap();
         let mut letters = Vec::new();
-        for key in keys {
-            let value = store.get(&key).await.unwrap().unwrap();
+        for key in keys.iter().filter(|key| !key.starts_with("position.")) {
+            let value = store.get(key).await.unwrap().unwrap();
             letters.push(serde_json::from_slice(&value).unwrap());
         }
         letters
