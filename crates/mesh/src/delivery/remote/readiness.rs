@@ -34,8 +34,14 @@ pub(crate) async fn until_working(health: &ProgramHealth, within: Duration) -> a
 
 async fn check(health: Arc<ProgramHealth>, lifecycle: Lifecycle) {
     let readiness = lifecycle.readiness();
+    let mut was_down = false;
     loop {
         let condition = health.examine().await;
+        // The check has failed all along, so the log would only say that the program does not listen.
+        if was_down && let Condition::Unable(why) = &condition {
+            tracing::warn!(why, "the program listens, and cannot work");
+        }
+        was_down = matches!(condition, Condition::Down(_));
         readiness.set_versions(health.versions());
         match condition.problem() {
             Some(why) => readiness.fails(Check::Program, why),
