@@ -271,7 +271,7 @@ pub use contracts_derive::operation;
 /// | `#[saga(...)]` | sets |
 /// |---|---|
 /// | `"trip"` | [`Saga::NAME`] |
-/// | `ends_when = self.done` | [`Saga::has_ended`]. Without it, the state is never removed |
+/// | `ends_when = self.done` | [`Saga::has_ended`]. Without it, the saga never counts as ended |
 /// | `default = Self { parts: Join::of(["flight", "hotel"]) }` | its `Default`, instead of deriving that |
 /// | `key = field` | the `key` of each step that has none |
 /// | `personal = ["name"]` | [`Saga::PERSONAL`] |

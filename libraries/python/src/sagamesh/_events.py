@@ -65,8 +65,8 @@ class Event(Model):
       `None`.
     - Use `AwareDatetime` for a time, and derive a nested object from `Model`.
 
-    Give the event a docstring and each field a description, and use `int` or `Decimal` in place of `float`. Otherwise
-    `meshctl sync` warns and leaves the schema unlocked, and `meshctl contracts check` fails.
+    Give the event a docstring and each field a description, and use `int` or `Decimal` in place of `float`.
+    `meshctl contracts check` warns of a missing description, and fails on a float.
     """
 
     model_config = ConfigDict(frozen=True)
